@@ -1,8 +1,8 @@
-/** Tells a slow disk from one that hangs, by the accesses that it completes. */
+/** Reports completed disk accesses, so that a slow disk can be distinguished from a disk that hangs. */
 
 import type { SnapshotStore } from '../../snapshot/snapshot-store.ts'
 
-/** The same store, which calls `advanced` after each access. */
+/** Wraps the store so that it calls `advanced` after each access. */
 export function withProgress(store: SnapshotStore, advanced: () => void): SnapshotStore {
   return {
     get: (key) => store.get(key).finally(advanced),

@@ -1,10 +1,11 @@
 /**
  * Finds the nodes that take the last copies of a node that stops (docs/internals/replication.md, "Orderly stops").
  *
- * The stopping node offers each such partition to a node that stays. That node takes it only if it has the room, so that a
- * hand-over evicts nothing. It keeps the room for the partition, because other nodes may be stopping at the same time.
+ * The stopping node offers each such partition to a node that stays. That node takes it only if it has the room, so
+ * that a hand-over evicts nothing. It reserves the room for the partition, because other nodes may be stopping at the
+ * same time.
  *
- * Bounded: each side has one entry for each partition, and the stopping node one for each other node.
+ * Memory is bounded: each side has one entry for each partition, and the stopping node one for each other node.
  */
 
 import type { NodeCalls } from '../../control/node-calls.ts'
@@ -18,7 +19,7 @@ import { isUp, type NodeIndex } from '../../topology/topology.ts'
 export const OFFER: string = 'snapshots.offer'
 
 export interface Offer {
-  /** Of the process that stops. */
+  /** Identifies the process that is stopping. */
   readonly incarnation: string
   readonly partitions: readonly (readonly [partition: number, bytes: number])[]
 }
@@ -28,20 +29,22 @@ interface OfferReply {
 }
 
 const CALL = { timeoutMs: 5000 }
-/** Partitions that one call names. The others follow in later calls. */
-const NAMED_MAX = 2048
-/** A node takes partitions up to this share of its room. The rest is for the writes that arrive meanwhile. */
+/** The maximum number of partitions in one call. The remaining partitions follow in later calls. */
+const PARTITIONS_PER_CALL_MAX = 2048
+/**
+ * A node takes partitions up to this share of its memory for entries. The rest is for the writes that arrive meanwhile.
+ */
 const ROOM_SHARE = 0.9
 
-/** The side of the node that stops. */
+/** Runs on the stopping node: makes the offers, and remembers who has accepted them. */
 export class HandoffTargets {
   readonly #plane: DataPlane
   readonly #calls: Pick<NodeCalls, 'call'>
   readonly #answered: () => void
-  /** By partition. */
-  readonly #heirs = new Map<number, NodeIndex>()
-  readonly #asked = new Set<NodeIndex>()
-  readonly #full = new Set<NodeIndex>()
+  /** The node that has agreed to take each partition. */
+  readonly #targets = new Map<number, NodeIndex>()
+  readonly #awaitingReply = new Set<NodeIndex>()
+  readonly #fullNodes = new Set<NodeIndex>()
 
   constructor(plane: DataPlane, calls: Pick<NodeCalls, 'call'>, answered: () => void) {
     this.#plane = plane
@@ -50,34 +53,35 @@ export class HandoffTargets {
   }
 
   /**
-   * Offers the partitions that have no heir yet.
-   * @param partitions those that depend on this node
-   * @param able the nodes that may take any
-   * @returns the heirs that have agreed and are no learners yet, and the partitions that no node takes
+   * Offers the partitions that have no handoff target yet.
+   * @param partitions the partitions that would be lost without this node
+   * @param able the nodes that may become handoff targets
+   * @returns in `targets` the targets that have agreed but do not receive a copy yet, and in `kept` the partitions that
+   *   no node takes
    */
   seek(
     partitions: readonly number[],
     able: readonly NodeIndex[],
-  ): { readonly heirs: readonly HandoffTarget[]; readonly kept: ReadonlySet<number> } {
-    const heirs: HandoffTarget[] = []
+  ): { readonly targets: readonly HandoffTarget[]; readonly kept: ReadonlySet<number> } {
+    const targets: HandoffTarget[] = []
     const kept = new Set<number>()
     const offers = new Map<NodeIndex, number[]>()
-    const open = able.filter((node) => !this.#full.has(node))
+    const open = able.filter((node) => !this.#fullNodes.has(node))
     for (const partition of partitions) {
-      const handoffTarget = this.#heirs.get(partition)
+      const handoffTarget = this.#targets.get(partition)
       if (handoffTarget !== undefined && able.includes(handoffTarget)) {
-        if (!this.#holders(partition).includes(handoffTarget)) heirs.push([partition, handoffTarget])
+        if (!this.#holders(partition).includes(handoffTarget)) targets.push([partition, handoffTarget])
         continue
       }
       const node = this.#choose(partition, open)
       if (node === undefined) kept.add(partition)
       else if (offers.get(node)?.push(partition) === undefined) offers.set(node, [partition])
     }
-    for (const [node, offered] of offers) void this.#offer(node, offered.slice(0, NAMED_MAX))
-    return { heirs: heirs.slice(0, NAMED_MAX), kept }
+    for (const [node, offered] of offers) void this.#offer(node, offered.slice(0, PARTITIONS_PER_CALL_MAX))
+    return { targets: targets.slice(0, PARTITIONS_PER_CALL_MAX), kept }
   }
 
-  /** Whether a node that stays has the partition, or gets it without being its heir. */
+  /** Whether a node that stays has the partition, or will get it from the ordinary rebalance without a handoff. */
   goesTo(partition: number, stays: (node: NodeIndex) => boolean): boolean {
     const { topology } = this.#plane
     const wanted = wantedPlacement(topology)[partition] ?? []
@@ -93,7 +97,10 @@ export class HandoffTargets {
     return [...inSync, ...learners.map(({ node }) => node)]
   }
 
-  /** Prefers the partition's group. Two nodes that stop with the same partition choose alike. */
+  /**
+   * Chooses a target, preferably in the partition's placement group. The choice is deterministic, so two stopping nodes
+   * that share a partition offer it to the same node.
+   */
   #choose(partition: number, open: readonly NodeIndex[]): NodeIndex | undefined {
     const { topology } = this.#plane
     const group = groupOfPartition(topology, partition)
@@ -104,30 +111,30 @@ export class HandoffTargets {
   }
 
   async #offer(node: NodeIndex, offered: readonly number[]): Promise<void> {
-    if (this.#asked.has(node)) return
-    this.#asked.add(node)
+    if (this.#awaitingReply.has(node)) return
+    this.#awaitingReply.add(node)
     const { topology, replicator } = this.#plane
     const offer: Offer = {
       incarnation: topology.nodes[replicator.self]?.incarnation ?? '',
       partitions: offered.map((partition) => [partition, bytesOf(this.#plane, partition)]),
     }
     const taken = await this.#calls.call(topology.nodes[node]?.nodeId ?? '', OFFER, offer, CALL).then(
-      // `HandoffReceiver` has answered.
+      // The cast is safe, because the reply comes from `HandoffReceiver`.
       (reply) => (reply as OfferReply).taken,
-      // It runs an earlier release, or takes no snapshots.
+      // UNSUPPORTED counts as a refusal: that node runs an earlier release, or has snapshots disabled.
       (error: unknown) => (toCacheError(error).code === 'UNSUPPORTED' ? [] : undefined),
     )
-    this.#asked.delete(node)
+    this.#awaitingReply.delete(node)
     if (taken === undefined) return
-    for (const partition of taken) this.#heirs.set(partition, node)
-    if (taken.length < offered.length) this.#full.add(node)
+    for (const partition of taken) this.#targets.set(partition, node)
+    if (taken.length < offered.length) this.#fullNodes.add(node)
     this.#answered()
   }
 }
 
-/** The side of a node that stays. */
+/** Runs on a node that stays: accepts the offered partitions that fit into its memory. */
 export class HandoffReceiver {
-  /** By partition. */
+  /** The memory reserved for each accepted partition, with the process that offered it. */
   readonly #taken = new Map<number, { readonly incarnation: string; readonly bytes: number }>()
 
   answer({ incarnation, partitions }: Offer, plane: DataPlane | undefined): OfferReply {

@@ -1,9 +1,12 @@
 /**
- * How long an orderly stop waits for its snapshot: as long as that progresses, up to `snapshots.stopTimeout`.
+ * Decides how long an orderly stop waits for its snapshot: while the snapshot progresses, up to
+ * `snapshots.stopTimeout`.
  *
- * A node whose partitions other nodes go on with is less patient with a disk that hangs, and lets them take over rather than
- * keep clients waiting. It still finishes the snapshot, because those nodes may stop next.
- * Stalls are counted in checks, so the time in which the process itself got no CPU is not held against the disk.
+ * If other nodes can serve all of this node's partitions, it gives up sooner on a disk that hangs. With a slow disk, it
+ * lets those nodes take over rather than keep clients waiting, and still finishes the snapshot, because they may stop
+ * next.
+ *
+ * A stall is measured by counting checks, so time in which the process got no CPU is not blamed on the disk.
  */
 
 import type { Clock } from '../../kernel/clock.ts'
@@ -15,8 +18,9 @@ export interface LastSnapshotPorts {
   readonly scheduler: Scheduler
   /** Changes whenever the snapshot has advanced. */
   progress(): number
+  /** Whether the remaining nodes can serve all of this node's partitions. */
   isPassedOn(): boolean
-  /** Lets other nodes take over; may be called often. Undefined: no client waits. */
+  /** Lets other nodes take over, and may be called repeatedly. It is undefined while this node still serves clients. */
   readonly leave: (() => void) | undefined
 }
 
@@ -24,10 +28,12 @@ export const STOP_TIMEOUT_MS = 60_000
 const CHECK_MS = 250
 const STALL_MS = 5_000
 const ONLY_COPY_STALL_MS = 20_000
-/** Less than the default timeout of a call. */
+/**
+ * How long clients wait before other nodes may take over. It is below the default call timeout, so calls do not fail.
+ */
 const CLIENTS_WAIT_MS = 1_500
 
-/** @param untilMs monotonic time of the limit */
+/** Waits until `work` ends, stalls, or passes the monotonic deadline `untilMs`. */
 export async function whileItProgresses(
   work: Promise<unknown>,
   untilMs: number,

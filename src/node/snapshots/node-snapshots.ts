@@ -1,6 +1,6 @@
 /**
- * Manages the snapshots of a running node: loads the newest at the start, writes one per interval, at the node's turn
- * (snapshot-slots.ts), and one at an orderly stop.
+ * Manages the snapshots of a running node: loads the newest at the start, writes one per interval, in the node's time
+ * slot (snapshot-slots.ts), and one at an orderly stop.
  *
  * ```
  * opening ─► loading ─► running ─► closed
@@ -10,9 +10,10 @@
  * - An interval without changes writes nothing. Neither does a node whose loaded data is not confirmed yet: its newest
  *   snapshot holds more than the node does. A stop always writes. It removes no snapshot, and a start takes each
  *   partition from the newest one that has it.
- * - An error costs this snapshot, never service. It is logged once until it changes or is over. The same holds for a
- *   disk that hangs, which start (start-limit.ts) and stop (last-snapshot.ts) tell from a slow one. A stop ends with an
- *   error if it lacks its snapshot, or takes data from a cluster that goes on (shutdown-handoff.ts).
+ * - An error fails only the current snapshot, and the node keeps serving. The error is logged once until it changes or
+ *   is over. The same holds for a disk that hangs, which start (start-limit.ts) and stop (last-snapshot.ts) tell from a
+ *   slow one. A stop ends with an error if its snapshot was not saved, or if the remaining cluster loses data through
+ *   it (shutdown-handoff.ts).
  */
 
 import type { NodeCalls } from '../../control/node-calls.ts'
@@ -56,40 +57,49 @@ export interface NodeSnapshotsPorts extends ShutdownHandoffPorts {
   readonly calls: Pick<NodeCalls, 'call' | 'serve'>
   readonly brokenRules?: BrokenRules | undefined
   plane(): DataPlane | undefined
-  /** Loading is complete; called again when less of the loaded data is left. */
+  /** Announces the loaded partitions once loading is complete, and again when fewer of them remain unused. */
   loaded(partitions: readonly LoadedPosition[]): void
 }
 
 export interface SnapshotStatus {
   readonly state: 'opening' | 'loading' | 'running' | 'closed'
-  /** Time of the last snapshot, of this process or an earlier one; undefined: there is none. */
+  /** When the last snapshot was finished, by this process or an earlier one. Undefined if there is no snapshot. */
   readonly lastMs: number | undefined
-  /** Entries in it. */
+  /** The number of entries in the last snapshot. */
   readonly entries: number
-  /** Its duration, and the bytes written for it. */
+  /** How long the last snapshot took to write. */
   readonly durationMs: number
   readonly storedBytes: number
   readonly isWriting: boolean
-  /** Why the last attempt failed; undefined: it did not. */
+  /** Why the last attempt failed, or undefined if it succeeded. */
   readonly failure: string | undefined
 }
 
-/** Limits for opening and loading while other nodes serve. Together they are less than those wait before they replace a node. */
+/**
+ * The time limits for opening and loading while other nodes serve. Their sum is less than the time after which the
+ * cluster replaces an absent node.
+ */
 const OPEN_MS = 8000
 const LOAD_MS = 20_000
-/** Of `snapshots.stopTimeout`, a hand-over leaves this share for saving the last changes. */
+/** The share of `snapshots.stopTimeout` that the handoff leaves for saving the last changes. */
 const REST_SHARE = 0.25
-/** Of that, the commit that lists the kept partitions may take this share of `snapshots.stopTimeout`. */
+/**
+ * The share of `snapshots.stopTimeout` for recording in the topology which partitions only this node's snapshot has. It
+ * is taken out of `REST_SHARE`.
+ */
 const RECORD_SHARE = 0.05
-/** From the end of one snapshot to the next, whatever its duration. */
+/** The shortest pause between the end of a snapshot and the start of the next. */
 const PAUSE_MIN_MS = 500
-/** How often the turn is recomputed, because nodes join and leave. Longer than what untilTurnMs skips. */
-const LOOK_MS = 5000
+/**
+ * How often the time slot is recomputed, because nodes join and leave. It must exceed the 500 ms within which
+ * `untilSlotMs` skips a slot.
+ */
+const SLOT_CHECK_MS = 5000
 const CLOSE_MS = 1000
-/** Most events about single unusable snapshots; the newest are reported. */
+/** The maximum number of unusable snapshots that get an event each. The newest are reported. */
 const UNUSABLE_MAX = 20
-/** How often the other nodes are notified that less of the loaded data is left. */
-const TELL_MS = 5000
+/** How often the node checks whether fewer loaded partitions remain unused, and announces that. */
+const ANNOUNCE_MS = 5000
 
 export class NodeSnapshots implements NodeModule {
   readonly #options: SnapshotOptions
@@ -97,28 +107,28 @@ export class NodeSnapshots implements NodeModule {
   #library: SnapshotLibrary | undefined
   #opening: Promise<void> | undefined
   /** The loaded data was damaged: no snapshot may build on it. */
-  #startsAnew = false
+  #needsFullSnapshot = false
   #isHeldBack = false
   #state: SnapshotStatus['state'] = 'opening'
   #isStarted = false
   #isFounder = false
   #failure: string | undefined
   #last: SnapshotManifest | undefined
-  /** Content of this process's last snapshot. */
+  /** A fingerprint of this process's last snapshot, used to skip a snapshot when nothing has changed. */
   #content = ''
-  /** A partition that it lacks although the node holds it. */
+  /** A partition that is missing from the last snapshot although the node holds it. */
   #leftOut: SkippedPartition | undefined
   #writing: Promise<boolean> | undefined
   /** Aborts pending work. */
   #abort = new AbortController()
   #timer: Timer | undefined
-  #tellTimer: Timer | undefined
-  #told = -1
+  #announceTimer: Timer | undefined
+  #announcedCount = -1
   /** Counts the steps of all snapshots, and the accesses to the disk. */
   #progress = 0
-  /** Monotonic time at which a stop gives up its snapshot. Undefined: the node is not stopping, or saves nothing. */
+  /** The monotonic deadline of the shutdown snapshot. Undefined unless the node is stopping and saves a snapshot. */
   #stopByMs: number | undefined
-  /** The node takes no more writes, and acknowledges no more. */
+  /** Whether the node has stopped accepting and acknowledging writes. */
   #isDrained = false
   #handoff: ShutdownHandoff | undefined
 
@@ -126,7 +136,7 @@ export class NodeSnapshots implements NodeModule {
     this.#options = options
     this.#ports = ports
     const handoffReceiver = new HandoffReceiver()
-    // Only `HandoffTargets` makes this call.
+    // The cast is safe, because only `HandoffTargets` makes this call.
     ports.calls.serve(OFFER, async (offer) => handoffReceiver.answer(offer as Offer, ports.plane()))
   }
 
@@ -141,7 +151,7 @@ export class NodeSnapshots implements NodeModule {
       state: this.#state,
       lastMs: finishedMs,
       entries,
-      // By the wall clock of the process that made it.
+      // Both times come from a wall clock, which may have been set back in between.
       durationMs: Math.max(0, (finishedMs ?? 0) - startedMs),
       storedBytes,
       isWriting: this.#writing !== undefined,
@@ -168,10 +178,14 @@ export class NodeSnapshots implements NodeModule {
     this.#begin(self >= 0).catch((error: unknown) => this.#failed(error))
   }
 
-  /** Before a stop, while the node serves. @returns why the snapshot was not saved */
+  /**
+   * Writes the shutdown snapshot while the node still serves.
+   * @returns an error if the snapshot was not saved
+   */
   async save(): Promise<CacheError | undefined> {
     const { onStop, stopTimeoutMs = STOP_TIMEOUT_MS } = this.#options
-    // A founder serves while its store still opens. Any other node has nothing new before it runs.
+    // A node that founded the cluster serves while its store still opens. Any other node has no new data before the
+    // state `running`.
     const hasData = this.#state === 'running' || (this.#state === 'opening' && this.#isFounder)
     if (!onStop || !hasData) return undefined
     this.#stopByMs = this.#ports.clock.monotonicMs() + stopTimeoutMs
@@ -183,7 +197,10 @@ export class NodeSnapshots implements NodeModule {
     return error
   }
 
-  /** After `save`, while the node serves. Waits until it may leave. @returns what the cluster loses if it does */
+  /**
+   * Waits until the shutdown handoff is over. Call it after `save`, while the node still serves.
+   * @returns an error if the cluster loses data when the node leaves
+   */
   async handOver(): Promise<CacheError | undefined> {
     const { stopTimeoutMs = STOP_TIMEOUT_MS } = this.#options
     const handOverByMs = (this.#stopByMs ?? 0) - REST_SHARE * stopTimeoutMs
@@ -194,9 +211,10 @@ export class NodeSnapshots implements NodeModule {
   }
 
   /**
-   * After `save` has succeeded, when only the logs of other primaries still cause changes.
+   * Saves the changes since a successful `save`. Call it once the node is drained, when only the logs of other
+   * primaries still cause changes.
    * @param leave is called if that takes long, and other nodes can take over meanwhile
-   * @returns as `save`
+   * @returns an error if the changes were not saved
    */
   async saveRest(leave: () => void = () => {}): Promise<CacheError | undefined> {
     this.#isDrained = true
@@ -208,7 +226,7 @@ export class NodeSnapshots implements NodeModule {
     if (this.#state === 'closed') return
     this.#state = 'closed'
     this.#timer?.cancel()
-    this.#tellTimer?.cancel()
+    this.#announceTimer?.cancel()
     this.#handoff?.close()
     this.#abort.abort()
     if (this.#library !== undefined)
@@ -218,7 +236,7 @@ export class NodeSnapshots implements NodeModule {
   async #begin(hasRole: boolean): Promise<void> {
     const { signal } = this.#abort
     try {
-      await this.#openSoon()
+      await this.#openWithinLimit()
       const plane = this.#ports.plane()
       if (!hasRole && plane !== undefined && this.#library !== undefined) {
         this.#become('loading')
@@ -227,16 +245,16 @@ export class NodeSnapshots implements NodeModule {
         const ports = { ...this.#ports, library: this.#library, engine, memory, spares: replicator.spares }
         const limit = this.#limit(LOAD_MS)
         const isGood = await warmStart(topology, this.#ports.nodeId, ports, limit.signal).finally(limit.end)
-        this.#startsAnew = !isGood
+        this.#needsFullSnapshot = !isGood
       }
     } catch (error) {
-      // A stop has ended the wait, and opens the store itself.
+      // An abort is not a failure: the node is stopping, and the shutdown snapshot opens the store itself.
       if (!signal.aborted) this.#failed(error)
     }
     this.#become('running')
     if (this.#state !== 'running') return
-    this.#tell()
-    this.#arm()
+    this.#announceLoaded()
+    this.#scheduleNext()
   }
 
   #become(state: SnapshotStatus['state']): void {
@@ -244,7 +262,7 @@ export class NodeSnapshots implements NodeModule {
   }
 
   /** Opens the store, with a time limit. */
-  async #openSoon(): Promise<void> {
+  async #openWithinLimit(): Promise<void> {
     if (this.#library !== undefined) return
     this.#opening ??= this.#open().finally(() => {
       this.#opening = undefined
@@ -303,21 +321,24 @@ export class NodeSnapshots implements NodeModule {
     }
   }
 
-  /** @param latestMs monotonic time by which the next snapshot starts, even if it is not the node's turn */
-  #arm(latestMs: number = Number.POSITIVE_INFINITY): void {
+  /**
+   * Schedules the next snapshot.
+   * @param latestMs the monotonic time by which it starts, even outside the node's time slot
+   */
+  #scheduleNext(latestMs: number = Number.POSITIVE_INFINITY): void {
     if (this.#state !== 'running' || this.#stopByMs !== undefined) return
     const { clock, scheduler } = this.#ports
     const { intervalMs, bytesPerSecond } = this.#options
     const waitMs = Math.min(this.#untilSlotMs(), Math.max(PAUSE_MIN_MS, latestMs - clock.monotonicMs()))
     this.#timer?.cancel()
-    if (waitMs > 2 * LOOK_MS) {
-      this.#timer = scheduler.after(LOOK_MS, () => this.#arm(latestMs))
+    if (waitMs > 2 * SLOT_CHECK_MS) {
+      this.#timer = scheduler.after(SLOT_CHECK_MS, () => this.#scheduleNext(latestMs))
       return
     }
     this.#timer = scheduler.after(waitMs, () => {
       const begunMs = clock.monotonicMs()
       // `#write` reports its own errors. If it took longer than an interval, the next one starts at once.
-      void this.#write(bytesPerSecond).then(() => this.#arm(begunMs + intervalMs))
+      void this.#write(bytesPerSecond).then(() => this.#scheduleNext(begunMs + intervalMs))
     })
   }
 
@@ -329,13 +350,14 @@ export class NodeSnapshots implements NodeModule {
     return untilSlotMs({ intervalMs, wallMs: clock.wallMs(), place, places: nodes.length })
   }
 
-  #tell(): void {
+  #announceLoaded(): void {
     const loaded = loadedOf(this.#ports.plane())
-    if (loaded.length !== this.#told) {
-      this.#told = loaded.length
+    if (loaded.length !== this.#announcedCount) {
+      this.#announcedCount = loaded.length
       this.#ports.loaded(loaded)
     }
-    if (this.#told > 0) this.#tellTimer = this.#ports.scheduler.after(TELL_MS, () => this.#tell())
+    if (this.#announcedCount > 0)
+      this.#announceTimer = this.#ports.scheduler.after(ANNOUNCE_MS, () => this.#announceLoaded())
   }
 
   /** Aborts the running snapshot, so that another can start. */
@@ -345,7 +367,7 @@ export class NodeSnapshots implements NodeModule {
     this.#abort = new AbortController()
   }
 
-  /** Writes without a rate limit, instead of a snapshot that is under way. */
+  /** Aborts any running snapshot, and writes a shutdown snapshot without a rate limit. */
   async #writeLast(untilMs: number, leave: (() => void) | undefined): Promise<CacheError | undefined> {
     const { log } = this.#ports
     let isOver = false
@@ -357,8 +379,8 @@ export class NodeSnapshots implements NodeModule {
       leave,
     })
     const isWritten = waited === 'ended' && (await work)
-    // The snapshot of the last changes makes up for a partition that the one before it left out.
-    const lack = isWritten && this.#isDrained ? this.#lack() : undefined
+    // Only the final snapshot must be complete, because it includes any partition that the previous one left out.
+    const lack = isWritten && this.#isDrained ? this.#missingData() : undefined
     if (isWritten && lack === undefined) return undefined
     isOver = true
     this.#abort.abort()
@@ -372,14 +394,16 @@ export class NodeSnapshots implements NodeModule {
     return new CacheError('STORAGE_FAILED', `${what}: ${reason}`)
   }
 
-  /** What the snapshot of the last changes lacks, although it was written. */
-  #lack(): string | undefined {
+  /** Describes the data that is missing from the final snapshot, if any. */
+  #missingData(): string | undefined {
     if (this.#leftOut) return `partition ${this.#leftOut.partition} is missing: ${this.#leftOut.reason}`
     return this.#ports.plane()?.replicator.savedLogs.loss
   }
 
   /**
-   * @param isLast do only the snapshot, no maintenance. @returns whether the node's data is on the disk; never rejects
+   * Writes a snapshot, or joins the write that is running. Never rejects.
+   * @param isLast whether this is a shutdown snapshot, which skips the cleanup of older snapshots
+   * @returns whether the node's data is on the disk
    */
   #write(bytesPerSecond: number, isLast = false): Promise<boolean> {
     const { signal } = this.#abort
@@ -397,7 +421,7 @@ export class NodeSnapshots implements NodeModule {
   async #create(bytesPerSecond: number, isLast: boolean, signal: AbortSignal): Promise<boolean> {
     const { nodeId, log, clock } = this.#ports
     const plane = this.#ports.plane()
-    await this.#openSoon()
+    await this.#openWithinLimit()
     const library = this.#library
     if (library === undefined || plane === undefined || (!isLast && this.#mustWait(plane))) return false
     if (!isLast) await library.tidy()
@@ -411,25 +435,25 @@ export class NodeSnapshots implements NodeModule {
     if ((content === this.#content && !savesLogs) || content === '') return this.#recovered()
     const begunMs = clock.monotonicMs()
     const { clusterId } = plane
-    const kind = this.#startsAnew ? 'full' : 'incremental'
+    const kind = this.#needsFullSnapshot ? 'full' : 'incremental'
     const onProgress = (): void => void this.#progress++
     const options = { clusterId, node: nodeId, source, kind, bytesPerSecond, signal, onProgress } as const
     const manifest = await library.create(options)
     this.#last = manifest
-    this.#startsAnew = false
+    this.#needsFullSnapshot = false
     this.#content = manifest.skipped.length === 0 ? content : ''
     const { id, entries, writtenEntries, storedBytes } = manifest
     const ms = Math.round(clock.monotonicMs() - begunMs)
     log.info('snapshot', { id, kind: manifest.kind, entries, writtenEntries, storedBytes, ms })
     this.#ports.observer.count('ringcache_snapshots_total', { result: 'done' })
-    if (!isLast) await library.prune({ keep: keptOf(library.list(), this.#options.keepFulls) })
+    if (!isLast) await library.prune({ keep: countToKeep(library.list(), this.#options.keepFulls) })
     this.#leftOut = manifest.skipped.find(({ partition }) => source.position(partition) !== undefined)
     return this.#recovered()
   }
 
   /**
-   * A new snapshot would lack the loaded data that is not confirmed yet, and would in time replace the snapshot that
-   * has it.
+   * Whether snapshots must pause. A new snapshot would lack the loaded data that is not confirmed yet, and would in
+   * time replace the snapshot that has it.
    */
   #mustWait(plane: DataPlane): boolean {
     const partitions = loadedOf(plane).length
@@ -471,7 +495,7 @@ function loadedOf(plane: DataPlane | undefined): LoadedPosition[] {
 }
 
 /** Number of newest snapshots that contain `fulls` full ones and the increments that build on them. */
-function keptOf(snapshots: readonly SnapshotManifest[], fulls: number): number {
+function countToKeep(snapshots: readonly SnapshotManifest[], fulls: number): number {
   let kept = 0
   for (const { kind } of snapshots.toReversed()) {
     kept++

@@ -1,14 +1,17 @@
 /**
- * Makes sure that a cluster which goes on loses nothing with a node that stops (docs/internals/replication.md, "Orderly stops").
+ * Makes sure that the remaining cluster loses no data when a node stops (docs/internals/replication.md, "Orderly
+ * stops").
  *
- * A partition is *passed on* if its members that stay are a valid set. Otherwise it would start over without this node, and
- * that outdates the node's snapshot. So the node tells all others that it is stopping, and which nodes have agreed to take such
- * partitions (handoff-targets.ts). The coordinator has them copied there (control/rebalance/plan.ts), and their primaries hand over.
- * A partition that no node takes is *kept*: only the snapshot has it. The node has that recorded, so that the partition waits
- * for it (topology/kept-partitions.ts). Otherwise the stop ends with an error.
+ * A partition is *passed on* if enough of its in-sync replicas stay for it to continue. Otherwise it would start over
+ * without this node's entries, which also makes the node's snapshot obsolete. So the node notifies all others that it
+ * is stopping, and names the handoff targets: the nodes that have agreed to take those partitions (handoff-targets.ts).
+ * The coordinator has the partitions copied there (control/rebalance/plan.ts), and their primaries hand over.
  *
- * If no majority stays, nothing is handed over, and nothing starts over before a majority is back. The node still tries to
- * have the partitions recorded that such a majority could lack.
+ * A partition that no node takes is *kept*: only this node's snapshot has it. The node records that in the topology, so
+ * that the partition waits for its return (topology/kept-partitions.ts). If that fails, the stop ends with an error.
+ *
+ * If no majority of the voters stays, nothing is handed over, and nothing starts over before a majority is back. The
+ * node still tries to record as kept the partitions of which a later majority might have no copy.
  */
 
 import type { ControlPlane } from '../../control/control-plane.ts'
@@ -44,20 +47,23 @@ export interface ShutdownHandoffPorts {
 }
 
 interface Peer {
-  isAsked: boolean
+  isCallPending: boolean
   isStopping: boolean
-  /** It runs a release that knows no heirs. */
-  isEarlier: boolean
+  /** Whether the peer runs a release that does not support handoff targets. */
+  isEarlierRelease: boolean
   answeredMs: number | undefined
 }
 
-const TELL_MS = 250
+const NOTIFY_MS = 250
 const CHECK_MS = 10
-/** A node that does not answer for so long does not count as one that stays. */
+/** A node that has not answered for this long does not count as staying. */
 const SILENT_MS = 5000
-/** How long the node waits for other sites that receive nothing. */
+/** How long the node waits for deliveries to other sites that make no progress. */
 const UNDELIVERED_MS = 10_000
-/** How long the node waits for the record if no majority stays. The voters may be gone at any moment. */
+/**
+ * How long the node waits for its kept partitions to be committed if no majority stays. The wait is short, because the
+ * voters may be gone at any moment.
+ */
 const LAST_COMMIT_MS = 1000
 
 export class ShutdownHandoff {
@@ -65,57 +71,60 @@ export class ShutdownHandoff {
   readonly #ports: ShutdownHandoffPorts
   readonly #begunMs: number
   readonly #timer: Timer
-  /** By incarnation. */
+  /** What each process has answered to the stop notice, by incarnation. */
   readonly #peers = new Map<string, Peer>()
-  readonly #heirs: HandoffTargets
+  readonly #targets: HandoffTargets
   /** The partitions that no node takes. */
   #kept: ReadonlySet<number> = new Set()
-  /** A coordinator whose release knows no heirs. */
+  /** The id of the coordinator, if its release does not support handoff targets. */
   #earlierCoordinator: string | undefined
-  /** From then on the node keeps whatever depends on it. */
+  /** Once this is set, every partition that is not passed on counts as kept. */
   #isHandOverEnded = false
   #isClosed = false
   #isSaved = true
   #undelivered = 0
-  /** When the number of partitions last changed for which other sites are waited. */
+  /** When the number of partitions with undelivered changes for other sites last changed. */
   #deliveredMs: number
   #hasGivenUpSites = false
 
-  /** Begins at once. */
+  /** Starts the handoff at once. */
   constructor(plane: DataPlane, ports: ShutdownHandoffPorts) {
     this.#plane = plane
     this.#ports = ports
     this.#begunMs = ports.clock.monotonicMs()
     this.#deliveredMs = this.#begunMs
-    this.#heirs = new HandoffTargets(plane, ports.calls, () => this.#step())
-    this.#timer = every(ports.scheduler, TELL_MS, () => this.#step())
+    this.#targets = new HandoffTargets(plane, ports.calls, () => this.#step())
+    this.#timer = every(ports.scheduler, NOTIFY_MS, () => this.#step())
     this.#step()
   }
 
-  /** Whether the other nodes go on with all that this one holds. */
+  /** Whether the remaining nodes can continue with all partitions that this node holds. */
   get isPassedOn(): boolean {
-    return this.#goesOn() && this.#left().length === 0
+    return this.#clusterContinues() && this.#dependentPartitions().length === 0
   }
 
   /**
    * Waits until the node may leave.
-   * @param handOverByMs monotonic time from which it keeps what it has not handed over
-   * @param recordByMs monotonic time until which it waits for the record to show that
-   * @returns what is lost if it leaves now
+   * @param handOverByMs monotonic time after which partitions that are not handed over count as kept
+   * @param recordByMs monotonic time until which the node waits for the topology to list the kept partitions
+   * @returns a description of what is lost if the node leaves now, or undefined if nothing is
    */
   async complete(handOverByMs: number, recordByMs: number): Promise<string | undefined> {
-    const isLate = (): boolean => this.#left().some((partition) => !this.#kept.has(partition))
-    await this.#waitWhile(() => this.#goesOn() && (isLate() || this.#awaited().length > 0), handOverByMs)
+    const isLate = (): boolean => this.#dependentPartitions().some((partition) => !this.#kept.has(partition))
+    await this.#waitWhile(
+      () => this.#clusterContinues() && (isLate() || this.#neededBySites().length > 0),
+      handOverByMs,
+    )
     this.#isHandOverEnded = true
     this.#proposeKept()
     const isPending = (): boolean => this.#unrecorded(this.#plane.replicator.self).length > 0
-    await this.#waitWhile(() => this.#goesOn() && isPending(), recordByMs)
-    if (!this.#goesOn()) {
+    await this.#waitWhile(() => this.#clusterContinues() && isPending(), recordByMs)
+    if (!this.#clusterContinues()) {
       const untilMs = Math.min(recordByMs, this.#ports.clock.monotonicMs() + LAST_COMMIT_MS)
       await this.#waitWhile(() => this.#majorityRuns() && isPending(), untilMs)
       return undefined
     }
-    const left = this.#left()
+    const left = this.#dependentPartitions()
     const recorded = this.#recorded(this.#plane.replicator.self)
     if (left.some((partition) => !recorded.has(partition))) return this.#loss(left.length, isLate())
     if (left.length > 0)
@@ -123,12 +132,12 @@ export class ShutdownHandoff {
         `only the snapshot of this node has some partitions, and they do not serve: start it again within ${KEPT_WAIT_MS / 60_000} minutes, or run \`ringcache cluster recover --accept-loss\` to go on without their entries`,
         { partitions: left.length },
       )
-    if (this.#hasGivenUpSites || this.#awaited().length > 0)
+    if (this.#hasGivenUpSites || this.#neededBySites().length > 0)
       return 'other sites lack changes that the remaining nodes cannot send, and may empty those partitions: keep the synchronizer running while nodes stop'
     return undefined
   }
 
-  /** The snapshot has failed, so no partition is to wait for it. */
+  /** Called when the snapshot has failed. No partition should then wait for this node's return. */
   keepNothing(): void {
     this.#isSaved = false
   }
@@ -162,17 +171,17 @@ export class ShutdownHandoff {
     const { topology, replicator } = this.#plane
     const self = topology.nodes[replicator.self]
     if (self === undefined || this.#isClosed) return
-    const goesOn = this.#goesOn()
-    const said = {
+    const clusterContinues = this.#clusterContinues()
+    const notice = {
       nodeId: self.nodeId,
       incarnation: self.incarnation,
-      heirs: goesOn ? this.#seekTargets() : [],
+      heirs: clusterContinues ? this.#seekTargets() : [],
     }
     for (const { nodeId, incarnation, state } of topology.nodes)
-      if (isUp(state)) void this.#tell(nodeId, incarnation, said)
-    if (this.#isHandOverEnded || !goesOn) this.#proposeKept()
-    if (!goesOn) return
-    const awaited = this.#awaited()
+      if (isUp(state)) void this.#notify(nodeId, incarnation, notice)
+    if (this.#isHandOverEnded || !clusterContinues) this.#proposeKept()
+    if (!clusterContinues) return
+    const awaited = this.#neededBySites()
     const nowMs = this.#ports.clock.monotonicMs()
     if (awaited.length === 0 || awaited.length !== this.#undelivered) this.#deliveredMs = nowMs
     this.#undelivered = awaited.length
@@ -180,8 +189,8 @@ export class ShutdownHandoff {
     for (const replica of replicator.primaries) {
       const record = topology.partitions[replica.partition]
       if (record === undefined || this.#isPassedOn(record) || awaited.includes(replica)) continue
-      const heir = record.inSync.find((node) => this.#stays(node))
-      if (heir !== undefined) replicator.movePrimary(replica.partition, heir)
+      const newPrimary = record.inSync.find((node) => this.#stays(node))
+      if (newPrimary !== undefined) replicator.movePrimary(replica.partition, newPrimary)
     }
   }
 
@@ -189,23 +198,26 @@ export class ShutdownHandoff {
     const { nodes } = this.#plane.topology
     const stays = (node: NodeIndex): boolean => this.#stays(node, this.#begunMs)
     const { coordinator } = this.#ports.control
-    const isEarlier = nodes.some(
+    const isEarlierRelease = nodes.some(
       ({ nodeId, incarnation, state }) =>
-        nodeId === coordinator && isUp(state) && this.#peers.get(incarnation)?.isEarlier === true,
+        nodeId === coordinator && isUp(state) && this.#peers.get(incarnation)?.isEarlierRelease === true,
     )
     const able = nodes.flatMap(({ state }, node) =>
-      !isEarlier && state === 'active' && stays(node) ? node : [],
+      !isEarlierRelease && state === 'active' && stays(node) ? node : [],
     )
-    const { heirs, kept } = this.#heirs.seek(
-      this.#left().filter((partition) => !this.#heirs.goesTo(partition, stays)),
+    const { targets, kept } = this.#targets.seek(
+      this.#dependentPartitions().filter((partition) => !this.#targets.goesTo(partition, stays)),
       able,
     )
     this.#kept = kept
-    this.#earlierCoordinator = isEarlier ? coordinator : undefined
-    return heirs
+    this.#earlierCoordinator = isEarlierRelease ? coordinator : undefined
+    return targets
   }
 
-  /** Also for other members that stop: one that has left a partition to this node may still be its primary, and have more. */
+  /**
+   * Proposes to record the kept partitions, also on behalf of other stopping nodes. A node that has left a partition to
+   * this node may still be its primary, and have newer writes.
+   */
   #proposeKept(): void {
     const { topology, replicator } = this.#plane
     topology.nodes.forEach(({ nodeId, incarnation, state }, node) => {
@@ -216,15 +228,15 @@ export class ShutdownHandoff {
     })
   }
 
-  /** The partitions that are to wait for this member, and that the record does not list for it yet. */
+  /** The partitions that must wait for the return of `node`, but that the topology does not list as kept by it yet. */
   #unrecorded(node: NodeIndex): number[] {
     const { topology } = this.#plane
     if (!isSupported(topology, 'keptPartitions')) return []
     if (!this.#isSaved && node === this.#plane.replicator.self) return []
     const recorded = this.#recorded(node)
-    return this.#left().filter((partition) => {
+    return this.#dependentPartitions().filter((partition) => {
       const { inSync = [] } = topology.partitions[partition] ?? {}
-      return inSync.includes(node) && !recorded.has(partition) && this.#mayBeLacked(inSync)
+      return inSync.includes(node) && !recorded.has(partition) && this.#majorityMayLackCopy(inSync)
     })
   }
 
@@ -233,40 +245,43 @@ export class ShutdownHandoff {
   }
 
   /** Whether none of these members stays, and the voters can form a majority without them. */
-  #mayBeLacked(members: readonly NodeIndex[]): boolean {
+  #majorityMayLackCopy(members: readonly NodeIndex[]): boolean {
     const { nodes, voters } = this.#plane.topology
     if (members.some((node) => this.#stays(node))) return false
     const others = voters.filter(({ nodeId }) => !members.some((node) => nodes[node]?.nodeId === nodeId))
     return others.length >= majorityOf(voters.length)
   }
 
-  async #tell(nodeId: string, incarnation: string, self: object): Promise<void> {
+  async #notify(nodeId: string, incarnation: string, self: object): Promise<void> {
     const { calls, clock } = this.#ports
     const peer = this.#peers.get(incarnation) ?? {
-      isAsked: false,
+      isCallPending: false,
       isStopping: false,
-      isEarlier: false,
+      isEarlierRelease: false,
       answeredMs: undefined,
     }
     this.#peers.set(incarnation, peer)
-    if (peer.isAsked) return
-    peer.isAsked = true
+    if (peer.isCallPending) return
+    peer.isCallPending = true
     try {
       const reply = await calls.call(nodeId, STOPPING, self, { timeoutMs: SILENT_MS })
       if ('incarnation' in reply && reply.incarnation !== incarnation) return
-      peer.isEarlier = !('incarnation' in reply)
+      peer.isEarlierRelease = !('incarnation' in reply)
       peer.isStopping = 'isStopping' in reply && reply.isStopping === true
       peer.answeredMs = clock.monotonicMs()
     } catch (error) {
       if (toCacheError(error).code !== 'UNSUPPORTED') return
-      peer.isEarlier = true
+      peer.isEarlierRelease = true
       peer.answeredMs = clock.monotonicMs()
     } finally {
-      peer.isAsked = false
+      peer.isCallPending = false
     }
   }
 
-  /** @param unansweredMs stands in for the time of the first answer until that arrives */
+  /**
+   * Whether `node` keeps running after this node has stopped.
+   * @param unansweredMs the answer time to assume for a node that has not answered yet
+   */
   #stays(node: NodeIndex, unansweredMs: number = Number.NEGATIVE_INFINITY): boolean {
     const { topology, replicator } = this.#plane
     const record = topology.nodes[node]
@@ -276,18 +291,21 @@ export class ShutdownHandoff {
     return !isStopping && this.#ports.clock.monotonicMs() - answeredMs < SILENT_MS
   }
 
-  /** Without a majority the record cannot show that, and a single survivor gets no proof of it. */
+  /**
+   * Whether the process has ended, judged by its connection and by gossip. Without a majority the topology cannot
+   * record a failure, and a single survivor gets no confirmation from others.
+   */
   #hasEnded({ nodeId, incarnation, address }: NodeRecord): boolean {
     const { control, liveness } = this.#ports
     if (control.linkTo(nodeId, address).isRefused) return true
     const verdict = liveness.verdict(nodeId, incarnation)
-    // An answer refutes a declared death.
+    // A process that has answered the stop notice counts as running, even if gossip has declared it dead.
     return (
       verdict === 'left' || (verdict === 'dead' && this.#peers.get(incarnation)?.answeredMs === undefined)
     )
   }
 
-  #goesOn(): boolean {
+  #clusterContinues(): boolean {
     return majorityStays(this.#plane.topology, (node) => !this.#stays(node, this.#begunMs))
   }
 
@@ -304,8 +322,10 @@ export class ShutdownHandoff {
     )
   }
 
-  /** The partitions that depend on this node. One without a primary cannot be copied. */
-  #left(): number[] {
+  /**
+   * The partitions that cannot continue without this node. Those without a primary cannot be copied, and are omitted.
+   */
+  #dependentPartitions(): number[] {
     const { topology, replicator } = this.#plane
     return topology.partitions.flatMap((record, partition) =>
       record.inSync.includes(replicator.self) && !isBlocked(topology, record) && !this.#isPassedOn(record)
@@ -314,8 +334,8 @@ export class ShutdownHandoff {
     )
   }
 
-  /** The replicas that the other sites still need. */
-  #awaited(): Replica[] {
+  /** The primary replicas with changes that other sites still need, and that a newly copied replica could not send. */
+  #neededBySites(): Replica[] {
     const { primaries, sites } = this.#plane.replicator
     return this.#hasGivenUpSites ? [] : primaries.filter((replica) => sites.isAheadOfCopies(replica))
   }

@@ -1,27 +1,30 @@
 /**
- * Computes when a node writes its next snapshot. The nodes take turns, so that no two read and write all their data at
- * the same time.
+ * Computes when a node writes its next snapshot. Each node has its own time slot, so that no two nodes read and write
+ * all their data at the same time.
  *
- * Each interval of the wall clock is divided into one part per node, and a node starts with its own part. This needs no
- * agreement: the topology defines the order, and clocks that differ by less than a part keep the turns apart.
+ * Each interval of the wall clock is divided into one slot per node. This needs no agreement: the topology defines the
+ * order, and the snapshots start at different times as long as the clocks differ by less than a slot.
  */
 
-/** Shorter than the shortest interval. Prevents a timer that fires early from using one turn twice. */
+/**
+ * A slot that begins within this time is skipped, so that a timer that fires early does not use one slot twice. It is
+ * shorter than the shortest snapshot interval.
+ */
 const SOON_MS = 500
 
 export interface SnapshotSlot {
   readonly intervalMs: number
-  /** Since the Unix epoch. */
+  /** The current time since the Unix epoch. */
   readonly wallMs: number
-  /** Position among `places`, from 0. Below 0: the node has none yet. */
+  /** The index of this node among the `places` nodes. It is negative if the node is not in the topology yet. */
   readonly place: number
   readonly places: number
 }
 
-/** @returns milliseconds to the node's turn: from 500 ms to one interval plus 500 ms */
+/** @returns milliseconds to the node's next slot: from 500 ms to one interval plus 500 ms */
 export function untilSlotMs({ intervalMs, wallMs, place, places }: SnapshotSlot): number {
-  const turnMs = (intervalMs * Math.max(0, place)) / Math.max(1, places)
+  const slotOffsetMs = (intervalMs * Math.max(0, place)) / Math.max(1, places)
   const earliestMs = wallMs + SOON_MS
-  const sinceTurnMs = (((earliestMs - turnMs) % intervalMs) + intervalMs) % intervalMs
-  return SOON_MS + (sinceTurnMs === 0 ? 0 : intervalMs - sinceTurnMs)
+  const sinceSlotMs = (((earliestMs - slotOffsetMs) % intervalMs) + intervalMs) % intervalMs
+  return SOON_MS + (sinceSlotMs === 0 ? 0 : intervalMs - sinceSlotMs)
 }

@@ -6,7 +6,11 @@ import type { SnapshotPosition } from '../../snapshot/manifest.ts'
 import type { SnapshotSource } from '../../snapshot/snapshot-writer.ts'
 import type { NodeIndex } from '../../topology/topology.ts'
 
-/** The partitions of which this node has a complete copy. A stop saves spare copies too: they may be the last ones. */
+/**
+ * Provides the partitions of which this node has a complete copy.
+ * @param withSpares includes spare copies, which the node holds without being a replica. A stop saves them, because
+ *   they may be the last copies in the cluster.
+ */
 export function sourceOf(plane: DataPlane, withSpares: boolean): SnapshotSource {
   const { engine, replicator } = plane
   const position = (partition: number): SnapshotPosition | undefined => {
@@ -25,7 +29,10 @@ export function sourceOf(plane: DataPlane, withSpares: boolean): SnapshotSource 
   }
 }
 
-/** What lets the streams of a partition go on after the restart (docs/internals/sites.md, X15). */
+/**
+ * The log and members of a partition at a stop. With them, replication to other sites can continue after the restart
+ * (docs/internals/sites.md, X15).
+ */
 export function stopOf({ replicator, topology }: DataPlane, partition: number): SnapshotPosition['stop'] {
   const replica = replicator.replica(partition)
   const record = topology.partitions[partition]
@@ -37,11 +44,11 @@ export function stopOf({ replicator, topology }: DataPlane, partition: number): 
   return { incarnation: incarnationOf(replicator.self), members, log: Buffer.from(log).toString('base64') }
 }
 
-/** Changes whenever a snapshot would. Empty: there is nothing to write. */
+/** A fingerprint that changes whenever the content of a snapshot would. It is empty if there is nothing to write. */
 export function contentOf(source: SnapshotSource): string {
   const positions = source.partitions().map((partition) => {
     const { lastEpoch = 0, lastSequence = 0 } = source.position(partition) ?? {}
-    // A repair changes the entries, but not the position.
+    // The digest is included because a repair changes the entries without changing the log position.
     return `${partition}/${lastEpoch}/${lastSequence}/${foldDigest(source.engine.digest(partition)).low}`
   })
   return positions.length === 0 ? '' : `${positions.join(' ')} ${source.invalidationStamps?.changes}`

@@ -1,8 +1,9 @@
 /**
  * How long a node that starts waits for its snapshots to open and to load.
  *
- * If other nodes serve all partitions, it can copy them instead, and soon gives up. Otherwise its snapshots may be the only
- * copy. It then waits as long as the disk progresses, and tells the other nodes, so that they start nothing over without it.
+ * If other nodes serve all partitions, it can copy them instead, and soon gives up. Otherwise its snapshots may be the
+ * only copy. It then waits as long as the disk progresses, and tells the other nodes, so that they do not reset a
+ * partition whose data it is still loading.
  */
 
 import type { NodeCalls } from '../../control/node-calls.ts'
@@ -23,15 +24,18 @@ const CHECK_MS = 2000
 const STALL_MS = 30_000
 const CALL = { timeoutMs: 5000 }
 
-/** @param limitMs applies if other nodes serve all partitions, or this one has a role */
+/**
+ * Calls `giveUp` when the node should stop waiting for its disk.
+ * @param limitMs applies only if other nodes serve all partitions, or this node is already in the topology
+ */
 export function startLimit(limitMs: number, ports: StartLimitPorts, giveUp: () => void): Timer {
   const { scheduler, calls, plane, progress } = ports
   /** The incarnations that answered when they were last asked. */
   const running = new Set<string>()
-  const tell = async ({ nodeId, incarnation }: NodeRecord): Promise<void> => {
+  const announceLoading = async ({ nodeId, incarnation }: NodeRecord): Promise<void> => {
     calls.call(nodeId, LOADING, {}, CALL).catch(() => {})
     const reply = await calls.call(nodeId, STOPPING, {}, CALL).catch(() => undefined)
-    // An earlier release does not name its process.
+    // STOPPING without arguments serves as a ping. The reply of an earlier release has no incarnation to compare.
     if (reply !== undefined && (!('incarnation' in reply) || reply.incarnation === incarnation))
       running.add(incarnation)
     else running.delete(incarnation)
@@ -40,17 +44,17 @@ export function startLimit(limitMs: number, ports: StartLimitPorts, giveUp: () =
   let waitedMs = 0
   let stalledMs = 0
   return every(scheduler, CHECK_MS, () => {
-    const held = plane()
-    const { nodes = [], partitions = [] } = held?.topology ?? {}
+    const dataPlane = plane()
+    const { nodes = [], partitions = [] } = dataPlane?.topology ?? {}
     waitedMs += CHECK_MS
     stalledMs = progress() === seen ? stalledMs + CHECK_MS : 0
     seen = progress()
     const isServed = (node: NodeRecord | undefined): boolean =>
       node !== undefined && isUp(node.state) && running.has(node.incarnation)
     const isNeeded =
-      held?.replicator.self === -1 && !partitions.every(({ primary }) => isServed(nodes[primary]))
+      dataPlane?.replicator.self === -1 && !partitions.every(({ primary }) => isServed(nodes[primary]))
     if (isNeeded ? stalledMs >= STALL_MS : waitedMs >= limitMs) giveUp()
-    else if (held?.replicator.self === -1)
-      for (const node of nodes) if (node.state !== 'gone') void tell(node)
+    else if (dataPlane?.replicator.self === -1)
+      for (const node of nodes) if (node.state !== 'gone') void announceLoading(node)
   })
 }

@@ -2,13 +2,16 @@
  * Loads the node's partitions from its snapshots before it asks for a role (docs/reference/storage.md, "Snapshots").
  *
  * - Loaded data is unconfirmed. As a learner, the node keeps what equals the primary's data and copies the rest. It
- *   never serves the data before that, unless the partition starts over with it (docs/internals/replication.md, "Loss of a majority").
- * - Each partition comes from the newest intact snapshot that has it. Damage costs a partition its newest state, or all
- *   of it. A snapshot that the stored record shows as abandoned is passed over (R165).
+ *   never serves the data before that, unless the partition starts over with it (docs/internals/replication.md, "Loss
+ *   of a majority").
+ * - Each partition comes from the newest intact snapshot that has it. After damage, the partition is therefore older or
+ *   missing. A saved state is skipped as *abandoned* if the stored topology shows that the partition has since started
+ *   over without it (R165).
  * - Loading ends with the signal, even if the disk hangs, and when memory runs short. What is loaded by then is used.
  * - Partitions that no other node has come first.
- * - Loading may use half of the reserve above the watermark. A full node was at its watermark when it stopped, or above it if
- *   its limit is small. If all nodes restart, a partition that each of them leaves out is lost.
+ * - Loading may use half of the reserve above the watermark, the memory level at which eviction begins. A full node was
+ *   at its watermark when it stopped, or above it if its limit is small. If all nodes restart, a partition that each of
+ *   them leaves out is lost.
  */
 
 import type { Engine } from '../../engine/engine.ts'
@@ -33,7 +36,7 @@ const LOADS_AT_ONCE = 6
  * nodes.
  */
 const SLICE_MS = 5
-/** Of the memory between the watermark and the limit. */
+/** The share of the memory between the watermark and the limit that loading may use. */
 const RESERVE_SHARE = 0.5
 
 export interface WarmStartPorts {
@@ -69,16 +72,16 @@ export async function warmStart(
   const begunMs = clock.monotonicMs()
   const loader = new Loader(topology, snapshots.toReversed(), ports, signal)
   const sole = solePartitionsOf(topology, nodeId)
-  // The stored record may be older than a partition that the node was handed just before it stopped.
+  // The stored topology may be older than a partition that the node was handed just before it stopped.
   const left = new Set([
     ...sole,
     ...partitionsOf(topology, nodeId),
     ...(snapshots.at(-1)?.partitions ?? []),
   ]).values()
-  const loadOn = async (): Promise<void> => {
+  const loadRemaining = async (): Promise<void> => {
     for (const partition of left) if (!(await loader.load(partition))) break
   }
-  await Promise.all(Array.from({ length: LOADS_AT_ONCE }, loadOn))
+  await Promise.all(Array.from({ length: LOADS_AT_ONCE }, loadRemaining))
   loader.reportDamage()
   const { partitions, entries, expired, ofUnknownRegions, failed } = loader
   log.info('loaded from snapshots', {
@@ -100,18 +103,18 @@ class Loader {
   readonly #ports: WarmStartPorts
   readonly #signal: AbortSignal
   readonly #records: RecordSource
-  /** Rejects when loading must end. One for all partitions, since a listener of each costs as much as its data. */
+  /** Rejects when loading must end. All partitions share it, because an abort listener for each would be costly. */
   readonly #aborted: Promise<never>
   partitions = 0
   entries = 0
   expired = 0
   ofUnknownRegions = 0
-  /** By snapshot: the first partition that could not be read from it, and their number. */
+  /** For each damaged snapshot, the first partition that could not be read, and how many could not. */
   readonly #damage = new Map<
     string,
     { readonly partition: number; readonly error: CacheError; count: number }
   >()
-  /** By snapshot: settles once its marks of tags are merged. */
+  /** For each snapshot, a promise that settles once its tag invalidation stamps are merged into the engine. */
   readonly #invalidationStamps = new Map<string, Promise<void>>()
   /** Partitions that are in a snapshot but could not be read from any. */
   failed = 0
@@ -139,7 +142,7 @@ class Loader {
     return this.#damage.size > 0
   }
 
-  /** One event per snapshot, whatever the number of partitions. */
+  /** Raises one event per damaged snapshot, however many partitions are affected. */
   reportDamage(): void {
     const { observer } = this.#ports
     for (const [snapshot, { partition, error, count }] of this.#damage) {
@@ -185,7 +188,7 @@ class Loader {
     return true
   }
 
-  /** Ends the loading of the partition if a start-over went without this state of it. */
+  /** Discards the saved state if the partition has started over without it. @returns whether it was discarded */
   #dropsAbandoned(partition: number, { lastEpoch, lastSequence }: SnapshotPosition): boolean {
     if (!isAbandoned(this.#topology.partitions[partition], { epoch: lastEpoch, sequence: lastSequence }))
       return false
@@ -205,7 +208,7 @@ class Loader {
       // Does not wait for a disk that hangs: its later results are ignored.
       const summary = checksFirst && (await Promise.race([library.summary(id, partition), this.#aborted]))
       if (summary && this.#dropsAbandoned(partition, summary)) return 'abandoned'
-      // Without its marks, the entries of a snapshot could pass for newer than an invalidation (R129).
+      // Without its invalidation stamps, the entries of a snapshot could pass for newer than an invalidation (R129).
       const invalidationStamps =
         this.#invalidationStamps.get(id) ?? library.loadInvalidationStamps(id, engine.invalidationStamps)
       this.#invalidationStamps.set(id, invalidationStamps)
@@ -225,7 +228,8 @@ class Loader {
       }
       if (this.#dropsAbandoned(partition, read.summary)) return 'abandoned'
       const { lastEpoch, lastSequence, clockMs: sealedMs, stop: saved } = read.summary
-      // Wherever the wall clock was set: entries must not be younger than an invalidation that comes later (R57).
+      // The partition's clock must not go back, even if the wall clock did. Otherwise loaded entries would look newer
+      // than a later invalidation (R57).
       const clockMs = Math.max(sealedMs, clock.wallMs() + read.aheadMs)
       const stop = saved && { ...saved, log: Buffer.from(saved.log, 'base64') }
       spares.endLoading(partition, { epoch: lastEpoch, sequence: lastSequence, clockMs, stop })
@@ -241,7 +245,7 @@ class Loader {
   }
 }
 
-/** Partitions that the node has kept at its stop, or of which it was the only member. */
+/** The partitions that only this node has: no other node took them at its stop, or it was their only replica. */
 function solePartitionsOf({ nodes, partitions }: Topology, nodeId: string): ReadonlySet<number> {
   const kept = nodes.flatMap((node) => (node.nodeId === nodeId ? (node.kept ?? []) : []))
   const alone = partitions.flatMap(({ inSync }, partition) =>
@@ -250,7 +254,7 @@ function solePartitionsOf({ nodes, partitions }: Topology, nodeId: string): Read
   return new Set([...kept, ...alone])
 }
 
-/** Partitions that the node held when this record was saved, and those that the ring places on it. */
+/** Partitions that the node held when this topology was saved, and those that the ring places on it. */
 function partitionsOf(topology: Topology, nodeId: string): number[] {
   const own = new Set(topology.nodes.flatMap((node, index) => (node.nodeId === nodeId ? [index] : [])))
   const wanted = wantedPlacement(topology)
