@@ -81,7 +81,9 @@ export interface CacheNodeOptions {
   readonly join?: readonly string[]
   /** Default: JSON lines on standard output, at the configured level. Exceptions it throws do not reach the node. */
   readonly log?: Log
-  /** Whether the process belongs to an application. `memory.limit` then covers entries and backlog only. Default false. */
+  /**
+   * Whether the process belongs to an application. `memory.limit` then covers entries and backlog only. Default false.
+   */
   readonly isEmbedded?: boolean
 }
 
@@ -99,7 +101,10 @@ const PROCESS_MODULES: readonly ((node: NodeContext, host: ProcessContext) => No
 
 /** The parts that outlive the modules, because the core uses them until it is closed. */
 interface Parts
-  extends Pick<ProcessContext, 'config' | 'configWatch' | 'tls' | 'compression' | 'isWhole' | 'readiness'> {
+  extends Pick<
+    ProcessContext,
+    'config' | 'configWatch' | 'tls' | 'compression' | 'isLossless' | 'readiness'
+  > {
   readonly core: NodeCore
   readonly dialer: GrpcDialer
   readonly audit: NodeAudit
@@ -112,27 +117,34 @@ interface RunningParts extends Parts {
   logFlushed(): Promise<void>
 }
 
-/** How often the node's state is checked until it has a cluster, until it is ready, and later, in milliseconds. */
+/** How often the node's state is checked until it has a cluster. */
 const START_CHECK_MS = 25
+/** How often the state is checked from then until the node is ready. Afterwards `STATE_CHECK_MS` applies. */
 const READY_CHECK_MS = 100
 const STATE_CHECK_MS = 500
 const CLOSE_TIMEOUT_MS = 5_000
-const RELEASE_MS = 1_000
-/** Streams per peer: four lanes, doubled for broken streams that are not detected yet. */
+/** How long a stop waits for the audit log, and for the log, to be written. */
+const FLUSH_TIMEOUT_MS = 1_000
+/**
+ * Streams per peer: one for each of the four lanes (kinds of traffic), doubled for broken streams that are not detected
+ * yet.
+ */
 const STREAMS_PER_PEER = 8
-/** Leaves room for nodes that join. */
+/** The stream limit assumes at least this many peers, to leave room for nodes that join. */
 const PEERS_MIN = 16
 const MIB = 1024 * 1024
 /** What HTTP/2 and TLS allocate for the connection of a client, outside JavaScript. */
 const STREAM_BYTES = 24 * 1024
 const TLS_STREAM_BYTES = 80 * 1024
-const TWO_NODES =
+const TWO_NODES_WARNING =
   'a cluster of two nodes cannot survive the loss of either: the other one has no majority, and stops serving until the first is back or you force a recovery. Run three nodes'
 
 export class CacheNode implements AsyncDisposable {
   readonly #core: NodeCore
   readonly #parts: RunningParts
-  /** For clients in this process. Reaches this node without a socket, and the others over the network. */
+  /**
+   * Creates a dialer for clients in this process. It reaches this node without a socket, and others over the network.
+   */
   readonly localDialer: () => Dialer
   /** Resolves with the reason when the node cannot continue. Close it then; it may be started again. */
   readonly failed: Promise<CacheError>
@@ -147,7 +159,7 @@ export class CacheNode implements AsyncDisposable {
     this.failed = new Promise((resolve) => {
       this.#fail = resolve
     })
-    this.#report()
+    this.#updateHealth()
   }
 
   /**
@@ -167,7 +179,7 @@ export class CacheNode implements AsyncDisposable {
     const observer = new NodeObserver(nodeId, systemClock)
     const { log, logFlushed } = openLog(config, options, observer)
     for (const warning of config.warnings) log.warn(warning)
-    if (config.nodes.length === 2 && options.join === undefined) log.warn(TWO_NODES)
+    if (config.nodes.length === 2 && options.join === undefined) log.warn(TWO_NODES_WARNING)
     const store = node.dataDir === undefined ? new MemoryStore() : await LevelStore.open(node.dataDir)
     try {
       const parts = await createParts(config, node, options, { log, observer, store })
@@ -190,12 +202,12 @@ export class CacheNode implements AsyncDisposable {
     return this.#core.options.nodeId
   }
 
-  /** For clients in this process. */
+  /** Lets clients in this process read from the node directly. */
   get local(): LocalNode {
     return this.#core.local
   }
 
-  /** Tokens with which a client in this process proves to the other nodes that it belongs to this one. */
+  /** Tokens with which a client in this process proves to the other nodes that it belongs to this node. */
   get tokens(): () => VouchedToken {
     return ownTokens(this.#core)
   }
@@ -205,8 +217,9 @@ export class CacheNode implements AsyncDisposable {
   }
 
   /**
-   * Resolves once the node is a member of its cluster and all partitions serve, except those that wait for a recovery by
-   * an operator. After `timeoutMs` it also resolves if the node knows its cluster, because calls then wait for their partitions.
+   * Resolves once the node is a member of its cluster and all partitions serve, except those that wait for a recovery
+   * by an operator. After `timeoutMs` it also resolves if the node knows its cluster, because calls then wait for their
+   * partitions.
    * @throws CacheError NOT_READY with the cause, when it knows no cluster by then
    */
   whenServing(timeoutMs = 30_000): Promise<void> {
@@ -218,8 +231,8 @@ export class CacheNode implements AsyncDisposable {
         const knowsCluster = state === 'serving' || state === 'no-role'
         if ((state === 'serving' && !this.#parts.readiness.isStarting) || (knowsCluster && isOver)) {
           timer.cancel()
-          // The probes must not lag behind.
-          if (this.#closing === undefined) this.#report()
+          // Update the health checks now, so that they already report ready when the caller continues.
+          if (this.#closing === undefined) this.#updateHealth()
           resolve()
         } else if (this.#core.failure !== undefined) {
           timer.cancel()
@@ -238,7 +251,7 @@ export class CacheNode implements AsyncDisposable {
   }
 
   /**
-   * Stops in order. Operations still pending after `timeoutMs` are aborted. Idempotent.
+   * Stops the node gracefully. Operations still pending after `timeoutMs` are aborted. Idempotent.
    * @throws CacheError STORAGE_FAILED, once the node has stopped, if its last snapshot was not saved
    */
   close(timeoutMs: number = CLOSE_TIMEOUT_MS): Promise<void> {
@@ -265,7 +278,7 @@ export class CacheNode implements AsyncDisposable {
     await server.close(Math.min(500, timeoutMs))
     dialer.close()
     audit.record({ action: 'node.stopped', outcome: 'done' })
-    await audit.close(RELEASE_MS)
+    await audit.close(FLUSH_TIMEOUT_MS)
     await store.close().catch((error: unknown) => {
       log.warn('the data directory could not be closed', { reason: toCacheError(error).message })
     })
@@ -274,7 +287,7 @@ export class CacheNode implements AsyncDisposable {
     if (unsaved !== undefined) throw unsaved
   }
 
-  #report(): void {
+  #updateHealth(): void {
     const { health, readiness } = this.#parts
     const { failure, state } = this.#core
     if (failure !== undefined) this.#fail?.(failure)
@@ -288,7 +301,7 @@ export class CacheNode implements AsyncDisposable {
     const isEarly = state === 'starting' || (state === 'no-role' && !hasMajority)
     const delayMs = isEarly ? START_CHECK_MS : readiness.isStarting ? READY_CHECK_MS : STATE_CHECK_MS
     this.#stateCheck?.cancel()
-    this.#stateCheck = systemScheduler.after(alignedMs(systemScheduler, delayMs), () => this.#report())
+    this.#stateCheck = systemScheduler.after(alignedMs(systemScheduler, delayMs), () => this.#updateHealth())
   }
 }
 
@@ -301,7 +314,7 @@ function openLog(config: ClusterConfig, { log, nodeId }: CacheNodeOptions, obser
   const folded = new FoldedLog(new GuardedLog(log ?? output ?? silentLog, dropped), systemScheduler)
   const logFlushed = async (): Promise<void> => {
     folded.flush()
-    await output?.flushed(RELEASE_MS)
+    await output?.flushed(FLUSH_TIMEOUT_MS)
   }
   return { log: folded, logFlushed }
 }
@@ -337,7 +350,7 @@ async function createParts(
   })
   const configWatch =
     typeof source === 'string' ? new ConfigWatch(core, config, resolvePath(source)) : undefined
-  const isWhole = await readLastStop(given.store, core)
+  const isLossless = await readLastStop(given.store, core)
   return {
     config,
     configWatch,
@@ -346,7 +359,7 @@ async function createParts(
     audit,
     tls,
     compression,
-    isWhole,
+    isLossless,
     readiness: new Readiness(core),
   }
 }
@@ -390,7 +403,7 @@ function processContext(parts: Parts, services: LateService[]): ProcessContext {
     configWatch: parts.configWatch,
     tls,
     compression,
-    isWhole: parts.isWhole,
+    isLossless: parts.isLossless,
     readiness: parts.readiness,
     admin,
     guardedAdmin: auditedAdmin(guarded, audit),

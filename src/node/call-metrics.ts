@@ -5,14 +5,14 @@ import type { NodeContext } from './node-context.ts'
 import type { NodeModule } from './node-module.ts'
 
 export function callMetricsModule(node: NodeContext): NodeModule {
-  /** By the ids of the regions that exist. */
+  /** The histograms of each existing region, by region id. */
   let regions = new Map<number, { name: string; read?: Histogram; write?: Histogram }>()
   return {
     start: () =>
       node.calls.observe(({ regionId, kind, durationMs, weight, error }) => {
         const region = regions.get(regionId)
         if (region === undefined || kind === 'other') return
-        // A refusal takes no time and is repeated, so that many would hide the slow calls.
+        // Refused calls are left out: they are fast and get retried, so they would hide the slow calls.
         if (error !== undefined && error !== 'TIMEOUT' && error !== 'OUTCOME_UNKNOWN') return
         region[kind] ??= new Histogram()
         region[kind].add(durationMs / 1000, weight)
@@ -32,7 +32,7 @@ export function callMetricsModule(node: NodeContext): NodeModule {
         }
       for (const [regionId, { name: region }] of regions)
         families.set('ringcache_region_errors_total', node.calls.errors.get(regionId) ?? 0, { region })
-      // A series that is always there tells "no refusals" from "no data".
+      // OVERLOADED is exported even at 0, so that monitoring can distinguish "no refusals" from "no data".
       for (const [code, count] of new Map([['OVERLOADED', 0], ...node.calls.refusals]))
         families.set('ringcache_refusals_total', count, { code })
     },

@@ -1,4 +1,7 @@
-/** The streams that clients have open on a node. Limits their number, and keeps one stream per session and lane. */
+/**
+ * The streams that clients have open on a node. Limits their number, and keeps one stream per session and lane
+ * (ordinary operations, or large values).
+ */
 
 import { CacheError } from '../kernel/errors.ts'
 import type { Scheduler } from '../kernel/scheduler.ts'
@@ -14,8 +17,8 @@ export class ClientSessions {
   readonly #streams: Shares
   /** The newest stream, by session and lane. */
   readonly #bySession = new Map<string, ClientSession>()
-  readonly #pushes: Round
-  readonly #sweeps: Round
+  readonly #pushes: VisitQueue
+  readonly #sweeps: VisitQueue
   #isClosed = false
 
   constructor(ports: Omit<SessionPorts, 'admitted' | 'ended'>) {
@@ -25,11 +28,11 @@ export class ClientSessions {
       ended: (session) => this.#forget(session),
     }
     this.#streams = new Shares(ports.options.sessionsMax)
-    this.#pushes = new Round(ports.scheduler, (session) => {
+    this.#pushes = new VisitQueue(ports.scheduler, (session) => {
       const plane = ports.dataPlane()
       if (plane !== undefined) session.pushTopology(plane)
     })
-    this.#sweeps = new Round(ports.scheduler, (session) => session.sweep())
+    this.#sweeps = new VisitQueue(ports.scheduler, (session) => session.sweep())
   }
 
   get count(): number {
@@ -38,10 +41,10 @@ export class ClientSessions {
 
   /** Whether a large value or a topology is still to be sent to any client. */
   get isSending(): boolean {
-    return !this.#pushes.isOver || this.all().some((session) => session.isSending)
+    return !this.#pushes.isEmpty || this.all().some((session) => session.isSending)
   }
 
-  /** The topology was committed for the first time, or changed. */
+  /** Sends the topology to all clients. Call it for the first topology and after each change. */
   pushTopology(): void {
     this.#pushes.add(this.#sessions)
   }
@@ -50,7 +53,7 @@ export class ClientSessions {
     this.#sweeps.add(this.#sessions)
   }
 
-  /** A copy, so that the caller may close sessions while it iterates. */
+  /** Returns a copy of the list, so that the caller may close sessions while it iterates. */
   all(): ClientSession[] {
     return [...this.#sessions]
   }
@@ -95,35 +98,38 @@ export class ClientSessions {
   }
 }
 
-/** Visits sessions, STREAMS_PER_TURN in a turn and the first ones at once. A session that waits already keeps its place. */
-class Round {
+/**
+ * Visits sessions in slices of STREAMS_PER_TURN per event-loop turn, so that many clients do not block the node. The
+ * first slice runs at once. A session that is already queued keeps its position.
+ */
+class VisitQueue {
   readonly #scheduler: Scheduler
   readonly #visit: (session: ClientSession) => void
   readonly #waiting = new Set<ClientSession>()
-  #isDue = false
+  #isScheduled = false
 
   constructor(scheduler: Scheduler, visit: (session: ClientSession) => void) {
     this.#scheduler = scheduler
     this.#visit = visit
   }
 
-  get isOver(): boolean {
+  get isEmpty(): boolean {
     return this.#waiting.size === 0
   }
 
   add(sessions: Iterable<ClientSession>): void {
     for (const session of sessions) this.#waiting.add(session)
-    if (!this.#isDue) this.#slice()
+    if (!this.#isScheduled) this.#slice()
   }
 
   #slice(): void {
-    this.#isDue = this.#waiting.size > STREAMS_PER_TURN
-    if (this.#isDue) this.#scheduler.nextTurn(() => this.#slice())
+    this.#isScheduled = this.#waiting.size > STREAMS_PER_TURN
+    if (this.#isScheduled) this.#scheduler.nextTurn(() => this.#slice())
     let left = STREAMS_PER_TURN
     for (const session of this.#waiting) {
       this.#waiting.delete(session)
       this.#visit(session)
-      if (--left === 0 && this.#isDue) return
+      if (--left === 0 && this.#isScheduled) return
     }
   }
 }

@@ -1,10 +1,11 @@
 /**
- * Compares the replicas of a node's partitions before it stops (R153). Without its vote, two replicas that differ would be
- * tied, and the damaged one might overwrite the other.
+ * Compares the replicas of a node's partitions before it stops (R153). Without its vote, two replicas that differ would
+ * be tied, and the damaged one might overwrite the other.
  *
- * The node asks the primary of each of its partitions, itself included. A primary answers once the replicas agree, or those
- * that were outvoted have left their sets. One that does not answer, or runs an earlier release, does not hold up the stop.
- * A member that is behind cannot vote, so its partition is compared again until it can, or the caller no longer waits.
+ * The node asks the primary of each of its partitions, itself included. A primary answers once the replicas agree, or
+ * the outvoted replicas have left their in-sync sets. A primary that does not answer, or runs an earlier release, does
+ * not hold up the stop. A member that is behind cannot vote, so its partition is compared again until it can, or the
+ * caller no longer waits.
  */
 
 import { sleep } from '../kernel/sleep.ts'
@@ -15,14 +16,14 @@ import type { NodeModule } from './node-module.ts'
 
 /** The topic of the call between nodes. */
 const COMPARE = 'replicas.compare'
-/** Smaller sets have no majority to lose. */
+/** With fewer replicas, no majority can outvote a damaged replica, so the comparison would not help. */
 const REPLICAS_MIN = 3
 /** How long a primary waits for the votes, and after a difference for the repair. */
 const VOTES_MS = 500
 const REPAIR_MS = 2000
 const CHECK_MS = 2
-/** Between comparisons that leave out a member. */
-const AGAIN_MS = 20
+/** The pause before a comparison is repeated because a member could not vote. */
+const REPEAT_MS = 20
 
 export class LastComparison implements NodeModule {
   readonly #node: NodeContext
@@ -38,7 +39,7 @@ export class LastComparison implements NodeModule {
     })
   }
 
-  /** Never rejects. */
+  /** Asks the primaries to compare, and waits at most `limitMs` for them. Never rejects. */
   async run(limitMs: number): Promise<void> {
     const { control, dataPlane, options } = this.#node
     const { topology, self } = control
@@ -55,7 +56,7 @@ export class LastComparison implements NodeModule {
     )
   }
 
-  /** Compares the partitions that this node leads and the named one holds. */
+  /** Compares the partitions that have this node as primary and the stopping node `nodeId` as a replica. */
   async #compare(nodeId: unknown, signal: AbortSignal): Promise<void> {
     const { dataPlane, ports } = this.#node
     if (dataPlane === undefined) return
@@ -71,17 +72,17 @@ export class LastComparison implements NodeModule {
       replica.role === 'primary' &&
       replica.members.length + 1 >= REPLICAS_MIN &&
       antiEntropy.leftOut(replica).some((node) => this.#isAlive(replicator.topology?.nodes[node]))
-    const isOpen = (replica: Replica): boolean =>
+    const isUndecided = (replica: Replica): boolean =>
       replica.isDisputed ||
       lacksVotes(replica) ||
       replica.members.some(({ state }) => state === 'needs-sync') ||
       (antiEntropy.isInDoubt(replica) && ports.clock.monotonicMs() < comparedMs + VOTES_MS) ||
-      // An outvoted replica would return to the set if this were not settled yet.
+      // Wait until the change of the in-sync set is settled. Before that, an outvoted replica could return to it.
       (counters.repairs > repairs && recordOf(replica)?.unsettled.length !== 0)
     antiEntropy.compare(replicas)
-    while (replicas.some(isOpen)) {
+    while (replicas.some(isUndecided)) {
       await sleep(ports.scheduler, CHECK_MS, signal)
-      const again = ports.clock.monotonicMs() < comparedMs + AGAIN_MS ? [] : replicas.filter(lacksVotes)
+      const again = ports.clock.monotonicMs() < comparedMs + REPEAT_MS ? [] : replicas.filter(lacksVotes)
       if (again.length === 0) continue
       comparedMs = ports.clock.monotonicMs()
       antiEntropy.compare(again)

@@ -44,7 +44,7 @@ export interface NodeContext {
   /** The open streams of clients. */
   clients(): readonly ClientMessage[]
   readonly jobs: NodeJobs
-  /** What endangers the next failover, and what waits are waiting for. */
+  /** Problems that endanger the next failover, and the reasons why a start or a rebalance is waiting. */
   readonly conditions: {
     readonly disk: DiskWatch
     readonly processes: DuplicateWatch
@@ -59,7 +59,7 @@ export interface NodeContext {
   /** The entries and logs of this node. Undefined until the first topology. */
   readonly dataPlane: DataPlane | undefined
   readonly memory: MemoryAccount
-  /** Why the node cannot continue, if so. */
+  /** The fatal error of the node, or undefined while it can continue. */
   readonly failure: CacheError | undefined
   metrics(): readonly MetricFamily[]
 }

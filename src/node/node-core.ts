@@ -1,6 +1,6 @@
 /**
  * The complete node except for sockets, clock and configuration file. Real processes, embedded mode and simulations run
- * this same class on different ports.
+ * this same class with different implementations of `NodePorts`.
  */
 
 import { AdminControl } from '../control/admin-control.ts'
@@ -74,15 +74,17 @@ export interface NodePorts {
   readonly snapshots?: SnapshotMedium
   /** Decompresses clients' values, to compare them. */
   readonly uncompress: Uncompress
-  /** Samples the memory of the process. Undefined if that is not the node's own: embedded, and in simulations. */
+  /**
+   * Samples the memory of the process. Undefined if the node shares its process, as embedded and simulated nodes do.
+   */
   readonly processMemory?: ((streams: number) => MemorySample) | undefined
-  /** Receives events and counts. Default: a new one. */
+  /** Receives events and counts. By default the node creates its own observer. */
   readonly observer?: NodeObserver
-  /** Default: nothing is recorded. */
+  /** The audit log. By default nothing is recorded. */
   readonly audit?: Audit
-  /** How nodes prove that they belong to the cluster. Default: not at all. */
+  /** How nodes prove that they belong to the cluster. By default no proof is required. */
   readonly access?: PeerAccess
-  /** Default: everybody may do everything. */
+  /** Identifies callers. Without it, everybody may do everything. */
   readonly authenticator?: Authenticator | undefined
   /** Whether the other nodes identify the callers of this one. `authenticator` then checks only certificates. */
   readonly delegatesAuthentication?: boolean
@@ -121,7 +123,7 @@ export class NodeCore implements NodeContext {
   readonly lastComparison: LastComparison = new LastComparison(this)
   readonly snapshots: NodeSnapshots | undefined
   readonly modules: NodeModules
-  /** For clients in this process. */
+  /** Lets clients in this process read from the node directly. */
   readonly local: LocalNode
   readonly #liveness: GossipLiveness = new GossipLiveness()
   readonly #gossip: Gossip
@@ -145,7 +147,7 @@ export class NodeCore implements NodeContext {
     const streamPorts = {
       ...this.ports,
       slowAddresses,
-      unproven: this.#unproven,
+      unproven: this.#recordUnprovenPeer,
       dataPlane: () => this.#plane,
     }
     const disk = new DiskWatch(ports.store ?? new MemoryStore(), ports.clock)
@@ -202,16 +204,16 @@ export class NodeCore implements NodeContext {
     this.#gossip.start()
   }
 
-  /** Listeners pass each new stream to this. */
+  /** Accepts a stream from a client or another node. Listeners call it for each new stream. */
   readonly accept: Accept = (service, stream, remote) =>
     (service === 'cluster' ? this.#peers : this.#clients).accept(stream, remote)
 
-  /** Whether it refuses the requests of clients. */
+  /** Whether the node refuses the requests of clients. It also does so before `start`. */
   get isStopping(): boolean {
     return this.#state !== 'running'
   }
 
-  /** One for each stream of a client, for tests. */
+  /** The pending work of each client stream, for tests. */
   get pendingOfClients(): PendingOfStream[] {
     return this.#clients.all().flatMap((session) => session.pending ?? [])
   }
@@ -220,7 +222,7 @@ export class NodeCore implements NodeContext {
     return this.#plane
   }
 
-  /** Why the node cannot continue, if so. */
+  /** The fatal error of the node, or undefined while it can continue. */
   get failure(): CacheError | undefined {
     return this.#failure
   }
@@ -306,8 +308,8 @@ export class NodeCore implements NodeContext {
     const isAwaited = (): boolean => {
       const { topology, self } = this.control
       const others = topology?.nodes.some((node, index) => index !== self && isUp(node.state))
-      const isLed = others === true && isUp(topology?.nodes[self]?.state)
-      return (isLed || this.#clients.isSending) && clock.monotonicMs() < untilMs
+      const awaitsTakeover = others === true && isUp(topology?.nodes[self]?.state)
+      return (awaitsTakeover || this.#clients.isSending) && clock.monotonicMs() < untilMs
     }
     while (isAwaited()) await sleep(scheduler, LEAVE_CHECK_MS)
   }
@@ -328,7 +330,10 @@ export class NodeCore implements NodeContext {
     for (const session of this.#peers.all()) session.close()
   }
 
-  /** The control plane drives gossip, replication and snapshots, which are built on it. It calls them after `start`. */
+  /**
+   * The callbacks refer to gossip, replication and snapshots, which are created later. That is safe, because the
+   * control plane calls them only after `start`.
+   */
   #createControlPlane(ports: NodePorts): ControlPlane {
     return new ControlPlane(this.options, this.incarnation, {
       ...ports,
@@ -407,8 +412,8 @@ export class NodeCore implements NodeContext {
     })
   }
 
-  /** A node that this one dialled did not prove that it belongs to the cluster. */
-  readonly #unproven = (address: string, { message: reason }: CacheError): void => {
+  /** Records that a node which this node dialled did not prove that it belongs to the cluster. */
+  readonly #recordUnprovenPeer = (address: string, { message: reason }: CacheError): void => {
     this.observer.count('ringcache_node_streams_refused_total')
     this.ports.audit.record({ action: 'node.answered', outcome: 'refused', address, details: { reason } })
   }

@@ -37,7 +37,7 @@ export interface MetricSources {
   readonly status: NodeStatus
   readonly memory: MemoryAccount
   readonly counters: Counters
-  /** Undefined: no topology is known yet. */
+  /** Undefined until the node knows a topology. */
   readonly plane: DataPlane | undefined
 }
 
@@ -94,14 +94,17 @@ function addRegions(families: FamilyBuilder, plane: DataPlane | undefined): void
   }
 }
 
-/** Only the failed records are listed, which are few. */
+/**
+ * Counts a region's writes that have not reached its database. Only the few failed records are listed; the number of
+ * pending records follows from the total.
+ */
 function unflushed(
   { engine, replicator }: DataPlane,
   regionId: number,
 ): Record<RecordState | 'bytes', number> {
-  const hidden = pendingRegionOf(regionId)
-  const { entries: all, bytes } = engine.hasRegion(hidden)
-    ? engine.regionStats(hidden)
+  const pendingRegionId = pendingRegionOf(regionId)
+  const { entries: all, bytes } = engine.hasRegion(pendingRegionId)
+    ? engine.regionStats(pendingRegionId)
     : { entries: 0, bytes: 0 }
   let failed = 0
   if (all > 0)

@@ -2,7 +2,8 @@
  * The life cycle of a node's features: snapshots, jobs, backups, the gateway and others. A feature is a folder with a
  * `NodeModule`, and one line in a list.
  *
- * - `CORE_MODULES` (node-core.ts) use only ports, so they also run in embedded nodes and in the simulation.
+ * - `CORE_MODULES` (node-core.ts) reach the clock, network and disk only through injected interfaces, so they also run
+ *   in embedded nodes and in the simulation.
  * - `PROCESS_MODULES` (cache-node.ts) follow them in a node that listens on a port. They may use adapters.
  *
  * Modules start in list order before the node joins its cluster, and close in reverse order after it has left. So a
@@ -18,7 +19,10 @@ import type { NodeIndex, Topology } from '../topology/topology.ts'
 export interface NodeModule {
   /** A failure stops the node. The module must then release what it has acquired, because it is not closed. */
   start?(): void | Promise<void>
-  /** The data plane has adopted a newer topology. @param self the index of this process in it; −1: it has none */
+  /**
+   * Called when the data plane has adopted a newer topology.
+   * @param self the index of this process in the topology, or −1 if it is not listed
+   */
   onTopology?(topology: Topology, self: NodeIndex): void
   metrics?(families: FamilyBuilder): void
   /** The node is stopping: begin no new work. Called once, always before `close`. */

@@ -21,10 +21,11 @@ export interface NodeStatus {
   readonly epoch: number
   readonly peers: readonly PeerStatus[]
   readonly primaries: number
+  /** The number of partitions of which this node is a follower. */
   readonly backups: number
   readonly entries: number
   readonly laggingReplicas: number
-  /** Undefined: the node keeps none. */
+  /** Undefined if snapshots are disabled. */
   readonly snapshots: SnapshotStatus | undefined
   readonly sessions: number
   readonly memoryBytes: number

@@ -5,11 +5,11 @@
  * ```
  * serving ─► replicas compared ─► accepts no new work (NOT_READY) ─► pending writes and reads answered ─► goodbye ─► others serve ─► close
  * ```
- * A node with snapshots writes one and hands over its last copies while it still serves. It writes the later changes once
- * it accepts no new work, and says goodbye meanwhile if that takes long and other nodes stay. All
- * clients wait while the node drains, so a single write without its quorum must not delay it. After `DRAIN_MS` such a
- * write is aborted, and its client repeats it, with its operation id, at the new primary. Requests that wait for other
- * clients, as for a lock, are ended at once.
+ * A node with snapshots writes a snapshot while it still serves, and hands over the partitions that would be lost
+ * without it. It writes the later changes once it accepts no new work, and says goodbye meanwhile if that takes long
+ * and other nodes stay. All clients wait while the node drains, so a single write without its quorum must not delay it.
+ * After `DRAIN_MS` such a write is aborted, and its client repeats it, with its operation id, at the new primary.
+ * Requests that wait for other clients, such as requests for a lock, are ended at once.
  */
 
 import type { Clock } from '../kernel/clock.ts'
@@ -30,14 +30,14 @@ export interface Stoppable {
   leave(): Promise<void>
 }
 
-/** Much longer than a write takes, much shorter than clients wait. */
+/** How long pending operations may take. It is much longer than a usual write, and shorter than a client's timeout. */
 const DRAIN_MS = 1000
 const DRAIN_CHECK_MS = 10
 
 /**
- * Afterwards the node can be closed. Operations still pending after `limitMs` are aborted. The comparison and the drain share
- * that time; snapshots have their own limits.
- * @returns why the node's data was not saved
+ * Runs the steps of the stop, after which the node can be closed. Operations still pending after `limitMs` are aborted.
+ * The comparison and the drain share that time; snapshots have their own limits.
+ * @returns an error if the node's data was not saved or handed over
  */
 export async function stopInOrder(
   node: Stoppable,

@@ -2,11 +2,12 @@
  * Decides whether a node is ready, which means that calls succeed. The probes, `whenServing` and the launcher ask here.
  *
  * A process is starting until it has seen each partition serve: the primary is a process that it has a stream to, and
- * has the copies that writes need. The record alone does not show that, because after a restart of the whole cluster it
- * still names the processes from before.
+ * has the copies that writes need. The topology alone does not show that, because after a restart of the whole cluster
+ * it still names the processes from before.
  *
  * - A partition that fails later does not count. Otherwise one failure would make all nodes unready at once.
- * - Nor does a partition that waits for an operator or for a stopped node, unless all do. The calls for the others succeed.
+ * - Nor does a partition that waits for an operator or for a stopped node, unless all do. The calls for the others
+ *   succeed.
  */
 
 import { waitingFor } from '../topology/kept-partitions.ts'
@@ -30,12 +31,12 @@ export class Readiness {
     this.#logged = { atMs: node.ports.clock.monotonicMs(), partitions: 0 }
   }
 
-  /** Whether a partition is still to begin serving without the help of an operator. */
+  /** Whether the node still waits for a partition that will begin to serve without the help of an operator. */
   get isStarting(): boolean {
     if (this.#isStarted) return false
     const topology = this.#node.dataPlane?.topology
     if (topology === undefined) return true
-    const lost = this.#lost(topology)
+    const lost = this.#lostPartitions(topology)
     const waiting = this.#unserved(topology).filter((partition) => !lost.has(partition)).length
     this.#isStarted = waiting === 0 && lost.size < topology.partitions.length
     this.#log(waiting)
@@ -45,21 +46,21 @@ export class Readiness {
   /** Whether some partitions serve again only after `ringcache cluster recover`, or when a node returns with them. */
   get needsRecovery(): boolean {
     const topology = this.#node.dataPlane?.topology
-    return topology !== undefined && this.#lost(topology).size > 0
+    return topology !== undefined && this.#lostPartitions(topology).size > 0
   }
 
-  /** Why the node is not ready, if so. Anybody may ask, so it names no node. */
+  /** Why the node is not ready, or undefined if it is. The text names no node, because probes need no credentials. */
   get obstacle(): string | undefined {
     const { dataPlane, control } = this.#node
     if (dataPlane === undefined) return 'the node is waiting for its cluster'
     if (!control.hasMajority) return 'no majority of the voters answers; run `ringcache cluster check`'
     if (this.isStarting) return 'some partitions do not serve yet'
     const { topology } = dataPlane
-    if (this.#lost(topology).size < topology.partitions.length) return undefined
+    if (this.#lostPartitions(topology).size < topology.partitions.length) return undefined
     return 'all partitions have lost their replicas; run `ringcache cluster check`'
   }
 
-  #lost(topology: Topology): ReadonlySet<number> {
+  #lostPartitions(topology: Topology): ReadonlySet<number> {
     if (this.#node.options.onMajorityLoss !== 'block') return this.#awaitingStart(topology)
     return new Set(
       topology.partitions.flatMap((record, partition) =>
@@ -91,7 +92,7 @@ export class Readiness {
         const { primary, inSync } = record
         const leads =
           primary === self ? dataPlane?.replicator.replica(partition)?.role === 'primary' : runs[primary]
-        // Copies for which no node runs are not worth waiting for.
+        // Wait for missing copies only if enough nodes run to hold them.
         const lacksCopies = needed.some(
           (count) => running(inSync) < count && count <= running(wanted[partition]),
         )

@@ -1,6 +1,7 @@
 /**
  * Decides when alerts fire and resolve. An alert fires once its threshold was passed for `forMs` without a break. It
- * resolves once the figure was 5 % on the good side for as long, so a figure that hovers at the threshold fires once.
+ * resolves once the measured value has been 5 % clear of the threshold for the same time, so a value that hovers at the
+ * threshold fires once.
  */
 
 import type { AlertRule } from '../../topology/alerts.ts'
@@ -8,7 +9,7 @@ import type { Figure } from './readings.ts'
 
 export interface Firing {
   readonly name: string
-  /** Wall clock. */
+  /** When the alert fired, by the wall clock. */
   readonly sinceMs: number
   readonly message: string
 }
@@ -19,7 +20,7 @@ export interface AlertNotice {
   /** When the alert fired. With `alert` and `status` it identifies the notice. */
   readonly sinceMs: number
   readonly message: string
-  /** Missing if the alert was removed. */
+  /** The measured value. It and `threshold` are missing if the alert was removed. */
   readonly value?: number
   readonly threshold?: number
 }
@@ -27,12 +28,12 @@ export interface AlertNotice {
 const MARGIN = 0.05
 
 export class AlertJudge {
-  /** Since when each alert has been on the way to its other state. Monotonic. */
-  #turningMs = new Map<string, number>()
+  /** For each alert that is about to fire or resolve, the monotonic time since which the condition for that holds. */
+  #pendingSinceMs = new Map<string, number>()
 
-  /** Forgets what was observed, because there was a gap. */
+  /** Restarts all `forMs` periods. Call it when evaluations are skipped, because a condition may not hold meanwhile. */
   pause(): void {
-    this.#turningMs.clear()
+    this.#pendingSinceMs.clear()
   }
 
   judge(
@@ -48,22 +49,22 @@ export class AlertJudge {
         sinceMs,
         message: 'the alert was removed',
       }))
-    const before = this.#turningMs
-    this.#turningMs = new Map()
+    const before = this.#pendingSinceMs
+    this.#pendingSinceMs = new Map()
     for (const [rule, { value, text: message }] of figures) {
       const { name: alert, threshold, forMs } = rule
       const fires = firing.find(({ name }) => name === alert)
-      if (isPassed(rule, value, fires ? MARGIN : 0) === (fires !== undefined)) continue
-      const turningMs = before.get(alert) ?? now.monotonicMs
+      if (isBreached(rule, value, fires ? MARGIN : 0) === (fires !== undefined)) continue
+      const pendingSinceMs = before.get(alert) ?? now.monotonicMs
       const sinceMs = fires?.sinceMs ?? Math.floor(now.wallMs)
-      if (now.monotonicMs - turningMs < forMs) this.#turningMs.set(alert, turningMs)
+      if (now.monotonicMs - pendingSinceMs < forMs) this.#pendingSinceMs.set(alert, pendingSinceMs)
       else notices.push({ status: fires ? 'resolved' : 'firing', alert, sinceMs, message, value, threshold })
     }
     return notices
   }
 }
 
-function isPassed({ metric, threshold }: AlertRule, value: number, margin: number): boolean {
+function isBreached({ metric, threshold }: AlertRule, value: number, margin: number): boolean {
   if (metric === 'hitRatio') return value < threshold + margin * (1 - threshold)
   return value > threshold * (metric === 'nodesDown' ? 1 : 1 - margin)
 }

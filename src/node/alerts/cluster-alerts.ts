@@ -1,6 +1,7 @@
 /**
- * Evaluates the alerts of the cluster, and serves their admin calls. The coordinator asks every node for its reading
- * every two seconds, and judges. So an alert fires once, however many nodes it concerns.
+ * Evaluates the alerts of the cluster, and serves their admin calls. The coordinator asks every node for its
+ * measurements (a reading) every two seconds, and compares them with the thresholds. So an alert fires once, however
+ * many nodes it concerns.
  *
  * The list of firing alerts travels with these calls in both directions, and the higher version wins. So every node can
  * show it, and a new coordinator neither fires an alert again nor forgets to resolve it.
@@ -43,7 +44,7 @@ export class ClusterAlerts implements Partial<api.AdminApi> {
   #regions: Reading['regions'] = []
   #state: State = { version: 0, firing: [] }
   #isJudging = false
-  /** The last ones of the nodes that are up, by their ids. */
+  /** The last reading of each node that is up, by node id. */
   #readings: ReadonlyMap<string, Reading> = new Map()
 
   constructor(node: NodeContext, vitals: VitalSigns, configured: readonly AlertRule[], webhook?: Webhook) {
@@ -53,8 +54,8 @@ export class ClusterAlerts implements Partial<api.AdminApi> {
     this.#webhook = webhook
     this.#sites = new SiteWatch(node.ports)
     node.control.calls.serve(TOPIC, async (state) => {
-      // Nodes of this cluster send what `#ask` does.
-      this.#learn(state as State)
+      // The cast is safe, because only `#pollNodes` on a node of this cluster makes this call.
+      this.#adoptIfNewer(state as State)
       const { options, memory } = node
       const own = { nodeId: options.nodeId, memory: memory.totalBytes / memory.limitBytes }
       return {
@@ -113,7 +114,7 @@ export class ClusterAlerts implements Partial<api.AdminApi> {
     if (problem !== undefined) throw invalidArgument(`the alert is invalid: ${problem}`)
     if (region !== '' && !requireTopology(this.#node.admin).regions.some((one) => one.name === region))
       throw new CacheError('UNKNOWN_REGION', `there is no region ${region}`)
-    // With the values of cluster.yaml, the alert follows that file again.
+    // A rule that equals the rule in cluster.yaml is not stored, so that the alert follows that file again.
     return this.#store(name, this.#configured.some((one) => isDeepStrictEqual(one, rule)) ? undefined : rule)
   }
 
@@ -125,7 +126,7 @@ export class ClusterAlerts implements Partial<api.AdminApi> {
     return this.#store(name, configured && { ...configured, isEnabled: false })
   }
 
-  /** @param rule undefined: the record is to have none of this name */
+  /** Stores the rule in the topology. If `rule` is undefined, removes the stored rule with this name. */
   async #store(name: string, rule: AlertRule | undefined): Promise<api.AlertsReply> {
     await commitChanges(this.#node.admin, (topology) => {
       if (!isSupported(topology, 'alerts'))
@@ -155,7 +156,7 @@ export class ClusterAlerts implements Partial<api.AdminApi> {
 
   async #evaluate(topology: Topology): Promise<void> {
     const { clock } = this.#node.ports
-    const readings = await this.#ask(topology)
+    const readings = await this.#pollNodes(topology)
     if (readings.length === 0) return
     const figures = alertsOf(this.#configured, topology).map(
       (rule) => [rule, figureOf(rule, readings, topology)] as const,
@@ -163,7 +164,7 @@ export class ClusterAlerts implements Partial<api.AdminApi> {
     const now = { monotonicMs: clock.monotonicMs(), wallMs: clock.wallMs() }
     const notices = this.#judge.judge(figures, this.#state.firing, now)
     for (const notice of notices) this.#announce(notice)
-    if (notices.length > 0) await this.#ask(topology)
+    if (notices.length > 0) await this.#pollNodes(topology)
   }
 
   #announce(notice: AlertNotice): void {
@@ -182,8 +183,11 @@ export class ClusterAlerts implements Partial<api.AdminApi> {
     this.#webhook?.send({ cluster: options.clusterName, ...notice, text: `${options.clusterName}: ${text}` })
   }
 
-  /** A node that does not answer in time keeps its last reading: the worst node must not drop out of a figure. */
-  async #ask({ nodes }: Topology): Promise<Reading[]> {
+  /**
+   * Exchanges the firing alerts with all nodes, and returns their readings. For a node that does not answer in time,
+   * its last reading is used, because an overloaded node must not vanish from the measurement.
+   */
+  async #pollNodes({ nodes }: Topology): Promise<Reading[]> {
     const asked = nodes
       .filter(({ state }) => isUp(state))
       .map(async ({ nodeId }) => {
@@ -191,9 +195,9 @@ export class ClusterAlerts implements Partial<api.AdminApi> {
           .call(nodeId, TOPIC, this.#state, { timeoutMs: TIMEOUT_MS })
           .catch(() => undefined)
         if (reply === undefined) return this.#readings.get(nodeId) ?? []
-        // The handler in the constructor made it.
+        // The cast is safe, because the reply comes from the handler that the constructor registers.
         const { state, reading } = reply as { state: State; reading: Reading }
-        this.#learn(state)
+        this.#adoptIfNewer(state)
         return reading
       })
     const readings = (await Promise.all(asked)).flat()
@@ -201,7 +205,7 @@ export class ClusterAlerts implements Partial<api.AdminApi> {
     return readings
   }
 
-  #learn(state: State): void {
+  #adoptIfNewer(state: State): void {
     if (state.version > this.#state.version && Array.isArray(state.firing)) this.#state = state
   }
 }

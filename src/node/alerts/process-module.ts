@@ -10,10 +10,13 @@ import type { ProcessContext } from '../process/process-context.ts'
 import { ALERTS_MS, ClusterAlerts } from './cluster-alerts.ts'
 import { Webhook } from './webhook.ts'
 
-export function monitoringModule(node: NodeContext, { config, admin, isWhole }: ProcessContext): NodeModule {
+export function monitoringModule(
+  node: NodeContext,
+  { config, admin, isLossless }: ProcessContext,
+): NodeModule {
   const { webhook: url, rules } = config.alerts
   const vitals = new VitalSigns(node)
-  const events = new TopologyEvents(node.ports, isWhole)
+  const events = new TopologyEvents(node.ports, isLossless)
   const webhook = url === undefined ? undefined : new Webhook(url, { ...node.ports, post: postJson })
   const alerts = new ClusterAlerts(node, vitals, rules, webhook)
   let timer: Timer | undefined

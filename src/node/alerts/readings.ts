@@ -1,4 +1,7 @@
-/** What each node tells the coordinator, and the figure of the cluster that an alert compares with its threshold. */
+/**
+ * Defines the measurements that each node sends to the coordinator (`Reading`), and combines them into the cluster-wide
+ * value that an alert compares with its threshold (`Figure`).
+ */
 
 import type { SiteLink } from '../../observability/cluster/site-links.ts'
 import type { AlertRule } from '../../topology/alerts.ts'
@@ -12,20 +15,20 @@ interface Counts {
 
 export interface Reading {
   readonly nodeId: string
-  /** Share of the limit. */
+  /** The memory in use, as a share of `memory.limit`. */
   readonly memory: number
-  /** In seconds. */
+  /** Both lags are in seconds. */
   readonly replicationLag: number
   readonly eventLoopLag: number
-  /** Per second over the last seconds, for regions with any. */
+  /** The recent rates per second. Regions without activity are left out. */
   readonly regions: readonly (Counts & { readonly name: string })[]
-  /** With the counts of the last minute. */
+  /** The links from other sites, with their counts of the last minute. */
   readonly sites?: readonly SiteLink[]
 }
 
 export interface Figure {
   readonly value: number
-  /** A clause that states the value. */
+  /** The value in words, for the message of the alert. */
   readonly text: string
 }
 

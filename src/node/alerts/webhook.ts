@@ -1,4 +1,6 @@
-/** Delivers notices to a webhook, one at a time and in order. Each attempt has a deadline, and the queue has a bound. */
+/**
+ * Delivers notices to a webhook, one at a time and in order. Each attempt has a deadline, and the queue has a bound.
+ */
 
 import { type Backoff, backoffMs } from '../../kernel/backoff.ts'
 import { toCacheError } from '../../kernel/errors.ts'
@@ -10,7 +12,7 @@ import { type ReportPorts, report } from '../events/report.ts'
 export interface WebhookPorts extends ReportPorts {
   readonly scheduler: Scheduler
   readonly random: Random
-  /** @returns the HTTP status. Its errors do not contain the URL */
+  /** Posts the value and returns the HTTP status. Errors must not contain the URL, which may include a secret. */
   post(url: string, value: object, signal: AbortSignal): Promise<number>
 }
 
@@ -62,8 +64,8 @@ export class Webhook {
         observer.settle('webhook.failed')
         return
       }
-      const mayPass = typeof end === 'string' || end >= 500 || end === 408 || end === 429
-      if (!mayPass || retries + 1 === ATTEMPTS_MAX)
+      const isRetryable = typeof end === 'string' || end >= 500 || end === 408 || end === 429
+      if (!isRetryable || retries + 1 === ATTEMPTS_MAX)
         return this.#failed(typeof end === 'string' ? end : `it answered with status ${end}`)
       await sleep(scheduler, backoffMs(RETRY, retries, random), this.#closed.signal)
     }

@@ -1,17 +1,18 @@
 /**
- * Lets the only node of a cluster tell an orderly restart from a loss. Its partitions start over after each restart, but
- * lack nothing if the process that led them saved them at its stop, and this process has loaded that very snapshot.
+ * Lets the only node of a cluster tell an orderly restart from a loss. Its partitions start over after each restart,
+ * but lack nothing if the process that led them saved them at its stop, and this process has loaded that very snapshot.
  *
- * The note decides only which event is raised. Without it, a loss is reported.
+ * A stop therefore writes a note that names the process and its snapshot. The note decides only which event is raised.
+ * Without it, a loss is reported.
  */
 
 import type { DurableStore } from '../../kernel/durable-store.ts'
 import type { NodeCore } from '../node-core.ts'
-import { isAlone, type WholeCheck } from './topology-events.ts'
+import { isAlone, type LosslessCheck } from './topology-events.ts'
 
 const KEY = 'node/last-stop'
 
-/** After the last snapshot of a stop was saved. Never rejects. */
+/** Writes the note. Call it after the final snapshot of a stop was saved. Never rejects. */
 export async function noteStop(store: DurableStore, core: NodeCore): Promise<void> {
   const { topology } = core.control
   const savesOnStop = core.options.snapshots?.onStop === true && core.snapshots?.status.state === 'running'
@@ -20,13 +21,13 @@ export async function noteStop(store: DurableStore, core: NodeCore): Promise<voi
   await store.write([{ key: KEY, value }], { sync: false }).catch(() => {})
 }
 
-/** Never rejects. */
-export async function readLastStop(store: DurableStore, core: NodeCore): Promise<WholeCheck> {
+/** Reads the note, and returns a check of whether a partition survived the restart without loss. Never rejects. */
+export async function readLastStop(store: DurableStore, core: NodeCore): Promise<LosslessCheck> {
   const note = new TextDecoder().decode(await store.get(KEY).catch(() => undefined))
   return (partition, incarnation) =>
     note === noteOf(incarnation, core) &&
     core.dataPlane?.replicator.replica(partition)?.restartedAt !== undefined &&
-    // A damaged partition comes from an older snapshot.
+    // After any damage, a partition may have been loaded from an older snapshot and lack writes.
     core.ports.observer.events.list({ kinds: ['snapshot.unusable'] }).length === 0
 }
 

@@ -1,4 +1,6 @@
-/** Turns what arrives from other sites, and what waits for them, into metrics, events, and the figures of alerts. */
+/**
+ * Turns the state of the replication from and to other sites (clusters) into metrics, events, and values for alerts.
+ */
 
 import { durationText } from '../../kernel/figures.ts'
 import { SITE_COUNTS, SITE_EMPTIED, SITE_LAG, type SiteLink } from '../../observability/cluster/site-links.ts'
@@ -96,7 +98,7 @@ export class SiteWatch {
     if (lagMs <= LAGGING_MS && wasLagging)
       report(ports, 'site.recovered', { ...about(`has caught up with ${site}`), cause: subject })
     if (gaps > 0) report(ports, 'site.gap', { ...about(`has missed changes of ${site}`), subject })
-    // These may go on all day, so they stay out of the log.
+    // Conflicts and dropped values may occur all day, so they raise events but are not logged.
     if (conflicts > 0)
       ports.observer.raise('site.conflict', {
         ...about(`has keys that ${site} set at the same time`),
@@ -114,7 +116,9 @@ function find(links: readonly SiteLink[] | undefined, { region, site }: SiteLink
   return links?.find((one) => one.region === region && one.site === site)
 }
 
-/** Counts start again when a site is added again. */
+/**
+ * Returns the growth of the counts since `was`. It is at least 0, because counts restart when a site is added again.
+ */
 function since(now: SiteLink, was: SiteLink | undefined): SiteLink {
   const link = { ...now }
   for (const [count] of SITE_COUNTS) link[count] = Math.max(0, now[count] - (was?.[count] ?? 0))

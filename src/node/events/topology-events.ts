@@ -10,23 +10,26 @@ import { isUp, type NodeIndex, type NodeRecord, type Topology } from '../../topo
 import { type ReportPorts, report } from './report.ts'
 
 /** Whether a partition that has just started over holds all that the process with this incarnation wrote to it. */
-export type WholeCheck = (partition: number, incarnation: string) => boolean
+export type LosslessCheck = (partition: number, incarnation: string) => boolean
 
 export class TopologyEvents {
   readonly #ports: ReportPorts
-  readonly #isWhole: WholeCheck
-  /** Undefined while this process is no member. */
+  readonly #isLossless: LosslessCheck
+  /** The last adopted topology. Undefined while this process is not a member. */
   #topology: Topology | undefined
-  #steps = 0
-  #stepsOf: Topology | undefined
-  /** Partitions that were taken from each node. A failover takes several commits. */
-  readonly #failovers = new Map<string, { partitions: number; isFresh: boolean }>()
+  #rebalanceSteps = 0
+  #countedTopology: Topology | undefined
+  /**
+   * How many partitions were taken over from each node. A failover takes several commits, so it is reported only after
+   * a whole tick without a further change.
+   */
+  readonly #failovers = new Map<string, { partitions: number; hasJustChanged: boolean }>()
   #resets = 0
   #resumed = 0
 
-  constructor(ports: ReportPorts, isWhole: WholeCheck = () => false) {
+  constructor(ports: ReportPorts, isLossless: LosslessCheck = () => false) {
     this.#ports = ports
-    this.#isWhole = isWhole
+    this.#isLossless = isLossless
   }
 
   adopted(topology: Topology, self: NodeIndex): void {
@@ -36,15 +39,15 @@ export class TopologyEvents {
     if (before.nodes !== topology.nodes) this.#compareNodes(before, topology)
     this.#comparePartitions(before, topology, self)
     // A short rebalance may begin and end between two ticks.
-    if (this.#steps === 0) this.#checkRebalance()
+    if (this.#rebalanceSteps === 0) this.#checkRebalance()
   }
 
   /** To be called once a second. */
   tick(): void {
     for (const [nodeId, failover] of this.#failovers) {
-      const { partitions, isFresh } = failover
-      failover.isFresh = false
-      if (isFresh) continue
+      const { partitions, hasJustChanged } = failover
+      failover.hasJustChanged = false
+      if (hasJustChanged) continue
       this.#failovers.delete(nodeId)
       const message = `other nodes took over ${partitions} partitions from ${nodeId}`
       report(this.#ports, 'cluster.failover', { message, details: { nodeId, partitions }, cause: nodeId })
@@ -73,31 +76,31 @@ export class TopologyEvents {
   }
 
   metrics(families: FamilyBuilder): void {
-    families.set('ringcache_moves_pending', this.#steps)
+    families.set('ringcache_moves_pending', this.#rebalanceSteps)
   }
 
   #checkRebalance(): void {
     const topology = this.#topology
-    if (topology === undefined || topology === this.#stepsOf) return
-    this.#stepsOf = topology
+    if (topology === undefined || topology === this.#countedTopology) return
+    this.#countedTopology = topology
     const steps = isAlone(topology) ? 0 : stepsLeft(progressOf(topology))
     const cause = 'placement'
-    if (steps > 0 && this.#steps === 0)
+    if (steps > 0 && this.#rebalanceSteps === 0)
       report(this.#ports, 'rebalance.started', {
         message: `a rebalance of ${steps} steps began`,
         details: { steps },
         cause,
       })
-    if (steps === 0 && this.#steps > 0)
+    if (steps === 0 && this.#rebalanceSteps > 0)
       report(this.#ports, 'rebalance.finished', { message: 'the rebalance is finished', cause })
-    this.#steps = steps
+    this.#rebalanceSteps = steps
   }
 
   #compareNodes(before: Topology, after: Topology): void {
     for (const was of before.nodes) {
       const { nodeId, address } = was
       const now = after.nodes.find((one) => one.nodeId === nodeId && one.state !== 'gone')
-      // Without a record, it was removed on purpose.
+      // A node that is no longer in the topology was removed on purpose, so it is not reported as down.
       if (was.state === 'gone' || now === undefined) continue
       const isRestarted = now.incarnation !== was.incarnation
       const event = { details: { nodeId, address }, cause: nodeId }
@@ -115,26 +118,26 @@ export class TopologyEvents {
       if (was === undefined || was === now) return
       const former = before.nodes[was.primary]
       if (now.recoveredAt > was.recoveredAt) {
-        if (former !== undefined && this.#isWhole(p, former.incarnation)) this.#resumed++
+        if (former !== undefined && this.#isLossless(p, former.incarnation)) this.#resumed++
         else this.#resets++
       }
-      // A node that has restarted and leads its partitions again took nothing from another.
+      // A restarted node that leads its own partitions again counts as neither a failover nor a move.
       if (now.primary !== was.primary && former?.nodeId === after.nodes[now.primary]?.nodeId) return
       if (now.inSync.includes(self) && !was.inSync.includes(self))
         observer.count('ringcache_moves_total', { kind: 'copy' })
       if (now.primary === was.primary || former === undefined) return
-      // A planned move keeps the former primary in the set for as long as the ring wants it there.
+      // A planned move keeps the former primary in sync if the ring still wants it, so its removal means a failover.
       const isExpelled = !now.inSync.includes(was.primary) && wantedPlacement(after)[p]?.includes(was.primary)
       if (isExpelled || !isStillUp(former, after.nodes[was.primary])) {
         const partitions = (this.#failovers.get(former.nodeId)?.partitions ?? 0) + 1
-        this.#failovers.set(former.nodeId, { partitions, isFresh: true })
+        this.#failovers.set(former.nodeId, { partitions, hasJustChanged: true })
         if (now.primary === self) observer.count('ringcache_takeovers_total')
       } else if (now.primary === self) observer.count('ringcache_moves_total', { kind: 'primary' })
     })
   }
 }
 
-/** Whether the cluster has one node. After a restart, that has a record for each of its processes. */
+/** Whether the cluster has one node. Ids are counted, because a restarted node is listed once per process. */
 export function isAlone({ nodes }: Topology): boolean {
   return new Set(nodes.flatMap(({ nodeId, state }) => (state === 'gone' ? [] : nodeId))).size === 1
 }

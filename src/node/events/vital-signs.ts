@@ -1,6 +1,6 @@
 /**
- * Watches this node four times a second: the lag of its event loop and of its replicas, its contact with the voters, and
- * its memory. Nothing here runs on the hot path.
+ * Watches this node four times a second: the lag of its event loop and of its replicas, its contact with the voters,
+ * and its memory. Nothing here runs on the hot path.
  */
 
 import { alignedMs } from '../../kernel/scheduler.ts'
@@ -11,25 +11,31 @@ import type { NodeContext } from '../node-context.ts'
 import { report } from './report.ts'
 
 export const VITALS_MS = 250
-/** As long as a usual scrape interval, so that a short stall is not missed. */
+/** The metrics show the worst lag of this period. It is a usual scrape interval, so a short stall is not missed. */
 const WORST_OF_MS = 15_000
-/** In checks, not in time: after a stall of its own, a node first gets the chance to ask the voters. */
+/**
+ * The majority is reported as lost after this many checks. Counting checks instead of time gives a node that was itself
+ * stalled the chance to reach the voters first.
+ */
 const LOST_AFTER_CHECKS = 8
-/** Looking at all partitions is the largest part of the work, so only one check of so many does. */
+/** Scanning all partitions is the most expensive part, so it is done only once in this many checks. */
 const SCAN_EVERY = 4
-/** Eviction keeps a full cache around its watermark, which is one event. */
+/**
+ * Memory pressure ends below this share of the watermark at which eviction begins. A full cache hovers around the
+ * watermark, and would otherwise raise events all the time.
+ */
 const RELIEVED_SHARE = 0.9
 
 export class VitalSigns {
   readonly #node: NodeContext
   readonly #loopLag = new LoopLag(WORST_OF_MS)
   readonly #replicationLag = new LoopLag(WORST_OF_MS)
-  /** The end of a log at an earlier check, until all its members have confirmed it. */
-  readonly #marks = new Map<Replica, { sequence: number; epoch: number; atMs: number }>()
+  /** Where each log ended at an earlier check. Until all followers confirm that position, its age is their lag. */
+  readonly #unconfirmedEnds = new Map<Replica, { sequence: number; epoch: number; atMs: number }>()
   #checks = 0
   #dueMs: number | undefined
   #checksWithoutMajority = 0
-  #isPressed = false
+  #hasMemoryPressure = false
 
   constructor(node: NodeContext) {
     this.#node = node
@@ -39,7 +45,7 @@ export class VitalSigns {
     return this.#node.control.hasMajority
   }
 
-  /** In seconds. */
+  /** The worst recent lags, in seconds. */
   get lags(): { readonly eventLoopLag: number; readonly replicationLag: number } {
     const nowMs = this.#node.ports.clock.monotonicMs()
     const seconds = (lag: LoopLag): number => Math.round(lag.recent(nowMs)) / 1000
@@ -63,16 +69,16 @@ export class VitalSigns {
   }
 
   #checkLag(nowMs: number): void {
-    for (const [replica, { sequence, epoch, atMs }] of this.#marks) {
+    for (const [replica, { sequence, epoch, atMs }] of this.#unconfirmedEnds) {
       if (replica.partitionEpoch === epoch && confirmedOf(replica) < sequence)
         this.#replicationLag.note(nowMs - atMs, nowMs)
-      else this.#marks.delete(replica)
+      else this.#unconfirmedEnds.delete(replica)
     }
     if (this.#checks++ % SCAN_EVERY !== 0) return
     for (const replica of this.#node.dataPlane?.replicator.primaries ?? []) {
       const { lastSequence: sequence, partitionEpoch: epoch } = replica
-      if (confirmedOf(replica) < sequence && !this.#marks.has(replica))
-        this.#marks.set(replica, { sequence, epoch, atMs: nowMs })
+      if (confirmedOf(replica) < sequence && !this.#unconfirmedEnds.has(replica))
+        this.#unconfirmedEnds.set(replica, { sequence, epoch, atMs: nowMs })
     }
   }
 
@@ -96,12 +102,12 @@ export class VitalSigns {
   #checkMemory(): void {
     const { memory, options, ports } = this.#node
     const { totalBytes: bytes, highBytes, limitBytes } = memory
-    const isPressed = bytes >= highBytes * (this.#isPressed ? RELIEVED_SHARE : 1)
-    if (isPressed === this.#isPressed) return
-    this.#isPressed = isPressed
+    const hasMemoryPressure = bytes >= highBytes * (this.#hasMemoryPressure ? RELIEVED_SHARE : 1)
+    if (hasMemoryPressure === this.#hasMemoryPressure) return
+    this.#hasMemoryPressure = hasMemoryPressure
     const message = `${options.nodeId} uses ${Math.round((100 * bytes) / limitBytes)} % of memory.limit`
     ports.observer.settle('memory.pressure')
-    report(ports, isPressed ? 'memory.pressure' : 'memory.relieved', {
+    report(ports, hasMemoryPressure ? 'memory.pressure' : 'memory.relieved', {
       message,
       details: { bytes, limitBytes },
     })

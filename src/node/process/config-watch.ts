@@ -1,8 +1,8 @@
 /**
  * Compares this node's cluster.yaml with what the cluster uses, for `cluster check` and for the log.
  *
- * The file is read again for each comparison. A node outlives edits of its file, and with the text of its start it would
- * advise the operator to undo what was just done.
+ * The file is read again for each comparison. It may have been edited since the node started, and a comparison with the
+ * old text would advise the operator to undo a change that was just made.
  */
 
 import type { ClusterConfig } from '../../config/cluster-config.ts'
@@ -22,9 +22,9 @@ const COMPARED = ['groups', 'regions', 'ring', 'security', 'alerts', 'jobs'] as 
 
 export class ConfigWatch {
   readonly #node: NodeContext
-  readonly #started: ClusterConfig
+  readonly #configAtStart: ClusterConfig
   readonly #path: string
-  /** One read at a time, so that a disk that hangs holds one thread only. */
+  /** The running read of the file. Callers share it, so that a disk that hangs blocks only one thread. */
   #reading: Promise<ClusterConfig | undefined> | undefined
   #seen: Topology | undefined
   #logged = new Set<string>()
@@ -32,7 +32,7 @@ export class ConfigWatch {
 
   constructor(node: NodeContext, started: ClusterConfig, path: string) {
     this.#node = node
-    this.#started = started
+    this.#configAtStart = started
     this.#path = path
   }
 
@@ -70,14 +70,14 @@ export class ConfigWatch {
   async #compare(topology: Topology): Promise<Difference[]> {
     const { ports, options } = this.#node
     this.#reading ??= loadClusterConfig(this.#path)
-      // The reason may quote a secret, and the caller may only be a monitor.
+      // The error is dropped, because it may quote a secret and the caller may have only the permission `monitor`.
       .catch(() => undefined)
       .finally(() => {
         this.#reading = undefined
       })
     const config = await within(ports.scheduler, READ_MS_MAX, this.#reading, () => undefined)
     if (config !== undefined)
-      return [...differences(config, topology), ...edits(config, this.#started, options.nodeId)]
+      return [...differences(config, topology), ...edits(config, this.#configAtStart, options.nodeId)]
     const text =
       'cannot be read or has mistakes, so the node could not start again: `ringcache status --config` with that file names them'
     return [{ severity: 'info', text }]

@@ -31,7 +31,10 @@ export function findNode(config: ClusterConfig, nodeId: string): NodeConfig {
   return node
 }
 
-/** How records of snapshots and backups are packed. @throws CacheError CONFIGURATION if there are no usable keys */
+/**
+ * Chooses how the records of snapshots and backups are compressed and encrypted.
+ * @throws CacheError CONFIGURATION if there are no usable keys
+ */
 export async function compressionOf({ encryption }: ClusterConfig, log: Log): Promise<Compression> {
   if (encryption === undefined) return threadedCompression
   const failed = ({ message }: CacheError): void =>
@@ -42,7 +45,7 @@ export async function compressionOf({ encryption }: ClusterConfig, log: Log): Pr
   return withKeys(threadedCompression, new StorageKeys(ring, systemRandom))
 }
 
-/** Undefined: the node keeps no audit log. */
+/** Returns the folder of the audit log, or undefined if the node keeps no audit log. */
 export function auditMedium({ audit }: ClusterConfig, node: NodeConfig, log: Log): AuditFolder | undefined {
   if (audit === undefined) return undefined
   const path = auditFolderOf(audit, node)
@@ -118,7 +121,10 @@ export async function tlsOf(
   )
 }
 
-/** Whether other nodes need the certificate of this one when it connects to them. */
+/**
+ * Whether this node must present its certificate when it connects to other nodes. `later` means that it is alone, and
+ * needs the certificate only once another node joins.
+ */
 function provesToPeers(
   { tls, peers, nodes }: ClusterConfig,
   join: readonly string[] | undefined,

@@ -7,7 +7,7 @@ import type { CalledAdmin } from '../../security/audited-admin.ts'
 import type { VouchedToken } from '../../security/callers.ts'
 import type { Compression } from '../../snapshot/compression.ts'
 import type { AdminRouter } from '../admin/admin-router.ts'
-import type { WholeCheck } from '../events/topology-events.ts'
+import type { LosslessCheck } from '../events/topology-events.ts'
 import type { GatewayClient, GatewayClientOptions } from '../gateway/gateway-client.ts'
 import type { HttpRoute } from '../http/http-route.ts'
 import type { Readiness } from '../readiness.ts'
@@ -15,13 +15,13 @@ import type { ConfigWatch } from './config-watch.ts'
 
 export interface ProcessContext {
   readonly config: ClusterConfig
-  /** Compares the file of `config` with the cluster. Undefined: `config` was given as an object. */
+  /** Compares the file of `config` with the cluster. Undefined if `config` was given as an object. */
   readonly configWatch: ConfigWatch | undefined
   readonly tls: NodeTls | undefined
   /** Compresses the records of snapshots and backups, and encrypts them if the configuration has keys. */
   readonly compression: Compression
   /** Whether a partition has come through the last restart without a loss. */
-  readonly isWhole: WholeCheck
+  readonly isLossless: LosslessCheck
   readonly readiness: Readiness
   /** Modules register their calls of the admin API here. */
   readonly admin: AdminRouter

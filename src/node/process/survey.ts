@@ -1,4 +1,7 @@
-/** The findings that the topology does not show. Nodes are asked for them and files are read, which can take seconds. */
+/**
+ * Gathers the findings of `cluster check` that the topology does not show. It calls other nodes and reads files, which
+ * can take seconds.
+ */
 
 import type { Finding } from '../../control/rebalance/findings.ts'
 import type { Topology } from '../../topology/topology.ts'
