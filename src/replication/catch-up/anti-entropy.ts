@@ -1,7 +1,7 @@
 /**
- * Compares replicas at the same sequence, a few partitions at a time, each about every 30 seconds (docs/internals/replication.md,
- * "Anti-entropy"). A difference is a bug. It is reported, and the replicas that are outvoted leave the in-sync set until their
- * differing buckets are copied again. That may be the primary (R147).
+ * Compares replicas at the same sequence, a few partitions at a time, each about every 30 seconds
+ * (docs/internals/replication.md, "Anti-entropy"). A difference is a bug. It is reported, and the replicas that are
+ * outvoted leave the in-sync set until their differing buckets are copied again. That may be the primary (R147).
  */
 
 import type { PartitionEpoch } from '../../kernel/ids.ts'
@@ -28,7 +28,7 @@ export interface AntiEntropyParts extends NodeState {
 }
 
 /** One comparison of a partition. */
-interface Round {
+interface Comparison {
   readonly partitionEpoch: number
   readonly lastSequence: number
   readonly begunMs: number
@@ -38,15 +38,16 @@ interface Round {
   readonly awaited: Set<NodeIndex>
 }
 
-const AS_PRIMARY = 'equal'
-/** A disputed partition is compared again after this time, and an answer is not awaited for longer. */
+/** The vote of a replica whose digests equal the primary's. */
+const EQUAL_TO_PRIMARY = 'equal'
+/** A partition whose replicas disagree is compared again after this time. It is also the timeout of an answer. */
 const DISPUTED_MS = 1000
 
 const COMPARE_EVERY_MS = 30_000
 
 export class AntiEntropy {
   readonly #parts: AntiEntropyParts
-  readonly #rounds = new WeakMap<Replica, Round>()
+  readonly #comparisons = new WeakMap<Replica, Comparison>()
   #next = 0
 
   constructor(parts: AntiEntropyParts) {
@@ -59,7 +60,7 @@ export class AntiEntropy {
     const count = Math.min(primaries.length, Math.ceil((primaries.length * elapsedMs) / COMPARE_EVERY_MS))
     const dueMs = this.#parts.clock.monotonicMs() - DISPUTED_MS
     const due = new Set(
-      primaries.filter((one) => one.isDisputed && (this.#rounds.get(one)?.begunMs ?? dueMs) <= dueMs),
+      primaries.filter((one) => one.isDisputed && (this.#comparisons.get(one)?.begunMs ?? dueMs) <= dueMs),
     )
     for (let i = 0; i < count; i++) {
       this.#next = (this.#next + 1) % primaries.length
@@ -78,30 +79,30 @@ export class AntiEntropy {
     }
   }
 
-  /** Whether a difference is being decided, or an answer that may show one is on its way. */
+  /** Whether the replicas are known to disagree, or a recent comparison still awaits an answer. */
   isInDoubt(replica: Replica): boolean {
     if (replica.isDisputed) return true
-    const round = this.#rounds.get(replica)
-    if (round?.partitionEpoch !== replica.partitionEpoch || round.awaited.size === 0) return false
-    return this.#parts.clock.monotonicMs() - round.begunMs < DISPUTED_MS
+    const comparison = this.#comparisons.get(replica)
+    if (comparison?.partitionEpoch !== replica.partitionEpoch || comparison.awaited.size === 0) return false
+    return this.#parts.clock.monotonicMs() - comparison.begunMs < DISPUTED_MS
   }
 
   /** The members that the last comparison under this epoch left out, or that could not vote in it. */
   leftOut(replica: Replica): NodeIndex[] {
-    const round = this.#rounds.get(replica)
+    const comparison = this.#comparisons.get(replica)
     const nodes = replica.members.map(({ node }) => node)
-    if (round?.partitionEpoch !== replica.partitionEpoch) return nodes
-    return nodes.filter((node) => !round.votes.has(node) && !round.awaited.has(node))
+    if (comparison?.partitionEpoch !== replica.partitionEpoch) return nodes
+    return nodes.filter((node) => !comparison.votes.has(node) && !comparison.awaited.has(node))
   }
 
   #collect(replica: Replica, compares: Map<LogSender, Compare[]>): void {
     const { partition, partitionEpoch, lastSequence, self } = replica
     const awaited = new Set<NodeIndex>()
-    this.#rounds.set(replica, {
+    this.#comparisons.set(replica, {
       partitionEpoch,
       lastSequence,
       begunMs: this.#parts.clock.monotonicMs(),
-      votes: new Map([[self, AS_PRIMARY]]),
+      votes: new Map([[self, EQUAL_TO_PRIMARY]]),
       awaited,
     })
     if (replica.members.length === 0) replica.isDisputed = false
@@ -133,7 +134,8 @@ export class AntiEntropy {
     const { engine, topology } = this.#parts
     const buckets = differing(compare.digests, engine.digest(partition))
     if (buckets.low === 0 && buckets.high === 0) return { ...name, status: CompareStatus.equal, ...buckets }
-    // Two members may differ from the primary in the same buckets, and still from each other.
+    // Two members may differ from the primary in the same buckets, and still differ from each other. So the vote is the
+    // member's own digest, if all nodes support that.
     const namesDigest = topology.current !== undefined && isSupported(topology.current, 'contentCheck')
     return {
       ...name,
@@ -145,25 +147,27 @@ export class AntiEntropy {
   answered(node: NodeIndex, compared: Compared): void {
     const { partition, partitionEpoch, lastSequence, low, high } = compared
     const replica = this.#parts.replicas.get(partition)
-    const round = replica && this.#rounds.get(replica)
-    const isOfRound = round?.partitionEpoch === partitionEpoch && round.lastSequence === lastSequence
-    if (isOfRound) round.awaited.delete(node)
+    const comparison = replica && this.#comparisons.get(replica)
+    const isCurrent =
+      comparison?.partitionEpoch === partitionEpoch && comparison.lastSequence === lastSequence
+    if (isCurrent) comparison.awaited.delete(node)
     if (compared.status === CompareStatus.elsewhere) return
     if (replica?.partitionEpoch !== partitionEpoch || replica.member(node) === undefined) return
     if (compared.status === CompareStatus.differs) replica.isDisputed = true
-    if (!isOfRound) return
-    round.votes.set(node, compared.status === CompareStatus.equal ? AS_PRIMARY : `${low} ${high}`)
-    // A member that never answers leaves the set, so the wait ends.
-    if (replica.isDisputed && round.votes.size > replica.members.length) this.#decide(replica, round.votes)
+    if (!isCurrent) return
+    comparison.votes.set(node, compared.status === CompareStatus.equal ? EQUAL_TO_PRIMARY : `${low} ${high}`)
+    // The decision needs all votes. A member that never answers is removed from the in-sync set, so the wait ends.
+    if (replica.isDisputed && comparison.votes.size > replica.members.length)
+      this.#decide(replica, comparison.votes)
   }
 
-  #decide(replica: Replica, votes: Round['votes']): void {
+  #decide(replica: Replica, votes: Comparison['votes']): void {
     const wrong = outvoted(votes)
     const { faults, proposals } = this.#parts
     const { partition, self, members } = replica
-    const named = suspects(votes)
-    const kept = named.find((node) => !wrong.includes(node))
-    if (wrong.length > 0) faults.differs(replica, named, 'digests', kept)
+    const suspected = suspects(votes)
+    const kept = suspected.find((node) => !wrong.includes(node))
+    if (wrong.length > 0) faults.differs(replica, suspected, 'digests', kept)
     if (wrong.includes(self)) {
       proposals.removeSilent({
         partition,

@@ -1,9 +1,9 @@
 /**
- * Compares all that the replicas of a partition store, values included, for `cluster verify`. Digests cannot do that: they
- * cover only keys and versions.
+ * Compares all that the replicas of a partition store, values included, for `cluster verify`. Digests cannot do that:
+ * they cover only keys and versions.
  *
- * The primary takes the checksum of a slice of entries, and asks for the same slice in order with the log. So all replicas
- * answer at one position, and writes go on meanwhile. It reports differences and changes nothing.
+ * The primary takes the checksum of a slice of entries, and asks for the same slice in order with the log. So all
+ * replicas answer at one position, and writes go on meanwhile. It reports differences and changes nothing.
  */
 
 import { crc32 } from 'node:zlib'
@@ -22,7 +22,7 @@ export interface ContentCheckParts extends NodeState {
 }
 
 interface Slice {
-  /** 2^32 after the last slice. */
+  /** The hash at which the next slice begins, or 2^32 after the last slice. */
   readonly nextHash: number
   readonly entries: number
   readonly checksum: string
@@ -30,12 +30,12 @@ interface Slice {
 
 export interface ComparedSlice extends Slice {
   readonly replicas: number
-  /** As in `Difference`. */
+  /** The ids of the nodes that differ from the majority, or of all nodes if there is no majority. */
   readonly differing: readonly string[]
 }
 
 export const HASHES: number = 2 ** 32
-/** All replicas must cut the same slice, so these two belong to the protocol. */
+/** All replicas must end a slice at the same entry, so these two limits are part of the protocol. */
 const SLICE_ENTRIES = 1024
 const SLICE_BYTES = 1024 * 1024
 const ANSWER_MS = 2000
@@ -43,7 +43,7 @@ const ANSWER_MS = 2000
 export class ContentCheck {
   readonly #parts: ContentCheckParts
   readonly #w: ByteWriter = new ByteWriter(1024)
-  /** One for each running call of `compare`. */
+  /** The handler of answers for each running call of `compare`, by the number of its question. */
   readonly #questions = new Map<number, (node: NodeIndex, checksum: string) => void>()
   #lastQuestion = 0
 
@@ -51,7 +51,10 @@ export class ContentCheck {
     this.#parts = parts
   }
 
-  /** At the primary. @throws CacheError UNAVAILABLE if a replica is not at its position just now */
+  /**
+   * Compares the slice that begins at `fromHash` on all replicas. It runs at the primary.
+   * @throws CacheError UNAVAILABLE if a replica is not at the primary's log position
+   */
   async compare(partition: number, fromHash: number): Promise<ComparedSlice> {
     const { replicas, shipping, scheduler, faults } = this.#parts
     const replica = replicas.get(partition)
@@ -79,7 +82,7 @@ export class ContentCheck {
     return { ...own, replicas: votes.size, differing }
   }
 
-  /** A follower's answer to its primary. */
+  /** Builds a follower's answer. The checksum is empty if the follower is at another log position. */
   answer(from: NodeIndex, verify: Verify): Uint8Array {
     const { partition, question, fromHash } = verify
     const isThere = this.#parts.replicas.get(partition)?.followsAt(from, verify) === true
@@ -90,7 +93,10 @@ export class ContentCheck {
     this.#questions.get(question)?.(node, checksum)
   }
 
-  /** Entries with one hash stay together, and a sum does not depend on their order. */
+  /**
+   * Computes the checksum of a slice. Replicas may order entries with the same hash differently, so a slice never ends
+   * between them, and the checksums of the entries are added up.
+   */
   #slice(partition: number, fromHash: number): Slice {
     const { engine } = this.#parts
     let entries = 0

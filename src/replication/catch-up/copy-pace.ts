@@ -1,10 +1,9 @@
 /**
- * Limits how much of the event loop copies take while clients are served.
+ * Limits how much of the event loop the copying of partitions takes while clients are served.
  *
- * All copies that only move data share one slice of work and one rest after it. The rest is as long as it takes for the
- * slices to be their *share* of the time. The share follows what clients feel: a rest that ends on time raises it, and
- * one that ends late, because the event loop or the machine is busy, halves it. So does a request that has to wait for
- * another turn of the event loop.
+ * Copies for rebalancing alternate between a slice of work and a rest, all together. The rest is long enough to keep
+ * the work at a given *share* of the time. The share adapts to the load. It rises after a rest that ends on time. It is
+ * halved if the timer fires late, or if a client's request had to wait for another turn of the event loop.
  */
 
 import type { Clock } from '../../kernel/clock.ts'
@@ -19,7 +18,7 @@ const SHARE_STEP = 0.01
 const LATE_MS = 2
 /** A shorter slice counts as this long: its messages cost other processes time too. */
 const SLICE_MIN_MS = 1
-/** Time between two partitions: BEGIN_TIME_MS divided by the share, within these bounds. */
+/** The pause between the starts of two partition copies is BEGIN_TIME_MS divided by the share, within these bounds. */
 const BEGIN_TIME_MS = 4
 const BEGIN_MIN_MS = 50
 const BEGIN_MAX_MS = 200
@@ -27,24 +26,24 @@ const BEGIN_MAX_MS = 200
 export class CopyPace {
   readonly #clock: Clock
   readonly #scheduler: Scheduler
-  /** How often requests had to wait so far. */
+  /** Returns how often client requests have had to wait so far. */
   readonly #waits: () => number
-  readonly #goOn: () => void
+  readonly #resume: () => void
   #rest: Timer | undefined
   #share = SHARE_MIN
   #seenWaits = 0
-  /** Until another partition may begin. */
+  /** While this timer runs, no further partition copy may begin. */
   #pause: Timer | undefined
 
-  /** @param goOn called when a rest ends, and when another partition may begin */
-  constructor(clock: Clock, scheduler: Scheduler, waits: () => number, goOn: () => void) {
+  /** @param resume called when a rest ends, and when the next partition copy may begin */
+  constructor(clock: Clock, scheduler: Scheduler, waits: () => number, resume: () => void) {
     this.#clock = clock
     this.#scheduler = scheduler
     this.#waits = waits
-    this.#goOn = goOn
+    this.#resume = resume
   }
 
-  /** Whether nothing may be sent until `goOn`. */
+  /** Whether nothing may be sent until `resume`. */
   get isResting(): boolean {
     return this.#rest !== undefined
   }
@@ -54,18 +53,20 @@ export class CopyPace {
     return this.#share
   }
 
-  /** Whether another partition may begin. Each costs topology changes, whatever its size. */
+  /**
+   * Whether the next partition copy may begin. Copies are spaced out, because even a small one causes topology changes.
+   */
   get mayBegin(): boolean {
     return this.#pause === undefined
   }
 
-  /** A partition begins. */
+  /** Records that a partition copy has begun, and starts the pause before the next. */
   begun(): void {
     const waitMs = Math.min(BEGIN_MAX_MS, Math.max(BEGIN_MIN_MS, BEGIN_TIME_MS / this.#share))
     this.#pause?.cancel()
     this.#pause = this.#scheduler.after(waitMs, () => {
       this.#pause = undefined
-      this.#goOn()
+      this.#resume()
     })
   }
 
@@ -77,7 +78,7 @@ export class CopyPace {
     this.#rest = this.#scheduler.after(restMs, () => {
       this.#rest = undefined
       this.#adapt(this.#clock.monotonicMs() - dueMs)
-      this.#goOn()
+      this.#resume()
     })
   }
 

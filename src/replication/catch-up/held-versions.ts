@@ -1,18 +1,19 @@
 /**
- * Entries that a learner lists for the buckets that differ: hashes in ascending order, each with the version of the
- * only entry that has it. A version is assigned once, so an entry with the same hash and version is identical (R43).
+ * The entries that a learner already holds in the hash buckets that differ from the primary's. They are listed by
+ * ascending hash, each with its version. A version is assigned once, so an entry of the primary with the same hash and
+ * version is identical, and need not be sent (R43).
  *
- * Two entries with one hash may have the same version, if one batch wrote them. So neither node lists such entries, nor
- * keeps a listed one where it holds two.
+ * Two entries with one hash may have the same version, if one batch wrote them. So entries that share a hash at either
+ * node are always sent in full.
  *
  * Takes 16 bytes per entry, for at most HELD_VERSIONS_MAX entries.
  */
 
 import { CacheError } from '../../kernel/errors.ts'
 
-/** Entries that a learner lists in one attempt. All entries after them are sent in full. */
+/** The most entries that a learner lists in one sync attempt. All further entries are sent in full. */
 export const HELD_VERSIONS_MAX = 32_768
-/** A learner that lists fewer entries has little work with any range. */
+/** With fewer listed entries, `hashesPerEntry` is infinite: the learner holds too little to need smaller ranges. */
 const SAMPLE_MIN = 512
 
 export class HeldVersions {
@@ -45,7 +46,7 @@ export class HeldVersions {
     return this.#find(hash) >= 0
   }
 
-  /** The mean distance between the hashes of the learner's entries, also of those beyond the end of the list. */
+  /** The mean distance between the listed hashes. It estimates how many entries the learner holds in any hash range. */
   get hashesPerEntry(): number {
     if (this.size < SAMPLE_MIN) return Number.POSITIVE_INFINITY
     return ((this.#hashes[this.size - 1] as number) - (this.#hashes[0] as number)) / (this.size - 1)

@@ -2,9 +2,11 @@
  * Cuts the entries that a learner lacks into ranges of hashes that fit a frame. A range contains all entries in it at
  * the moment of the cut.
  *
- * Entries with the same hash stay together, since a range cannot separate them. Entries that the learner listed with
- * the same version are only named (R43) and count with the size of the name. Large values are sent before, on another
- * stream. So a range that is not staged yet ends where its large values exceed a limit.
+ * Entries with the same hash stay together, since a range cannot separate them. If the learner has listed an entry with
+ * the same version, the entry is only *named*: just its hash and version are sent (R43).
+ *
+ * Large values are *staged*: sent ahead of their range, on another stream. So a range that is not staged yet also ends
+ * where its large values exceed a limit.
  */
 
 import type { Engine, EntryIndex, LargeValue } from '../../engine/engine.ts'
@@ -20,10 +22,10 @@ const RANGE_BYTES_MAX = 768 * 1024
 const LISTED_BYTES = 16
 const HASHES = 2 ** 32
 
-/** Where a range that is not staged ends. */
+/** The size limits of a range whose large values have not been staged yet. */
 export interface RangeSize {
   readonly rangeBytes: number
-  /** Its last large value may exceed this. */
+  /** The limit for all large values of the range. The last value may exceed it. */
   readonly largeBytes: number
 }
 
@@ -35,7 +37,7 @@ export class RangeCutter {
   /** Entries of the last cut that the learner already holds. */
   readonly #held = new Set<EntryIndex>()
 
-  /** @param keepsByVersion false as a test switch: listed entries are named whatever their version */
+  /** @param keepsByVersion false only in tests that break R43: listed entries are then named whatever their version */
   constructor(engine: Engine, keepsByVersion: boolean) {
     this.#engine = engine
     this.#keepsByVersion = keepsByVersion
@@ -94,7 +96,7 @@ export class RangeCutter {
     return { toHash: Math.min(lastHash, HASHES - 1), large }
   }
 
-  /** The entries of the last cut. */
+  /** The number of entries in the last cut. */
   get count(): number {
     return this.#entries.length
   }
@@ -110,7 +112,9 @@ export class RangeCutter {
   }
 
   /**
-   * Writes the entries of the last cut. @param stageOf stage of a large value; without one the entry is marked as kept
+   * Writes the entries of the last cut.
+   * @param stageOf returns the id under which a large value was staged. If there is none, the value arrives with the
+   * log, and the range only tells the learner to keep that entry.
    */
   write(w: ByteWriter, stageOf: (value: LargeValue) => number | undefined): void {
     const engine = this.#engine

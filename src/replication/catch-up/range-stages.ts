@@ -1,8 +1,9 @@
 /**
- * Stages the large values of the ranges for one learner: they are sent before their range and held until it is applied.
+ * A partition is copied to a learner in ranges of hashes. This class *stages* the large values of those ranges: each is
+ * sent ahead of its range under a stage id, and held until the range is applied.
  *
- * At most one range waits for its values. Each stage ends exactly once: with its range if that is abandoned, when the
- * learner has applied the range, or with all others when the attempt ends.
+ * At most one range waits for its values. Each stage ends exactly once: when its range is abandoned, when the learner
+ * has applied the range, or when the sync attempt ends.
  */
 
 import type { LargeValue } from '../../engine/engine.ts'
@@ -14,7 +15,7 @@ import type { LargeValueSender } from '../large-values/large-value-sender.ts'
 interface StagedRange {
   readonly toHash: number
   readonly stages: Map<LargeValue, number>
-  /** Values that are not sent, since the learner listed their entries. */
+  /** Values that are not sent, since the learner reported that it already holds their entries. */
   readonly listed: ReadonlySet<LargeValue>
   waitingBytes: number
   failed: boolean
@@ -26,7 +27,7 @@ export class RangeStages {
   /** Stages of ranges that were sent and not yet applied, by range number. */
   readonly #sent = new Map<number, readonly number[]>()
   #range: StagedRange | undefined
-  /** Streams to the learner that had ended when the range was begun. */
+  /** The count of lost streams to the learner when the range began. If it has risen, values may have been lost. */
   #lostStreams = 0
 
   constructor(outbox: LargeValueSender, node: NodeIndex) {
@@ -55,7 +56,7 @@ export class RangeStages {
     return this.#range?.waitingBytes ?? 0
   }
 
-  /** The part of them that has not left this node. */
+  /** The part of `waitingBytes` that has not left this node. */
   get unsentBytes(): number {
     let bytes = 0
     for (const stageId of this.#range?.stages.values() ?? [])
@@ -64,8 +65,8 @@ export class RangeStages {
   }
 
   /**
-   * Whether a value of the next range must be staged first. Once a range is staged, that is so only if a listed entry has
-   * got another version. Any other new value comes with the log.
+   * Whether a value of the next range must be staged first. After `begin`, that is true only for a `listed` value whose
+   * entry has since got another version. Any other new value reaches the learner with the log.
    */
   lacks(value: LargeValue): boolean {
     const range = this.#range
@@ -73,9 +74,9 @@ export class RangeStages {
   }
 
   /**
-   * Starts to send the large values of a range, instead of those of the range that waited.
-   * @param listed values of entries that the range only names
-   * @param settled called when one of them has arrived or failed
+   * Starts to send the large values of a range. A range that was still waiting is abandoned.
+   * @param listed values that the learner already holds
+   * @param settled called each time a value of `large` has arrived or failed
    */
   begin(
     toHash: number,
@@ -87,7 +88,7 @@ export class RangeStages {
     const range: StagedRange = { toHash, stages: new Map(), listed, waitingBytes: 0, failed: false }
     this.#range = range
     this.#lostStreams = this.#outbox.lostStreams(this.#node)
-    // An entry and its pending record share one value.
+    // The set removes duplicates: an entry and its pending write-behind record share one value.
     for (const value of new Set(large)) {
       if (range.failed) continue
       range.waitingBytes += value.totalBytes

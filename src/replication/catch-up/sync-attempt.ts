@@ -1,6 +1,6 @@
 /**
- * One attempt to copy a partition to a learner, on one stream and under one epoch. It only moves forward. After any
- * disturbance it is dropped whole, and the next attempt finds out from the learner what is left to do (R145).
+ * One attempt to copy a partition to a learner, on one stream and under one epoch. After any failure the attempt is
+ * discarded, and the next attempt finds out from the learner what is left to do (R145).
  *
  * ```
  * beginning ─► ids ─► walking ─► ending
@@ -11,8 +11,9 @@
  * beginning of the attempt, ranges need not track later changes. Entries that the learner listed with the same version
  * are only named (R43).
  *
- * Large values are staged on the bulk stream first; a range is sent once the learner holds those it refers to. A large
- * value that was stored since reaches the learner with the log, so its entry is only marked as kept.
+ * Large values are staged: they are sent first, on the bulk stream, and their range follows once the learner holds
+ * them. A large value that was stored in between reaches the learner with the log, so the range only tells the learner
+ * to keep that entry.
  */
 
 import type { ByteWriter } from '../../kernel/bytes.ts'
@@ -35,11 +36,11 @@ export interface SyncAttemptParts extends NodeState {
   readonly w: ByteWriter
   /** Counts the bytes of frames and of large values. */
   spent(bytes: number): void
-  /** A large value has arrived or failed. */
+  /** Schedules the next step. It is called when a large value has arrived or failed. */
   wake(): void
 }
 
-/** What the other attempts leave for the next step. With `rangeBytes` of 0, no range may be sent. */
+/** The limits for the next step, given what all attempts have in flight. If `rangeBytes` is 0, no range may be sent. */
 export interface Room extends RangeSize {
   readonly mayStage: boolean
 }
@@ -50,15 +51,18 @@ type Phase =
 
 const HASHES = 2 ** 32
 const BUCKET_HASHES = HASHES / 64
-/** Unacknowledged bytes of ranges. */
+/** The limit of unacknowledged range bytes per attempt. */
 const WINDOW_BYTES = 1024 * 1024
 /**
- * The learner looks at all its entries in a range, even if the range is empty. So a range ends after about this many of
- * them, and each counts towards the windows.
+ * The learner visits all its own entries in a range, even if the primary sends none. So a range ends after about this
+ * many of the learner's entries, and each of them counts as HELD_BYTES in flight.
  */
 const HELD_PER_RANGE = 2048
 const HELD_BYTES = 64
-/** The log waits behind the ranges that a learner has yet to apply. A small entry takes it about as long as this many bytes. */
+/**
+ * Each sent entry counts as at least this many bytes in flight, which reflects the time to apply it. Otherwise ranges
+ * of small entries would delay the log records that are queued behind them.
+ */
 const ENTRY_BYTES_MIN = 1024
 
 export class SyncAttempt {
@@ -130,8 +134,8 @@ export class SyncAttempt {
   }
 
   /**
-   * For how long it has waited for the learner in vain. A large value that moves is progress, however slowly, and the
-   * limits of this node are not held against the learner. To be called regularly.
+   * How long the attempt has waited for the learner without progress. Sending any part of a large value is progress,
+   * and waiting for this node's own limits does not count. Call it regularly.
    */
   stuckMs(nowMs: number, isReachable: boolean): number {
     const { unsentBytes, waitingBytes } = this.stages
@@ -142,7 +146,7 @@ export class SyncAttempt {
     return nowMs - this.#progressMs
   }
 
-  /** @returns about the bytes sent; 0 if there is nothing to do now */
+  /** Sends the next part of the copy. @returns roughly the bytes sent, or 0 if there is nothing to do now */
   step(room: Room): number {
     const phase = this.#phase
     if (phase.kind === 'ids') return this.#sendIds(phase.sessions)
@@ -229,7 +233,7 @@ export class SyncAttempt {
     return length
   }
 
-  /** The first hash from `hash` on in such a bucket; 2^32 if there is none. */
+  /** The first hash from `hash` on whose bucket is of the `wanted` kind, or 2^32 if there is none. */
   #firstFrom(hash: number, wanted: 'differing' | 'equal'): number {
     let at = hash
     while (at < HASHES) {

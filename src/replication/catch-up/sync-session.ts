@@ -2,13 +2,13 @@
  * State of one learner's sync session at the primary. sync-source.ts drives it.
  *
  * ```
- * queued ─► copying ─► whole ─► promoting
- *   ▲__________│_________│
+ * queued ─► copying ─► caught-up ─► promoting
+ *   ▲__________│___________│
  * ```
  *
  * All state of a copy belongs to its attempt, and ends with the phase `copying` (R145). No attempt begins from
  * `promoting`: while the outcome of that proposal is unknown, the learner may become a member at any moment, so it must
- * stay whole (R44). A new epoch of the partition voids the proposal.
+ * stay caught up (R44). A new epoch of the partition voids the proposal.
  */
 
 import type { NodeIndex } from '../../topology/topology.ts'
@@ -18,7 +18,7 @@ import type { SyncAttempt } from './sync-attempt.ts'
 export type SyncPhase =
   | { readonly kind: 'queued'; readonly notBeforeMs: number }
   | { readonly kind: 'copying'; readonly attempt: SyncAttempt }
-  | { readonly kind: 'whole' }
+  | { readonly kind: 'caught-up' }
   | { readonly kind: 'promoting'; readonly sinceMs: number; readonly partitionEpoch: number }
 
 export class SyncSession {
@@ -26,10 +26,13 @@ export class SyncSession {
   readonly learner: FollowerProgress
   readonly #termEpoch: number
   #phase: SyncPhase = { kind: 'queued', notBeforeMs: 0 }
-  /** Whether the learner has begun an attempt, so that its position is one in this primary's log. */
+  /** Whether the learner has begun an attempt. Only then does its log position refer to this primary's log. */
   isOnLog = false
-  /** When an attempt first spoiled the learner's earlier copy. Undefined before that, and once it is whole. */
-  spoiledMs: number | undefined
+  /**
+   * When an attempt first began to overwrite the learner's earlier copy. Undefined before that, and once it is caught
+   * up.
+   */
+  overwritingSinceMs: number | undefined
   failures = 0
 
   constructor(replica: Replica, learner: FollowerProgress) {

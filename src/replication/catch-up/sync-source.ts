@@ -2,7 +2,10 @@
  * Synchronizes learners: the primary's side of sync sessions (docs/internals/replication.md, "Learners").
  *
  * It decides when each session makes an attempt (sync-attempt.ts), shares time and bandwidth among the attempts, and
- * proposes whole learners for promotion.
+ * proposes caught-up learners for promotion to the in-sync set.
+ *
+ * A copy of a partition that is already fully replicated only moves data. While clients are served, such copies are
+ * *throttled* (copy-pace.ts).
  *
  * Limits: `sessionsMax` concurrent attempts; NODE_WINDOW_BYTES per learner; one slice of work per event-loop turn.
  */
@@ -38,7 +41,7 @@ import { SyncSession } from './sync-session.ts'
 export interface SyncSourceParts extends NodeState {
   readonly largeValues: LargeValueSender
   readonly proposals: ChangeBatcher
-  /** Concurrent sessions. */
+  /** The most sessions that copy at the same time. */
   readonly sessionsMax: number
   /** Shows whether clients are being served. */
   readonly pace: BulkPace
@@ -47,49 +50,58 @@ export interface SyncSourceParts extends NodeState {
 }
 
 /**
- * Bytes of ranges, and of large values, on their way to one node. More would delay the log on a slow link, and would all be
- * lost with a connection.
+ * The limit of range bytes in flight to one node, and separately of large values. More would delay the log on a slow
+ * link, and would all be lost with a connection.
  */
 const NODE_WINDOW_BYTES = 4 * 1024 * 1024
-/** The window for large values is halved when an attempt loses some, and grows by this with each range that brings some. */
+/**
+ * The window for large values grows by this step with each applied range that had large values. It is halved when an
+ * attempt fails while it sends them.
+ */
 const LARGE_WINDOW_STEP = 64 * 1024
-/** How long a learner whose attempts fail makes the others of a lone primary wait. */
-const TURN_MS = 30_000
-/** Limits slices of large entries, which cost little per byte. SLICE_MS limits those of small ones. */
+/**
+ * A primary without followers copies to one learner at a time. A learner whose attempts fail blocks the others this
+ * long.
+ */
+const LEARNER_SLOT_MS = 30_000
+/** A slice of work ends at either limit. Large entries reach the byte limit first, and small entries the time limit. */
 const SLICE_BYTES = 256 * 1024
 const SLICE_MS = 2
-/** Size of a range, and unacknowledged bytes of all ranges, of copies that only move data while clients are served. */
-const SHARED_RANGE_BYTES = 32 * 1024
-const SHARED_WINDOW_BYTES = 256 * 1024
-/** Sessions of such copies that one slice serves. */
+/** The limits of throttled copies: the size of a range, and the unacknowledged bytes of all ranges. */
+const THROTTLED_RANGE_BYTES = 32 * 1024
+const THROTTLED_WINDOW_BYTES = 256 * 1024
+/** The most throttled sessions that one slice serves. */
 const MOVES_PER_SLICE = 2
 /** An attempt that waits this long for its learner is dropped. */
 const STUCK_MS = 5000
 const RETRY: Backoff = { firstMs: 200, maxMs: 1000 }
 /** A node that answered `busy` is asked again after this time. */
 const BUSY_MS = 40
-/** What failed attempts have sent to a node in vain delays its next ones, so that it averages no more than this (R152). */
+/**
+ * After a failed attempt, the next attempts to that node are delayed so that wasted traffic stays below this rate
+ * (R152).
+ */
 const LOST_BYTES_PER_MS = 4096
-/** What counts as sent of large values that were refused. */
+/** The wasted traffic that is assumed when a learner has refused large values. */
 const REFUSED_BYTES = 1024 * 1024
 
 export class SyncSource {
   readonly #parts: SyncSourceParts
   readonly #attemptParts: SyncAttemptParts
-  /** A rule that tests can break. */
+  /** False only in tests that break a safety rule. */
   readonly #promotesOnlyCaughtUp: boolean
   readonly #sessions = new Map<FollowerProgress, SyncSession>()
   readonly #listed: ListedEntry = { hash: 0, versionEpoch: 0, sequence: 0 }
   /** Nodes that answered `busy` or failed, with the time until which they are not asked again. */
   readonly #busyUntilMs = new Map<NodeIndex, number>()
-  /** Where it is less than NODE_WINDOW_BYTES. */
+  /** The limit of large-value bytes in flight to each node. Nodes without an entry have NODE_WINDOW_BYTES. */
   readonly #largeWindows = new Map<NodeIndex, number>()
   readonly #copyPace: CopyPace
   #attempts = 0
   #pumpDue = false
   #retryTimer: Timer | undefined
   #closed = false
-  /** Sessions that ended with a whole learner. */
+  /** The number of sessions that ended with a caught-up learner. */
   completed = 0
   sentBytes = 0
 
@@ -127,16 +139,17 @@ export class SyncSource {
     if (phase.kind === 'copying') this.#queue(session, 0)
     // A proposal is void under another epoch than its own: the learner must be proposed again.
     if (phase.kind === 'promoting' && phase.partitionEpoch !== replica.partitionEpoch)
-      session.enter({ kind: 'whole' })
-    // Also before another attempt: with the records that it missed, the buckets that it already has stay equal.
+      session.enter({ kind: 'caught-up' })
+    // The learner gets the records that it missed even if another attempt follows. That keeps its finished buckets
+    // equal to the primary's, so they are not copied again.
     if (session.isOnLog && position.lastSequence <= replica.lastSequence)
       this.#parts.shipping.peer(learner.node)?.follow(replica, learner, position.lastSequence)
-    else this.#again(session, 'it lost its position in the log')
+    else this.#retry(session, 'it lost its position in the log')
     this.#pumpSoon()
   }
 
   /**
-   * SYNC_HELD: what the learner holds of buckets that differ.
+   * Handles SYNC_HELD, in which the learner lists its entries in the hash buckets that differ.
    * @throws CacheError PROTOCOL_ERROR when it is malformed.
    */
   listed(node: NodeIndex, body: Uint8Array): void {
@@ -172,24 +185,24 @@ export class SyncSource {
         break
       case SyncStatus.differs:
         this.#parts.faults.differs(session.replica, [node], 'copy')
-        this.#again(session, 'its copy differs')
+        this.#retry(session, 'its copy differs')
         break
       case SyncStatus.caughtUp:
         if (attempt.phase !== 'ending') return
-        session.enter({ kind: 'whole' })
-        session.spoiledMs = undefined
+        session.enter({ kind: 'caught-up' })
+        session.overwritingSinceMs = undefined
         session.failures = 0
         this.completed++
         this.#promote(session, nowMs)
         break
       case SyncStatus.busy:
-        // Other nodes are synchronizing it in other partitions. This is no failure, so the retry delay does not grow.
-        if (!session.isOnLog) session.spoiledMs = undefined
+        // The learner is busy receiving other partitions. This is no failure, so the retry delay does not grow.
+        if (!session.isOnLog) session.overwritingSinceMs = undefined
         this.#queue(session, BUSY_MS)
         this.#busyUntilMs.set(node, Math.max(nowMs + BUSY_MS, this.#busyUntilMs.get(node) ?? 0))
         break
       default:
-        this.#again(session, 'it could not continue')
+        this.#retry(session, 'it could not continue')
     }
     this.#pumpSoon()
   }
@@ -198,7 +211,7 @@ export class SyncSource {
   broken(learner: FollowerProgress, why: string): void {
     const session = this.#sessions.get(learner)
     learner.state = 'probing'
-    if (session !== undefined) this.#again(session, why)
+    if (session !== undefined) this.#retry(session, why)
   }
 
   /** To be called every quarter of a second. */
@@ -206,9 +219,10 @@ export class SyncSource {
     this.#forgetGone()
     const nowMs = this.#parts.clock.monotonicMs()
     for (const session of this.#sessions.values()) {
-      if (session.phase.kind === 'whole' || session.phase.kind === 'promoting') this.#promote(session, nowMs)
+      if (session.phase.kind === 'caught-up' || session.phase.kind === 'promoting')
+        this.#promote(session, nowMs)
       if ((session.attempt?.stuckMs(nowMs, this.#isReachable(session)) ?? 0) > STUCK_MS)
-        this.#again(session, 'it got stuck')
+        this.#retry(session, 'it got stuck')
     }
     this.#pumpSoon()
   }
@@ -236,7 +250,7 @@ export class SyncSource {
   }
 
   /** Schedules another attempt, unless the learner may have been promoted (R44). */
-  #again(session: SyncSession, why: string): void {
+  #retry(session: SyncSession, why: string): void {
     const { kind } = session.phase
     if (kind === 'promoting' && this.#promotesOnlyCaughtUp) return
     if (kind === 'queued') return
@@ -265,7 +279,7 @@ export class SyncSource {
 
   #promote(session: SyncSession, nowMs: number): void {
     const { replica, node } = session
-    // With unsettled sets the commit would have no effect.
+    // The topology ignores a promotion until the partition's earlier in-sync sets are settled.
     if (replica.settleSequence !== Number.POSITIVE_INFINITY) return
     if (this.#parts.antiEntropy.isInDoubt(replica)) return
     if (session.phase.kind === 'promoting' && nowMs - session.phase.sinceMs < PROPOSE_AGAIN_MS) return
@@ -300,22 +314,22 @@ export class SyncSource {
     const isShared = pace.isShared
     for (const session of this.#sessions.values()) {
       const { phase } = session
-      const rests = isShared && this.#parts.topology.hasAllCopies(session.replica.partition)
-      if (rests && movesLeft === 0) continue
+      const isThrottled = isShared && this.#parts.topology.hasAllCopies(session.replica.partition)
+      if (isThrottled && movesLeft === 0) continue
       let didWork = false
-      const mayBegin = active < sessionsMax && (!rests || this.#copyPace.mayBegin)
+      const mayBegin = active < sessionsMax && (!isThrottled || this.#copyPace.mayBegin)
       if (phase.kind === 'queued' && mayBegin && nowMs >= this.#dueMs(session)) {
         didWork = this.#begin(session, nowMs)
         if (didWork) active++
-        if (didWork && rests) this.#copyPace.begun()
+        if (didWork && isThrottled) this.#copyPace.begun()
       }
       while (left > 0 && clock.monotonicMs() - nowMs < SLICE_MS) {
-        const bytes = this.#step(session, rests)
+        const bytes = this.#step(session, isThrottled)
         if (bytes === 0) break
         left -= bytes
         didWork = true
       }
-      if (didWork && rests) movesLeft--
+      if (didWork && isThrottled) movesLeft--
       if (left <= 0 || clock.monotonicMs() - nowMs >= SLICE_MS) {
         more = true
         break
@@ -349,11 +363,11 @@ export class SyncSource {
   #begin(session: SyncSession, nowMs: number): boolean {
     const { replica, learner, node } = session
     const peer = this.#parts.shipping.peer(node)
-    // A copy would add a vote for content that may be wrong (R147).
+    // While the replicas disagree, a new copy would add a vote for content that may be wrong (R147).
     if (peer?.linked !== true || replica.isDisputed) return false
-    if (session.spoiledMs === undefined) {
-      if (this.#isQueued(replica, nowMs)) return false
-      session.spoiledMs = nowMs
+    if (session.overwritingSinceMs === undefined) {
+      if (this.#waitsForOtherLearner(replica, nowMs)) return false
+      session.overwritingSinceMs = nowMs
       this.#parts.antiEntropy.compare([replica])
     }
     // All records ordered so far are sent first: the learner follows the log from here.
@@ -366,13 +380,17 @@ export class SyncSource {
     return true
   }
 
-  /** Beside a lone primary, one learner must keep its earlier copy until another is whole (R148). */
-  #isQueued({ members, learners }: Replica, nowMs: number): boolean {
+  /**
+   * Whether a session must wait for another learner of the partition. A primary without followers copies to one learner
+   * at a time, so that another learner still has its complete earlier copy if the primary dies (R148).
+   */
+  #waitsForOtherLearner({ members, learners }: Replica, nowMs: number): boolean {
     if (members.length > 0) return false
     return learners.some((learner) => {
       const other = this.#sessions.get(learner)
       return (
-        other?.spoiledMs !== undefined && (other.attempt !== undefined || nowMs - other.spoiledMs < TURN_MS)
+        other?.overwritingSinceMs !== undefined &&
+        (other.attempt !== undefined || nowMs - other.overwritingSinceMs < LEARNER_SLOT_MS)
       )
     })
   }
@@ -383,18 +401,18 @@ export class SyncSource {
   }
 
   /**
-   * @param rests whether clients come first
+   * @param isThrottled whether the smaller limits of throttled copies apply
    * @returns bytes sent; 0 if there is nothing to do now
    */
-  #step(session: SyncSession, rests: boolean): number {
+  #step(session: SyncSession, isThrottled: boolean): number {
     const { attempt } = session
     if (attempt === undefined || !this.#isReachable(session)) return 0
-    if (!attempt.stages.hasFailed) return attempt.step(this.#roomFor(session.node, rests))
-    this.#again(session, 'a large value could not be sent to it')
+    if (!attempt.stages.hasFailed) return attempt.step(this.#roomFor(session.node, isThrottled))
+    this.#retry(session, 'a large value could not be sent to it')
     return 0
   }
 
-  #roomFor(learner: NodeIndex, rests: boolean): Room {
+  #roomFor(learner: NodeIndex, isThrottled: boolean): Room {
     let allBytes = 0
     let rangeBytes = 0
     let largeBytes = 0
@@ -405,11 +423,11 @@ export class SyncSource {
       rangeBytes += attempt.inFlightBytes
       largeBytes += attempt.stages.waitingBytes
     }
-    const isFull = rangeBytes >= NODE_WINDOW_BYTES || (rests && allBytes >= SHARED_WINDOW_BYTES)
+    const isFull = rangeBytes >= NODE_WINDOW_BYTES || (isThrottled && allBytes >= THROTTLED_WINDOW_BYTES)
     const { largeValues } = this.#parts
     const window = this.#largeWindow(learner)
     return {
-      rangeBytes: isFull ? 0 : rests ? SHARED_RANGE_BYTES : REQUEST_FRAME_BYTES_TARGET,
+      rangeBytes: isFull ? 0 : isThrottled ? THROTTLED_RANGE_BYTES : REQUEST_FRAME_BYTES_TARGET,
       largeBytes: Math.min(window / 2, largeValues.bytesMax / 8),
       mayStage: largeBytes < window && largeValues.isHalfEmpty,
     }

@@ -1,15 +1,16 @@
 /**
  * Receives sync sessions: the learner's side (docs/internals/replication.md, "Learners").
  *
- * Earlier data is unverified. Buckets whose digest equals the primary's are verified at once. Of the others the learner
- * lists its entries by hash and version, and each range replaces what it holds there (R42). A listed entry stays only
- * if the range names it with the same version (R43).
+ * The data that the learner had before is unverified. Hash buckets whose digest equals the primary's are verified at
+ * once. For the other buckets the learner lists its entries by hash and version. The primary then sends ranges of
+ * hashes, each of which replaces what the learner holds there (R42). A listed entry stays only if the range names it
+ * with the same version (R43).
  *
- * The log arrives on the same stream from the beginning of the session. Its effects are absolute and all of them are
- * applied. So they may meet entries that are still to be replaced, and a range may be ahead of the log.
+ * The log arrives on the same stream from the beginning of the session. Its records hold results, not operations, so
+ * all of them can be applied, even to entries that are still to be replaced or that are ahead of the log.
  *
- * Limits: `sessionsMax` concurrent sessions; one frame per range; HELD_VERSIONS_MAX listed entries, all in the
- * event-loop turn in which the session begins.
+ * Limits: `sessionsMax` concurrent sessions; one frame per range; HELD_VERSIONS_MAX listed entries per attempt, and
+ * about LISTED_PER_TURN per event-loop turn.
  */
 
 import { type Engine, type EntryIndex, HASH_END, TagInvalidations } from '../../engine/engine.ts'
@@ -47,7 +48,7 @@ export interface SyncTargetParts extends NodeState {
   readonly applier: Applier
   readonly spares: SpareCopies
   readonly largeValues: LargeValueReceiver
-  /** Partitions in which this node catches up at one time. */
+  /** The most partitions that this node receives at the same time. */
   readonly sessionsMax: number
   readonly receivers: ReadonlyMap<NodeIndex, LogReceiver>
 }
@@ -58,27 +59,27 @@ const LISTED_PER_TURN = 2048
 
 export class SyncTarget {
   readonly #parts: SyncTargetParts
-  /** Rules that tests can break. */
-  readonly #forgets: boolean
+  // The next four fields are false only in tests that break a safety rule.
+  readonly #forgetsEarlierLog: boolean
   readonly #replacesUnverified: boolean
   readonly #checksSession: boolean
   readonly #keepsByVersion: boolean
   readonly #reader: ByteReader = new ByteReader(new Uint8Array(0))
   readonly #w: ByteWriter = new ByteWriter(4096)
   readonly #listed: ListedEntry = { hash: 0, versionEpoch: 0, sequence: 0 }
-  /** Lists that need further turns, oldest first. */
+  /** The unfinished runs of `#list`, oldest first. The oldest advances by one step in each event-loop turn. */
   readonly #lists: Iterator<void>[] = []
 
   constructor(parts: SyncTargetParts) {
     this.#parts = parts
     const { brokenRules } = parts
-    this.#forgets = keeps(brokenRules, 'learner-forgets')
+    this.#forgetsEarlierLog = keeps(brokenRules, 'learner-forgets')
     this.#replacesUnverified = keeps(brokenRules, 'unverified-replaced')
     this.#checksSession = keeps(brokenRules, 'learner-session')
     this.#keepsByVersion = keeps(brokenRules, 'listed-by-version')
   }
 
-  /** @throws CacheError PROTOCOL_ERROR when it is malformed. */
+  /** Handles SYNC_BEGIN, which starts an attempt. @throws CacheError PROTOCOL_ERROR if the frame is malformed */
   begin(from: NodeIndex, body: Uint8Array): void {
     const r = this.#reader.reset(body, 1)
     const name = readSyncName(r)
@@ -94,14 +95,14 @@ export class SyncTarget {
       this.#answer(from, name, SyncStatus.broken)
       return
     }
-    if (learner.phase.kind !== 'syncing' && this.#syncing() >= this.#parts.sessionsMax) {
+    if (learner.phase.kind !== 'syncing' && this.#syncingCount() >= this.#parts.sessionsMax) {
       this.#answer(from, name, SyncStatus.busy)
       return
     }
     if (replica.lastEpoch < begin.termEpoch && replica.lastSequence > begin.termSequence)
       this.#parts.faults.rolledBack(replica, replica.lastSequence - begin.termSequence)
     this.#parts.spares.spoil(replica.partition)
-    if (this.#forgets) {
+    if (this.#forgetsEarlierLog) {
       replica.restart(begin.lastEpoch, begin.lastSequence)
       learner.hasEarlierIds = true
     }
@@ -116,12 +117,15 @@ export class SyncTarget {
     if (this.#lists.push(this.#list(from, name, low, high)) === 1) this.#listSome()
   }
 
-  /** @throws CacheError PROTOCOL_ERROR when it is malformed. */
+  /**
+   * Handles SYNC_IDS, which brings the stored results for retried writes.
+   * @throws CacheError PROTOCOL_ERROR if the frame is malformed
+   */
   ids(from: NodeIndex, body: Uint8Array): void {
     const r = this.#reader.reset(body, 1)
     const name = readSyncName(r)
     const replica = this.#replicaOf(from, name)
-    if (replica === undefined || !this.#follows(replica, name)) return
+    if (replica === undefined || !this.#isCurrentAttempt(replica, name)) return
     forgetEarlierIds(replica, this.#parts.operations)
     while (r.remaining > 0) {
       const session = this.#parts.operations.session(r.uint32(), r.uint32())
@@ -147,12 +151,15 @@ export class SyncTarget {
     }
   }
 
-  /** @throws CacheError PROTOCOL_ERROR when it is malformed. */
+  /**
+   * Handles SYNC_RANGE, which replaces a range of hashes.
+   * @throws CacheError PROTOCOL_ERROR if the frame is malformed
+   */
   range(from: NodeIndex, body: Uint8Array): void {
     const r = this.#reader.reset(body, 1)
     const name = readSyncName(r)
     const replica = this.#replicaOf(from, name)
-    if (replica === undefined || !this.#follows(replica, name)) {
+    if (replica === undefined || !this.#isCurrentAttempt(replica, name)) {
       this.#answer(from, name, SyncStatus.broken)
       return
     }
@@ -162,19 +169,19 @@ export class SyncTarget {
     const toHash = r.uint32()
     const ok = this.#replace(replica, from, body, r, fromHash, toHash)
     if (replica.state.kind === 'learner') {
-      // Later ranges would make the one that failed count as verified (R145).
+      // A failure ends the attempt, because a later range would make the failed range count as verified (R145).
       if (ok) replica.state.learner.covered(toHash)
       else replica.state.learner.interrupt()
     }
     this.#answer(from, name, ok ? SyncStatus.applied : SyncStatus.broken, number)
   }
 
-  /** @throws CacheError PROTOCOL_ERROR when it is malformed. */
+  /** Handles SYNC_END, which follows the last range. @throws CacheError PROTOCOL_ERROR if the frame is malformed */
   end(from: NodeIndex, body: Uint8Array): void {
     const r = this.#reader.reset(body, 1)
     const name = readSyncName(r)
     const replica = this.#replicaOf(from, name)
-    if (replica === undefined || replica.state.kind !== 'learner' || !this.#follows(replica, name)) {
+    if (replica === undefined || replica.state.kind !== 'learner' || !this.#isCurrentAttempt(replica, name)) {
       this.#answer(from, name, SyncStatus.broken)
       return
     }
@@ -195,13 +202,13 @@ export class SyncTarget {
     return replica.primary === from && replica.partitionEpoch === name.partitionEpoch ? replica : undefined
   }
 
-  #follows(replica: Replica, name: SyncName): boolean {
+  #isCurrentAttempt(replica: Replica, name: SyncName): boolean {
     const { state } = replica
     if (state.kind !== 'learner') return false
     return state.learner.follows(name.session, name.attempt) || !this.#checksSession
   }
 
-  #syncing(): number {
+  #syncingCount(): number {
     let count = 0
     for (const { state } of this.#parts.replicas)
       if (state.kind === 'learner' && state.learner.phase.kind === 'syncing') count++
@@ -241,7 +248,8 @@ export class SyncTarget {
           const start = r.skip(bytes)
           const hash = engine.hashKey(regionId, body, start, start + bytes)
           const entry = engine.find(replica.partition, regionId, hash, body, start, start + bytes)
-          // The log may not have brought the new value yet. An unverified one must not stay in a verified range (R45).
+          // This entry's large value comes with the log, and may not have arrived yet. The old entry stays only if it
+          // is verified, because the whole range counts as verified afterwards (R45).
           if (old.has(entry) && this.#isVerified(replica, entry)) old.delete(entry)
           continue
         }
@@ -280,13 +288,15 @@ export class SyncTarget {
     if (this.#lists.length > 0) this.#parts.scheduler.nextTurn(() => this.#listSome())
   }
 
-  /** Sends the primary a list of what this node holds of the buckets that differ, and then that the attempt has begun. */
+  /** Sends the primary the list of this node's entries in the differing buckets, and then the status `begun`. */
   *#list(from: NodeIndex, name: SyncName, low: number, high: number): Generator<void> {
     const { engine, receivers } = this.#parts
     const receiver = receivers.get(from)
     const isOver = (): boolean => {
       const replica = this.#replicaOf(from, name)
-      return receivers.get(from) !== receiver || replica === undefined || !this.#follows(replica, name)
+      return (
+        receivers.get(from) !== receiver || replica === undefined || !this.#isCurrentAttempt(replica, name)
+      )
     }
     if (isOver()) return
     const w = this.#w
@@ -322,7 +332,7 @@ export class SyncTarget {
     this.#answer(from, name, SyncStatus.begun, low, high)
   }
 
-  /** Entries that share their hash with no other. */
+  /** Indexes the entries by hash, leaving out those that share their hash with another entry. */
   #byHash(entries: readonly EntryIndex[]): Map<number, EntryIndex> {
     const { engine } = this.#parts
     const byHash = new Map<number, EntryIndex>()

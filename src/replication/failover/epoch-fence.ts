@@ -1,9 +1,10 @@
 /**
- * Answers a primary's ASK with what this node holds. The replica adopts the asked epoch in the same event-loop turn
- * (R30). From then on it refuses older epochs, also where this node itself was primary.
+ * Answers a primary's ASK frame with this node's log positions. The replica adopts the asked epoch in the same
+ * event-loop turn (R30). From then on it refuses older epochs, even those in which this node itself was primary.
  *
- * The asker may know the record of that epoch before this node does. But an epoch that no record ever names would stop
- * the partition. So a question that this node can't check is refused, and answered again once the record is there (R100).
+ * The asker may learn the topology with that epoch before this node does. But adopting an epoch that is never committed
+ * would block the partition. So a question that this node can't verify is refused, and answered again once the topology
+ * has arrived (R100).
  */
 
 import { keeps } from '../../kernel/rule-switch.ts'
@@ -32,29 +33,30 @@ export interface EpochFenceParts extends NodeState {
   readonly cluster: ClusterPort
 }
 
-/** A question about an epoch that the record does not have yet. */
-interface Early {
+/** A question about an epoch that this node's topology does not have yet. */
+interface PostponedAsk {
   readonly ask: Ask
   readonly arrivedMs: number
 }
 
 export class EpochFence {
   readonly #parts: EpochFenceParts
-  /** Test switch: answers without adopting the epoch. */
+  /** True only in tests that break R30: the node then answers without adopting the epoch. */
   readonly #answersUnadopted: boolean
-  /** Test switch: a learner that is not whole answers as a member. */
+  /** True only in tests that break a safety rule: a learner that is not caught up then answers as a member. */
   readonly #anyLearnerCounts: boolean
-  /** Test switch: adopts any epoch. */
-  readonly #believesAll: boolean
+  /** True only in tests that break R100: the node then adopts any epoch. */
+  readonly #adoptsAnyEpoch: boolean
+  /** False only in tests that break R125. */
   readonly #sendsInvalidationStamps: boolean
-  /** By stream and partition. */
-  readonly #early = new Map<LogReceiver, Map<number, Early>>()
+  /** The postponed questions, by stream and partition. */
+  readonly #postponed = new Map<LogReceiver, Map<number, PostponedAsk>>()
 
   constructor(parts: EpochFenceParts) {
     this.#parts = parts
     this.#answersUnadopted = !keeps(parts.brokenRules, 'adopt-before-answer')
     this.#anyLearnerCounts = !keeps(parts.brokenRules, 'promote-only-whole')
-    this.#believesAll = !keeps(parts.brokenRules, 'asked-epoch-confirmed')
+    this.#adoptsAnyEpoch = !keeps(parts.brokenRules, 'asked-epoch-confirmed')
     this.#sendsInvalidationStamps = keeps(parts.brokenRules, 'marks-before-positions')
   }
 
@@ -63,20 +65,23 @@ export class EpochFence {
     receiver.send(encodePositions(asks.map((ask) => this.#answer(receiver, ask))))
   }
 
-  /** Answers the questions that the record has caught up with, and drops those that the voters have refuted. */
+  /**
+   * Answers the postponed questions whose epoch the topology has reached. A question is dropped if a later contact with
+   * the voters has shown that its epoch was not committed.
+   */
   review(): void {
     const { topology, cluster } = this.#parts
-    for (const [receiver, early] of this.#early) {
+    for (const [receiver, postponed] of this.#postponed) {
       const due: Ask[] = []
       let isRefuted = false
-      for (const [partition, { ask, arrivedMs }] of early) {
+      for (const [partition, { ask, arrivedMs }] of postponed) {
         if (ask.partitionEpoch <= (topology.current?.partitions[partition]?.partitionEpoch ?? 0))
           due.push(ask)
         else if (cluster.voterContactMs() > arrivedMs) isRefuted = true
         else continue
-        early.delete(partition)
+        postponed.delete(partition)
       }
-      if (early.size === 0 || receiver.isClosed) this.#early.delete(receiver)
+      if (postponed.size === 0 || receiver.isClosed) this.#postponed.delete(receiver)
       if (receiver.isClosed) continue
       if (isRefuted)
         cluster.refused(
@@ -87,7 +92,10 @@ export class EpochFence {
     }
   }
 
-  /** This node may be the only one left that has a mark of the former primary (R125). */
+  /**
+   * Sends the asker the tag invalidations that it may lack. This node may be the only survivor that received them from
+   * the former primary (R125).
+   */
   #sendInvalidationStamps(receiver: LogReceiver): void {
     const since = Math.max(
       receiver.invalidationStampsSent,
@@ -104,7 +112,8 @@ export class EpochFence {
     if (replica === undefined) return refusal(ask, PositionStatus.noRole, 0)
     if (ask.partitionEpoch < replica.partitionEpoch)
       return refusal(ask, PositionStatus.later, replica.partitionEpoch)
-    if (!this.#canBe(replica, ask.session)) return refusal(ask, PositionStatus.noRole, replica.partitionEpoch)
+    if (!this.#hasAskedRole(replica, ask.session))
+      return refusal(ask, PositionStatus.noRole, replica.partitionEpoch)
     if (ask.partitionEpoch > replica.partitionEpoch && !this.#isCredible(from, ask)) {
       this.#postpone(receiver, ask)
       return refusal(ask, PositionStatus.noRole, replica.partitionEpoch)
@@ -121,7 +130,8 @@ export class EpochFence {
       )
       return refusal(ask, PositionStatus.noRole, replica.partitionEpoch)
     }
-    // The primary asks when frames may be lost. Earlier releases would go on with the attempt nevertheless (R145).
+    // A primary asks when frames may have been lost, so the learner ends its sync attempt. It cannot leave that to the
+    // primary, because earlier releases would continue the attempt (R145).
     if (replica.state.kind === 'learner') replica.state.learner.interrupt()
     const digest = foldDigest(this.#parts.engine.digest(replica.partition))
     return {
@@ -135,33 +145,36 @@ export class EpochFence {
       leaseMs: Math.max(
         0,
         replica.leaseUntilMs - this.#parts.clock.monotonicMs(),
-        // Clients may use what this node told them as primary (R79).
+        // Near caches may still use answers that this node gave as primary (R79).
         this.#parts.unacknowledged.leftMs(ask.partition),
       ),
     }
   }
 
-  /** Whether the asker is the primary and goes on to the next epoch, or a value that this node accepted names it. */
+  /**
+   * Whether an epoch that the topology lacks can be trusted: the known primary asks for the very next epoch, or this
+   * node has accepted, as a voter, a topology that names the asker primary of that epoch.
+   */
   #isCredible(from: NodeIndex, { partition, partitionEpoch }: Ask): boolean {
     const known = this.#parts.topology.current?.partitions[partition]
     if (known?.primary === from && partitionEpoch <= known.partitionEpoch + 1) return true
     const next = this.#parts.cluster.acceptedRecord()?.partitions[partition]
-    return (next?.primary === from && next.partitionEpoch === partitionEpoch) || this.#believesAll
+    return (next?.primary === from && next.partitionEpoch === partitionEpoch) || this.#adoptsAnyEpoch
   }
 
   #postpone(receiver: LogReceiver, ask: Ask): void {
-    const early = this.#early.get(receiver) ?? new Map<number, Early>()
-    this.#early.set(receiver, early)
-    const before = early.get(ask.partition)
+    const postponed = this.#postponed.get(receiver) ?? new Map<number, PostponedAsk>()
+    this.#postponed.set(receiver, postponed)
+    const before = postponed.get(ask.partition)
     const isRepeated = before?.ask.partitionEpoch === ask.partitionEpoch
-    early.set(ask.partition, {
+    postponed.set(ask.partition, {
       ask,
       arrivedMs: isRepeated ? before.arrivedMs : this.#parts.clock.monotonicMs(),
     })
   }
 
   /** Whether the replica has the role in which it is asked: learner of this session, or member. */
-  #canBe(replica: Replica, session: number): boolean {
+  #hasAskedRole(replica: Replica, session: number): boolean {
     const { state } = replica
     if (session > 0) return state.kind === 'learner' && state.learner.session === session
     return state.kind !== 'learner' || state.learner.isCaughtUp || this.#anyLearnerCounts

@@ -1,6 +1,8 @@
 /**
  * Takes partitions over, settles earlier in-sync sets, and proposes to remove members that do not follow
- * (docs/internals/replication.md, "Failover").
+ * (docs/internals/replication.md, "Failover"). The topology record lists an earlier in-sync set as *unsettled* until
+ * the present set holds all its writes. Settled and Recovered are topology changes: the first empties that list, and
+ * the second starts a partition over after it has lost its in-sync set.
  *
  * Invariants:
  * - A replica becomes `primary` only here, when its takeover allows it. The only exception is a partition's first
@@ -50,8 +52,8 @@ export interface FailoverParts extends NodeState {
   readonly savedLogs: SavedLogs
 }
 
-/** A running takeover, besides its state machine. */
-interface Under {
+/** The context of a running takeover. The times say when it last made each request, and limit the repeats. */
+interface RunningTakeover {
   readonly replica: Replica
   readonly record: PartitionRecord
   fetchedMs: number
@@ -60,34 +62,38 @@ interface Under {
 }
 
 const FETCH_AGAIN_MS = 200
-/** A lost primary may have served this many times its lease or its contact limit (R35). */
+/**
+ * A safety factor on the time for which a lost primary may still serve, until its lease ends or it fences itself (R35).
+ */
 const RECOVERED_MARGIN = 1.1
 /** A member that stays `probing` for this many replica timeouts counts as silent, even if it sends acknowledgements. */
-const UNKNOWN_TIMEOUTS = 3
-/** Members that acknowledged something within this time are in touch with their primary. */
+const PROBING_TIMEOUTS = 3
+/** A member counts as reachable if it has acknowledged something within this time. */
 const ANSWERED_MS = 500
-/** Much longer than a death verdict takes, so that only a node that others still hear is silent for so long. */
+/** After this silence, the link to a member counts as cut. A node that nobody reaches is declared dead much sooner. */
 const CUT_AFTER_MS = 10_000
 const NEVER = Number.NEGATIVE_INFINITY
-/** Those that only an earlier primary knows. */
+/** Stands for the near caches of an earlier primary, which this node does not know and cannot notify. */
 const UNKNOWN_CLIENTS: NotifiedClient = { late: () => {} }
 
 export class Failover {
   readonly #parts: FailoverParts
-  readonly #under = new Map<Replica, Under>()
-  readonly #settledMs = new Map<Replica, number>()
+  readonly #running = new Map<Replica, RunningTakeover>()
+  /** When Settled was last proposed for each replica. */
+  readonly #settleProposedMs = new Map<Replica, number>()
   /**
-   * Partitions that this stopping node took over with records that its last snapshot lacks. It neither settles nor shrinks
-   * their sets, since the record would then forget the earlier primaries (X15).
+   * Partitions that this stopping node took over with records that its last snapshot lacks. It neither settles nor
+   * shrinks their sets, since the record would then forget the earlier primaries (X15).
    */
-  readonly #savedEarlier = new Set<number>()
+  readonly #aheadOfSnapshot = new Set<number>()
   readonly #reader: ByteReader = new ByteReader(new Uint8Array(0))
   #timer: Timer | undefined
   #timerMs = Number.POSITIVE_INFINITY
   /** The last time at which this node had no contact with the voters. */
   #isolatedMs = 0
   #closed = false
-  readonly #hearsAll: boolean
+  // The following flags are false only in tests that break a safety rule.
+  readonly #awaitsAllMembers: boolean
   readonly #waitsForLeases: boolean
   readonly #countsOwnGrant: boolean
   readonly #provesProcess: boolean
@@ -104,7 +110,7 @@ export class Failover {
   constructor(parts: FailoverParts) {
     this.#parts = parts
     const { brokenRules, cluster } = parts
-    this.#hearsAll = keeps(brokenRules, 'takeover-hears-all')
+    this.#awaitsAllMembers = keeps(brokenRules, 'takeover-hears-all')
     this.#waitsForLeases = keeps(brokenRules, 'takeover-waits-for-leases')
     this.#countsOwnGrant = keeps(brokenRules, 'lease-own-grant')
     this.#provesProcess = keeps(brokenRules, 'proven-dead-by-process')
@@ -117,7 +123,7 @@ export class Failover {
     this.isProvenDead = (node) => !this.#provesProcess || cluster.isProvenDead(node)
   }
 
-  /** Creates the takeover for a record that names this node primary. `before`: the record that it knew last. */
+  /** Creates the takeover for a record that names this node primary. @param before the previous record that it knew */
   begin(replica: Replica, record: PartitionRecord, before: PartitionRecord | undefined): Takeover {
     const { clock } = this.#parts
     const { self } = replica
@@ -131,13 +137,15 @@ export class Failover {
       ownLeaseUntilMs: this.#countsOwnGrant ? replica.leaseUntilMs : NEVER,
       recoveredUntilMs: recovered ? clock.monotonicMs() + waitMs : undefined,
       longestWins: this.#longestWins,
-      ...(this.#hearsAll ? {} : { heardMin: record.inSync.length - majorityOf(record.inSync.length) }),
+      ...(this.#awaitsAllMembers
+        ? {}
+        : { answersMin: record.inSync.length - majorityOf(record.inSync.length) }),
     })
   }
 
-  /** Starts the takeover in the replica's role. */
+  /** Starts the takeover. The replica must have entered the role `taking-over`. */
   start(replica: Replica, record: PartitionRecord): void {
-    this.#under.set(replica, { replica, record, fetchedMs: NEVER, handedOverMs: NEVER, removedMs: NEVER })
+    this.#running.set(replica, { replica, record, fetchedMs: NEVER, handedOverMs: NEVER, removedMs: NEVER })
     for (const member of replica.members) this.#parts.shipping.peer(member.node)?.ask(replica)
     this.#parts.shipping.flushSoon()
     this.#step(replica)
@@ -155,20 +163,20 @@ export class Failover {
     this.advanced(replica)
   }
 
-  /** The record's lists changed within the epoch. */
+  /** Applies a record of the same epoch, whose learners or unsettled sets may have changed. */
   listed(replica: Replica, record: PartitionRecord): void {
     if (record.unsettled.length === 0) {
       replica.settleSequence = Number.POSITIVE_INFINITY
-      this.#settledMs.delete(replica)
+      this.#settleProposedMs.delete(replica)
     }
-    const under = this.#under.get(replica)
-    if (under !== undefined) this.#under.set(replica, { ...under, record })
+    const running = this.#running.get(replica)
+    if (running !== undefined) this.#running.set(replica, { ...running, record })
   }
 
   /** The replica's role here has ended. */
   forget(replica: Replica): void {
-    this.#under.delete(replica)
-    this.#settledMs.delete(replica)
+    this.#running.delete(replica)
+    this.#settleProposedMs.delete(replica)
   }
 
   answered(replica: Replica, node: NodeIndex, position: Position): void {
@@ -190,13 +198,13 @@ export class Failover {
     const r = this.#reader.reset(body, 1)
     const head = decodeTailHead(r)
     const replica = this.#parts.replicas.get(head.partition)
-    const under = replica === undefined ? undefined : this.#under.get(replica)
-    if (replica === undefined || under === undefined) return
+    const running = replica === undefined ? undefined : this.#running.get(replica)
+    if (replica === undefined || running === undefined) return
     const { state } = replica
     if (state.kind !== 'taking-over' || head.partitionEpoch !== replica.partitionEpoch) return
     const nowMs = this.#parts.clock.monotonicMs()
     if (head.status === TailStatus.unavailable) state.takeover.unavailable(from)
-    // The holder is alive: a large value may take a while to transfer.
+    // Any other answer counts as progress, even without records, because a large value may take a while to transfer.
     else state.takeover.grew(nowMs)
     let grew = false
     while (r.remaining > 0) {
@@ -214,12 +222,12 @@ export class Failover {
         sequence,
         head.clockMs,
       )
-      // The holder would be asked for the same records for as long as this node is full.
+      // This node has no memory for the records. It hands the partition to their holder, instead of fetching forever.
       if (result === 'full') state.takeover.unavailable(from)
       if (result === 'applied') grew = true
       else if (result !== 'repeated') break
     }
-    if (grew) under.fetchedMs = NEVER
+    if (grew) running.fetchedMs = NEVER
     this.#step(replica)
   }
 
@@ -227,19 +235,19 @@ export class Failover {
   advanced(replica: Replica): void {
     if (replica.heldSequence < replica.settleSequence || replica.role !== 'primary') return
     const nowMs = this.#parts.clock.monotonicMs()
-    if (nowMs - (this.#settledMs.get(replica) ?? NEVER) < PROPOSE_AGAIN_MS) return
-    if (this.#savedEarlier.has(replica.partition)) return
-    this.#settledMs.set(replica, nowMs)
+    if (nowMs - (this.#settleProposedMs.get(replica) ?? NEVER) < PROPOSE_AGAIN_MS) return
+    if (this.#aheadOfSnapshot.has(replica.partition)) return
+    this.#settleProposedMs.set(replica, nowMs)
     this.#parts.proposals.settle(partitionAt(replica))
   }
 
   /** To be called every quarter of a second. */
   tick(primaries: Iterable<Replica>): void {
-    for (const replica of [...this.#under.keys()]) this.#step(replica)
+    for (const replica of [...this.#running.keys()]) this.#step(replica)
     const nowMs = this.#parts.clock.monotonicMs()
     const { cluster, selfFencingAfterMs } = this.#parts
     if (nowMs - cluster.voterContactMs() > selfFencingAfterMs) this.#isolatedMs = nowMs
-    for (const under of this.#under.values()) this.#goOnWithout(under, nowMs)
+    for (const running of this.#running.values()) this.#removeUnreachable(running, nowMs)
     for (const replica of primaries) {
       if (replica.role !== 'primary') continue
       this.advanced(replica)
@@ -254,8 +262,8 @@ export class Failover {
 
   #step(replica: Replica): void {
     const { state } = replica
-    const under = this.#under.get(replica)
-    if (state.kind !== 'taking-over' || under === undefined || this.#closed) return
+    const running = this.#running.get(replica)
+    if (state.kind !== 'taking-over' || running === undefined || this.#closed) return
     const nowMs = this.#parts.clock.monotonicMs()
     const own = { epoch: replica.lastEpoch, sequence: replica.lastSequence }
     const step = state.takeover.step(own, nowMs, this.isProvenDead)
@@ -263,36 +271,36 @@ export class Failover {
       case 'ask':
         return
       case 'fetch':
-        this.#fetch(under, step.holder, nowMs)
+        this.#fetch(running, step.holder, nowMs)
         return
       case 'hand-over':
-        if (nowMs - under.handedOverMs < PROPOSE_AGAIN_MS) return
-        under.handedOverMs = nowMs
+        if (nowMs - running.handedOverMs < PROPOSE_AGAIN_MS) return
+        running.handedOverMs = nowMs
         this.#parts.proposals.move({ ...partitionAt(replica), node: step.to })
         return
       case 'wait':
         this.#wakeAt(step.untilMs, nowMs)
         return
       case 'serve':
-        this.#serve(replica, under.record, state.takeover)
+        this.#serve(replica, running.record, state.takeover)
     }
   }
 
-  #fetch(under: Under, holder: NodeIndex, nowMs: number): void {
-    if (nowMs - under.fetchedMs < FETCH_AGAIN_MS) return
-    under.fetchedMs = nowMs
+  #fetch(running: RunningTakeover, holder: NodeIndex, nowMs: number): void {
+    if (nowMs - running.fetchedMs < FETCH_AGAIN_MS) return
+    running.fetchedMs = nowMs
     this.#wakeAt(nowMs + FETCH_AGAIN_MS, nowMs)
-    const { partition, partitionEpoch, lastEpoch, lastSequence } = under.replica
+    const { partition, partitionEpoch, lastEpoch, lastSequence } = running.replica
     this.#parts.shipping
       .peer(holder)
       ?.send(encodeFetchTail({ partition, partitionEpoch, lastEpoch, fromSequence: lastSequence + 1 }))
   }
 
   #serve(replica: Replica, record: PartitionRecord, takeover: Takeover): void {
-    this.#under.delete(replica)
+    this.#running.delete(replica)
     this.#awaitClients(replica, record, takeover)
     this.takeovers++
-    if (this.#parts.savedLogs.isOutdated(replica)) this.#savedEarlier.add(replica.partition)
+    if (this.#parts.savedLogs.isOutdated(replica)) this.#aheadOfSnapshot.add(replica.partition)
     replica.become(PRIMARY)
     replica.termEpoch = replica.partitionEpoch
     replica.termSequence = replica.lastSequence
@@ -313,19 +321,19 @@ export class Failover {
         peer?.ask(replica)
         continue
       }
-      const level = answer.epoch === replica.lastEpoch && answer.sequence === replica.lastSequence
-      if (level && (answer.digestLow !== own.low || answer.digestHigh !== own.high)) {
+      const isAtSamePosition = answer.epoch === replica.lastEpoch && answer.sequence === replica.lastSequence
+      if (isAtSamePosition && (answer.digestLow !== own.low || answer.digestHigh !== own.high)) {
         replica.isDisputed = true
         this.#parts.faults.contradicts(replica, `node ${member.node} has other entries at ${answer.sequence}`)
       }
       peer?.followFrom(replica, member, answer)
     }
-    // The term's first record follows what members hold, so it is the first one they are sent.
+    // The term's first record is logged only now, when sending to each member has resumed from its position.
     this.#parts.replicas.time.add(replica)
-    const hasLost =
+    const hasLostWrites =
       replica.lastEpoch < record.recoveredAt && replica.resumed?.partitionEpoch !== record.recoveredAt
-    const ofSites = hasLost ? this.#parts.notes.startOver(replica.partition) : undefined
-    this.#parts.shipping.beginTerm(replica, this.#outdatedRegions(replica, record), ofSites)
+    const siteEffects = hasLostWrites ? this.#parts.notes.startOver(replica.partition) : undefined
+    this.#parts.shipping.beginTerm(replica, this.#outdatedRegions(replica, record), siteEffects)
     for (const learner of replica.learners) this.#parts.shipping.peer(learner.node)?.ask(replica)
     this.#parts.shipping.flushSoon()
     replica.advance()
@@ -333,8 +341,9 @@ export class Failover {
   }
 
   /**
-   * Clients may use answers of coherent regions that an earlier primary gave. Until their leases are over, nothing there
-   * is shown or acknowledged. An earlier primary that answered knows how long they run (R79).
+   * Near caches may still use answers of coherent regions that an earlier primary gave. Reads and writes of those
+   * regions wait until the clients' leases are over. An earlier primary that answered has reported when that is;
+   * otherwise a full lease is assumed (R79).
    */
   #awaitClients(replica: Replica, record: PartitionRecord, { answers }: Takeover): void {
     const { clock, unacknowledged, regions } = this.#parts
@@ -349,8 +358,8 @@ export class Failover {
   }
 
   /**
-   * After a loss, cached copies may be older than their rows (R143). A log that ends in a later epoch has cleared them
-   * already, with its first record there.
+   * The regions with a backing store that must be cleared after Recovered, because their entries may be older than the
+   * stored rows (R143). If the log has reached the epoch of the recovery, they were cleared already.
    */
   #outdatedRegions(replica: Replica, { recoveredAt }: PartitionRecord): number[] {
     const { regions, brokenRules } = this.#parts
@@ -359,18 +368,19 @@ export class Failover {
   }
 
   #beginSettling(replica: Replica, record: PartitionRecord): void {
-    this.#settledMs.delete(replica)
+    this.#settleProposedMs.delete(replica)
     if (record.unsettled.length === 0) replica.settleSequence = Number.POSITIVE_INFINITY
     else replica.settleSequence = this.#settlesByQuorum ? replica.lastSequence : 0
   }
 
   #shrink(replica: Replica, nowMs: number): void {
-    if (this.#savedEarlier.has(replica.partition)) return
+    if (this.#aheadOfSnapshot.has(replica.partition)) return
     let left = replica.members.length + 1
     for (const member of replica.members) {
       const why = this.#whyRemove(replica, member, nowMs)
       if (why === undefined) continue
-      // A linked member that lags may leave a set of two: it can be copied again at once, and only as a learner.
+      // An in-sync set of two shrinks only if the link is cut, or if the member is connected but lags. A lagging member
+      // must leave, because only a learner can be copied again.
       const linked = this.#parts.shipping.peer(member.node)?.available === true
       if (left <= 2 && !(why === 'lags' && linked) && !this.#isCut(replica, member.node, nowMs)) continue
       if (why === 'silent' && !this.#hasMajorityWithout(replica, member, left - 1, nowMs)) continue
@@ -389,18 +399,21 @@ export class Failover {
 
   /** Whether the member has not answered for long, although this node has reached the voters all the time (R156). */
   #isCut(replica: Replica, node: NodeIndex, nowMs: number): boolean {
-    const heardMs = this.#parts.shipping.peer(node)?.lastAckMs ?? 0
-    return nowMs - Math.max(heardMs, replica.enteredMs, this.#isolatedMs) > CUT_AFTER_MS
+    const lastAckMs = this.#parts.shipping.peer(node)?.lastAckMs ?? 0
+    return nowMs - Math.max(lastAckMs, replica.enteredMs, this.#isolatedMs) > CUT_AFTER_MS
   }
 
-  /** The record refuses this unless the other members hold all acknowledged writes. */
-  #goOnWithout(under: Under, nowMs: number): void {
-    const { replica } = under
+  /**
+   * Proposes to remove a member that blocks a takeover because the link to it is cut. The topology refuses the change
+   * unless the other members hold all acknowledged writes.
+   */
+  #removeUnreachable(running: RunningTakeover, nowMs: number): void {
+    const { replica } = running
     const { topology, proposals, logger } = this.#parts
-    if (replica.state.kind !== 'taking-over' || nowMs - under.removedMs < CUT_AFTER_MS) return
+    if (replica.state.kind !== 'taking-over' || nowMs - running.removedMs < CUT_AFTER_MS) return
     const node = replica.state.takeover.awaited.find((one) => this.#isCut(replica, one, nowMs))
     if (node === undefined || !topology.current || !isSupported(topology.current, 'silentRemoved')) return
-    under.removedMs = nowMs
+    running.removedMs = nowMs
     proposals.removeSilent({ ...partitionAt(replica), node })
     logger.warn('a takeover waits for a node that this one does not reach: repair the network between them', {
       partition: replica.partition,
@@ -409,8 +422,8 @@ export class Failover {
   }
 
   /**
-   * Whether a majority of the set that remains answered just now (R64). A primary that is cut off from its backups must
-   * not remove one of them first: too few would be left to replace it.
+   * Whether a majority of the remaining in-sync set has answered recently (R64). A primary that is cut off from its
+   * followers must not remove one of them, because too few would be left to replace the primary.
    */
   #hasMajorityWithout(replica: Replica, silent: FollowerProgress, left: number, nowMs: number): boolean {
     if (!this.#shrinksOnlyWithContact) return true
@@ -424,10 +437,10 @@ export class Failover {
   #whyRemove(replica: Replica, member: FollowerProgress, nowMs: number): 'silent' | 'lags' | undefined {
     if (member.state === 'needs-sync') return 'lags'
     const { replicaTimeoutMs } = this.#parts
-    if (member.state === 'probing' && nowMs - replica.enteredMs > UNKNOWN_TIMEOUTS * replicaTimeoutMs)
+    if (member.state === 'probing' && nowMs - replica.enteredMs > PROBING_TIMEOUTS * replicaTimeoutMs)
       return 'silent'
-    const heardMs = Math.max(this.#parts.shipping.peer(member.node)?.lastAckMs ?? 0, replica.enteredMs)
-    return nowMs - heardMs > replicaTimeoutMs ? 'silent' : undefined
+    const lastAckMs = Math.max(this.#parts.shipping.peer(member.node)?.lastAckMs ?? 0, replica.enteredMs)
+    return nowMs - lastAckMs > replicaTimeoutMs ? 'silent' : undefined
   }
 
   #wakeAt(atMs: number, nowMs: number): void {
@@ -436,7 +449,7 @@ export class Failover {
     this.#timerMs = atMs
     this.#timer = this.#parts.scheduler.after(Math.max(0, atMs - nowMs), () => {
       this.#timer = undefined
-      for (const replica of [...this.#under.keys()]) this.#step(replica)
+      for (const replica of [...this.#running.keys()]) this.#step(replica)
     })
   }
 }
@@ -446,8 +459,8 @@ function primariesOf(sets: readonly UnsettledSet[], self: NodeIndex): NodeIndex[
 }
 
 /**
- * Primaries that may still serve after Recovered, which removes them from the record. They are known only from the
- * record just before it. Without that it may be any node (NO_NODE).
+ * The primaries that may still serve after Recovered, which removes them from the record. Only the immediately
+ * preceding record names them. If this node missed that record, the result is NO_NODE, which stands for any node.
  */
 function lostPrimaries(
   record: PartitionRecord,

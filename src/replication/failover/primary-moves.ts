@@ -1,13 +1,14 @@
 /**
- * Hands a partition over to another member of its in-sync set, within milliseconds (docs/internals/replication.md, "Failover").
+ * Hands a partition over to another member of its in-sync set, within milliseconds (docs/internals/replication.md,
+ * "Failover").
  *
  * ```
- * freezing ─► proposed ─► (the record names the new primary)
+ * freezing ─► proposed ─► (the topology names the new primary)
  * ```
  *
  * New writes are refused until the member has reached the end of the log; then the move is proposed. The member takes
- * over with the whole log and waits for no lease, since this node answers it. If a step fails or takes too long, this
- * node continues to serve. If the proposal is decided after that, it follows the record.
+ * over with the whole log. It need not wait for this node's lease to end, since this node confirms the new epoch. If a
+ * step fails or takes too long, this node continues to serve, but still steps down if the proposal commits later.
  */
 
 import type { Backoff } from '../../kernel/backoff.ts'
@@ -31,11 +32,11 @@ interface Move {
   phase: 'freezing' | 'proposed'
 }
 
-/** Longest time for which writes of a partition are refused. It grows if a member does not reach the end of the log in it. */
+/** The longest time for which a move blocks writes. The limit grows whenever a member fails to catch up within it. */
 const MOVE_TIMEOUT: Backoff = { firstMs: 300, maxMs: 4800 }
 /** A member further behind than this many operations must catch up before writes are refused. */
 const BEHIND_MAX = 1000
-/** Concurrent moves. */
+/** The limit of concurrent moves. With more, each move would block writes for longer. */
 const MOVES_MAX = 32
 
 export class PrimaryMoves {
@@ -67,7 +68,7 @@ export class PrimaryMoves {
   begin(replica: Replica, node: NodeIndex): boolean {
     const target = replica.member(node)
     if (replica.role !== 'primary' || target?.state !== 'replicating' || replica.frozen) return false
-    // With unsettled sets the commit would have no effect; with more moves each would take long.
+    // The topology ignores a move until the partition's earlier in-sync sets are settled.
     if (replica.settleSequence !== Number.POSITIVE_INFINITY || this.#moves.size >= MOVES_MAX) return false
     if (replica.lastSequence - target.acked > BEHIND_MAX) return false
     replica.frozen = true
@@ -81,7 +82,7 @@ export class PrimaryMoves {
     this.#moves.set(replica, { replica, target, partitionEpoch, begunMs, timer, phase: 'freezing' })
     this.#shipping.flushSoon()
     if (this.#tracker.hasLeases && this.#tracker.dropsBeforeMove) {
-      // Clients drop what they keep, so that the next primary need not wait for their leases (R79).
+      // Near caches drop the partition's keys, so that the next primary need not wait for their leases (R79).
       this.#tracker.left(replica.partition)
       this.#unacknowledged.whenAcknowledged(replica.partition, undefined, () => this.advanced(replica))
     }

@@ -1,9 +1,9 @@
 /**
- * Decides what a newly learned record means for one partition at this node, without side effects.
+ * Decides how a new topology record changes this node's role in one partition, without side effects.
  *
- * Epochs may be skipped. So a primary continues to serve only if the record shows that it was primary throughout (R38):
- * each commit that changes the sets adds the replaced pair to `unsettled`, and only the serving primary of an epoch
- * empties that list. Otherwise the node takes over again, which is always safe.
+ * A node may miss some epochs. So a primary continues to serve only if the record shows that it was primary throughout
+ * (R38). Otherwise it takes over again, which is always safe. The evidence is the list `unsettled`: each commit that
+ * changes the primary or the in-sync set adds the replaced pair to it, and only a serving primary empties it.
  */
 
 import type { NodeIndex, PartitionRecord } from '../../topology/topology.ts'
@@ -25,15 +25,17 @@ export type PartitionChange =
   | { readonly kind: 'keep' }
   /** First epoch of the partition: all logs are empty, and its primary serves at once. */
   | { readonly kind: 'begin' }
-  /** Was primary throughout, and still is. */
+  /** This node was primary in all epochs since the one that it holds, and continues to serve. */
   | { readonly kind: 'lead-on' }
   | { readonly kind: 'take-over' }
   | { readonly kind: 'follow' }
   /** A learner whose session continues under another epoch. */
   | { readonly kind: 'learn-on' }
-  /** A new sync session. */
+  /** The node becomes a learner in a new sync session. */
   | { readonly kind: 'learn'; readonly session: number }
-  /** The role has ended, but an unsettled set names this node: its data may be needed. */
+  /**
+   * The node becomes a retained replica (role `'kept'`): an unsettled set names it, so a takeover may need its data.
+   */
   | { readonly kind: 'set-aside' }
   /** The role has ended: memory is freed. */
   | { readonly kind: 'drop' }
@@ -102,6 +104,7 @@ function ledThroughout(record: PartitionRecord, self: NodeIndex, held: HeldRepli
   const { unsettled } = record
   if (record.recoveredAt > held.partitionEpoch) return false
   if (changes === 1) return true
-  // A pair is listed once, however often it recurs. So the order of the list shows nothing, only its primaries do.
+  // A pair of primary and in-sync set is listed once, however often it recurs. So the list does not show which pairs
+  // are recent, and all of them must name this node as primary.
   return unsettled.length > 0 && unsettled.every((set) => set.primary === self)
 }

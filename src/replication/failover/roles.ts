@@ -1,12 +1,12 @@
 /**
- * Creates, changes and drops this node's replicas, as a learned record or the primary of a later epoch requires.
+ * Creates, changes and drops this node's replicas, as a new topology record or the primary of a later epoch requires.
  *
  * - Data from an earlier role never passes as current data. A learner keeps it as unverified; every other role starts
  *   empty.
  * - The next ACK notifies the former primary that this node no longer counts for it. The lease granted to it may still
  *   run; its end is stored here.
- * - The data of a role that ends becomes a spare copy (state/replicas/spare-copies.ts). A new primary starts with such a
- *   copy only after Recovered, and only if it is complete.
+ * - The data of a role that ends becomes a spare copy (state/replicas/spare-copies.ts). A new primary starts with such
+ *   a copy only if it is complete, and the partition has lost its in-sync set (the topology change Recovered).
  */
 
 import { CacheError } from '../../kernel/errors.ts'
@@ -36,7 +36,7 @@ export interface RolesParts extends NodeState {
   readonly grants: LeaseGrants
   readonly spares: SpareCopies
   readonly savedLogs: SavedLogs
-  /** By sending node. */
+  /** The receiver of each peer's log. */
   readonly receivers: ReadonlyMap<NodeIndex, LogReceiver>
 }
 
@@ -45,42 +45,44 @@ export class Roles {
   /** Partitions no longer held: when the last granted lease ends at the latest, and where the log ended. */
   readonly #former = new Map<number, { leaseUntilMs: number; lastEpoch: number; lastSequence: number }>()
   #self: NodeIndex = NO_NODE
+  // The remaining fields have fixed values in production. Tests change them to break one safety rule each.
   readonly #keepsAcks: boolean
   readonly #unknownIfApplied: boolean
-  readonly #recoversWhole: boolean
+  readonly #recoversOnlyCompleteCopies: boolean
   readonly #vouchesForAll: boolean
   readonly #countsLearners: boolean
   readonly #quorumLess: number
   readonly #endsFillLeasesWithRole: boolean
   readonly #endsFillLeasesWithEpoch: boolean
-  readonly #overrules: boolean
+  readonly #recordOverrulesClaim: boolean
 
   constructor(parts: RolesParts) {
     this.#parts = parts
     const { brokenRules } = parts
     this.#keepsAcks = !keeps(brokenRules, 'acks-per-epoch')
     this.#unknownIfApplied = keeps(brokenRules, 'applied-is-unknown')
-    this.#recoversWhole = keeps(brokenRules, 'recovered-whole')
+    this.#recoversOnlyCompleteCopies = keeps(brokenRules, 'recovered-whole')
     this.#vouchesForAll = !keeps(brokenRules, 'unverified-touch-drops')
     this.#countsLearners = !keeps(brokenRules, 'learner-not-counted')
     this.#quorumLess = keeps(brokenRules, 'set-majority') ? 0 : 1
     this.#endsFillLeasesWithRole = keeps(brokenRules, 'fill-lease-ends-with-role')
     this.#endsFillLeasesWithEpoch = !keeps(brokenRules, 'fill-lease-outlasts-epoch')
-    this.#overrules = keeps(brokenRules, 'record-overrules-claim')
+    this.#recordOverrulesClaim = keeps(brokenRules, 'record-overrules-claim')
   }
 
   /**
    * Applies the record of one partition.
    * @param before the partition's record that was known last
-   * @param isOther whether this process had another position in the record before
-   * @param mayBeLate whether the partition may be younger than the streams between its replicas
+   * @param hasNewIndex whether this process had another node index in the previous topology
+   * @param mayBeLate whether the partition may have been created after its nodes connected. The members have then not
+   * reported their positions in it, and must be asked.
    */
   adopt(
     record: PartitionRecord,
     before: PartitionRecord | undefined,
     partition: number,
     self: NodeIndex,
-    isOther: boolean,
+    hasNewIndex: boolean,
     lacksReplica: boolean,
     mayBeLate: boolean,
   ): void {
@@ -88,12 +90,17 @@ export class Roles {
     const { engine, failover, spares } = this.#parts
     let replica = this.#parts.replicas.get(partition)
     const { partitionEpoch, primary, inSync } = record
-    if (replica !== undefined && isOther) {
-      // The replica belongs to this node's former position, which the record treats as another process (R4).
+    if (replica !== undefined && hasNewIndex) {
+      // The replica belongs to this node's former index, which the topology treats as another process (R4).
       this.#drop(replica, partitionEpoch)
       replica = undefined
     }
-    const change = roleTransition(record, self, replica, this.#overrules && replica?.primary !== primary)
+    const change = roleTransition(
+      record,
+      self,
+      replica,
+      this.#recordOverrulesClaim && replica?.primary !== primary,
+    )
     switch (change.kind) {
       case 'none':
       case 'ignore':
@@ -101,7 +108,7 @@ export class Roles {
       case 'keep':
         break
       case 'begin':
-        replica = this.#hold(partition, partitionEpoch, primary, inSync)
+        replica = this.#createReplica(partition, partitionEpoch, primary, inSync)
         if (replica.role === 'primary') engine.setPrimary(partition, true)
         if (mayBeLate) this.#askMembers(replica)
         break
@@ -111,14 +118,14 @@ export class Roles {
         break
       case 'take-over': {
         const spare = this.#startsOverWith(record, partition)
-        if (replica?.hasAllEntries === false && spare === undefined && this.#recoversWhole) {
+        if (replica?.hasAllEntries === false && spare === undefined && this.#recoversOnlyCompleteCopies) {
           // A learner without a complete copy starts with nothing (R46).
           this.#drop(replica, partitionEpoch)
           replica = undefined
         }
-        replica ??= this.#hold(partition, 0, NO_NODE, [], spare !== undefined)
+        replica ??= this.#createReplica(partition, 0, NO_NODE, [], spare !== undefined)
         if (spare !== undefined) replica.restart(spare.epoch, spare.sequence)
-        if (spare?.stop !== undefined && spare.wholeUntil === partitionEpoch - 1)
+        if (spare?.stop !== undefined && spare.completeUntilEpoch === partitionEpoch - 1)
           this.#parts.savedLogs.resume(replica, spare.stop.log, partitionEpoch)
         spares.spoil(partition)
         if (replica.primary !== self) this.#captureLease(replica)
@@ -128,7 +135,7 @@ export class Roles {
         return
       }
       case 'follow':
-        replica ??= this.#hold(partition, partitionEpoch, primary, inSync)
+        replica ??= this.#createReplica(partition, partitionEpoch, primary, inSync)
         this.enter(replica, partitionEpoch, BACKUP, primary, inSync)
         break
       case 'learn-on':
@@ -137,7 +144,7 @@ export class Roles {
         break
       case 'learn':
         if (replica !== undefined) spares.note(replica)
-        replica ??= this.#hold(partition, partitionEpoch, primary, inSync, true)
+        replica ??= this.#createReplica(partition, partitionEpoch, primary, inSync, true)
         this.enter(
           replica,
           partitionEpoch,
@@ -193,15 +200,15 @@ export class Roles {
    * Creates the replica. A learner keeps data of an earlier role as unverified, and a primary that starts over
    * keeps its spare copy. All others start empty.
    */
-  #hold(
+  #createReplica(
     partition: number,
     partitionEpoch: number,
     primary: NodeIndex,
     inSync: readonly NodeIndex[],
-    keeps = false,
+    keepsData = false,
   ): Replica {
     const { engine, clock } = this.#parts
-    this.#parts.spares.claim(partition, keeps)
+    this.#parts.spares.claim(partition, keepsData)
     const nowMs = clock.monotonicMs()
     if (!engine.hasPartition(partition)) {
       engine.addPartition(partition)
@@ -222,8 +229,8 @@ export class Roles {
     if (former !== undefined) {
       this.#former.delete(partition)
       replica.leaseUntilMs = former.leaseUntilMs
-      if (!keeps) this.#parts.operations.forget(partition)
-      if (keeps) replica.restart(former.lastEpoch, former.lastSequence)
+      if (!keepsData) this.#parts.operations.forget(partition)
+      if (keepsData) replica.restart(former.lastEpoch, former.lastSequence)
     }
     this.#parts.replicas.set(partition, replica)
     return replica
@@ -255,15 +262,18 @@ export class Roles {
   }
 
   /**
-   * Stores when the lease granted to the replica's present primary ends at the latest, whatever the replica's role. A
-   * replica that was set aside still counts at a primary that has not learned of it, and is asked in takeovers once it
-   * returns (R32, R33).
+   * Stores when the lease granted to the replica's present primary ends at the latest, so that a takeover can wait for
+   * it (R32, R33). Every role needs this: a primary may not know yet that a retained replica has left the in-sync set,
+   * and that replica is asked in takeovers if it returns.
    */
   #captureLease(replica: Replica): void {
     replica.leaseUntilMs = Math.max(replica.leaseUntilMs, this.#parts.grants.untilMs(replica.primary))
   }
 
-  /** Waiting outcomes were applied here. Only the next primary knows whether they last (R14). */
+  /**
+   * Ends the work of a primary. Waiting writes that were applied here fail with OUTCOME_UNKNOWN, because only the next
+   * primary knows whether they survive (R14).
+   */
   #stopServing(replica: Replica): void {
     this.#parts.moves.end(replica)
     const notPrimary = new CacheError(
@@ -299,7 +309,7 @@ export class Roles {
     if (partitionEpoch > replica.partitionEpoch) receiver?.revoke(partition, partitionEpoch, lastSequence)
     else receiver?.dismiss(partition, partitionEpoch)
     this.#parts.spares.note(replica)
-    // Stale references see a role that cannot acknowledge.
+    // Code that still holds this object now sees a follower without a primary, which cannot acknowledge anything.
     replica.enter(partitionEpoch, BACKUP, NO_NODE, [])
     this.#parts.replicas.set(partition, undefined)
     this.#parts.spares.release(partition, retain)

@@ -1,13 +1,15 @@
 /**
- * Has silent processes replaced in single partitions, without declaring them dead (docs/internals/replication.md, "Silent
- * processes").
+ * Removes unresponsive (silent) processes from individual partitions, without declaring them dead
+ * (docs/internals/replication.md, "Silent processes").
  *
- * A member that does not hear its primary asks the other members. So does a new primary that waits for a member's answer
- * (R63). Once so many hear nothing that the silent one has no majority (R60), the asker proposes SilentRemoved.
+ * A member that receives nothing from its primary asks the other members whether they do. So does a new primary that
+ * waits for a member's answer (R63). Once enough members agree that the silent process cannot have a majority (R60),
+ * the asker proposes SilentRemoved.
  *
- * After a stall of the event loop, timers run before sockets are read. So both sides look two turns late (R61).
+ * After a stall of the event loop, timers run before sockets are read, and every peer would seem silent. So a node
+ * waits for two event-loop turns before it asks or answers (R61).
  *
- * Cost: one timer, which runs about once per `silentAfterMs` while all are heard.
+ * Cost: one timer, which runs about once per `silentAfterMs` while no peer is silent.
  */
 
 import { GrowingLimit } from '../../kernel/growing-limit.ts'
@@ -26,40 +28,44 @@ import type { Replica } from '../state/replicas/replica.ts'
 export interface SilenceWatchParts extends NodeState {
   readonly shipping: LogShipping
   readonly proposals: ChangeBatcher
-  /** Interval between two questions, until answers come too late for it. */
+  /** The initial interval between two questions. It grows if answers arrive only after the next question. */
   readonly askAgainMs: number
 }
 
-/** A process that a partition waits for in vain. */
+/** A silent process that blocks a partition. */
 interface Awaited {
   readonly replica: Replica
   readonly record: PartitionRecord
   readonly node: NodeIndex
 }
 
-/** The latest question. Answers to earlier ones do not count (R61). */
+/** The latest question. Answers to earlier questions may be outdated, so they do not count (R61). */
 interface Question {
   readonly round: number
-  /** By silent process: the others that do not hear it either. */
+  /** For each silent process, the other nodes that have reported it as silent too. */
   readonly reporters: ReadonlyMap<NodeIndex, Set<NodeIndex>>
   /** Partitions for which a removal was proposed. */
   readonly reported: Set<number>
 }
 
-/** One member alone replaces nobody: its own link may be cut. */
+/** The report of a single member is not enough, because the fault may be in its own connection. */
 const REPORTERS_MIN = 2
-/** Longer than a round trip with which a node still serves. */
+/** The upper limit of the interval. It is longer than the round-trip time of any node that can still serve. */
 const ASK_AGAIN_MS_MAX = 4000
 
 export class SilenceWatch {
   readonly #parts: SilenceWatchParts
   readonly #askAgain: GrowingLimit
   #round = 0
-  /** The first question since the interval has changed. */
+  /**
+   * The number of the first question since the interval changed. Late answers to older questions do not lengthen it
+   * again.
+   */
   #firstOfInterval = 1
   #question: Question | undefined
   #timer: Timer | undefined
   #closed = false
+  // The remaining fields have fixed values in production. Tests change them to break a safety rule.
   readonly #reportersMin: number
   readonly #needsMajority: boolean
   readonly #readsFirst: boolean
@@ -78,18 +84,18 @@ export class SilenceWatch {
     this.#arm(parts.peerActivity.silentAfterMs)
   }
 
-  /** A topology was adopted: a partition may wait for a process that has been silent for a while. */
+  /** Checks at once after a topology change, since a partition may now depend on a process that is already silent. */
   adopted(): void {
-    // Another question now would make the answers to the last one void.
+    // While a question is open, a new question would discard its answers.
     if (this.#question === undefined && this.#silent().length > 0) this.#arm(0)
   }
 
   /**
-   * Answers a question of another node, if there is something to say.
-   * @param send sends a frame to that node
+   * Answers which of the named processes are silent for this node too. If none is, nothing is sent.
+   * @param send sends a frame to the asking node
    */
   asked({ round, incarnations }: Silence, send: (message: Uint8Array) => void): void {
-    this.#onceRead(() => {
+    this.#afterSocketReads(() => {
       const nodes = this.#parts.topology.current?.nodes ?? []
       const silent = this.#silent().map((node) => nodes[node]?.incarnation as string)
       const both = incarnations.filter((incarnation) => silent.includes(incarnation))
@@ -122,12 +128,12 @@ export class SilenceWatch {
     if (this.#closed) return
     this.#timer = this.#parts.scheduler.after(delayMs, () => {
       this.#timer = undefined
-      this.#onceRead(() => this.#look())
+      this.#afterSocketReads(() => this.#check())
     })
   }
 
   /** Runs the task once what arrived during a stall has been read. */
-  #onceRead(task: () => void): void {
+  #afterSocketReads(task: () => void): void {
     const { scheduler } = this.#parts
     const run = (): void => {
       if (!this.#closed) task()
@@ -136,7 +142,7 @@ export class SilenceWatch {
     else run()
   }
 
-  #look(): void {
+  #check(): void {
     const awaited = this.#awaited()
     if (awaited.length > 0) this.#ask(awaited)
     else {
@@ -185,7 +191,9 @@ export class SilenceWatch {
       logger.warn('replacing an unresponsive node', { peer: topology.nodeId(node), partitions })
   }
 
-  /** Without so many members the silent one has no majority, and so neither acknowledges writes nor holds a lease. */
+  /**
+   * How many members must report a process, so that it can have no majority to acknowledge writes or to hold a lease.
+   */
   #reportersNeeded({ inSync }: PartitionRecord): number {
     const without = this.#needsMajority ? inSync.length - majorityOf(inSync.length) + 1 : 1
     return Math.max(this.#reportersMin, without)
@@ -201,18 +209,18 @@ export class SilenceWatch {
     for (const replica of replicas) {
       const record = current.partitions[replica.partition]
       if (record?.partitionEpoch !== replica.partitionEpoch || !record.inSync.includes(self)) continue
-      const waitsFor = record.primary === self ? this.#unheardIn(replica) : [record.primary]
+      const waitsFor = record.primary === self ? this.#awaitedByTakeover(replica) : [record.primary]
       const node = waitsFor.find((one) => silent.includes(one))
       if (node !== undefined) awaited.push({ replica, record, node })
     }
     return awaited
   }
 
-  #unheardIn({ state }: Replica): readonly NodeIndex[] {
+  #awaitedByTakeover({ state }: Replica): readonly NodeIndex[] {
     return state.kind === 'taking-over' && this.#helpsTakeovers ? state.takeover.awaited : []
   }
 
-  /** The processes that are up in the record, and that this node does not hear. */
+  /** The processes that are up in the topology, but from which this node has received nothing for too long. */
   #silent(): NodeIndex[] {
     const { topology, clock, peerActivity } = this.#parts
     const nowMs = clock.monotonicMs()

@@ -1,6 +1,6 @@
 /**
- * Decides whether a learner is whole: at the position that SYNC_END names, it must have the count and the digests of its
- * primary (R146). This trusts nothing about how the copy was made.
+ * Decides whether a learner has caught up: at the log position that SYNC_END names, it must have the same number of
+ * entries and the same digests as its primary (R146). The check is independent of the copying, so it detects its bugs.
  */
 
 import { keeps } from '../../kernel/rule-switch.ts'
@@ -9,7 +9,10 @@ import type { NodeState } from '../state/node-state.ts'
 import { differing } from '../state/replicas/digests.ts'
 import type { Replica } from '../state/replicas/replica.ts'
 
-/** To be called after SYNC_END and after each log record. @returns the frame for the primary, if the attempt has ended */
+/**
+ * To be called after SYNC_END and after each log record.
+ * @returns the frame for the primary, if the attempt has ended
+ */
 export function concludeCopy(replica: Replica, node: NodeState): Uint8Array | undefined {
   if (replica.state.kind !== 'learner') return undefined
   const { learner } = replica.state
@@ -28,6 +31,6 @@ export function concludeCopy(replica: Replica, node: NodeState): Uint8Array | un
       return encodeSyncState({ ...name, status: SyncStatus.differs, low, high })
     }
   }
-  learner.phase = { kind: 'whole', attempt }
+  learner.phase = { kind: 'caught-up', attempt }
   return encodeSyncState({ ...name, status: SyncStatus.caughtUp, low: 0, high: 0 })
 }

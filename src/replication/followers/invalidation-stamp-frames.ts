@@ -1,4 +1,7 @@
-/** Brings the marks of tags (engine/invalidation-stamps.ts) to other nodes, in the frames MARKS and HELD_MARKS. */
+/**
+ * Encodes and decodes the frames that carry invalidation stamps between nodes. A stamp is the Lamport timestamp of a
+ * tag's last invalidation (engine/invalidation-stamps.ts).
+ */
 
 import { ByteReader } from '../../kernel/bytes.ts'
 import { FRAME_HEADROOM, type FrameType, sealFrame } from '../../wire/frames.ts'
@@ -6,14 +9,17 @@ import type { NodeState } from '../state/node-state.ts'
 
 export type InvalidationStampsParts = Pick<NodeState, 'engine' | 'clock'>
 
-/** Frames with the changes after position `since`. Before feature level 7 there are none. */
+/**
+ * Yields frames with the stamps that changed after change number `since`. Below feature level 7 there are no stamps.
+ */
 export function* invalidationStampFrames(
   { engine, clock }: InvalidationStampsParts,
   type: FrameType,
   since: number,
 ): Generator<Uint8Array> {
   for (const section of engine.invalidationStamps.sections(since, () => clock.monotonicMs())) {
-    // Most sections have one row. Buffer cuts those from a pool, and a ByteWriter would allocate twice.
+    // Most frames hold a single stamp. Buffer takes such small sizes from a pool, while a ByteWriter would allocate
+    // twice.
     const message = Buffer.allocUnsafe(FRAME_HEADROOM + 1 + section.length)
     message[FRAME_HEADROOM] = type
     message.set(section, FRAME_HEADROOM + 1)

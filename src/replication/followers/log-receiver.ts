@@ -30,7 +30,7 @@ const TIME_MS_END = 2 ** 48
 
 export interface LogReceiverParts extends NodeState {
   readonly follower: LogFollower
-  /** By sending node. */
+  /** The receiver of each peer's log. A receiver adds and removes itself. */
   readonly receivers: Map<NodeIndex, LogReceiver>
   /** Each ACK grants the sender a lease. */
   readonly grants: LeaseGrants
@@ -40,7 +40,7 @@ export class LogReceiver {
   /** The sender. */
   readonly node: NodeIndex
   readonly #parts: LogReceiverParts
-  /** Test switch: records of any epoch are applied. */
+  /** True only in tests that break R17: records of any epoch are then applied. */
   readonly #takesAnyEpoch: boolean
   readonly #stream: FrameStream
   readonly #reader: ByteReader = new ByteReader(new Uint8Array(0))
@@ -52,7 +52,7 @@ export class LogReceiver {
   #hasFrame = false
   #rejected: Map<number, RejectedPartition> = new Map()
   #closed = false
-  /** Changes of this node's marks that were sent back on this stream. */
+  /** How many changes of this node's invalidation stamps were sent back to the peer on this stream. */
   invalidationStampsSent = 0
 
   constructor(node: NodeIndex, stream: FrameStream, parts: LogReceiverParts) {
@@ -79,7 +79,10 @@ export class LogReceiver {
     return positions
   }
 
-  /** Takes a RECORD_VALUE frame. @throws CacheError PROTOCOL_ERROR */
+  /**
+   * Handles RECORD_VALUE, a chunk of the value for the last record of the next log frame.
+   * @throws CacheError PROTOCOL_ERROR if the frame is malformed
+   */
   recordValue(body: Uint8Array): void {
     if (!this.#closed) this.#carried.chunk(decodeStage(this.#reader.reset(body, 1)), body)
   }
@@ -112,7 +115,7 @@ export class LogReceiver {
         throw new CacheError('PROTOCOL_ERROR', `a record of the epoch ${versionEpoch}`)
       }
       if (this.#rejected.size > 0 && this.#rejected.has(partition)) continue
-      this.#record(
+      this.#applyRecord(
         body,
         partition,
         partitionEpoch,
@@ -166,7 +169,7 @@ export class LogReceiver {
     this.#parts.scheduler.endOfTurn(() => this.#acknowledge())
   }
 
-  #record(
+  #applyRecord(
     body: Uint8Array,
     partition: number,
     partitionEpoch: number,
@@ -177,7 +180,7 @@ export class LogReceiver {
     senderWallMs: number,
   ): void {
     const replica = this.#parts.replicas.get(partition)
-    // Before a learner's session begins, its last sequence belongs to another log.
+    // The refusal reports sequence 0, because a learner's position belongs to another log until its session begins.
     if (replica === undefined || !takesRecords(replica)) {
       this.#reject(partition, Rejection.noRole, replica?.partitionEpoch ?? 0, 0)
       return
@@ -201,7 +204,7 @@ export class LogReceiver {
         this.#reject(partition, Rejection.gap, partitionEpoch, replica.lastSequence)
         return
       case 'notStaged':
-        // Sent again at once, a value for which there is no memory would be refused again.
+        // If there was no memory for the value, `later` makes the sender wait. An immediate retry would fail again.
         this.#reject(
           partition,
           isRefused ? Rejection.later : Rejection.notStaged,
@@ -236,8 +239,8 @@ export class LogReceiver {
       this.#hasFrame = false
       const { grants, peerActivity, clock } = this.#parts
       const nowMs = clock.monotonicMs()
-      peerActivity.heardLog(this.node, nowMs)
-      // An ACK that only reports refusals acknowledges nothing new, so it grants nothing new.
+      peerActivity.receivedLog(this.node, nowMs)
+      // Only the ACK of a new frame extends the lease. An ACK that just reports refusals does not.
       grants.granted(this.node, nowMs)
     }
     this.#stream.send(encodeAck(this.#lastFrame, rejected, this.#ack))

@@ -2,16 +2,19 @@
  * Sends the log to one peer and counts its acknowledgements.
  *
  * Under each epoch the peer is first asked for its position, by which it adopts the epoch. Then a cursor runs over the
- * backlog, and each record of a partition that the peer follows is sent once, in order. What a follower lacks besides,
- * after a reconnect, a refusal or a late large value, is sent from the backlog by a catch-up, partition by partition.
+ * backlog (the buffer of recent records), and each record of a partition that the peer follows is sent once, in order.
+ * After a reconnect, a refusal or a late large value, the peer may lack records that the cursor has passed. A catch-up
+ * sends those from the backlog, partition by partition.
  *
  * Invariants:
  * - A follower is sent its records in sequence order without a gap, or it is not `replicating`.
- * - A medium value is sent just before the frame that ends with its record, and counts as part of that frame.
+ * - A medium value (a large value that still travels on the log's stream) is sent just before the frame that ends with
+ *   its record, and counts as part of that frame.
  * - After a refusal the peer is offered only a few records per heartbeat, until it takes one (refusals.ts).
  * - At most `windowBytes` plus one frame are unacknowledged.
  * - Only an ACK or an answer raises `acked`, and never above what the peer applied under the present epoch (R18).
- * - Each frame is preceded by all marks of tags that this node knows (R125).
+ * - Each frame is preceded by all invalidation stamps of tags that the peer lacks, so that no record overtakes an
+ *   invalidation (R125).
  */
 
 import { ByteWriter } from '../../kernel/bytes.ts'
@@ -65,7 +68,7 @@ interface CatchUp {
   readonly replica: Replica
   member: FollowerProgress
   record: number
-  /** Only this record is sent: the peer has refused it before. */
+  /** Whether only this record is sent, to test if the peer accepts it after refusing it before. */
   isOffer: boolean
 }
 
@@ -76,17 +79,17 @@ export class LogSender {
   readonly node: NodeIndex
   readonly #parts: LogSenderParts
   readonly #windowBytes: number
-  /** Test switch: acknowledgements of an older epoch count. */
+  /** True only in tests that break R18: acknowledgements of an older epoch then count. */
   readonly #keepsAcks: boolean
-  /** Test switch, if false: a member that refuses the epoch still counts. */
+  /** False only in tests that break a safety rule: a member that refuses the epoch then still grants leases. */
   readonly #heedsRefusals: boolean
   #stream: FrameStream | undefined
   /** Set once the peer has reported its positions. Records are sent only then. */
-  #following = false
+  #isLinked = false
   /** A write waits for records that are held back until the next acknowledgement. */
   #flushesAfterAck = false
-  /** The window was full before everything was sent. */
-  #isCut = false
+  /** The last flush stopped at the limit of unacknowledged bytes, so the next acknowledgement must continue it. */
+  #wasWindowFull = false
   #available = false
   #cursor = 0
   #frameNumber = 0
@@ -99,20 +102,24 @@ export class LogSender {
   readonly #refusals: Refusals
   #w: ByteWriter = new ByteWriter(16 * 1024)
   #ackMs = 0
-  /** A heartbeat was left out, and no frame was sent since. */
-  #isPeersHeartbeat = false
+  /** This node skipped its heartbeat in favour of the peer's, and has sent no frame since. */
+  #hasSkippedHeartbeat = false
   lastSentMs = 0
   /** When the newest acknowledged frame was sent. The peer's lease counts from then (R20). */
   grantSentMs: number = Number.NEGATIVE_INFINITY
-  /** Stamp of the newest acknowledged frame. */
+  /** The number from `FrameStamps` of the newest acknowledged frame. */
   ackedStamp = 0
-  /** Changes of marks that the peer was sent, and that it has acknowledged. A process never loses them. */
+  /**
+   * How many changes of invalidation stamps the peer was sent, and how many it has acknowledged. The peer keeps them
+   * across reconnects, so a new stream continues from the acknowledged count.
+   */
   #invalidationStampsSent = 0
   invalidationStampsAcked = 0
+  /** False only in tests that break R125. */
   readonly #resendsInvalidationStamps: boolean
   /** Partitions for which the peer is to be asked for its position. */
   readonly #asks = new Set<Replica>()
-  /** Sessions whose watermark the peer does not know yet. */
+  /** Client sessions whose new watermark (lowest unfinished operation) the peer does not know yet. */
   moved: Set<SessionOutcomes> = new Set()
   /** Records sent again after a reconnect or refusal. */
   resent = 0
@@ -134,19 +141,19 @@ export class LogSender {
 
   /** Checks again whether the peer is available: linked, and not silent for more than `silentMs`. */
   checkSilence(silentMs: number): boolean {
-    this.#available = this.#following && this.#parts.clock.monotonicMs() - this.lastAckMs <= silentMs
+    this.#available = this.#isLinked && this.#parts.clock.monotonicMs() - this.lastAckMs <= silentMs
     return this.#available
   }
 
-  /** When the peer last answered. While it is the peer's turn, its heartbeat counts as an answer. */
+  /** When the peer last answered. While this node skips a heartbeat, the peer's heartbeat counts as an answer. */
   get lastAckMs(): number {
-    return this.#isPeersHeartbeat
+    return this.#hasSkippedHeartbeat
       ? Math.max(this.#ackMs, this.#parts.peerActivity.logMs(this.node))
       : this.#ackMs
   }
 
   get linked(): boolean {
-    return this.#following
+    return this.#isLinked
   }
 
   get inFlightBytes(): number {
@@ -155,13 +162,13 @@ export class LogSender {
 
   /**
    * Starts sending on a new stream, from the positions that the peer reported.
-   * @returns the replicas of which it holds more than was known
+   * @returns the replicas in which the peer's acknowledged sequence has advanced
    */
   start(stream: FrameStream, positions: readonly ReplicaPosition[]): ReadonlySet<Replica> {
     const touched = new Set<Replica>()
     this.#stream = stream
     if (this.#resendsInvalidationStamps) this.#invalidationStampsSent = this.invalidationStampsAcked
-    this.#following = true
+    this.#isLinked = true
     this.#available = true
     this.#ackMs = this.#parts.clock.monotonicMs()
     this.#cursor = this.#parts.log.backlog.end
@@ -178,7 +185,7 @@ export class LogSender {
         this.#resume(replica, member, position.lastSequence)
         if (member.acked > acked) touched.add(replica)
       } else {
-        // The peer may have left the epoch while it could not say so.
+        // The peer may have left the epoch while it was disconnected, so it is asked again.
         this.#withdrawAnswer(replica)
         this.ask(replica)
       }
@@ -191,9 +198,9 @@ export class LogSender {
   }
 
   stop(): void {
-    this.#endPeersHeartbeat()
+    this.#endSkippedHeartbeat()
     this.#stream = undefined
-    this.#following = false
+    this.#isLinked = false
     this.#available = false
     this.#inFlightBytes = 0
     this.#inFlightRecords = 0
@@ -203,7 +210,7 @@ export class LogSender {
     this.#refusals.takeAll()
     this.#asks.clear()
     this.#flushesAfterAck = false
-    this.#isCut = false
+    this.#wasWindowFull = false
     this.moved.clear()
   }
 
@@ -212,18 +219,18 @@ export class LogSender {
     const member = replica.follower(this.node)
     if (member === undefined) return
     member.state = 'probing'
-    if (this.#following) this.#asks.add(replica)
+    if (this.#isLinked) this.#asks.add(replica)
   }
 
   /** Asks again for positions that were not reported. */
   askAgain(): void {
-    if (!this.#following) return
+    if (!this.#isLinked) return
     for (const replica of this.#parts.replicas.led) {
       if (replica.follower(this.node)?.state === 'probing') this.#asks.add(replica)
     }
   }
 
-  /** Processes the positions that the peer reported. @returns those that count */
+  /** Processes the positions that the peer reported. @returns the awaited positions that confirm the current epoch */
   positioned(positions: readonly Position[]): AdoptedPosition[] {
     const adopted: AdoptedPosition[] = []
     for (const position of positions) {
@@ -242,15 +249,15 @@ export class LogSender {
   }
 
   /**
-   * Sends a member the records after the end of its log, if that is a prefix of this one. A member that left the set
-   * and returned before it was settled may have records that no other node holds; it is copied again.
+   * Sends a member the records after the end of its log, if its log is a prefix of this node's. Otherwise it must be
+   * copied again. That can happen to a member that left the in-sync set and returned with records that nobody else has.
    */
   followFrom(replica: Replica, member: FollowerProgress, end: LogEnd): void {
-    if (member.isKnown || this.#begins(replica, end)) this.#resume(replica, member, end.sequence)
-    else this.#leaveOut(replica, member, 'its log has diverged, or its position is unknown here')
+    if (member.isKnown || this.#isPrefix(replica, end)) this.#resume(replica, member, end.sequence)
+    else this.#exclude(replica, member, 'its log has diverged, or its position is unknown here')
   }
 
-  #begins(replica: Replica, end: LogEnd): boolean {
+  #isPrefix(replica: Replica, end: LogEnd): boolean {
     const { backlog } = this.#parts.log
     if (end.sequence === 0) return true
     if (end.sequence === replica.lastSequence) return end.epoch === replica.lastEpoch
@@ -268,22 +275,22 @@ export class LogSender {
 
   /** Sends a frame in order with the log. @returns whether there is a stream */
   send(message: Uint8Array): boolean {
-    if (!this.#following || this.#stream === undefined) return false
+    if (!this.#isLinked || this.#stream === undefined) return false
     this.#sendInvalidationStamps(this.#stream)
     this.#stream.send(message)
     return true
   }
 
-  /** As `send`, for the frame in the writer, which needs no memory of its own then. */
+  /** Sends the frame in the writer in order with the log. Unlike `send`, it needs no separate buffer for the frame. */
   sendWritten(w: ByteWriter): void {
-    if (!this.#following || this.#stream === undefined) return
+    if (!this.#isLinked || this.#stream === undefined) return
     this.#sendInvalidationStamps(this.#stream)
     sendFrame(this.#stream, w)
   }
 
   /**
-   * A write waits for this peer's acknowledgement, so the records are sent at once. Only for a peer that is near and
-   * busy, or overdue, they wait for the next acknowledgement and share a frame (kernel/round-trips.ts).
+   * Sends the records at once, because a write waits for them. But if the peer is busy and has a short round trip, or
+   * its answer is overdue, they wait for the next acknowledgement and share a frame (kernel/round-trips.ts).
    */
   flushUnlessBusy(): void {
     if (this.#asks.size === 0 && this.#isWorthWaiting()) this.#flushesAfterAck = true
@@ -304,15 +311,15 @@ export class LogSender {
     return this.#roundTrips.isOverdue(this.#parts.clock.monotonicMs() - Math.max(oldest.sentMs, this.#ackMs))
   }
 
-  /** Sends pending records, and with them the watermarks that `moved`, as far as the window allows. */
+  /** Sends pending records, together with the watermarks in `moved`, as far as the window allows. */
   flush(): void {
     this.#flushesAfterAck = false
-    this.#isCut = false
+    this.#wasWindowFull = false
     if (this.#asks.size > 0) this.#sendAsks()
-    while (this.#following && this.#inFlightBytes < this.#windowBytes) {
+    while (this.#isLinked && this.#inFlightBytes < this.#windowBytes) {
       const frame = this.#spare.pop() ?? new SentFrame()
       frame.count = 0
-      const watermarks = this.#begin()
+      const watermarks = this.#beginFrame()
       this.#fillFromCatchUps(frame)
       this.#fillFromCursor(frame)
       // Watermarks are not urgent: they are sent with records and with the heartbeat.
@@ -323,18 +330,18 @@ export class LogSender {
       }
       this.#send(frame, watermarks)
     }
-    this.#isCut = this.#following
+    this.#wasWindowFull = this.#isLinked
   }
 
   /** Sends a frame without records, so that an idle peer acknowledges and receives the watermarks. */
   heartbeat(): void {
-    if (!this.#following) return
+    if (!this.#isLinked) return
     const frame = this.#spare.pop() ?? new SentFrame()
     frame.count = 0
-    this.#send(frame, this.#begin())
+    this.#send(frame, this.#beginFrame())
   }
 
-  /** As `heartbeat`, unless it would tell the peer nothing and it is the peer's turn. */
+  /** Sends a heartbeat, unless there is nothing new and the peer sends this interval's (alternating-heartbeats.ts). */
   alternateHeartbeat(): void {
     const { clock, engine, peerActivity, topology } = this.#parts
     const nowMs = clock.monotonicMs()
@@ -344,17 +351,17 @@ export class LogSender {
       this.#invalidationStampsSent === engine.invalidationStamps.changes
     const receivedAgoMs = nowMs - peerActivity.logMs(this.node)
     if (
-      this.#following &&
+      this.#isLinked &&
       isUpToDate &&
       isPeersHeartbeat(nowMs - this.lastSentMs, receivedAgoMs, topology.self > this.node)
     )
-      this.#isPeersHeartbeat = true
+      this.#hasSkippedHeartbeat = true
     else this.heartbeat()
   }
 
-  /** @returns the replicas of which the follower holds more than was known */
+  /** Processes an ACK. @returns the replicas in which the peer's acknowledged sequence has advanced */
   acked(ack: Ack): ReadonlySet<Replica> {
-    this.#available = this.#following
+    this.#available = this.#isLinked
     this.#ackMs = this.#parts.clock.monotonicMs()
     this.#parts.peerActivity.heard(this.node, this.#ackMs)
     const { rejected } = ack
@@ -396,10 +403,14 @@ export class LogSender {
 
   /** To be called after `acked`: sends what waited for the acknowledgement. */
   flushWaiting(): void {
-    if (this.#flushesAfterAck || this.#isCut || this.#catchUps.length > 0 || this.#asks.size > 0) this.flush()
+    if (this.#flushesAfterAck || this.#wasWindowFull || this.#catchUps.length > 0 || this.#asks.size > 0)
+      this.flush()
   }
 
-  /** The peer holds a large value that records may wait for, or has refused one. The other values may still arrive. */
+  /**
+   * Resumes the partitions that wait for a large value, after the peer has received one. If it refused a value instead,
+   * only the partitions that wait for that value count as refused, since other values may still arrive.
+   */
   staged(refusedStageId?: number): void {
     for (const replica of this.#parts.replicas.led) {
       const member = replica.follower(this.node)
@@ -422,7 +433,10 @@ export class LogSender {
     if (partitionEpoch > replica.partitionEpoch) this.#withdrawAnswer(replica)
   }
 
-  /** A takeover that ended with the peer's earlier answer would count its ACKs as grants of a lease (R66). */
+  /**
+   * Removes the peer's answer from a running takeover, because the peer may have left the epoch. Otherwise the new
+   * primary would wrongly count its ACKs as grants of a lease (R66).
+   */
   #withdrawAnswer({ state }: Replica): void {
     if (state.kind === 'taking-over') state.takeover.answers.delete(this.node)
   }
@@ -440,7 +454,7 @@ export class LogSender {
     }
     switch (one.reason) {
       case Rejection.gap:
-        // Records that were under way behind a refused one.
+        // After a refusal, the records that were already in flight cause a gap. That must not trigger a resend.
         if (member.state === 'refused') member.sent = one.lastSequence
         else this.#resume(replica, member, one.lastSequence)
         return
@@ -458,7 +472,7 @@ export class LogSender {
         this.#refusals.add(replica, member)
         return
       case Rejection.epoch:
-        // Records of an older epoch, refused after the peer had reported its position under this one.
+        // If the epochs are equal, the peer has only refused late records of an older epoch, so sending can resume.
         if (sameEpoch) this.#resume(replica, member, one.lastSequence)
         else if (one.partitionEpoch < replica.partitionEpoch) this.ask(replica)
         else if (this.#heedsRefusals) member.state = 'probing'
@@ -475,7 +489,7 @@ export class LogSender {
         replica,
         `a backup holds ${lastSequence} operations of ${replica.lastSequence}`,
       )
-      this.#leaveOut(replica, member, 'it holds more than its primary')
+      this.#exclude(replica, member, 'it holds more than its primary')
       return
     }
     member.sent = lastSequence
@@ -486,7 +500,7 @@ export class LogSender {
     this.#catchUp(replica, member)
   }
 
-  /** @returns the bytes of the first record that the member lacks, with its value */
+  /** Queues the records that the member lacks. @returns the bytes of the first of them, including its value */
   #catchUp(replica: Replica, member: FollowerProgress, isOffer = false): number {
     if (member.sent === replica.lastSequence) {
       member.state = 'replicating'
@@ -495,7 +509,7 @@ export class LogSender {
     const { backlog } = this.#parts.log
     const record = this.#firstUnsent(replica, member)
     if (record === NO_RECORD || backlog.sequence(record) !== member.sent + 1) {
-      this.#leaveOut(replica, member, 'the records that it lacks have left the backlog')
+      this.#exclude(replica, member, 'the records that it lacks have left the backlog')
       return 0
     }
     member.state = 'catching-up'
@@ -512,7 +526,7 @@ export class LogSender {
     return record
   }
 
-  #leaveOut(replica: Replica, member: FollowerProgress, why: string): void {
+  #exclude(replica: Replica, member: FollowerProgress, why: string): void {
     if (member.state === 'needs-sync') return
     member.state = 'needs-sync'
     this.#parts.faults.lags(replica, member, why)
@@ -526,7 +540,7 @@ export class LogSender {
       while (!finished && this.#hasRoom(frame)) {
         const { record } = one
         if (record < backlog.first) {
-          this.#leaveOut(replica, member, 'the records that it lacks have left the backlog')
+          this.#exclude(replica, member, 'the records that it lacks have left the backlog')
           finished = true
         } else if (this.#awaitsValue(record, frame)) {
           member.state = 'awaiting'
@@ -590,8 +604,8 @@ export class LogSender {
     frame.add(replica.partition, replica.partitionEpoch, sequence)
   }
 
-  /** Begins a frame. @returns how many of the sessions that `moved` it has */
-  #begin(): number {
+  /** Writes the head of a frame. @returns how many watermarks from `moved` it contains */
+  #beginFrame(): number {
     const w = this.#w
     beginFrame(w, FrameType.replicate)
     this.#frameNumber = (this.#frameNumber + 1) >>> 0
@@ -609,15 +623,15 @@ export class LogSender {
     return count
   }
 
-  #endPeersHeartbeat(): void {
+  #endSkippedHeartbeat(): void {
     this.#ackMs = this.lastAckMs
-    this.#isPeersHeartbeat = false
+    this.#hasSkippedHeartbeat = false
   }
 
   #send(frame: SentFrame, watermarks: number): void {
     if (watermarks > 0)
       this.moved = new Set(watermarks < this.moved.size ? [...this.moved].slice(watermarks) : undefined)
-    if (this.#isPeersHeartbeat) this.#endPeersHeartbeat()
+    if (this.#hasSkippedHeartbeat) this.#endSkippedHeartbeat()
     frame.frameNumber = this.#frameNumber
     frame.stamp = this.#parts.stamps.next()
     const { carried } = frame
@@ -638,7 +652,7 @@ export class LogSender {
   #sendInvalidationStamps(stream: FrameStream): void {
     const { changes } = this.#parts.engine.invalidationStamps
     if (this.#invalidationStampsSent === changes) return
-    // Another frame follows at once.
+    // Another frame follows at once, so the transport may combine them in one write.
     stream.join?.()
     for (const frame of invalidationStampFrames(
       this.#parts,

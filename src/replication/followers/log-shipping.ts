@@ -1,10 +1,10 @@
 /**
  * Decides when each peer is sent its part of the log. log-sender.ts decides what a frame contains.
  *
- * Messages are the main cost of replication, so a record is sent early only where a write waits for it: once all
- * sockets were read, to as many followers as make the quorum and to those that were sent nothing for LAZY_MS. The
- * others receive it within LAZY_MS, in fewer and larger frames. Probes, which a peer must acknowledge although no
- * record is pending, are sent at the same moment.
+ * Messages are the main cost of replication, so a record is sent early only if a write waits for it. It is then sent
+ * once all sockets were read, to enough followers for a quorum and to any follower that was sent nothing for LAZY_MS.
+ * The other followers receive it within LAZY_MS, in fewer and larger frames. Probes, which a peer must acknowledge
+ * although no record is pending, are sent early too.
  *
  * A position in the topology belongs to one process. Another process at that position is another peer, with its own log
  * sender.
@@ -29,11 +29,11 @@ export class LogShipping {
   readonly #parts: LogSenderParts
   readonly #open: (node: NodeIndex) => LogSender
   #peers: (LogSender | undefined)[] = []
-  /** Peers to be sent to once all sockets were read. */
+  /** The peers that are flushed in the next event-loop turn, once all sockets were read. */
   #eager = new Set<LogSender>()
   /** Peers that must acknowledge a frame sent from now on. */
   #probed = new Set<LogSender>()
-  /** Bytes of the medium values that were logged since the last flush. */
+  /** The bytes of medium values logged since the last flush. These are large values that travel on the log's stream. */
   #mediumBytes = 0
   #flushDue = false
   #lazyTimer: Timer | undefined
@@ -50,7 +50,7 @@ export class LogShipping {
 
   /**
    * Appends the effect in `log.effect` to the replica's log. Followers receive it within LAZY_MS, or sooner if a write
-   * waits for them (`hurry`).
+   * waits for them (`flushFor`).
    * @param nowMs from `log.timeMs`
    */
   append(
@@ -68,8 +68,9 @@ export class LogShipping {
   }
 
   /**
-   * Logs the batch with which a primary's term begins (R36).
-   * @param cleared regions whose entries it removes
+   * Logs the first record of a new primary. Earlier records are committed only together with it (R36).
+   * @param cleared regions whose entries the record removes
+   * @param more further effects to include in the record
    */
   beginTerm(replica: Replica, cleared: readonly number[] = [], more?: Effects): void {
     const { log } = this.#parts
@@ -87,7 +88,8 @@ export class LogShipping {
   }
 
   /**
-   * Adds and removes peers with the topology. @param self this node's position in it; −1: it has no role, and no peers
+   * Adds and removes peers with the topology.
+   * @param self this node's index, or −1 if it has no role and therefore no peers
    */
   adopt(before: Topology | undefined, topology: Topology, self: NodeIndex): void {
     const count = Math.max(topology.nodes.length, this.#peers.length)
@@ -118,7 +120,7 @@ export class LogShipping {
     return this.#peers[node]?.available ?? false
   }
 
-  /** In-sync replicas, this node included, that can be expected to acknowledge now. */
+  /** The number of in-sync replicas, this node included, that can be expected to acknowledge now. */
   available(replica: Replica): number {
     let count = 1
     for (const member of replica.members) {
@@ -133,12 +135,15 @@ export class LogShipping {
     return peer?.linked ? this.#parts.clock.monotonicMs() - peer.lastAckMs : undefined
   }
 
-  /** The session's watermark moved. Peers receive it with the next records. */
+  /**
+   * A client session's watermark (its lowest unfinished operation) has advanced. Peers receive it with the next
+   * records.
+   */
   moved(session: SessionOutcomes): void {
     for (const peer of this.#peers) peer?.moved.add(session)
   }
 
-  /** A write waits until enough replicas hold the log. */
+  /** Sends pending records early to as many followers as a waiting write with this durability needs. */
   flushFor(replica: Replica, by: Durability): void {
     let needed = by === 'all' ? replica.members.length : by === 'quorum' ? replica.quorum - 1 : 0
     const nowMs = this.#parts.clock.monotonicMs()
@@ -163,13 +168,15 @@ export class LogShipping {
     this.#flushEagerSoon()
   }
 
-  /** As `probe`, for every peer. */
+  /** Sends every peer a frame to acknowledge in the next event-loop turn. */
   probeAll(): void {
     for (const peer of this.#peers) if (peer !== undefined) this.#probed.add(peer)
     this.flushSoon()
   }
 
-  /** Whether a peer that answered after `sinceMs` has not acknowledged a frame with a later stamp yet. */
+  /**
+   * Whether any peer that answered after `sinceMs` has yet to acknowledge a frame sent after `stamp` (`FrameStamps`).
+   */
   isAwaited(stamp: number, sinceMs: number): boolean {
     return this.#peers.some(
       (peer) => peer?.linked === true && peer.ackedStamp <= stamp && peer.lastAckMs > sinceMs,
@@ -213,7 +220,7 @@ export class LogShipping {
     for (const peer of this.#peers) peer?.alternateHeartbeat()
   }
 
-  /** Asks again for missing answers. `heartbeat` includes this. */
+  /** Repeats unanswered requests for log positions, and offers refused records again. `heartbeat` does this too. */
   askAgain(): void {
     for (const peer of this.#peers) {
       peer?.askAgain()
@@ -227,7 +234,7 @@ export class LogShipping {
     return this.#peers.some((peer) => peer?.linked === true && peer.lastAckMs < sinceMs)
   }
 
-  /** Nothing is sent by timers any more. */
+  /** Stops all scheduled flushes. */
   close(): void {
     this.#closed = true
     this.#lazyTimer?.cancel()
@@ -241,7 +248,7 @@ export class LogShipping {
   #flushEagerSoon(): void {
     if (this.#flushDue || this.#closed) return
     this.#flushDue = true
-    // The end of the turn comes after each socket's callback. The requests of all clients are to share a frame.
+    // `endOfTurn` would run after each socket's callback. `nextTurn` lets the requests of all clients share a frame.
     this.#parts.scheduler.nextTurn(this.#flushEager)
   }
 
@@ -251,7 +258,7 @@ export class LogShipping {
     if (this.#closed) return
     for (const peer of this.#probed) peer.probe()
     for (const peer of this.#eager) peer.flushUnlessBusy()
-    // `clear` takes longer, and allocates in the old generation.
+    // A new set is faster than `Set.clear`, which also allocates in V8's old generation.
     this.#eager = new Set()
     if (this.#probed.size > 0) this.#probed = new Set()
   }

@@ -1,8 +1,8 @@
 /**
  * The partitions whose next record one peer has refused, mostly for lack of memory (R152).
  *
- * To send all that waits again would flood a node that is in trouble already. So the partitions take turns: each
- * heartbeat offers the next record of a few, with its value. Once the peer has taken one, all of them go on.
+ * Resending all waiting records would flood a node that is already in trouble. So each heartbeat offers only the next
+ * record of a few partitions, chosen round-robin. Once the peer accepts one record, all partitions resume.
  */
 
 import type { NodeIndex } from '../../topology/topology.ts'
@@ -13,12 +13,12 @@ export interface Refusal {
   readonly member: FollowerProgress
 }
 
-/** The offers of a heartbeat end with the record that exceeds this. */
+/** A heartbeat stops offering records once they and their values add up to this size. */
 const OFFERED_BYTES_MAX = 64 * 1024
 
 export class Refusals {
   readonly #node: NodeIndex
-  /** In the order of their turns. One whose follower is no longer `refused` leaves at its next turn. */
+  /** The round-robin queue. A replica whose follower is no longer `refused` is removed when it reaches the front. */
   readonly #replicas = new Set<Replica>()
 
   constructor(node: NodeIndex) {
@@ -30,7 +30,7 @@ export class Refusals {
     this.#replicas.add(replica)
   }
 
-  /** @param offer called for those whose turn it is. It returns the bytes of the record */
+  /** @param offer sends the next record of one partition again, and returns its size in bytes */
   offerRoundRobin(offer: (refusal: Refusal) => number): void {
     let bytes = 0
     for (const replica of [...this.#replicas]) {
@@ -43,7 +43,7 @@ export class Refusals {
     }
   }
 
-  /** Whether the peer has taken a record that it had refused. */
+  /** Whether any acknowledged replica had a refused record, which shows that the peer accepts records again. */
   isAnyOf(acknowledged: ReadonlySet<Replica>): boolean {
     return this.#replicas.size > 0 && [...acknowledged].some((replica) => this.#replicas.has(replica))
   }

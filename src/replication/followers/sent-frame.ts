@@ -1,4 +1,7 @@
-/** A frame of the log, from when it is filled until it is acknowledged, and the medium value that it carries. */
+/**
+ * What the sender remembers about a log frame until it is acknowledged. A frame may carry one *medium value*: a value
+ * that is too large to be part of its record, and is sent just before the frame on the same stream.
+ */
 
 import { DOWNLOAD_CHUNK_BYTES, FrameType } from '../../wire/frames.ts'
 import { encodeStageHead } from '../../wire/peer-frames.ts'
@@ -10,11 +13,12 @@ export class SentFrame {
   frameNumber = 0
   bytes = 0
   count = 0
-  /** The medium value of its last record, until it is sent. */
+  /** The medium value of the frame's last record, until the value is sent. */
   carried: StagedValue | undefined
   sentMs = 0
+  /** The frame's number in the order of sending, over all peers (`FrameStamps` in log-sender.ts). */
   stamp = 0
-  /** The changes of marks that preceded it. */
+  /** How many changes of invalidation stamps had been sent before this frame. Its acknowledgement covers them too. */
   invalidationStamps = 0
   partitions: Int32Array = new Int32Array(64)
   epochs: Uint32Array = new Uint32Array(64)
@@ -38,7 +42,10 @@ export class SentFrame {
   }
 }
 
-/** Sends the value without a copy, and retains it until then: its record may leave the backlog earlier. */
+/**
+ * Sends the value without copying it. It is retained until it is written, since its record may leave the backlog
+ * earlier.
+ */
 export function sendValue(stream: FrameStream, { stageId, value }: StagedValue): void {
   const { totalBytes } = value
   stream.join?.()

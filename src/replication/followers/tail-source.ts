@@ -1,6 +1,6 @@
 /**
- * Sends a new primary the end of the log that it lacks, from this node's backlog (docs/internals/replication.md, R31). The
- * primary requests one frame after the other, so nothing is queued here.
+ * Sends a new primary the end of the log that it lacks, from this node's backlog (docs/internals/replication.md, R31).
+ * The primary requests one frame after the other, so nothing is queued here.
  */
 
 import { ByteWriter } from '../../kernel/bytes.ts'
@@ -22,7 +22,10 @@ export class TailSource {
     this.#replicas = replicas
   }
 
-  /** The answer to a primary that takes over; undefined if it is not this replica's primary. */
+  /**
+   * Builds the TAIL frame for a node that takes over. Undefined if that node is not the replica's primary in this
+   * epoch.
+   */
   answer(from: NodeIndex, fetch: FetchTail): Uint8Array | undefined {
     const { backlog } = this.#log
     const replica = this.#replicas.get(fetch.partition)
@@ -34,8 +37,8 @@ export class TailSource {
       partitionEpoch: fetch.partitionEpoch,
       clockMs: replica.clock.reachedMs,
     }
-    // The requesting node may have records that no other node holds. Nothing can be appended to those.
-    let record = this.#goesOn(replica, fetch) ? this.#recordOf(replica, fetch.fromSequence) : NO_RECORD
+    // The requester's log may end with records that this node does not have. This log cannot continue it then.
+    let record = this.#isPrefix(replica, fetch) ? this.#recordOf(replica, fetch.fromSequence) : NO_RECORD
     if (record === NO_RECORD || this.#log.wasRefused(from, record)) {
       beginTail(w, { ...head, status: TailStatus.unavailable })
       return finishFrame(w)
@@ -56,7 +59,8 @@ export class TailSource {
     return finishFrame(w)
   }
 
-  #goesOn(replica: Replica, fetch: FetchTail): boolean {
+  /** Whether the backlog shows that the requester's log is a prefix of this replica's log. */
+  #isPrefix(replica: Replica, fetch: FetchTail): boolean {
     if (fetch.fromSequence === 1) return true
     const before = this.#recordOf(replica, fetch.fromSequence - 1)
     return before !== NO_RECORD && this.#log.backlog.epoch(before) === fetch.lastEpoch

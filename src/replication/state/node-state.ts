@@ -25,24 +25,24 @@ export interface NodeState {
   readonly clock: Clock
   readonly scheduler: Scheduler
   readonly memory: MemoryAccount
-  /** For operators. `log` is the replicated log. */
+  /** Writes messages for operators. It is not called `log`, because that name means the replicated log. */
   readonly logger: Log
   readonly topology: AdoptedTopology
   readonly regions: RegionTable
-  /** The regions that have other sites. */
+  /** The regions that are replicated to or from other sites. */
   readonly links: Links
   /** Leases to load entries of which this node is primary. */
   readonly fillLeases: FillLeases
-  /** Answers in the near caches of clients. */
+  /** Tracks which clients hold which keys in their near caches. */
   readonly tracker: NearCacheTracker
-  /** Changes of coherent regions that clients may not know of. */
+  /** Changes in coherent regions that near caches have not acknowledged yet. */
   readonly unacknowledged: UnacknowledgedChanges
-  /** Samples of what the regions would hit at other sizes. */
+  /** Estimates the hit ratio that each region would have at other sizes. */
   readonly curves: HitCurves
   readonly replicas: ReplicaTable
   readonly operations: OperationTable
   readonly faults: ReplicaFaults
   readonly peerActivity: PeerActivity
-  /** Rules that a test breaks. */
+  /** Safety rules that a test switches off, to show that they are needed. Undefined in production. */
   readonly brokenRules: BrokenRules | undefined
 }

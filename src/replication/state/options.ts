@@ -5,13 +5,15 @@
 import type { FailureTimes } from '../../kernel/failure-times.ts'
 
 export interface ReplicationOptions {
-  /** Backlog of this node, in bytes. Default 64 MiB. */
+  /** The size of the buffer of recent log records, from which followers catch up, in bytes. Default 64 MiB. */
   readonly backlogBytes: number
-  /** Entries that clears visit in one turn of the event loop. Default 8,192. */
+  /** The number of entries that clear operations visit in one turn of the event loop. Default 8,192. */
   readonly clearedPerTurn?: number | undefined
-  /** Largest value that travels with its record. Default 1 MiB. */
+  /**
+   * The largest value that is sent together with its log record. Larger values use a separate stream. Default 1 MiB.
+   */
   readonly mediumBytesMax?: number | undefined
-  /** When silent processes are replaced. Default: as in one data centre. */
+  /** The timeouts after which unresponsive nodes are replaced. The defaults suit a single data centre. */
   readonly failureTimes?: FailureTimes
   /** A peer silent for this long counts as unavailable, in milliseconds. Default 1,100. */
   readonly replicaTimeoutMs: number
@@ -19,10 +21,15 @@ export interface ReplicationOptions {
   readonly keyBytesMax: number
   /** Largest value, in bytes. Default 16 MiB. */
   readonly valueBytesMax: number
-  /** Large values in flight, in bytes: to all peers, and the same from all peers. Default 128 MiB. */
+  /**
+   * The limit of large values in flight to all peers, in bytes. Incoming values have the same limit. Default 128 MiB.
+   */
   readonly stagingBytes: number
   /** Longest timeout of an operation, in milliseconds. Operation ids are kept twice as long. Default 30,000. */
   readonly timeoutMaxMs: number
-  /** A node without contact to a majority of voters for this long stops acting as primary, in milliseconds. Default 3,000. */
+  /**
+   * A node without contact to a majority of voters for this long stops acting as primary, in milliseconds. Default
+   * 3,000.
+   */
   readonly selfFencingAfterMs?: number
 }

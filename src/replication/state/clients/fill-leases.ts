@@ -6,16 +6,16 @@
  *   the load. It passes to the next who asks once the holder has been silent for `SILENCE_MS`.
  * - Every write and delete of the key ends it, also if nothing is stored: the loaded value may be older (R49). Expiry
  *   and eviction do not.
- * - A value is refused if one of its tags was invalidated since the lease was granted: by a mark above the
- *   stamp of the lease (R127), or by INVALIDATE (R50).
+ * - A value is refused if one of its tags was invalidated since the lease was granted: by an invalidation stamp (a
+ *   Lamport timestamp) above the stamp of the lease (R127), or by an INVALIDATE operation (R50).
  * - Only the token of the present lease stores a value (R51).
  * - One client at a time has the lease (R54).
  * - Leases exist in memory only. They end with the role of the primary, not with the partition's epoch (R55).
  *
- * Keys are told apart by their hash. Two keys with one hash share a lease: their loads follow each other.
+ * Keys are identified by their hash. Two keys with one hash share a lease, so they are loaded one after the other.
  *
- * Bounds: `LEASES_MAX` leases, and `TAGS_MAX` invalidated tags for each, or `TAG_BYTES_MAX` for all. More
- * invalidations end a lease.
+ * Bounds: `LEASES_MAX` leases, `TAGS_MAX` invalidated tags per lease, and `TAG_BYTES_MAX` for the tags of all leases. A
+ * lease ends if an invalidation cannot be recorded within these bounds.
  */
 
 import { type Engine, Freshness, type LargeValue } from '../../../engine/engine.ts'
@@ -28,12 +28,12 @@ import type { Cursor } from '../../../wire/site-changes.ts'
 import type { Outcome } from './outcome.ts'
 import { isGrantedAfter, type PassedValues, TOKEN_NUMBERS } from './passed-values.ts'
 
-/** The holder renews the lease more often than that. */
+/** A lease that is not renewed for this long may pass to another client. A live holder renews it more often. */
 const SILENCE_MS = 2_000
 const LEASES_MAX = 65_536
 const TAGS_MAX = 1_024
 const TAG_BYTES_MAX = 16 * 1024 * 1024
-/** What a noted tag takes besides its bytes. */
+/** The memory that a recorded tag takes besides its bytes. */
 const TAG_OVERHEAD_BYTES = 32
 const EPOCHS = 2 ** 24
 
@@ -43,16 +43,16 @@ interface FillLease {
   readonly key: Uint8Array
   readonly holder: object
   readonly grantedMs: number
-  /** The highest mark when it was granted. */
+  /** The highest invalidation stamp when the lease was granted. */
   readonly stamp: number
-  /** In a region with other sites: the tag invalidations that had begun by then. */
+  /** In a region with other sites: the tag invalidations that had begun when the lease was granted. */
   readonly tagsSeen: readonly Cursor[] | undefined
   readonly endMs: number
-  /** Without a sign of life others may take the lease from then on. */
-  silentMs: number
-  /** Tags of INVALIDATE since it was granted, each byte as one character. */
+  /** The monotonic time from which another client may take the lease, unless the holder renews it. */
+  renewByMs: number
+  /** The tags that INVALIDATE has named since the lease was granted, as Latin-1 strings. */
   readonly tags: string[]
-  /** The callers that are answered once it ends, with their tickets (passed-values.ts). */
+  /** The callers that are answered once the lease ends, with their tickets (passed-values.ts). */
   readonly waiting: Map<Outcome, number>
 }
 
@@ -64,7 +64,8 @@ export class FillLeases {
   readonly #leases = new Map<number, Map<number, FillLease>>()
   #count = 0
   #tagBytes = 0
-  #number = 0
+  #tokenCounter = 0
+  // The following flags are false only in tests that break a safety rule.
   readonly #endsOnWrite: boolean
   readonly #checksTags: boolean
   readonly #checksToken: boolean
@@ -75,7 +76,7 @@ export class FillLeases {
 
   readonly #expireSoon: () => void
 
-  /** @param expireSoon has `expire` called every now and then, until it returns false */
+  /** @param expireSoon starts a timer that calls `expire` periodically, until that returns false */
   constructor(
     engine: Engine,
     clock: Clock,
@@ -119,7 +120,7 @@ export class FillLeases {
     const nowMs = this.#clock.monotonicMs()
     const held = this.#leases.get(partition)?.get(hash)
     if (held !== undefined) {
-      if (!isOver(held, nowMs) && nowMs < held.silentMs) return this.#isExclusive ? undefined : held.token
+      if (!isOver(held, nowMs) && nowMs < held.renewByMs) return this.#isExclusive ? undefined : held.token
       this.#end(partition, hash, held)
     }
     if (this.#count >= LEASES_MAX) {
@@ -128,18 +129,18 @@ export class FillLeases {
         `clients load ${LEASES_MAX} entries of this node at the same time: try again, or add nodes`,
       )
     }
-    this.#number = (this.#number % (TOKEN_NUMBERS - 1)) + 1
+    this.#tokenCounter = (this.#tokenCounter % (TOKEN_NUMBERS - 1)) + 1
     const lease: FillLease = {
-      token: (partitionEpoch % EPOCHS) * TOKEN_NUMBERS + this.#number,
+      token: (partitionEpoch % EPOCHS) * TOKEN_NUMBERS + this.#tokenCounter,
       regionId,
-      // Not a view of the whole frame.
+      // The key is copied, because a view would keep the whole request frame in memory.
       key: new Uint8Array(key),
       holder,
       grantedMs: nowMs,
       stamp: this.#engine.invalidationStamps.highest,
       tagsSeen,
       endMs: nowMs + longestMs,
-      silentMs: nowMs + SILENCE_MS,
+      renewByMs: nowMs + SILENCE_MS,
       tags: [],
       waiting: new Map(),
     }
@@ -153,8 +154,8 @@ export class FillLeases {
 
   /**
    * Notes that a caller waits for the present lease, at most until the monotonic time `deadlineMs`.
-   * @param ticket the one that the caller has; 0: none
-   * @returns the ticket with which it asks again
+   * @param ticket the caller's ticket from an earlier wait, or 0 if it has none
+   * @returns the ticket with which the caller asks again
    */
   ticketFor(partition: number, hash: number, ticket: number, deadlineMs: number): number {
     const token = this.#leases.get(partition)?.get(hash)?.token
@@ -165,7 +166,10 @@ export class FillLeases {
     return valid
   }
 
-  /** A FILL has arrived, or a LEASE that says that nothing was found. The callers for which its value is new enough ask again, and get it (R159). */
+  /**
+   * A load has ended: with a value (FILL), or with nothing found (LEASE). Wakes the waiting callers for which the
+   * result is new enough. They ask again and receive it (R159).
+   */
   loaded(partition: number, hash: number, op: Operation, body: Uint8Array, large?: LargeValue): void {
     if (!this.passed.offer(partition, hash, op, body, large)) return
     const waiting = this.#leases.get(partition)?.get(hash)?.waiting
@@ -189,7 +193,7 @@ export class FillLeases {
     lease.waiting.set(outcome, ticket)
   }
 
-  /** Whether the holder of this token may store a value now. @param tags those of the value */
+  /** Whether the holder of this token may store a value now. @param tags the tags of the value */
   mayFill(partition: number, hash: number, token: number, tags: Iterable<Uint8Array>): boolean {
     if (!this.#checksToken) return true
     const lease = this.#leases.get(partition)?.get(hash)
@@ -230,12 +234,12 @@ export class FillLeases {
     return this.#leases.get(partition)?.get(hash)?.tagsSeen ?? []
   }
 
-  /** The holder still loads. @returns whether it has the lease */
+  /** Extends the lease of a holder that is still loading. @returns whether it still has the lease */
   renew(partition: number, hash: number, token: number): boolean {
     const lease = this.#leases.get(partition)?.get(hash)
     const nowMs = this.#clock.monotonicMs()
     if (lease?.token !== token || isOver(lease, nowMs)) return false
-    lease.silentMs = nowMs + SILENCE_MS
+    lease.renewByMs = nowMs + SILENCE_MS
     return true
   }
 
@@ -246,7 +250,7 @@ export class FillLeases {
     )
   }
 
-  /** Ends the lease. @returns whether nothing has outdated a value with these tags that its holder loaded */
+  /** Ends the lease. @returns whether the value that its holder loaded, which has these tags, is still current */
   release(partition: number, hash: number, token: number, tags: Iterable<Uint8Array> = []): boolean {
     const lease = this.#leases.get(partition)?.get(hash)
     if (lease?.token !== token) return false
@@ -294,19 +298,19 @@ export class FillLeases {
       for (const [hash, lease] of leases) if (lease.holder === holder) this.#end(partition, hash, lease)
   }
 
-  /** Tells all who wait to ask again. */
+  /** Answers all waiting callers, which makes them ask again. */
   endWaits(): void {
     for (const leases of this.#leases.values())
       for (const { waiting } of leases.values()) answerLate(waiting, Number.POSITIVE_INFINITY)
   }
 
-  /** Ends what is over, and answers those who have waited long enough. @returns whether anything is left */
+  /** Ends expired leases, and answers callers whose wait is over. @returns whether any lease or awaited key is left */
   expire(): boolean {
     const nowMs = this.#clock.monotonicMs()
     for (const [partition, leases] of this.#leases) {
       for (const [hash, lease] of leases) {
         if (isOver(lease, nowMs)) this.#end(partition, hash, lease)
-        else answerLate(lease.waiting, nowMs < lease.silentMs ? nowMs : Number.POSITIVE_INFINITY)
+        else answerLate(lease.waiting, nowMs < lease.renewByMs ? nowMs : Number.POSITIVE_INFINITY)
       }
     }
     return this.passed.expire(nowMs) || this.#count > 0

@@ -1,66 +1,68 @@
 /**
- * Which clients keep which answers in their near caches, at the primary (docs/internals/replication.md, "Near caches").
+ * Tracks at the primary which clients hold which keys in their near caches (docs/internals/replication.md, "Near
+ * caches").
  *
- * A *record* stands for the answer about one key, present or absent, and lists the clients that keep it. It is made in the
- * event-loop turn in which the answer is read (R70). The first change of the key tells these clients and ends it.
+ * A *record* stands for one tracked key, and lists the clients that hold its *answer*: the entry, or the fact that
+ * there is none. It is made in the event-loop turn of the read, so that no change is missed (R70). The first change of
+ * the key notifies these clients and removes the record.
  *
- * Keys are told apart by their hash. Two keys with one hash share a record: a change of one drops both.
+ * Keys are identified by their hash. Two keys with one hash share a record, so a change of either invalidates both.
  *
- * Bounds: RECORDS_MAX records and as many further clients of records. The memory is allocated with the first record. When
- * it is full, the oldest records end, which drops the answers from the near caches.
+ * Bounds: RECORDS_MAX records, and as many links to additional clients. The memory is allocated with the first record.
+ * When it is full, old records are evicted, which drops their keys from the near caches.
  */
 
 import type { EntryIndex } from '../../../engine/entry-table.ts'
 import { type BrokenRules, keeps } from '../../../kernel/rule-switch.ts'
 import type { NotifiedClient, UnacknowledgedChanges } from './unacknowledged-changes.ts'
 
-/** A client that keeps answers. It is told in the turn of the change. */
+/** A client with a near cache. It is notified in the event-loop turn of the change. */
 export interface TrackingClient extends NotifiedClient {
-  /** Until when it may use answers of coherent regions at most, in monotonic milliseconds. */
+  /** The monotonic time after which the client may no longer use answers of coherent regions. */
   readonly leaseUntilMs: number
-  /** Changes that were written to its stream. */
+  /** The number of notifications that were written to the client's stream. */
   readonly told: number
-  /** It is told nothing more, but may use what it keeps until its lease is over. */
+  /** Whether the client gets no more notifications. It may still use its near cache until its lease ends. */
   readonly isOver: boolean
   /** Whether it wants new values instead of dropping the old ones. */
   readonly takesValues: boolean
-  /** Whether it has kept an answer of this coherent region. Undefined: of any. */
+  /** Whether the client has cached an answer of this coherent region, or of any if `regionId` is undefined. */
   hasLease(regionId: number | undefined): boolean
-  /** The answer has changed, or is no longer watched. */
+  /** The key has changed, or is no longer tracked. */
   changed(record: number): void
-  /** The answer is now this entry. @returns whether the client keeps that, too */
+  /** Offers the key's new entry. @returns whether the client caches it, so that the key stays tracked */
   replaced(record: number, entry: EntryIndex): boolean
-  /** Nothing that the client was told about the partition, or one region in it, is watched any more. */
+  /** The keys of this region in the partition are no longer tracked. An undefined `regionId` means all regions. */
   forgotten(partition: number, regionId: number | undefined): void
-  /** Entries with the tag are absent, or stale. */
+  /** The tag was invalidated, so entries with it are now absent or stale. */
   invalidated(partition: number, regionId: number, tag: Uint8Array): void
 }
 
 const RECORDS_MAX = 2 ** 18
 const MASK = RECORDS_MAX - 1
 const TRACKING_CLIENTS_MAX = 0xffff
-/** So many clients that are gone are taken out of the records in one pass. */
+/** Once this many clients are gone, one pass removes them from all records. */
 const RETIRED_MAX = 1024
 /** End of a list. */
 const NONE = 0
 
-/** The answer is of a coherent region. */
+/** Flag of a record: the key belongs to a coherent region. */
 const LEASED = 1
-/** The answer is an entry. */
+/** Flag of a record: the key had an entry when it was read. */
 const PRESENT = 2
 
-/** Records and links to further keepers, both numbered from 1. */
+/** The records, and the linked lists of their additional clients. Records and links are numbered from 1. */
 class RecordTable {
   readonly buckets: Int32Array = new Int32Array(RECORDS_MAX)
   readonly hashes: Int32Array = new Int32Array(RECORDS_MAX + 1)
   readonly partitions: Uint32Array = new Uint32Array(RECORDS_MAX + 1)
-  /** The partition's term in which the record was made. */
+  /** The partition's term (see `#terms`) when the record was made. */
   readonly terms: Uint32Array = new Uint32Array(RECORDS_MAX + 1)
   /** The next record in the bucket, or in the list of free ones. */
   readonly next: Int32Array = new Int32Array(RECORDS_MAX + 1)
-  /** The first keeper; NONE: the record is free. */
+  /** The number of the record's first client, or NONE if the record is free. */
   readonly trackingClients: Uint16Array = new Uint16Array(RECORDS_MAX + 1)
-  /** Link to the next keeper. */
+  /** The head of the list of the record's additional clients. */
   readonly more: Int32Array = new Int32Array(RECORDS_MAX + 1)
   readonly flags: Uint8Array = new Uint8Array(RECORDS_MAX + 1)
   readonly linkClients: Uint16Array = new Uint16Array(RECORDS_MAX + 1)
@@ -70,35 +72,35 @@ class RecordTable {
 export class NearCacheTracker {
   /** Partitions with records. */
   readonly partitions: Set<number> = new Set()
-  /** Rises with each partition that is added to them. */
+  /** Counts the additions to `partitions`, so that callers can detect a newly tracked partition. */
   begun = 0
   #table: RecordTable | undefined
   #count = 0
-  #fresh = 1
+  #nextUnusedRecord = 1
   #free = NONE
-  #freshLink = 1
+  #nextUnusedLink = 1
   #freeLink = NONE
-  /** The record that ends next when there is no room. */
-  #oldest = 1
+  /** The record that is evicted next when the table is full. */
+  #nextEvicted = 1
   readonly #trackingClients: (TrackingClient | undefined)[] = [undefined]
   readonly #numbers = new Map<TrackingClient, number>()
   readonly #freeNumbers: number[] = []
-  /** Of clients that are gone. Records may still name them, so no other client gets them. */
+  /** The numbers of clients that are gone. Records may still contain them, so they are not reused before `#purge`. */
   readonly #retired: number[] = []
-  /** By partition: rises when all its records end. */
+  /** A generation counter for each partition. Raising it makes all records of the partition obsolete at once. */
   readonly #terms: number[] = []
   /** Whether any client wants new values. */
   #takesValues = false
+  // The next four fields are false only in tests that break a safety rule (kernel/rule-switch.ts).
   readonly #notesReaders: boolean
-  /** Test switch: changes are told between the results. Otherwise they are not told. */
+  /** Whether notifications are written to the client's stream, in order with its results. */
   readonly tellsInOrder: boolean
-  /** Test switches for coherent regions: see kernel/rule-switch.ts. */
   readonly leasesOutlastStreams: boolean
   readonly dropsBeforeMove: boolean
+  /** True only in tests that break a safety rule: new values are then pushed in coherent regions too. */
   readonly #updatesLeased: boolean
 
   readonly #unacknowledged: UnacknowledgedChanges | undefined
-  /** Whether any answer is of a coherent region. */
   #hasLeases = false
 
   constructor(unacknowledged?: UnacknowledgedChanges, brokenRules?: BrokenRules) {
@@ -110,13 +112,13 @@ export class NearCacheTracker {
     this.#updatesLeased = !keeps(brokenRules, 'coherent-no-update')
   }
 
-  /** Whether clients keep answers of coherent regions. */
+  /** Whether clients have cached answers of coherent regions. */
   get hasLeases(): boolean {
     return this.#hasLeases
   }
 
   /**
-   * The client keeps the present answer about a key.
+   * Starts to track a key whose present answer the client puts into its near cache.
    * @param isLeased whether the region is coherent
    * @returns the record; 0 if there is no room for the client
    */
@@ -134,7 +136,7 @@ export class NearCacheTracker {
     const t = this.#table
     const found = this.#find(t, partition, hash)
     const record = found || this.#create(t, partition, hash, number)
-    // Another key may have the same hash.
+    // The flags accumulate, because another key with the same hash may share the record.
     const former = found === NONE ? 0 : (t.flags[record] as number)
     t.flags[record] = former | (isPresent ? PRESENT : 0) | (isLeased ? LEASED : 0)
     this.#hasLeases ||= isLeased
@@ -143,8 +145,8 @@ export class NearCacheTracker {
       if (t.linkClients[link] === number) return record
     const link = this.#takeLink(t)
     if (link === NONE) {
-      // Its other clients lose the answer, so that there is room for this one.
-      this.#tell(t, record)
+      // No link is free. The record's other clients are made to drop the key, which makes room for this client.
+      this.#notify(t, record)
       t.trackingClients[record] = number
       return record
     }
@@ -166,11 +168,11 @@ export class NearCacheTracker {
     const isLeased = ((t.flags[record] as number) & LEASED) !== 0 && !this.#updatesLeased
     // In a coherent region one client must not see the new value while others still use the old one.
     if (entry !== undefined && this.#takesValues && !isLeased && this.#replace(t, record, entry)) return
-    this.#tell(t, record)
+    this.#notify(t, record)
     this.#remove(t, record)
   }
 
-  /** An entry is no longer fresh, or was hidden: clients that keep it must not use it any more. */
+  /** An entry is no longer fresh, or was hidden, so near caches must drop it. A cached absence stays valid. */
   ended(partition: number, hash: number): void {
     const t = this.#table
     if (this.#count === 0 || t === undefined) return
@@ -180,28 +182,32 @@ export class NearCacheTracker {
 
   /** Entries of the region were removed. */
   cleared(partition: number, regionId: number): void {
-    this.#tellAll(partition, regionId, (trackingClient) => trackingClient.forgotten(partition, regionId))
+    this.#notifyIfTracked(partition, regionId, (trackingClient) =>
+      trackingClient.forgotten(partition, regionId),
+    )
   }
 
-  /** The region is gone. Another one may get its name, where what clients keep is wrong, even that there is no entry. */
+  /**
+   * The region was dropped. Clients must forget all its answers, even absences, because a new region may get its name.
+   */
   dropped(regionId: number): void {
     for (const partition of this.partitions) this.cleared(partition, regionId)
   }
 
   invalidated(partition: number, regionId: number, tag: Uint8Array): void {
-    this.#tellAll(partition, regionId, (trackingClient) =>
+    this.#notifyIfTracked(partition, regionId, (trackingClient) =>
       trackingClient.invalidated(partition, regionId, tag),
     )
   }
 
-  /** This node no longer knows what changes in the partition (R72). */
+  /** Stops tracking the partition and notifies the clients, because this node may no longer see its changes (R72). */
   left(partition: number): void {
     if (!this.partitions.delete(partition)) return
     this.#terms[partition] = this.#termOf(partition) + 1
-    this.#tellEach(partition, undefined, (trackingClient) => trackingClient.forgotten(partition, undefined))
+    this.#notifyEach(partition, undefined, (trackingClient) => trackingClient.forgotten(partition, undefined))
   }
 
-  /** The client keeps nothing any more. */
+  /** Forgets a client that no longer uses any answer from this node. */
   gone(trackingClient: TrackingClient): void {
     const number = this.#numbers.get(trackingClient)
     if (number === undefined) return
@@ -212,13 +218,17 @@ export class NearCacheTracker {
     else if (this.#retired.length >= RETIRED_MAX) this.#purge()
   }
 
-  /** The partition and hash of a record that the client keeps. */
+  /** The partition and hash of a record. Undefined if the record is obsolete or the client is unknown. */
   find(
     record: number,
     trackingClient: TrackingClient,
   ): { readonly partition: number; readonly hash: number } | undefined {
     const t = this.#table
-    if (t === undefined || !(record > 0 && record < this.#fresh) || t.trackingClients[record] === NONE)
+    if (
+      t === undefined ||
+      !(record > 0 && record < this.#nextUnusedRecord) ||
+      t.trackingClients[record] === NONE
+    )
       return undefined
     if (!this.#numbers.has(trackingClient) || !this.#isCurrent(t, record)) return undefined
     return { partition: t.partitions[record] as number, hash: t.hashes[record] as number }
@@ -228,7 +238,7 @@ export class NearCacheTracker {
   #purge(): void {
     const t = this.#table
     const isThere = (number: number): boolean => this.#trackingClients[number] !== undefined
-    for (let record = 1; t !== undefined && record < this.#fresh; record++) {
+    for (let record = 1; t !== undefined && record < this.#nextUnusedRecord; record++) {
       const first = t.trackingClients[record] as number
       if (first === NONE || (t.more[record] === NONE && isThere(first))) continue
       if (!this.#keepOnly(t, record, isThere)) this.#remove(t, record)
@@ -259,9 +269,9 @@ export class NearCacheTracker {
   }
 
   #create(t: RecordTable, partition: number, hash: number, trackingClient: number): number {
-    if (this.#free === NONE && this.#fresh > RECORDS_MAX) this.#endOldest(t)
+    if (this.#free === NONE && this.#nextUnusedRecord > RECORDS_MAX) this.#evictRecord(t)
     let record = this.#free
-    if (record === NONE) record = this.#fresh++
+    if (record === NONE) record = this.#nextUnusedRecord++
     else this.#free = t.next[record] as number
     const bucket = bucketOf(partition, hash)
     t.hashes[record] = hash
@@ -279,27 +289,34 @@ export class NearCacheTracker {
     return record
   }
 
-  /** Ends the record after the one that ended last in this way. All are in use. */
-  #endOldest(t: RecordTable): void {
-    const record = this.#oldest
-    this.#oldest = (record % RECORDS_MAX) + 1
-    if (this.#isCurrent(t, record)) this.#tell(t, record)
+  /** Evicts one record, chosen round-robin. All records must be in use. */
+  #evictRecord(t: RecordTable): void {
+    const record = this.#nextEvicted
+    this.#nextEvicted = (record % RECORDS_MAX) + 1
+    if (this.#isCurrent(t, record)) this.#notify(t, record)
     this.#remove(t, record)
   }
 
-  #tellAll(partition: number, regionId: number, tell: (trackingClient: TrackingClient) => void): void {
-    if (this.partitions.has(partition)) this.#tellEach(partition, regionId, tell)
+  #notifyIfTracked(
+    partition: number,
+    regionId: number,
+    notify: (trackingClient: TrackingClient) => void,
+  ): void {
+    if (this.partitions.has(partition)) this.#notifyEach(partition, regionId, notify)
   }
 
-  /** Tells all clients of a change to a region of the partition, or to all regions. Waits for those with a lease there. */
-  #tellEach(
+  /**
+   * Notifies all clients of a change to one region of the partition, or to all regions. Clients with a lease on the
+   * region must acknowledge it.
+   */
+  #notifyEach(
     partition: number,
     regionId: number | undefined,
-    tell: (trackingClient: TrackingClient) => void,
+    notify: (trackingClient: TrackingClient) => void,
   ): void {
     for (const trackingClient of this.#numbers.keys()) {
       const before = trackingClient.told
-      tell(trackingClient)
+      notify(trackingClient)
       if (trackingClient.hasLease(regionId) && (trackingClient.told !== before || trackingClient.isOver))
         this.#unacknowledged?.wait(
           partition,
@@ -311,15 +328,15 @@ export class NearCacheTracker {
     }
   }
 
-  /** Tells all clients of the record, and forgets them. */
-  #tell(t: RecordTable, record: number): void {
-    this.#tellOne(t, record, t.trackingClients[record] as number)
+  /** Notifies all clients of the record, and frees its links. */
+  #notify(t: RecordTable, record: number): void {
+    this.#notifyOne(t, record, t.trackingClients[record] as number)
     for (let link = t.more[record] as number; link !== NONE; link = t.linkNext[link] as number)
-      this.#tellOne(t, record, t.linkClients[link] as number)
+      this.#notifyOne(t, record, t.linkClients[link] as number)
     this.#freeLinks(t, record)
   }
 
-  #tellOne(t: RecordTable, record: number, number: number): void {
+  #notifyOne(t: RecordTable, record: number, number: number): void {
     const trackingClient = this.#trackingClients[number]
     if (trackingClient === undefined) return
     trackingClient.changed(record)
@@ -334,7 +351,7 @@ export class NearCacheTracker {
     )
   }
 
-  /** Tells all clients of the record the new entry. @returns whether any keeps it */
+  /** Offers the new entry to all clients of the record. @returns whether any client caches it */
   #replace(t: RecordTable, record: number, entry: EntryIndex): boolean {
     return this.#keepOnly(t, record, (number) => {
       const trackingClient = this.#trackingClients[number]
@@ -344,7 +361,7 @@ export class NearCacheTracker {
     })
   }
 
-  /** Takes the other clients out of the record. @returns whether any is left */
+  /** Removes the clients for which `stays` is false from the record. @returns whether any client is left */
   #keepOnly(t: RecordTable, record: number, stays: (number: number) => boolean): boolean {
     const trackingClients = [t.trackingClients[record] as number]
     for (let link = t.more[record] as number; link !== NONE; link = t.linkNext[link] as number)
@@ -379,7 +396,7 @@ export class NearCacheTracker {
 
   #takeLink(t: RecordTable): number {
     const link = this.#freeLink
-    if (link === NONE) return this.#freshLink > RECORDS_MAX ? NONE : this.#freshLink++
+    if (link === NONE) return this.#nextUnusedLink > RECORDS_MAX ? NONE : this.#nextUnusedLink++
     this.#freeLink = t.linkNext[link] as number
     return link
   }
@@ -402,15 +419,15 @@ export class NearCacheTracker {
     return this.#terms[partition] ?? 0
   }
 
-  /** Nobody keeps anything: frees the memory. */
+  /** Frees the memory, once the last client is gone. */
   #clear(): void {
     this.#table = undefined
     this.#count = 0
-    this.#fresh = 1
+    this.#nextUnusedRecord = 1
     this.#free = NONE
-    this.#freshLink = 1
+    this.#nextUnusedLink = 1
     this.#freeLink = NONE
-    this.#oldest = 1
+    this.#nextEvicted = 1
     this.#takesValues = false
     this.#hasLeases = false
     this.partitions.clear()

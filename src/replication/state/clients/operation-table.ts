@@ -10,8 +10,8 @@
  *   write. That is longer than any client retries (R15).
  * - A counter below the watermark is refused as stale.
  * - A write is refused (OVERLOADED) before it is executed if the ring would span more than `windowMax` counters or the
- *   table would exceed `bytesMax`. One client must not take the memory of all: of bytes and sessions there is a reserve for
- *   addresses that have few (kernel/shares.ts).
+ *   table would exceed `bytesMax`. One client must not take the memory of all: of bytes and sessions there is a reserve
+ * for addresses that have few (kernel/shares.ts).
  *
  * The limits apply where a primary admits a write. Followers store all that primaries logged, since a refusal would
  * contradict them. So a node stores at most what all primaries together admit.
@@ -32,19 +32,19 @@ export interface OperationTableOptions {
   readonly idleMs?: number
   /** Bytes of all sessions together. Default 128 MiB. */
   readonly bytesMax?: number
-  /** Test switch: only this many of a session's newest outcomes are found. */
+  /** Only this many of a session's newest outcomes are found. It is set only by tests that break a safety rule. */
   readonly foundMax?: number
 }
 
 /** Limits and memory that all sessions of a table share. */
-interface Room {
+interface SharedLimits {
   readonly windowMax: number
   readonly foundMax: number
-  /** Bytes, by who opened the session. */
+  /** The memory in use, accounted to the address that opened each session. */
   readonly bytes: Shares
-  /** While more bytes are used, no answer of an operation without effect is recorded. */
+  /** Above this memory use, the answers of operations that changed nothing are no longer recorded. */
   readonly answerBytesMax: number
-  /** By partition: how often it was forgotten. */
+  /** How often `forget` was called for each partition. Outcomes that were stored under a lower count are ignored. */
   readonly forgotten: number[]
 }
 
@@ -53,7 +53,7 @@ export interface KeptOutcome {
   readonly counter: number
   readonly epoch: number
   readonly sequence: number
-  /** NaN: none. */
+  /** The numeric result of the write, or NaN if it has none. */
   readonly number: number
   readonly payload: Uint8Array | undefined
 }
@@ -69,12 +69,12 @@ const SEQUENCE = 3
 const NUMBER = 4
 const FIELDS = 5
 export const SLOT_BYTES: number = FIELDS * Float64Array.BYTES_PER_ELEMENT
-/** More than there are partitions. */
+/** An upper bound of partition numbers, with which `logOf` packs two values into one number. */
 const PARTITIONS = 2 ** 24
 
 /**
- * The sessions that a node with this memory keeps. A client has one for each node, the replicas store them all, and they
- * outlast their client. So there are many times more sessions than streams.
+ * The limit of sessions for a node with this memory. A client has one session for each node, the replicas store them
+ * all, and sessions outlast their client. So there are many times more sessions than streams.
  */
 export function sessionsFor(memoryLimitBytes: number): number {
   return Math.min(2 ** 18, Math.max(10_000, Math.floor(memoryLimitBytes / 8192)))
@@ -82,15 +82,16 @@ export function sessionsFor(memoryLimitBytes: number): number {
 
 /** The outcomes of one session. The `found` fields hold the last outcome that `find` returned. */
 export class SessionOutcomes {
-  /** Whether the table has dropped it. */
+  /** Whether the table has dropped this session. */
   isReleased = false
+  /** The two 32-bit halves of the session id. */
   readonly low: number
   readonly high: number
   watermark = 0
   lastWriteMs = 0
-  /** The address that opened it (kernel/shares.ts); '': a peer logged it. */
+  /** The address that opened the session (kernel/shares.ts). Empty if the session is known from a peer's log. */
   readonly host: string
-  readonly #room: Room
+  readonly #room: SharedLimits
   #heldBytes = 0
   #mask = INITIAL_SLOTS - 1
   #newest = 0
@@ -104,7 +105,7 @@ export class SessionOutcomes {
   foundNumber: number = Number.NaN
   foundPayload: Uint8Array | undefined
 
-  constructor(low: number, high: number, room: Room, host: string) {
+  constructor(low: number, high: number, room: SharedLimits, host: string) {
     this.low = low
     this.high = high
     this.host = host
@@ -159,7 +160,11 @@ export class SessionOutcomes {
     if (span > slots) this.#resize(span)
   }
 
-  /** As `admit`, for an answer that need not be recorded. Such answers leave most of the table to writes. */
+  /**
+   * Tries to make room for the answer of an operation that changed nothing. Recording it is optional, so it is refused
+   * once half of the table is used, which leaves the rest to writes.
+   * @returns whether there is room
+   */
   admitAnswer(counter: number): boolean {
     if (this.#room.bytes.used > this.#room.answerBytesMax) return false
     try {
@@ -183,7 +188,7 @@ export class SessionOutcomes {
     this.#resize(span)
   }
 
-  /** Stores the outcome of a counter for which `admit` or `reserve` made room in the same turn. */
+  /** Stores the outcome of a counter for which `admit` or `reserve` made room in the same event-loop turn. */
   record(
     counter: number,
     partition: number,
@@ -243,7 +248,7 @@ export class SessionOutcomes {
     return outcomes
   }
 
-  /** Gives back the room of a burst of writes that has finished. */
+  /** Shrinks the ring after a burst of writes has finished. */
   shrink(): void {
     const span = Math.max(SMALL_SLOTS, this.#newest - this.watermark + 1)
     if (this.#mask + 1 >= 4 * span) this.#resize(span)
@@ -287,10 +292,10 @@ export class SessionOutcomes {
 }
 
 export class OperationTable {
-  readonly #room: Room
+  readonly #room: SharedLimits
   readonly #shares: Shares
   readonly #idleMs: number
-  /** By the low half of the session, signed so that V8 keeps it as a small integer. Sessions that share it are in one list. */
+  /** The sessions, listed by the low half of their id. The key is signed, so that V8 stores it as a small integer. */
   readonly #sessions = new Map<number, SessionOutcomes[]>()
   #last: SessionOutcomes | undefined
 
@@ -329,7 +334,7 @@ export class OperationTable {
     return session
   }
 
-  /** As `admit`, but undefined if there are too many sessions. */
+  /** Finds or creates a client's session. Returns undefined if a new session would exceed the limit. */
   open(low: number, high: number, host = ''): SessionOutcomes | undefined {
     if (this.#shares.allows(host)) return this.session(low, high, host)
     return this.#sessions.get(low | 0)?.find((one) => one.high === high)
@@ -387,8 +392,8 @@ export class OperationTable {
   }
 }
 
-/** Names the present log of a partition. Outcomes of an earlier one do not count. */
-function logOf({ forgotten }: Room, partition: number): number {
+/** A number that identifies the partition's present log. `forget` changes it, which hides all earlier outcomes. */
+function logOf({ forgotten }: SharedLimits, partition: number): number {
   return (forgotten[partition] ?? 0) * PARTITIONS + partition
 }
 

@@ -9,7 +9,7 @@ import { Status } from '../../../wire/results.ts'
 
 /** Receives outcomes: a client's session, or a test. Each outcome completes or fails at most once. */
 export interface OutcomeSink {
-  /** The outcome does not complete at once. Until it does, it holds its payload. */
+  /** Called if the outcome cannot complete at once. It occupies `heldBytes` of memory until it completes or fails. */
   waits(outcome: Outcome): void
   completed(outcome: Outcome): void
   failed(outcome: Outcome, error: CacheError): void
@@ -22,7 +22,7 @@ export class Outcome {
   readonly opcode: number
   /** Monotonic time, in milliseconds, at which waiting ends. */
   deadlineMs: number
-  /** wire/results.ts */
+  /** A value of `Status` (wire/results.ts). */
   status = 0
   partitionEpoch = 0
   sequence = 0
@@ -30,7 +30,10 @@ export class Outcome {
   number = 0
   /** An encoded result, if it is more than a number. */
   payload: Uint8Array | undefined
-  /** Of an invalidation of tags: its mark, which follows the payload. Undefined if the client does not know marks. */
+  /**
+   * For a tag invalidation: its Lamport timestamp, which is sent after the payload. Undefined if the client's protocol
+   * version has no invalidation stamps.
+   */
   invalidationStamp: number | undefined
   /** A large value that follows the payload. Held until the outcome is delivered. */
   large: LargeValue | undefined
@@ -39,9 +42,9 @@ export class Outcome {
   /** The sequence that enough replicas must hold. */
   waitSequence = 0
   settled = false
-  /** Whether it had to wait. */
+  /** Whether `wait` was called, and the sink was notified of it. */
   waits = false
-  /** Bytes of the request, the payload and the value that it held when it began to wait. */
+  /** The bytes of request, payload and value that the outcome held when it began to wait. */
   heldBytes = 0
 
   constructor(sink: OutcomeSink, requestId: number, opcode: number, deadlineMs: number) {
@@ -51,13 +54,18 @@ export class Outcome {
     this.deadlineMs = deadlineMs
   }
 
-  /** The operation changed nothing. Its answer shows the state at this sequence, so it waits until that is committed. */
+  /**
+   * The operation changed nothing. Its answer shows the state at this sequence, so it waits until that is committed.
+   */
   shows(sequence: number): void {
     this.applied = false
     this.waitSequence = sequence
   }
 
-  /** @param requestBytes what is kept of its request meanwhile */
+  /**
+   * Notifies the sink that the outcome has to wait.
+   * @param requestBytes the bytes of the request that stay in memory
+   */
   wait(requestBytes = 0): void {
     if (this.settled || this.waits) return
     this.waits = true

@@ -1,15 +1,17 @@
 /**
  * Loaded values that the primary passes on to callers of other processes, whether or not it could store them (R159).
  *
- * A caller that has to wait gets a *ticket*: the token of the lease that it waits for. A lease with a higher token was
- * granted after the call began, so its value is new enough for that caller, even if the key has been invalidated since.
- * Without this, each load of a key that is invalidated often would serve only the process that made it.
+ * Only the holder of a key's fill lease loads it. Another caller waits and gets a *ticket*: the token of that lease. A
+ * lease with a higher token was granted after the call began, so its value is new enough for that caller, even if the
+ * key has been invalidated since. Without this, each load of a key that is invalidated often would serve only the
+ * process that made it.
  *
- * A caller asks again whenever a lease ends, so it may be on its way when the value arrives. The value is therefore kept
- * for a moment. Nothing is copied for an ordinary miss, because its callers wait for the very lease that stores the value.
+ * A caller asks again whenever a lease ends, so it may be on its way when the value arrives. The value is therefore
+ * kept for a moment. Nothing is copied for an ordinary miss, because its callers wait for the very lease that stores
+ * the value.
  *
- * Bounds: `KEYS_MAX` keys, `BYTES_MAX` bytes of values or an eighth of the node's memory, and no value above the medium size.
- * Beyond them, callers load in turn.
+ * Bounds: `KEYS_MAX` keys, `BYTES_MAX` bytes of values or an eighth of the node's memory, and `MEDIUM_VALUE_BYTES_MAX`
+ * per value. Beyond them, the callers load the key one after another.
  */
 
 import type { LargeValue } from '../../../engine/engine.ts'
@@ -17,7 +19,7 @@ import type { RoleTags } from '../../../kernel/role-tags.ts'
 import { MEDIUM_VALUE_BYTES_MAX } from '../../../wire/frames.ts'
 import { type Operation, tagViews } from '../../../wire/operations.ts'
 
-/** A token is the epoch in which it was given, and a number below this. So no two primaries give the same one. */
+/** A token is `epoch * TOKEN_NUMBERS + counter`, so no two primaries of a partition issue the same token. */
 export const TOKEN_NUMBERS: number = 2 ** 28
 
 /** A caller asks again within this time after its wait has ended. */
@@ -30,7 +32,7 @@ export interface PassedValue {
   readonly token: number
   readonly regionId: number
   readonly key: Buffer
-  /** The roles that it is reserved for. */
+  /** The roles for which the value is reserved. Empty if every caller may read it. */
   readonly roles: readonly Buffer[]
   readonly codec: number
   readonly value: Uint8Array | LargeValue
@@ -39,16 +41,19 @@ export interface PassedValue {
 
 /** A key for which callers wait. */
 interface AwaitedKey {
-  /** The lowest of their tickets. */
+  /** The lowest ticket of the waiting callers. */
   ticket: number
   untilMs: number
   passed: PassedValue | undefined
 }
 
-/** Whether the lease with the token was granted after the ticket was issued. Tokens of different epochs tell nothing. */
+/**
+ * Whether the lease with the token was granted after the ticket was issued. It is false across epochs, whose tokens
+ * cannot be compared.
+ */
 export function isGrantedAfter(token: number, ticket: number): boolean {
   const isSameEpoch = Math.floor(token / TOKEN_NUMBERS) === Math.floor(ticket / TOKEN_NUMBERS)
-  // The numbers wrap around, so one that is far ahead is really behind.
+  // The counter wraps around, so a token that seems far ahead is really behind.
   return isSameEpoch && ticket > 0 && token > ticket && token - ticket < TOKEN_NUMBERS / 2
 }
 
@@ -130,7 +135,7 @@ export class PassedValues {
   }
 }
 
-/** The hash covers the region, too. */
+/** Identifies a key. The region is not needed, because it is an input of the hash. */
 function idOf(partition: number, hash: number): number {
   return partition * HASHES + (hash >>> 0)
 }

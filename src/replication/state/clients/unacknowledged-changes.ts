@@ -1,9 +1,10 @@
 /**
- * Changes in coherent regions of which some clients may not know yet (docs/internals/replication.md, "Coherent regions").
+ * Changes in coherent regions of which some clients may not know yet (docs/internals/replication.md, "Coherent
+ * regions").
  *
- * A change is *told* once each client that kept the former answer has dropped it, or can't use it any more because its
- * lease is over. Until then nobody else sees the change either: the write is not acknowledged, and reads of the key wait.
- * What waits for a key waits for all earlier changes of it, too (R78).
+ * A change is *acknowledged* once each client that held the former answer in its near cache has dropped it, or can't
+ * use it any more because its lease is over. Until then nobody else sees the change either: the write gets no response,
+ * and reads of the key wait. An operation on a key also waits for all earlier changes of that key (R78).
  */
 
 import type { Clock } from '../../../kernel/clock.ts'
@@ -11,46 +12,52 @@ import { type BrokenRules, keeps } from '../../../kernel/rule-switch.ts'
 import type { Scheduler, SleepingTimer } from '../../../kernel/scheduler.ts'
 import { onDemand } from '../../../kernel/scheduler.ts'
 
-/** For so long a client may use an answer of a coherent region after a response that renewed it. */
+/** How long a client may use near-cache entries of a coherent region after a response has renewed its lease. */
 export const NEAR_LEASE_MS = 1000
 
 /** A client whose acknowledgement is awaited. */
 export interface NotifiedClient {
-  /** It did not acknowledge a change before its lease was over. */
+  /** Called if the client did not acknowledge a change before its lease ended. */
   late(): void
 }
 
+/** A notification that one client has not acknowledged yet. */
 interface Notice {
   /** Number of the change on the client's stream. */
   readonly item: number
   readonly untilMs: number
   readonly partition: number
-  /** Undefined: all keys of the partition. */
+  /** Undefined if the change concerns all keys of the partition. */
   readonly hash: number | undefined
+  /** Numbers the notices of all clients in the order of their creation. */
   readonly ticket: number
 }
 
-interface Parked {
+/** A task that waits until the notices about its key, up to `ticket`, have ended. */
+interface WaitingTask {
   readonly ticket: number
   readonly hash: number | undefined
   readonly run: () => void
 }
 
-/** Notices are looked at for their time this often, in milliseconds. */
+/** The interval at which notices are checked for expired leases, in milliseconds. */
 const SWEEP_MS = 20
 
 export class UnacknowledgedChanges {
   readonly #clock: Clock
   readonly #byClient = new Map<NotifiedClient, Notice[]>()
-  /** By partition and hash, the oldest first. Those of a whole partition have no hash. */
+  /**
+   * The open notices by partition and key hash, oldest first. Notices about a whole partition have the hash undefined.
+   */
   readonly #open = new Map<number, Map<number | undefined, Set<Notice>>>()
-  readonly #parked = new Map<number, Parked[]>()
+  readonly #parked = new Map<number, WaitingTask[]>()
   readonly #sweep: SleepingTimer
   #ticket = 0
 
+  // The next three fields are false only in tests that break a safety rule.
   readonly #awaitsClients: boolean
   readonly #keepsOrder: boolean
-  /** Test switch: reads show what clients may not know yet. */
+  /** Whether reads wait until the changes of their key are acknowledged. */
   readonly waitsForAcknowledgements: boolean
 
   constructor(clock: Clock, scheduler: Scheduler, brokenRules?: BrokenRules) {
@@ -62,8 +69,9 @@ export class UnacknowledgedChanges {
   }
 
   /**
-   * A client was told of a change, as its `item`-th, and may use the former answer until `untilMs`.
-   * @param hash undefined: of all keys of the partition
+   * Records that a client was notified of a change, and may use the former answer until `untilMs`.
+   * @param hash undefined if the change concerns all keys of the partition
+   * @param item the number of the change on the client's stream
    */
   wait(
     partition: number,
@@ -85,7 +93,7 @@ export class UnacknowledgedChanges {
     this.#sweep.wake()
   }
 
-  /** The client knows of its first `item` changes. */
+  /** The client has acknowledged the changes on its stream up to number `item`. */
   told(client: NotifiedClient, item: number): void {
     const notices = this.#byClient.get(client)
     if (notices === undefined) return
@@ -95,13 +103,13 @@ export class UnacknowledgedChanges {
   }
 
   isAcknowledged(partition: number, hash: number | undefined, since = 0): boolean {
-    for (const notices of this.#concerned(partition, signed(hash)))
+    for (const notices of this.#noticesAbout(partition, signed(hash)))
       for (const notice of notices) if (notice.ticket > since) return false
     return true
   }
 
   /** The open notices about a key, or about any key of the partition. */
-  #concerned(partition: number, hash: number | undefined): Iterable<Set<Notice>> {
+  #noticesAbout(partition: number, hash: number | undefined): Iterable<Set<Notice>> {
     const open = this.#open.get(partition)
     if (open === undefined) return NOTHING
     if (hash === undefined) return open.values()
@@ -111,12 +119,15 @@ export class UnacknowledgedChanges {
     return all === undefined ? [own] : [own, all]
   }
 
-  /** From which notice on a change that begins now has to wait: the first, since those before may be of the same key. */
+  /**
+   * The `since` argument of `isAcknowledged` for a change that begins now. It is 0, so that the change also waits for
+   * earlier notices about its key, except in tests that break R78.
+   */
   get first(): number {
     return this.#keepsOrder ? 0 : this.#ticket
   }
 
-  /** Runs the task once all changes of the key up to now are told, perhaps at once. */
+  /** Runs the task once all changes of the key up to now are acknowledged, perhaps at once. */
   whenAcknowledged(partition: number, hash: number | undefined, run: () => void): void {
     if (this.isAcknowledged(partition, hash)) {
       run()
@@ -132,7 +143,7 @@ export class UnacknowledgedChanges {
   leftMs(partition: number): number {
     const nowMs = this.#clock.monotonicMs()
     let leftMs = 0
-    for (const notices of this.#concerned(partition, undefined))
+    for (const notices of this.#noticesAbout(partition, undefined))
       for (const { untilMs } of notices) leftMs = Math.max(leftMs, untilMs - nowMs)
     return leftMs
   }
@@ -153,7 +164,7 @@ export class UnacknowledgedChanges {
     return this.#byClient.size > 0
   }
 
-  /** Ends the first notices of a client. */
+  /** Removes the client's oldest `count` notices, and runs the tasks that no longer have to wait. */
   #end(client: NotifiedClient, notices: Notice[], count: number): void {
     if (count === 0) return
     const ended = notices.splice(0, count)
@@ -173,18 +184,18 @@ export class UnacknowledgedChanges {
   #release(partition: number): void {
     const parked = this.#parked.get(partition)
     if (parked === undefined) return
-    const free: Parked[] = []
-    const left: Parked[] = []
-    for (const one of parked) (this.#isFree(partition, one) ? free : left).push(one)
+    const free: WaitingTask[] = []
+    const left: WaitingTask[] = []
+    for (const one of parked) (this.#mayRun(partition, one) ? free : left).push(one)
     if (free.length === 0) return
     if (left.length === 0) this.#parked.delete(partition)
     else this.#parked.set(partition, left)
     for (const { run } of free) run()
   }
 
-  /** Whether all changes that it waits for are told. */
-  #isFree(partition: number, { ticket, hash }: Parked): boolean {
-    for (const notices of this.#concerned(partition, hash)) {
+  /** Whether all changes that the task waits for are acknowledged. */
+  #mayRun(partition: number, { ticket, hash }: WaitingTask): boolean {
+    for (const notices of this.#noticesAbout(partition, hash)) {
       const [oldest] = notices
       if (oldest !== undefined && oldest.ticket <= ticket) return false
     }
@@ -194,7 +205,7 @@ export class UnacknowledgedChanges {
 
 const NOTHING: readonly Set<Notice>[] = []
 
-/** Hashes are compared as signed numbers, whatever their sign was. */
+/** Converts a hash to a signed integer, because callers pass both signed and unsigned hashes. */
 function signed(hash: number | undefined): number | undefined {
   return hash === undefined ? undefined : hash | 0
 }

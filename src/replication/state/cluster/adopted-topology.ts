@@ -8,14 +8,14 @@ import { isBlocked } from '../../../topology/validity.ts'
 
 export class AdoptedTopology {
   current: Topology | undefined
-  /** −1: this process has no role in it. */
+  /** This node's index in the topology, or −1 if this process has no role in it. */
   self: NodeIndex = -1
 
   nodeId(node: NodeIndex): string | undefined {
     return this.current?.nodes[node]?.nodeId
   }
 
-  /** Whether the partition has all its copies, so that a new one only moves data. */
+  /** Whether the partition is fully replicated, so that a further copy only rebalances data and is not urgent. */
   hasAllCopies(partition: number): boolean {
     return this.current !== undefined && hasAllCopies(this.current, partition)
   }

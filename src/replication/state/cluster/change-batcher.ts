@@ -1,5 +1,5 @@
 /**
- * Collects the changes that this node's primaries propose in one event-loop turn, so that one commit can carry all
+ * Collects the topology changes that this node proposes in one event-loop turn, so that one commit can carry all
  * partitions. There is no reply: a caller proposes a change again if it has not taken effect after a while.
  */
 
@@ -16,7 +16,7 @@ type Promotion = Extract<TopologyChange, { kind: 'LearnerPromoted' }>['learners'
 
 export class ChangeBatcher {
   readonly #scheduler: Scheduler
-  readonly #propose: (transform: TopologyChange) => void
+  readonly #propose: (change: TopologyChange) => void
   #settled: PartitionAt[] = []
   #shrunk: NodeAt[] = []
   #moved: NodeAt[] = []
@@ -33,30 +33,35 @@ export class ChangeBatcher {
     SilentRemoved: 0,
   }
 
-  constructor(scheduler: Scheduler, propose: (transform: TopologyChange) => void) {
+  constructor(scheduler: Scheduler, propose: (change: TopologyChange) => void) {
     this.#scheduler = scheduler
     this.#propose = propose
   }
 
+  /** Proposes to forget the partition's earlier in-sync sets, whose writes the present set now holds. */
   settle(partition: PartitionAt): void {
     this.#settled.push(partition)
-    this.#soon()
+    this.#flushSoon()
   }
 
+  /** Proposes to remove a follower from the in-sync set. */
   shrink(member: NodeAt): void {
     this.#shrunk.push(member)
-    this.#soon()
+    this.#flushSoon()
   }
 
-  /** The member is silent for others, too, or it is an outvoted primary. Either stays up in the record. */
+  /**
+   * Proposes to remove a member from one partition without marking its node as failed. The member is unresponsive, or
+   * it is a primary whose data differs from that of the majority.
+   */
   removeSilent(member: NodeAt): void {
     this.#silent.push(member)
-    this.#soon()
+    this.#flushSoon()
   }
 
   move(move: NodeAt): void {
     this.#moved.push(move)
-    this.#soon()
+    this.#flushSoon()
   }
 
   /** Promotions are not urgent: those within GATHER_MS share a commit. */
@@ -64,7 +69,7 @@ export class ChangeBatcher {
     this.#promoted.push(learner)
     this.#timer ??= this.#scheduler.after(GATHER_MS, () => {
       this.#timer = undefined
-      this.#soon()
+      this.#flushSoon()
     })
   }
 
@@ -72,7 +77,7 @@ export class ChangeBatcher {
     this.#timer?.cancel()
   }
 
-  #soon(): void {
+  #flushSoon(): void {
     if (this.#due) return
     this.#due = true
     this.#scheduler.endOfTurn(() => this.#flush())

@@ -7,22 +7,23 @@ import type { NodeIndex, Topology } from '../../../topology/topology.ts'
 
 export interface ClusterPort {
   /** Proposes a change of the topology. There is no reply; a later topology shows whether it was committed. */
-  propose(transform: TopologyChange): void
+  propose(change: TopologyChange): void
   /** Whether exactly this process is proven dead, so that it can no longer serve. */
   isProvenDead(node: NodeIndex): boolean
-  /** Whether the process has said that it is stopping in order. Default: none has. */
+  /** Whether the process has announced an orderly shutdown. Without this method, no process counts as stopping. */
   isStopping?(node: NodeIndex): boolean
   /**
-   * Monotonic time at which the last round was *sent* that a majority of voters answered without knowing a later epoch.
+   * Monotonic time of the last contact with the voters: when this node *sent* the last request that a majority of them
+   * answered without knowing a later epoch.
    */
   voterContactMs(): number
-  /** A later record that may be decided already, as far as this node knows one as a voter. */
+  /** A newer topology that this node has accepted as a voter, if any. It may already be committed. */
   acceptedRecord(): Topology | undefined
   /** Reports that a node sent something that can't be true. */
   refused(nodeId: string, reason: string): void
 }
 
-/** For a topology that never changes. */
+/** Creates the port for a topology that never changes. */
 export function staticCluster(monotonicMs: () => number): ClusterPort {
   return {
     propose: () => {},

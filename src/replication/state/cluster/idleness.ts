@@ -1,9 +1,9 @@
 /**
- * Whether replication has nothing to do but heartbeats. An idle node visits its partitions less often, and takes turns
- * with its peers in sending heartbeats (followers/alternating-heartbeats.ts).
+ * Detects that replication has nothing to do but heartbeats. An idle node visits its partitions less often, and
+ * alternates with its peers in sending heartbeats (followers/alternating-heartbeats.ts).
  */
 
-/** Longer than a takeover or the removal of a silent member takes. */
+/** This is longer than a takeover or the removal of a silent member takes, so that idling slows down neither. */
 const IDLE_AFTER_MS = 5_000
 
 export class Idleness {
@@ -12,7 +12,7 @@ export class Idleness {
   #undisturbedMs = 0
   #logEnd = 0
 
-  /** Something has happened that may leave work for a heartbeat. */
+  /** Ends the idle state, because something has happened that may leave work for the next heartbeat. */
   disturb(): void {
     this.#isDisturbed = true
   }
@@ -25,8 +25,8 @@ export class Idleness {
     this.#undisturbedMs = nowMs - this.#sinceMs
   }
 
-  /** @param unaskedMs time since the last request of a client */
-  isIdle(unaskedMs: number): boolean {
-    return !this.#isDisturbed && Math.min(this.#undisturbedMs, unaskedMs) >= IDLE_AFTER_MS
+  /** @param sinceRequestMs time since the last request of a client */
+  isIdle(sinceRequestMs: number): boolean {
+    return !this.#isDisturbed && Math.min(this.#undisturbedMs, sinceRequestMs) >= IDLE_AFTER_MS
   }
 }

@@ -15,7 +15,7 @@ import type { Clock } from '../../../kernel/clock.ts'
 import type { NodeIndex } from '../../../topology/topology.ts'
 
 export const LEASE_MS = 1000
-/** The share of a lease that its holder uses (R21). */
+/** The holder uses only this share of a lease's duration, to allow for clock drift (R21). */
 export const LEASE_SHARE = 0.9
 const CLOCKS_APART_MS = 500
 

@@ -1,7 +1,7 @@
 /**
- * The time in frames of the log: one that the clocks of all partitions led by this node have reached. A frame contains
- * records of many partitions and one time. That is exact, unless a partition was taken over from a node with another
- * clock.
+ * Provides the timestamp of log frames. Each partition has its own clock, but a frame has records of many partitions
+ * and only one timestamp. So it carries the time of the clock that is furthest behind, among the partitions of which
+ * this node is primary. The clocks differ only if a partition was taken over from a node with another clock.
  */
 
 import type { Clock } from '../../../kernel/clock.ts'

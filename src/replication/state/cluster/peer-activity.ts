@@ -1,41 +1,41 @@
 /**
- * When this node last heard each other process: received a frame of its log, or an acknowledgement (R59). Other frames do
- * not count, since only these two keep a primary going: the first lets this node grant it a lease, the second grants one.
+ * Records when this node last received a log frame or an acknowledgement from each peer (R59). Other frames do not
+ * count, since a primary's lease depends only on these two.
  *
- * A process that was silent is *steady* again once it was heard without a gap for 5 s. The time doubles each time, up to 20 s,
- * and starts over after ten minutes without a gap. The time in which this node itself stood still is no gap of the other
- * process.
+ * A peer is *silent* while neither has arrived for `silentAfterMs`, and each such period is a *gap*. After a gap, the
+ * peer is *steady* again once it has been active for 5 s. That time doubles with each gap, up to 20 s, and is reset
+ * after ten minutes without a gap. Time in which this node itself was stalled does not count towards a gap.
  */
 
 import type { Clock } from '../../../kernel/clock.ts'
 import { type BrokenRules, keeps } from '../../../kernel/rule-switch.ts'
 import type { NodeIndex, Topology } from '../../../topology/topology.ts'
 
-interface Heard {
+interface Activity {
   lastMs: number
-  /** When the last frame of its log arrived. */
+  /** When the peer's last log frame arrived. */
   logMs: number
-  /** Start of the present time without a gap. */
+  /** When the last gap ended. */
   sinceMs: number
-  /** For how long this node has stood still since `lastMs`. */
+  /** For how long this node itself was stalled since `lastMs`. */
   stalledMs: number
-  /** Gaps that still count. */
+  /** The number of gaps since the peer last had none for `GAPS_COUNT_MS`. */
   gaps: number
 }
 
 const STEADY_AFTER_MS = 5_000
-/** Drains and rebalances wait for this long after the last gap. */
+/** The longest time for which drains and rebalances wait after a peer's last gap. */
 const STEADY_AFTER_MAX_MS = 20_000
 const GAPS_COUNT_MS = 600_000
 
 export class PeerActivity {
-  /** A process that was not heard for this long is silent, in milliseconds. */
+  /** A peer from which nothing was received for this long is silent, in milliseconds. */
   readonly silentAfterMs: number
   readonly #clock: Clock
   readonly #steadyAfterMs: number
-  /** By position in the topology. A process that was never heard counts from when it got its position. */
-  #heard: Heard[] = []
-  /** Until when this node is expected to run again. */
+  /** Indexed by node. If a peer has sent nothing yet, its silence counts from when it appeared in the topology. */
+  #peers: Activity[] = []
+  /** When the next `tick` is due. Any time beyond that counts as a stall of this node. */
   #dueMs = Number.POSITIVE_INFINITY
 
   constructor(clock: Clock, silentAfterMs: number, brokenRules?: BrokenRules) {
@@ -44,75 +44,78 @@ export class PeerActivity {
     this.silentAfterMs = silentAfterMs
   }
 
-  /** A position that belongs to another process starts over. */
+  /** Follows the topology. The history of a node index is reset when another process takes that index. */
   adopt(before: Topology | undefined, topology: Topology): void {
     const nowMs = this.#clock.monotonicMs()
-    const heard = this.#heard
-    this.#heard = topology.nodes.map(({ incarnation }, node) => {
-      const known = before?.nodes[node]?.incarnation === incarnation ? heard[node] : undefined
+    const activity = this.#peers
+    this.#peers = topology.nodes.map(({ incarnation }, node) => {
+      const known = before?.nodes[node]?.incarnation === incarnation ? activity[node] : undefined
       return (
         known ?? { lastMs: nowMs, logMs: Number.NEGATIVE_INFINITY, sinceMs: nowMs, stalledMs: 0, gaps: 0 }
       )
     })
   }
 
-  /** To be called by a timer. @param periodMs until the next call, unless this node stalls */
+  /** Detects stalls of this node. A timer calls it. @param periodMs the planned time until the next call */
   tick(nowMs: number, periodMs: number): void {
     this.#noteStall(nowMs)
     this.#dueMs = nowMs + periodMs
   }
 
+  /** Records that an acknowledgement or a log frame arrived from the peer. */
   heard(node: NodeIndex, nowMs: number): void {
-    const heard = this.#heard[node]
-    if (heard === undefined) return
-    // After a pause, sockets may be read before timers run.
+    const activity = this.#peers[node]
+    if (activity === undefined) return
+    // After a stall, sockets may be read before timers run, so `tick` may not have noticed it yet.
     this.#noteStall(nowMs)
-    if (nowMs - heard.lastMs - heard.stalledMs > this.silentAfterMs) {
-      const wasSteady = heard.lastMs - heard.sinceMs >= GAPS_COUNT_MS
-      heard.gaps = wasSteady ? 1 : heard.gaps + 1
-      heard.sinceMs = nowMs
+    if (nowMs - activity.lastMs - activity.stalledMs > this.silentAfterMs) {
+      const wasSteady = activity.lastMs - activity.sinceMs >= GAPS_COUNT_MS
+      activity.gaps = wasSteady ? 1 : activity.gaps + 1
+      activity.sinceMs = nowMs
     }
-    heard.lastMs = nowMs
-    heard.stalledMs = 0
+    activity.lastMs = nowMs
+    activity.stalledMs = 0
   }
 
-  /** As `heard`, for a frame of its log. */
-  heardLog(node: NodeIndex, nowMs: number): void {
+  /** Records that a log frame arrived from the peer. */
+  receivedLog(node: NodeIndex, nowMs: number): void {
     this.heard(node, nowMs)
-    const heard = this.#heard[node]
-    if (heard !== undefined) heard.logMs = nowMs
+    const activity = this.#peers[node]
+    if (activity !== undefined) activity.logMs = nowMs
   }
 
-  /** Monotonic time at which the last frame of its log arrived; −∞: none has. */
+  /** Monotonic time at which the peer's last log frame arrived, or −∞ if none has. */
   logMs(node: NodeIndex): number {
-    return this.#heard[node]?.logMs ?? Number.NEGATIVE_INFINITY
+    return this.#peers[node]?.logMs ?? Number.NEGATIVE_INFINITY
   }
 
-  /** For how long the process has not been heard, in milliseconds. */
+  /** The time since anything was received from the peer, in milliseconds. */
   silentMs(node: NodeIndex, nowMs: number): number {
-    return nowMs - (this.#heard[node]?.lastMs ?? nowMs)
+    return nowMs - (this.#peers[node]?.lastMs ?? nowMs)
   }
 
   isSilent(node: NodeIndex, nowMs: number): boolean {
     return this.silentMs(node, nowMs) > this.silentAfterMs
   }
 
-  /** Whether the process may get primaries: it was never silent, or has been heard for long enough since (R69). */
+  /**
+   * Whether the peer may become primary of partitions: it was never silent, or has been active long enough since (R69).
+   */
   isSteady(node: NodeIndex, nowMs: number): boolean {
-    const heard = this.#heard[node]
-    if (heard === undefined || this.isSilent(node, nowMs)) return false
-    const waitMs = Math.min(STEADY_AFTER_MAX_MS, this.#steadyAfterMs * 2 ** (heard.gaps - 1))
-    return heard.gaps === 0 || nowMs - heard.sinceMs >= waitMs
+    const activity = this.#peers[node]
+    if (activity === undefined || this.isSilent(node, nowMs)) return false
+    const waitMs = Math.min(STEADY_AFTER_MAX_MS, this.#steadyAfterMs * 2 ** (activity.gaps - 1))
+    return activity.gaps === 0 || nowMs - activity.sinceMs >= waitMs
   }
 
   /** Whether the process gets no primaries because it was silent more than once. */
   isOftenSilent(node: NodeIndex, nowMs: number): boolean {
-    return (this.#heard[node]?.gaps ?? 0) > 1 && !this.isSteady(node, nowMs)
+    return (this.#peers[node]?.gaps ?? 0) > 1 && !this.isSteady(node, nowMs)
   }
 
   #noteStall(nowMs: number): void {
     if (nowMs <= this.#dueMs) return
-    for (const heard of this.#heard) heard.stalledMs += nowMs - this.#dueMs
+    for (const activity of this.#peers) activity.stalledMs += nowMs - this.#dueMs
     this.#dueMs = nowMs
   }
 }

@@ -1,13 +1,13 @@
 /**
- * Whether this node has lacked contact with the voters for so long that others may have continued without it.
+ * Makes a node refuse calls when it has had no contact with the voters for so long that it may have been replaced.
  *
- * - After `afterMs` it answers only reads that accept stale values.
- * - After a second, a primary without a lease may have been replaced because it was silent. Then it refuses what no quorum
- *   confirms: default reads, and writes of the durability `one` (R65).
+ * - After `afterMs` the node is *isolated*, and answers only reads that accept stale values.
+ * - After a second, a primary without a lease may have been replaced because it was silent. Then it refuses what no
+ *   quorum confirms: default reads, and writes of the durability `one` (R65).
  *
- * Each operation checks this, and reading the clock costs as much as a lookup. So the clock is read once for the requests
- * that arrive together (`look`): after a pause, they may be read before timers run. A timer does the same when the last
- * known contact becomes too old, and every CHECK_MS while it is.
+ * Each operation checks this state, and reading the clock costs as much as a lookup. So `look` updates the state once
+ * for all requests that arrive together. A timer alone would not do, because after a stall requests may be read before
+ * timers run. The timer fires when the last contact becomes too old, and every CHECK_MS after that.
  */
 
 import type { Clock } from '../../../kernel/clock.ts'
@@ -25,22 +25,22 @@ export interface SelfFencingPorts {
 
 /** Interval of checks while the node lacks contact. */
 const CHECK_MS = 50
-/** Voters are contacted twice in this time. */
+/** After this time without contact, a primary without a lease may have been replaced. It spans two regular contacts. */
 const DOUBTED_AFTER_MS = 1000
 
 export class SelfFencing {
   readonly #ports: SelfFencingPorts
   readonly #afterMs: number
   readonly #doubtedAfterMs: number
-  /** As the port last gave it. */
+  /** The last result of `voterContactMs`. */
   #contactMs = Number.NEGATIVE_INFINITY
   #isIsolated = false
   #isDoubtful = false
   #timer: Timer
 
   /**
-   * @param afterMs longest permitted age of the contact
-   * @param doubtedAfterMs the same for a primary without a lease
+   * @param afterMs the time without contact after which the node is isolated
+   * @param doubtedAfterMs the time without contact after which a primary needs a lease to serve
    */
   constructor(ports: SelfFencingPorts, afterMs: number, doubtedAfterMs: number = DOUBTED_AFTER_MS) {
     this.#ports = ports
@@ -53,12 +53,17 @@ export class SelfFencing {
     return this.#isIsolated
   }
 
-  /** Whether another node may have replaced this one as primary. A primary alone in its set is never replaced so soon. */
+  /**
+   * Whether another node may have replaced this one as primary. A primary alone in its set is never replaced so soon.
+   */
   mayBeReplaced(replica: Replica): boolean {
     return this.#isDoubtful && replica.quorum > 1 && !this.#ports.hasLease(replica)
   }
 
-  /** Reads the clock. To be called for each frame of requests. @returns age of a recent contact, or else of the last */
+  /**
+   * Updates the state from the clock. Call it for each frame of requests.
+   * @returns the time since the last contact, which may be overestimated while it is within both limits
+   */
   look(nowMs: number = this.#ports.clock.monotonicMs()): number {
     // The port may read the clock again, so it is asked only if a later contact would change something.
     if (nowMs - this.#contactMs > Math.min(this.#afterMs, this.#doubtedAfterMs))

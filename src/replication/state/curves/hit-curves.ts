@@ -1,6 +1,7 @@
 /**
- * The samples of all regions (region-sample.ts), and their bounds in memory and time. It is told what happens to the
- * entries of which this node is primary. A call about a key that is not sampled costs a comparison or two.
+ * Estimates the hit ratio of each region at other cache sizes. This class owns one sample of keys per region
+ * (region-sample.ts), and limits the memory and CPU time of all samples. Callers report what happens to the entries of
+ * which this node is primary. A call about a key that is not sampled costs a comparison or two.
  *
  * A region gets its sample with its first read or write, and loses it after an hour without one.
  */
@@ -16,21 +17,27 @@ import { SLOT_BYTES, TAGS_MAX } from './miniature-caches.ts'
 import { RegionSample, SampledEntry, SLOTS_MIN } from './region-sample.ts'
 
 const SLOTS_MAX = 8192
-/** Of a sample, besides its slots: the misses and invalidations that it remembers, and its objects. */
+/** The fixed memory of a sample, besides its slots: its objects, and the misses and invalidations that it remembers. */
 const SAMPLE_BYTES = 64 * 1024
-/** For all regions together. The last quarter is for the first slots of further regions. */
+/** The memory limit of all samples together. */
 const BYTES_MAX = 16 * 1024 * 1024
+/** Samples grow only within this share of the limit. The rest is reserved for regions that have no sample yet. */
 const GROWTH_SHARE = 3 / 4
+/** The sampling rates are adjusted at the end of each period. */
 const PERIOD_MS = 5000
-/** Sampled reads and writes of all regions in a period. With more, the rates of the busiest regions fall. */
+/** The limit of sampled reads and writes per period. Reaching it lowers the sampling rates of the busiest regions. */
 const CALLS_MAX = 50_000
-/** With more in a period, a region keeps only as many keys at its present size as a good estimate needs. */
+/** A region with more sampled calls per period lowers its rate until about `PRESENT_KEYS_ENOUGH` keys remain. */
 const CALLS_LOW = 5000
+/** For a good estimate, this many keys are enough in the simulated cache of the region's present size. */
 const PRESENT_KEYS_ENOUGH = 512
-const FALL_MAX = 1 / 16
-/** An estimate needs nearly so many keys at the present size. To keep them, a rate may be four times what the load allows. */
+const RATE_FACTOR_MIN = 1 / 16
+/**
+ * With fewer keys in that cache, the estimate is poor. To keep this many, a rate may be up to four times as high as
+ * `CALLS_MAX` allows.
+ */
 const PRESENT_KEYS_LOW = 64
-/** A rate that leaves fewer keys rises again, if there is time for it. */
+/** A sample with fewer keys doubles its rate, if the limits on calls leave room. */
 const KEYS_LOW = 1024
 const HALF_LIFE_MS = 5 * 60_000
 const IDLE_MS = 60 * 60_000
@@ -38,7 +45,7 @@ const IDLE_MS = 60 * 60_000
 interface Sampled {
   readonly sample: RegionSample
   region: RegionRecord
-  /** In this period. */
+  /** The number of sampled reads and writes in the current period. */
   calls: number
   usedMs: number
 }
@@ -48,7 +55,7 @@ export class HitCurves {
   readonly #clock: Pick<Clock, 'monotonicMs'>
   readonly #regions: Pick<RegionTable, 'get'>
   readonly #bytesMax: number
-  /** By region. */
+  /** Indexed by region id. */
   readonly #byId: (Sampled | undefined)[] = []
   readonly #all = new Set<Sampled>()
   readonly #entry = new SampledEntry()
@@ -73,12 +80,15 @@ export class HitCurves {
     this.#periodSinceMs = clock.monotonicMs()
   }
 
-  /** The most that the samples take now. */
+  /** An upper bound of the memory that the samples use now. */
   get bytes(): number {
     return this.#bytes
   }
 
-  /** Reads of backups are left out, since they do not change what is evicted. @param entry NO_ENTRY: a miss */
+  /**
+   * Records a read. Reads at followers are ignored, since they do not change what is evicted.
+   * @param entry NO_ENTRY for a miss
+   */
   read(replica: Pick<Replica, 'role'>, regionId: number, hash: number, entry: EntryIndex): void {
     const sampled = replica.role === 'primary' ? (this.#byId[regionId] ?? this.#open(regionId)) : undefined
     if (sampled === undefined) return
@@ -87,8 +97,8 @@ export class HitCurves {
     if (entry !== NO_ENTRY) sample.counts.hits++
     if (!sample.includes(hash)) return
     const nowMs = this.#clock.monotonicMs()
-    sample.read(hash | 0, entry === NO_ENTRY ? undefined : this.#described(entry, nowMs), nowMs)
-    this.#spend(sampled, nowMs)
+    sample.read(hash | 0, entry === NO_ENTRY ? undefined : this.#describe(entry, nowMs), nowMs)
+    this.#countCall(sampled, nowMs)
   }
 
   written(regionId: number, hash: number, entry: EntryIndex): void {
@@ -101,8 +111,8 @@ export class HitCurves {
       return
     }
     const nowMs = this.#clock.monotonicMs()
-    sampled.sample.written(hash | 0, this.#described(entry, nowMs), nowMs)
-    this.#spend(sampled, nowMs)
+    sampled.sample.written(hash | 0, this.#describe(entry, nowMs), nowMs)
+    this.#countCall(sampled, nowMs)
   }
 
   /** A near cache has used the entry. */
@@ -115,7 +125,7 @@ export class HitCurves {
     this.#sampleOf(regionId, hash)?.touched(hash | 0, this.#expiryMs(entry))
   }
 
-  /** Before the entry is removed. */
+  /** Records an eviction. Call it before removing the entry, while the engine still shows which limit was exceeded. */
   evicted(regionId: number, hash: number): void {
     const sample = this.#sampleOf(regionId, hash)
     if (sample === undefined) return
@@ -128,7 +138,10 @@ export class HitCurves {
     sample.left(hash | 0)
   }
 
-  /** Before the entry is removed. Cleanups and invalidations let entries expire before their time. */
+  /**
+   * Records an expiry. Call it before removing the entry. If a cleanup or an invalidation made the entry expire early,
+   * it counts as deleted, because that would happen at any cache size.
+   */
   expired(regionId: number, hash: number, entry: EntryIndex): void {
     const sample = this.#sampleOf(regionId, hash)
     if (sample === undefined) return
@@ -136,12 +149,14 @@ export class HitCurves {
     else sample.deleted(hash | 0)
   }
 
-  /** Also if the key has no entry: a larger cache may have one. */
+  /**
+   * Records a delete. Call it even if the key has no entry, because a larger simulated cache may still hold the key.
+   */
   deleted(regionId: number, hash: number): void {
     this.#sampleOf(regionId, hash)?.deleted(hash | 0)
   }
 
-  /** A partition has lost all entries of the region, as the others are about to. */
+  /** The region was cleared in one partition. The whole sample is emptied, since the other partitions will follow. */
   cleared(regionId: number): void {
     this.#byId[regionId]?.sample.cleared()
   }
@@ -184,10 +199,11 @@ export class HitCurves {
 
   #open(regionId: number): Sampled | undefined {
     const region = this.#regions.get(regionId)
-    if (region === undefined || !this.#take(SAMPLE_BYTES + SLOTS_MIN * SLOT_BYTES, 1)) return undefined
+    if (region === undefined || !this.#reserveBytes(SAMPLE_BYTES + SLOTS_MIN * SLOT_BYTES, 1))
+      return undefined
     const sample = new RegionSample({
       share: () => this.#engine.regionStats(regionId),
-      mayGrow: (slots) => slots < SLOTS_MAX && this.#take(slots * SLOT_BYTES, GROWTH_SHARE),
+      mayGrow: (slots) => slots < SLOTS_MAX && this.#reserveBytes(slots * SLOT_BYTES, GROWTH_SHARE),
     })
     sample.isLru = region.policy !== 'fifo'
     const sampled = { sample, region, calls: 0, usedMs: this.#clock.monotonicMs() }
@@ -196,13 +212,13 @@ export class HitCurves {
     return sampled
   }
 
-  #take(bytes: number, share: number): boolean {
+  #reserveBytes(bytes: number, share: number): boolean {
     if (this.#bytes + bytes > share * this.#bytesMax) return false
     this.#bytes += bytes
     return true
   }
 
-  #spend(sampled: Sampled, nowMs: number): void {
+  #countCall(sampled: Sampled, nowMs: number): void {
     sampled.calls++
     if (++this.#calls === CALLS_MAX) this.#endPeriod(nowMs)
   }
@@ -226,7 +242,7 @@ export class HitCurves {
       if (isOverspent && calls >= meanCalls) {
         const allowed = (0.75 * elapsedMs) / PERIOD_MS
         const needed = PRESENT_KEYS_LOW / sample.presentKeys
-        sample.scaleRate(Math.max(FALL_MAX, allowed, needed <= 4 * allowed ? Math.min(1, needed) : 0))
+        sample.scaleRate(Math.max(RATE_FACTOR_MIN, allowed, needed <= 4 * allowed ? Math.min(1, needed) : 0))
       } else if (calls > CALLS_LOW && surplus > 1.5) sample.scaleRate(1 / surplus)
       else if (isSparse && mayRise) sample.scaleRate(2)
     }
@@ -234,7 +250,10 @@ export class HitCurves {
     this.#periodSinceMs = nowMs
   }
 
-  /** Counts of another size or policy say nothing about this one. @returns false if the region was dropped */
+  /**
+   * Adopts the region's current settings. A new size or policy resets the counts, which no longer apply.
+   * @returns false if the region was dropped
+   */
   #followSettings(sampled: Sampled): boolean {
     const { sample, region: before } = sampled
     const region = this.#regions.get(before.regionId)
@@ -260,7 +279,7 @@ export class HitCurves {
     return Math.max(1, expiresAtMs - engine.clock(engine.partition(entry)).offsetMs)
   }
 
-  #described(entry: EntryIndex, nowMs: number): SampledEntry {
+  #describe(entry: EntryIndex, nowMs: number): SampledEntry {
     const engine = this.#engine
     const described = this.#entry
     const expiresAtMs = engine.expiresAtMs(entry)

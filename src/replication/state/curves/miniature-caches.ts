@@ -1,25 +1,26 @@
 /**
- * The sampled keys of a region, and a cache of them for each of SIZE_FACTORS. A cache is only an order of eviction with an
- * expiry for each key: there are no values. A key has a slot in the columns while any cache holds it.
+ * Simulated caches for the sampled keys of a region, one for each of SIZE_FACTORS. A cache stores no values, only the
+ * eviction order and an expiry for each key. While any cache holds a key, the key has a slot: an index into the typed
+ * arrays (columns) below.
  *
- * Slot 0 is no key. It is the head of each circular list. Nothing is allocated, except by `grow`.
+ * Slot 0 holds no key. It is the head of each cache's circular list. Only `grow` allocates memory.
  */
 
 import { SIZE_FACTORS } from '../../../wire/admin-curves.ts'
 
 export const NO_SLOT = 0
 export const CACHES: number = SIZE_FACTORS.length
-/** Further tags of an entry are not remembered. */
+/** The number of tags that are stored per key. Further tags are ignored. */
 export const TAGS_MAX = 3
-/** The sum of all columns. */
+/** The bytes that one slot takes in all columns together. */
 export const SLOT_BYTES: number = 12 * CACHES + 4 * TAGS_MAX + 19
 
 export class MiniatureCaches {
   keys = 0
-  /** By cache: what it holds. */
+  /** The entries and bytes that each cache holds, indexed by cache. */
   readonly heldEntries: Float64Array = new Float64Array(CACHES)
   readonly heldBytes: Float64Array = new Float64Array(CACHES)
-  /** By slot. These columns are the caller's, who fills them after `add`. */
+  /** The next four columns are indexed by slot. This class only allocates them; the caller fills them after `add`. */
   flags: Uint8Array = new Uint8Array(0)
   graceMs: Float32Array = new Float32Array(0)
   stamps: Uint16Array = new Uint16Array(0)
@@ -30,7 +31,7 @@ export class MiniatureCaches {
   #buckets = new Uint16Array(0)
   #chains = new Uint16Array(0)
   #free = NO_SLOT
-  /** By slot and cache. An expiry of 0: the cache does not hold the key. */
+  /** Indexed by `slot * CACHES + cache`. An expiry of 0 means that the cache does not hold the key. */
   #expiriesMs = new Float64Array(0)
   #older = new Uint16Array(0)
   #newer = new Uint16Array(0)
@@ -48,7 +49,7 @@ export class MiniatureCaches {
     return this.#free === NO_SLOT
   }
 
-  /** Only while it is full. @param slots a power of two, at most 65,536 */
+  /** Enlarges the columns. All slots must be in use. @param slots a power of two, at most 65,536 */
   grow(slots: number): void {
     const before = Math.max(1, this.slots)
     this.flags = filled(new Uint8Array(slots), this.flags)
@@ -72,7 +73,7 @@ export class MiniatureCaches {
     return slot
   }
 
-  /** Only while it is not full. Then `put` the key into a cache. */
+  /** Assigns a slot to the key. A slot must be free, and the caller must then `put` the key into a cache. */
   add(hash: number): number {
     const slot = this.#free
     this.#free = this.#chains[slot] as number
@@ -97,7 +98,7 @@ export class MiniatureCaches {
       if (this.expiryMs(slot, cache) !== 0) this.heldBytes[cache] = (this.heldBytes[cache] as number) + growth
   }
 
-  /** 0: the cache does not hold the key. */
+  /** The key's expiry in the cache, or 0 if the cache does not hold the key. */
   expiryMs(slot: number, cache: number): number {
     return this.#expiriesMs[slot * CACHES + cache] as number
   }
@@ -111,7 +112,7 @@ export class MiniatureCaches {
     return this.#newer[cache] as number
   }
 
-  /** Makes the key the newest of the cache. @param expiryMs not 0; Infinity: never */
+  /** Makes the key the newest of the cache. @param expiryMs must not be 0; Infinity if the key never expires */
   put(slot: number, cache: number, expiryMs: number): void {
     const at = slot * CACHES + cache
     if (this.#expiriesMs[at] === 0) this.#count(slot, cache, 1)
@@ -124,12 +125,12 @@ export class MiniatureCaches {
     this.#expiriesMs[at] = expiryMs
   }
 
-  /** Of a key that the cache holds. It keeps its place. */
+  /** Changes the expiry of a key that the cache holds, without changing the eviction order. */
   setExpiry(slot: number, cache: number, expiryMs: number): void {
     this.#expiriesMs[slot * CACHES + cache] = expiryMs
   }
 
-  /** Takes the key out of the cache, if it is there. With the last cache it loses its slot. */
+  /** Removes the key from the cache, if it is there. Its slot is freed once no cache holds the key. */
   drop(slot: number, cache: number): void {
     const at = slot * CACHES + cache
     if (this.#expiriesMs[at] === 0) return

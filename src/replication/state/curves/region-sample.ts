@@ -1,13 +1,13 @@
 /**
  * Estimates the hits that one region would have on this node at other sizes (decision 0034).
  *
- * A key is sampled if its hash is below a threshold, which falls when the sample is full: fixed-size SHARDS (Waldspurger
- * et al., FAST 2015). The sampled keys pass through a cache of each size, scaled down by the sampling rate. A sampled read
- * counts, with the weight 1 / rate, only where such a cache answers otherwise than the real one. So it does not matter
- * whether a hot key falls into the sample, which is the purpose of the adjustment in SHARDS.
+ * A key is sampled if its hash is below a threshold, which falls when the sample is full: fixed-size SHARDS
+ * (Waldspurger et al., FAST 2015). The sampled keys pass through a cache of each size, scaled down by the sampling
+ * rate. A sampled read counts, with the weight 1 / rate, only where such a cache answers otherwise than the real one.
+ * So it does not matter whether a hot key falls into the sample, which is the purpose of the adjustment in SHARDS.
  *
- * Invariants: each key with a slot is below the threshold and in at least one cache. A cache is within its scaled limits
- * after a key was put into it. Times are monotonic.
+ * Invariants: each key with a slot is below the threshold and in at least one cache. A cache is within its scaled
+ * limits after a key was put into it. Times are monotonic.
  */
 
 import type { RegionStats } from '../../../engine/engine.ts'
@@ -17,17 +17,17 @@ import { CACHES, MiniatureCaches, NO_SLOT, TAGS_MAX } from './miniature-caches.t
 /** An entry of the real cache. */
 export class SampledEntry {
   bytes = 0
-  /** Infinity: never. */
+  /** Infinity if the entry never expires. */
   expiryMs = 0
-  /** From its write to its expiry. */
+  /** The time from the entry's write to its expiry. */
   lifeMs = 0
   graceMs = 0
   isStale = false
-  /** Hashes; 0: none. */
+  /** The hashes of the entry's tags. Unused positions are 0. */
   readonly tags: Int32Array = new Int32Array(TAGS_MAX)
 }
 
-/** This node's share of the region: what it holds, and its budgets (0: none). */
+/** This node's share of the region: the bytes that it holds, and its budgets. A budget of 0 means no limit. */
 type Share = Pick<RegionStats, 'bytes' | 'budgetBytes' | 'budgetEntries'>
 
 export interface SamplePorts {
@@ -36,16 +36,18 @@ export interface SamplePorts {
   mayGrow(slots: number): boolean
 }
 
-/** All but `reads` and `hits` are of sampled keys. */
+/**
+ * `reads` and `hits` count all keys, and the other fields only sampled keys. Weighted counts are divided by the rate.
+ */
 export class SampleCounts {
   reads = 0
   hits = 0
   sampledReads = 0
   weightedHits = 0
   weightedMisses = 0
-  /** By cache: the hits that it has more than the real one, weighted. */
+  /** For each simulated cache, its weighted hits minus those of the real cache. */
   readonly gains: Float64Array = new Float64Array(CACHES)
-  /** Weighted hits of entries that came before the sample could see them. */
+  /** Weighted hits of entries whose write the sample did not see, such as entries from a snapshot. */
   unseenHits = 0
   budgetEvictions = 0
   memoryEvictions = 0
@@ -67,10 +69,13 @@ export const SLOTS_MIN = 256
 /** Hashes are compared by their upper 30 bits, which keeps them small integers. */
 const HASHES = 2 ** 30
 const RATE_STEP = 7 / 8
-/** Misses that wait for their write, by the low bits of their hash. */
+/**
+ * The size of the table of recent misses, which is indexed by the low bits of the hash. A write of a key in that table
+ * is a fill: the application stores what it has missed.
+ */
 const MISSES = 1024
 const INVALIDATIONS_MAX = 1024
-/** A sweep visits at most so many keys for each sampled call since the last one. */
+/** Limits the cost of sweeps: a sweep visits at most this many slots per sampled call since the previous sweep. */
 const SWEPT_PER_CALL = 16
 const NEARLY_FULL = 0.9
 
@@ -87,9 +92,12 @@ export class RegionSample {
   readonly #caches = new MiniatureCaches(SLOTS_MIN)
   #threshold = HASHES
   readonly #missed = new Int32Array(MISSES)
-  /** Misses less twice the writes that followed them, within ±MISSES. Positive: most misses are not filled. */
+  /** Misses minus twice the fills, clamped to ±MISSES. It is positive if most misses are not followed by a write. */
   #unfilled = 0
-  /** Since the last sweep: the number of each tag's last invalidation. A key's stamp is the count at its write. */
+  /**
+   * Maps a tag's hash to the number of its last invalidation, counted since the last sweep. `stamps` holds that count
+   * at each key's write, so a higher number means that the key was invalidated.
+   */
   readonly #invalidated = new Map<number, number>()
   #invalidations = 0
   #hasTags = false
@@ -112,7 +120,7 @@ export class RegionSample {
     return this.#caches.slots
   }
 
-  /** The sampled keys in a cache of the present size. */
+  /** The number of keys in the simulated cache that has the region's present size. */
   get presentKeys(): number {
     return this.#caches.heldEntries[PRESENT] as number
   }
@@ -125,8 +133,9 @@ export class RegionSample {
   }
 
   /**
-   * By cache: its hits less the real ones. A small sample has some keys more or fewer than its rate says, which shows in
-   * its total of misses, or of hits. A gain is corrected as far as it makes up that total, and as chance can explain.
+   * For each simulated cache, its estimated hits minus the real hits. By chance, a small sample has more or fewer keys
+   * than its rate implies, so its weighted misses and hits differ from the real totals. Each gain is corrected by that
+   * error, in proportion to its share of the total, and by no more than chance can explain.
    */
   get gains(): number[] {
     const { reads, hits, weightedHits, weightedMisses, gains } = this.counts
@@ -139,12 +148,12 @@ export class RegionSample {
     })
   }
 
-  /** The methods below take only such hashes, as signed integers. */
+  /** Whether the key is sampled. The methods below accept only hashes of sampled keys, as signed integers. */
   includes(hash: number): boolean {
     return hash >>> 2 < this.#threshold
   }
 
-  /** After a rise, the new keys are unseen like those of a takeover. */
+  /** Multiplies the sampling rate. Keys that a higher rate adds enter the sample with their next hit or write. */
   scaleRate(factor: number): void {
     const caches = this.#caches
     this.#threshold = Math.max(1, Math.min(HASHES, Math.floor(this.#threshold * factor)))
@@ -152,7 +161,7 @@ export class RegionSample {
       if (!this.includes(caches.hash(slot))) caches.dropEverywhere(slot)
   }
 
-  /** @param entry undefined: the real cache missed */
+  /** @param entry undefined if the real cache missed */
   read(hash: number, entry: SampledEntry | undefined, nowMs: number): void {
     const caches = this.#caches
     let slot = this.#find(hash, nowMs)
@@ -161,8 +170,8 @@ export class RegionSample {
       this.counts.weightedMisses += 1 / this.rate
       if (this.#missed[hash & (MISSES - 1)] !== hash) this.#unfilled = Math.min(MISSES, this.#unfilled + 1)
       this.#missed[hash & (MISSES - 1)] = hash
-      // It was not evicted, so whatever has removed or hidden it would have done so at any size.
-      if (this.#is(slot, RESIDENT)) caches.dropEverywhere(slot)
+      // A resident key was not evicted, so whatever removed or hid it would have done so at any cache size.
+      if (this.#hasFlag(slot, RESIDENT)) caches.dropEverywhere(slot)
       else if (slot !== NO_SLOT) this.#compare(slot, undefined, nowMs)
       return
     }
@@ -189,7 +198,7 @@ export class RegionSample {
     if (isFill) {
       this.#missed[hash & (MISSES - 1)] = 0
       this.#unfilled = Math.max(-MISSES, this.#unfilled - 2)
-      this.#mark(slot, FILLED, true)
+      this.#setFlag(slot, FILLED, true)
     }
     const freshMs = nowMs + (this.#caches.graceMs[slot] as number)
     this.#describe(slot, entry)
@@ -199,7 +208,7 @@ export class RegionSample {
     this.#evict(slot)
   }
 
-  /** The entry was used without a read. @param expiryMs undefined: it stays */
+  /** The entry was used without a read. @param expiryMs undefined if the expiry is unchanged */
   touched(hash: number, expiryMs: number | undefined): void {
     const caches = this.#caches
     const slot = caches.find(hash)
@@ -214,7 +223,7 @@ export class RegionSample {
 
   /** The real cache has evicted the key, or it has expired there. Caches of other sizes decide for themselves. */
   left(hash: number): void {
-    this.#mark(this.#caches.find(hash), RESIDENT, false)
+    this.#setFlag(this.#caches.find(hash), RESIDENT, false)
   }
 
   deleted(hash: number): void {
@@ -233,7 +242,10 @@ export class RegionSample {
     if (this.#invalidations === INVALIDATIONS_MAX) this.#sweep(nowMs)
   }
 
-  /** Counts where the caches differ from the real one, and does what a reader would have done with their answers. */
+  /**
+   * Counts the simulated caches that answer differently from the real one, and refills those that missed, as the
+   * application would.
+   */
   #compare(slot: number, entry: SampledEntry | undefined, nowMs: number): void {
     const caches = this.#caches
     const freshMs = entry?.isStale ? nowMs : nowMs + (caches.graceMs[slot] as number)
@@ -245,7 +257,7 @@ export class RegionSample {
         if (this.isLru) caches.put(slot, cache, expiryMs)
       } else if (entry !== undefined) {
         this.#gain(cache, -1)
-        if (this.#unfilled > 0 && !this.#is(slot, FILLED)) continue
+        if (this.#unfilled > 0 && !this.#hasFlag(slot, FILLED)) continue
         this.#put(slot, cache, nowMs + entry.lifeMs)
         isFilled = true
       }
@@ -280,7 +292,7 @@ export class RegionSample {
     caches.stamps[slot] = this.#invalidations
     for (let at = 0; at < TAGS_MAX; at++) caches.tags[slot * TAGS_MAX + at] = tags[at] as number
     this.#hasTags ||= tags[0] !== 0
-    this.#mark(slot, RESIDENT, true)
+    this.#setFlag(slot, RESIDENT, true)
   }
 
   #put(slot: number, cache: number, expiryMs: number): void {
@@ -295,7 +307,7 @@ export class RegionSample {
     for (let cache = 0; cache < CACHES; cache++) {
       const bytesMax = this.#bytesMax(share, cache)
       const entriesMax = this.#entriesMax(share, cache)
-      // A value that fits only at full scale must not empty the cache.
+      // A value that is larger than the scaled-down cache is dropped, so that it does not evict everything else.
       if (caches.bytes(slot) > bytesMax) caches.drop(slot, cache)
       while (
         (caches.heldBytes[cache] as number) > bytesMax ||
@@ -313,10 +325,11 @@ export class RegionSample {
     )
   }
 
-  /** Where no budget decides, the present size is what the region holds. */
+  /** The byte limit of a simulated cache. If no budget limits the region, its current bytes serve as its size. */
   #bytesMax({ bytes, budgetBytes, budgetEntries }: Share, cache: number): number {
-    const isHalfOfAll = cache < PRESENT && budgetBytes === 0 && budgetEntries === 0
-    const present = isHalfOfAll || this.limit === 'memory' ? bytes : budgetBytes || Number.POSITIVE_INFINITY
+    const isSmallerWithoutBudget = cache < PRESENT && budgetBytes === 0 && budgetEntries === 0
+    const present =
+      isSmallerWithoutBudget || this.limit === 'memory' ? bytes : budgetBytes || Number.POSITIVE_INFINITY
     return present * (SIZE_FACTORS[cache] as number) * this.rate
   }
 
@@ -357,11 +370,11 @@ export class RegionSample {
     this.counts.gains[cache] = (this.counts.gains[cache] as number) + hits / this.rate
   }
 
-  #is(slot: number, flag: number): boolean {
+  #hasFlag(slot: number, flag: number): boolean {
     return slot !== NO_SLOT && ((this.#caches.flags[slot] as number) & flag) !== 0
   }
 
-  #mark(slot: number, flag: number, isSet: boolean): void {
+  #setFlag(slot: number, flag: number, isSet: boolean): void {
     const { flags } = this.#caches
     flags[slot] = isSet ? (flags[slot] as number) | flag : (flags[slot] as number) & ~flag
   }

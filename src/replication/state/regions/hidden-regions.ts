@@ -1,27 +1,31 @@
 /**
- * Locks, pending records and the cursors of sites are stored as entries of hidden regions, one of each kind for each region
- * of the topology. So they are logged, copied and compared like entries, no operation on entries reaches them, and they are never evicted.
+ * Locks, pending write-behind records and the cursors of other sites are stored as entries of hidden regions. Each
+ * region of the topology has one hidden region of each kind. Their entries are logged, copied and compared like any
+ * others, but ordinary operations cannot reach them, and they are never evicted.
  *
- * No snapshot brings locks back: what it holds is older than the loss that it is used for.
+ * Locks are not restored from snapshots, because they may have changed hands since the snapshot was written.
  */
 
-/** The marks of partitions: since when locks may be granted after everything was lost (R89). */
+/**
+ * Holds a marker entry per partition. After a partition has lost all replicas, it grants no locks for a while (R89),
+ * and the marker records that this wait is over.
+ */
 export const MARKS_REGION: number = 2 ** 30
 const FIRST_OF_LOCKS = MARKS_REGION + 1
 const FIRST_OF_CURSORS = MARKS_REGION + 2 ** 28
 const FIRST_OF_PENDING = MARKS_REGION + 2 ** 29
 
-/** The hidden region with the locks of a region. Feature `locks`. */
+/** The hidden region with the locks of a region. It requires the cluster feature `locks`. */
 export function lockRegionOf(regionId: number): number {
   return FIRST_OF_LOCKS + regionId
 }
 
-/** The hidden region with the pending records of a region. Feature `stores`. */
+/** The hidden region with the pending records of a region. It requires the cluster feature `stores`. */
 export function pendingRegionOf(regionId: number): number {
   return FIRST_OF_PENDING + regionId
 }
 
-/** The hidden region with the cursors of a region's other sites. Feature `sites`. */
+/** The hidden region with the cursors of a region's other sites. It requires the cluster feature `sites`. */
 export function cursorRegionOf(regionId: number): number {
   return FIRST_OF_CURSORS + regionId
 }

@@ -1,4 +1,7 @@
-/** Finds pending records (wire/pending.ts). The state of a record is its first tag, so the tag index lists each state. */
+/**
+ * Finds pending records: write-behind changes that have not reached the backing store yet (wire/pending.ts). The state
+ * of a record is its first tag, so the tag index can list the records in each state.
+ */
 
 import { type Engine, type EntryIndex, NO_ENTRY } from '../../../engine/engine.ts'
 import type { RecordState } from '../../../wire/pending.ts'
@@ -28,7 +31,7 @@ export function findRecord(
   return engine.find(partition, regionId, hash, body, key.keyStart, key.keyEnd)
 }
 
-/** The records of a partition that this node leads, `limit` at most, in no order. */
+/** Up to `limit` records in this state, in no particular order. This node must be primary of the partition. */
 export function recordsOf(
   engine: Engine,
   partition: number,

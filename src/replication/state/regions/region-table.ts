@@ -21,11 +21,11 @@ import { isHiddenRegion, MARKS_REGION, ownerOf, pendingRegionOf } from './hidden
 export class RegionTable {
   readonly #engine: Engine
   #regions: (RegionRecord | undefined)[] = []
-  /** By region: its group. */
+  /** The placement group of each region, indexed by region id. */
   #groups: (GroupRecord | undefined)[] = []
-  /** By region: this node's share of its size, in bytes; 0: no limit. */
+  /** This node's share of each region's size, indexed by region id. 0 means no limit. */
   #budgetBytes: number[] = []
-  /** By region: the same of `maxPendingBytes`. */
+  /** This node's share of each region's `maxPendingBytes`, indexed by region id. */
   #pendingBytesMax: number[] = []
   #nextRegionId = 0
   #adopted: readonly RegionRecord[] | undefined
@@ -58,7 +58,7 @@ export class RegionTable {
       const pendingId = pendingRegionOf(region.regionId)
       if (region.write !== undefined && !this.#engine.hasRegion(pendingId)) this.admitDropped(pendingId)
     }
-    // A dropped region gives up its sketch or its ghost queue.
+    // Switching a dropped region to LRU frees the extra memory of its policy, such as a frequency sketch.
     for (const id of formerIds) if (this.#regions[id] === undefined) this.#engine.setPolicy(id, 'lru')
   }
 
@@ -75,7 +75,7 @@ export class RegionTable {
   }
 
   pendingBytesMax(regionId: number): number {
-    // A partition that was taken over in this turn has not brought its share yet.
+    // Shares are updated only at the end of the event-loop turn, so the share can still be 0 just after a takeover.
     return this.#pendingBytesMax[regionId] || 1
   }
 
@@ -85,7 +85,7 @@ export class RegionTable {
     return group === undefined ? -1 : locate(group, regionId, key, start, end)
   }
 
-  /** Adds a dropped or hidden region to the engine, which does not know it. @returns false if it is neither */
+  /** Adds a dropped or hidden region that the engine does not know yet. @returns false for any other region */
   admitDropped(regionId: number): boolean {
     const isHidden = isHiddenRegion(regionId)
     if (regionId >= this.#nextRegionId && !isHidden) return false

@@ -1,6 +1,6 @@
 /**
- * Entries that are reserved for some roles (docs/reference/security.md). To other callers there is no such entry: they find nothing, and
- * delete nothing. But they can't write the key, because that would replace it.
+ * Entries that are reserved for some roles (docs/reference/security.md). To other callers there is no such entry: they
+ * find nothing, and delete nothing. But they can't write the key, because that would replace it.
  */
 
 import { type Engine, type EntryIndex, Freshness, NO_ENTRY } from '../../../engine/engine.ts'
@@ -8,7 +8,7 @@ import { ByteReader } from '../../../kernel/bytes.ts'
 import { CacheError } from '../../../kernel/errors.ts'
 import { ROLE_TAG, type RoleTags } from '../../../kernel/role-tags.ts'
 
-/** Whether the caller must leave the entry alone. That holds for a stale entry, too. */
+/** Whether the entry is reserved for roles that the caller lacks. A stale entry is still reserved. */
 export function isReservedForOthers(
   engine: Engine,
   entry: EntryIndex,
@@ -27,21 +27,23 @@ export function reservedForOthers(what: string): CacheError {
   )
 }
 
-/** Removals that are remembered: as many as records in the backlog. */
+/** The limit of remembered removals. It equals the limit of records in the backlog. */
 const REMOVALS_MAX = 262_144
 const ROLE_BYTES_MAX = 16 * 1024 * 1024
-/** The tags of an entry that is reserved for a role which nobody has: its name is no UTF-8. */
+/** Tags that reserve an entry for a role that nobody can have, because its name is not valid UTF-8. */
 const NOBODY = Uint8Array.of(2, ROLE_TAG, ROLE_TAG)
 
 /**
- * For whom the entries were that the log removed, or whose expiry it changed. The log names only their keys, which nobody else
- * may learn from it. Each node notes what it applies, as it keeps the records themselves.
+ * Remembers the roles of reserved entries that a log record removed or gave a new expiry. Such a record contains the
+ * key but not the roles, and readers of the log who lack those roles must not learn the key. Each node notes the roles
+ * as it applies the record.
  *
- * Beyond `ROLE_BYTES_MAX` the roles of the oldest are forgotten. Only callers who may use every entry learn of those.
+ * Beyond `ROLE_BYTES_MAX`, the roles of the oldest removals are forgotten. These removals are then shown only to
+ * callers who may use every entry.
  */
 export class ReservedRemovals {
   readonly #roles = new Map<string, Uint8Array>()
-  /** Older than all of `#roles`. */
+  /** The removals whose roles were forgotten. They are older than all removals in `#roles`. */
   readonly #forgotten = new Set<string>()
   #roleBytes = 0
 
@@ -49,7 +51,7 @@ export class ReservedRemovals {
     return this.#roles.size === 0
   }
 
-  /** @param tags those of the entry, which begin with its roles */
+  /** @param tags the entry's encoded tags, which begin with its roles */
   note(partition: number, sequence: number, hash: number, tags: Uint8Array): void {
     const name = nameOf(partition, sequence, hash)
     const roles = rolesOf(tags)
@@ -66,7 +68,7 @@ export class ReservedRemovals {
     this.#forgotten.delete(oldest)
   }
 
-  /** The role tags of the entry that the record removed; undefined if it was reserved for nobody. */
+  /** The role tags of the entry that the record removed; undefined if the entry was not reserved. */
   tagsOf(partition: number, sequence: number, hash: number): Uint8Array | undefined {
     const name = nameOf(partition, sequence, hash)
     return this.#roles.get(name) ?? (this.#forgotten.has(name) ? NOBODY : undefined)

@@ -3,15 +3,15 @@
  * Peers read them through cursors, so no record is queued per peer, and a replica that was disconnected catches up from
  * here. Followers keep records too, so that each can supply the others when it becomes primary.
  *
- * Effects are stored in a ring of bytes. Columns hold for each record its place, its partition, its sequence and the
- * partition's next record. Records are numbered from 0; `first` is the oldest kept, `end` the next.
+ * The effects (the encoded results of writes) are stored in a ring of bytes. Typed arrays hold each record's place in
+ * the ring, its partition, its sequence and the partition's next record. Records are numbered from 0.
  *
  * Invariants:
  * - The kept records of a partition are the newest of its log, without a gap.
  * - Bytes in the ring plus those of pinned large values never exceed `bytesMax`, except for a single larger record.
  *
- * Limited by bytes and by records. Each record is reported before it is overwritten, so that a replica that lacks it
- * can be marked.
+ * The backlog is limited by bytes and by records. Each record is reported before it is overwritten, so that a replica
+ * that still lacks it can be marked as lagging.
  */
 
 import { copyBytes } from '../../../engine/record.ts'
@@ -33,7 +33,7 @@ export class Backlog {
   readonly #recordsMax: number
   readonly #onDropped: (record: number) => void
   readonly #onBytes: (delta: number) => void
-  /** Chunks of the ring. A record lies in one chunk; a larger one has its own. */
+  /** The chunks of the ring. A record never spans chunks; a record above CHUNK_BYTES gets a chunk of its own. */
   readonly #chunks: (Uint8Array | undefined)[] = []
   readonly #spare: Uint8Array[] = []
   #chunkBase = 0
@@ -133,7 +133,10 @@ export class Backlog {
     return this.#pinned.get(record)
   }
 
-  /** Overwrites the last four bytes of the record's effect: the number of its stage, which differs between nodes. */
+  /**
+   * Overwrites the last four bytes of the record's effect. They hold the id under which its large value is staged (sent
+   * separately), and that id differs between nodes.
+   */
   patchStage(record: number, stageId: number): void {
     const slot = record & this.#mask
     const chunk = this.#chunks[(this.#chunk[slot] as number) - this.#chunkBase]
@@ -172,7 +175,7 @@ export class Backlog {
     this.#chunkUsed = CHUNK_BYTES
   }
 
-  /** The chunk of a kept record is kept, too. */
+  /** The cast is safe, because a chunk is freed only after all its records were dropped. */
   #chunkOf(slot: number): Uint8Array {
     return this.#chunks[(this.#chunk[slot] as number) - this.#chunkBase] as Uint8Array
   }

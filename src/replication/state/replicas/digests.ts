@@ -23,7 +23,9 @@ export function foldDigest(digest: Uint32Array): { low: number; high: number } {
   return { low: low >>> 0, high: high >>> 0 }
 }
 
-/** Those whose vote is not the most frequent one. In a tie the earliest vote wins, so the primary's must come first. */
+/**
+ * The voters whose vote is not the most frequent. In a tie the earliest vote wins, so the primary's must come first.
+ */
 export function outvoted<Voter>(votes: ReadonlyMap<Voter, string>): Voter[] {
   const all = [...votes.values()]
   const count = (vote: string): number => all.filter((one) => one === vote).length
@@ -31,7 +33,7 @@ export function outvoted<Voter>(votes: ReadonlyMap<Voter, string>): Voter[] {
   return [...votes].flatMap(([voter, vote]) => (vote === winner ? [] : [voter]))
 }
 
-/** Those who may be wrong: the outvoted ones, or all if no vote has a majority. */
+/** The voters whose data may be wrong: the outvoted voters, or all voters if no vote has a majority. */
 export function suspects<Voter>(votes: ReadonlyMap<Voter, string>): Voter[] {
   const losers = outvoted(votes)
   return 2 * losers.length < votes.size ? losers : [...votes.keys()]

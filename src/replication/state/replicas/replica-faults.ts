@@ -26,7 +26,7 @@ export interface ReplicationCounters {
 /** Replicas of a partition held different content at the same position of its log. */
 export interface Difference {
   readonly partition: number
-  /** Those that differ from most replicas. If there is no majority, all of them. */
+  /** The nodes whose content differs from that of the majority, or all nodes if there is no majority. */
   readonly nodeIds: readonly string[]
   /** The check at the end of a copy, the regular comparison of digests, or `cluster verify`. */
   readonly foundBy: 'copy' | 'digests' | 'verify'
@@ -70,7 +70,8 @@ export class ReplicaFaults {
   }
 
   /**
-   * The follower's memory is full. A set of two waits until there is room; a larger one continues without the follower.
+   * The follower's memory is full. An in-sync set of two waits until there is room, and a larger set continues without
+   * the follower.
    */
   isFull(replica: Replica, follower: FollowerProgress): void {
     if (follower.session > 0 || replica.members.length > 1) this.lags(replica, follower, 'its memory is full')
@@ -85,7 +86,7 @@ export class ReplicaFaults {
     })
   }
 
-  /** @param kept in a tie, the node whose entries stay */
+  /** Reports replicas with different content. @param kept if there is no majority, the node whose entries stay */
   differs(
     { partition }: Replica,
     nodes: readonly NodeIndex[],

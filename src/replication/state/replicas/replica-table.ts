@@ -12,11 +12,11 @@ import type { RegionTable } from '../regions/region-table.ts'
 import type { Replica, ReplicaObserver } from './replica.ts'
 
 export class ReplicaTable implements ReplicaObserver {
-  /** The time in log frames of the led replicas. */
+  /** Provides the timestamp for the log frames that this node sends. */
   readonly time: LedTime
   /**
-   * Learners whose clocks were set by SYNC_BEGIN only. There, nodes of older versions send the time of the last record,
-   * not the present time.
+   * Learners whose clocks may be behind, because only SYNC_BEGIN has set them. In that frame, older releases send the
+   * time of the last record instead of the present time.
    */
   readonly lateClocks: Set<Replica> = new Set()
   readonly #regions: RegionTable
@@ -51,7 +51,9 @@ export class ReplicaTable implements ReplicaObserver {
     this.mayBeAhead(replica)
   }
 
-  /** While this number stays the same, so do the role, the epoch and the `standing` of each replica. */
+  /**
+   * A change counter for caches of replica state. It rises whenever a role, an epoch or a `standing` may have changed.
+   */
   get standings(): number {
     return this.#standings
   }
@@ -92,7 +94,7 @@ export class ReplicaTable implements ReplicaObserver {
     this.#scheduler.endOfTurn(() => this.listIfDue())
   }
 
-  /** Rebuilds the lists, and with them the budgets, if a role changed since. */
+  /** Rebuilds the lists and the budgets of the regions, if a role has changed since the last rebuild. */
   listIfDue(): void {
     if (this.#isDue && !this.#closed) this.list()
   }
@@ -107,7 +109,7 @@ export class ReplicaTable implements ReplicaObserver {
     this.time.list(this.#primaries)
   }
 
-  /** Fails outcomes past their deadline. @returns whether others still wait */
+  /** Fails the pending responses that are past their deadline. @returns whether others still wait */
   expire(nowMs: number): boolean {
     let isAwaited = false
     for (const replica of this.#primaries) {
@@ -118,7 +120,7 @@ export class ReplicaTable implements ReplicaObserver {
     return isAwaited
   }
 
-  /** The lists are no longer rebuilt. */
+  /** Cancels the rebuild that `listSoon` has scheduled, and all later ones. */
   close(): void {
     this.#closed = true
   }

@@ -32,10 +32,10 @@ import { BACKUP, changeRole, NO_NODE, PRIMARY, type Role, type RoleName } from '
  */
 export type FollowerState = 'probing' | 'replicating' | 'catching-up' | 'awaiting' | 'refused' | 'needs-sync'
 
-/** When an epoch begins, nothing is known. */
+/** What the primary knows about one follower or learner. Its progress is reset when an epoch begins. */
 export class FollowerProgress {
   readonly node: NodeIndex
-  /** Highest sequence that it reported as applied. */
+  /** The highest sequence that the follower reported as applied. */
   acked = 0
   /** Highest sequence sent on the present stream. */
   sent = 0
@@ -45,7 +45,7 @@ export class FollowerProgress {
   proposedMs: number = Number.NEGATIVE_INFINITY
   /** Whether its log is known to be a prefix of this one, because it followed this primary in an earlier epoch. */
   isKnown = false
-  /** The newest partition epoch that it reported. Older reports may arrive later, on another stream. */
+  /** The highest partition epoch that the follower reported. Older reports may arrive later, on another stream. */
   movedTo = 0
   readonly #replica: Replica
   #state: FollowerState
@@ -74,7 +74,7 @@ export class FollowerProgress {
   }
 }
 
-/** Lets a request for many partitions do without looking at each. */
+/** Is notified when replicas change, so that a request for many partitions need not inspect each replica. */
 export interface ReplicaObserver {
   /** The role, the epoch or the `standing` of a replica may have changed. */
   standingChanged(): void
@@ -96,18 +96,21 @@ export class Replica {
   lastEpoch = 0
   lastSequence = 0
   commitSequence = 0
-  /** The whole in-sync set holds everything up to it. */
+  /** Every member of the in-sync set holds the log up to this sequence. */
   allSequence = 0
-  /** End of the log when this epoch began to be served. Earlier sets are settled once a quorum holds it (R37). */
+  /**
+   * The end of the log when the primary began to serve this epoch. Once a quorum holds it, earlier in-sync sets are no
+   * longer needed and can be settled, which removes them from the topology (R37).
+   */
   settleSequence: number = NOTHING_TO_SETTLE
-  /** At the primary: the epoch in which it began to serve, and the end of its log then. */
+  /** The epoch in which this node began to serve as primary (the start of its term), and the end of its log then. */
   termEpoch = 0
   termSequence = 0
-  /** Monotonic time at which it began to serve, after an earlier primary. */
+  /** Monotonic time at which this node began to serve as the successor of another primary. */
   servesSinceMs: number = Number.NEGATIVE_INFINITY
   /**
-   * The first record of this primary's term. Earlier records count as held by a quorum only together with it (R36): the
-   * latest log record wins a takeover, and a primary that nobody followed may have later ones.
+   * The first record of this primary's term. Earlier records are committed only once a quorum holds this record too
+   * (R36). Until then they could lose a takeover to the log of a former primary that ends in a later epoch.
    */
   barrierSequence = 0
   /** Highest sequence that a quorum acknowledged under this epoch. */
@@ -120,29 +123,29 @@ export class Replica {
   /** The epoch of the record before the oldest one in the backlog. */
   epochBeforeFirst = 0
   #epochBeforeLast = 0
-  /** Where its log began, if not at the start. */
+  /** The position that the last `restart` set. Undefined if the replica has followed the log from its beginning. */
   restartedAt: Position | undefined
-  /** Of regions with other sites, by `horizonKey`. */
+  /** For regions with other sites: which changes the backlog no longer holds. The keys come from `horizonKey`. */
   horizons: Map<number, Horizon> | undefined
-  /** Set if it has started over with the whole log of an orderly stop. */
+  /** Set if the partition started over with the complete log that was saved at an orderly stop. */
   resumed: Resumption | undefined
-  /** At the primary: what was committed when it last promoted a learner, whose log begins before that. */
+  /** At the primary: `commitSequence` when it last promoted a learner. That replica may lack older log records. */
   promotedSequence = 0
   /** Whether another node had a copy in an earlier epoch. */
   hadCopies = false
-  /** Monotonic time at which a client last read its log. */
+  /** Monotonic time at which a client last read this partition's log to watch for changes. */
   watchedMs: number = Number.NEGATIVE_INFINITY
   /** Monotonic time at which the present epoch was entered. */
   enteredMs = 0
-  /** The clock by which its entries expire: that of the engine's partition. */
+  /** The clock by which the entries expire. It is shared with the engine's partition. */
   readonly clock: PartitionClock
-  /** Test switch: learners' acknowledgements count. */
+  /** True only in tests that break R13: acknowledgements of learners then count for the quorum. */
   countsLearners = false
-  /** Test switch: a quorum is this much smaller than a majority. */
+  /** Subtracted from the size of a quorum. It is 0 except in tests that break the majority rule. */
   quorumLess = 0
   observer: ReplicaObserver | undefined
   #frozen = false
-  /** At the primary: a member holds other entries, and the set has not decided yet who is right (R147). */
+  /** Set at the primary while a member's entries differ from its own, until a vote decides which are right (R147). */
   isDisputed = false
   /** Outcomes that wait for `commitSequence` and for `allSequence`, ordered by sequence. */
   readonly #quorumWaiters: Outcome[] = []
@@ -180,7 +183,7 @@ export class Replica {
     return this.#role
   }
 
-  /** Whether it holds exactly the entries of its log position. A learner may not. */
+  /** Whether the replica holds exactly the entries of its log position. Only a learner can lack some. */
   get hasAllEntries(): boolean {
     return this.#role.kind !== 'learner' || this.#role.learner.hasAllEntries
   }
@@ -215,7 +218,10 @@ export class Replica {
     this.observer?.standingChanged()
   }
 
-  /** Primaries with the same standing take writes, hold leases and are confirmed by rounds at the same moments. */
+  /**
+   * A key for grouping primaries, made of the freeze flag, the quorum size and the states of the members. Primaries
+   * with equal keys accept writes, hold leases and complete confirmation rounds at the same moments.
+   */
   get standing(): string {
     let standing = `${this.#frozen} ${this.quorum}`
     for (const { node, state, hasAdopted } of this.#members) standing += ` ${node}${hasAdopted ? '' : state}`
@@ -224,7 +230,7 @@ export class Replica {
 
   /**
    * Enters another epoch, in this role. Acknowledgements under older epochs no longer count (R18).
-   * @param keepsAcks test switch: acknowledgements outlive the epoch
+   * @param keepsAcks true only in tests that break that rule
    */
   enter(
     partitionEpoch: number,
@@ -234,7 +240,7 @@ export class Replica {
     keepsAcks = false,
   ): void {
     const leads = role.kind === 'primary' || role.kind === 'taking-over'
-    // A replica that is dropped has no primary, and may have adopted an epoch that the record has not reached.
+    // A dropped replica (primary NO_NODE) is exempt: it may have adopted an epoch that the topology has not reached.
     if (partitionEpoch < this.#partitionEpoch && primary !== NO_NODE)
       throw brokenInvariant(
         `the epoch fell from ${this.#partitionEpoch} to ${partitionEpoch}`,
@@ -244,15 +250,15 @@ export class Replica {
       throw brokenInvariant(`this node leads although node ${primary} is the primary`, this.partition)
     const before = this.#members
     this.hadCopies ||= before.length > 0 || this.#role.kind !== 'primary'
-    const ledOn = this.#role.kind === 'primary' && role.kind === 'primary'
+    const staysPrimary = this.#role.kind === 'primary' && role.kind === 'primary'
     this.#role = this.#role === role ? role : changeRole(this.#role, role)
     this.#partitionEpoch = partitionEpoch
     this.#primary = primary
     this.#quorum = majorityOf(Math.max(1, inSync.length))
     this.#members = leads ? othersOf(this, inSync, 'probing') : NO_MEMBERS
     if (!leads) this.#learners = NO_MEMBERS
-    this.isDisputed &&= ledOn
-    if (!ledOn) this.promotedSequence = 0
+    this.isDisputed &&= staysPrimary
+    if (!staysPrimary) this.promotedSequence = 0
     else {
       if (this.#learners.some(({ node }) => inSync.includes(node)))
         this.promotedSequence = this.commitSequence
@@ -273,7 +279,7 @@ export class Replica {
     this.#changed()
   }
 
-  /** Whether it is a backup of that primary, at exactly this position. */
+  /** Whether this replica is a follower of `primary`, at exactly this position. */
   followsAt(
     primary: NodeIndex,
     at: { readonly partitionEpoch: number; readonly lastSequence: number },
@@ -308,7 +314,7 @@ export class Replica {
     this.#changed()
   }
 
-  /** The log has another record. */
+  /** Advances the log position by one record, which was ordered in `epoch`. */
   appended(epoch: number): void {
     this.#epochBeforeLast = this.lastEpoch
     this.lastEpoch = epoch
@@ -316,7 +322,10 @@ export class Replica {
     if (this.#role.kind === 'primary') this.observer?.mayBeAhead(this)
   }
 
-  /** Notes where the last record is in the backlog. `oldest`: what the backlog still has. */
+  /**
+   * Notes the number of the newest record in the backlog.
+   * @param oldest the oldest record that the backlog still has
+   */
   kept(record: number, oldest: number): void {
     if (this.firstRecord < oldest) {
       this.firstRecord = record
@@ -339,7 +348,7 @@ export class Replica {
     for (const one of before) if (!this.#learners.includes(one)) forget(one)
   }
 
-  /** Test switch: removes a member before its removal is committed. */
+  /** Removes a member before its removal is committed. Only tests that break a safety rule use this. */
   removeEarly(member: FollowerProgress): void {
     this.#members = this.#members.filter((one) => one !== member)
     this.#quorum = majorityOf(this.#members.length + 1)
@@ -404,7 +413,7 @@ export class Replica {
     expireIn(this.#allWaiters, nowMs)
   }
 
-  /** Fails all waiting outcomes: with `rejected` those that were never applied. */
+  /** Fails all waiting outcomes: with `error` if the operation was applied, and otherwise with `rejected`. */
   abandon(error: CacheError, rejected: CacheError = error): void {
     for (const queue of [this.#quorumWaiters, this.#allWaiters])
       for (const outcome of queue.splice(0)) outcome.fail(outcome.applied ? error : rejected)

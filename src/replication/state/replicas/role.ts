@@ -13,13 +13,13 @@ import type { Takeover } from './takeover.ts'
 export type Role =
   /** Orders the partition's operations and answers clients. */
   | { readonly kind: 'primary' }
-  /** Named primary by the record. Fetches all acknowledged writes, and waits until no other node can answer. */
+  /** Named primary by the topology. Fetches all acknowledged writes, and waits until no other node can answer. */
   | { readonly kind: 'taking-over'; readonly takeover: Takeover }
-  /** Holds a prefix of the primary's log. */
+  /** A follower, which holds a prefix of the primary's log. */
   | { readonly kind: 'backup' }
   /** Is being synchronized and counts for no quorum. */
   | { readonly kind: 'learner'; readonly learner: LearnerState }
-  /** Left the in-sync set, but keeps its data unchanged while an unsettled set names it. */
+  /** A retained replica. It has left the in-sync set, but keeps its data unchanged while a takeover may need it. */
   | { readonly kind: 'kept' }
 
 export type RoleName = Role['kind']
@@ -42,5 +42,5 @@ export const PRIMARY: Role = { kind: 'primary' }
 export const BACKUP: Role = { kind: 'backup' }
 export const KEPT: Role = { kind: 'kept' }
 
-/** Stands for a node's position where none is known. */
+/** The node index that means "no node" or "unknown node". */
 export const NO_NODE: NodeIndex = -1

@@ -1,5 +1,5 @@
 /**
- * Data of partitions in which this node is not in sync: loaded from a snapshot, or left by a role that has ended.
+ * Spare copies: data of partitions in which this node is not in sync. It comes from a snapshot or an earlier role.
  *
  * - A spare copy is never served. As a learner, the node keeps what equals the primary's data.
  * - It is *complete* while it holds exactly the entries of one log position: until a sync attempt begins, or its memory
@@ -22,15 +22,15 @@ export interface StoppedBy {
 }
 
 export interface SavedStop extends StoppedBy {
-  /** See log/saved-log.ts. */
+  /** The encoded log that was saved at the stop (log/saved-log.ts). */
   readonly log: Uint8Array
 }
 
 export interface CompleteCopy extends LogEnd {
   readonly source: 'memory' | 'snapshot'
   readonly stop?: SavedStop | undefined
-  /** The partition epoch up to which no write is missing in it, if that is known. */
-  readonly wholeUntil?: number
+  /** The partition epoch up to which the copy lacks no write, if that is known. */
+  readonly completeUntilEpoch?: number
 }
 
 /** Log position of a loaded partition when its snapshot was made. */
@@ -42,11 +42,14 @@ export interface LoadedEnd extends LogEnd {
 
 /** Entries that are removed in one event-loop turn. */
 const DROPS_PER_SLICE = 200
-/** Pause between two such slices, unless memory is short. */
+/** The pause between two slices of removals, unless memory is short. */
 const DROP_PAUSE_MS = 4
 /** After this time, a copy is kept only if it is complete and may still be needed. */
 const RETAIN_MS = 60_000
-/** Of the reserve above the watermark. A full cache stays at its watermark, and should keep its copies too. */
+/**
+ * Complete copies from an earlier role may use this share of the memory between the high watermark and the limit. A
+ * full cache stays at its high watermark, so it would otherwise lose them at once.
+ */
 const RESERVE_SHARE = 0.25
 
 export class SpareCopies {
@@ -66,7 +69,10 @@ export class SpareCopies {
     return this.#complete
   }
 
-  /** What the partition would start over with at this node, whatever its role. Undefined: nothing. */
+  /**
+   * The data with which the partition would start over here: the replica or a spare copy. Undefined if neither is
+   * complete.
+   */
   copyOf(partition: number): CompleteCopy | undefined {
     return inMemory(this.#node.replicas.get(partition)) ?? this.usable(partition)
   }
@@ -108,16 +114,16 @@ export class SpareCopies {
   confirm(partition: number, end: LogEnd, partitionEpoch: number): void {
     const copy = this.#complete.get(partition)
     if (copy?.epoch === end.epoch && copy.sequence === end.sequence)
-      this.#complete.set(partition, { ...copy, wholeUntil: partitionEpoch })
+      this.#complete.set(partition, { ...copy, completeUntilEpoch: partitionEpoch })
   }
 
-  /** The replica's role is about to end, and its data stays as it is. */
+  /** Records the replica's data as a complete spare copy, if it has all entries. Call it before the role ends. */
   note(replica: Replica): void {
     const copy = inMemory(replica)
     if (copy !== undefined) this.#complete.set(replica.partition, copy)
   }
 
-  /** The data is about to change. */
+  /** Stops treating the copy as complete, because its data is about to change. */
   spoil(partition: number): void {
     this.#complete.delete(partition)
   }
@@ -129,7 +135,10 @@ export class SpareCopies {
     this.#node.engine.discardPartition(partition)
   }
 
-  /** The partition has no replica here any more. @param isWanted whether it lacks one */
+  /**
+   * Schedules the freeing of a partition that has no replica here any more.
+   * @param isWanted whether the partition has too few replicas in the cluster, so that the data is retained for a while
+   */
   release(partition: number, isWanted: boolean): void {
     const isKept = isWanted || this.#complete.get(partition)?.source === 'snapshot'
     this.#freeAtMs.set(partition, this.#node.clock.monotonicMs() + (isKept ? RETAIN_MS : 0))
@@ -141,7 +150,7 @@ export class SpareCopies {
     if (this.#isFreeing || this.#closed || this.#due().next().done === true) return
     this.#isFreeing = true
     const { scheduler, memory } = this.#node
-    // A partition moves in one moment, but the work that follows takes longer: the pause leaves time for it.
+    // Nodes are busy for a while after a partition has moved. The pause leaves them time for that work.
     if (memory.level === 'normal') this.#timer = scheduler.after(DROP_PAUSE_MS, () => this.#free())
     else scheduler.nextTurn(() => this.#free())
   }

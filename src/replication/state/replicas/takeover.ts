@@ -1,6 +1,6 @@
 /**
- * State machine by which a new primary comes to serve a partition (docs/internals/replication.md, "Failover"). It receives
- * answers and the time, and returns the next step.
+ * State machine by which a new primary comes to serve a partition (docs/internals/replication.md, "Failover"). It
+ * receives answers and the time, and returns the next step.
  *
  * 1. `asking`: every member of the new in-sync set adopts the epoch and reports its log position (R29, R30).
  * 2. `fetching`: the log that ends at the highest position wins, and this node fetches what it lacks (R31). If that is
@@ -10,7 +10,7 @@
  *    epoch, or is proven dead (R34).
  * 4. `over`: the node serves.
  *
- * Each commit begins a new takeover, since answers count for one epoch only.
+ * Each new partition epoch begins a new takeover, since answers count for one epoch only.
  */
 
 import type { NodeIndex } from '../../../topology/topology.ts'
@@ -50,11 +50,12 @@ export interface TakeoverOptions {
   /** Primaries of earlier sets that may still serve, except this node. */
   readonly former: readonly NodeIndex[]
   /**
-   * Set after Recovered, when no other node can be asked: the time until which the lost primary may have served (R35).
+   * Set if the partition starts over after losing its in-sync set (the topology change Recovered). No member can report
+   * the leases then, so the takeover waits until this time, when the lost primary must have stopped (R35).
    */
   readonly recoveredUntilMs: number | undefined
   /** Number of members that must answer: all, unless a test sets it. */
-  readonly heardMin?: number
+  readonly answersMin?: number
   /** Whether the longest log wins: always, unless a test sets it. */
   readonly longestWins?: boolean
   readonly fetchTimeoutMs?: number
@@ -75,7 +76,7 @@ export class Takeover {
     return this.#state
   }
 
-  /** The nodes without which it can't go on: members that have not answered, or the holder of the longest log. */
+  /** The nodes that the takeover waits for: members that have not answered, or the holder of the longest log. */
   get awaited(): readonly NodeIndex[] {
     const state = this.#state
     if (state.kind === 'asking') return this.#options.members.filter((node) => !this.answers.has(node))
@@ -94,13 +95,13 @@ export class Takeover {
 
   /** Returns the next step. To be called after each answer, when the log has grown, and as time passes. */
   step(own: LogEnd, nowMs: number, isProvenDead: (node: NodeIndex) => boolean): TakeoverStep {
-    const { members, heardMin = members.length, fetchTimeoutMs = FETCH_TIMEOUT_MS } = this.#options
+    const { members, answersMin = members.length, fetchTimeoutMs = FETCH_TIMEOUT_MS } = this.#options
     if (this.#state.kind === 'over') return { kind: 'serve' }
-    if (this.answers.size < heardMin) {
+    if (this.answers.size < answersMin) {
       this.#state = { kind: 'asking' }
       return { kind: 'ask', nodes: members.filter((node) => !this.answers.has(node)) }
     }
-    const holder = this.#holderOfMore(own)
+    const holder = this.#holderOfLongerLog(own)
     if (holder !== undefined) {
       const state = this.#state
       if (state.kind === 'handing-over' && state.to === holder) return { kind: 'hand-over', to: holder }
@@ -121,13 +122,13 @@ export class Takeover {
     return { kind: 'serve' }
   }
 
-  /** The log grew while it was fetched: the holder is not stuck. */
+  /** Restarts the timeout of the fetch, because the holder is making progress. */
   grew(nowMs: number): void {
     if (this.#state.kind === 'fetching') this.#state = { ...this.#state, sinceMs: nowMs }
   }
 
   /** The holder of the longest log, if that is longer than this node's. */
-  #holderOfMore(own: LogEnd): NodeIndex | undefined {
+  #holderOfLongerLog(own: LogEnd): NodeIndex | undefined {
     if (this.#options.longestWins === false) return undefined
     let best: LogEnd = own
     let holder: NodeIndex | undefined

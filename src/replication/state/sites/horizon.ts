@@ -1,41 +1,52 @@
 /**
- * What a replica's backlog no longer tells about a stream and about the imports into it (X6, X8).
+ * A horizon records which changes of a cross-site stream have left a replica's backlog, both local and imported
+ * changes. They can no longer be sent, or checked for conflicts (X6 and X8 in docs/internals/sites.md).
  *
- * Every replica keeps it as records leave its backlog. Only changes count, so the traffic of other regions makes no gap,
- * and an idle stream needs no records at all.
+ * Every replica updates its horizons as records leave the backlog. Only changes of the stream count, so the traffic of
+ * other regions causes no gap, and an idle stream needs no records at all.
  */
 
 import { advanced, type Cursor, type Position, START } from '../../../wire/site-changes.ts'
 
-/** A start-over in which the streams go on (X15). */
+/**
+ * Describes a partition that started over with its complete saved log, so that its streams continue without a gap
+ * (X15).
+ */
 export interface Resumption {
   readonly partitionEpoch: number
-  /** Monotonic. */
+  /** Monotonic time at which the log was resumed. */
   readonly atMs: number
-  /** When it was first seen that the other sites have got beyond it. */
+  /** Wall-clock time at which this node first saw that the other sites had received all of the resumed log. */
   deliveredWallMs: number | undefined
 }
 
 export class Horizon {
   /** For each site, the last of its changes that may be missing in the backlog. */
   lost: readonly Cursor[] = []
-  /** Set if the log began in the middle: this site's changes up to there are unknown, and so are the imports. */
+  /** Set if the replica joined the log at this position. It knows neither local nor imported changes before it. */
   blindUntil: Position | undefined
-  /** All other sites have this site's changes up to there. Known to a primary only. */
+  /** All other sites have received this site's changes up to this position. Only the primary maintains it. */
   delivered: Position = START
-  /** By the id of a site that has got further than that. */
+  /** The positions of the sites that are ahead of `delivered`, by site id. */
   readonly deliveredTo: Map<number, Position> = new Map()
-  /** This site's changes up to there are older than the newest member. */
+  /** This site's changes up to this position were made before the newest site joined. */
   beforeNewest: Position = START
-  /** The announcements that the last copy of a tagged entry had seen. Known to a primary only. */
+  /**
+   * The tag invalidations that were known when a tagged entry was last copied to another site. Only the primary
+   * maintains it.
+   */
   seenByCopy: readonly Cursor[] = []
-  /** For each site that sends: what its last change had seen, and the first record that this does not cover. */
+  /**
+   * For each sending site, where the next scan of the backlog for conflicts can resume. `seen` is what that site had
+   * received when it made its last change, and `record` is the first backlog record beyond that.
+   */
   readonly scans: Map<number, { readonly seen: readonly Cursor[]; readonly record: number }> = new Map()
 
   constructor(blindUntil: Position | undefined) {
     this.blindUntil = blindUntil
   }
 
+  /** Records that the site's changes up to this position may be missing from the backlog. */
   lose(site: number, position: Position): void {
     this.lost = advanced(this.lost, site, position)
   }

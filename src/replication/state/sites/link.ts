@@ -1,4 +1,7 @@
-/** A region with other sites, as a node uses it. */
+/**
+ * This node's state for a region that is replicated between sites (docs/internals/sites.md). Synchronizers carry the
+ * changes in streams: one for each partition, and one more for tag invalidations.
+ */
 
 import { admits } from '../../../engine/entry-tags.ts'
 import { CacheError } from '../../../kernel/errors.ts'
@@ -9,31 +12,34 @@ import { advanced, type Cursor, type Origin, type Position } from '../../../wire
 import type { SiteConflict } from '../../../wire/site-requests.ts'
 import type { EmptyingCause } from '../../../wire/site-status.ts'
 
-/** Conflicts that wait for a synchronizer. Further ones are only counted. */
+/** The limit of conflicts that are queued until a synchronizer fetches them. Further conflicts are only counted. */
 const CONFLICTS_MAX = 1000
 const CONFLICT_BYTES_MAX = 4 * 1024 * 1024
 
 interface RaisedConflict extends SiteConflict {
-  /** Of each of the two values. They begin with the roles that it is reserved for. */
+  /** The encoded tags of each of the two values. A value's tags begin with the roles for which it is reserved. */
   readonly tags: readonly Uint8Array[]
 }
 
-/** What has come from one site. */
+/** Counts and progress of the changes from one other site. `SiteLinkStatus` describes the counters. */
 export class Arrivals {
   imported = 0
   gaps = 0
   conflicts = 0
   dropped = 0
-  /** Monotonic. */
-  heardMs: number | undefined
-  /** By stream that this node leads: the wall-clock time up to which it is complete. */
+  /** Monotonic time at which the last message of that site arrived. */
+  receivedMs: number | undefined
+  /** For each stream that this node leads, the wall-clock time up to which all changes have arrived. */
   readonly asOfMs: Map<number, number> = new Map()
-  /** By partition: the record of the backlog with which that site last emptied it. */
+  /** For each partition, the number of the backlog record with which that site last emptied it. */
   readonly emptiedAt: Map<number, number> = new Map()
 
-  /** @param isBehind whether the cursor is beyond the section: it is a repeat, or another sender has got further */
+  /**
+   * @param isBehind whether later changes have already arrived, because this message is a repeat or another sender is
+   * ahead. The stream's time must not move back then.
+   */
   arrived(stream: number, asOfMs: number, isBehind: boolean, nowMs: number): void {
-    this.heardMs = nowMs
+    this.receivedMs = nowMs
     this.asOfMs.set(stream, isBehind ? Math.max(asOfMs, this.asOfMs.get(stream) ?? 0) : asOfMs)
   }
 }
@@ -43,11 +49,17 @@ export class Link {
   group: GroupRecord
   sites: RegionSites
   readonly self: SiteMember
-  /** Tag invalidations that had begun when this node last heard of them: what a value that is written now has seen. */
+  /**
+   * For each site, the position of its latest tag invalidation that this node knows. A value that is written now counts
+   * as newer than those invalidations.
+   */
   tagsSeen: readonly Cursor[] = []
-  /** Partitions, by cause. */
+  /** How many partitions were emptied automatically, by cause. */
   readonly emptied: Map<EmptyingCause, number> = new Map()
-  /** By site, while this node leads a stream: the monotonic time up to which that site is known to have got everything. */
+  /**
+   * For each receiving site, the monotonic time up to which it has received everything. The map is empty unless this
+   * node leads a stream.
+   */
   readonly deliveredMs: Map<number, number> = new Map()
   readonly #arrivals = new Map<number, Arrivals>()
   readonly #conflicts: RaisedConflict[] = []
@@ -60,17 +72,17 @@ export class Link {
     this.self = self
   }
 
-  /** Whether the changes of this site travel. */
+  /** Whether this site sends its changes to the other sites. */
   get sends(): boolean {
     return isSender(this.sites, this.self.name)
   }
 
-  /** The sites to which they travel. */
+  /** The sites that receive this site's changes. */
   get receivers(): SiteMember[] {
     return this.sends ? this.sites.members.filter(({ id }) => id !== this.self.id) : []
   }
 
-  /** The number of the stream of tags. */
+  /** The index of the stream of tag invalidations, which follows the streams of the partitions. */
   get tagStream(): number {
     return this.group.partitionCount
   }
@@ -79,12 +91,16 @@ export class Link {
     return this.group.firstPartition + (stream % this.group.partitionCount)
   }
 
-  /** Undefined unless the changes of that site count. */
+  /** The site with this id, or undefined if it is not a member that may send changes. */
   sender(site: number): SiteMember | undefined {
     return this.sites.members.find(({ id, name }) => id === site && isSender(this.sites, name))
   }
 
-  /** @throws CacheError PERMISSION_DENIED for a stranger, INVALID_ARGUMENT if its partitions do not correspond */
+  /**
+   * Checks the origin of incoming changes.
+   * @throws CacheError PERMISSION_DENIED if it is not a linked sender, INVALID_ARGUMENT if its region id or partition
+   * count differs
+   */
   admit({ site, clusterId, regionId, partitionCount }: Origin): SiteMember {
     const { region, group, self } = this
     const member = this.sender(site)
@@ -103,12 +119,13 @@ export class Link {
     return member
   }
 
+  /** Advances `tagsSeen` to a tag invalidation of the site. */
   heard(site: number, position: Position): void {
     if (this.sender(site) === undefined) return
     this.tagsSeen = advanced(this.tagsSeen, site, position)
   }
 
-  /** Follows a change of the record in which this site stays the same member. */
+  /** Applies a topology change in which this site keeps its member id. */
   adopt(region: RegionRecord, group: GroupRecord, sites: RegionSites): void {
     this.region = region
     this.group = group
@@ -136,7 +153,10 @@ export class Link {
     this.#conflictBytes += bytesOf(conflict)
   }
 
-  /** The oldest conflicts, up to the one that exceeds `bytesMax`. Those with a value for other roles are discarded. */
+  /**
+   * Removes and returns the oldest conflicts, including the first that exceeds `bytesMax`. A conflict is discarded if
+   * one of its values is reserved for roles that the caller lacks.
+   */
   takeConflicts(bytesMax: number, roles: RoleTags): SiteConflict[] {
     let [count, bytes] = [0, 0]
     for (const conflict of this.#conflicts) {

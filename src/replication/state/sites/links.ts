@@ -1,4 +1,8 @@
-/** The regions of this node that have other sites, with the cursors and horizons of their streams. */
+/**
+ * The regions of this node that are replicated between sites (docs/internals/sites.md). Their changes travel in
+ * streams: one per partition, and one for tag invalidations. A *cursor* says how far another site's stream has been
+ * imported, and a *horizon* says which changes the backlog no longer holds.
+ */
 
 import { type Engine, NO_ENTRY } from '../../../engine/engine.ts'
 import { ByteReader, ByteWriter } from '../../../kernel/bytes.ts'
@@ -17,7 +21,9 @@ import { Link } from './link.ts'
 /** The keys of the hidden entries with a partition's cursors, and with those of the streams of tags. */
 const CURSOR_KEYS = [Uint8Array.of(0), Uint8Array.of(1)] as const
 
-/** So long a partition stays at the node that has resumed its log, if the streams do not catch up. */
+/**
+ * The longest time for which a partition stays at the node that resumed its log, waiting for the streams to catch up.
+ */
 const RESUMING_MS = 120_000
 
 export function cursorKey(isOfTags: boolean): Uint8Array {
@@ -45,7 +51,7 @@ export class Links {
     return this.#links.get(regionId)
   }
 
-  /** @throws CacheError UNAVAILABLE: the node may not have heard of the link yet */
+  /** @throws CacheError UNAVAILABLE if the region is not linked. A retry may succeed once the topology has arrived. */
   require(regionId: number): Link {
     const link = this.#links.get(regionId)
     if (link !== undefined) return link
@@ -55,7 +61,7 @@ export class Links {
     )
   }
 
-  /** Those whose regions have keys in the partition. */
+  /** The links whose regions have keys in the partition. */
   of(partition: number): Link[] {
     return [...this.#links.values()].filter(
       ({ group }) =>
@@ -63,7 +69,7 @@ export class Links {
     )
   }
 
-  /** To be called before the roles change. */
+  /** Updates the links from the topology. Call it before the roles of the replicas change. */
   adopt(topology: Topology): void {
     const before = this.#links
     this.#links = new Map()
@@ -83,7 +89,7 @@ export class Links {
         link.adopt(region, group, sites)
       } else {
         link = new Link(region, group, sites, self)
-        for (const replica of this.#replicas) this.#begin(replica, regionId)
+        for (const replica of this.#replicas) this.#resetHorizons(replica, regionId)
       }
       this.#links.set(regionId, link)
     }
@@ -126,7 +132,7 @@ export class Links {
     return CURSORS.read(new ByteReader(w.bytes, 0, w.length))
   }
 
-  /** For any replica, to note what leaves its backlog. */
+  /** The horizon of a stream at a replica in any role. It is created on first use. */
   horizon(replica: Replica, regionId: number, isOfTags: boolean): Horizon {
     replica.horizons ??= new Map()
     const key = horizonKey(regionId, isOfTags)
@@ -135,7 +141,10 @@ export class Links {
     return horizon
   }
 
-  /** For a primary: whatever it has imported so far may be among what it can't see. */
+  /**
+   * The horizon as a primary needs it. If the replica has not followed the log from its beginning, the earlier local
+   * changes and all imports so far are recorded as missing from the backlog.
+   */
   knownHorizon(replica: Replica, { region, self }: Link, isOfTags: boolean): Horizon {
     const horizon = this.horizon(replica, region.regionId, isOfTags)
     if (horizon.blindUntil === undefined) return horizon
@@ -147,13 +156,13 @@ export class Links {
   }
 
   /**
-   * Whether the replica has resumed a log that the other sites still need (X15). The other replicas are copies without it, so they
-   * could neither send its changes nor judge those that had not seen them.
+   * Whether the replica must stay primary, because it has resumed a saved log that the other sites still need (X15).
+   * The other replicas lack that log, so they could neither send its changes nor detect conflicts with them.
    */
   needs(replica: Replica): boolean {
     const { resumed, partition } = replica
     if (resumed === undefined || this.#clock.monotonicMs() - resumed.atMs > RESUMING_MS) return false
-    const streams = this.#sent(partition)
+    const streams = this.#outgoingStreams(partition)
     const isDelivered = streams.every(
       ({ link, stream }) =>
         this.horizon(replica, link.region.regionId, stream === link.tagStream).delivered.epoch >=
@@ -170,16 +179,19 @@ export class Links {
     )
   }
 
-  /** Whether a member was copied at a point that the other sites have not reached. As primary it would make a gap. */
+  /**
+   * Whether a follower was copied at a log position that the other sites have not reached. It lacks the earlier
+   * records, so making it primary would cause a gap in the stream.
+   */
   isAheadOfCopies(replica: Replica): boolean {
-    return this.#sent(replica.partition).some(
+    return this.#outgoingStreams(replica.partition).some(
       ({ link, stream }) =>
         this.horizon(replica, link.region.regionId, stream === link.tagStream).delivered.sequence <
         replica.promotedSequence,
     )
   }
 
-  /** To be called before a partition of the region is emptied without a command. */
+  /** Counts an automatic emptying of a partition. Call it beforehand, because only partitions with entries count. */
   emptying(link: Link, partition: number, cause: EmptyingCause): void {
     if (this.#engine.regionEntries(partition, link.region.regionId) > 0)
       link.emptied.set(cause, (link.emptied.get(cause) ?? 0) + 1)
@@ -211,18 +223,18 @@ export class Links {
       link.sites.members
         .filter(({ id }) => id !== link.self.id && link.sender(id) !== undefined)
         .map(({ id, name }) => {
-          const { asOfMs, heardMs, imported, gaps, conflicts, dropped } = link.arrivals(id)
+          const { asOfMs, receivedMs, imported, gaps, conflicts, dropped } = link.arrivals(id)
           let oldestMs = wallMs
           for (const timeMs of asOfMs.values()) oldestMs = Math.min(oldestMs, timeMs)
           const lagMs = Math.round(wallMs - oldestMs)
-          const silentMs = heardMs === undefined ? undefined : Math.round(nowMs - heardMs)
+          const silentMs = receivedMs === undefined ? undefined : Math.round(nowMs - receivedMs)
           return { region: link.region.name, site: name, lagMs, silentMs, imported, gaps, conflicts, dropped }
         }),
     )
   }
 
   /** The streams that this site sends from a partition. */
-  #sent(partition: number): { readonly link: Link; readonly stream: number }[] {
+  #outgoingStreams(partition: number): { readonly link: Link; readonly stream: number }[] {
     return this.of(partition)
       .filter(({ sends }) => sends)
       .flatMap((link) => {
@@ -231,8 +243,11 @@ export class Links {
       })
   }
 
-  /** The site is a new member, so the log has none of its changes yet. A learner's may begin behind some. */
-  #begin(replica: Replica, regionId: number): void {
+  /**
+   * Resets the horizons when this site joins a link: it has made no changes as a member yet, so none is missing. Only a
+   * learner's log may begin after some of them.
+   */
+  #resetHorizons(replica: Replica, regionId: number): void {
     replica.horizons ??= new Map()
     for (const isOfTags of [false, true]) {
       const blindUntil = replica.role === 'learner' ? replica.restartedAt : undefined
