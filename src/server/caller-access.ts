@@ -1,6 +1,6 @@
 /**
- * What the caller of one stream may do at the moment. It follows changes of the rules and of the caller's credentials, so
- * operations that wait, watches and subscriptions obey them, too.
+ * Decides what the caller of one stream may do at the moment. It follows changes of the rules and of the caller's
+ * credentials, so operations that wait, watches and subscriptions obey them, too.
  *
  * A caller without limits costs two comparisons per operation.
  */
@@ -25,12 +25,12 @@ export interface CallerAccessPorts {
   identity(): Identity
   /** Undefined until a topology is committed. */
   table(): AccessTable | undefined
-  /** What the caller may do is different from now on. */
+  /** Called when the caller's permissions have changed. */
   changed(): void
 }
 
-/** Refusals of one stream are recorded so often at most. */
-const RECORD_MS = 10_000
+/** The shortest interval between two audit entries for the refusals of one stream. */
+const AUDIT_INTERVAL_MS = 10_000
 
 export class CallerAccess {
   readonly #ports: CallerAccessPorts
@@ -40,27 +40,27 @@ export class CallerAccess {
   #version = -1
   #access: Access | undefined
   #roles: RoleTags
-  #refused = 0
+  #unauditedRefusals = 0
   #recordedMs = Number.NEGATIVE_INFINITY
 
   constructor(ports: CallerAccessPorts) {
     this.#ports = ports
   }
 
-  /** The roles that open reserved entries to the caller. */
+  /** The caller's roles, which give access to the entries reserved for them. Undefined for an admin, who sees all. */
   get roles(): RoleTags {
-    this.#follow()
+    this.#update()
     return this.#roles
   }
 
-  /** What the caller may do with the keys of a region. Undefined: everything. */
+  /** The caller's permissions on the keys of a region, or undefined if it may do everything. */
   keys(regionId: number): Grants | undefined {
-    this.#follow()
+    this.#update()
     return this.#access?.keys(regionId)
   }
 
   mayReceive(regionId: number, bytes: Uint8Array, channelStart: number, channelEnd: number): boolean {
-    this.#follow()
+    this.#update()
     const access = this.#access
     return access === undefined || access.channels(regionId).allow(May.read, bytes, channelStart, channelEnd)
   }
@@ -70,7 +70,7 @@ export class CallerAccess {
    * @throws CacheError PERMISSION_DENIED
    */
   check(op: Operation, body: Uint8Array): void {
-    this.#follow()
+    this.#update()
     op.roles = this.#roles
     if (op.roleCount > 0) this.#checkReservation(op, body)
     if (this.#access !== undefined) this.#require(this.#access, specOf(op.opcode), op, body)
@@ -78,7 +78,7 @@ export class CallerAccess {
 
   /** Calls `changed` now if the rules or the caller's credentials are new. */
   refresh(): void {
-    this.#follow()
+    this.#update()
   }
 
   /** An entry can be reserved for roles only where callers have proved theirs, and every node respects it. */
@@ -107,9 +107,10 @@ export class CallerAccess {
     for (const permission of spec.needs) needs |= May[permission]
     switch (spec.subject) {
       case 'key': {
-        // A failed condition returns the present entry.
+        // A failed condition returns the current entry, so a conditional write also needs the permission to read.
         const asked = op.condition !== ConditionCode.none && spec.isConditional ? needs | May.read : needs
-        // Such a deletion completes a write of the caller, and returns nothing (R158).
+        // A delete with the prefix BEFORE only completes a write of the caller and returns nothing, so the permission
+        // to write is enough (R158).
         const all = op.opcode === Opcode.delete && op.beforeStamp >= 0 ? May.write : asked
         if (!access.keys(regionId).allow(all, body, keyStart, keyEnd)) this.#refuse(op, all, 'key', body)
         return
@@ -168,13 +169,13 @@ export class CallerAccess {
   /** Records a refusal in the audit log, and returns it. */
   refused(error: CacheError): CacheError {
     const { identity, audit, address, clock } = this.#ports
-    this.#refused++
+    this.#unauditedRefusals++
     const nowMs = clock.monotonicMs()
-    if (nowMs - this.#recordedMs >= RECORD_MS) {
+    if (nowMs - this.#recordedMs >= AUDIT_INTERVAL_MS) {
       this.#recordedMs = nowMs
-      const details = { reason: error.message, operations: this.#refused }
+      const details = { reason: error.message, operations: this.#unauditedRefusals }
       audit.record({ action: 'client.called', outcome: 'refused', caller: identity(), address, details })
-      this.#refused = 0
+      this.#unauditedRefusals = 0
     }
     return error
   }
@@ -186,7 +187,7 @@ export class CallerAccess {
     audit.record({ action: 'lock.broken', outcome: 'done', caller: identity(), address, details })
   }
 
-  #follow(): void {
+  #update(): void {
     const identity = this.#ports.identity()
     const table = this.#ports.table()
     if (identity === this.#identity && table === this.#table && table?.version === this.#version) return
@@ -204,7 +205,7 @@ export class CallerAccess {
 
 /** @throws CacheError INVALID_ARGUMENT */
 function checkReserved({ opcode, codec }: Operation): void {
-  // A counter loses its tags when it is incremented.
+  // Roles are stored as tags. A counter loses its tags when it is incremented, so it cannot be reserved.
   if (specOf(opcode).setsTags && codec !== Codec.counter) return
   throw invalidArgument('only entries that are stored as values can be reserved for roles')
 }

@@ -49,14 +49,14 @@ export interface SessionPorts extends RunnerPorts {
 /** A stream without HELLO is closed after this time. */
 const HELLO_TIMEOUT_MS = 5000
 
-/** `authenticating`: the greeting continues once the caller is known. */
+/** In the state `authenticating`, HELLO has arrived and the handshake waits for the check of the credentials. */
 type State = 'greeting' | 'authenticating' | 'open' | 'closed'
 
 export class ClientSession implements FrameHandler {
   readonly #ports: SessionPorts
   readonly #stream: FrameStream
   readonly #remote: Remote
-  /** What the stream takes is counted for its host (kernel/shares.ts). */
+  /** The client's host. Limited resources of the node are shared out by host (kernel/shares.ts). */
   readonly host: string
   readonly #caller: SessionCaller
   #state: State = 'greeting'
@@ -68,7 +68,7 @@ export class ClientSession implements FrameHandler {
   readonly #topology: TopologyPush
   /** Set by the handshake. */
   #runner: RequestRunner | undefined
-  /** What the client was last told. Undefined on a stream that is not told. */
+  /** Whether this node refuses calls, as last reported to the client. Undefined if the stream gets no such reports. */
   #isRefusing: boolean | undefined
 
   constructor(stream: FrameStream, remote: Remote, ports: SessionPorts) {
@@ -88,7 +88,7 @@ export class ClientSession implements FrameHandler {
       areProven: ports.callers.areProven,
       identity: () => this.identity,
       table: () => ports.dataPlane()?.access,
-      // The client drops what it keeps, and asks again.
+      // The near cache may hold entries that the caller may no longer read, so the client has to empty it.
       changed: () => this.#runner?.near.feed?.end(),
     })
     this.#openedMs = ports.clock.monotonicMs()
@@ -102,7 +102,7 @@ export class ClientSession implements FrameHandler {
     )
   }
 
-  /** Known once the handshake is over. */
+  /** The caller's identity, which is known once the handshake is over. */
   get identity(): Identity {
     return this.#caller.identity
   }
@@ -143,7 +143,7 @@ export class ClientSession implements FrameHandler {
     this.#end()
   }
 
-  /** The topology was committed for the first time, or changed. */
+  /** Called when the topology is committed for the first time, and after each change. */
   pushTopology(plane: DataPlane): void {
     if (this.#state !== 'open') return
     const expected = this.hello?.clusterId ?? ''
@@ -152,7 +152,7 @@ export class ClientSession implements FrameHandler {
       return
     }
     this.#access.refresh()
-    this.#tellRefusing()
+    this.#reportRefusing()
     // The client receives the topology on its operations stream.
     if (this.hello?.lane !== 'bulk') this.#topology.push(plane)
     this.#runner?.proceed()
@@ -171,7 +171,7 @@ export class ClientSession implements FrameHandler {
    * credentials do not hold any more.
    */
   sweep(): void {
-    this.#tellRefusing()
+    this.#reportRefusing()
     this.#runner?.sweep()
     if (this.#state === 'open') this.#caller.check()
   }
@@ -181,7 +181,7 @@ export class ClientSession implements FrameHandler {
     return this.#runner?.isSettled ?? true
   }
 
-  /** Undefined until the handshake is over. */
+  /** The stream's unfinished work, or undefined until the handshake is over. */
   get pending(): PendingOfStream | undefined {
     return this.#runner?.pending
   }
@@ -209,7 +209,7 @@ export class ClientSession implements FrameHandler {
     this.#caller.identify(token)
   }
 
-  /** The caller is known. */
+  /** Completes the handshake once the caller is authenticated. */
   #welcome(): void {
     const { hello } = this
     if (hello === undefined) return
@@ -258,13 +258,13 @@ export class ClientSession implements FrameHandler {
     for (const body of this.#caller.takeEarly()) this.frame(body)
   }
 
-  /** A node without a topology shows that in its welcome. */
+  /** A node without a topology does not count as refusing, because its WELCOME already shows that it is not ready. */
   #refusesCalls(): boolean {
     const ports = this.#ports
     return ports.dataPlane() !== undefined && (ports.isStopping() || !ports.hasMajority())
   }
 
-  #tellRefusing(): void {
+  #reportRefusing(): void {
     if (this.#state !== 'open' || this.#isRefusing === undefined) return
     const isRefusing = this.#refusesCalls()
     if (isRefusing !== this.#isRefusing) this.#stream.send(encodeRefusing(isRefusing))
@@ -272,9 +272,9 @@ export class ClientSession implements FrameHandler {
   }
 
   #receive(body: Uint8Array): void {
-    // A client that asks need not wait for the next sweep.
-    if (this.#isRefusing === true) this.#tellRefusing()
-    this.#runner?.near.feed?.heard()
+    // If the node serves again, an active client learns it now instead of at the next `sweep`.
+    if (this.#isRefusing === true) this.#reportRefusing()
+    this.#runner?.near.feed?.frameReceived()
     if (body[0] === FrameType.token) this.#caller.renew(decodeToken(new ByteReader(body, 1)))
     else this.#runner?.receive(body)
   }

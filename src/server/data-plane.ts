@@ -1,6 +1,6 @@
 /**
- * What a node has once a topology is committed: its memory, its replicas, the dispatcher, and maintenance (expiry,
- * eviction, compaction) in slices of a few hundred microseconds.
+ * The parts of a node that exist once a topology is committed: its memory, its replicas, the dispatcher, and
+ * maintenance (expiry, eviction, compaction) in slices of a few hundred microseconds.
  */
 
 import { ForeseenRing } from '../control/foreseen-ring.ts'
@@ -72,7 +72,7 @@ export class DataPlane {
   readonly searches: SearchRequests
   readonly pending: PendingRequests
   readonly sites: SiteRequests
-  /** Who may do what. */
+  /** The access rules of the cluster. */
   readonly access: AccessTable = new AccessTable()
   readonly counters: RegionCounters = new RegionCounters()
   /** Space for values that clients are uploading. */
@@ -83,13 +83,13 @@ export class DataPlane {
   readonly #handovers: Handovers
   readonly #foreseenRing: ForeseenRing
   #self: NodeIndex
-  #slices = 0
+  #slicesLeft = 0
   #isBuildingIndexes = false
   /** Whether the last slices found work. */
   #isBusy = false
   #closed = false
 
-  /** @param self this node's position in the topology; −1: it has no role. */
+  /** @param self this node's position in the topology, or −1 if it has no role. */
   constructor(topology: Topology, self: NodeIndex, ports: DataPlanePorts) {
     if (topology.hashKey === undefined) throw new CacheError('INTERNAL', 'a topology without its hash key')
     this.#ports = ports
@@ -100,7 +100,7 @@ export class DataPlane {
     this.engine = new Engine({
       hashKey: topology.hashKey,
       memory,
-      linkSoon: () => this.#linkSoon(),
+      linkSoon: () => this.#buildIndexesSoon(),
       brokenRules: ports.brokenRules,
     })
     this.#maintenance = onDemand(scheduler, MAINTENANCE_MS, () => this.maintain())
@@ -150,7 +150,7 @@ export class DataPlane {
       replicator: this.replicator,
       clock,
       memoryLimitBytes: options.memoryLimitBytes,
-      led: (op, body) => this.dispatcher.channel(op, body),
+      primaryOf: (op, body) => this.dispatcher.channel(op, body),
       brokenRules: ports.brokenRules,
     })
     this.watches = new Watches({
@@ -158,7 +158,7 @@ export class DataPlane {
       replicator: this.replicator,
       clock,
       scheduler,
-      led: (op) => this.dispatcher.watched(op),
+      primaryOf: (op) => this.dispatcher.watched(op),
     })
     this.sites = new SiteRequests({
       engine: this.engine,
@@ -166,7 +166,7 @@ export class DataPlane {
       clock,
       scheduler,
       brokenRules: ports.brokenRules,
-      led: (op) => this.dispatcher.watched(op),
+      primaryOf: (op) => this.dispatcher.watched(op),
     })
     this.locks = new LockRequests({ replicator: this.replicator, clock, options })
     this.searches = new SearchRequests(this.engine, this.replicator, clock, ports.brokenRules)
@@ -238,7 +238,7 @@ export class DataPlane {
 
   /**
    * Adopts a newer topology of the same cluster; ignores an older one.
-   * @param self this node's position in it; −1: it has no role.
+   * @param self this node's position in it, or −1 if it has no role.
    */
   adopt(topology: Topology, self: NodeIndex): void {
     if (topology.epoch <= this.#topology.epoch) return
@@ -279,9 +279,9 @@ export class DataPlane {
    * work caused by time or by the memory of the process. @returns whether to call it again soon
    */
   maintain(): boolean {
-    if (this.#slices > 0) return true
+    if (this.#slicesLeft > 0) return true
     this.#isBusy = false
-    this.#slices = SLICES_PER_RUN
+    this.#slicesLeft = SLICES_PER_RUN
     this.engine.trim()
     this.replicator.curves.tick()
     this.#slice()
@@ -307,14 +307,14 @@ export class DataPlane {
     this.replicator.close()
   }
 
-  /** Links the entries of partitions whose role has changed, one slice in each turn. */
-  #linkSoon(): void {
+  /** Builds the indexes of partitions whose role has changed, one slice in each event-loop turn. */
+  #buildIndexesSoon(): void {
     if (this.#isBuildingIndexes || this.#closed) return
     this.#isBuildingIndexes = true
     this.#ports.scheduler.nextTurn(() => {
       this.#isBuildingIndexes = false
       if (this.#closed) return
-      if (this.engine.link()) this.#linkSoon()
+      if (this.engine.link()) this.#buildIndexesSoon()
       else this.#maintenance.wake()
     })
   }
@@ -329,8 +329,8 @@ export class DataPlane {
     // Entries that expire together first have to move down the timing wheel, which takes slices without a removal.
     const isBehind = this.engine.isExpiryBehind(nowMs)
     const more = isBehind || evicted === EVICTIONS_PER_SLICE || compacting
-    this.#slices = more ? this.#slices - 1 : 0
+    this.#slicesLeft = more ? this.#slicesLeft - 1 : 0
     this.#isBusy ||= isBehind || expired > 0 || evicted > 0 || compacting
-    if (this.#slices > 0) this.#ports.scheduler.nextTurn(() => this.#slice())
+    if (this.#slicesLeft > 0) this.#ports.scheduler.nextTurn(() => this.#slice())
   }
 }

@@ -27,7 +27,7 @@ export class DirectReads implements LocalNode {
     if (plane === undefined || this.#ports.isStopping()) return undefined
     const { pace, selfFencing } = plane.replicator
     pace.sawSmall(nowMs)
-    // The process may have been paused since the last request.
+    // The process may have been paused since the last request, so check whether the node is isolated by now.
     selfFencing.look(nowMs)
     const w = this.#result
     w.clear()

@@ -1,6 +1,9 @@
 /**
  * Runs one client operation: finds the partition, checks this node's role in it, and reads from memory or passes the
- * write to the primary. Results of reads are written at once, those of writes when they are durable.
+ * write to the primary. Results of reads are written at once, those of writes when they are durable.¶¶Some reads wait
+ * too. They need an assurance that this node is still primary: its lease, or a confirmation round with a quorum. In a
+ * coherent region, a read also waits until all near caches have dropped the key's previous value.¶¶A read that names
+ * tags compares two Lamport timestamps: the entry's write stamp and each tag's invalidation stamp.
  */
 
 import { type Engine, type EntryIndex, Freshness, NO_ENTRY } from '../engine/engine.ts'
@@ -48,7 +51,10 @@ const SCAN_BYTES_MAX = 128 * 1024
 const SCAN_MS_MAX = 5
 const BUCKETS = 64
 const BUCKET_SHIFT = 26
-/** A wait ends up to 50 ms late. A client with less time would take that for a dead node, so it asks again instead. */
+/**
+ * A FETCH with a shorter timeout does not wait for another client's load. A wait can end up to 50 ms late, which the
+ * client would mistake for a dead node.
+ */
 const FETCH_WAIT_MS_MIN = 100
 
 export interface DispatcherPorts {
@@ -66,18 +72,19 @@ export interface DispatcherPorts {
 export class Dispatcher {
   readonly #ports: DispatcherPorts
   readonly #access: ReplicaAccess
-  readonly #scan: ByteWriter
+  readonly #scratch: ByteWriter
+  // The following flags are false only in tests that break their rules.
   readonly #checksInvalidationStamps: boolean
   readonly #confirmsInvalidationStamps: boolean
   readonly #confirmsPages: boolean
   readonly #seesRecords: boolean
-  /** The entry in whose value the payload of the present FETCH ends. The value is not written yet. */
+  /** The entry whose value still has to be appended to the payload of the current FETCH. */
   #fetchedEntry: EntryIndex = NO_ENTRY
 
   constructor(ports: DispatcherPorts, scratch: ByteWriter) {
     this.#ports = ports
     this.#access = new ReplicaAccess(ports.replicator, ports.nodeId)
-    this.#scan = scratch
+    this.#scratch = scratch
     this.#checksInvalidationStamps = keeps(ports.brokenRules, 'read-checks-marks')
     this.#confirmsInvalidationStamps = keeps(ports.brokenRules, 'marked-read-confirmed')
     this.#confirmsPages = keeps(ports.brokenRules, 'scan-page-confirmed')
@@ -86,7 +93,7 @@ export class Dispatcher {
 
   /**
    * GET, GET_ENTRY, HAS, TTL: answers from memory.
-   * @param near told of the answer if the client keeps it
+   * @param near tracks the key, if the client wants the answer for its near cache
    * @throws CacheError when the read is refused
    */
   read(context: OperationContext, near: NearFeed | undefined): void {
@@ -95,27 +102,29 @@ export class Dispatcher {
     checkKey(op, limits.keyBytesMax)
     const replica = this.#access.readable(op, body)
     const isCoherent = this.#isCoherent(op)
-    if (!isCoherent && this.#isLater(op, replica)) {
+    if (!isCoherent && this.#lacksAssurance(op, replica)) {
       this.#readLater(replica, context)
       return
     }
     const nowMs = replica.clock.nowMs(clock.monotonicMs())
     const hash = engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd)
-    const entry = this.#visible(replica, op, body, hash, nowMs)
-    const isUnsettled = isCoherent && (!this.#isSettled(replica, hash, entry) || this.#isLater(op, replica))
-    if (isUnsettled || this.#showsInvalidationStamp(op)) {
+    const entry = this.#visibleEntry(replica, op, body, hash, nowMs)
+    const isUnsettled =
+      isCoherent && (!this.#isSettled(replica, hash, entry) || this.#lacksAssurance(op, replica))
+    if (isUnsettled || this.#mustConfirmStamp(op)) {
       this.#readLater(replica, context)
       return
     }
     if (near !== undefined && !(op.flags & Flag.allowStale))
-      this.#keep(near, replica, op, hash, requestId, entry, nowMs)
+      this.#track(near, replica, op, hash, requestId, entry, nowMs)
     this.#ports.replicator.curves.read(replica, op.regionId, hash, entry)
     this.#answer(op, entry, nowMs, requestId, context.results, context.large)
   }
 
   /**
-   * As `read`, for a read with the prefix RECORD: a retry gets the answer of the first attempt (R157).
-   * @param session that of its operation id; undefined if the node has no room for one
+   * Runs a read with the prefix RECORD. Its answer is logged, so that a retry gets the answer of the first attempt
+   * (R157).
+   * @param session the session in the read's operation id, or undefined if the session table is full
    * @returns whether the answer is in the log, so that a write may follow
    */
   readAndRecord(context: OperationContext, session: SessionOutcomes | undefined): boolean {
@@ -127,7 +136,7 @@ export class Dispatcher {
     const hash = engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd)
     const outcome = this.#newRead(replica, hash, context)
     let isRecorded = session !== undefined && recorded.repeat(replica, session, op.counter, outcome)
-    // The first attempt may have depended on a mark.
+    // The recorded answer may depend on an invalidation stamp, so assume that it does if the read names tags.
     if (isRecorded) op.hasInvalidationStamp = op.tagCount > 0
     else {
       const entry = this.#readInto(outcome, replica, hash, context)
@@ -139,20 +148,20 @@ export class Dispatcher {
   }
 
   /**
-   * As `read`, for a client in this process. @returns false, and writes nothing, if the read is refused or has to wait:
-   * the client sends it then
+   * Runs a read for a client in this process.
+   * @returns false, and writes nothing, if the read is refused or has to wait. The client then sends it on its stream.
    */
   readAtOnce(op: Operation, body: Uint8Array, monotonicMs: number, w: ByteWriter): boolean {
     const { engine, limits } = this.#ports
     if (op.keyEnd - op.keyStart > limits.keyBytesMax) return false
     const replica = this.#access.readableNow(op, body)
-    if (replica === undefined || this.#isLater(op, replica)) return false
+    if (replica === undefined || this.#lacksAssurance(op, replica)) return false
     const nowMs = replica.clock.nowMs(monotonicMs)
     const hash = engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd)
-    const entry = this.#visible(replica, op, body, hash, nowMs)
-    if ((this.#isCoherent(op) && !this.#isSettled(replica, hash, entry)) || this.#showsInvalidationStamp(op))
+    const entry = this.#visibleEntry(replica, op, body, hash, nowMs)
+    if ((this.#isCoherent(op) && !this.#isSettled(replica, hash, entry)) || this.#mustConfirmStamp(op))
       return false
-    // A large value takes a stream.
+    // A large value can only be sent on a stream.
     if (entry !== NO_ENTRY && engine.valueBytes(entry) > INLINE_VALUE_BYTES_MAX) return false
     this.#ports.replicator.curves.read(replica, op.regionId, hash, entry)
     this.#answer(op, entry, nowMs, 0, w, undefined)
@@ -174,7 +183,7 @@ export class Dispatcher {
       return
     }
     engine.touch(entry)
-    this.#entry(op, entry, nowMs, requestId, w, large)
+    this.#writeHit(op, entry, nowMs, requestId, w, large)
   }
 
   /**
@@ -187,11 +196,11 @@ export class Dispatcher {
     checkKey(op, limits.keyBytesMax)
     const replica = this.#access.primaryOf(this.#access.partitionOf(op, body), op)
     const hash = engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd)
-    this.#requireOpen(replica, op, body, hash)
-    const result = this.#scan
+    this.#requireNotReserved(replica, op, body, hash)
+    const result = this.#scratch
     result.clear()
     this.#fetchedEntry = NO_ENTRY
-    const status = this.#fetched(replica, hash, context, result)
+    const status = this.#runFetch(replica, hash, context, result)
     const entry = this.#fetchedEntry
     const large = entry === NO_ENTRY ? undefined : engine.largeValue(entry)
     const isCoherent = this.#isCoherent(op)
@@ -205,9 +214,9 @@ export class Dispatcher {
       this.#awaitLoad(replica, hash, context, waiting())
       return
     }
-    // A primary that was cut off must not answer for its successor.
-    const assurance = this.#showsInvalidationStamp(op) ? 'round' : this.#assurance(op)
-    const isSettled = !isCoherent || this.#isSettled(replica, hash, this.#fresh(replica, op, body, hash))
+    // An isolated primary may have been replaced, so a FETCH always needs at least the primary's lease.
+    const assurance = this.#mustConfirmStamp(op) ? 'round' : this.#assurance(op)
+    const isSettled = !isCoherent || this.#isSettled(replica, hash, this.#freshEntry(replica, op, body, hash))
     const isNow =
       isSettled &&
       (assurance === undefined
@@ -216,7 +225,7 @@ export class Dispatcher {
     if (isNow) {
       if (near !== undefined && status === Status.ok) {
         const nowMs = replica.clock.nowMs(clock.monotonicMs())
-        this.#keep(near, replica, op, hash, requestId, this.#fresh(replica, op, body, hash), nowMs)
+        this.#track(near, replica, op, hash, requestId, this.#freshEntry(replica, op, body, hash), nowMs)
       }
       writeResult(w, requestId, status)
       w.raw(result.bytes, 0, result.length)
@@ -242,7 +251,7 @@ export class Dispatcher {
     const ticket =
       hasTicket && !isRefresh ? fillLeases.ticketFor(partition, hash, op.ticket, outcome.deadlineMs) : 0
     const waits = canWait && timeoutMs >= FETCH_WAIT_MS_MIN && !isRefresh
-    const payload = this.#scan
+    const payload = this.#scratch
     payload.clear()
     if (hasTicket) {
       payload.varint(ticket)
@@ -258,7 +267,7 @@ export class Dispatcher {
   }
 
   /** Answers with a value that another client has loaded, if there is one that is new enough (R159). */
-  #pass({ partition }: Replica, hash: number, context: OperationContext): boolean {
+  #answerWithLoaded({ partition }: Replica, hash: number, context: OperationContext): boolean {
     const { op, body, requestId, results: w, large } = context
     const passed = this.#ports.replicator.fillLeases.passed.find(partition, hash, op, body)
     if (passed === undefined) return false
@@ -273,28 +282,28 @@ export class Dispatcher {
   }
 
   /** @throws CacheError PERMISSION_DENIED if the caller could not store what it loads */
-  #requireOpen(replica: Replica, op: Operation, body: Uint8Array, hash: number): void {
+  #requireNotReserved(replica: Replica, op: Operation, body: Uint8Array, hash: number): void {
     const { engine, clock } = this.#ports
     const entry = engine.find(replica.partition, op.regionId, hash, body, op.keyStart, op.keyEnd)
     if (isReservedForOthers(engine, entry, op.roles, replica.clock.nowMs(clock.monotonicMs())))
       throw reservedForOthers('this key holds an entry that is')
   }
 
-  /** The entry if it is fresh. */
-  #fresh(replica: Replica, op: Operation, body: Uint8Array, hash: number): EntryIndex {
+  /** Returns the entry of the operation's key if it is fresh, and otherwise NO_ENTRY. */
+  #freshEntry(replica: Replica, op: Operation, body: Uint8Array, hash: number): EntryIndex {
     const nowMs = replica.clock.nowMs(this.#ports.clock.monotonicMs())
-    return this.#visible(replica, op, body, hash, nowMs, false)
+    return this.#visibleEntry(replica, op, body, hash, nowMs, false)
   }
 
   /**
    * Writes the payload of a FETCH to `w`.
    * @returns its status: `again` if another client loads the entry, and `passed` if the whole result is written already
    */
-  #fetched(replica: Replica, hash: number, context: OperationContext, w: ByteWriter): number {
+  #runFetch(replica: Replica, hash: number, context: OperationContext, w: ByteWriter): number {
     const { op, body } = context
     const { engine, clock, counters, replicator } = this.#ports
     const nowMs = replica.clock.nowMs(clock.monotonicMs())
-    const fresh = this.#visible(replica, op, body, hash, nowMs, false)
+    const fresh = this.#visibleEntry(replica, op, body, hash, nowMs, false)
     if (fresh === NO_ENTRY || op.mode === FetchMode.load)
       replicator.curves.read(replica, op.regionId, hash, fresh)
     if (fresh !== NO_ENTRY) {
@@ -305,14 +314,17 @@ export class Dispatcher {
         return status
       }
     }
-    const status = this.#leased(replica, hash, fresh, nowMs, context, w)
+    const status = this.#tryFillLease(replica, hash, fresh, nowMs, context, w)
     // A client that waits asks again, and only its last answer counts.
     if (fresh === NO_ENTRY && status !== Status.again) counters.miss(op.regionId)
     return status
   }
 
-  /** As `#fetched`, for an entry that is missing or is to be refreshed. */
-  #leased(
+  /**
+   * Continues `#runFetch` for an entry that is missing or due for a refresh: tries to grant the fill lease, which is the
+   * right of one client to load the key.
+   */
+  #tryFillLease(
     replica: Replica,
     hash: number,
     fresh: EntryIndex,
@@ -322,13 +334,13 @@ export class Dispatcher {
   ): number {
     const { op, body, stream: holder } = context
     const { replicator } = this.#ports
-    // The row may be older than the record, so nobody may load it (R135).
-    if (this.#unflushed(replica, op, body) !== NO_ENTRY) {
+    // A write-behind of this key has not reached the database, so a load could return an outdated row (R135).
+    if (this.#pendingRecord(replica, op, body) !== NO_ENTRY) {
       if (fresh !== NO_ENTRY) return this.#writeFetched(fresh, context, w)
       if (op.clientVersion >= STORES_VERSION) return Status.absent
       throw new CacheError('UNSUPPORTED', 'the key was deleted by a write-behind: upgrade this client')
     }
-    if (this.#pass(replica, hash, context)) return Status.passed
+    if (this.#answerWithLoaded(replica, hash, context)) return Status.passed
     const token = replicator.fillLeases.grant(
       replica.partition,
       replica.partitionEpoch,
@@ -339,16 +351,16 @@ export class Dispatcher {
       body.subarray(op.keyStart, op.keyEnd),
       replicator.sites.get(op.regionId)?.tagsSeen,
     )
-    const held = fresh !== NO_ENTRY ? fresh : this.#visible(replica, op, body, hash, nowMs, true)
+    const held = fresh !== NO_ENTRY ? fresh : this.#visibleEntry(replica, op, body, hash, nowMs, true)
     const shown = held === NO_ENTRY ? undefined : held
     if (token !== undefined) {
       w.varint(token)
-      this.#writeShown(shown, context, w)
+      this.#writeCurrent(shown, context, w)
       return Status.granted
     }
     if (shown === undefined || !(op.flags & Flag.allowStale) || op.mode !== FetchMode.load)
       return Status.again
-    this.#writeShown(shown, context, w)
+    this.#writeCurrent(shown, context, w)
     return Status.stale
   }
 
@@ -363,8 +375,8 @@ export class Dispatcher {
     return isSent ? Status.ok : Status.large
   }
 
-  /** As `writeCurrent`, which leaves medium values out. */
-  #writeShown(entry: EntryIndex | undefined, context: OperationContext, w: ByteWriter): void {
+  /** Writes the current entry like `writeCurrent`, but also includes a medium value if it fits into the result. */
+  #writeCurrent(entry: EntryIndex | undefined, context: OperationContext, w: ByteWriter): void {
     if (entry !== undefined && this.#isInResult(entry, context)) {
       w.uint8(1)
       this.#writeFetched(entry, context, w)
@@ -391,10 +403,11 @@ export class Dispatcher {
   }
 
   /**
-   * Notes that the client keeps the answer, in the turn in which it is read (R70). Only the primary learns of each change.
-   * What others find depends on more than the entry.
+   * Tracks the key for the client's near cache. This happens in the event-loop turn of the read, so that no change is
+   * missed (R70). Only the primary tracks keys, because only it learns of each change. Reads that name tags are not
+   * tracked, because their result also depends on those tags.
    */
-  #keep(
+  #track(
     near: NearFeed,
     replica: Replica,
     op: Operation,
@@ -407,22 +420,23 @@ export class Dispatcher {
     if (replica.role !== 'primary' || op.tagCount > 0) return
     const region = replicator.region(op.regionId)
     const isCoherent = region?.coherent === true
-    // A `get` there promises more than a kept answer can.
+    // In a region with majority or linearizable reads, `get` promises more than a near cache can guarantee.
     if (
       op.opcode === Opcode.fetch &&
       !isCoherent &&
       (region?.read === 'majority' || region?.read === 'linearizable')
     )
       return
-    // Whoever takes over must not wait for leases that begin now.
+    // The partition is being handed over, and the next primary must not have to wait for new near cache leases.
     if (isCoherent && replica.frozen) return
     if (this.#access.readKind(op) !== 'primary') return
     let freshMs = 0
     if (entry !== NO_ENTRY) {
-      // A pending record has no expiry, and nobody is told when it ends.
+      // Large values are not tracked. Neither are pending records of write-behinds, which lie in another region: they
+      // have no expiry, and clients are not notified when they are removed.
       if (engine.valueBytes(entry) > INLINE_VALUE_BYTES_MAX || engine.regionId(entry) !== op.regionId) return
       const expiresAtMs = engine.expiresAtMs(entry)
-      // Less than a millisecond is none.
+      // A `freshMs` of 0 means no expiry, so an entry with less than a millisecond left is not tracked.
       if (expiresAtMs !== 0) freshMs = Math.floor(expiresAtMs - engine.graceMs(entry) - nowMs)
       if (expiresAtMs !== 0 && freshMs < 1) return
     }
@@ -430,7 +444,7 @@ export class Dispatcher {
   }
 
   /** What the operation finds: the entry of its key, or else the value of a write that is not flushed yet. */
-  #visible(
+  #visibleEntry(
     replica: Replica,
     op: Operation,
     body: Uint8Array,
@@ -442,21 +456,21 @@ export class Dispatcher {
     op.hasInvalidationStamp = false
     op.isStaleByTag = false
     if (op.readKind === ReadCode.record) return findRecord(engine, replica.partition, op, body)
-    const entry = this.#cached(replica, op, body, hash, nowMs, isStaleAccepted)
+    const entry = this.#cachedEntry(replica, op, body, hash, nowMs, isStaleAccepted)
     if (entry !== NO_ENTRY) return entry
-    const record = this.#unflushed(replica, op, body)
+    const record = this.#pendingRecord(replica, op, body)
     return record === NO_ENTRY || engine.codec(record) === Codec.none ? NO_ENTRY : record
   }
 
-  /** The pending record of the operation's key in a write-behind region. */
-  #unflushed({ partition }: Replica, op: Operation, body: Uint8Array): EntryIndex {
+  /** The record of a write-behind of the operation's key that has not reached the database yet, or NO_ENTRY. */
+  #pendingRecord({ partition }: Replica, op: Operation, body: Uint8Array): EntryIndex {
     const { engine, replicator } = this.#ports
     const isBehind = replicator.region(op.regionId)?.write === 'behind' && this.#seesRecords
     return isBehind ? findRecord(engine, partition, op, body) : NO_ENTRY
   }
 
   /** The entry of the operation's key, if the operation may see it. */
-  #cached(
+  #cachedEntry(
     replica: Replica,
     op: Operation,
     body: Uint8Array,
@@ -482,7 +496,10 @@ export class Dispatcher {
     return entry
   }
 
-  /** What the marks of the tag in `body[start..end)` make of the entry. For tags that it carries, the log decides (R127). */
+  /**
+   * The entry's freshness according to the invalidation stamps of the tag in `body[start..end)`. A tag that the entry
+   * carries is ignored here, because its invalidations are applied through the log (R127).
+   */
   #freshnessByStamp(
     entry: EntryIndex,
     op: Operation,
@@ -508,10 +525,10 @@ export class Dispatcher {
   }
 
   /**
-   * Whether an answer that must not be taken back depends on a mark. A round brings the mark to a quorum first (R127).
-   * Only after `#visible`.
+   * Whether a strongly consistent answer depends on an invalidation stamp. A confirmation round must then bring the
+   * stamp to a quorum first, so that a failover cannot undo the answer (R127). Call this after `#visibleEntry`.
    */
-  #showsInvalidationStamp(op: Operation): boolean {
+  #mustConfirmStamp(op: Operation): boolean {
     return (
       op.hasInvalidationStamp &&
       this.#confirmsInvalidationStamps &&
@@ -520,7 +537,7 @@ export class Dispatcher {
   }
 
   /** Writes the result of a read that has found its entry, and counts the hit. */
-  #entry(
+  #writeHit(
     op: Operation,
     entry: EntryIndex,
     nowMs: number,
@@ -541,13 +558,13 @@ export class Dispatcher {
         break
       }
       default:
-        // The client then asks again, on its stream for large values.
-        if (this.#value(op, entry, requestId, w, large) === Status.large) return
+        // If the value is too large, the client asks again on its bulk stream, and that read counts as the hit.
+        if (this.#writeValue(op, entry, requestId, w, large) === Status.large) return
     }
     counters.hit(op.regionId)
   }
 
-  /** Whether the operation shows a coherent region as it is: all but those that accept the state of a backup. */
+  /** Whether the read must be coherent. In a coherent region, only reads that a follower may answer need not be. */
   #isCoherent(op: Operation): boolean {
     if (this.#ports.replicator.region(op.regionId)?.coherent !== true) return false
     const kind = this.#access.readKind(op)
@@ -556,12 +573,12 @@ export class Dispatcher {
 
   /**
    * Whether an answer about a key of a coherent region may be sent at once: this node has its lease, a quorum holds the
-   * state, and every client knows of it (R77).
+   * state, and every tracking client has acknowledged the last change (R77).
    */
   #isSettled(replica: Replica, hash: number, entry: EntryIndex): boolean {
     const { engine, replicator } = this.#ports
     const { partition, commitSequence } = replica
-    // What expired or was hidden meanwhile is a change, too.
+    // The entry may have expired or been invalidated since a near cache got it, which also counts as a change.
     if (entry === NO_ENTRY) replicator.tracker.ended(partition, hash)
     const sequence = entry === NO_ENTRY ? replica.lastSequence : engine.versionSequence(entry)
     return (
@@ -573,7 +590,7 @@ export class Dispatcher {
   }
 
   /** Whether the answer needs a proof of being current that is not available yet. */
-  #isLater(op: Operation, replica: Replica): boolean {
+  #lacksAssurance(op: Operation, replica: Replica): boolean {
     if (op.readKind < ReadCode.majority && op.readKind !== ReadCode.region) return false
     const assurance = this.#assurance(op)
     return assurance !== undefined && !this.#ports.replicator.reads.isCurrent(replica, assurance)
@@ -596,7 +613,8 @@ export class Dispatcher {
 
   /** The outcome of a read whose answer may have to wait. @throws CacheError unless this node is the primary */
   #newRead(replica: Replica, hash: number, { op, requestId, sink, timeoutMs }: OperationContext): Outcome {
-    // With `allowStale` other replicas get here. One that takes over would confirm a value from before its log was whole.
+    // With `allowStale`, other replicas get here too. A replica that is taking over must not go on, because it would
+    // later confirm a value that it read before its log was complete.
     this.#access.requirePrimary(replica)
     const { clock, replicator } = this.#ports
     const isHeld = this.#isCoherent(op) && replicator.unacknowledged.waitsForAcknowledgements
@@ -613,17 +631,17 @@ export class Dispatcher {
     const { op, body, requestId, large } = context
     const { engine, clock, counters, replicator } = this.#ports
     const nowMs = replica.clock.nowMs(clock.monotonicMs())
-    const entry = this.#visible(replica, op, body, hash, nowMs)
+    const entry = this.#visibleEntry(replica, op, body, hash, nowMs)
     replicator.curves.read(replica, op.regionId, hash, entry)
     if (entry === NO_ENTRY) {
       counters.miss(op.regionId)
       outcome.status = Status.absent
       return entry
     }
-    const w = this.#scan
+    const w = this.#scratch
     w.clear()
     engine.touch(entry)
-    this.#entry(op, entry, nowMs, requestId, w, {
+    this.#writeHit(op, entry, nowMs, requestId, w, {
       statusFor: (bytes) => large.statusFor(bytes),
       send: (_, value) => {
         outcome.large = value.retain()
@@ -635,7 +653,7 @@ export class Dispatcher {
   }
 
   #sendWhenCurrent(replica: Replica, op: Operation, outcome: Outcome): void {
-    const asked = this.#showsInvalidationStamp(op) ? 'round' : this.#assurance(op)
+    const asked = this.#mustConfirmStamp(op) ? 'round' : this.#assurance(op)
     const assurance = asked ?? (this.#isCoherent(op) ? 'lease' : undefined)
     if (assurance === undefined) outcome.complete()
     else this.#ports.replicator.reads.admit(replica, outcome, assurance)
@@ -679,7 +697,10 @@ export class Dispatcher {
     return this.#access.namedPrimary(op)
   }
 
-  /** Counts the write once, however often its client has to send it. @throws CacheError when it is refused */
+  /**
+   * Passes a write to the primary, and counts it once, however often it is retried.
+   * @throws CacheError when the write is refused
+   */
   write(replica: Replica, request: WriteRequest): WriteEffect {
     const { counters, replicator } = this.#ports
     const { regionId, opcode } = request.op
@@ -687,7 +708,8 @@ export class Dispatcher {
     const { lastSequence } = replica
     const effect = replicator.primary.write(replica, request)
     if (effect === 'undone' || replicator.primary.answeredFromTable > answeredFromTable) return effect
-    // A write to a store that has logged nothing got no grant: as a rule it waits for another, and is sent again.
+    // A write to a store that logged nothing was not granted. It usually waits for another write and is sent again, so
+    // it is not counted yet.
     if (replica.lastSequence > lastSequence || specOf(opcode).result !== 'grant')
       counters.written(regionId, opcode)
     return effect
@@ -706,7 +728,7 @@ export class Dispatcher {
     const bytesMax = Math.min(Math.max(1, op.bytesMax), SCAN_BYTES_MAX)
     const begunMs = clock.monotonicMs()
     const nowMs = replica.clock.nowMs(begunMs)
-    const keys = this.#scan
+    const keys = this.#scratch
     keys.clear()
     const glob = new Glob(body, op.patternStart, op.patternEnd)
     const oldest = op.flags & Flag.stale ? Freshness.stale : Freshness.fresh
@@ -734,7 +756,8 @@ export class Dispatcher {
       keys.blob(key)
       count++
     }
-    // Whoever deletes these keys relies on the absence of all others (R124).
+    // A client that scans in order to delete relies on the page being complete, so the page waits until a quorum has
+    // confirmed this primary (R124).
     const waits =
       (op.flags & Flag.stale) !== 0 && op.readKind === ReadCode.linearizable && this.#confirmsPages
     const start = w.length
@@ -743,10 +766,10 @@ export class Dispatcher {
     w.varint(count)
     w.raw(keys.bytes, 0, keys.length)
     if (!waits) return
-    const told = this.#isCoherent(op)
+    const pageSink = this.#isCoherent(op)
       ? new InvalidationBarrier(sink, replicator.unacknowledged, replica.partition, undefined)
       : sink
-    const outcome = new Outcome(told, requestId, op.opcode, begunMs + timeoutMs)
+    const outcome = new Outcome(pageSink, requestId, op.opcode, begunMs + timeoutMs)
     outcome.shows(replica.lastSequence)
     outcome.payload = w.bytes.slice(start, w.length)
     w.length = start
@@ -759,8 +782,8 @@ export class Dispatcher {
     w.text(this.#ports.stats(op.regionId))
   }
 
-  /** @returns the status of the result */
-  #value(
+  /** Writes the result of a GET or GET_ENTRY that found its entry. @returns the status of the result */
+  #writeValue(
     op: Operation,
     entry: EntryIndex,
     requestId: number,

@@ -1,24 +1,28 @@
 /**
- * Remembers which recent requests of a stream have left nothing that makes their retry harmless, so that an operation
- * which follows one of them is sent back (docs/internals/wire-format.md, "Order").
+ * Remembers which recent requests of a stream were not logged. A client can declare that an operation follows earlier
+ * requests. If one of them was not logged, its retry could take effect after the operation, so the operation is sent
+ * back to the client (docs/internals/wire-format.md, "Order").
  */
 
-/** `unchanged`: a write that had nothing to do. `undone`: it was refused, cancelled, or has to be asked again. */
+/** `unchanged` is a write that had nothing to do. `undone` is a request that was refused, cancelled or postponed. */
 export type Unlogged = 'unchanged' | 'undone'
 
-/** With more, the older half counts as undone. That only costs the operations that follow them a round trip. */
+/**
+ * At this many unlogged requests, the older half is forgotten and counts as undone. That only costs the operations that
+ * follow them a round trip.
+ */
 const REMEMBERED_MAX = 16_384
 
 export class FollowedRequests {
-  /** In the order of their arrival. */
+  /** The unlogged requests by id, in the order of their arrival. */
   readonly #unlogged = new Map<number, Unlogged>()
   #nextId = -1
   /** How many requests just before the present one arrived on this stream, and are remembered. */
   #known = 0
-  /** Spares each operation a look at the map. */
+  /** Whether `#unlogged` has reached its limit. The flag saves each operation from reading the size of the map. */
   #isFull = false
 
-  /** The next operation of the stream has this id. */
+  /** Makes this request the present one. After a gap in the ids, all earlier requests are forgotten. */
   begin(requestId: number): void {
     if (requestId === this.#nextId) this.#known++
     else {
@@ -34,7 +38,10 @@ export class FollowedRequests {
     this.#isFull = this.#unlogged.size >= REMEMBERED_MAX
   }
 
-  /** The worst of the requests that lie so far before the present one. Undefined if nothing stands in its way. */
+  /**
+   * The worst state among the requests whose ids lie `distances` before the present one, where `undone` is worse than
+   * `unchanged`. Undefined if all of them were logged.
+   */
   worstOf(distances: readonly number[]): Unlogged | undefined {
     let worst: Unlogged | undefined
     for (const distance of distances) {

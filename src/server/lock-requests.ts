@@ -20,7 +20,7 @@ export interface LockRequestsPorts {
   readonly options: { readonly nodeId: string; readonly keyBytesMax: number }
 }
 
-/** Time within which a granted lock has to reach a quorum, as a part of the timeout. */
+/** The part of a LOCK's timeout that is not spent waiting, so that a granted lock has time to reach a quorum. */
 const ANSWER_MS = 2000
 
 export class LockRequests {
@@ -53,9 +53,10 @@ export class LockRequests {
     }
     checkKey(op, this.#ports.options.keyBytesMax)
     const replica = this.#access.primaryOf(this.#access.partitionOf(op, body), op)
-    // A copy, which does not keep the frame in memory.
+    // The key is copied, so that the lock does not keep the frame in memory.
     const name: LockName = { regionId: op.regionId, key: body.slice(op.keyStart, op.keyEnd) }
-    // A client waits for a lock with one request, however long that takes. Its stream says whether it is still there.
+    // A client waits for a lock with a single request, so the node's limit on timeouts does not apply. If the client
+    // goes away, the end of its stream ends the wait.
     const lastsMs = op.opcode === Opcode.lock ? Math.max(op.timeoutMs, timeoutMs) : timeoutMs
     const outcome = new Outcome(sink, requestId, op.opcode, clock.monotonicMs() + lastsMs)
     const token = { epoch: op.conditionEpoch, sequence: op.conditionSequence }

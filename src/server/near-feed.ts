@@ -1,10 +1,13 @@
 /**
- * Tells one client of changes to the answers that it keeps in its near cache.
+ * Notifies one client of changes to the keys that it holds in its near cache. The tracker identifies each tracked key
+ * by a record number. In a coherent region the client holds a lease, and a write waits until the client has
+ * acknowledged its change or the lease has ended.
  *
  * Changes are written between the results of the client's stream, in the event-loop turn in which they happen. So they
  * arrive after the answers that they concern, and before every later one (R71).
  *
- * A client that sends nothing while UNREAD_BYTES_MAX of changes are written to it keeps nothing any more, and is told so.
+ * A client that sends nothing while UNREAD_BYTES_MAX of changes are written to it is ordered to empty its near cache,
+ * and the feed ends.
  */
 
 import type { Engine, EntryIndex } from '../engine/engine.ts'
@@ -31,7 +34,7 @@ export interface NearFeedPorts {
   readonly tracker: NearCacheTracker
   readonly curves?: HitCurves
   readonly unacknowledged: UnacknowledgedChanges
-  /** What the client may see. Undefined: everything. */
+  /** The client's permissions, or undefined if it may see everything. */
   readonly access?: Pick<CallerAccess, 'roles' | 'keys'>
   /** Where the results of the stream are written. */
   readonly results: ByteWriter
@@ -40,18 +43,18 @@ export interface NearFeedPorts {
 }
 
 const UNREAD_BYTES_MAX = 64 * 1024
-/** Larger values are not sent to those who did not ask for them. */
+/** The largest new value that is sent along with a change. For a larger value, the client only drops the key. */
 const REPLACED_BYTES_MAX = 1024
-/** Records in one report of a client. */
+/** The most records that are read from one report of used keys. */
 const USED_MAX = 1024
-/** A client whose lease had to run out keeps no answers of coherent regions for so long. */
+/** If a write had to wait for a client's lease to end, the client may not cache coherent keys for this long. */
 const LATE_MS = 10_000
 /** Stands for every partition. */
 const ALL_PARTITIONS = 0xffff_ffff
 
 export class NearFeed implements TrackingClient {
   takesValues = false
-  /** Changes written to the stream. */
+  /** The number of changes that were written to the stream. */
   told: number
   readonly #ports: NearFeedPorts
   /** Changes that happen while a result is being written. */
@@ -59,32 +62,32 @@ export class NearFeed implements TrackingClient {
   #isHeld = false
   #unreadBytes = 0
   #begunAt = 0
-  #keepsTagged = false
-  /** How many of them the client has acknowledged. */
+  #tracksTaggedKeys = false
+  /** The number of changes that the client has acknowledged. */
   #acknowledged = 0
   #leaseUntilMs = Number.NEGATIVE_INFINITY
-  /** The coherent regions of which it has kept answers. */
+  /** The coherent regions of which the client has cached keys. */
   readonly #leasedRegions = new Set<number>()
-  /** Nothing more is written: the stream has ended, or the client was told to drop everything. */
+  /** Whether the feed has ended, because the stream has closed or the client has to empty its near cache. */
   #isOver = false
-  /** Until then it keeps no answers of coherent regions. */
+  /** Until this time the client may not cache keys of coherent regions (see LATE_MS). */
   #lateUntilMs = Number.NEGATIVE_INFINITY
 
-  /** An earlier feed of the same stream, until the client has acknowledged all that it told. */
+  /** The previous feed of the same stream, until the client has acknowledged all its changes. */
   #former: NearFeed | undefined
 
   constructor(ports: NearFeedPorts, former?: NearFeed) {
     this.#ports = ports
     this.#former = former
     this.told = former?.told ?? 0
-    // Earlier responses of the stream have renewed what the client keeps from now on.
-    this.promised()
+    // The client counts its lease from earlier responses of the stream too, so assume that a lease is running.
+    this.renewLease()
   }
 
   /**
-   * Notes that the client keeps the answer that is about to be written.
-   * @param entry NO_ENTRY if there is none
-   * @param freshMs 0: the entry does not expire
+   * Tracks the key whose answer is about to be written, and permits the client to cache that answer.
+   * @param entry NO_ENTRY if the key is absent
+   * @param freshMs how long the entry stays fresh, or 0 if it does not expire
    * @param coherentRegion the id of the region, if it is coherent
    */
   keep(
@@ -120,13 +123,14 @@ export class NearFeed implements TrackingClient {
     held.clear()
   }
 
-  /** The client sent something, so it reads. */
-  heard(): void {
+  /** Called for each frame from the client, which is taken as a sign that it still reads its stream. */
+  frameReceived(): void {
     this.#unreadBytes = 0
   }
 
   /**
-   * The client read these answers from its near cache: the entries count as used, so that they are not evicted.
+   * Handles a report of the keys that the client read from its near cache. Their entries count as used, so that they
+   * are not evicted.
    * @returns whether counts of hits follow
    */
   used(records: ByteReader): boolean {
@@ -149,13 +153,13 @@ export class NearFeed implements TrackingClient {
     return false
   }
 
-  /** A response is about to be sent that renews what the client keeps. */
-  promised(): void {
+  /** Called before a response is sent, because the response renews the lease of the client's near cache. */
+  renewLease(): void {
     this.#leaseUntilMs = this.#ports.clock.monotonicMs() + NEAR_LEASE_MS
   }
 
   get leaseUntilMs(): number {
-    // Who was told to drop everything has done so.
+    // A client that has acknowledged the end of the feed caches nothing, so its lease no longer matters.
     return this.#isOver && this.#acknowledged >= this.told ? Number.NEGATIVE_INFINITY : this.#leaseUntilMs
   }
 
@@ -167,7 +171,7 @@ export class NearFeed implements TrackingClient {
     return this.#isOver
   }
 
-  /** The client has dropped what the first `item` changes concern. KEEPS_NOTHING: all that it kept. */
+  /** Notes that the client has applied the first `item` changes. KEEPS_NOTHING means that it has emptied its cache. */
   acknowledged(item: number): void {
     const known = item === KEEPS_NOTHING ? Number.POSITIVE_INFINITY : item
     if (this.#former !== undefined) {
@@ -179,7 +183,7 @@ export class NearFeed implements TrackingClient {
     if (item !== KEEPS_NOTHING || this.#isOver) return
     this.#isOver = true
     this.#leaseUntilMs = Number.NEGATIVE_INFINITY
-    this.#leave()
+    this.#leaveTracker()
   }
 
   late(): void {
@@ -221,23 +225,24 @@ export class NearFeed implements TrackingClient {
   invalidated(partition: number, regionId: number, tag: Uint8Array): void {
     const grants = this.#ports.access?.keys(regionId)
     if (grants !== undefined && (grants.everywhere & May.read) === 0) {
-      // The tag may be one of entries that the client must not know.
-      if (this.#keepsTagged) this.forgotten(partition, regionId)
+      // The tag may belong to entries that the client must not see. So the client is not sent the tag, and drops all
+      // its keys of this region and partition instead.
+      if (this.#tracksTaggedKeys) this.forgotten(partition, regionId)
       return
     }
-    const w = this.#keepsTagged ? this.#begin(Status.invalidated, partition) : undefined
+    const w = this.#tracksTaggedKeys ? this.#begin(Status.invalidated, partition) : undefined
     if (w === undefined) return
     w.varint(regionId)
     w.blob(tag)
     this.#written(w)
   }
 
-  /** The client has to drop all that it keeps, and may keep nothing more through this feed. */
+  /** Orders the client to drop all keys of this feed, and tracks no further keys. */
   end(): void {
     if (this.#isOver) return
     this.forgotten(ALL_PARTITIONS, undefined)
     this.#isOver = true
-    this.#leave()
+    this.#leaveTracker()
   }
 
   /** The stream has ended. The client may use answers of coherent regions until its lease is over. */
@@ -245,21 +250,24 @@ export class NearFeed implements TrackingClient {
     this.#former = undefined
     if (this.#isOver) return
     this.#isOver = true
-    // What was told is not acknowledged any more.
+    // No acknowledgement can arrive any more, so the lease has to run out.
     this.#acknowledged = Number.NEGATIVE_INFINITY
-    this.#leave()
+    this.#leaveTracker()
   }
 
-  #leave(): void {
+  #leaveTracker(): void {
     const { clock, tracker, scheduler } = this.#ports
     const leftMs = this.#leaseUntilMs - clock.monotonicMs()
     const gone = (): void => tracker.gone(this)
     if (leftMs > 0 && tracker.hasLeases && tracker.leasesOutlastStreams) scheduler.after(leftMs, gone)
-    // Not at once: a record may be telling its clients of a change.
+    // Wait for the next turn, because the tracker may be iterating over the clients of a key right now.
     else scheduler.nextTurn(gone)
   }
 
-  /** By the rules of this moment. The entry may be another than the one that was asked for: keys can have the same hash. */
+  /**
+   * Whether the current rules let the client read the entry. Keys are tracked by hash, so the entry may belong to
+   * another key than the client asked for.
+   */
   #mayRead(entry: EntryIndex): boolean {
     const { access, engine } = this.#ports
     if (!engine.admits(entry, access?.roles)) return false
@@ -274,7 +282,7 @@ export class NearFeed implements TrackingClient {
     const count = entry < 0 ? 0 : engine.tagCount(entry) - engine.roleCount(entry)
     w.varint(count)
     if (count === 0) return
-    this.#keepsTagged = true
+    this.#tracksTaggedKeys = true
     engine.copyShownTags(entry, w)
   }
 

@@ -11,11 +11,11 @@ import type { MessageOutbox } from './messages/message-outbox.ts'
 /** Sends a stream the values that are too large to be copied into a result. */
 export interface LargeResults {
   /**
-   * The status of a result with a value of that size. `ok`: it ends in the value. `chunked`: the value follows in chunks.
-   * `large`: the client has to ask on a bulk stream.
+   * The status of a result with a value of this size. With `ok`, the value is part of the result. With `chunked`, it
+   * follows in chunks. With `large`, the client has to ask again on a bulk stream.
    */
   statusFor(bytes: number): number
-  /** Sends the value of the result that was just written up to the value's length. */
+  /** Sends the value of a result. The result must just have been written, up to and including the value's length. */
   send(requestId: number, value: LargeValue): void
 }
 
@@ -33,9 +33,12 @@ export interface OperationContext {
   readonly results: ByteWriter
   /** Receives a result that has to wait. */
   readonly sink: OutcomeSink
-  /** Identifies the client's stream. Fill leases and places in the queue of a lock end with it. */
+  /**
+   * Identifies the client's stream. When it ends, the client loses its leases to load keys and its places in lock
+   * queues.
+   */
   readonly stream: object
-  /** How operators know the client. */
+  /** The client's name and address, as shown to operators. */
   readonly client: ClientName
   readonly access: CallerAccess
   readonly outbox: MessageOutbox

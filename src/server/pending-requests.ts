@@ -1,8 +1,10 @@
 /**
- * PENDING and FIND_PENDING: list the pending records of a region for the clients that flush them, and for operators.
+ * PENDING and FIND_PENDING: list the pending records of a region for the clients that flush them, and for operators. A
+ * pending record is a write-behind that has not reached the database yet.
  *
- * Both answer once a quorum holds what they show: a record that is rolled back must not reach the database (R136). Pages
- * follow the hashes of the keys, so a key that is written often neither holds up the others nor waits for them.
+ * Both operations answer once a quorum holds what they show: a record that is rolled back must not reach the database
+ * (R136). Pages follow the hashes of the keys, so a key that is written often neither holds up the others nor waits for
+ * them.
  */
 
 import { type Engine, type EntryIndex, HASH_END } from '../engine/engine.ts'
@@ -31,9 +33,12 @@ export interface PendingRequestsPorts {
   readonly brokenRules: BrokenRules | undefined
 }
 
-/** A page ends after the record that exceeds this. */
+/** A page ends after the record with which it reaches this size. */
 const PAGE_BYTES = 64 * 1024
-/** If a partition has more records, a page looks at this many of its entries instead of all records. */
+/**
+ * If a partition has more pending records than this, a page scans about this many entries of the index instead of
+ * collecting all records.
+ */
 const RECORDS_AT_ONCE = 4096
 
 /** The records that an operation asks for. */
@@ -47,6 +52,7 @@ export class PendingRequests {
   readonly #ports: PendingRequestsPorts
   readonly #access: ReplicaAccess
   readonly #records = new ByteWriter(4096)
+  /** This is false only in tests that break the rule. */
   readonly #waitsForCommit: boolean
 
   constructor(ports: PendingRequestsPorts) {
@@ -67,7 +73,7 @@ export class PendingRequests {
     const wanted = this.#wanted(op)
     if (op.opcode === Opcode.findPending) {
       const partitions = readAsked(op, body, topology.partitions.length)
-      // Records must get out while too few replicas are in sync for new ones.
+      // Flushing must go on even while too few replicas are in sync for new writes, so `minInSync` is lowered.
       const request = {
         region: { ...region, minInSync: 1 },
         durability: 'quorum',
@@ -87,7 +93,10 @@ export class PendingRequests {
     else outcome.complete()
   }
 
-  /** Selects the records that have a state and the age that the operation names. It outlasts the operation. Without a hash, one is enough. */
+  /**
+   * Returns a function that selects the records with the states and the minimum age that the operation names. It stays
+   * valid after the operation is reused. Without `fromHash`, its caller only asks whether any record exists.
+   */
   #wanted({
     regionId,
     mode,
@@ -113,7 +122,10 @@ export class PendingRequests {
     }
   }
 
-  /** `lostAt:varint nextHash:varint count:varint (key:blob record)*`. The next hash is 0 after the last page. */
+  /**
+   * Encodes a page as `lostAt:varint nextHash:varint count:varint (key:blob record)*`. The next hash is 0 after the
+   * last page.
+   */
   #page({ op, access }: OperationContext, replica: Replica, { records, endHash }: Wanted): Uint8Array {
     const { engine, replicator } = this.#ports
     const grants = access.keys(op.regionId)

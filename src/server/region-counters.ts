@@ -7,10 +7,10 @@ export interface RegionCounts {
   misses: number
   sets: number
   deletes: number
-  /** Entries that this node removed as their primary: over a region's size or for memory, and expired ones. */
+  /** The entries that this node evicted, or removed as expired, while it was their primary. */
   evictions: number
   expirations: number
-  /** As clients report them (wire/near-hits.ts). */
+  /** The reads that near caches answered, and how many of them found the key absent (wire/near-hits.ts). */
   nearHits: number
   nearAbsent: number
 }
@@ -27,7 +27,7 @@ const NONE: Readonly<RegionCounts> = {
 }
 
 export class RegionCounters {
-  /** Indexed by region. Only existing regions are counted. */
+  /** The counts, indexed by region id. Only existing regions are counted. */
   readonly #counts: (RegionCounts | undefined)[] = []
 
   hit(regionId: number): void {

@@ -16,12 +16,12 @@ const READ_KINDS: readonly (ReadKind | undefined)[] = [
   'nearest',
   'majority',
   'linearizable',
-  // ReadCode.record
+  // The table is indexed by ReadCode. The last code, `record`, reads a pending write-behind as a majority read.
   'majority',
 ]
 
 /** Why a replica must not answer a read. */
-type Refusal = 'out-of-touch' | 'not-primary'
+type Refusal = 'isolated' | 'not-primary'
 
 export class ReplicaAccess {
   readonly #replicator: Replicator
@@ -32,7 +32,7 @@ export class ReplicaAccess {
     this.#nodeId = nodeId
   }
 
-  /** For operations that name a partition instead of a key. @throws CacheError INVALID_ARGUMENT */
+  /** Checks that the partition which an operation names exists. @throws CacheError INVALID_ARGUMENT */
   checkPartition({ partition }: Operation): void {
     const count = this.#replicator.topology?.partitions.length ?? 0
     if (partition < count) return
@@ -65,7 +65,7 @@ export class ReplicaAccess {
     return replica
   }
 
-  /** As `readable`, but returns undefined instead of throwing. */
+  /** The replica that answers the read of a key, or undefined where `readable` would throw. */
   readableNow(op: Operation, body: Uint8Array): Replica | undefined {
     const partition = this.#replicator.locate(op.regionId, body, op.keyStart, op.keyEnd)
     const replica = partition < 0 ? undefined : this.#replicator.replica(partition)
@@ -83,7 +83,7 @@ export class ReplicaAccess {
     return replica
   }
 
-  /** @throws CacheError when this node is not the partition's primary, or may not be it any more */
+  /** @throws CacheError when this node is not the partition's primary, or is isolated and may have been replaced */
   primaryOf(partition: number, op: Operation): Replica {
     const replica = this.#checkEpoch(this.#replicator.replica(partition), op)
     this.requirePrimary(replica)
@@ -98,17 +98,20 @@ export class ReplicaAccess {
 
   #refusal(replica: Replica, op: Operation): Refusal | undefined {
     if (!this.#replicator.selfFencing.isIsolated) return this.#refusalOfRole(replica, op)
-    return !(op.flags & Flag.allowStale) || replica.role === 'learner' ? 'out-of-touch' : undefined
+    return !(op.flags & Flag.allowStale) || replica.role === 'learner' ? 'isolated' : undefined
   }
 
-  /** A primary that may have been replaced answers no default reads (R65), other replicas only those of their kind. */
+  /**
+   * A primary that may have been replaced refuses reads of the kind `primary`, because its data may be outdated (R65).
+   * Other replicas answer only the kinds `replica` and `nearest`.
+   */
   #refusalOfRole(replica: Replica, op: Operation): Refusal | undefined {
     const { selfFencing } = this.#replicator
     const { role } = replica
     if (role === 'primary' && !selfFencing.mayBeReplaced(replica)) return undefined
     const kind = this.readKind(op)
     if (role === 'primary')
-      return kind === 'primary' && !(op.flags & Flag.allowStale) ? 'out-of-touch' : undefined
+      return kind === 'primary' && !(op.flags & Flag.allowStale) ? 'isolated' : undefined
     if (kind !== 'replica' && kind !== 'nearest') return 'not-primary'
     return role === 'backup' || role === 'taking-over' ? undefined : 'not-primary'
   }
@@ -131,7 +134,7 @@ export class ReplicaAccess {
   }
 
   #refused(refusal: Refusal, replica: Replica): CacheError {
-    return refusal === 'out-of-touch' ? this.#isolationError() : this.#notPrimary(replica)
+    return refusal === 'isolated' ? this.#isolationError() : this.#notPrimary(replica)
   }
 
   #isolationError(): CacheError {

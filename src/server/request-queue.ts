@@ -8,7 +8,8 @@
  * `op` is reused for each operation, and keys and values stay in `body`, so an operation allocates no object. The
  * reader of the stream limits the size of the queue.
  *
- * A frame arrives in the buffer of the socket, and most are finished at once. Only the others are copied and queued.
+ * A frame arrives in the buffer of the socket, and is usually finished at once. Only a frame that has to wait is copied
+ * and queued.
  */
 
 import { ByteReader } from '../kernel/bytes.ts'
@@ -36,15 +37,15 @@ export class RequestQueue {
   /** The operation that `next` has read. */
   readonly op: Operation = new Operation()
   requestId = 0
-  /** Whether the client wants the times of that operation. */
+  /** Whether the client wants the queueing and running times of `op`, for tracing. */
   isTimed = false
-  /** How many request ids before it the operations lie that it follows. */
+  /** The earlier operations that `op` must follow, each as its distance from `requestId`. */
   readonly follows: number[] = []
   /** Number of the current REQUEST. */
   frameNumber = 0
-  /** When it arrived, in monotonic milliseconds. */
+  /** When the current REQUEST arrived, in monotonic milliseconds. */
   arrivedMs = 0
-  /** The client's watermark in the current REQUEST: all its operations below are finished. 0: not given. */
+  /** The client's lowest unfinished operation number (its watermark) in the current REQUEST, or 0 if it gave none. */
   firstIncomplete = 0
   /** Positioned in the current frame, after the part already read. */
   readonly reader: ByteReader = new ByteReader(new Uint8Array(0))

@@ -45,14 +45,14 @@ export interface RunnerPorts {
   readonly scheduler: Scheduler
   readonly log: Log
   readonly options: NodeOptions
-  /** Shared by all sessions. */
+  /** Runs the further slices of busy streams in order. All sessions share it. */
   readonly taskQueue: TaskQueue
   readonly sends: Sends
   readonly calls: CallMonitor
   readonly brokenRules?: BrokenRules | undefined
   /** Undefined until a topology is committed. */
   dataPlane(): DataPlane | undefined
-  /** Whether the node accepts no more operations because another one is about to take over. */
+  /** Whether the node accepts no more operations because another node is about to take over. */
   isStopping(): boolean
 }
 
@@ -61,7 +61,10 @@ export interface GreetedStream {
   readonly stream: FrameStream
   readonly hello: Hello
   readonly version: number
-  /** Largest value that the client takes and sends on this stream of operations; undefined if it knows no medium values. */
+  /**
+   * The largest value that travels on this stream instead of a bulk stream. Undefined if the stream carries only inline
+   * values.
+   */
   readonly mediumBytesMax: number | undefined
   readonly address: string
   readonly host: string
@@ -104,7 +107,9 @@ export class RequestRunner implements SessionParts {
   /** Messages of the channels that the client has subscribed to. */
   readonly #messages: MessageOutbox
   readonly #followed = new FollowedRequests()
-  /** False while a write runs that follows one which was not logged. */
+  /**
+   * False if the current write follows a write that was not logged. It may then complete only if it changes nothing.
+   */
   #mayChange = true
   readonly #context: OperationContext
   #sliceDue = false
@@ -168,12 +173,12 @@ export class RequestRunner implements SessionParts {
       dataPlane: () => ports.dataPlane(),
       timeoutMs: (op) => this.#timeoutMs(op),
       write: (dispatcher, op, body, requestId, staged) => {
-        // The rules may have changed while the value was copied.
+        // The access rules may have changed while the value was copied to the replicas.
         access.check(op, body)
         this.#writes.write(dispatcher, op, body, requestId, this.#timeoutMs(op), staged)
       },
       refused: (requestId, error) => this.#results.refused(requestId, error),
-      took: (requestId, bytes, sinceMs) => this.calls.moves(requestId, bytes, sinceMs),
+      uploadUsed: (requestId, bytes, sinceMs) => this.calls.transfers(requestId, bytes, sinceMs),
       rested: () => this.#throttle(),
     })
   }
@@ -282,7 +287,7 @@ export class RequestRunner implements SessionParts {
     this.#throttle()
   }
 
-  /** Goes on if the stream was paused. */
+  /** Continues with the queue if the stream was paused. */
   resume(): void {
     if (this.#paused) this.proceed()
   }
@@ -426,17 +431,21 @@ export class RequestRunner implements SessionParts {
       requests.finish()
       // An idle session must not keep its last frame in memory.
       this.#context.body = NO_BODY
-      // The response says that the client was told of every change.
+      // The response assures the client that it was notified of every change, and renews the lease of its near cache.
+      // So check first that this node can still promise that.
       if (this.near.feed !== undefined) {
         this.#ports.dataPlane()?.replicator.trackingGuard.look()
-        this.near.feed.promised()
+        this.near.feed.renewLease()
       }
       this.#messages.flush()
       this.#responses.flush(requests.frameNumber)
     }
   }
 
-  /** Whether the operations that it follows allow it (R155). */
+  /**
+   * Whether the operation may run. If it follows a request that was not logged, a retry of that request could take
+   * effect after it, so it is usually sent back instead (R155).
+   */
   #mayRun(op: Operation): boolean {
     const { follows } = this.#requests
     const worst = follows.length === 0 ? undefined : this.#followed.worstOf(follows)
@@ -482,7 +491,7 @@ export class RequestRunner implements SessionParts {
       this.#dropUploadOf(op)
     }
     if (refusal !== undefined || this.#results.tooLarge > tooLarge) this.#followed.note(requestId, 'undone')
-    // A write that waits may have added notices for the client's near cache.
+    // New output alone does not show that the result is written: a waiting write may have added near cache notices.
     const isOpen = this.#results.waiting > waiting || this.#out.length === before
     if (isTimed && !isOpen) this.#traced.answered(requestId)
     const waits = isOpen || this.#results.downloads.count > downloads
@@ -506,13 +515,13 @@ export class RequestRunner implements SessionParts {
   }
 
   #cancel(r: ByteReader): void {
-    const isParked = !this.#requests.isEmpty
+    const hasQueued = !this.#requests.isEmpty
     while (r.remaining > 0) {
       const requestId = r.uint32()
       this.#uploaded.cancel(requestId)
       this.#results.downloads.cancel(requestId)
       this.calls.forget(requestId)
-      if (isParked) this.#requests.cancel(requestId)
+      if (hasQueued) this.#requests.cancel(requestId)
     }
   }
 }

@@ -3,7 +3,8 @@
  * it; delayed results share one with others that are ready in the same event-loop turn.
  *
  * Every result is appended to the open frame, `results`, and sent from there without copying. A frame that reaches its
- * target size is sent at once. Medium values are not copied into it, and stay pinned until the socket has taken them.
+ * target size is sent at once. Medium values (over 64 KiB) are not copied into the frame, and stay pinned until the
+ * socket has taken them.
  */
 
 import type { LargeValue } from '../engine/engine.ts'
@@ -80,7 +81,7 @@ export class ResponseWriter {
       w.varint(outcome.partitionEpoch)
       w.varint(outcome.sequence)
     }
-    // The number is NaN for a retry if the log does not hold it.
+    // A retry's number is NaN if the log does not hold the original number. It is then sent as 0.
     if (result === 'count' || result === 'grant') w.varint(outcome.number || 0)
     if (result === 'float') w.float64(outcome.number)
   }

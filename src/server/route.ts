@@ -13,7 +13,7 @@ export interface SessionParts {
   nearFeed(plane: DataPlane): NearFeed | undefined
   readAndRecord(plane: DataPlane): void
   write(plane: DataPlane): void
-  /** Lets more bytes be on their way, for a client that is far away. */
+  /** Enlarges the stream's flow control window, for a client with a long round trip. */
   widen(): void
   uploadedWrite(plane: DataPlane): void
 }
@@ -47,7 +47,7 @@ const ROUTES: Readonly<Record<OperationKind, Route>> = {
   },
 }
 
-/** A look-up by number is faster than one by name. */
+/** The routes by opcode, because a look-up by number is faster than a look-up by name. */
 const BY_OPCODE: readonly Route[] = Array.from({ length: 256 }, (_, opcode) => ROUTES[specOf(opcode).kind])
 
 /** @throws CacheError when the operation is refused: nothing happened */

@@ -1,6 +1,7 @@
 /**
- * Turns INVALIDATE_TAGS, INVALIDATE_ANNOUNCED, FIND_PATTERN and FIND_PREFIX into searches (replication/primary/searches.ts), within what their
- * caller may do. A search outlasts its frame and its `Operation`, so it gets copies.
+ * Turns INVALIDATE_TAGS, INVALIDATE_ANNOUNCED, FIND_PATTERN and FIND_PREFIX into searches
+ * (replication/primary/searches.ts), within what their caller may do. A search is one request that visits many
+ * partitions of the node. It outlasts its frame and its `Operation`, so it gets copies of their data.
  */
 
 import { type Engine, type EntryIndex, Freshness } from '../engine/engine.ts'
@@ -24,10 +25,13 @@ import type { CallerAccess } from './caller-access.ts'
 import type { OperationContext } from './operation-context.ts'
 import { unknownRegion } from './replica-access.ts'
 
-/** No node knows marks that are so much higher than those of another. */
+/**
+ * An announced invalidation stamp (a Lamport timestamp) that is further ahead of this node's highest is refused,
+ * because nodes never differ that much.
+ */
 const STAMP_LEAD_MAX = 2 ** 24
 const HASHES = 2 ** 32
-/** A visit ends after the page of the index in which it has seen so many entries. */
+/** A visit ends after the page of the index in which it has seen this many entries. */
 const ENTRIES_PER_VISIT = 512
 
 export class SearchRequests {
@@ -36,6 +40,7 @@ export class SearchRequests {
   readonly #clock: Clock
   readonly #key = new ByteWriter(256)
   readonly #lists = new AskedLists()
+  // The following flags are false only in tests that break their rules.
   readonly #needsLevel: boolean
   readonly #checksGrants: boolean
   readonly #scopesInvalidationStamps: boolean
@@ -63,7 +68,7 @@ export class SearchRequests {
     const link = this.#replicator.sites.get(op.regionId)
     const sends = link?.sends === true
     if (op.opcode === Opcode.findPattern || op.opcode === Opcode.findPrefix) {
-      // Other sites may hold keys in any partition (X1).
+      // Other sites may hold matching keys in any partition, so every partition is reported as a match (X1).
       const isEverywhere = sends && op.opcode === Opcode.findPrefix
       this.#replicator.keySearches.add(
         request,
@@ -82,14 +87,14 @@ export class SearchRequests {
       keySearches.add(request, tagStream.clearing(sites.require(op.regionId)))
       return
     }
-    // A client that does not know of the sites yet falls back on INVALIDATE, which travels from each partition.
+    // A client that does not know of the other sites yet falls back on INVALIDATE, which each partition sends to them.
     if (op.opcode === Opcode.invalidateTags && sends)
       throw new CacheError('UNSUPPORTED', 'the region has other sites: use ANNOUNCE or INVALIDATE')
     if (!isSupported(topology, 'tagMarks') && this.#needsLevel)
       throw new CacheError('UNSUPPORTED', 'not every node knows this operation yet: use INVALIDATE')
     if (op.tagCount === 0) throw invalidArgument('no tag to invalidate')
     this.#replicator.tagInvalidator.invalidate({
-      // Spreading the request would take several times as long.
+      // The fields are listed, because `...request` would take several times as long.
       region,
       durability: request.durability,
       partitions: request.partitions,
@@ -103,10 +108,13 @@ export class SearchRequests {
     })
   }
 
-  /** Follows the announcement of an invalidation (X11). @returns whether another site has made it */
+  /**
+   * Adopts the invalidation stamp and the position with which an invalidation was announced to the sites (X11).
+   * @returns whether the invalidation comes from another site
+   */
   #announced(op: Operation, { site, position, mark }: Announcement, access: CallerAccess): boolean {
     const link = this.#replicator.sites.get(op.regionId)
-    // If the members have changed since the announcement, it is an invalidation like any other.
+    // If the announcing site has left the region's sites since, the invalidation is treated as a local one.
     const isImported = link?.sender(site) !== undefined && site !== link.self.id
     if (isImported && ((access.keys(op.regionId)?.everywhere ?? May.write) & May.write) === 0) {
       const why = 'invalidating tags for another site needs `write` on the whole region'
@@ -127,13 +135,13 @@ export class SearchRequests {
     const engine = this.#engine
     const grants = access.keys(regionId)
     const isLimited = grants !== undefined && (grants.everywhere & May.delete) === 0 && this.#checksGrants
-    // An entry that gets reserved from now on is newer than the request.
+    // An entry that gets reserved for roles from now on is newer than the request, so it needs no check.
     if (!isLimited && (roles === undefined || !engine.hasReserved)) return undefined
     return (entry) => {
       if (!engine.admits(entry, roles)) throw reservedForOthers('some of the entries with these tags are')
       const key = this.#keyOf(entry)
       if (!isLimited || grants.allow(May.delete, key.bytes, 0, key.length)) return
-      // It names no key: the caller may not be allowed to know it.
+      // The error names no key, because the caller may not be allowed to know the key.
       throw access.refused(
         new CacheError(
           'PERMISSION_DENIED',
@@ -144,8 +152,8 @@ export class SearchRequests {
   }
 
   /**
-   * Looks for a key that a SCAN of stale entries and loads would list, or for one that a CLEAR would concern. Loads come
-   * first: one that ends later leaves an entry, perhaps on a page that was already read.
+   * Looks for a key that a SCAN of stale entries and loads would list, or for one that a CLEAR would concern. Running
+   * loads are checked first, because a load that ends later leaves an entry, perhaps on a page that was already read.
    */
   #keyVisitor(op: Operation, body: Uint8Array, access: CallerAccess): Visit {
     const engine = this.#engine
@@ -171,12 +179,12 @@ export class SearchRequests {
         if (!isPattern || (engine.freshness(entry, nowMs) !== Freshness.gone && engine.admits(entry, roles)))
           return 'found'
       }
-      // The client reads a partition that takes too long page by page.
+      // A partition that takes too long is reported as a match. The client then reads it page by page.
       return hash >= HASHES ? 'none' : isLate ? 'found' : 'again'
     }
   }
 
-  /** Valid until the next call. */
+  /** Copies the entry's key into a shared buffer, which is valid until the next call. */
   #keyOf(entry: EntryIndex): ByteWriter {
     this.#key.clear()
     this.#engine.copyKey(entry, this.#key)

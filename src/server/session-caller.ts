@@ -1,6 +1,6 @@
 /**
- * Who is at the other end of a client's stream. Asked in the greeting, and again when the client sends a new token,
- * while its operations go on.
+ * Authenticates the caller of a client's stream: in the handshake, and again when the client sends a new token, while
+ * its operations go on.
  *
  * The name and the roles of a stream never change, so that what was allowed when it began, such as a subscription, is
  * allowed until it ends.
@@ -11,14 +11,14 @@ import type { Callers } from '../security/callers.ts'
 import { ANYONE, type Identity } from '../security/identity.ts'
 import type { Remote } from '../wire/transport.ts'
 
-/** What may arrive while the caller is being identified. Clients wait for WELCOME. */
+/** The most bytes that may arrive during authentication. It can be small, because clients wait for WELCOME. */
 const EARLY_BYTES_MAX = 65_536
 
 export interface SessionCallerEvents {
-  /** The caller is known: the greeting continues. */
+  /** Called when the caller is authenticated, so that the handshake can continue. */
   known(): void
   refused(error: CacheError): void
-  /** A new token was not accepted. The former one remains. */
+  /** Called when a new token was not accepted. The previous token stays in force. */
   unchanged(error: CacheError): void
 }
 
@@ -30,7 +30,7 @@ export class SessionCaller {
   #early: Uint8Array[] = []
   #earlyBytes = 0
   #isRenewing = false
-  /** Arrived while another one was being checked. */
+  /** The newest token that arrived while another token was being checked. */
   #nextToken: string | undefined
   #isOver = false
 
@@ -40,7 +40,7 @@ export class SessionCaller {
     this.#events = events
   }
 
-  /** Calls `known` or `refused`, at once if it can. */
+  /** Checks the token, and calls `known` or `refused`. If the check is synchronous, a refusal is thrown instead. */
   identify(token: string): void {
     const settled = (identity: Identity): void => {
       if (this.#isOver) return
@@ -69,7 +69,7 @@ export class SessionCaller {
     return early
   }
 
-  /** The client sent a new token. */
+  /** Checks a new token of the client. Only one check runs at a time. */
   renew(token: string): void {
     if (this.#isRenewing) {
       this.#nextToken = token

@@ -1,4 +1,4 @@
-/** The near cache at the other end of one client's stream: which answers it gets to keep, and the hits that it reports. */
+/** Serves the near cache of one client's stream: decides which keys are tracked, and counts the reported hits. */
 
 import type { NodeOptions } from '../control/node-options.ts'
 import type { ByteReader } from '../kernel/bytes.ts'
@@ -20,11 +20,11 @@ export interface SessionNearPorts {
   readonly calls: CallMonitor
 }
 
-/** More near hits than a client can make between two reports. */
+/** Reported hits are capped at this number, which is more than a client can make between two reports. */
 const HITS_MAX = 2 ** 26
 
 export class SessionNear {
-  /** Set once the client keeps answers. */
+  /** Notifies the client of changes. It is created with the first read whose key is to be tracked. */
   feed: NearFeed | undefined
   readonly #ports: SessionNearPorts
   readonly #access: CallerAccess
@@ -36,7 +36,7 @@ export class SessionNear {
     this.#responses = responses
   }
 
-  /** @returns undefined unless the client is to keep the answer */
+  /** @returns the feed that tracks the operation's key, or undefined if the client is not to cache the answer */
   feedFor(op: Operation, body: Uint8Array, { engine, replicator }: DataPlane): NearFeed | undefined {
     if (!(op.flags & (Flag.track | Flag.trackIfHot))) return undefined
     const isTracked = (op.flags & Flag.track) !== 0
@@ -54,7 +54,7 @@ export class SessionNear {
     return this.feed
   }
 
-  /** Hits in the near cache count as requests, so that a key stays hot while clients keep it. */
+  /** Handles a report of near cache hits. They count as requests, so that a key stays hot while clients cache it. */
   used(plane: DataPlane, r: ByteReader, clientName: string, protocolVersion: number): void {
     if (this.feed?.used(r) !== true) return
     const { regions, keys } = readNearHits(r, protocolVersion)

@@ -22,9 +22,9 @@ export interface SessionResultsParts {
   readonly calls: CallTimer
   readonly traced: TracedCalls
   readonly isBulk: boolean
-  /** Largest value that goes into a result without being copied. */
+  /** The largest value that is attached to a result instead of being sent on a bulk stream. */
   readonly mediumBytesMax: number
-  /** Told of each result, which may let the next operations run. */
+  /** The runner is resumed after each result, because that may have made room for the next operations. */
   readonly runner: { resume(): void }
 }
 
@@ -69,7 +69,7 @@ export class SessionResults implements OutcomeSink, LargeResults {
     this.waiting--
     if (this.#isClosed) return
     this.heldBytes -= outcome.heldBytes
-    // A FETCH that says so has waited for another client's load.
+    // A FETCH with the status `again` has waited for another client's load, which does not make it a slow call.
     if (outcome.status === Status.again) this.#calls.forget(outcome.requestId)
     else if (outcome.status !== Status.chunked) this.#calls.answered(outcome.requestId)
     this.#writeOutcome(outcome)
@@ -111,11 +111,11 @@ export class SessionResults implements OutcomeSink, LargeResults {
   send(requestId: number, value: LargeValue): void {
     if (this.#parts.isBulk) {
       this.downloads.start(requestId, value)
-      this.#calls.moves(requestId, value.totalBytes)
+      this.#calls.transfers(requestId, value.totalBytes)
     } else this.#responses.attach(value)
   }
 
-  /** Later outcomes are counted, but not written. */
+  /** Stops sending. Outcomes that complete later still lower `waiting`. */
   close(): void {
     this.#isClosed = true
     this.#responses.close()

@@ -20,7 +20,10 @@ export class SessionWrites {
   readonly #sessionHigh: number
   /** Other sessions whose operation ids the stream has used. */
   readonly #foreign = new Set<string>()
-  /** The stream's own session, so that a frame needs no look-up. The table drops it after a long time without writes. */
+  /**
+   * Caches the stream's own session to save a look-up per frame. The session table releases it after a long time
+   * without writes.
+   */
   #session: SessionOutcomes | undefined
 
   constructor(clock: Clock, results: SessionResults, host: string, session: string) {
@@ -75,7 +78,7 @@ export class SessionWrites {
     return replicator.operations.open(low, high, this.#host)
   }
 
-  /** The client has the results of all its operations below `firstIncomplete`. */
+  /** Lets the nodes forget the results of operations below `firstIncomplete`, which the client will not retry. */
   advanceWatermark(plane: DataPlane, firstIncomplete: number): void {
     // When the session table is full, each write is refused on its own; reads continue.
     if (this.#session?.isReleased !== false)
@@ -88,7 +91,9 @@ export class SessionWrites {
     }
   }
 
-  /** A client has few sessions besides the stream's own. One with many would fill the shared session table. */
+  /**
+   * Limits the number of other sessions that a stream uses, so that one client cannot fill the shared session table.
+   */
   #checkForeign(session: string): void {
     if (this.#foreign.has(session)) return
     if (this.#foreign.size >= FOREIGN_SESSIONS_MAX) {

@@ -1,6 +1,6 @@
 /**
- * How much of one client's work a node does before others have their turn: so many operations, or so much time. Most operations take
- * microseconds, so the clock is read only after those that may take longer.
+ * Limits how long a node works for one client before it serves others: OPERATIONS_MAX operations or MS_MAX. Most
+ * operations take microseconds, so the clock is read only after operations that may take longer.
  */
 
 import type { Clock } from '../kernel/clock.ts'
@@ -12,7 +12,7 @@ type TurnScheduler = Pick<Scheduler, 'nextTurn' | 'endOfTurn'>
 
 const OPERATIONS_MAX = 2048
 const MS_MAX = 5
-/** Writing to a stream takes up to 50 µs, most of it in the kernel. */
+/** The most streams that send in one event-loop turn. Each write takes up to 50 µs, most of it in the kernel. */
 export const STREAMS_PER_TURN = 256
 
 export class TimeSlice {
@@ -33,7 +33,7 @@ export class TimeSlice {
     this.#endsMs = nowMs + MS_MAX
   }
 
-  /** An operation was read. */
+  /** Counts one operation against the slice. */
   counts(): void {
     this.#left--
   }
@@ -43,11 +43,14 @@ export class TimeSlice {
   }
 }
 
-/** Schedules what streams send. When one change concerns a whole fleet, the streams beyond STREAMS_PER_TURN wait for later turns. */
+/**
+ * Schedules what streams send. When one change concerns very many clients, the streams beyond STREAMS_PER_TURN wait for
+ * later turns.
+ */
 export class Sends implements TurnScheduler {
   readonly #scheduler: TurnScheduler
   readonly #taskQueue: TaskQueue
-  #ending = 0
+  #dueAtEndOfTurn = 0
 
   constructor(scheduler: TurnScheduler) {
     this.#scheduler = scheduler
@@ -59,13 +62,13 @@ export class Sends implements TurnScheduler {
   }
 
   endOfTurn(send: () => void): void {
-    if (this.#ending >= STREAMS_PER_TURN) {
+    if (this.#dueAtEndOfTurn >= STREAMS_PER_TURN) {
       this.#taskQueue.await(send)
       return
     }
-    this.#ending++
+    this.#dueAtEndOfTurn++
     this.#scheduler.endOfTurn(() => {
-      this.#ending--
+      this.#dueAtEndOfTurn--
       send()
     })
   }

@@ -26,7 +26,7 @@ export class TopologyPush {
   readonly #ports: TopologyPushPorts
   #pushedMs = Number.NEGATIVE_INFINITY
   #knowsChanges = false
-  /** What the client received last. */
+  /** The topology that the client received last. */
   #sent: Topology | undefined
   /** Set while a newer topology waits for the end of the pause. */
   #timer: Timer | undefined

@@ -1,11 +1,10 @@
 /**
- * Writes whose value the client uploads in chunks first, from the first chunk until the operation is ordered or
- * refused.
+ * Writes whose value the client uploads in chunks first, from the first chunk until the operation is logged or refused.
  *
- * Chunks of a bulk stream are processed in steps, so that small operations do not wait (replication/large-values/bulk-pace.ts). The set
- * that names an upload sends the value to the replicas and runs once enough of them hold it. It is abandoned at its
- * deadline, when the client cancels it, or when the stream ends. An upload that turns out to be small is written like
- * any other value.
+ * Chunks of a bulk stream are processed in steps, so that small operations do not wait
+ * (replication/large-values/bulk-pace.ts). The set that names an upload sends the value to the replicas and runs once
+ * enough of them hold it. It is abandoned at its deadline, when the client cancels it, or when the stream ends. An
+ * upload that turns out to be small is written like any other value.
  */
 
 import type { LargeValue } from '../engine/engine.ts'
@@ -35,11 +34,11 @@ export interface UploadedWritesPorts {
     requestId: number,
     staged: StagedValue | undefined,
   ): void
-  /** A write that waited for its replicas was refused. */
+  /** Called when a write that waited for its replicas was refused. */
   refused(requestId: number, error: CacheError): void
-  /** A write names an upload of so many bytes, whose first chunk arrived at this time. */
-  took(requestId: number, bytes: number, sinceMs: number): void
-  /** The pause between two steps is over. */
+  /** Called when a write refers to an upload, with the upload's size and the arrival time of its first chunk. */
+  uploadUsed(requestId: number, bytes: number, sinceMs: number): void
+  /** Called when the pause between two steps is over, so that further chunks may be processed. */
   rested(): void
 }
 
@@ -60,7 +59,7 @@ export class UploadedWrites {
     this.#ports = ports
   }
 
-  /** Writes that wait for their replicas to hold the value. */
+  /** The number of writes that wait for their replicas to hold the value. */
   get waiting(): number {
     return this.#staging.size
   }
@@ -97,7 +96,7 @@ export class UploadedWrites {
    */
   set(plane: DataPlane, op: Operation, body: Uint8Array, requestId: number): void {
     const named = this.#uploads?.peek(op.uploadId)
-    if (named !== undefined) this.#ports.took(requestId, named.totalBytes, named.firstMs)
+    if (named !== undefined) this.#ports.uploadUsed(requestId, named.totalBytes, named.firstMs)
     // Only now is it known that the caller may write, so only now may entries be evicted for it.
     if (named?.lacksMemory === true) {
       plane.dispatcher.writable(op, body)
@@ -108,7 +107,7 @@ export class UploadedWrites {
       throw invalidArgument(`there is no upload ${op.uploadId} on this stream`)
     }
     if (upload instanceof Uint8Array) {
-      // Small enough for an ordinary set: joins key and value.
+      // The value is small enough for an ordinary set, which expects key and value in one buffer.
       const joined = new Uint8Array(body.length + upload.length)
       joined.set(body)
       joined.set(upload, body.length)
@@ -141,7 +140,7 @@ export class UploadedWrites {
     this.#steps?.stop()
   }
 
-  /** Copies the value to the replicas. The operation is ordered once enough of them hold it. */
+  /** Copies the value to the replicas. The operation runs once enough of them hold it. */
   #stage(plane: DataPlane, op: Operation, body: Uint8Array, requestId: number, value: LargeValue): void {
     if (this.#staging.has(requestId)) {
       throw invalidArgument(`request ${requestId} is still pending: use a new number for each request`)

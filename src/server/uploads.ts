@@ -43,7 +43,7 @@ export interface UploadPlace {
 export class Uploads {
   readonly #valueBytesMax: number
   readonly #place: () => UploadPlace | undefined
-  /** Known once an upload has been accepted. */
+  /** The node's shared space for uploads. It is set when the first upload is accepted. */
   #room: UploadRoom | undefined
   readonly #uploads = new Map<number, Upload>()
   #heldBytes = 0
@@ -53,7 +53,7 @@ export class Uploads {
     this.#place = place
   }
 
-  /** Uploads that no write has named yet, including rejected ones. */
+  /** The number of uploads that no write has used yet, including rejected ones. */
   get count(): number {
     return this.#uploads.size
   }

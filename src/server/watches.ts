@@ -1,9 +1,10 @@
 /**
- * Tells clients what changes in the entries that they watch. A client asks for what follows its positions in the logs of
- * partitions, and the answer is read from the backlog: nothing is queued for a client, however slow it is.
+ * Tells clients what changes in the entries that they watch. A client asks for what follows its positions in the logs
+ * of partitions, and the answer is read from the backlog, which holds the node's newest log records. Nothing is queued
+ * for a client, however slow it is.
  *
- * Without news the answer waits, at most for the time that the client gave. All that wait are looked through in one timer,
- * so writes pay nothing for watches.
+ * Without news the answer waits, at most for the time that the client gave. One timer polls for all waiting requests,
+ * so watches add no work to writes.
  */
 
 import type { Engine } from '../engine/engine.ts'
@@ -26,15 +27,20 @@ import { ChangeKind, readPosition, SectionState } from '../wire/watching.ts'
 import type { CallerAccess } from './caller-access.ts'
 import type { OperationContext } from './operation-context.ts'
 
-const LOOK_MS = 5
+const POLL_MS = 5
 /** Longest time that an answer waits for news. */
 const WAIT_MS_MAX = 1000
-/** Answers that wait at this node. */
+/** The most requests that may wait at this node. */
 const WAITING_MAX = 10_000
-/** An answer ends after the record with which it exceeds this. Values are left out where a group of changes is larger. */
+/**
+ * An answer ends after the record with which it exceeds the target. If one record takes it beyond VALUES_BYTES_MAX, the
+ * further values are left out.
+ */
 const ANSWER_BYTES_TARGET = 128 * 1024
 const VALUES_BYTES_MAX = 256 * 1024
-/** Records read before other requests get a turn. */
+/**
+ * The most log records that all watches together read in one polling period, so that other requests are not held up.
+ */
 const RECORDS_MAX = 5000
 
 export interface WatchesPorts {
@@ -43,18 +49,18 @@ export interface WatchesPorts {
   readonly clock: Clock
   readonly scheduler: Scheduler
   /** The replica that the operation names. @throws CacheError when this node does not serve it */
-  led(op: Operation): Replica
+  primaryOf(op: Operation): Replica
 }
 
 /** How far a client knows the log of a partition. */
-interface Known {
+interface Cursor {
   readonly partition: number
   epoch: number
   sequence: number
   record: number
-  /** Whether it differs from what the client knows, and is not in the answer yet. */
+  /** Whether this position has advanced beyond the client's, and is not in the answer yet. */
   isAhead: boolean
-  /** From the end of the log when it is first looked at. */
+  /** Whether the client has no position yet. Its watch then begins at the end of the log. */
   isNew: boolean
 }
 
@@ -63,12 +69,12 @@ export type WatchAccess = Pick<CallerAccess, 'keys' | 'roles'>
 
 interface Request {
   readonly regionId: number
-  /** Undefined: the name is a key. */
+  /** The compiled pattern, or undefined if the name is a single key. */
   readonly pattern: Glob | undefined
   readonly name: Uint8Array
   readonly access: WatchAccess | undefined
-  /** By partition. */
-  readonly places: ReadonlyMap<number, Known>
+  /** The client's log position in each partition. */
+  readonly cursors: ReadonlyMap<number, Cursor>
   readonly answer: Outcome
 }
 
@@ -85,24 +91,24 @@ interface Part {
 export class Watches {
   readonly #ports: WatchesPorts
   readonly #reader: LogReader
-  readonly #looks: SleepingTimer
+  readonly #pollTimer: SleepingTimer
   #waiting: Request[] = []
   readonly #effect = new Effect()
   readonly #record = new ByteWriter(4096)
   readonly #sections = new ByteWriter(4096)
-  #count = 0
+  #sectionCount = 0
   #recordsLeft = 0
   #refilledMs = Number.NEGATIVE_INFINITY
-  /** What the last look saw: the end of the backlog, and who serves which partition. */
+  /** The end of the backlog, and the topology, at the last poll. */
   #seen = 0
   #topology: unknown
   /** Partitions with records that could not be passed on yet. */
-  #open = new Set<number>()
+  #unfinished = new Set<number>()
 
   constructor(ports: WatchesPorts) {
     this.#ports = ports
     this.#reader = new LogReader(ports.replicator.log)
-    this.#looks = onDemand(ports.scheduler, LOOK_MS, () => this.#look())
+    this.#pollTimer = onDemand(ports.scheduler, POLL_MS, () => this.#poll())
   }
 
   /**
@@ -111,7 +117,7 @@ export class Watches {
    */
   watch({ op, body, requestId, sink, canWait, access }: OperationContext): void {
     const { replicator, clock } = this.#ports
-    this.#ports.led(op)
+    this.#ports.primaryOf(op)
     if (this.#waiting.length >= WAITING_MAX) {
       throw new CacheError('OVERLOADED', `${WAITING_MAX} clients watch entries of this node: try again later`)
     }
@@ -124,7 +130,7 @@ export class Watches {
       pattern: op.mode === NameKind.pattern ? new Glob(name) : undefined,
       name,
       access,
-      places: placesOf(op, body),
+      cursors: cursorsOf(op, body),
       answer,
     }
     if (this.#waiting.length === 0) this.#seen = replicator.backlog.end
@@ -135,28 +141,28 @@ export class Watches {
     }
     answer.wait()
     this.#waiting.push(request)
-    this.#looks.wake()
+    this.#pollTimer.wake()
   }
 
-  /** Has the next look answer all who wait. */
+  /** Makes the next poll answer all waiting requests. */
   endWaits(): void {
     for (const { answer } of this.#waiting) answer.deadlineMs = Number.NEGATIVE_INFINITY
   }
 
   close(): void {
-    this.#looks.cancel()
+    this.#pollTimer.cancel()
   }
 
-  /** However many requests arrive, they read so many records in a period. */
+  /** Renews the budget of records once per polling period, however many requests arrive. */
   #refill(): void {
     const nowMs = this.#ports.clock.monotonicMs()
-    if (nowMs - this.#refilledMs < LOOK_MS) return
+    if (nowMs - this.#refilledMs < POLL_MS) return
     this.#refilledMs = nowMs
     this.#recordsLeft = RECORDS_MAX
   }
 
-  /** @returns whether somebody still waits */
-  #look(): boolean {
+  /** Answers the waiting requests that have news or are due. @returns whether any request still waits */
+  #poll(): boolean {
     const nowMs = this.#ports.clock.monotonicMs()
     this.#refill()
     const changed = this.#changed()
@@ -166,21 +172,21 @@ export class Watches {
     for (const request of waiting) {
       const { settled, deadlineMs } = request.answer
       if (settled) continue
-      const hasTurn = this.#recordsLeft > 0
+      const hasBudget = this.#recordsLeft > 0
       if (this.#read(request, changed) || deadlineMs <= nowMs) this.#finish(request)
-      else if (hasTurn) this.#waiting.push(request)
+      else if (hasBudget) this.#waiting.push(request)
       else unread.push(request)
     }
-    // Those that had no turn are the first next time.
+    // Requests for which no budget was left come first in the next poll.
     if (unread.length > 0) this.#waiting = [...unread, ...this.#waiting]
     return this.#waiting.length > 0
   }
 
-  /** Partitions with something new since the last look; undefined: perhaps all. */
+  /** The partitions with new records since the last poll, or undefined if any partition may have changed. */
   #changed(): ReadonlySet<number> | undefined {
     const { backlog, topology } = this.#ports.replicator
-    const changed = this.#open
-    this.#open = new Set()
+    const changed = this.#unfinished
+    this.#unfinished = new Set()
     const isKnown = this.#topology === topology && this.#seen >= backlog.first
     if (isKnown)
       for (let record = this.#seen; record < backlog.end; record++) changed.add(backlog.partition(record))
@@ -189,10 +195,10 @@ export class Watches {
     return isKnown ? changed : undefined
   }
 
-  #finish({ places, answer }: Request): void {
-    for (const place of places.values()) if (place.isAhead) this.#section(place, SectionState.known)
+  #finish({ cursors, answer }: Request): void {
+    for (const cursor of cursors.values()) if (cursor.isAhead) this.#section(cursor, SectionState.known)
     const w = new ByteWriter(this.#sections.length + 8)
-    w.varint(this.#count)
+    w.varint(this.#sectionCount)
     w.raw(this.#sections.bytes, 0, this.#sections.length)
     answer.status = Status.ok
     answer.payload = w.toBytes()
@@ -200,61 +206,61 @@ export class Watches {
   }
 
   /**
-   * Reads on, into `#sections`.
-   * @param changed partitions to look at; undefined: all
-   * @returns whether there is something to tell
+   * Reads the changes after the request's positions into `#sections`.
+   * @param changed the partitions to read, or undefined for all
+   * @returns whether there is something to send
    */
   #read(request: Request, changed: ReadonlySet<number> | undefined): boolean {
-    const { places } = request
+    const { cursors } = request
     this.#sections.clear()
-    this.#count = 0
-    if (changed === undefined || changed.size > places.size) {
-      for (const place of places.values())
-        if (changed?.has(place.partition) !== false) this.#readOn(request, place)
+    this.#sectionCount = 0
+    if (changed === undefined || changed.size > cursors.size) {
+      for (const cursor of cursors.values())
+        if (changed?.has(cursor.partition) !== false) this.#readOn(request, cursor)
     } else {
       for (const partition of changed) {
-        const place = places.get(partition)
-        if (place !== undefined) this.#readOn(request, place)
+        const cursor = cursors.get(partition)
+        if (cursor !== undefined) this.#readOn(request, cursor)
       }
     }
-    return this.#count > 0
+    return this.#sectionCount > 0
   }
 
-  #readOn(request: Request, place: Known): void {
+  #readOn(request: Request, cursor: Cursor): void {
     const { replicator, clock } = this.#ports
-    const replica = replicator.replica(place.partition)
+    const replica = replicator.replica(cursor.partition)
     if (replica?.role !== 'primary') {
-      this.#section(place, SectionState.elsewhere)
+      this.#section(cursor, SectionState.elsewhere)
       return
     }
-    if (place.isNew) {
-      // A watch begins in all partitions at once, however much there is to read.
-      place.isNew = false
+    if (cursor.isNew) {
+      // This comes before the check of the budget, so that a watch begins in all partitions at once.
+      cursor.isNew = false
       replica.watchedMs = clock.monotonicMs()
-      Object.assign(place, this.#reader.end(replica))
-      this.#section(place, SectionState.known)
+      Object.assign(cursor, this.#reader.end(replica))
+      this.#section(cursor, SectionState.known)
       return
     }
     if (this.#sections.length > ANSWER_BYTES_TARGET || this.#recordsLeft <= 0) {
-      this.#open.add(place.partition)
+      this.#unfinished.add(cursor.partition)
       return
     }
     replica.watchedMs = clock.monotonicMs()
-    if (place.sequence === replica.lastSequence && place.epoch === replica.lastEpoch) return
-    // The log that a partition starts over with has no trace of the acknowledged changes that were lost.
-    const recoveredAt = replicator.topology?.partitions[place.partition]?.recoveredAt ?? 0
-    const first = place.epoch < recoveredAt ? undefined : this.#reader.after(replica, place)
+    if (cursor.sequence === replica.lastSequence && cursor.epoch === replica.lastEpoch) return
+    // A partition that started over after a loss has no log of the lost changes, so an older position has a gap.
+    const recoveredAt = replicator.topology?.partitions[cursor.partition]?.recoveredAt ?? 0
+    const first = cursor.epoch < recoveredAt ? undefined : this.#reader.after(replica, cursor)
     if (first === undefined) {
-      Object.assign(place, this.#reader.end(replica))
-      this.#section(place, SectionState.gap)
+      Object.assign(cursor, this.#reader.end(replica))
+      this.#section(cursor, SectionState.gap)
       return
     }
-    this.#follow(request, place, replica, first)
-    if (place.sequence < replica.lastSequence) this.#open.add(place.partition)
+    this.#follow(request, cursor, replica, first)
+    if (cursor.sequence < replica.lastSequence) this.#unfinished.add(cursor.partition)
   }
 
-  /** Passes on the changes from `record` on, as far as they are committed. */
-  #follow(request: Request, place: Known, replica: Replica, first: number): void {
+  /** Passes on the changes from the record `first` on, as far as they are committed. */
+  #follow(request: Request, cursor: Cursor, replica: Replica, first: number): void {
     const { backlog } = this.#ports.replicator
     const w = this.#sections
     let record = first
@@ -262,28 +268,29 @@ export class Watches {
     const open = (): void => {
       if (isOpen) return
       isOpen = true
-      this.#begin(place, SectionState.known)
+      this.#begin(cursor, SectionState.known)
     }
     while (record !== NO_RECORD && backlog.sequence(record) <= replica.commitSequence) {
       if (w.length > ANSWER_BYTES_TARGET || this.#recordsLeft-- <= 0) break
       const parts = this.#partsOf(record, request)
-      if (!this.#areAcknowledged(request, place.partition, parts)) break
-      const before = { epoch: place.epoch, sequence: place.sequence }
-      place.epoch = backlog.epoch(record)
-      place.sequence = backlog.sequence(record)
-      place.record = record
-      place.isAhead = true
-      // Who goes on from a change within a group gets the whole group again.
+      if (!this.#areAcknowledged(request, cursor.partition, parts)) break
+      const before = { epoch: cursor.epoch, sequence: cursor.sequence }
+      cursor.epoch = backlog.epoch(record)
+      cursor.sequence = backlog.sequence(record)
+      cursor.record = record
+      cursor.isAhead = true
+      // Only a record's last change carries the new position, so a client that resumes midway gets the whole record
+      // again.
       for (const [i, part] of parts.entries()) {
         open()
-        this.#change(request, part, i === parts.length - 1 ? place : before)
+        this.#change(request, part, i === parts.length - 1 ? cursor : before)
       }
       record = backlog.next(record)
     }
-    if (isOpen) this.#end(place)
+    if (isOpen) this.#end(cursor)
   }
 
-  /** What some clients may not know yet of a coherent region is shown to nobody. */
+  /** Whether the changes may be shown. In a coherent region, all near caches must have acknowledged them first. */
   #areAcknowledged({ regionId }: Request, partition: number, parts: readonly Part[]): boolean {
     const { replicator } = this.#ports
     if (replicator.region(regionId)?.coherent !== true) return true
@@ -299,7 +306,7 @@ export class Watches {
     const w = this.#sections
     const { bytes } = this.#record
     const isLarge = part.kind === ChangeKind.set && (part.codec < 0 || w.length > VALUES_BYTES_MAX)
-    // A cleared key is a deleted one for who watches only this key.
+    // A client that watches a single key sees a clear as the deletion of that key.
     const isOwnKey = part.kind === ChangeKind.cleared && request.pattern === undefined
     w.uint8(isLarge ? ChangeKind.setLarge : isOwnKey ? ChangeKind.deleted : part.kind)
     w.varint(at.epoch)
@@ -365,20 +372,20 @@ export class Watches {
     return reservedRemovals.tagsOf(backlog.partition(record), backlog.sequence(record), hash)
   }
 
-  #section(place: Known, state: number): void {
-    this.#begin(place, state)
-    this.#end(place)
+  #section(cursor: Cursor, state: number): void {
+    this.#begin(cursor, state)
+    this.#end(cursor)
   }
 
-  #begin(place: Known, state: number): void {
-    this.#count++
-    this.#sections.varint(place.partition)
+  #begin(cursor: Cursor, state: number): void {
+    this.#sectionCount++
+    this.#sections.varint(cursor.partition)
     this.#sections.uint8(state)
   }
 
-  #end(place: Known): void {
-    place.isAhead = false
-    const { epoch, sequence, record } = place
+  #end(cursor: Cursor): void {
+    cursor.isAhead = false
+    const { epoch, sequence, record } = cursor
     const w = this.#sections
     w.uint8(ChangeKind.end)
     w.varint(epoch)
@@ -387,7 +394,7 @@ export class Watches {
   }
 }
 
-/** What a client is told of an effect. A changed expiry is no change of an entry's value. */
+/** The change that a client sees for each kind of effect (logged write). A new expiry alone is not reported. */
 const KINDS: Readonly<Record<number, number | undefined>> = {
   [EffectKind.set]: ChangeKind.set,
   [EffectKind.deleted]: ChangeKind.deleted,
@@ -398,14 +405,14 @@ const KINDS: Readonly<Record<number, number | undefined>> = {
 }
 
 /** @throws CacheError INVALID_ARGUMENT if a partition has two positions */
-function placesOf(op: Operation, body: Uint8Array): Map<number, Known> {
+function cursorsOf(op: Operation, body: Uint8Array): Map<number, Cursor> {
   const r = new ByteReader(body, op.valueStart, op.valueEnd)
-  const places = new Map<number, Known>()
+  const cursors = new Map<number, Cursor>()
   for (let left = op.count; left > 0; left--) {
     const { partition, epoch, next, record } = readPosition(r)
-    if (places.has(partition)) throw invalidArgument(`partition ${partition} has two positions`)
+    if (cursors.has(partition)) throw invalidArgument(`partition ${partition} has two positions`)
     const isNew = next === 0
-    places.set(partition, {
+    cursors.set(partition, {
       partition,
       epoch,
       sequence: next - 1,
@@ -414,7 +421,7 @@ function placesOf(op: Operation, body: Uint8Array): Map<number, Known> {
       isNew,
     })
   }
-  return places
+  return cursors
 }
 
 function concerns(
@@ -425,7 +432,7 @@ function concerns(
   kind: number,
 ): boolean {
   if (kind === ChangeKind.cleared) {
-    // The prefix of a pattern is not compared: too many changes are better than too few.
+    // A cleared prefix is not compared with the pattern, because a needless report is better than a missed change.
     if (pattern !== undefined) return true
     return end - start <= name.length && isSame(name, bytes, start, end)
   }

@@ -1,8 +1,9 @@
 /**
  * Finds the biggest values of which this node is primary, by a walk over its entries when somebody asks.
  *
- * The walk visits about ENTRIES_PER_TURN entries in each turn of the event loop. All who ask share it, and its result serves
- * until the node has rested REST_FACTOR times as long as the walk worked. So polling takes 1 % of the node's time at most.
+ * The walk visits about ENTRIES_PER_TURN entries in each turn of the event loop. Concurrent callers share one walk, and
+ * its result is reused until the node has rested REST_FACTOR times as long as the walk worked. So polling takes 1 % of
+ * the node's time at most.
  */
 
 import { type Engine, type EntryIndex, HASH_END } from '../../engine/engine.ts'
@@ -25,14 +26,14 @@ export interface BigKeysFound {
 
 interface Search {
   readonly begunMs: number
-  /** By region, the biggest first. */
+  /** The biggest keys of each region id, in descending order of size. */
   readonly found: Map<number, BigKey[]>
 }
 
 const PER_REGION = 100
 const ENTRIES_PER_TURN = 2048
 const REST_FACTOR = 100
-/** An answer waits so long for the walk. */
+/** The longest time that `find` waits for the walk. It then returns the previous result, or a partial one. */
 const WAIT_MS = 1000
 
 export class BigKeys {
@@ -48,7 +49,7 @@ export class BigKeys {
     this.#scheduler = scheduler
   }
 
-  /** The entries may have changed since they were found. */
+  /** Returns the biggest keys, and starts a walk if one is due. The entries may have changed since they were found. */
   async find(engine: Engine): Promise<BigKeysFound> {
     const begunMs = this.#clock.monotonicMs()
     if (this.#running === undefined && begunMs >= this.#restUntilMs) {
@@ -92,7 +93,7 @@ export class BigKeys {
   }
 }
 
-/** Yields between pages of the index. Its place is a hash, which stays valid whatever changes meanwhile. */
+/** Yields between pages of the index. The cursor is a hash, which stays valid whatever changes meanwhile. */
 function* walk(engine: Engine, found: Map<number, BigKey[]>): Generator<void> {
   const page: EntryIndex[] = []
   let visited = 0

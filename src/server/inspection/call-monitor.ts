@@ -13,26 +13,26 @@ import { HotKeys, type RequestKind } from './hot-keys.ts'
 import { SlowLog } from './slow-log.ts'
 import { Stalls } from './stalls.ts'
 
-/** `other`: scans, searches, locks, messages and the like. */
+/** The kind `other` covers scans, searches, locks, messages and the like. */
 export type CallKind = 'read' | 'write' | 'other'
 
 /** A sampled call that was answered. Calls that wait on purpose, for a lock, a change or another client's load, are left out. */
 export interface TimedCall {
-  /** As the client gave it: the region may not exist. Meaningless for some calls of the kind `other`. */
+  /** The region that the client named, which may not exist. It is meaningless for some calls of the kind `other`. */
   readonly regionId: number
   readonly opcode: number
   readonly kind: CallKind
-  /** From its arrival to its answer. */
+  /** The time from the call's arrival to its answer. */
   readonly durationMs: number
-  /** How many calls it stands for: 1 under light load. */
+  /** How many calls this sample stands for. Under light load that is 1. */
   readonly weight: number
   readonly error: ErrorCode | undefined
 }
 
 export class CallMonitor {
-  /** Operations that were answered with an error. All are counted. */
+  /** The number of operations that were answered with each error. These counts are exact, not sampled. */
   readonly refusals: Map<ErrorCode, number> = new Map()
-  /** By the ids of regions: reads and writes that failed here. Attempts that the client repeats do not count. */
+  /** The number of failed reads and writes of each region id. Attempts that the client repeats do not count. */
   readonly errors: Map<number, number> = new Map()
   readonly clock: Clock
   readonly sampler: Sampler

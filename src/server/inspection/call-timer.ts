@@ -1,10 +1,9 @@
 /**
  * Times the operations of one stream from their arrival to their answer. This is the only place that samples them.
  *
- * No slow call is missed, though few read the clock: a plain read takes microseconds, so it is slow only if the last operation
- * of its frame is, which stands for it. Operations whose time depends on what is stored are timed one by one, and so are those
- * that wait for their answer. These refer to their key from a slot that is used again, so nothing is allocated or copied for a
- * call that is neither sampled nor slow.
+ * Few operations read the clock, yet no slow call is missed. A plain read takes microseconds, so it is slow only if its
+ * whole frame is, and timing the frame's last operation is enough. Operations that wait, or whose time depends on the
+ * stored data, are timed individually. A waiting call occupies a reusable slot, so it normally allocates nothing.
  */
 
 import { NO_ENTRY } from '../../engine/engine.ts'
@@ -28,16 +27,16 @@ export interface CallTimerPorts {
   dataPlane(): DataPlane | undefined
 }
 
-/** V8 keeps an array of this size inside its heap. */
+/** The initial size of a key buffer. V8 allocates typed arrays up to this size inside its heap, which is cheap. */
 const KEY_BYTES_USUAL = 64
 const SLOTS_MIN = 8
 const SLOTS_MAX = 4096
-/** The rate covers one to two of these. */
+/** `perSecond` averages over one to two periods of this length. */
 const RATE_MS = 5000
-/** Moving a large value stalls the node, but not for so long. */
+/** Transferring a large value stalls the node briefly. A stall of this length is not blamed on the value's size. */
 const LONG_STALL_MS = 250
 
-/** After these a client turns to another node, as in each failover and rebalance. Its call has not failed. */
+/** Errors that send a client to another node, as in each failover and rebalance. They are not failed calls. */
 const REDIRECTS: ReadonlySet<ErrorCode> = new Set([
   'NOT_PRIMARY',
   'NO_ROLE',
@@ -46,7 +45,7 @@ const REDIRECTS: ReadonlySet<ErrorCode> = new Set([
   'UNAVAILABLE',
   'CLOSED',
 ])
-/** After these a client tries again, as long as its call has time. */
+/** Errors that a client retries until its call times out. */
 const RETRIED: ReadonlySet<ErrorCode> = new Set(['OVERLOADED', 'NOT_ENOUGH_REPLICAS', 'OUTCOME_UNKNOWN'])
 
 const NAMES = new Map<number, string>(
@@ -59,15 +58,15 @@ const KINDS: readonly CallKind[] = Array.from({ length: 256 }, (_, opcode) => {
 })
 
 class Call {
-  /** −1: the slot is free. */
+  /** The request id is −1 while the slot is free. */
   requestId = -1
   opcode = 0
   regionId = 0
-  /** Of the id of a write, which its retries keep. 0: none. */
+  /** The counter in a write's operation id, which is the same in its retries. It is 0 for other calls. */
   counter = 0
-  /** A copy, because the frame may be gone when the call is finished. */
+  /** A copy of the key, because the frame may be gone when the call is finished. */
   key: Uint8Array = new Uint8Array(KEY_BYTES_USUAL)
-  /** 0: it has no valid key. */
+  /** The length of the key, or 0 if the call has no valid key. */
   keyBytes = 0
   bytes = 0
   weight = 0
@@ -76,7 +75,7 @@ class Call {
 }
 
 export class CallTimer {
-  /** When the frame arrived whose operations run. */
+  /** The arrival time of the frame whose operations are running. */
   arrivedMs = 0
   readonly #ports: CallTimerPorts
   readonly #monitor: CallMonitor
@@ -92,23 +91,26 @@ export class CallTimer {
   readonly #lastSlow: Partial<Record<SlowCause, SlowEntry>> = {}
   readonly #refused = new RefusedWrites()
   #operations = 0
-  #older: { readonly operations: number; readonly atMs: number }
-  #newer: { readonly operations: number; readonly atMs: number }
+  #olderCount: { readonly operations: number; readonly atMs: number }
+  #newerCount: { readonly operations: number; readonly atMs: number }
 
   constructor(ports: CallTimerPorts) {
     this.#ports = ports
     this.#monitor = ports.monitor
-    this.#older = { operations: 0, atMs: ports.monitor.clock.monotonicMs() }
-    this.#newer = this.#older
+    this.#olderCount = { operations: 0, atMs: ports.monitor.clock.monotonicMs() }
+    this.#newerCount = this.#olderCount
   }
 
-  /** Operations begin to run. */
+  /** Called before a slice of operations runs. */
   begin(nowMs: number): void {
     this.#readMs = nowMs
   }
 
-  /** The present operation moves a large value, or one that waits does. @param sinceMs when its upload began */
-  moves(requestId: number, bytes: number, sinceMs: number = this.arrivedMs): void {
+  /**
+   * Notes that the present operation, or a waiting one, transfers a large value.
+   * @param sinceMs when the upload of the value began
+   */
+  transfers(requestId: number, bytes: number, sinceMs: number = this.arrivedMs): void {
     const call = this.#waiting(requestId)
     if (call !== undefined) {
       call.bytes = bytes
@@ -120,8 +122,8 @@ export class CallTimer {
   }
 
   /**
-   * An operation was carried out, or refused.
-   * @param waits whether `answered` follows
+   * Called after an operation was carried out or refused.
+   * @param waits whether the result comes later, with a call of `answered`
    * @param isLast whether it ends its frame
    */
   ran(
@@ -147,13 +149,13 @@ export class CallTimer {
     if (this.#largeRequestId !== requestId) this.#largeBytes = 0
     if (error !== undefined) this.#monitor.refused(error)
     else if (weight > 0) this.#countKey(op, body, weight)
-    const isPatient =
+    const waitsOnPurpose =
       waits &&
       (op.opcode === Opcode.lock ||
         op.opcode === Opcode.watch ||
         op.opcode === Opcode.feed ||
         op.opcode === Opcode.copy)
-    const call = (waits && !isPatient ? this.#slot(requestId) : undefined) ?? this.#present
+    const call = (waits && !waitsOnPurpose ? this.#slot(requestId) : undefined) ?? this.#present
     this.#fill(call, op, body)
     if (call !== this.#present) {
       call.requestId = requestId
@@ -166,39 +168,42 @@ export class CallTimer {
     this.#finish(call, this.#readMs, error)
   }
 
-  /** An operation that waited has its answer, or the last chunk of its value was sent. */
+  /** Called when an operation that waited has its answer, or the last chunk of its value was sent. */
   answered(requestId: number, error?: ErrorCode): void {
     if (error !== undefined) this.#monitor.refused(error)
     const call = this.#take(requestId)
     if (call !== undefined) this.#finish(call, this.#monitor.clock.monotonicMs(), error)
   }
 
-  /** The operation was cancelled, or has waited on purpose. */
+  /** Stops timing an operation that was cancelled, or that waited on purpose. */
   forget(requestId: number): void {
     this.#take(requestId)
   }
 
   perSecond(nowMs: number): number {
-    return ((this.#operations - this.#older.operations) * 1000) / Math.max(1000, nowMs - this.#older.atMs)
+    return (
+      ((this.#operations - this.#olderCount.operations) * 1000) /
+      Math.max(1000, nowMs - this.#olderCount.atMs)
+    )
   }
 
-  /** The stream has ended, so no further attempts arrive. */
+  /** Counts the refused writes as failed, because no retry can arrive after the stream has ended. */
   close(): void {
     this.#countAbandoned(Number.POSITIVE_INFINITY)
   }
 
   sweep(nowMs: number): void {
     this.#countAbandoned(nowMs)
-    if (nowMs - this.#newer.atMs < RATE_MS) return
-    this.#older = this.#newer
-    this.#newer = { operations: this.#operations, atMs: nowMs }
+    if (nowMs - this.#newerCount.atMs < RATE_MS) return
+    this.#olderCount = this.#newerCount
+    this.#newerCount = { operations: this.#operations, atMs: nowMs }
     if (this.#slots.every((call) => call === undefined || call.requestId < 0)) this.#slots = []
   }
 
   #countKey(op: Operation, body: Uint8Array, weight: number): void {
     const kind = KINDS[op.opcode]
     const plane = this.#ports.dataPlane()
-    // A large value is asked for twice.
+    // A client asks for a large value a second time on its bulk stream, and only the first request counts.
     const isRepeated = kind === 'read' && this.#largeBytes > 0
     if (kind === 'other' || !hasKey(op.opcode) || isRepeated || plane === undefined) return
     const requests = kind === 'read' ? 'reads' : 'writes'
@@ -222,7 +227,10 @@ export class CallTimer {
     this.#largeBytes = 0
   }
 
-  /** A free slot. Undefined if too many calls wait: the one that has the slot is older, and so slower. */
+  /**
+   * Returns a free slot, or undefined if too many calls wait. The call that occupies the slot keeps it, because it is
+   * older and therefore slower.
+   */
   #slot(requestId: number): Call | undefined {
     for (;;) {
       const slots = this.#slots
@@ -268,7 +276,7 @@ export class CallTimer {
     const { opcode, regionId, counter, key, keyBytes } = call
     const plane = this.#ports.dataPlane()
     if (KINDS[opcode] === 'other' || plane?.replicator.region(regionId) === undefined) return
-    // Reads have no id, so their retries cannot be followed.
+    // Reads have no operation id by which to recognise a retry, so assume that the client retries them.
     if (RETRIED.has(error) && KINDS[opcode] === 'read') return
     if (RETRIED.has(error) && counter > 0) {
       const partition = keyBytes > 0 ? plane.replicator.locate(regionId, key, 0, keyBytes) : -1
@@ -279,7 +287,7 @@ export class CallTimer {
   #countAbandoned(nowMs: number): void {
     if (this.#refused.isEmpty) return
     const engine = this.#ports.dataPlane()?.engine
-    // If the partition has another primary now, the client has turned to that one.
+    // If the partition has another primary now, the client has retried there, so the write does not count as failed.
     for (const { regionId, partition } of this.#refused.takeAbandoned(nowMs))
       if (partition < 0 || (engine?.hasPartition(partition) && engine.isPrimary(partition)))
         this.#monitor.failed(regionId)
@@ -307,13 +315,13 @@ export class CallTimer {
   #causeOf(call: Call, nowMs: number): SlowCause {
     const halfMs = (nowMs - call.arrivedMs) / 2
     const hasWaited = call !== this.#present
-    const isOwn = nowMs - call.begunMs >= halfMs
-    if (isOwn && !hasWaited && specOf(call.opcode).isSlow) return 'work'
+    const isMostlyAfterStart = nowMs - call.begunMs >= halfMs
+    if (isMostlyAfterStart && !hasWaited && specOf(call.opcode).isSlow) return 'work'
     const stalledMs = this.#monitor.stalls.stalledMs(call.arrivedMs, nowMs)
     const isLarge = call.bytes > INLINE_VALUE_BYTES_MAX
     if (stalledMs >= halfMs && (!isLarge || stalledMs >= LONG_STALL_MS)) return 'stall'
     if (isLarge) return 'size'
-    return isOwn && hasWaited ? 'replicas' : 'queue'
+    return isMostlyAfterStart && hasWaited ? 'replicas' : 'queue'
   }
 
   #bytesRead(call: Call): number {
@@ -324,12 +332,12 @@ export class CallTimer {
   }
 }
 
-/** A copy. */
+/** Returns a copy of the call's key. */
 function keyOf({ key, keyBytes }: Call): Uint8Array | undefined {
   return keyBytes > 0 ? key.slice(0, keyBytes) : undefined
 }
 
-/** An atomic group names its first key. */
+/** Whether the operation names a key. For an atomic group, that is the key of its first member. */
 function hasKey(opcode: number): boolean {
   const { subject } = specOf(opcode)
   return subject === 'key' || subject === 'members'

@@ -9,7 +9,7 @@
  * whose count chance could explain.
  *
  * Keys are told apart by their keyed 32-bit hash. Bounds: COUNTERS_MAX counters for the present, and about 90 periods of
- * KEPT_MAX.
+ * TOP_KEYS_MAX.
  */
 
 import { HOT_WINDOW_MS_MAX } from '../../wire/admin-inspection.ts'
@@ -19,7 +19,7 @@ export type RequestKind = 'reads' | 'writes' | 'nearHits'
 export interface KeyCount extends Record<RequestKind, number> {
   readonly hash: number
   readonly regionId: number
-  /** One character for each byte, which takes less memory than an array. */
+  /** The key with one character for each byte, which takes less memory than an array. */
   readonly key: string
   /** The client with most requests, if it has a majority (Boyer and Moore's vote), and its lead. */
   client: string
@@ -27,7 +27,7 @@ export interface KeyCount extends Record<RequestKind, number> {
   /** How many requests the key may have had before it entered the summary. */
   readonly missed: number
   samples: number
-  /** Of the sum of the requests as an estimate. 0: each request was counted. */
+  /** The variance of the estimated number of requests. It is 0 if each request was counted. */
   variance: number
 }
 
@@ -40,12 +40,12 @@ interface Period {
 const PERIOD_MS = 5000
 const MINUTE_MS = 60_000
 const COUNTERS_MAX = 2048
-const KEPT_MAX = 128
-/** Clients with `nearCache: 'hot'` keep a key from 1,000 reads per minute on, if enough samples say so. */
+const TOP_KEYS_MAX = 128
+/** A key is hot from 1,000 reads per minute on, given HOT_SAMPLES samples. `nearCache: 'hot'` caches these keys. */
 const HOT_READS = (1000 * PERIOD_MS) / MINUTE_MS
 const HOT_SAMPLES = 4
 const HOT_MAX = 1024
-/** A listed count is at least so many times its standard error, which takes up to ten samples. */
+/** A key is listed only if its count is at least this multiple of its standard error. That takes up to ten samples. */
 const STANDARD_ERRORS_MIN = 3
 
 export class HotKeys {
@@ -71,7 +71,7 @@ export class HotKeys {
     return this.#hot.has(hash | 0) || this.#wereHot.has(hash | 0)
   }
 
-  /** Call `advance` first. */
+  /** Adds a sample that stands for `weight` requests. Call `advance` first, so that it goes to the right period. */
   count(
     hash: number,
     regionId: number,
@@ -84,7 +84,7 @@ export class HotKeys {
     count[kind] += weight
     vote(count, client, weight)
     if (kind !== 'nearHits') count.variance += weight * (weight - 1)
-    // A report of near hits is made of many samples.
+    // A report of near cache hits sums up many reads, so it counts as enough samples by itself.
     count.samples += kind === 'nearHits' ? HOT_SAMPLES : 1
     const isHot = count.reads + count.nearHits >= HOT_READS && count.samples >= HOT_SAMPLES
     if (isHot && this.#hot.size < HOT_MAX) this.#hot.add(count.hash)
@@ -106,8 +106,8 @@ export class HotKeys {
   }
 
   /**
-   * Requests per minute over the window, the hottest key first. A window of more than a minute ends at the start of the
-   * node, but keeps a minute: the first seconds say nothing about a rate.
+   * Requests per minute over the window, the hottest key first. A window that reaches back before the node's start is
+   * shortened, but not below a minute, because the first seconds say little about a rate.
    */
   rates(windowMs: number, nowMs: number): KeyCount[] {
     this.advance(nowMs)
@@ -182,7 +182,7 @@ function hottestFirst(counts: Map<number, KeyCount>): KeyCount[] {
 }
 
 function topOf(counts: Map<number, KeyCount>): Map<number, KeyCount> {
-  const top = hottestFirst(counts).slice(0, KEPT_MAX)
+  const top = hottestFirst(counts).slice(0, TOP_KEYS_MAX)
   return new Map(top.map((count) => [count.hash, count]))
 }
 

@@ -13,7 +13,10 @@ export function entryOf({ engine, replicator }: DataPlane, regionId: number, key
   return engine.find(partition, regionId, engine.hashKey(regionId, key, 0, key.length), key, 0, key.length)
 }
 
-/** Whether the caller may read the key. Where entries are reserved for roles, one that is gone may have been reserved. */
+/**
+ * Whether the caller may read the key. If any entries are reserved for roles, a key without an entry is hidden too,
+ * because its entry may have been reserved.
+ */
 export function maySee(plane: DataPlane, identity: Identity, regionId: number, key: Uint8Array): boolean {
   if (identity.roles.includes(ADMIN_ROLE)) return true
   if (plane.access.of(identity)?.keys(regionId).allow(May.read, key, 0, key.length) === false) return false

@@ -5,18 +5,21 @@
 
 export interface RefusedWrite {
   readonly regionId: number
-  /** −1 for a write without a key. */
+  /** The partition of the key, or −1 for a write without a key. */
   readonly partition: number
   readonly refusedMs: number
 }
 
-/** Four times the longest pause between the attempts of a client with the default policy. */
+/**
+ * A write without a retry for this long is abandoned. It is four times the longest pause between the attempts of a
+ * client with the default policy.
+ */
 const RETRY_MS_MAX = 2000
-/** Further writes count only as refusals. */
+/** Writes beyond this limit are not remembered, so they count as refusals but never as failures. */
 const WRITES_MAX = 4096
 
 export class RefusedWrites {
-  /** By the counter in the id of the write, which its retries keep. The oldest first. */
+  /** The writes, oldest first, by the counter of their operation id, which is the same in each retry. */
   readonly #writes = new Map<number, RefusedWrite>()
 
   get isEmpty(): boolean {

@@ -1,6 +1,7 @@
 /**
- * The latest slow calls of a node. Calls of one client that are slow for the same reason within a second share an entry, and
- * the least slow of the older entries goes first. So a flood of slightly slow calls does not push out the very slow ones.
+ * The latest slow calls of a node. Calls of one client that are slow for the same reason within a second share an
+ * entry, and the least slow of the older entries is dropped first. So a flood of slightly slow calls does not push out
+ * the very slow ones.
  */
 
 import type { SlowCallMessage } from '../../wire/admin.ts'
@@ -24,7 +25,7 @@ export interface SlowEntry {
 export class SlowLog {
   readonly #entries: SlowEntry[] = []
 
-  /** The newest first. */
+  /** Returns the entries, the newest first. */
   list(): SlowEntry[] {
     return this.#entries.toSorted((a, b) => b.call.timeMs - a.call.timeMs)
   }

@@ -9,9 +9,9 @@ import type { Clock } from '../../kernel/clock.ts'
 import { onDemand, type Scheduler, type SleepingTimer } from '../../kernel/scheduler.ts'
 
 const TICK_MS = 50
-/** A timer that is so late shows a stall. */
+/** A timer that fires at least this late indicates a stall. */
 const LATE_MS = 25
-/** The timer stops after so long without a request. */
+/** The timer stops after this time without a request. */
 const QUIET_MS = 2000
 
 export class Stalls {
@@ -19,37 +19,37 @@ export class Stalls {
   readonly #timer: SleepingTimer
   #dueMs = Number.POSITIVE_INFINITY
   #requestMs = 0
-  /** The last stall. */
+  /** The start and the end of the last stall. */
   #fromMs = 0
   #untilMs = 0
-  /** Whether the sockets may still hold what arrived during it. */
+  /** Whether the sockets may still hold requests that arrived during the last stall. */
   #isBehind = false
 
   constructor(clock: Clock, scheduler: Scheduler) {
     this.#scheduler = scheduler
     this.#timer = onDemand(scheduler, TICK_MS, () => {
       const nowMs = clock.monotonicMs()
-      this.#look(nowMs)
+      this.#detect(nowMs)
       const goesOn = this.#isBehind || nowMs - this.#requestMs < QUIET_MS
       this.#dueMs = goesOn ? nowMs + TICK_MS : Number.POSITIVE_INFINITY
       return goesOn
     })
   }
 
-  /** A request is read now. @returns since when it may have waited */
+  /** Called when a request is read. @returns the earliest time at which the request may have arrived */
   arrival(nowMs: number): number {
     this.#requestMs = nowMs
     if (this.#dueMs === Number.POSITIVE_INFINITY) {
       this.#dueMs = nowMs + TICK_MS
       this.#timer.wake()
     }
-    this.#look(nowMs)
+    this.#detect(nowMs)
     return this.#isBehind ? this.#fromMs : nowMs
   }
 
   /** How much of the time since `sinceMs` the last stall took. */
   stalledMs(sinceMs: number, nowMs: number): number {
-    this.#look(nowMs)
+    this.#detect(nowMs)
     return Math.max(0, this.#untilMs - Math.max(sinceMs, this.#fromMs))
   }
 
@@ -57,12 +57,12 @@ export class Stalls {
     this.#timer.cancel()
   }
 
-  #look(nowMs: number): void {
+  #detect(nowMs: number): void {
     if (nowMs - this.#dueMs < LATE_MS) return
     if (!this.#isBehind) {
       this.#fromMs = this.#dueMs
       this.#isBehind = true
-      // The present turn may have polled the sockets before the stall.
+      // Wait two event-loop turns, because the present one may have polled the sockets before the stall.
       this.#scheduler.nextTurn(() => this.#scheduler.nextTurn(this.#caughtUp))
     }
     this.#untilMs = nowMs

@@ -1,16 +1,16 @@
-/** Follows the result of an operation that asks for it with its times, of which the client makes a span. */
+/** Appends the queueing and running times to the result of a traced operation. The client makes a span of them. */
 
 import type { ByteWriter } from '../../kernel/bytes.ts'
 import type { Clock } from '../../kernel/clock.ts'
 import { writeTimes } from '../../wire/results.ts'
 
-/** Further operations get no times. */
+/** The most operations that are traced at once. Further operations are answered without times. */
 const OPEN_MAX = 4096
 
 export class TracedCalls {
   readonly #clock: Clock
   readonly #results: ByteWriter
-  /** Those without a result yet, by request id. */
+  /** The traced operations without a result yet, by request id. */
   readonly #open = new Map<number, { readonly arrivedMs: number; readonly begunMs: number }>()
 
   constructor(clock: Clock, results: ByteWriter) {
@@ -23,7 +23,7 @@ export class TracedCalls {
       this.#open.set(requestId, { arrivedMs, begunMs: this.#clock.monotonicMs() })
   }
 
-  /** The result of an operation was just written. */
+  /** Writes the times of an operation. Call it directly after writing the operation's result. */
   answered(requestId: number): void {
     const call = this.#open.size === 0 ? undefined : this.#open.get(requestId)
     if (call === undefined) return

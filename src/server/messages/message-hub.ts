@@ -24,10 +24,12 @@ import { Status, writeResult } from '../../wire/results.ts'
 import type { OperationContext } from '../operation-context.ts'
 import type { MessageOutbox, MessageRoom, StreamSubscription } from './message-outbox.ts'
 
-/** Subscriptions of one stream, and how many of them may be patterns. */
+/** The most subscriptions of one stream, and how many of them may be patterns. */
 export const STREAM_SUBSCRIPTIONS_MAX: number = 10_000
 export const STREAM_PATTERNS_MAX: number = 100
-/** The same for a node. Each message is compared with each pattern of its region. */
+/**
+ * The limits for the whole node. Patterns are few, because each message is compared with all patterns of its region.
+ */
 const NODE_SUBSCRIPTIONS_MAX = 100_000
 const NODE_PATTERNS_MAX = 1000
 /** Room for messages that wait: a share of the memory limit, but at least this many bytes. */
@@ -39,7 +41,7 @@ export interface MessageHubPorts {
   readonly clock: Clock
   readonly memoryLimitBytes: number
   /** The replica of the operation's channel or partition. @throws CacheError when this node does not serve it */
-  led(op: Operation, body: Uint8Array): Replica
+  primaryOf(op: Operation, body: Uint8Array): Replica
   readonly brokenRules?: BrokenRules | undefined
 }
 
@@ -51,11 +53,11 @@ export interface ChannelAccess {
 interface Subscription extends StreamSubscription {
   readonly access: ChannelAccess | undefined
   readonly regionId: number
-  /** Each byte as one character. */
+  /** The channel or pattern, with one character for each byte. */
   readonly name: string
-  /** Undefined: the name is a channel. */
+  /** The compiled pattern, or undefined if the name is a channel. */
   readonly pattern: Glob | undefined
-  /** The number of subscribers that it stands for. With 0, it gets no messages. */
+  /** How many subscribers in the client share this subscription. With 0, it gets no messages. */
   weight: number
 }
 
@@ -80,16 +82,17 @@ export class MessageHub {
   readonly #ports: MessageHubPorts
   readonly #room: MessageRoom
   readonly #writer = new ByteWriter(1024)
-  /** By region and channel. */
+  /** The subscriptions to channels, by `channelKey`. */
   readonly #channels = new Map<string, Set<Subscription>>()
-  /** By region. */
+  /** The subscriptions to patterns, by region id. */
   readonly #patterns = new Map<string, Set<Subscription>>()
-  /** By stream and number. */
+  /** The subscriptions of each stream, by their id. */
   readonly #streams = new Map<MessageOutbox, Map<number, Subscription>>()
-  /** What waits for the confirmation that this node is still primary, in order. */
+  /** The publications that wait for the confirmation that this node is still primary, in order. */
   readonly #delayed = new Map<Replica, Delayed[]>()
+  /** This is false only in tests that break the rule. */
   readonly #needsLease: boolean
-  /** Of all streams, by address. */
+  /** Counts the subscriptions of each client host, so that one host cannot use up the node's limit. */
   readonly #subscriptions = new Shares(NODE_SUBSCRIPTIONS_MAX)
   readonly #patternShares = new Shares(NODE_PATTERNS_MAX)
 
@@ -99,17 +102,17 @@ export class MessageHub {
     this.#needsLease = keeps(ports.brokenRules, 'message-under-lease')
   }
 
-  /** Subscriptions of all streams. */
+  /** The number of subscriptions of all streams. */
   get subscriptions(): number {
     return this.#subscriptions.used
   }
 
   /**
-   * PUBLISH: passes the messages on, and answers to how many subscribers.
+   * PUBLISH: passes the messages on, and answers with the number of subscribers.
    * @throws CacheError when nothing was passed on
    */
   publish({ op, body, requestId, results: w, sink, timeoutMs }: OperationContext): void {
-    const replica = this.#ports.led(op, body)
+    const replica = this.#ports.primaryOf(op, body)
     checkMessages(op, body)
     const publication: Publication = {
       replica,
@@ -121,15 +124,15 @@ export class MessageHub {
       count: op.count,
       reachesPatterns: (op.flags & Flag.withoutPatterns) === 0,
     }
-    if (!this.#delayed.has(replica) && this.#mayPassOn(replica)) {
-      const receivers = this.#passOn(publication)
+    if (!this.#delayed.has(replica) && this.#mayDeliver(replica)) {
+      const receivers = this.#deliver(publication)
       writeResult(w, requestId, Status.ok)
       w.varint(receivers)
       return
     }
     const deadlineMs = this.#ports.clock.monotonicMs() + timeoutMs
     const answer = new Outcome(sink, requestId, op.opcode, deadlineMs)
-    // It keeps its own part of the frame only, and that counts towards the credit of the stream.
+    // A waiting publication copies only its own part of the frame. Those bytes count towards the stream's flow control.
     const own = body.slice(op.keyStart, op.valueEnd)
     const at = {
       channelStart: 0,
@@ -137,22 +140,22 @@ export class MessageHub {
       valueStart: op.valueStart - op.keyStart,
     }
     answer.wait(own.length)
-    this.#passOnLater({ ...publication, ...at, body: own }, answer)
+    this.#deliverLater({ ...publication, ...at, body: own }, answer)
   }
 
   /**
    * SUBSCRIBE: from now on the client gets what is published here. Answers with the partitions that the name may belong
-   * to and that this node serves, each with its term: a client that knows all terms knows whether it may have missed
-   * messages.
+   * to and that this node serves, each with its term (the epoch since which this node is its primary). A client that
+   * knows all terms knows whether it may have missed messages.
    */
   subscribe({ op, body, requestId, results: w, outbox, access }: OperationContext): void {
-    const replica = this.#ports.led(op, body)
+    const replica = this.#ports.primaryOf(op, body)
     const isPattern = op.mode === NameKind.pattern
     if (!isPattern && op.mode !== NameKind.channel)
       throw invalidArgument(`a subscription is to a channel (0) or a pattern (1), not ${op.mode}`)
     if (this.#ports.replicator.region(op.regionId) === undefined)
       throw new CacheError('UNKNOWN_REGION', `there is no region ${op.regionId}`)
-    // A copy, which does not keep the frame in memory.
+    // The name is copied, so that the subscription does not keep the frame in memory.
     const name = new Uint8Array(body.subarray(op.keyStart, op.keyEnd))
     this.#register(op, name, isPattern, outbox, access)
     const served = isPattern ? this.#served(op.regionId) : [replica]
@@ -170,7 +173,7 @@ export class MessageHub {
     writeResult(w, requestId, subscription === undefined ? Status.absent : Status.ok)
   }
 
-  /** The stream has ended. */
+  /** Removes the subscriptions of a stream that has ended. */
   gone(outbox: MessageOutbox): void {
     for (const subscription of [...(this.#streams.get(outbox)?.values() ?? [])]) this.#remove(subscription)
   }
@@ -196,7 +199,7 @@ export class MessageHub {
     }
     if (former !== undefined) {
       former.weight = op.weight
-      // A repeated request: what the subscription has lost is still to be told.
+      // A repeated request keeps the existing subscription, whose lost messages still have to be reported.
       const [there, here] = [this.#placeOf(former), this.#placeOf(subscription)]
       if (former.name === subscription.name && there[0] === here[0] && there[1] === here[1]) return
       this.#remove(former)
@@ -238,7 +241,7 @@ export class MessageHub {
     if (others?.size === 0) map.delete(key)
   }
 
-  /** The map that finds it when something is published, and its key there. */
+  /** The map in which a publication looks for this subscription, and the subscription's key in that map. */
   #placeOf({ regionId, name, pattern }: Subscription): [Map<string, Set<Subscription>>, string] {
     return pattern === undefined
       ? [this.#channels, channelKey(regionId, name)]
@@ -258,8 +261,11 @@ export class MessageHub {
     )
   }
 
-  /** Another node may already serve those who have subscribed, unless this one has its lease (R80). */
-  #mayPassOn(replica: Replica): boolean {
+  /**
+   * Messages are delivered only under the primary's lease. Without it, the subscribers may have moved to another node
+   * (R80).
+   */
+  #mayDeliver(replica: Replica): boolean {
     return !this.#needsLease || this.#ports.replicator.reads.hasLease(replica)
   }
 
@@ -267,7 +273,7 @@ export class MessageHub {
    * Passes the messages on once a quorum has confirmed that this node is still primary. Later ones of the partition wait
    * behind them, so that the order is kept.
    */
-  #passOnLater(publication: Publication, answer: Outcome): void {
+  #deliverLater(publication: Publication, answer: Outcome): void {
     const { replica } = publication
     const queue = this.#delayed.get(replica)
     if (queue !== undefined) {
@@ -278,7 +284,7 @@ export class MessageHub {
     this.#confirm(replica, answer)
   }
 
-  /** @param oldest the answer that waits longest */
+  /** Asks a quorum to confirm this primary. @param oldest the longest-waiting answer, whose deadline applies */
   #confirm(replica: Replica, oldest: Outcome): void {
     const sink: OutcomeSink = {
       waits: () => {},
@@ -292,30 +298,33 @@ export class MessageHub {
 
   #confirmed(replica: Replica): void {
     const queue = this.#delayed.get(replica) ?? []
-    // The answer of the quorum renews the lease, unless it was long under way.
-    if (!this.#mayPassOn(replica)) {
+    // The quorum's answer renews the lease. If it was so slow that the lease has run out again, ask once more.
+    if (!this.#mayDeliver(replica)) {
       const [first] = queue
       if (first !== undefined) this.#confirm(replica, first.answer)
       return
     }
     this.#delayed.delete(replica)
-    for (const { publication, answer } of queue) answer.number = this.#passOn(publication)
-    // Last, because an answer may start the next request of its client.
+    for (const { publication, answer } of queue) answer.number = this.#deliver(publication)
+    // The answers come last, because an answer may start the next request of its client.
     for (const { answer } of queue) answer.complete()
   }
 
-  /** Another node is primary, or nobody confirmed in time. Messages with more time go on waiting. */
+  /**
+   * Fails the waiting publications because another node is primary, or no quorum confirmed in time. After a timeout,
+   * publications with a later deadline go on waiting.
+   */
   #refused(replica: Replica, error: CacheError): void {
     const queue = this.#delayed.get(replica) ?? []
     this.#delayed.delete(replica)
     const nowMs = this.#ports.clock.monotonicMs()
     const waitsOn = ({ deadlineMs }: Outcome): boolean => error.code === 'TIMEOUT' && deadlineMs > nowMs
-    for (const { publication, answer } of queue) if (waitsOn(answer)) this.#passOnLater(publication, answer)
+    for (const { publication, answer } of queue) if (waitsOn(answer)) this.#deliverLater(publication, answer)
     for (const { answer } of queue) if (!waitsOn(answer)) answer.fail(error)
   }
 
   /** @returns the number of subscribers */
-  #passOn(publication: Publication): number {
+  #deliver(publication: Publication): number {
     const { replica, body, channelStart, channelEnd, valueStart, count } = publication
     const receivers = this.#receivers(publication)
     if (receivers.length === 0) return 0
@@ -377,7 +386,7 @@ function channelKey(regionId: number, channel: string): string {
   return `${regionId} ${channel}`
 }
 
-/** Each byte as one character. */
+/** Decodes each byte as one character, so that any name can be the key of a map. */
 function latin1(bytes: Uint8Array, start: number, end: number): string {
   return Buffer.from(bytes.buffer, bytes.byteOffset + start, end - start).toString('latin1')
 }

@@ -11,11 +11,13 @@ import type { Scheduler } from '../../kernel/scheduler.ts'
 import { beginFrame, FrameType, sendFrame } from '../../wire/frames.ts'
 import type { FrameStream } from '../../wire/transport.ts'
 
-/** Bytes of messages that wait for one client. */
+/** The most bytes of messages that may wait for one client. */
 const OUTBOX_BYTES_MAX = 4 * 1024 * 1024
-/** A client has this room in any case, in bytes: those that keep up lose nothing because others are slow. */
+/**
+ * A client may queue this many bytes even if the shared room is full, so that slow clients cause no loss for others.
+ */
 const OWN_BYTES = 128 * 1024
-/** What a waiting message takes besides its own bytes. */
+/** The memory that a waiting message takes besides its own bytes. */
 const ENTRY_BYTES = 64
 /** A frame is closed when its body reaches this size, in bytes. */
 const FRAME_BYTES_TARGET = 48 * 1024
@@ -31,13 +33,13 @@ export interface StreamSubscription {
   /** Chosen by the client, unique on its stream. */
   readonly id: number
   readonly outbox: MessageOutbox
-  /** Messages that it lost since the client was last told. */
+  /** The number of lost messages that have not been reported to the client yet. */
   lost: number
 }
 
 interface Waiting {
   readonly subscription: StreamSubscription
-  /** Undefined: the client is told that it lost some. */
+  /** Undefined if this entry only reports the number of `lost` messages. */
   readonly message: Uint8Array | undefined
   readonly lost: number
 }
@@ -53,7 +55,7 @@ export class MessageOutbox {
   /** Subscriptions that lost messages of which the client does not know yet. */
   readonly #lossy = new Set<StreamSubscription>()
   #isDue = false
-  /** The buffer of the stream is above its mark. */
+  /** Whether the stream's buffer is full. Nothing is sent until it drains. */
   #isBlocked = false
   #isClosed = false
   readonly #flush = (): void => {
@@ -77,18 +79,21 @@ export class MessageOutbox {
     if (heldBytes > OUTBOX_BYTES_MAX || (heldBytes > OWN_BYTES && room.heldBytes + bytes > room.bytesMax)) {
       subscription.lost++
       this.#lossy.add(subscription)
-      // If nothing else waits, nothing else would tell the client.
+      // The loss must be reported even if no other message is queued.
       this.#flushSoon()
       return
     }
-    if (subscription.lost > 0) this.#tell(subscription)
-    // A message shares its buffer with others, which one that waits for long would keep in memory.
+    if (subscription.lost > 0) this.#reportLoss(subscription)
+    // A message shares its buffer with others. Copy it if it may wait long, so that the buffer can be freed.
     this.#waiting.push({ subscription, message: this.#isBlocked ? message.slice() : message, lost: 0 })
     this.#hold(bytes)
     this.#flushSoon()
   }
 
-  /** Sends what waits now, because a response follows. A client that has published may end its subscription as soon as it has that. */
+  /**
+   * Sends the waiting messages ahead of a response. A client may unsubscribe as soon as its PUBLISH is answered, and
+   * must have its own message by then.
+   */
   flush(): void {
     if (this.#waiting.length === 0 || this.#isBlocked) return
     this.#stream.join?.()
@@ -115,7 +120,7 @@ export class MessageOutbox {
   }
 
   /** Queues the number of lost messages, in the place where they are missing. */
-  #tell(subscription: StreamSubscription): void {
+  #reportLoss(subscription: StreamSubscription): void {
     this.#waiting.push({ subscription, message: undefined, lost: subscription.lost })
     subscription.lost = 0
     this.#lossy.delete(subscription)
@@ -132,8 +137,8 @@ export class MessageOutbox {
     let next = 0
     while (!this.#isBlocked) {
       if (next === this.#waiting.length) {
-        // Nobody may publish for a long time: those who lost the last messages learn it now.
-        for (const subscription of [...this.#lossy]) this.#tell(subscription)
+        // Report the remaining losses now, because the next message may be a long time away.
+        for (const subscription of [...this.#lossy]) this.#reportLoss(subscription)
         if (next === this.#waiting.length) break
       }
       next = this.#sendFrame(next)
@@ -141,7 +146,7 @@ export class MessageOutbox {
     this.#waiting.splice(0, next)
   }
 
-  /** Sends a frame with the messages from `first` on. @returns the first that did not fit */
+  /** Sends a frame with the messages from `first` on. @returns the index of the first message that did not fit */
   #sendFrame(first: number): number {
     const w = this.#writer
     beginFrame(w, FrameType.message)

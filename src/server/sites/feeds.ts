@@ -1,6 +1,9 @@
 /**
- * FEED: gives a synchronizer the changes of this site, and learns from it what the other sites have got. Without news the
- * answer waits. All that wait are looked through in one timer, so writes pay nothing for them.
+ * FEED: gives a synchronizer, the process that carries changes between sites, the changes of this site. The request
+ * also reports what the other sites have received. A region has one stream of changes for each partition and one for
+ * tags, and a place is the synchronizer's read position in a stream.
+ *
+ * If nothing is new, the answer waits. One timer polls for all waiting requests, so they add no work to writes.
  */
 
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
@@ -20,32 +23,32 @@ import {
 import type { CallerAccess } from '../caller-access.ts'
 import { StreamReader, type StreamReaderPorts } from './stream-reader.ts'
 
-const LOOK_MS = 20
+const POLL_MS = 20
 const WAIT_MS_MAX = 1000
-/** Requests, and copies, that wait at this node. */
+/** The most FEED and COPY requests that may wait at this node. */
 const FEEDS_MAX = 256
 const COPIES_MAX = 65_536
 const ANSWER_BYTES = 192 * 1024
 const CONFLICT_BYTES = 64 * 1024
-/** Records read before other requests get a turn. */
+/** The most log records that are read for one answer, so that other requests are not held up. */
 const RECORDS_MAX = 5000
 
 interface Feed {
   readonly link: Link
   readonly access: CallerAccess
   readonly places: FeedPlace[]
-  /** By stream: those that have moved without anything to tell. */
+  /** The parts of the answer, by stream. While the request waits, they hold places that advanced without changes. */
   readonly parts: Map<number, FeedPart>
   readonly answer: Outcome
   readonly untilMs: number
 }
 
-/** A COPY that waits until the other sites have it. */
+/** A COPY that waits until the other sites have received its entry. */
 interface Copy {
   readonly link: Link
   readonly replica: Replica
   readonly position: Position
-  /** The ids of the sites that it is for. */
+  /** The ids of the sites that must receive the entry. */
   readonly sites: readonly number[]
   readonly answer: Outcome
 }
@@ -53,7 +56,7 @@ interface Copy {
 export class Feeds {
   readonly #ports: StreamReaderPorts
   readonly #reader: StreamReader
-  readonly #looks: SleepingTimer
+  readonly #pollTimer: SleepingTimer
   #feeds: Feed[] = []
   #copies: Copy[] = []
   /** Moves the stream that is read first, so that a busy one does not starve the others. */
@@ -62,7 +65,7 @@ export class Feeds {
   constructor(ports: StreamReaderPorts, scheduler: Scheduler) {
     this.#ports = ports
     this.#reader = new StreamReader(ports)
-    this.#looks = onDemand(scheduler, LOOK_MS, () => this.#look())
+    this.#pollTimer = onDemand(scheduler, POLL_MS, () => this.#poll())
   }
 
   /** @throws CacheError when it is refused */
@@ -89,10 +92,10 @@ export class Feeds {
     const untilMs = clock.monotonicMs() + Math.min(request.waitMs, WAIT_MS_MAX)
     const places = request.places.map(({ place }) => place)
     const feed = { link, access, places, parts: new Map(), answer, untilMs }
-    if (this.#answers(feed, false)) return
+    if (this.#tryAnswer(feed, false)) return
     answer.wait()
     this.#feeds.push(feed)
-    this.#looks.wake()
+    this.#pollTimer.wake()
   }
 
   /** @throws CacheError OVERLOADED */
@@ -101,7 +104,7 @@ export class Feeds {
       throw new CacheError('OVERLOADED', `${COPIES_MAX} copies wait for other sites: try again later`)
   }
 
-  /** Completes the outcome once these sites have the replica's last record. @param sites none: all */
+  /** Completes the outcome once these sites have the replica's last record. An empty list means all receiving sites. */
   whenDelivered(link: Link, replica: Replica, sites: readonly number[], answer: Outcome): void {
     answer.wait()
     this.#copies.push({
@@ -111,21 +114,24 @@ export class Feeds {
       sites: sites.length > 0 ? sites : link.receivers.map(({ id }) => id),
       answer,
     })
-    this.#looks.wake()
+    this.#pollTimer.wake()
   }
 
-  /** Answers all who wait. No further request will say that a copy was delivered. */
+  /** Answers all waiting requests. Copies fail, because no further FEED will report their delivery. */
   endWaits(): void {
-    for (const feed of this.#feeds.splice(0)) this.#answers(feed, true)
+    for (const feed of this.#feeds.splice(0)) this.#tryAnswer(feed, true)
     for (const { answer } of this.#copies.splice(0))
       answer.fail(new CacheError('NOT_PRIMARY', 'the partition is moving to another node'))
   }
 
   close(): void {
-    this.#looks.cancel()
+    this.#pollTimer.cancel()
   }
 
-  /** A synchronizer of an earlier release names none, and only shows that it runs. */
+  /**
+   * Notes how far each receiving site has got. A synchronizer of an earlier release reports no receivers, so its
+   * request only shows that it is running.
+   */
   #noteReceivers(link: Link, { receivers }: FeedRequest): void {
     const { replicator, clock } = this.#ports
     for (const { id } of link.receivers) {
@@ -141,19 +147,19 @@ export class Feeds {
     }
   }
 
-  /** @returns whether somebody still waits */
-  #look(): boolean {
-    // An answer may start the next request of its client.
+  /** Answers the waiting requests that are ready. @returns whether any request still waits */
+  #poll(): boolean {
+    // The lists are replaced first, because an answer may start its client's next request, which adds to them.
     const [copies, feeds] = [this.#copies, this.#feeds]
     this.#copies = []
     this.#feeds = []
-    for (const copy of copies) if (!this.#settles(copy)) this.#copies.push(copy)
-    // Only the next request says what has been delivered.
-    for (const feed of feeds) if (!this.#answers(feed, this.#copies.length > 0)) this.#feeds.push(feed)
+    for (const copy of copies) if (!this.#trySettle(copy)) this.#copies.push(copy)
+    // While copies wait, feeds are answered at once, because only the next FEED reports what has been delivered.
+    for (const feed of feeds) if (!this.#tryAnswer(feed, this.#copies.length > 0)) this.#feeds.push(feed)
     return this.#feeds.length + this.#copies.length > 0
   }
 
-  #settles({ link, replica, position, sites, answer }: Copy): boolean {
+  #trySettle({ link, replica, position, sites, answer }: Copy): boolean {
     const { replicator, clock } = this.#ports
     const { delivered, deliveredTo } = replicator.sites.horizon(replica, link.region.regionId, false)
     if (replica.role !== 'primary' || replicator.replica(replica.partition) !== replica)
@@ -165,15 +171,17 @@ export class Feeds {
     return answer.settled
   }
 
-  /** Reads on, and answers if there is a reason. @returns whether it did */
-  #answers({ link, access, places, parts, answer, untilMs }: Feed, isDue: boolean): boolean {
+  /**
+   * Reads further in the feed's streams, and answers if there is news or the wait is over. @returns whether it answered
+   */
+  #tryAnswer({ link, access, places, parts, answer, untilMs }: Feed, isDue: boolean): boolean {
     const { replicator, clock } = this.#ports
     const { regionId } = link.region
     if (replicator.sites.get(regionId) !== link) {
       answer.fail(new CacheError('UNAVAILABLE', `the sites of the region ${link.region.name} have changed`))
       return true
     }
-    // The rules may have changed while it waited.
+    // The access rules may have changed while the request waited.
     if (((access.keys(regionId)?.everywhere ?? May.read) & May.read) === 0) {
       const message = `this synchronizer may no longer read all of the region ${link.region.name}: check the access rules`
       answer.fail(access.refused(new CacheError('PERMISSION_DENIED', message)))
@@ -196,7 +204,7 @@ export class Feeds {
     answer.payload = answerOf(FEED_ANSWER, {
       wallMs: Math.floor(clock.wallMs()),
       parts: [...parts.values()],
-      // A cursor that is rolled back still names an invalidation that has begun.
+      // These cursors need not be committed: even if one is rolled back, the invalidation that it names has begun.
       tagsSeen: first?.role === 'primary' ? replicator.sites.cursors(first.partition, regionId, true) : [],
       conflicts: link.takeConflicts(CONFLICT_BYTES, roles),
     })

@@ -1,4 +1,6 @@
-/** Carries out the operations of synchronizers (wire/site-requests.ts). */
+/**
+ * Carries out the operations of synchronizers, the processes that carry changes between sites (wire/site-requests.ts).
+ */
 
 import { NO_ENTRY } from '../../engine/engine.ts'
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
@@ -37,7 +39,7 @@ import type { StreamReaderPorts } from './stream-reader.ts'
 export interface SiteRequestsPorts extends StreamReaderPorts {
   readonly scheduler: Scheduler
   /** The replica that the operation names. @throws CacheError when this node does not serve it */
-  led(op: Operation): Replica
+  primaryOf(op: Operation): Replica
 }
 
 export class SiteRequests {
@@ -63,11 +65,11 @@ export class SiteRequests {
       answer.complete()
       return
     }
-    const replica = this.#ports.led(op)
+    const replica = this.#ports.primaryOf(op)
     if (op.opcode === Opcode.announce && !replicator.log.notes.sends(op.regionId))
       throw new CacheError('UNSUPPORTED', 'the changes of this region do not travel: use INVALIDATE_TAGS')
     const link = replicator.sites.require(op.regionId)
-    // A copy, since imports outlast the frame.
+    // The request is copied, because an import outlasts the frame.
     const request = new Uint8Array(body.subarray(op.valueStart, op.valueEnd))
     if (op.opcode === Opcode.feed) this.#feeds.feed(link, decode(FEED_REQUEST, request), access, answer)
     else if (op.opcode === Opcode.import)
@@ -77,7 +79,7 @@ export class SiteRequests {
       if (op.opcode === Opcode.copy) this.#copy(replica, link, decode(COPY_REQUEST, request), op, answer)
       else {
         answer.payload = this.#onTagStream(replica, link, op.opcode, request)
-        // The round takes the marks to a quorum, too.
+        // The answer waits for a confirmation round, which also brings the tags' invalidation stamps to a quorum.
         answer.shows(replica.lastSequence)
         replicator.reads.admit(replica, answer)
       }
@@ -92,7 +94,7 @@ export class SiteRequests {
     this.#feeds.close()
   }
 
-  /** A partition is `found` if all its sections are imported. */
+  /** Applies the changes of another site. The answer lists a partition as `found` if all its sections were imported. */
   #import(
     link: Link,
     { origin, partitions, sections }: ImportRequest,

@@ -1,7 +1,9 @@
 /**
- * Reads the changes of this site from the backlog, as they travel (X2).
+ * Reads this site's own changes from the backlog (the node's newest log records), in the form in which they are sent to
+ * other sites (X2). A stream holds the changes of one partition, or the tag invalidations of a region. A place is a
+ * read position in a stream, and a part is what one read returns.
  *
- * Invariant: a part has every committed change of its stream after the place, or says from where on it has.
+ * Invariant: a part skips no committed change after the requested place, unless its `from` says that it begins later.
  */
 
 import { type Engine, NO_ENTRY } from '../../engine/engine.ts'
@@ -36,11 +38,11 @@ import {
 } from '../../wire/site-changes.ts'
 import type { FeedPart, FeedPlace } from '../../wire/site-requests.ts'
 
-/** A part ends after the record with which it exceeds this. */
+/** A part ends after the record with which it exceeds this size. */
 const PART_BYTES = 64 * 1024
-/** Further values of one record travel as deletes. */
+/** Once the changes of one record exceed this size, its further values are sent as removals. */
 const RECORD_BYTES_MAX = 256 * 1024
-/** What a change takes besides its name, tags and value, at most. */
+/** The most bytes that a change takes besides its name, tags and value. */
 const CHANGE_BYTES = 96
 
 export interface StreamReaderPorts {
@@ -50,7 +52,7 @@ export interface StreamReaderPorts {
   readonly brokenRules: BrokenRules | undefined
 }
 
-/** What one answer may still take. */
+/** How many more records may be read, and bytes be added, for one answer. */
 export interface Budget {
   records: number
   bytes: number
@@ -88,7 +90,7 @@ export class StreamReader {
     const committed = keeps(brokenRules, 'site-sends-committed') ? replica.commitSequence : lastSequence
     const bytesEnd = Math.max(0, budget.bytes - PART_BYTES)
     let record = this.#after(replica, read, last)
-    // What is not in the backlog has no changes.
+    // The records after `read` that have left the backlog held no changes to send, so skip to the end of the log.
     if (record === NO_RECORD && committed >= lastSequence)
       read = later(read, { epoch: lastEpoch, sequence: lastSequence })
     const isOwn: NoteFilter = (site, kind, { regionId }) =>
@@ -101,25 +103,28 @@ export class StreamReader {
       if (own.length > 0) to = read
       changes.push(...this.#changesOf(replica, link, own, roles, budget))
     }
-    // A replica that has joined the partition knows nothing before that. The cursors must get beyond it.
+    // A replica that joined in the new epoch knows no earlier records. Setting `to` moves the cursors of the other
+    // sites past that point, even if there are no changes.
     if (!isSameEpoch) to = read
     const place = { stream, read, record: last + 1, partitionEpoch }
     return { place, state: isReady() ? 'behind' : 'current', from, to, changes }
   }
 
-  /** The first record after the position. @param hint a record that may be at it */
+  /**
+   * The first record after the position. @param hint a record that may lie at the position, which shortens the search
+   */
   #after(replica: Replica, position: Position, hint: number): number {
     const { backlog } = this.#ports.replicator
     if (replica.firstRecord < backlog.first) return NO_RECORD
     const isBefore = (record: number): boolean => !isAfter(positionOf(backlog, record), position)
-    const isKept =
+    const isInBacklog =
       hint >= replica.firstRecord && hint < backlog.end && backlog.partition(hint) === replica.partition
-    let record = isKept && isBefore(hint) ? hint : replica.firstRecord
+    let record = isInBacklog && isBefore(hint) ? hint : replica.firstRecord
     while (record !== NO_RECORD && isBefore(record)) record = backlog.next(record)
     return record
   }
 
-  /** The changes of one record. Of several of one key only the result travels. */
+  /** The changes of one record. Several changes of the same key are merged into their result. */
   #changesOf(
     replica: Replica,
     link: Link,
@@ -136,7 +141,7 @@ export class StreamReader {
       const { kind, name, position } = found.change
       const isHidden = this.#isHidden(replica, link, found.change, roles)
       if (kind === 'copy' && isHidden) continue
-      // A new site has not seen what has replaced that value since.
+      // A value from before the newest site joined is not sent, because that site may have missed what replaced it.
       const isOld = kind !== 'copy' && !isAfter(position, beforeNewest)
       const isLeftOut = isOld || one.effect.staged || budget.bytes < bytesEnd
       if (isHidden) found = { change: unnamedRemoval(name, position), large: undefined }
@@ -176,7 +181,7 @@ export class StreamReader {
     return tags !== undefined && !admits(tags, 0, tags.length, roles)
   }
 
-  /** Its bytes are views of the backlog. */
+  /** Converts a logged effect into a change. The change's bytes are views of the backlog, not copies. */
   #change(replica: Replica, { note, effect, bytes }: NotedEffect): Found {
     const { kind, position, timeMs, seen, tagsSeen } = note
     const { codec, tagCount, tagsStart, tagsEnd } = effect
@@ -203,7 +208,10 @@ export class StreamReader {
     return { change, large: undefined }
   }
 
-  /** The log only names the key of a copy. @returns undefined if the entry has changed since */
+  /**
+   * Builds the change for a COPY from the stored entry, because the log holds only its key.
+   * @returns undefined if the entry has changed since
+   */
   #copy(replica: Replica, { note, effect, bytes }: NotedEffect): Found | undefined {
     const { engine, replicator } = this.#ports
     const { regionId, keyStart, keyEnd } = effect
@@ -237,7 +245,7 @@ export class StreamReader {
     return { change, large: isLarge ? version : undefined }
   }
 
-  /** An expiry by the wall clock (X7). */
+  /** Converts an expiry to wall clock time, because other sites do not share the partition's clock (X7). */
   #wallMs(replica: Replica, endMs: number): number {
     const { replicator, clock } = this.#ports
     return endMs === 0 ? 0 : Math.max(1, Math.floor(endMs - replicator.timeMs(replica) + clock.wallMs()))
