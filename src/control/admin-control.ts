@@ -17,7 +17,7 @@ import { EpochSpread } from './epoch-spread.ts'
 export interface AdminControlPorts {
   readonly clock: Clock
   readonly scheduler: Scheduler
-  /** Waits for the decision on a change. @throws CacheError once it is known why there will be none */
+  /** Waits for the decision on a change. @throws CacheError as soon as a decision is known to be impossible */
   decided<Result>(decision: Promise<Result>): Promise<Result>
 }
 
@@ -47,14 +47,12 @@ export class AdminControl implements ClusterControl {
     return this.#control.topology
   }
 
-  async propose(transforms: readonly TopologyChange[]): Promise<void> {
+  async propose(changes: readonly TopologyChange[]): Promise<void> {
     if (this.#control.topology === undefined)
       throw new CacheError('NOT_READY', 'the cluster is still starting: try again')
     if (this.#control.coordinator === undefined)
       throw new CacheError('UNAVAILABLE', 'no voter can be reached: see `ringcache status`')
-    const ends = await this.#decided(
-      Promise.all(transforms.map((transform) => this.#control.submit(transform))),
-    )
+    const ends = await this.#decided(Promise.all(changes.map((change) => this.#control.submit(change))))
     if (ends.some((end) => end.kind === 'expired'))
       throw new CacheError(
         'OUTCOME_UNKNOWN',
@@ -81,7 +79,8 @@ export class AdminControl implements ClusterControl {
   hasMajority(): boolean {
     const voters = this.#control.topology?.voters ?? []
     const members = this.members()
-    // The last contact is still recent when voters have just died, and a lone survivor never gets a proof of death.
+    // The last contact is still recent when voters have just died, and a lone survivor never gets a proof of death. So
+    // a voter counts as away if gossip does not see it alive and no stream to it is open.
     const away = voters.filter((voter) => {
       const known = members.filter(({ nodeId }) => nodeId === voter.nodeId)
       return (

@@ -41,11 +41,11 @@ export type BootstrapEffect =
 export interface Founder {
   readonly incarnation: string
   readonly diskId: string
-  /** The feature levels it supports. Undefined: only the first. */
+  /** The feature levels that the process supports. Undefined means only level 1. */
   readonly levels?: LevelRange
 }
 
-interface Met extends Founder {
+interface ConnectedFounder extends Founder {
   accepted: boolean
 }
 
@@ -54,7 +54,7 @@ export class Bootstrap {
   readonly #self: Founder
   readonly #random: Random
   readonly #clock: Clock
-  readonly #met = new Map<string, Met>()
+  readonly #connected = new Map<string, ConnectedFounder>()
   #proposal: Topology | undefined
   #done = false
 
@@ -67,21 +67,21 @@ export class Bootstrap {
 
   /** Call once at the start. A cluster of one node is founded at once. */
   start(): BootstrapEffect | undefined {
-    return this.#consider()
+    return this.#proposeIfReady()
   }
 
-  /** A stream to another node of the list is open, and that node knows no topology. */
+  /** Called when a stream to another node of the list is open, and that node knows no topology. */
   met(nodeId: string, founder: Founder): BootstrapEffect | undefined {
     if (this.#done || !this.#options.nodes.some((node) => node.nodeId === nodeId)) return undefined
-    const known = this.#met.get(nodeId)
+    const known = this.#connected.get(nodeId)
     if (known?.incarnation !== founder.incarnation) this.#proposal = undefined
-    this.#met.set(nodeId, { ...founder, accepted: false })
-    return this.#consider()
+    this.#connected.set(nodeId, { ...founder, accepted: false })
+    return this.#proposeIfReady()
   }
 
   /** The stream to the node is closed: its acceptance no longer counts. */
   lost(nodeId: string): void {
-    if (this.#met.delete(nodeId)) this.#proposal = undefined
+    if (this.#connected.delete(nodeId)) this.#proposal = undefined
   }
 
   /**
@@ -100,15 +100,15 @@ export class Bootstrap {
 
   accepted(nodeId: string, clusterId: string): BootstrapEffect | undefined {
     const proposal = this.#proposal
-    const met = this.#met.get(nodeId)
+    const met = this.#connected.get(nodeId)
     if (this.#done || proposal === undefined || met === undefined || proposal.clusterId !== clusterId)
       return undefined
     met.accepted = true
-    for (const one of this.#met.values()) if (!one.accepted) return undefined
+    for (const one of this.#connected.values()) if (!one.accepted) return undefined
     return this.#found(proposal)
   }
 
-  /** A topology is known: bootstrap is over. */
+  /** Ends the bootstrap, because a topology is known. */
   stop(): void {
     this.#done = true
     this.#proposal = undefined
@@ -117,20 +117,20 @@ export class Bootstrap {
   /** Nodes of the list that are not connected. */
   missing(): string[] {
     const { nodes, nodeId } = this.#options
-    return nodes.map((node) => node.nodeId).filter((id) => id !== nodeId && !this.#met.has(id))
+    return nodes.map((node) => node.nodeId).filter((id) => id !== nodeId && !this.#connected.has(id))
   }
 
-  #consider(): BootstrapEffect | undefined {
+  #proposeIfReady(): BootstrapEffect | undefined {
     const { nodes, nodeId } = this.#options
     if (this.#done || this.#proposal !== undefined || this.missing().length > 0) return undefined
     // A node that joins a running cluster takes no part in founding one.
     if (!nodes.some((node) => node.nodeId === nodeId)) return undefined
     if (nodes.some((node) => node.nodeId < nodeId)) return undefined
-    const topology = this.#draw()
+    const topology = this.#firstTopology()
     if (nodes.length === 1) return this.#found(topology)
     this.#proposal = topology
     // Acceptances of an earlier proposal do not count for this one.
-    for (const one of this.#met.values()) one.accepted = false
+    for (const one of this.#connected.values()) one.accepted = false
     return { kind: 'propose', topology }
   }
 
@@ -139,10 +139,10 @@ export class Bootstrap {
     return { kind: 'found', topology }
   }
 
-  #draw(): Topology {
+  #firstTopology(): Topology {
     const options = this.#options
     const nodes = options.nodes.map((node): NodeRecord => {
-      const founder = node.nodeId === options.nodeId ? this.#self : this.#met.get(node.nodeId)
+      const founder = node.nodeId === options.nodeId ? this.#self : this.#connected.get(node.nodeId)
       return {
         nodeId: node.nodeId as NodeId,
         incarnation: (founder?.incarnation ?? '') as Incarnation,
@@ -153,7 +153,7 @@ export class Bootstrap {
         state: 'active',
       }
     })
-    const level = highestCommonLevel([this.#self, ...this.#met.values()].map(({ levels }) => levels))
+    const level = highestCommonLevel([this.#self, ...this.#connected.values()].map(({ levels }) => levels))
     const groups = firstGroups(options, level)
     const ring = firstRing(
       nodes.map(({ nodeId, weight, zone }) => ({ nodeId, weight, zone })),
@@ -173,14 +173,14 @@ export class Bootstrap {
       groups,
       regions: options.regions.map((region, i) => firstRegion(region, i as RegionId, level)),
       nextRegionId: options.regions.length,
-      // The ring contains these nodes in this order.
+      // The ring lists the nodes in the order of `nodes`, so the indexes of its placement are valid node indexes.
       partitions: firstPartitions(ring.placement),
       ...(level > 1 ? { featureLevel: level } : {}),
     }
   }
 }
 
-/** A setting that not all founders know gets its default. */
+/** Builds a region of the first topology. A setting that not all founders support gets its default. */
 function firstRegion(given: BootstrapRegion, regionId: RegionId, level: number): RegionRecord {
   const { name, group = 'default', sites, write } = given
   const known = REGION_SETTINGS.filter((setting) => levelOfSetting(given, setting) <= level)

@@ -9,12 +9,12 @@ import type { Incarnation, NodeId } from '../kernel/ids.ts'
 import type { StartOver, TopologyChange } from '../topology/changes.ts'
 import type { Topology } from '../topology/topology.ts'
 
-/** This node's view of another process. `proven`: the process has certainly ended. */
+/** This node's view of another process. `proven` is true if the process has certainly ended. */
 export interface MemberView {
   readonly nodeId: NodeId
   readonly incarnation: Incarnation
   readonly address: string
-  /** Undefined: no control stream to the process is open. */
+  /** The id of the process's data directory, or undefined if no control stream to the process is open. */
   readonly diskId?: string | undefined
   readonly liveness: 'alive' | 'suspect' | 'dead' | 'left'
   readonly proven: boolean
@@ -31,13 +31,13 @@ export interface ClusterControl {
    * @throws CacheError UNAVAILABLE if no majority of the voters answers in time, OUTCOME_UNKNOWN if the changes may
    * still be committed, NOT_READY before there is a topology
    */
-  propose(transforms: readonly TopologyChange[]): Promise<void>
+  propose(changes: readonly TopologyChange[]): Promise<void>
   /**
    * Settles once every primary has adopted this node's present topology.
-   * @throws CacheError UNAVAILABLE if one does not say so in time
+   * @throws CacheError UNAVAILABLE if a primary does not confirm that in time
    */
   reachPrimaries(): Promise<void>
-  /** Asks the nodes which copies they hold, for `chooseStartOver`. @returns those that did not answer */
+  /** Asks the nodes which copies they hold, for `chooseStartOver`. @returns the nodes that did not answer */
   surveyCopies(topology: Topology): Promise<string[]>
   /**
    * Chooses the node and the copy that restart a partition without a valid in-sync set. Undefined if no node can.

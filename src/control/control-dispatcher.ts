@@ -31,7 +31,7 @@ export interface ControlDispatcherPorts {
   readonly voterRounds: VoterRounds
   readonly calls: NodeCalls
   readonly copyPositions: CopyPositions
-  /** Another node proposes changes to this node. */
+  /** Called with the changes that another node proposes to this node as its coordinator. */
   decide(changes: readonly TopologyChange[]): void
   perform(effect: BootstrapEffect | undefined): void
 }
@@ -58,7 +58,7 @@ export class ControlDispatcher {
         if (vote.kind === 'decided') {
           if (vote.epoch > topologyLog.epoch) feed.fetch(link)
         } else if (vote.kind === 'behind') {
-          feed.sendMissed(vote.epoch, (lesson) => link.send(lesson))
+          feed.sendMissed(vote.epoch, (missed) => link.send(missed))
           consensus.repeat(vote.voter)
         } else if (votes.admitsVote(peer, vote)) {
           consensus.vote(vote)
@@ -133,7 +133,7 @@ export class ControlDispatcher {
         })
         return
       case 'fetch':
-        feed.sendMissed(message.epoch, (lesson) => session.send(asAnswer(lesson)))
+        feed.sendMissed(message.epoch, (missed) => session.send(asAnswer(missed)))
         return
       case 'record':
         feed.received(session.peer, decodeTopology(message.topology))

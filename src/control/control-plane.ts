@@ -66,24 +66,27 @@ export interface ControlPlanePorts {
   readonly dialer: Dialer
   readonly store: DurableStore
   readonly liveness: Liveness
-  /** How nodes prove that they belong to the cluster. Default: not at all. */
+  /** How nodes prove that they belong to the cluster. By default they need no proof. */
   readonly access?: PeerAccess | undefined
   /** Rules of the protocol that a test breaks. */
   readonly brokenRules?: BrokenRules | undefined
-  /** Whether this process may request a role. It may not while it loads its data from disk. Default: it may. */
+  /** Whether this process may request a role. It is false while the node loads its data, and true by default. */
   readonly mayJoin?: () => boolean
   /** Whether the node has shown no sign of life for a second, long before it is declared dead. */
   isHung(nodeId: string): boolean
-  /** Whether replication has nothing to do, and all its peers answer. Default: never. */
+  /** Whether replication has nothing to do, and all its peers answer. The default is false. */
   readonly isIdle?: () => boolean
   /** A stream to the node ended, or could not be opened. */
   streamLost(nodeId: string, error: CacheError | undefined): void
   /**
    * A newer topology is known. Epochs may be skipped.
-   * @param self this process's index in it; −1: it has none
+   * @param self this process's index in it, or −1 if it is not a member
    */
   adopted(topology: Topology, self: NodeIndex): void
-  /** The streams that other nodes have opened must end: each has to name its lineage again. */
+  /**
+   * Called after a forced recovery. The streams that other nodes have opened must end, so that a new handshake shows
+   * whether each node took part in the recovery (recovery/lineage.ts).
+   */
   lineageChanged(): void
   /** A node of the cluster sent something that can't be true. */
   refused(nodeId: string, reason: string): void
@@ -92,8 +95,8 @@ export interface ControlPlanePorts {
 }
 
 /**
- * The control plane is idle once the topology has been unchanged for this long and all its nodes are alive. Longer than
- * any wait of the rebalance driver.
+ * The control plane is idle once the topology has been unchanged for this long and all its nodes are alive. The time is
+ * longer than any wait of the rebalance driver.
  */
 const QUIET_AFTER_MS = 5_000
 
@@ -113,16 +116,17 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
   readonly #phases: NodePhases
   readonly #returns = new ReturnWaits((nodeId) => this.#links.to(nodeId) !== undefined)
   readonly #failures: FailureReports
+  /** This is false only in tests that break the rule. */
   readonly #isAnotherNode: boolean
   /** The identity this process sends on every stream to another node. */
   readonly identity: PeerIdentity
   /** Requests between nodes, which jobs use. */
   readonly calls: NodeCalls
   readonly lineage: Lineage
-  /** The forced recovery of the record that was adopted last. */
+  /** The id of the last forced recovery in the adopted topology, by which a new recovery is noticed. */
   #recovery: string | undefined
   readonly copyPositions: CopyPositions
-  /** The positions this node has loaded. Undefined until they are known. */
+  /** The log positions of the partitions that this node loaded from snapshots. Undefined until loading has ended. */
   #loadedPositions: readonly LoadedPosition[] | undefined
   #store: ConsensusStore | undefined
   #consensus: TopologyConsensus | undefined
@@ -130,7 +134,7 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
   #dispatcher: ControlDispatcher | undefined
   readonly #ticker: ControlTicker
   #adoptedMs = 0
-  /** When this process first became a member, which takes a majority, too. */
+  /** When this process first became a member. A majority decided that, so it counts as contact with the voters. */
   #admittedMs: number | undefined
   #closed = false
 
@@ -180,7 +184,7 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
       store: () => this.#store,
       isOtherLineage: (nodeId, lineage) => this.lineage.meet(nodeId, lineage),
       found: () => this.#bootstrap?.stop(),
-      adopted: (isKept) => this.#adopted(isKept),
+      adopted: (isStored) => this.#adopted(isStored),
     })
     this.lineage = new Lineage({
       ...ports,
@@ -192,7 +196,7 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
       topologyLog: this.#topologyLog,
       links: this.#links,
       diskId: () => this.diskId,
-      decide: (changes) => this.#drive(changes),
+      decide: (changes) => this.#startConsensus(changes),
     })
     this.copyPositions = new CopyPositions(this.calls)
     this.#joins = new JoinRequests(options, incarnation)
@@ -235,7 +239,7 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
     this.#ticker.wake()
   }
 
-  /** Another node reports its epoch. */
+  /** Fetches the missing changes if another node reports a later epoch. */
   heardOf(nodeId: string, epoch: number): void {
     const link = this.#links.to(nodeId)
     if (epoch > this.epoch && link !== undefined) this.#feed.fetch(link)
@@ -254,17 +258,17 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
     return this.#topologyLog.hash
   }
 
-  /** Empty until the disk is open. */
+  /** The id of this node's data directory. It is empty until the disk is open. */
   get diskId(): string {
     return this.#store?.diskId ?? ''
   }
 
-  /** This process, as that record would have it. */
+  /** The entry that this process would have among the nodes of the topology. */
   ownRecord(topology: Topology): Omit<NodeRecord, 'state'> {
     return this.#joins.asRecord(topology, this.diskId)
   }
 
-  /** This process's index in the topology; −1: it has none. */
+  /** This process's index in the topology, or −1 if it is not a member. */
   get self(): NodeIndex {
     const incarnation = this.#isAnotherNode ? this.#incarnation : undefined
     return positionOf(this.#topologyLog.topology, this.#options.nodeId, incarnation)
@@ -298,7 +302,7 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
     return peer?.incarnation === incarnation ? peer.diskId : undefined
   }
 
-  /** State of the stream to the node. Until the node answers, only its `address` leads to the reason. */
+  /** The state of the stream to a node. A stream that is not open has no node id, so only `address` finds its error. */
   linkTo(
     nodeId: string,
     address?: string,
@@ -312,7 +316,7 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
     }
   }
 
-  /** Monotonic time of the last confirmed contact with a majority of the voters; −∞: there was none. */
+  /** Monotonic time of the last confirmed contact with a majority of the voters, or −∞ if there was none. */
   voterContactMs(): number {
     return this.#voterRounds.contactMs
   }
@@ -379,21 +383,21 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
   }
 
   /** Proposes a change without waiting. A later topology shows the result. */
-  propose(transform: TopologyChange): void {
-    this.#proposals.propose(transform)
+  propose(change: TopologyChange): void {
+    this.#proposals.propose(change)
     this.#ticker.wake()
   }
 
   /** Resolves with the result of the proposal. */
-  submit(transform: TopologyChange): Promise<ProposalEnd> {
+  submit(change: TopologyChange): Promise<ProposalEnd> {
     return new Promise((resolve) => {
-      if (!this.#proposals.propose(transform, resolve))
+      if (!this.#proposals.propose(change, resolve))
         resolve({ kind: 'refused', reason: 'too many proposals are pending' })
       this.#ticker.wake()
     })
   }
 
-  /** The node at the address has opened a stream to this one, of any lane. */
+  /** Called when the node at the address opens any stream to this node, which shows that it can be dialled now. */
   listens(address: string): void {
     this.#links.listens(address)
   }
@@ -405,7 +409,7 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
     return session
   }
 
-  /** The node stops: it does not ask to be readmitted. */
+  /** Called when the node stops, so that it does not ask to be readmitted. */
   leave(): void {
     this.#joins.leave()
   }
@@ -520,7 +524,7 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
       voterRounds: this.#voterRounds,
       calls: this.calls,
       copyPositions: this.copyPositions,
-      decide: (changes) => this.#drive(changes),
+      decide: (changes) => this.#startConsensus(changes),
       perform: (effect) => this.#perform(effect),
     })
     this.#ticker.start()
@@ -536,7 +540,10 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
     }
   }
 
-  /** A node that lacks the answers of the voters asks all nodes, since the voters may have changed. */
+  /**
+   * Sends the message of a round of voter contact. If this node is not a member or answers are overdue, it asks all
+   * nodes, because the voters may have changed.
+   */
   #contact(message: ControlMessage): void {
     const { topology, self } = this
     if (topology === undefined) return
@@ -550,7 +557,7 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
             voters: topology.voters,
             ownVote: this.#consensus?.isSound === true ? this.#consensus.voter : undefined,
             liveness,
-            turn:
+            rotation:
               isIdle?.() === true && rounds.answered === rounds.begun - 1 ? self + rounds.begun : undefined,
           })
     for (const link of asked) link.send(message)
@@ -581,12 +588,12 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
   }
 
   /** The topology log has advanced: updates everything that depends on it. */
-  #adopted(isKept: boolean): void {
+  #adopted(isStored: boolean): void {
     const { topology, last } = this.#topologyLog
     if (topology === undefined) return
     const { log } = this.#ports
     this.#bootstrap?.stop()
-    if (!isKept) {
+    if (!isStored) {
       const encode = (): Uint8Array => this.#topologyLog.encoded
       // Settings must outlast a power loss on a node that has not voted for them: it may be the only survivor.
       const sync = last === undefined || last.changes.some(isSetting)
@@ -623,7 +630,10 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
     }
   }
 
-  /** Nothing from before a forced recovery may reach the record after it, such as the request of a lost node to join. */
+  /**
+   * Drops all proposals and streams from before a forced recovery. They must not change the new topology, as the
+   * request of a lost node to join would.
+   */
   #leaveLineage(): void {
     this.#proposals.drop(() => true)
     this.#consensus?.dropAgenda()
@@ -631,7 +641,7 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
     this.#ports.lineageChanged()
   }
 
-  /** How long nothing but rounds of voter contact is due. Undefined: other work may be due at any time. */
+  /** How long the ticker may sleep until the next round of voter contact, or undefined if other work may be due. */
   #restMs(): number | undefined {
     const nowMs = this.#ports.clock.monotonicMs()
     return this.#isQuiet(nowMs) ? Math.max(1, this.#voterRounds.dueMs - nowMs) : undefined
@@ -673,7 +683,7 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
     this.#proposals.flush()
   }
 
-  #drive(changes: readonly TopologyChange[]): void {
+  #startConsensus(changes: readonly TopologyChange[]): void {
     const approved = changes.filter((change) => this.#failures.approves(change))
     if (approved.length > 0) this.#consensus?.propose(approved)
   }
@@ -684,7 +694,7 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
     const nowMs = this.#ports.clock.monotonicMs()
     this.#failures.observe(this.#voterRounds.contactMs, nowMs)
     const reports = this.#failures.reports(topology, this.self, nowMs)
-    // A verdict may have been withdrawn since.
+    // Withdraw pending reports of failures that no longer hold, for example because the node has refuted its death.
     this.#proposals.drop(
       (change) =>
         change.kind === 'NodeFailed' &&
@@ -699,7 +709,7 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
   }
 }
 
-/** @param incarnation undefined: matches any process of the node */
+/** The index of a process in the topology, or −1. Without an incarnation, any process of the node matches. */
 function positionOf(
   topology: Topology | undefined,
   nodeId: string,

@@ -3,7 +3,8 @@
  * second while work may be due, and otherwise only when the next regular task is due. Most of the time there is no
  * work.
  *
- * The ticker becomes idle by itself, after a beat that found no work. Every event that may create work must wake it.
+ * The ticker becomes idle by itself, after a run of that work (a beat) that found no work. Every event that may create
+ * work must wake it.
  */
 
 import type { Scheduler, Timer } from '../kernel/scheduler.ts'
@@ -11,7 +12,7 @@ import type { Scheduler, Timer } from '../kernel/scheduler.ts'
 export interface ControlTickerPorts {
   readonly scheduler: Scheduler
   beat(): void
-  /** Milliseconds for which there is no work unless the ticker is woken. Undefined: work may be due at any time. */
+  /** How long there is no work unless the ticker is woken, or undefined if work may be due at any time. */
   restMs(): number | undefined
 }
 
@@ -33,14 +34,14 @@ export class ControlTicker {
     this.#beatIn(BEAT_MS)
   }
 
-  /** Something happened: work may be due. */
+  /** Returns an idle ticker to the short interval, because an event may have created work. */
   wake(): void {
     if (!this.#isQuiet) return
     this.#isQuiet = false
     this.#beatIn(BEAT_MS)
   }
 
-  /** Work is due: also beats at the end of this turn. */
+  /** Wakes the ticker, and also runs the work at the end of this event-loop turn. */
   beatSoon(): void {
     this.wake()
     if (this.#isPlanned || this.#closed) return

@@ -3,8 +3,9 @@
  *
  * - It keeps the number of voters at its target.
  * - It moves partitions to where the ring places them (rebalance-driver.ts).
- * - It removes members that are down from sets that have become valid without them.
- * - It restarts partitions that have lost too many replicas, if the policy allows it (docs/internals/replication.md, "Loss of a majority").
+ * - It removes members that are down from in-sync sets that have become valid without them.
+ * - It restarts partitions that have lost too many replicas, if the policy allows it (docs/internals/replication.md,
+ *   "Loss of a majority"). Such a start-over continues from the best copy that is left.
  * - It raises the feature level once all nodes support a higher one.
  */
 
@@ -28,7 +29,7 @@ const REPLACE_VOTER_MS = 30_000
 /** Time to wait for members that may still return. */
 const RETURN_MS = 10_000
 const CHECK_MS = 100
-/** A survey of the copies is used for so long. */
+/** How long the result of asking all nodes for their copies stays valid. */
 const SURVEY_MS = 1000
 
 interface Survey {
@@ -45,9 +46,9 @@ export interface Contacts {
   isLinked(nodeId: string): boolean
   /** Whether the node has shown no sign of life for a second. */
   isHung(nodeId: string): boolean
-  /** Whether a stream to this very process is open. Default: to each. */
+  /** Whether a stream to exactly this process is open. By default, every process counts as connected. */
   runs?(process: ProcessName): boolean
-  /** Default: no node is stopping or loading. */
+  /** Tells which nodes are stopping or loading snapshots. By default, none is. */
   readonly phases?: Pick<NodePhases, 'isStopping' | 'handoffTargetsOf' | 'isAnyLoading'>
 }
 
@@ -91,7 +92,7 @@ export class CoordinatorTasks {
     this.#levels = new LevelWatch(levelsOf)
   }
 
-  /** The coordinator calls this often. */
+  /** Returns the changes to propose now. The coordinator calls this on each tick. */
   changes(topology: Topology): TopologyChange[] {
     const nowMs = this.#clock.monotonicMs()
     if (topology.epoch === this.#epoch && nowMs - this.#checkedMs < CHECK_MS) return []
@@ -101,21 +102,23 @@ export class CoordinatorTasks {
     const stopping = topology.nodes.flatMap((node, index) =>
       node.state !== 'gone' && this.#contacts.phases?.isStopping(node) === true ? index : [],
     )
-    // The nodes that stop then leave their partitions to their snapshots, which a start-over would outdate.
-    const isEnding = stopping.length > 0 && !majorityStays(topology, (node) => stopping.includes(node))
-    const voter = isEnding ? undefined : this.#voterChange(topology, nowMs)
+    // If no majority stays, the whole cluster is stopping. Its partitions will be restored from snapshots, which a
+    // start-over now would make outdated.
+    const isClusterStopping =
+      stopping.length > 0 && !majorityStays(topology, (node) => stopping.includes(node))
+    const voter = isClusterStopping ? undefined : this.#voterChange(topology, nowMs)
     if (voter !== undefined) changes.push(voter)
     const raised = this.#levels.change(topology, nowMs)
     if (raised !== undefined) changes.push(raised)
     const members = topology === this.#pruned ? [] : removableMembers(topology)
     if (members.length > 0) changes.push({ kind: 'SilentRemoved', members })
     else this.#pruned = topology
-    const recovered = isEnding ? undefined : this.#recovered(topology, nowMs)
+    const recovered = isClusterStopping ? undefined : this.#startOverChange(topology, nowMs)
     if (recovered !== undefined) changes.push(recovered)
     const isAlive = (nodeId: string, incarnation: string): boolean =>
       // A copy to a silent node would wait for it while another node could take it (R68).
       this.#liveness.verdict(nodeId, incarnation) === 'alive' && !this.#contacts.isHung(nodeId)
-    const nodes = isEnding ? [] : stopping
+    const nodes = isClusterStopping ? [] : stopping
     const handoffTargets = nodes.flatMap(
       (node) => this.#contacts.phases?.handoffTargetsOf(topology.nodes[node]) ?? [],
     )
@@ -138,7 +141,7 @@ export class CoordinatorTasks {
     })
   }
 
-  #recovered(topology: Topology, nowMs: number): TopologyChange | undefined {
+  #startOverChange(topology: Topology, nowMs: number): TopologyChange | undefined {
     this.#positions.keep(topology)
     if (this.#options.onMajorityLoss === 'block' || topology === this.#valid) return undefined
     const partitions: StartOver[] = []
@@ -146,28 +149,29 @@ export class CoordinatorTasks {
     const primaries = new Array<number>(topology.nodes.length).fill(0)
     for (const { primary } of topology.partitions) primaries[primary] = (primaries[primary] ?? 0) + 1
     const waiting = new Set(topology.nodes.flatMap((node) => waitingFor(topology, node)))
-    let rememberMs: number | undefined
+    let positionsWaitMs: number | undefined
     let needsSurvey = false
     topology.partitions.forEach((partition, p) => {
       if (!lacksValidSet(topology, partition)) return
       lacking.add(p)
       const sinceMs = this.#lackingMs.get(p) ?? nowMs
       this.#lackingMs.set(p, sinceMs)
-      // A serving primary removes lost members itself. One that has yet to take over may wait for them forever.
+      // Give the partition time to recover by itself: a serving primary removes lost members, and failed members may
+      // return. The time is limited, because a primary that has yet to take over may wait for them forever.
       const mustWait = !isBlocked(topology, partition) || mayReturn(topology, partition, this.#liveness)
       if (mustWait && nowMs - sinceMs < RETURN_MS) return
       if (survivorsOf(topology, partition).length === 0) {
         if (waiting.has(p)) return
-        rememberMs ??=
+        positionsWaitMs ??=
           this.#options.snapshots === undefined
             ? 0
             : this.#positions.waitMs(topology, this.#contacts.isLinked)
-        // The waits begin when the last node has stopped loading.
-        if (rememberMs > 0 && this.#contacts.phases?.isAnyLoading === true) {
+        // A node that is loading may have the best copy, so the waits begin only when the last node has finished.
+        if (positionsWaitMs > 0 && this.#contacts.phases?.isAnyLoading === true) {
           this.#lackingMs.set(p, nowMs)
           return
         }
-        if (nowMs - sinceMs < rememberMs) return
+        if (nowMs - sinceMs < positionsWaitMs) return
         if (!this.#knowsCopies(topology, sinceMs, nowMs)) {
           needsSurvey = true
           return
@@ -185,7 +189,10 @@ export class CoordinatorTasks {
     return partitions.length === 0 ? undefined : { kind: 'Recovered', partitions }
   }
 
-  /** After a restart of all nodes the record still names their old processes. A start-over there outdates the snapshots. */
+  /**
+   * Whether the process in the topology may have ended. After a restart of all nodes, the topology still names their
+   * old processes, and a start-over on one of those would make the snapshots outdated.
+   */
   #mayHaveStopped({ nodes }: Topology, node: NodeIndex): boolean {
     const process = nodes[node]
     return (
@@ -218,8 +225,9 @@ export class CoordinatorTasks {
 }
 
 /**
- * A failed node stays in a set that is not valid without it. Settled may be decided after that, and make the others valid
- * (R149). A rule for Settled itself would give nodes of earlier releases another record.
+ * The failed members that their in-sync sets no longer need. A failed node stays in a set that is not valid without it,
+ * but a later Settled change can make the remaining members a valid set (R149). Settled cannot remove the node itself,
+ * because nodes of earlier releases would then compute a different topology.
  */
 function removableMembers(topology: Topology): NodeAt[] {
   if (!isSupported(topology, 'silentRemoved')) return []
@@ -242,8 +250,9 @@ function mayReturn(topology: Topology, partition: PartitionRecord, liveness: Liv
 }
 
 /**
- * The members that are up, of the latest set that has any. A member of an unsettled set still has its data, for example
- * one that was wrongly declared failed and has returned. Of such a set, its primary has the most.
+ * The members that are up, from the latest in-sync set that has any. Members of earlier, unsettled sets still have
+ * their data, for example after being wrongly declared failed. If the set's primary is up, only it is returned, because
+ * it has the most data.
  */
 function survivorsOf({ nodes }: Topology, { inSync, unsettled, primary }: PartitionRecord): NodeIndex[] {
   for (const set of [{ primary, members: inSync }, ...unsettled.toReversed()]) {
@@ -254,8 +263,9 @@ function survivorsOf({ nodes }: Topology, { inSync, unsettled, primary }: Partit
 }
 
 /**
- * Chooses, in this order: the primary if it is up, another survivor, the node with the newest complete
- * copy, a node of the partition's group, the node with the fewest partitions as primary.
+ * Chooses the node on which a partition starts over. It prefers, in this order: the primary if it is up, another
+ * survivor, the node with the newest complete copy, a node of the partition's group, the node with the fewest
+ * partitions as primary.
  * @param primaries number of partitions each node is primary of
  */
 export function chooseStartOver(

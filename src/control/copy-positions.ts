@@ -1,12 +1,13 @@
 /**
- * Log positions of the complete copies that nodes hold. They decide where a partition without a surviving in-sync member
- * starts over (docs/internals/replication.md, "Loss of a majority"): at the node whose log ends last, as in a takeover.
- * A copy that lacks no write is named to its node before the choice (whole-logs.ts).
+ * Log positions of the complete copies that nodes hold. They decide where a partition without a surviving in-sync
+ * member starts over (docs/internals/replication.md, "Loss of a majority"): at the node whose log ends last, as in a
+ * takeover. Before the choice, each node is informed which of its copies lack no write (whole-logs.ts).
  *
- * Each node announces what it has loaded from its snapshots, which shows that its loading has ended. Copies change afterwards,
- * so all nodes are surveyed before the choice. The announcement stands in for a node that does not answer.
+ * Each node announces what it has loaded from its snapshots, which shows that its loading has ended. Copies change
+ * afterwards, so all nodes are surveyed before the choice. The announcement stands in for a node that does not answer.
  *
- * Bounded: two lists for each node of the topology, from one process each, and one for each of `NEWCOMERS_MAX` other nodes.
+ * Bounded: two lists for each node of the topology, from one process each, and one for each of `NEWCOMERS_MAX` other
+ * nodes.
  */
 
 import { toCacheError } from '../kernel/errors.ts'
@@ -27,7 +28,7 @@ export const WHOLE_COPIES: string = 'copies.whole'
 export interface CopiesRequest {
   readonly from: number
   readonly to: number
-  /** Earlier releases ask for pages that would be too large with them. */
+  /** Asks to include `stoppedBy` in each copy. Earlier releases omit this, since their pages would become too large. */
   readonly withStops?: true
 }
 
@@ -45,27 +46,29 @@ export interface CopiesReply {
 }
 
 const PAGE = 512
-/** A call has twice the time after each one that timed out, while loaded snapshots depend on the answer. */
+/**
+ * The timeout of a call. If the called node has loaded snapshots, it is retried with twice the time, up to the maximum.
+ */
 const CALL_MS = 1000
 const CALL_MS_MAX = 8000
 
 /** Time to wait for an absent node: the cluster can work without it. */
 const AWAY_MS = 10_000
-/** Time to wait for a connected node that is loading, unless it says that it goes on (node-phases.ts). */
+/** Time to wait for a connected node that is loading, unless it reports that it is still loading (node-phases.ts). */
 const LOADING_MS = 30_000
 
-/** Nodes that have announced their positions, and that the topology does not name yet. */
+/** The most nodes outside the topology whose announcements are remembered. */
 const NEWCOMERS_MAX = 100
 
-interface Memory {
+interface NodeCopies {
   readonly incarnation: string
   readonly ends: ReadonlyMap<number, Copy>
 }
 
 export class CopyPositions {
-  /** By node. */
-  readonly #heard = new Map<string, Memory>()
-  #surveyed = new Map<string, Memory>()
+  /** The positions that each node announced after loading its snapshots, by node id. */
+  readonly #announced = new Map<string, NodeCopies>()
+  #surveyed = new Map<string, NodeCopies>()
   readonly #calls: Pick<NodeCalls, 'call'>
 
   constructor(calls: Pick<NodeCalls, 'call'>) {
@@ -73,13 +76,13 @@ export class CopyPositions {
   }
 
   heard(nodeId: string, incarnation: string, loaded: readonly LoadedPosition[]): void {
-    this.#heard.set(nodeId, { incarnation, ends: new Map(loaded.map((end) => [end.partition, end])) })
+    this.#announced.set(nodeId, { incarnation, ends: new Map(loaded.map((end) => [end.partition, end])) })
   }
 
   /** Asks all nodes that are up. Never rejects. @returns the ids of those that did not answer */
   async survey(topology: Topology): Promise<string[]> {
     const { nodes, partitions } = topology
-    const surveyed = new Map<string, Memory>()
+    const surveyed = new Map<string, NodeCopies>()
     const missing: string[] = []
     const ask = async ({ nodeId, incarnation }: NodeRecord): Promise<void> => {
       const ends = new Map<number, Copy>()
@@ -95,7 +98,8 @@ export class CopyPositions {
         }
         surveyed.set(nodeId, { incarnation, ends })
       } catch (error) {
-        // An earlier release would start over only with what it has announced.
+        // A node of an earlier release does not know the call. It is not missing, because it can only start over with
+        // the copies that it has announced.
         if (toCacheError(error).code !== 'UNSUPPORTED') missing.push(nodeId)
       }
     }
@@ -104,22 +108,25 @@ export class CopyPositions {
     return [...missing, ...(await this.#confirm(topology, surveyed))]
   }
 
-  /** Drops the processes that have left the topology. A new node announces its positions once, before it joins. */
+  /**
+   * Drops the announcements of processes that have left the topology. Those of unknown nodes stay, because a new node
+   * announces its positions only once, before it joins.
+   */
   keep({ nodes }: Topology): void {
     const newcomers: string[] = []
-    for (const [nodeId, { incarnation }] of this.#heard) {
+    for (const [nodeId, { incarnation }] of this.#announced) {
       const records = nodes.filter((node) => node.nodeId === nodeId)
       if (records.some(({ state }) => state !== 'gone')) continue
-      if (records.some((node) => node.incarnation === incarnation)) this.#heard.delete(nodeId)
+      if (records.some((node) => node.incarnation === incarnation)) this.#announced.delete(nodeId)
       else newcomers.push(nodeId)
     }
-    for (const nodeId of newcomers.slice(0, -NEWCOMERS_MAX)) this.#heard.delete(nodeId)
+    for (const nodeId of newcomers.slice(0, -NEWCOMERS_MAX)) this.#announced.delete(nodeId)
   }
 
-  /** Where the node's copy ends. Undefined: it has none that the partition may start over with. */
+  /** Where the node's copy ends, or undefined if it has no copy with which the partition may start over. */
   endAt({ nodes, partitions }: Topology, partition: number, index: NodeIndex): LogEnd | undefined {
     const node = nodes[index]
-    const end = (memoryOf(this.#surveyed, node) ?? memoryOf(this.#heard, node))?.ends.get(partition)
+    const end = (copiesOf(this.#surveyed, node) ?? copiesOf(this.#announced, node))?.ends.get(partition)
     return end === undefined || isAbandoned(partitions[partition], end) ? undefined : end
   }
 
@@ -145,12 +152,12 @@ export class CopyPositions {
 
   /**
    * How long to wait for nodes that have not sent their positions, counted from when the positions were first needed.
-   * 0: all have sent them.
+   * It is 0 if all have sent them.
    */
   waitMs(topology: Topology, isLinked: (nodeId: string) => boolean): number {
     let waitMs = 0
     topology.nodes.forEach(({ nodeId, state }, index) => {
-      if (state === 'gone' || (isUp(state) && memoryOf(this.#heard, topology.nodes[index]) !== undefined))
+      if (state === 'gone' || (isUp(state) && copiesOf(this.#announced, topology.nodes[index]) !== undefined))
         return
       waitMs = Math.max(waitMs, isLinked(nodeId) ? LOADING_MS : AWAY_MS)
     })
@@ -162,14 +169,14 @@ export class CopyPositions {
       try {
         return await this.#calls.call(nodeId, topic, request, { timeoutMs })
       } catch (error) {
-        const hasLoaded = (this.#heard.get(nodeId)?.ends.size ?? 0) > 0
+        const hasLoaded = (this.#announced.get(nodeId)?.ends.size ?? 0) > 0
         if (!hasLoaded || timeoutMs >= CALL_MS_MAX || toCacheError(error).code !== 'TIMEOUT') throw error
       }
     }
   }
 
-  /** Tells the holders of whole logs. @returns the ids of those that did not answer */
-  async #confirm(topology: Topology, surveyed: ReadonlyMap<string, Memory>): Promise<string[]> {
+  /** Informs each node which of its copies lack no write. @returns the ids of the nodes that did not answer */
+  async #confirm(topology: Topology, surveyed: ReadonlyMap<string, NodeCopies>): Promise<string[]> {
     const all = [...surveyed.values()]
     const stopped = new Set(
       all.flatMap(({ ends }) => [...ends.values()].flatMap(({ stoppedBy }) => stoppedBy?.incarnation ?? [])),
@@ -179,7 +186,8 @@ export class CopyPositions {
     const whole = topology.partitions.map(({ recoveredAt }, partition) => {
       const stops = all.flatMap(({ ends }) => {
         const copy = ends.get(partition)
-        // An earlier one lacks the record that cleared the partition, or that resumed it.
+        // A copy from before the last start-over does not count: it lacks the record that cleared or resumed the
+        // partition.
         return copy?.stoppedBy !== undefined && copy.epoch >= recoveredAt ? copy.stoppedBy : []
       })
       return isLogWhole(topology, partition, stops, stopped)
@@ -187,7 +195,7 @@ export class CopyPositions {
         : []
     })
     const missing: string[] = []
-    const tell = async ({ nodeId }: NodeRecord, index: NodeIndex): Promise<void> => {
+    const notify = async ({ nodeId }: NodeRecord, index: NodeIndex): Promise<void> => {
       const copies = topology.partitions.flatMap(({ partitionEpoch }, partition) => {
         const end = whole[partition]?.includes(index) ? surveyed.get(nodeId)?.ends.get(partition) : undefined
         return end === undefined
@@ -203,12 +211,15 @@ export class CopyPositions {
         missing.push(nodeId)
       }
     }
-    await Promise.all(topology.nodes.map(tell))
+    await Promise.all(topology.nodes.map(notify))
     return missing
   }
 }
 
-function memoryOf(byNode: ReadonlyMap<string, Memory>, node: NodeRecord | undefined): Memory | undefined {
-  const memory = node && byNode.get(node.nodeId)
-  return memory?.incarnation === node?.incarnation ? memory : undefined
+function copiesOf(
+  byNode: ReadonlyMap<string, NodeCopies>,
+  node: NodeRecord | undefined,
+): NodeCopies | undefined {
+  const copies = node && byNode.get(node.nodeId)
+  return copies?.incarnation === node?.incarnation ? copies : undefined
 }

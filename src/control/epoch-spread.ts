@@ -15,12 +15,12 @@ export interface EpochSpreadPorts {
   topology(): Topology | undefined
 }
 
-/** The topic of the call. */
+/** The topic of the call that asks a node for its epoch. */
 const EPOCH = 'epoch'
-/** The limit of a question doubles with each round. */
+/** The timeout of the call doubles with each attempt. */
 const CALL: Backoff = { firstMs: 500, maxMs: 2000 }
 const RETRY_MS = 50
-/** Below the default timeout of an admin call. */
+/** The longest wait. It is below the default timeout of an admin call, so that the caller gets the reason. */
 const WAIT_MS = 4000
 
 export class EpochSpread {
@@ -32,7 +32,8 @@ export class EpochSpread {
   }
 
   /**
-   * A later primary needs no question: it takes over through a later topology.
+   * Waits until every primary has adopted the present epoch. A node that becomes primary afterwards need not be asked,
+   * because it gets that role through an even later topology.
    * @throws CacheError UNAVAILABLE if a primary is neither reached nor replaced in time
    */
   async reachPrimaries(): Promise<void> {

@@ -18,17 +18,20 @@ import type { Liveness, LivenessVerdict } from '../membership/liveness.ts'
 import type { ProcessName, TopologyChange } from '../topology/changes.ts'
 import { isUp, type NodeIndex, type Topology } from '../topology/topology.ts'
 
-/** Contact counts as lost if it was not renewed for this long. How old a renewal is depends on the round trip. */
+/**
+ * Contact counts as lost if it was not renewed for this long. The time counts from when a renewal became known, so that
+ * a long round trip does not look like a gap.
+ */
 const CONTACT_FRESH_MS = 2000
 /** Required duration of contact: by then gossip has corrected the verdicts made during the gap. */
 const CONTACT_STEADY_MS = 1500
 
 /**
- * State of a process that has failed, until this node has received news of it since its return or has declared it dead
- * again. `judged`: the verdict is from before the return. `doubted`: that verdict was withdrawn, and the next one is
- * new.
+ * The state of the old verdict on a process that has failed, until this node sees the process alive or declares it dead
+ * again. With `judged`, the verdict dates from before the process returned. With `doubted`, that verdict was withdrawn,
+ * so the next verdict counts.
  */
-type Former = 'judged' | 'doubted'
+type OldVerdict = 'judged' | 'doubted'
 
 export class FailureReports {
   readonly #liveness: Liveness
@@ -39,7 +42,7 @@ export class FailureReports {
   #renewal = { contactMs: Number.NEGATIVE_INFINITY, knownMs: Number.NEGATIVE_INFINITY }
   /** When this node declared a process dead without proof. */
   readonly #deadSinceMs = new Map<string, number>()
-  readonly #former = new Map<string, Former>()
+  readonly #oldVerdicts = new Map<string, OldVerdict>()
 
   /**
    * @param contradictionMs how long a verdict must stand. News of a death may be old: a live process refutes it within one
@@ -51,7 +54,7 @@ export class FailureReports {
   }
 
   /**
-   * Call often.
+   * Tracks whether the contact with the voters has gaps. Call it on each tick.
    * @param contactMs time of the last confirmed contact with a majority of the voters
    */
   observe(contactMs: number, nowMs: number): void {
@@ -81,7 +84,7 @@ export class FailureReports {
     if (change.kind !== 'NodeFailed') return true
     const { process } = change
     if (this.#isCertain(process)) return true
-    return !this.#former.has(keyOf(process)) && this.#verdict(process) !== 'alive'
+    return !this.#oldVerdicts.has(keyOf(process)) && this.#verdict(process) !== 'alive'
   }
 
   #note(topology: Topology, nowMs: number): void {
@@ -91,20 +94,20 @@ export class FailureReports {
       const key = keyOf(process)
       named.add(key)
       const verdict = this.#verdict(process)
-      this.#noteFormer(key, isUp(process.state), verdict)
-      if (verdict !== 'dead' || this.#former.has(key)) this.#deadSinceMs.delete(key)
+      this.#noteOldVerdict(key, isUp(process.state), verdict)
+      if (verdict !== 'dead' || this.#oldVerdicts.has(key)) this.#deadSinceMs.delete(key)
       else if (!this.#deadSinceMs.has(key)) this.#deadSinceMs.set(key, nowMs)
     }
-    for (const known of [this.#deadSinceMs, this.#former])
+    for (const known of [this.#deadSinceMs, this.#oldVerdicts])
       for (const key of known.keys()) if (!named.has(key)) known.delete(key)
   }
 
-  #noteFormer(key: string, serves: boolean, verdict: LivenessVerdict): void {
-    const former = this.#former.get(key)
-    if (!serves) this.#former.set(key, 'judged')
-    else if (former === undefined) return
-    else if (verdict === 'suspect') this.#former.set(key, 'doubted')
-    else if (verdict === 'alive' || former === 'doubted') this.#former.delete(key)
+  #noteOldVerdict(key: string, serves: boolean, verdict: LivenessVerdict): void {
+    const oldVerdict = this.#oldVerdicts.get(key)
+    if (!serves) this.#oldVerdicts.set(key, 'judged')
+    else if (oldVerdict === undefined) return
+    else if (verdict === 'suspect') this.#oldVerdicts.set(key, 'doubted')
+    else if (verdict === 'alive' || oldVerdict === 'doubted') this.#oldVerdicts.delete(key)
   }
 
   #verdict({ nodeId, incarnation }: ProcessName): LivenessVerdict {

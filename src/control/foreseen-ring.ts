@@ -1,8 +1,8 @@
 /**
  * Computes the placement of the next ring before the ring changes. The coordinator adds a node to the ring some time
- * after it has joined (joinSettleMs). All nodes apply that change in the same moment, and without this each would compute
- * the placement then, which keeps clients waiting. Now each does so at its own time. If the ring changes to other nodes
- * than foreseen, the placement is computed again.
+ * after it has joined (joinSettleMs). All nodes apply that change in the same moment, and without this each would
+ * compute the placement then, which keeps clients waiting. Instead, the nodes compute it in advance at staggered times.
+ * If the ring changes to other nodes than foreseen, the placement is computed again.
  */
 
 import type { Scheduler, Timer } from '../kernel/scheduler.ts'
@@ -10,7 +10,7 @@ import { nextPlacement } from '../topology/placement/placement.ts'
 import type { NodeIndex, Topology } from '../topology/topology.ts'
 import { fullRing } from './rebalance/ring-change.ts'
 
-/** Time between two nodes. The last of SLOTS begins before the ring changes. */
+/** The nodes compute in SLOTS time slots of this length. The last slot begins before the ring changes. */
 const SLOT_MS = 150
 const SLOTS = 6
 
@@ -23,7 +23,7 @@ export class ForeseenRing {
     this.#scheduler = scheduler
   }
 
-  /** A newer topology is known. @param self this node's position in it; −1: it has no role */
+  /** Called with each newer topology. @param self this node's index in it, or −1 if it has no role */
   adopted(topology: Topology, self: NodeIndex): void {
     const seen = this.#seen
     this.#seen = topology

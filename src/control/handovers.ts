@@ -2,10 +2,10 @@
  * Hands over the partitions of which this node is primary and for which the ring wants another primary, a few at a
  * time. Each handover blocks the partition's writes for some milliseconds (src/replication/failover/primary-moves.ts).
  *
- * Handovers do not wait for copies of other partitions: a commit of handovers takes the steps of copies with it.
+ * Handovers do not wait for copies of other partitions: the steps of both can share a commit.
  *
- * The record alone determines the pending handovers (`wantedHandover`), so no other state is kept. A failed handover is
- * tried again.
+ * The topology alone determines the pending handovers (`wantedHandover`), so no other state is kept. A failed handover
+ * is tried again.
  */
 
 import type { Clock } from '../kernel/clock.ts'
@@ -18,7 +18,7 @@ export interface HandoverPorts {
   readonly clock: Clock
   readonly scheduler: Scheduler
   topology(): Topology
-  /** This node's index in the topology; −1: it has no role. */
+  /** This node's index in the topology, or −1 if it has no role. */
   self(): NodeIndex
   /** Whether clients send requests to this node. */
   isServing(): boolean
@@ -30,7 +30,7 @@ const INTERVAL_MS = 250
 /** Maximum number of handovers begun per interval while clients are served, and otherwise. */
 const MOVES_MAX = 8
 const MOVES_IDLE_MAX = 32
-/** A timer that fires later than this met a busy event loop: only one handover is begun. */
+/** A timer that fires later than this shows a busy event loop, so only one handover is begun. */
 const LATE_MS = 10
 
 export class Handovers {
@@ -47,7 +47,7 @@ export class Handovers {
     this.#timer.wake()
   }
 
-  /** A newer topology is known. */
+  /** Called with each newer topology, which may require handovers. */
   adopted(): void {
     this.#timer.wake()
   }
@@ -56,7 +56,7 @@ export class Handovers {
     this.#timer.cancel()
   }
 
-  /** @returns whether to continue */
+  /** Begins the next few handovers. @returns whether any are still pending */
   #step(): boolean {
     const topology = this.#ports.topology()
     if (topology !== this.#seen) {

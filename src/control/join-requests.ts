@@ -25,12 +25,12 @@ export class JoinRequests {
     this.#incarnation = incarnation
   }
 
-  /** Whether this process has been a member, and is none any more. */
+  /** Whether this process was a member and has been removed. */
   get isRemoved(): boolean {
     return this.#wasMember && !this.#isMember
   }
 
-  /** The node stops: it does not ask to be readmitted. */
+  /** Called when the node stops, so that it does not ask to be readmitted. */
   leave(): void {
     this.#isLeaving = true
   }
@@ -61,7 +61,7 @@ export class JoinRequests {
     return { kind: 'NodeRestarted', old: process, node, ...supporting }
   }
 
-  /** This process, as the record would have it. */
+  /** The entry that this process would have among the nodes of the topology. */
   asRecord(topology: Topology, diskId: string): Omit<NodeRecord, 'state'> {
     const { nodeId, nodes, zone } = this.#options
     const own = nodes.find((node) => node.nodeId === nodeId)

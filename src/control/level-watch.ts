@@ -19,32 +19,32 @@ export type LevelsOf = (node: Pick<NodeRecord, 'nodeId' | 'incarnation'>) => Lev
 
 export class LevelWatch {
   readonly #levelsOf: LevelsOf
-  /** The change that is possible, and since when. */
-  #found = ''
-  #foundMs = 0
+  /** The level that can be reached and the processes that support it, as comparable text, and since when that holds. */
+  #candidate = ''
+  #candidateSinceMs = 0
 
   constructor(levelsOf: LevelsOf) {
     this.#levelsOf = levelsOf
   }
 
-  /** The coordinator calls this often. */
+  /** Returns the change that raises the level, if it is due. The coordinator calls this on each tick. */
   change(topology: Topology, nowMs: number): TopologyChange | undefined {
     const members = topology.nodes
       .filter(({ state }) => state !== 'gone')
       .map(({ nodeId, incarnation }) => ({ nodeId, incarnation }))
     const from = levelOf(topology)
     const to = topology.ring.paused ? from : highestCommonLevel(members.map(this.#levelsOf))
-    const found = to > from ? `${to} ${members.map(({ incarnation }) => incarnation).join()}` : ''
-    if (found !== this.#found) {
-      this.#found = found
-      this.#foundMs = nowMs
+    const candidate = to > from ? `${to} ${members.map(({ incarnation }) => incarnation).join()}` : ''
+    if (candidate !== this.#candidate) {
+      this.#candidate = candidate
+      this.#candidateSinceMs = nowMs
     }
-    if (found === '' || nowMs - this.#foundMs < SETTLED_MS) return undefined
+    if (candidate === '' || nowMs - this.#candidateSinceMs < SETTLED_MS) return undefined
     return { kind: 'LevelRaised', from, to, members }
   }
 }
 
-/** The highest level that all of them support; 1 if one of them is unknown or there is no common level. */
+/** The highest level that all nodes support. It is 1 if a node's range is unknown or there is no common level. */
 export function highestCommonLevel(all: readonly (LevelRange | undefined)[]): number {
   const highest = Math.min(...all.map((levels) => levels?.max ?? 1))
   return all.every((levels) => (levels?.min ?? 1) <= highest) ? highest : 1

@@ -35,7 +35,7 @@ interface Pending {
   end(outcome: object | CacheError): void
 }
 
-/** A page of the dashboard asks each of up to 100 nodes four questions at once. */
+/** The most unanswered calls. A page of the dashboard makes four calls at once to each of up to 100 nodes. */
 const PENDING_MAX = 1024
 const SERVING_MAX = 64
 const TEXT_BYTES_MAX = 256 * 1024
@@ -163,7 +163,7 @@ export class NodeCalls {
     const over = new Promise<never>((_, reject) => {
       giveUp = (error) => {
         limit.abort(error)
-        // The handler may ignore the signal.
+        // Reject as well, because the handler may ignore the signal.
         reject(error)
       }
     })

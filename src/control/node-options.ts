@@ -23,9 +23,9 @@ export interface BootstrapNode {
 
 export interface BootstrapRegion extends RegionSettings {
   readonly name: string
-  /** Its placement group. Default `default`. */
+  /** The region's placement group. The default is the group `default`. */
   readonly group?: string
-  /** How it follows other sites once `ringcache site add` has linked them. */
+  /** How the region follows other sites once `ringcache site add` has linked them. */
   readonly sites?: Partial<SiteSettings>
 }
 
@@ -35,11 +35,11 @@ export interface SnapshotOptions {
   readonly intervalMs: number
   /** Whether an orderly stop ends with a snapshot. */
   readonly onStop: boolean
-  /** How long the stop waits for it at most. Default: a minute. */
+  /** How long the stop waits for that snapshot at most. Default: a minute. */
   readonly stopTimeoutMs?: number
   /** Number of full snapshots to keep, each with the snapshots that build on it. */
   readonly keepFulls: number
-  /** Bytes of entries per second; 0: no limit. */
+  /** The most bytes of entries that are written per second, or 0 for no limit. */
   readonly bytesPerSecond: number
 }
 
@@ -75,11 +75,11 @@ export interface NodeOptions {
   /** Share of the memory limit at which eviction begins, 0..1. */
   readonly memoryHighShare: number
   readonly backlogBytes: number
-  /** Entries that clears visit in one turn of the event loop. Simulations lower it. */
+  /** How many entries a clear visits in one turn of the event loop. Simulations lower it. */
   readonly clearedPerTurn?: number | undefined
   /** Largest value that shares the streams of small operations. Simulations lower it. */
   readonly mediumBytesMax?: number | undefined
-  /** How far apart the nodes are, which sets when an unresponsive one is replaced. Default `lan`. */
+  /** How far apart the nodes are, which sets when an unresponsive node is replaced. Default `lan`. */
   readonly network?: NetworkKind
   readonly replicaTimeoutMs: number
   readonly keyBytesMax: number
@@ -91,9 +91,9 @@ export interface NodeOptions {
   /** Maximum number of unanswered operations per client stream. */
   readonly operationsMax: number
   readonly timeoutMaxMs: number
-  /** Undefined: the node writes no snapshots, and starts empty. */
+  /** Without these options, the node writes no snapshots and starts empty. */
   readonly snapshots?: SnapshotOptions
-  /** Jobs to create in the cluster, unless it has one of that name. */
+  /** Jobs to create in the cluster. A job whose name already exists is skipped. */
   readonly jobs?: readonly JobDefinition[]
   /** Feature levels the node supports, to act as an earlier release. Default: those of this release. */
   readonly featureLevels?: LevelRange
@@ -129,7 +129,7 @@ export function ownAddress(options: NodeOptions): string {
   return options.address ?? options.nodes.find((node) => node.nodeId === options.nodeId)?.address ?? ''
 }
 
-/** After which silence this node has others replaced. */
+/** How long other nodes may be silent before this node treats them as failed. */
 export function failureTimes({ network = 'lan' }: NodeOptions): FailureTimes {
   return FAILURE_TIMES[network]
 }
@@ -139,7 +139,7 @@ export function ownLevels(options: NodeOptions): LevelRange {
   return options.featureLevels ?? SUPPORTED_LEVELS
 }
 
-/** The backlog of a node for which none is given. A small node leaves most of its memory to entries. */
+/** The default size of the backlog, the buffer of recent log records. A small node leaves most memory to entries. */
 export function backlogFor(memoryLimitBytes: number): number {
   return Math.min(SINGLE_NODE.backlogBytes, Math.floor(memoryLimitBytes / 8))
 }

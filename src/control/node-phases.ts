@@ -1,23 +1,28 @@
 /**
- * What nodes with snapshots say about themselves, and the record does not show: that they are stopping in order, or still
- * loading. Both make the coordinator hold back a start-over that would lose their data (docs/internals/replication.md, "Orderly stops").
+ * Tracks two phases of nodes with snapshots that the topology does not show: stopping in an orderly way, and still
+ * loading. During both, the coordinator does not restart a partition from another copy, because that would lose the
+ * node's data (docs/internals/replication.md, "Orderly stops").
  *
- * Nodes repeat it to all others, so a new coordinator knows it soon. Bounded: one entry for each node of the topology, of the size of a call.
+ * A node repeats its phase to all others, so a new coordinator learns it soon. Memory is bounded by one call's content
+ * for each node of the topology.
  */
 
 import type { Clock } from '../kernel/clock.ts'
 import { isUp, majorityOf, type NodeIndex, type Topology } from '../topology/topology.ts'
 import type { NodeCalls } from './node-calls.ts'
 
-/** The call of a process that is stopping. It names that process and its heirs, and the answer says whether the called one stops, too. */
+/**
+ * The call by which a process announces that it is stopping. Its field `heirs` lists the handoff targets. The answer
+ * says whether the called process is stopping too.
+ */
 export const STOPPING: string = 'snapshots.stopping'
 /** The call of a node that has been loading its snapshots for a while. */
 export const LOADING: string = 'snapshots.loading'
 
-/** A node counts as loading for so long after it has said so. */
+/** A node counts as loading for this long after its last LOADING call. */
 const LOADING_MS = 10_000
 
-/** A node that has agreed to take a partition from one that stops. */
+/** A node that has agreed to take a partition from a stopping node. */
 export type HandoffTarget = readonly [partition: number, node: NodeIndex]
 
 interface ProcessName {
@@ -35,20 +40,20 @@ export interface NodePhasesPorts {
 
 export class NodePhases {
   readonly #ports: NodePhasesPorts
-  /** By node. */
+  /** The stopping process of each node id, with its handoff targets. */
   readonly #stopping = new Map<
     string,
-    { readonly incarnation: string; readonly heirs: readonly HandoffTarget[] }
+    { readonly incarnation: string; readonly handoffTargets: readonly HandoffTarget[] }
   >()
   #loadingMs = Number.NEGATIVE_INFINITY
 
   constructor(self: ProcessName, ports: NodePhasesPorts) {
     this.#ports = ports
     ports.calls.serve(STOPPING, async (request) => {
-      // Earlier releases only ask.
+      // A node of an earlier release does not name itself. It only asks whether this node is stopping.
       if ('nodeId' in request && 'incarnation' in request) {
-        const heirs = 'heirs' in request && Array.isArray(request.heirs) ? request.heirs : []
-        this.#noteStopping(String(request.nodeId), String(request.incarnation), heirs)
+        const handoffTargets = 'heirs' in request && Array.isArray(request.heirs) ? request.heirs : []
+        this.#noteStopping(String(request.nodeId), String(request.incarnation), handoffTargets)
       }
       return { isStopping: this.isStopping(self), incarnation: self.incarnation }
     })
@@ -67,13 +72,13 @@ export class NodePhases {
   }
 
   handoffTargetsOf(process: ProcessName | undefined): readonly HandoffTarget[] {
-    const said = process && this.#stopping.get(process.nodeId)
-    return said?.incarnation === process?.incarnation ? (said?.heirs ?? []) : []
+    const announced = process && this.#stopping.get(process.nodeId)
+    return announced?.incarnation === process?.incarnation ? (announced?.handoffTargets ?? []) : []
   }
 
-  #noteStopping(nodeId: string, incarnation: string, heirs: readonly HandoffTarget[]): void {
+  #noteStopping(nodeId: string, incarnation: string, handoffTargets: readonly HandoffTarget[]): void {
     const isKnown = this.isStopping({ nodeId, incarnation })
-    this.#stopping.set(nodeId, { incarnation, heirs })
+    this.#stopping.set(nodeId, { incarnation, handoffTargets })
     if (isKnown) return
     const known = new Set<string>(this.#ports.topology()?.nodes.map((node) => node.nodeId))
     for (const one of this.#stopping.keys()) if (!known.has(one)) this.#stopping.delete(one)

@@ -1,6 +1,6 @@
 /**
- * Sends this node's proposals to the coordinator: the reachable voter with the lowest id, without those that have been
- * silent for a second.
+ * Sends this node's proposals to the coordinator: the reachable voter with the lowest id. Voters that have been silent
+ * for a second are skipped.
  */
 
 import { pauseMs } from '../consensus/commit-batching.ts'
@@ -24,9 +24,9 @@ export interface ProposalForwarderPorts {
   readonly links: ControlLinks
   /** Whether the node has shown no sign of life for a second. */
   isHung(nodeId: string): boolean
-  /** Empty until the disk is open. */
+  /** The id of this node's data directory. It is empty until the disk is open. */
   diskId(): string
-  /** Called if this node is the coordinator. */
+  /** Starts consensus on the changes. It is called if this node is the coordinator. */
   decide(changes: readonly TopologyChange[]): void
 }
 
@@ -54,17 +54,17 @@ export class ProposalForwarder {
   }
 
   /** @returns false if too many proposals are pending. */
-  propose(transform: TopologyChange, ended?: (end: ProposalEnd) => void): boolean {
-    const { clock, topologyLog: chain } = this.#ports
-    const { topology } = chain
-    const patienceMs = topology !== undefined ? pauseMs(topology, transform) : 0
-    const taken = this.#proposals.add(transform, clock.monotonicMs(), ended, patienceMs)
+  propose(change: TopologyChange, ended?: (end: ProposalEnd) => void): boolean {
+    const { clock, topologyLog } = this.#ports
+    const { topology } = topologyLog
+    const patienceMs = topology !== undefined ? pauseMs(topology, change) : 0
+    const taken = this.#proposals.add(change, clock.monotonicMs(), ended, patienceMs)
     this.#flushSoon()
     return taken
   }
 
   /** Withdraws the proposals that are no longer wanted. */
-  drop(isUnwanted: (transform: TopologyChange) => boolean): void {
+  drop(isUnwanted: (change: TopologyChange) => boolean): void {
     this.#proposals.drop(isUnwanted)
   }
 
@@ -99,17 +99,18 @@ export class ProposalForwarder {
     })
   }
 
-  /** Reachable voters by id, including this node if it is one. */
+  /** The sorted ids of the reachable voters, including this node if it is a voter. */
   #ranking(): string[] {
-    const { topologyLog: chain, links, liveness } = this.#ports
-    const reachable = (chain.topology?.voters ?? []).filter(({ nodeId, diskId }) => {
+    const { topologyLog, links, liveness } = this.#ports
+    const reachable = (topologyLog.topology?.voters ?? []).filter(({ nodeId, diskId }) => {
       if (nodeId === this.#nodeId) return diskId === this.#ports.diskId()
       const peer = links.to(nodeId)?.peer
       return peer?.diskId === diskId && liveness.verdict(nodeId, peer.incarnation) === 'alive'
     })
     const ranking = reachable.map((voter) => voter.nodeId as string).sort()
-    // A voter that hangs would keep a proposal for a while. If all seem to, the fault is probably here.
-    const heard = ranking.filter((nodeId) => !this.#ports.isHung(nodeId))
-    return heard.length > 0 ? heard : ranking
+    // Skip voters that hang, because they would delay the proposal. If all seem to hang, the fault is probably this
+    // node's, so none is skipped.
+    const responsive = ranking.filter((nodeId) => !this.#ports.isHung(nodeId))
+    return responsive.length > 0 ? responsive : ranking
   }
 }

@@ -1,8 +1,9 @@
 /**
- * Ends the wait for a node that has stopped in order and kept partitions (docs/internals/replication.md, R161).
+ * Ends the wait for a node that stopped in an orderly way with partitions that no other node took over
+ * (docs/internals/replication.md, R161).
  *
- * Every node counts on its own monotonic clock, from when it first sees that node as failed. So no count ends early, and
- * neither a new coordinator nor a restarted one prolongs the wait.
+ * Every node counts on its own monotonic clock, from when it first sees that node as failed. So no count ends early,
+ * and neither a new coordinator nor a restarted one prolongs the wait.
  *
  * Bounded: one entry for each node of the topology.
  */
@@ -11,12 +12,12 @@ import type { TopologyChange } from '../topology/changes.ts'
 import { KEPT_WAIT_MS } from '../topology/kept-partitions.ts'
 import type { Topology } from '../topology/topology.ts'
 
-/** A process that has started in time gets so much longer to join, or to say that it is loading (node-phases.ts). */
+/** A process that has started in time gets this much longer to join, or to say that it is loading (node-phases.ts). */
 const STARTING_MS = 30_000
 
 export class ReturnWaits {
   readonly #isLinked: (nodeId: string) => boolean
-  /** By incarnation. */
+  /** When each awaited process was first seen as failed, by incarnation. */
   #failedMs: ReadonlyMap<string, number> = new Map()
 
   /** @param isLinked whether a stream to the node is open, whatever its process */
@@ -24,7 +25,7 @@ export class ReturnWaits {
     this.#isLinked = isLinked
   }
 
-  /** Call often. @returns the changes to propose now */
+  /** Returns the changes that end overdue waits. Call it on each tick. */
   changes({ nodes }: Topology, nowMs: number): TopologyChange[] {
     const awaited = nodes.filter(({ state, kept }) => state === 'failed' && kept !== undefined)
     if (awaited.length + this.#failedMs.size === 0) return []

@@ -37,15 +37,15 @@ export interface TopologyFeedPorts {
   readonly claims: RecordClaims
   /** Undefined until the disk is open. */
   store(): ConsensusStore | undefined
-  /** See `Lineage.meet`. */
+  /** Whether a forced recovery has separated that node from this node (see `Lineage.meet`). */
   isOtherLineage(nodeId: string, lineage: string): boolean
   /** A first record is about to be adopted. */
   found(): void
   /**
    * The topology log has advanced.
-   * @param isKept whether the record is on the disk
+   * @param isStored whether the record is on the disk
    */
-  adopted(isKept: boolean): void
+  adopted(isStored: boolean): void
   failed(error: CacheError): void
 }
 
@@ -60,10 +60,12 @@ export class TopologyFeed {
   readonly #ports: TopologyFeedPorts
   #fetchedMs = Number.NEGATIVE_INFINITY
   /** Pending notifications of the last change, one per node. */
-  #unacknowledged: (() => void)[] = []
+  #unsent: (() => void)[] = []
   #spread: Timer | undefined
   #refetch: Timer | undefined
-  /** A forced record is being written. Nothing of the record before it may follow it to the disk. */
+  /**
+   * Whether the record of a forced recovery is being written. No change is learned then, as it could overwrite that.
+   */
   #isForcing = false
   #closed = false
 
@@ -83,9 +85,9 @@ export class TopologyFeed {
    * @param fetch requests the missing values before it
    */
   learn(slot: number, value: Uint8Array, fetch: () => void): void {
-    const { topologyLog: chain, log } = this.#ports
+    const { topologyLog, log } = this.#ports
     if (this.#isForcing) return
-    switch (chain.learn(slot, value)) {
+    switch (topologyLog.learn(slot, value)) {
       case 'learned':
         this.#ports.adopted(false)
         return
@@ -93,7 +95,7 @@ export class TopologyFeed {
         fetch()
         return
       case 'contradiction': {
-        const { epoch } = chain
+        const { epoch } = topologyLog
         log.error('a committed change yields a different topology here than on its proposer', { slot, epoch })
         this.#fetchWhole()
         return
@@ -109,7 +111,7 @@ export class TopologyFeed {
   received(from: Claimant, topology: Topology): void {
     if (topology.epoch <= this.#ports.topologyLog.epoch) return
     this.#check(topology)
-    // The stream was opened while one of the two knew no topology.
+    // The handshake could not compare lineages if one of the two nodes had no topology then, so compare them now.
     if (this.#ports.isOtherLineage(from.nodeId, lineageOf(topology)))
       throw new CacheError('WRONG_CLUSTER', `a forced recovery has parted this node from ${from.nodeId}`)
     this.#ports.claims.received(from, topology)
@@ -120,12 +122,12 @@ export class TopologyFeed {
    * @param founded this node founded the cluster, and notifies the others
    */
   learnRecord(topology: Topology, founded = false): void {
-    const { topologyLog: chain } = this.#ports
-    if (topology.epoch <= chain.epoch || this.#isForcing) return
+    const { topologyLog } = this.#ports
+    if (topology.epoch <= topologyLog.epoch || this.#isForcing) return
     const store = this.#ports.store()
     if (store === undefined) return
-    if (chain.topology !== undefined) {
-      chain.replace(topology)
+    if (topologyLog.topology !== undefined) {
+      topologyLog.replace(topology)
       this.#ports.adopted(false)
       return
     }
@@ -135,7 +137,7 @@ export class TopologyFeed {
       .saveRecord(topology, () => encoded, { sync: true })
       .then(
         () => {
-          if (this.#closed || !chain.replace(topology)) return
+          if (this.#closed || !topologyLog.replace(topology)) return
           this.#ports.adopted(true)
           if (founded) this.#ports.links.sendToAll({ kind: 'record', topology: encoded })
         },
@@ -145,7 +147,7 @@ export class TopologyFeed {
 
   /**
    * Adopts the record of a forced recovery, once it is on the disk.
-   * @throws CacheError if it may not be; the node cannot continue then
+   * @throws CacheError if the write fails, in which case the node cannot continue
    */
   async force(topology: Topology): Promise<void> {
     this.#isForcing = true
@@ -159,18 +161,18 @@ export class TopologyFeed {
     if (!this.#closed && this.#ports.topologyLog.replace(topology)) this.#ports.adopted(true)
   }
 
-  /** A proposal of this node was decided. */
+  /** Distributes and applies a proposal of this node that was decided. */
   decided(slot: number, value: Uint8Array, sessions: Iterable<ControlSession>): void {
     const links = [...this.#ports.links.all()]
-    // Values are sent in order: a node that missed one fetches it.
-    for (const tell of this.#unacknowledged) tell()
+    // Finish sending the previous value first, because a node that sees a gap has to fetch what it missed.
+    for (const notify of this.#unsent) notify()
     // Nodes are notified before this node applies the change: a node that the change removes still learns of it.
-    this.#unacknowledged = links.map((link) => () => link.send({ kind: 'decided', slot, value }))
+    this.#unsent = links.map((link) => () => link.send({ kind: 'decided', slot, value }))
     const pauseMs = this.#canSpread(value) ? Math.min(SPREAD_MS, SPREAD_MAX_MS / links.length) : 0
     this.#spread?.cancel()
-    // Notifies the first node now.
-    if (pauseMs > 0) this.#spread = this.#ports.scheduler.after(pauseMs, () => this.#tellNext(pauseMs))
-    else this.#tellNext(0)
+    // A change that may spread slowly goes to one node after each pause. Any other change goes to all nodes now.
+    if (pauseMs > 0) this.#spread = this.#ports.scheduler.after(pauseMs, () => this.#notifyNext(pauseMs))
+    else this.#notifyNext(0)
     const reached = new Set(links.map((link) => link.peer?.nodeId))
     for (const session of sessions) {
       if (!reached.has(session.peer.nodeId)) session.send({ kind: 'fetched', slot, value })
@@ -185,35 +187,36 @@ export class TopologyFeed {
     return decodeValue(value).changes.every(canSpread)
   }
 
-  #tellNext(pauseMs: number): void {
+  #notifyNext(pauseMs: number): void {
     this.#spread?.cancel()
     this.#spread = undefined
     if (this.#closed) return
     if (pauseMs === 0) {
-      for (const tell of this.#unacknowledged.splice(0)) tell()
+      for (const notify of this.#unsent.splice(0)) notify()
       return
     }
-    this.#unacknowledged.shift()?.()
-    if (this.#unacknowledged.length > 0)
-      this.#spread = this.#ports.scheduler.after(pauseMs, () => this.#tellNext(pauseMs))
+    this.#unsent.shift()?.()
+    if (this.#unsent.length > 0)
+      this.#spread = this.#ports.scheduler.after(pauseMs, () => this.#notifyNext(pauseMs))
   }
 
   /** Sends the values after `epoch`, or the whole record. */
-  sendMissed(epoch: number, send: (lesson: MissedCommit) => void): void {
-    const { topologyLog: chain } = this.#ports
-    if (epoch >= chain.epoch) return
-    const values = epoch === 0 ? undefined : chain.since(epoch)
-    if (values === undefined) send({ kind: 'record', topology: chain.encoded })
+  sendMissed(epoch: number, send: (missed: MissedCommit) => void): void {
+    const { topologyLog } = this.#ports
+    if (epoch >= topologyLog.epoch) return
+    const values = epoch === 0 ? undefined : topologyLog.since(epoch)
+    if (values === undefined) send({ kind: 'record', topology: topologyLog.encoded })
     else for (const { slot, value } of values) send({ kind: 'decided', slot, value })
   }
 
-  /** The remote node knows a later epoch. */
+  /** Asks a node that knows a later epoch for the missing changes, at most once in FETCH_PAUSE_MS. */
   fetch(link: ControlLink): void {
     if (link.peer !== undefined && this.#ports.claims.isRefuted(link.peer)) return
     const nowMs = this.#ports.clock.monotonicMs()
     const waitMs = this.#fetchedMs + FETCH_PAUSE_MS - nowMs
     if (waitMs > 0) {
-      // Several nodes may report a later epoch at once. What this one reports may be later than the answer on its way.
+      // A fetch was just sent, but its answer may be older than the epoch of this report. So fetch again after the
+      // pause.
       this.#refetch ??= this.#ports.scheduler.after(waitMs, () => {
         this.#refetch = undefined
         this.fetch(link)
@@ -247,7 +250,7 @@ export class TopologyFeed {
   }
 }
 
-/** The same content as an answer to FETCH. */
-export function asAnswer(lesson: MissedCommit): ControlMessage {
-  return lesson.kind === 'decided' ? { ...lesson, kind: 'fetched' } : { ...lesson, kind: 'fetchedRecord' }
+/** Converts a missed commit into the form in which it answers a FETCH. */
+export function asAnswer(missed: MissedCommit): ControlMessage {
+  return missed.kind === 'decided' ? { ...missed, kind: 'fetched' } : { ...missed, kind: 'fetchedRecord' }
 }

@@ -34,7 +34,7 @@ export class VoterRounds {
   #answered: ((round: number) => void) | undefined
   #isRequestPlanned = false
   #dueMs = 0
-  /** The only voter of the epoch that was reviewed last. Undefined: there are several. */
+  /** The only voter of the epoch that was reviewed last, or undefined if there are several voters. */
   #only: { readonly voter: string | undefined; readonly epoch: number } | undefined
   #closed = false
 
@@ -43,8 +43,8 @@ export class VoterRounds {
   }
 
   /**
-   * Monotonic time of the last confirmed contact with a majority of the voters; −∞: there was none. The only voter would
-   * answer a round at once, so it is in contact right after a stall, too.
+   * Monotonic time of the last confirmed contact with a majority of the voters, or −∞ if there was none. A node that is
+   * the only voter needs nobody's answer, so it is in contact even right after a stall.
    */
   get contactMs(): number {
     const only = this.#only
@@ -69,12 +69,12 @@ export class VoterRounds {
     return this.#dueMs
   }
 
-  /** Whether one or two rounds have failed. */
+  /** Whether no majority has answered for two intervals. */
   isOverdue(nowMs: number): boolean {
     return nowMs - this.#contact.contactMs > 2 * ROUND_INTERVAL_MS
   }
 
-  /** A voter may have returned: the next `tick` begins a round. */
+  /** Makes the next `tick` begin a round, for example because a voter may have returned. */
   hasten(): void {
     this.#dueMs = 0
   }
@@ -114,7 +114,7 @@ export class VoterRounds {
     this.review()
   }
 
-  /** Judges the answers by the topology, which the node must have applied. */
+  /** Evaluates the answers against the current topology. Call it only after the node has applied that topology. */
   review(): void {
     const { topology } = this.#ports.topologyLog
     if (topology === undefined) return

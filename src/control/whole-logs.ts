@@ -1,11 +1,12 @@
 /**
- * Decides whether the copies that nodes have loaded hold every write of a partition, because all processes that may have taken
- * one stopped in order (docs/internals/sites.md, X15).
+ * Decides whether the copies that nodes have loaded from snapshots hold every write of a partition. They do if all
+ * processes that may have accepted a write stopped in an orderly way (docs/internals/sites.md, X15).
  *
- * The record names every primary since the last one that settled, and that one held all earlier writes. Each of them must have
- * saved the partition when it took no more writes. It may have done so before it became primary, and missed what another member
- * took meanwhile. So the members of its set at that time must have stopped in order, too. And if it has received records since,
- * it leaves the earlier primaries in the record (replication/failover/failover.ts).
+ * The topology names the last primary that was known to hold all earlier writes, and every primary since. Each of them
+ * must have saved the partition after it stopped accepting writes. A node may have saved it before it became primary,
+ * and missed writes that another member accepted meanwhile. So the members of its in-sync set at that time must have
+ * stopped in an orderly way too. If the node has received log records since it saved, it leaves the earlier primaries
+ * in the topology (replication/failover/failover.ts), so that they are checked as well.
  */
 
 import type { StoppedBy } from '../replication/state/replicas/spare-copies.ts'
@@ -13,8 +14,8 @@ import type { Topology } from '../topology/topology.ts'
 import { setsToHold } from '../topology/validity.ts'
 
 /**
- * @param stops of the loaded copies of the partition
- * @param stopped the incarnations that have left such a copy of any partition
+ * @param stops for each loaded copy of the partition, the process that saved it when stopping, and its in-sync set
+ * @param stopped the incarnations of all processes that saved a copy of any partition when stopping
  */
 export function isLogWhole(
   { nodes, partitions }: Topology,

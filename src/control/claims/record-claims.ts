@@ -1,11 +1,11 @@
 /**
- * Holds back whole records that skip epochs, since no node can check how they came about (R96). A false one could never be
- * undone: epochs only rise.
+ * Holds back topology records from other nodes that skip epochs, since no node can check how they came about (R96). A
+ * false record could never be undone, because epochs only rise. A record that is held back is called a claim.
  *
  * - A majority of the voters knew epoch e − 1 before e was decided. So a record is *confirmed* by a second voter that
  *   reports at least that epoch.
- * - It is *refuted* if, after it arrived, a majority of the voters has accepted nothing beyond this node's epoch. That is a
- *   proof, so the records of that process are ignored from then on.
+ * - It is *refuted* if, after it arrived, a majority of the voters has accepted nothing beyond this node's epoch. That
+ *   is a proof, so the records of that process are ignored from then on.
  * - If neither happens, it is believed after a while: its sender and this node may be the only majority that is left.
  */
 
@@ -46,18 +46,21 @@ interface Moment {
   readonly round: number
 }
 
-/** Unlike time, rounds do not pass while this process stands still. */
+/**
+ * A wait also lasts this many rounds of contact, because unlike time, rounds do not pass while this process is paused.
+ */
 const ROUNDS_MIN = 3
-/** Nodes whose claims are remembered. */
+/** The most nodes that each map remembers. */
 const NODES_MAX = 16
 
 export class RecordClaims {
   readonly #ports: RecordClaimsPorts
   readonly #waitMs: number
+  /** This is false only in tests that break the rule. */
   readonly #holdsBack: boolean
-  /** By node. */
+  /** The record that is held back for each node id. */
   readonly #claims = new Map<string, Claim>()
-  /** Incarnations, by node. */
+  /** For each node id, the incarnation of the process whose record was refuted. */
   readonly #refuted = new Map<string, string>()
   /** The last epoch that each voter reported, by node. */
   readonly #reported = new Map<string, number>()
@@ -74,7 +77,7 @@ export class RecordClaims {
     return this.#refuted.get(nodeId) === incarnation
   }
 
-  /** Another node sent a record of a later epoch. */
+  /** Handles a record of a later epoch from another node: believes it at once, or holds it back. */
   received(from: Claimant, topology: Topology): void {
     const { topologyLog } = this.#ports
     if (this.isRefuted(from)) return
@@ -84,13 +87,13 @@ export class RecordClaims {
       this.#ports.believed(topology)
       return
     }
-    // The first one stays: later ones would begin the wait anew.
+    // A node's first claim is not replaced, because each newer claim would restart the wait.
     if (this.#claims.has(from.nodeId)) return
     setBounded(this.#claims, from.nodeId, claim)
     this.#ports.askVoters()
   }
 
-  /** Another node reported its epoch. */
+  /** Notes the epoch that a voter reported, which may confirm the claim of another node. */
   reported(from: Claimant, epoch: number): void {
     const { topology } = this.#ports.topologyLog
     if (topology === undefined || this.isRefuted(from)) return
@@ -98,7 +101,7 @@ export class RecordClaims {
       setBounded(this.#reported, from.nodeId, epoch)
   }
 
-  /** This node has learned an epoch. As long as it does, it is not locked out, and need not believe anybody. */
+  /** Restarts the wait of all claims. While this node learns epochs, it need not believe an unconfirmed record. */
   adopted(): void {
     this.#adopted = this.#now()
   }
@@ -138,7 +141,7 @@ export class RecordClaims {
   }
 }
 
-/** Forgets the node that was set longest ago. */
+/** Sets a node's value. Beyond NODES_MAX nodes, it forgets the node that was set longest ago. */
 function setBounded<T>(byNode: Map<string, T>, nodeId: string, value: T): void {
   byNode.delete(nodeId)
   byNode.set(nodeId, value)

@@ -1,11 +1,11 @@
 /**
- * Drops messages of consensus with which one node could keep the others from deciding (R97 to R99). To Paxos they are lost
- * messages, so its safety does not depend on anything here.
+ * Drops messages of consensus with which one node could keep the others from deciding (R97 to R99). To Paxos they are
+ * lost messages, so its safety does not depend on anything here.
  *
- * - Any fixed limit for rounds could be reached and never be outbid. So the limit rises: it is the wall-clock time in
- *   milliseconds. Rounds of sound nodes begin at 1 in each slot, and stay below where clocks matter.
+ * - A ballot's round must not be too high to be outbid. A ballot at a fixed limit could never be outbid, so the limit
+ *   is the wall-clock time in milliseconds. Correct nodes begin at round 1 in each slot, far below that.
  * - A node that keeps outbidding the others has to leave them pauses.
- * - A value that yields no record would be completed by the voters, and could never be learned.
+ * - A proposed value must yield a topology record. Otherwise the voters could decide a value that no node can apply.
  */
 
 import type { TopologyLog } from '../../consensus/topology-log.ts'
@@ -31,15 +31,16 @@ interface Bids {
   readonly lastMs: number
 }
 
-/** Allowed whatever the clock shows. */
+/** Rounds up to this number are allowed whatever the clock shows. */
 const ROUND_LIMIT_MIN = 2 ** 32
-/** Ballots of one node in one slot that need no pause. */
+/** A node may start this many ballots in one slot. After that, it must leave BID_PAUSE_MS between them. */
 const BIDS_AT_ONCE = 32
 const BID_PAUSE_MS = 1000
 const BIDDERS_MAX = 512
 
 export class VoteChecks {
   readonly #ports: VoteChecksPorts
+  // The following flags are false only in tests that break their rules.
   readonly #limitsRounds: boolean
   readonly #pausesBids: boolean
   readonly #checksValues: boolean
@@ -56,7 +57,7 @@ export class VoteChecks {
   /** Whether the acceptor gets to see the message of a proposer. */
   admitsQuestion(from: Claimant, question: Question): boolean {
     const { slot, ballot } = question
-    // Other slots are closed: the answer only says so.
+    // The acceptor votes only in the slot of the next epoch, so a message for another slot is harmless.
     if (slot !== this.#ports.topologyLog.epoch + 1) return true
     return (
       this.#isOwn(from, ballot.proposer === `${from.nodeId}/${from.incarnation}`) &&
@@ -94,7 +95,10 @@ export class VoteChecks {
     return this.#refuse(from, 'a change that does not yield the topology that it names')
   }
 
-  /** Not reported: sound proposers, too, can outbid each other for long while disks are slow. */
+  /**
+   * Limits the rate of a node's ballots. An excess is not reported, because correct proposers can also outbid each
+   * other for a long time while disks are slow.
+   */
   #mayBid({ nodeId }: Claimant, slot: number, round: number): boolean {
     if (slot !== this.#slot || this.#bids.size > BIDDERS_MAX) this.#bids.clear()
     this.#slot = slot

@@ -1,4 +1,7 @@
-/** Chooses the nodes that a round of contact asks (docs/internals/replication.md, "Consensus"). */
+/**
+ * Chooses the nodes to ask in a round of contact, by which a node checks that it still reaches a majority of the voters
+ * (docs/internals/replication.md, "Consensus").
+ */
 
 import type { Liveness } from '../../membership/liveness.ts'
 import { majorityOf, type Topology } from '../../topology/topology.ts'
@@ -7,20 +10,25 @@ import type { ControlLink } from './control-link.ts'
 
 export interface ContactRound {
   readonly voters: Topology['voters']
-  /** The name under which this node would vote. Undefined: it cannot. */
+  /** The name under which this node would vote, or undefined if it cannot vote. */
   readonly ownVote: string | undefined
   readonly liveness: Liveness
-  /** Given if a bare majority is enough. It chooses the voters, so that all have their turn. */
-  readonly turn: number | undefined
+  /** If set, only a bare majority is asked, and this number picks the voters round-robin. Otherwise all are asked. */
+  readonly rotation: number | undefined
 }
 
-/** Only the answers of voters count. A process in doubt is asked so that its stream ends if it is broken. */
+/**
+ * Returns the links to ask. Only the answers of voters count, but a process that gossip does not see alive is asked
+ * too, because sending reveals a broken stream.
+ */
 export function contactedLinks(links: readonly ControlLink[], round: ContactRound): ControlLink[] {
-  const { voters, ownVote, liveness, turn } = round
+  const { voters, ownVote, liveness, rotation } = round
   const ofVoters = links.filter(({ peer }) => voters.some(({ nodeId }) => nodeId === peer?.nodeId))
   const hasVote = voters.some(({ nodeId, diskId }) => voterName(nodeId, diskId) === ownVote)
   const needed = majorityOf(voters.length) - Number(hasVote)
-  const asked = ofVoters.filter((_, at) => turn === undefined || (at + turn) % ofVoters.length < needed)
+  const asked = ofVoters.filter(
+    (_, at) => rotation === undefined || (at + rotation) % ofVoters.length < needed,
+  )
   return links.filter(
     (link) =>
       asked.includes(link) ||

@@ -41,7 +41,7 @@ export class ControlLink {
     return this.#stream.peer
   }
 
-  /** Why the last attempt failed, for status. */
+  /** Why the last attempt to connect failed. The node's status shows it. */
   get lastError(): CacheError | undefined {
     return this.#stream.lastError
   }
@@ -50,7 +50,7 @@ export class ControlLink {
     this.#stream.start()
   }
 
-  /** The node at this address has opened a stream to this one. */
+  /** Called when the node at this address opens a stream to this node, which shows that it can be dialled now. */
   listens(): void {
     this.#stream.listens()
   }

@@ -14,7 +14,7 @@ export class ControlLinks {
   readonly #identity: PeerIdentity
   readonly #ports: PeerStreamPorts
   readonly #handler: ControlLinkHandler
-  /** By address. */
+  /** The link to each address. */
   readonly #links = new Map<string, ControlLink>()
 
   constructor(
@@ -59,7 +59,7 @@ export class ControlLinks {
     link.close()
   }
 
-  /** The node at the address has opened a stream to this one. */
+  /** Called when the node at the address opens a stream to this node, which shows that it can be dialled now. */
   listens(address: string): void {
     this.#links.get(address)?.listens()
   }

@@ -26,7 +26,7 @@ export class ControlSession implements FrameHandler {
     this.#handler = handler
   }
 
-  /** Drops messages that the other node cannot read. */
+  /** Sends the message, unless the other node runs a release that cannot read it. */
   send(message: ControlMessage): void {
     if (canRead(this.peer.levels, message)) this.#stream.send(encodeControl(message))
   }

@@ -11,7 +11,7 @@ import { levelOf, levelOfChange } from '../../topology/feature-levels/features.t
 import type { ControlMessage } from '../../wire/control-frames.ts'
 import { type LevelRange, SUPPORTED_LEVELS } from '../../wire/feature-levels.ts'
 
-/** Costs nothing if both nodes run the same release. */
+/** Whether a node with these feature levels can read the message. It is decoded only for nodes of older releases. */
 export function canRead(levels: LevelRange | undefined, message: ControlMessage): boolean {
   return levels === undefined || levels.max >= SUPPORTED_LEVELS.max || levelOfMessage(message) <= levels.max
 }

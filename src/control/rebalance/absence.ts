@@ -10,16 +10,16 @@ export interface AbsenceOptions {
   readonly replaceAfterMaxMs: number
 }
 
-interface Seen {
+interface FailureHistory {
   waitMs: number
-  /** When it failed. Undefined while it is up. */
+  /** When the node failed. Undefined while it is up. */
   failedMs: number | undefined
   returnedMs: number
 }
 
 export class Absence {
   readonly #options: AbsenceOptions
-  readonly #nodes = new Map<string, Seen>()
+  readonly #nodes = new Map<string, FailureHistory>()
 
   constructor(options: AbsenceOptions) {
     this.#options = options

@@ -16,7 +16,7 @@ export interface PartitionCounts {
   /** Partitions with all wanted copies in sync on nodes that are up. */
   readonly full: number
   readonly blocked: number
-  /** Blocked partitions that only Recovered, or the return of a node, can restore. */
+  /** Blocked partitions that only a recovery that accepts loss, or the return of a node, can restore. */
   readonly lost: number
   readonly unsettled: number
   readonly learning: number
@@ -25,7 +25,7 @@ export interface PartitionCounts {
 }
 
 export interface CopyCounts {
-  /** In sync on nodes that are up. */
+  /** The number of copies that are in sync on nodes that are up. */
   readonly copies: number
   readonly copiesWanted: number
 }
@@ -49,7 +49,9 @@ export function countPartitions(topology: Topology): PartitionCounts {
   return counts
 }
 
-/** The copies of the partition that lacks the most. If none lacks any, those of the group with the fewest. */
+/**
+ * The counts of the partition that lacks the most copies. If none lacks any, the counts of the group with the fewest.
+ */
 export function fewestCopies({ groups, partitions, nodes }: Topology): CopyCounts {
   let fewest = { copies: Number.POSITIVE_INFINITY, copiesWanted: 0 }
   for (const { firstPartition, partitionCount, replicationFactor: copiesWanted } of groups) {

@@ -2,7 +2,7 @@
 
 import { shellWord } from '../../kernel/one-line.ts'
 
-/** The most severe first. */
+/** The severities, the most severe first. */
 const SEVERITIES = ['critical', 'warning', 'info'] as const
 export type Severity = (typeof SEVERITIES)[number]
 
@@ -10,7 +10,9 @@ interface Kind {
   readonly severity: Severity
   /** Whether one more failure could lose data or cause an outage. */
   readonly unsafe?: boolean
-  /** `absence`: it names nodes that are missing. `effect`: it follows from those or from a rebalance, and ends with them. */
+  /**
+   * An `absence` names missing nodes. An `effect` is a consequence of missing nodes or a rebalance, and ends with them.
+   */
   readonly role?: 'absence' | 'effect'
 }
 
@@ -23,7 +25,7 @@ export interface Finding extends Kind {
   readonly cause: string
   /** What to do, with commands in backticks. */
   readonly advice?: string | undefined
-  /** Quoted for a POSIX shell. */
+  /** Commands that solve the problem, quoted for a POSIX shell. */
   readonly commands?: readonly string[] | undefined
 }
 
@@ -80,7 +82,7 @@ export function messageOf({ cause, advice }: Finding): string {
   return advice === undefined ? cause : `${cause}${cause.includes(':') ? ';' : ':'} ${advice}`
 }
 
-/** The most severe first. */
+/** Sorts the items, the most severe first. */
 export function bySeverity<Item extends Pick<Kind, 'severity'>>(items: readonly Item[]): Item[] {
   return items.toSorted((a, b) => SEVERITIES.indexOf(a.severity) - SEVERITIES.indexOf(b.severity))
 }

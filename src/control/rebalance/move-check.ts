@@ -1,7 +1,7 @@
 /**
- * Says what a drain or a rebalance waits for (R164). The admin client ends a wait that only an operator
- * can end. The causes of those begin with the node that is to give something up, which tells the client whose
- * drain they concern.
+ * Reports what a drain or a rebalance waits for (R164). The admin client stops waiting if only an operator can remove
+ * the cause. The text of such a cause must begin with the id of the node that is to give up its copies or its vote,
+ * because the client reads from it whose drain is blocked.
  */
 
 import { wantedPlacement } from '../../topology/placement/placement.ts'
@@ -21,15 +21,15 @@ export interface MoveSigns {
 /** A partition that is not where the ring wants it. Nodes are given by id. */
 interface Move {
   readonly primary: string
-  /** Replicas that are to go. */
+  /** The nodes that hold a replica which is to be removed. */
   readonly holders: readonly string[]
   /** Wanted nodes that have failed. */
   readonly failed: readonly string[]
   /** Wanted nodes that are up and have no copy in sync. */
   readonly receivers: readonly string[]
-  /** The next primary, if there is to be another. */
+  /** The next primary, or undefined if the primary stays. */
   readonly successor: string | undefined
-  /** Whether a copy is needed that does not begin during a pause. */
+  /** Whether the move needs a copy that cannot begin because the rebalance is paused. */
   readonly isPaused: boolean
 }
 
@@ -82,7 +82,7 @@ function checkPause(moves: readonly Move[]): Finding[] {
   )
 }
 
-/** A copy is removed only when all wanted ones are in sync. */
+/** Reports moves that wait for failed nodes, since a copy is removed only when all wanted copies are in sync. */
 function checkFailed(topology: Topology, moves: readonly Move[]): Finding[] {
   const { nodes, ring } = topology
   const held = moves.filter(({ holders, failed }) => holders.length > 0 && failed.length > 0)
@@ -109,7 +109,7 @@ function checkFailed(topology: Topology, moves: readonly Move[]): Finding[] {
   })
 }
 
-/** A leaving voter stays while the others would have no majority without it. */
+/** Reports leaving voters that must stay, because the other voters would have no majority without them. */
 function checkVotes(topology: Topology): Finding[] {
   const { nodes } = topology
   const failed = topology.voters
@@ -163,7 +163,7 @@ function checkUnsteady(moves: readonly Move[], unsteady: readonly string[]): Fin
   })
 }
 
-/** Names the nodes between which the next steps are due. */
+/** Reports moves that have stalled without a known cause, with the nodes between which their next steps are due. */
 function standstill(moves: readonly Move[]): Finding[] {
   const copies = moves.filter(({ receivers }) => receivers.length > 0)
   const steps = copies.length > 0 ? copies : moves.filter(({ successor }) => successor !== undefined)

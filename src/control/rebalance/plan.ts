@@ -2,14 +2,15 @@
  * Plans the next steps that bring the table of partitions to the placement of the ring. A move is a sequence of
  * commits. Any node may propose each step after the one before, since the record contains all the state:
  *
- *     LearnerAdded → (the learner catches up) LearnerPromoted → (the primary hands over) PrimaryMoved → ReplicaRemoved
+ * LearnerAdded → (the learner catches up) LearnerPromoted → (the primary hands over) PrimaryMoved → ReplicaRemoved
  *
  * The driver proposes the first and the last step. The two between are proposed by the primary, which derives them from
  * the record (`wantedHandover`). A replica is removed only when all wanted ones are in sync: a move never lowers the
  * number of copies.
  *
- * Repairs of missing copies come before moves, and more of them may run at a time. A pause stops only moves.
- * A partition whose members are all stopping in order is repaired before they are gone, on the heir that they name.
+ * Repairs of missing copies come before moves, and more of them may run at a time. A pause stops only moves. A
+ * partition whose members are all stopping in order is repaired before they are gone, on the handoff target that they
+ * name.
  */
 
 import type { NodeAt, TopologyChange } from '../../topology/changes.ts'
@@ -22,15 +23,15 @@ import type { HandoffTarget } from '../node-phases.ts'
 /** With more partitions, proportionally more are moved at a time, so that a rebalance needs no more commits. */
 const PARTITIONS = 1024
 
-/** For up to PARTITIONS partitions. */
+/** The limits for a cluster of up to PARTITIONS partitions. They grow in proportion beyond that. */
 export interface TransferLimits {
   /** Partitions that a node receives, and a primary sends, at one time for moves. */
   readonly movesPerNodeMax: number
-  /** The same where copies are missing. */
+  /** The corresponding limit for repairs, which replace missing copies. */
   readonly repairsPerNodeMax: number
 }
 
-/** The nodes that stop in order while the cluster goes on, and the heirs of their partitions. */
+/** The nodes that stop in order while the cluster goes on, and the handoff targets of their partitions. */
 export interface Stops {
   readonly nodes: readonly NodeIndex[]
   readonly handoffTargets: readonly HandoffTarget[]
@@ -39,7 +40,7 @@ export interface Stops {
 export const NO_STOPS: Stops = { nodes: [], handoffTargets: [] }
 
 /** A partition that lacks a replica. */
-interface Lack {
+interface MissingReplica {
   readonly partition: number
   readonly node: NodeIndex
   /** Copies in sync on nodes that are up. */
@@ -60,10 +61,10 @@ export function nextMoves(
   const wanted = wantedPlacement(topology)
   // Computed once per node, since there are many partitions.
   const reachable = topology.nodes.map((_, node) => isReachable(node))
-  const able = topology.nodes.map(
+  const eligible = topology.nodes.map(
     ({ state }, node) => state === 'active' && reachable[node] === true && !stopping.includes(node),
   )
-  const handoffTargetOf = new Map(handoffTargets.filter(([, node]) => able[node]))
+  const handoffTargetOf = new Map(handoffTargets.filter(([, node]) => eligible[node]))
   const incoming = topology.nodes.map(() => 0)
   const outgoing = topology.nodes.map(() => 0)
   for (const { primary, learners } of topology.partitions) {
@@ -75,11 +76,11 @@ export function nextMoves(
 
   const dropped: Extract<TopologyChange, { kind: 'LearnerDropped' }>['learners'][number][] = []
   const removed: NodeAt[] = []
-  const lacks: Lack[] = []
+  const lacks: MissingReplica[] = []
   topology.partitions.forEach((record, partition) => {
-    const isLeft = stopping.length > 0 && record.inSync.some((node) => stopping.includes(node))
-    const places = isLeft
-      ? withHandoffTarget(record, wanted[partition] ?? [], able, handoffTargetOf.get(partition))
+    const hasStoppingMember = stopping.length > 0 && record.inSync.some((node) => stopping.includes(node))
+    const places = hasStoppingMember
+      ? withHandoffTarget(record, wanted[partition] ?? [], eligible, handoffTargetOf.get(partition))
       : (wanted[partition] ?? [])
     // Fast path: nearly all partitions are in place nearly always.
     if (isAsWanted(record, places) || isBlocked(topology, record)) return
@@ -89,7 +90,7 @@ export function nextMoves(
     const copies = record.inSync.filter((node) => isUp(topology.nodes[node]?.state)).length
     for (const node of places) {
       // A primary that is about to be replaced copies nothing.
-      if (able[node] !== true || reachable[record.primary] !== true) continue
+      if (eligible[node] !== true || reachable[record.primary] !== true) continue
       if (record.inSync.includes(node) || record.learners.some((learner) => learner.node === node)) continue
       if (isKept(record, node)) continue
       lacks.push({
@@ -123,14 +124,17 @@ export function nextMoves(
   return changes
 }
 
-/** The wanted nodes and the replicas that stay, or the heir if none stays. */
+/**
+ * The nodes that should hold a partition while a member stops: the wanted nodes and the replicas that stay. If no
+ * replica stays, the handoff target is added.
+ */
 function withHandoffTarget(
   { inSync, learners }: PartitionRecord,
   wanted: readonly NodeIndex[],
-  able: readonly boolean[],
+  eligible: readonly boolean[],
   handoffTarget: NodeIndex | undefined,
 ): readonly NodeIndex[] {
-  const staying = [...inSync, ...learners.map(({ node }) => node)].filter((node) => able[node])
+  const staying = [...inSync, ...learners.map(({ node }) => node)].filter((node) => eligible[node])
   if (staying.length === 0 && handoffTarget !== undefined) staying.push(handoffTarget)
   return [...new Set([...wanted, ...staying])]
 }
@@ -166,15 +170,15 @@ export function wantedHandover(
   const places = wanted[partition]
   if (record === undefined || places === undefined) return undefined
   const { primary, inSync, learners, unsettled } = record
-  // A learner would have to start over under another primary.
+  // The handover waits for learners, because their copies would have to start again under another primary.
   if (unsettled.length > 0 || learners.length > 0 || places[0] === primary) return undefined
-  const able = places.filter((node) => inSync.includes(node) && topology.nodes[node]?.state === 'active')
-  const [first] = able
+  const eligible = places.filter((node) => inSync.includes(node) && topology.nodes[node]?.state === 'active')
+  const [first] = eligible
   if (first === undefined) return undefined
   const mustGo = !places.includes(primary)
   if (mustGo) return places.every((node) => inSync.includes(node)) ? first : undefined
-  // A failover waits neither for the node that the ring wants nor for the end of a pause.
-  const other = standIn(topology, primary, able)
+  // A failover that an operator asked for waits neither for the node that the ring wants nor for the end of a pause.
+  const other = standIn(topology, primary, eligible)
   if (other !== undefined) return first === places[0] ? first : other
   // For balance alone, the only target is the node that the ring wants.
   return first === places[0] && !topology.ring.paused ? first : undefined

@@ -54,7 +54,7 @@ export function progressOf(topology: Topology): Progress {
   }
 }
 
-/** The copies that each ring required. It stays the same while data moves. */
+/** Caches how many copies each ring required, because the number stays the same while data moves. */
 const COPIES = new WeakMap<RingRecord, number>()
 
 function copiesOf(ring: RingRecord): number {
@@ -76,7 +76,7 @@ function copiesLacking(
   return count
 }
 
-/** Copies that are on another node in the second placement. */
+/** Counts the copies that the second placement puts on a node which did not hold them in the first. */
 export function copiesToMove(
   before: readonly RingNode[],
   placedBefore: readonly (readonly number[])[],
@@ -97,8 +97,8 @@ export function stepsLeft({ copiesLeft, handoversLeft, removalsLeft }: Progress)
 }
 
 /**
- * Tells the moves for the last change of the ring from later ones, such as a hand-over and its way back. The record does not
- * show the difference, so this knows only of a change that it has observed.
+ * Tracks whether the moves for the last change of the ring are still running, as opposed to later moves such as a
+ * handover and its reversal. The topology does not show the difference, so only an observed change is known.
  */
 export class LastChange {
   #topology: Topology | undefined
@@ -129,7 +129,7 @@ export class EtaEstimator {
   #left = 0
   #total = 0
 
-  /** Steps of the present rebalance or repair, as far as it was observed; 0: there is none. */
+  /** The number of observed steps of the present rebalance or repair, or 0 if none is running. */
   get total(): number {
     return this.#total
   }

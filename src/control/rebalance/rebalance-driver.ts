@@ -2,10 +2,9 @@
  * Keeps the ring in line with the nodes, and the table of partitions in line with the ring. This is a state machine
  * without clock or network: the coordinator calls `changes` regularly with the newest topology and proposes the result.
  *
- *     const driver = new RebalanceDriver()
- *     // every 100 ms or so, and after each commit, on the live voter with the lowest id:
- *     const isAlive = (nodeId, incarnation) => …
- *     for (const change of driver.changes(topology, isAlive, nowMs)) propose(change)
+ * const driver = new RebalanceDriver() // every 100 ms or so, and after each commit, on the live voter with the lowest
+ * id: const isAlive = (nodeId, incarnation) => … for (const change of driver.changes(topology, isAlive, nowMs))
+ * propose(change)
  *
  * A new coordinator can continue at any point: all state is in the record, except the waits for failed nodes, which
  * start over. Changes may be proposed twice, since each names the state it expects.
@@ -13,7 +12,8 @@
  * - Nodes that join are added to the ring, all that join within `joinSettleMs` at once.
  * - A leaving node is removed from the ring, and from the record once it holds nothing.
  * - A failed node is removed from the ring after `replaceAfterMs` if enough others are left, and added again when it
- *   returns. It stays while partitions wait for it: the others had no room for its share.
+ *   returns. It stays on the ring while partitions wait for its return, which happens if the others had no room for
+ *   them when it stopped.
  * - A restarted node becomes a learner of all partitions that the ring places on it.
  */
 
@@ -56,7 +56,7 @@ export class RebalanceDriver {
   #plannedEpoch = -1
   #plannedMs = Number.NEGATIVE_INFINITY
   #proposedMs = Number.NEGATIVE_INFINITY
-  /** The last state in which nothing was to move. */
+  /** The last inputs for which nothing had to move. Planning is skipped while they stay the same. */
   #settled: { readonly topology: Topology; readonly reachable: string } | undefined
 
   constructor(options: Partial<RebalanceOptions> = {}) {
@@ -134,7 +134,7 @@ export class RebalanceDriver {
   }
 }
 
-/** Whether a group with copies on these nodes of the ring could place all its copies on the others. */
+/** Whether a group with copies on the nodes in `gone` could place all its copies on the others. */
 export function mayReplace(
   { groups }: Topology,
   ring: readonly RingNode[],
@@ -147,7 +147,7 @@ export function mayReplace(
   return groups.some(isRepairable)
 }
 
-/** Leaving nodes that hold nothing any more. */
+/** The changes that remove leaving nodes which no longer hold a replica or a vote. */
 function emptied({ nodes, partitions, voters }: Topology): TopologyChange[] {
   return nodes.flatMap(({ nodeId, incarnation, state }, i): TopologyChange[] => {
     if (state !== 'leaving' || voters.some((voter) => voter.nodeId === nodeId)) return []

@@ -7,7 +7,7 @@ import type { NodeId } from '../../kernel/ids.ts'
 import type { TopologyChange } from '../../topology/changes.ts'
 import type { NodeRecord, RingNode, Topology } from '../../topology/topology.ts'
 
-/** A change to this ring. Undefined if the ring is already the same. */
+/** The change that makes `nodes` the ring, or undefined if they already are. */
 export function ringChange(topology: Topology, nodes: readonly RingNode[]): TopologyChange | undefined {
   const { ring } = topology
   const text = (list: readonly RingNode[]): string =>
@@ -19,7 +19,7 @@ function ringNode({ nodeId, weight, zone }: NodeRecord): RingNode {
   return { nodeId, weight, zone }
 }
 
-/** All active nodes with their own weights, except drained ones. */
+/** The ring with all active nodes. Drained nodes stay at weight 0 with `keep`, and otherwise get their weight back. */
 export function fullRing(topology: Topology, drained: 'keep' | 'take back'): RingNode[] {
   const listed = new Map(topology.ring.nodes.map((node) => [node.nodeId, node]))
   const present = topology.nodes.filter(({ state }) => state === 'active')

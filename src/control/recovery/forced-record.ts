@@ -1,10 +1,11 @@
 /**
- * The record with which survivors continue after the majority of the voters is lost (docs/internals/replication.md,
- * "Forced recovery"). It is the only record that no majority has decided. Pure and deterministic, so that each survivor
- * computes the same one from the plan.
+ * Computes the topology record with which survivors continue after the majority of the voters is lost
+ * (docs/internals/replication.md, "Forced recovery"). It is the only record that no majority has decided. The
+ * computation is deterministic, so that each survivor computes the same record from the plan.
  *
  * The lost nodes may have gone on without the survivors. So nothing in the old record is taken for current: every
- * partition starts over as after Recovered, and all epochs leap beyond those that the lost nodes can have reached.
+ * partition starts over from one survivor's copy, and all epochs leap beyond those that the lost nodes can have
+ * reached.
  */
 
 import type { Epoch, PartitionEpoch } from '../../kernel/ids.ts'
@@ -18,28 +19,28 @@ import { fullRing, ringChange } from '../rebalance/ring-change.ts'
 export type Survivor = Omit<NodeRecord, 'state'>
 
 export interface RecoveryPlan {
-  /** Of the record that the plan applies to. */
+  /** The epoch of the record that the plan applies to. */
   readonly epoch: number
   /** Eight hex digits that tell two recoveries from the same record apart. */
   readonly nonce: string
-  /** The first is the only voter, until it has added the others. */
+  /** The first survivor is the only voter, until it has added the others. */
   readonly survivors: readonly [Survivor, ...Survivor[]]
-  /** By partition: the index in `survivors` of the node with the best copy. */
+  /** The new primary of each partition: the index in `survivors` of the node with the best copy. */
   readonly heirs: readonly number[]
-  /** See `acceptedSettings`. */
+  /** Changes of settings that may have been decided but are not in the record yet (see `acceptedSettings`). */
   readonly settings: string | undefined
 }
 
-/** Days of the fastest rebalance. Clients take only a record that is later than theirs. */
+/** Clients accept only a record later than their own. The lost nodes would need days of rebalancing to get this far. */
 const EPOCH_LEAP = 10_000_000
-/** Versions and fencing tokens begin with the partition epoch, which has 32 bits. */
+/** This leap is smaller, because the partition epoch has only 32 bits in versions and fencing tokens. */
 const PARTITION_EPOCH_LEAP = 100_000
 const EPOCH_DIGITS = 12
 const SETTING = /^(Region|Group|AccessRules|Credential|Alert|Job(Defined|Altered|Dropped))/
-/** So that they fit a call between nodes. */
+/** The encoded settings must fit into a call between nodes. */
 const SETTINGS_BYTES_MAX = 64 * 1024
 
-/** Whether the change sets something for good, whichever nodes there are. */
+/** Whether the change is a lasting setting, such as a region or a rule, that does not depend on the nodes. */
 export function isSetting({ kind }: TopologyChange): boolean {
   return SETTING.test(kind)
 }
@@ -85,7 +86,10 @@ export function forcedRecord(known: Topology, { nonce, survivors, heirs, setting
   return { ...next, ring: ringOf(next) }
 }
 
-/** A process keeps its index, since its replicas belong to that. Processes that are not in the record take free ones. */
+/**
+ * The nodes after the recovery. A surviving process keeps its index, because its replicas are tied to it. Processes
+ * that are not in the record take free indexes.
+ */
 function nodesOf(topology: Topology, survivors: readonly Survivor[]): NodeRecord[] {
   const nodes = topology.nodes.map(({ kept: _, ...node }): NodeRecord => {
     const survives = survivors.some((survivor) => isSameProcess(node, survivor))
@@ -99,7 +103,7 @@ function nodesOf(topology: Topology, survivors: readonly Survivor[]): NodeRecord
   return nodes
 }
 
-/** The ring of the survivors, with no way back to the lost nodes. */
+/** The ring of the survivors. It is also the previous ring, so that cancelling cannot bring the lost nodes back. */
 function ringOf(topology: Topology): RingRecord {
   const kept = fullRing(topology, 'keep')
   const change = ringChange(

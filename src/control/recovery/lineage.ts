@@ -2,8 +2,8 @@
  * Keeps the nodes from before a forced recovery apart from those after it.
  *
  * The cluster keeps its id, so that clients, snapshots and stores go on. But towards each other, nodes name their
- * *lineage*: the id with the last recovery. Nodes of two lineages exchange nothing but their greetings. The one with the
- * earlier lineage then stops, unless it was prepared for that recovery: then it takes the prepared record.
+ * *lineage*: the id with the last recovery. Nodes of two lineages exchange nothing but their handshakes. The node with
+ * the earlier lineage then stops, unless it was prepared for that recovery: then it takes the prepared record.
  *
  * So a recovery has one commit point: the write of the record to the disk of the node that began it.
  */
@@ -29,7 +29,7 @@ type State =
 /** For this long a prepared node takes part in no other recovery. */
 const RESERVED_MS = 10_000
 
-/** What a node names as its cluster towards other nodes. Empty: it knows none. A later lineage sorts higher. */
+/** The cluster id that a node gives to other nodes, or '' without a topology. A later lineage sorts higher. */
 export function lineageOf(topology: Topology | undefined): string {
   if (topology?.recovery === undefined) return topology?.clusterId ?? ''
   return `${topology.clusterId}/${topology.recovery}`
@@ -52,7 +52,10 @@ export class Lineage {
     this.#state = { is: 'prepared', record, sinceMs: nowMs }
   }
 
-  /** Takes the prepared record. @throws CacheError NOT_READY if another one was prepared since, or as `force` */
+  /**
+   * Stores and adopts the prepared record.
+   * @throws CacheError NOT_READY if another record was prepared since, or the error of `force`
+   */
   async commit(lineage: string): Promise<void> {
     const state = this.#state
     if (state.is !== 'prepared' || lineageOf(state.record) !== lineage)
@@ -63,8 +66,9 @@ export class Lineage {
   }
 
   /**
-   * An admitted node has named its lineage.
-   * @returns whether it is another one of this cluster; the stream must not be used then
+   * Handles the lineage that an admitted node has named. If it is later, this node commits its prepared record or
+   * stops.
+   * @returns whether it is a different lineage of this cluster, in which case the stream must not be used
    */
   meet(nodeId: string, theirs: string): boolean {
     const topology = this.#ports.topology()
