@@ -29,6 +29,7 @@ import { LockRequests } from './lock-requests.ts'
 import { MessageHub } from './messages/message-hub.ts'
 import { PendingRequests } from './pending-requests.ts'
 import { RegionCounters } from './region-counters.ts'
+import { ScanRequests } from './scan-requests.ts'
 import { SearchRequests } from './search-requests.ts'
 import { SiteRequests } from './sites/site-requests.ts'
 import { UploadRoom } from './uploads.ts'
@@ -69,6 +70,7 @@ export class DataPlane {
   readonly messages: MessageHub
   readonly watches: Watches
   readonly locks: LockRequests
+  readonly scans: ScanRequests
   readonly searches: SearchRequests
   readonly pending: PendingRequests
   readonly sites: SiteRequests
@@ -169,6 +171,13 @@ export class DataPlane {
       primaryOf: (op) => this.dispatcher.watched(op),
     })
     this.locks = new LockRequests({ replicator: this.replicator, clock, options })
+    this.scans = new ScanRequests({
+      engine: this.engine,
+      replicator: this.replicator,
+      clock,
+      nodeId: options.nodeId,
+      brokenRules: ports.brokenRules,
+    })
     this.searches = new SearchRequests(this.engine, this.replicator, clock, ports.brokenRules)
     this.pending = new PendingRequests({
       engine: this.engine,

@@ -6,11 +6,10 @@
  * tags compares two Lamport timestamps: the entry's write stamp and each tag's invalidation stamp.
  */
 
-import { type Engine, type EntryIndex, Freshness, NO_ENTRY } from '../engine/engine.ts'
+import { type Engine, type EntryIndex, NO_ENTRY } from '../engine/engine.ts'
 import type { ByteWriter } from '../kernel/bytes.ts'
 import type { Clock } from '../kernel/clock.ts'
-import { CacheError, invalidArgument } from '../kernel/errors.ts'
-import { Glob } from '../kernel/glob.ts'
+import { CacheError } from '../kernel/errors.ts'
 import { type BrokenRules, keeps } from '../kernel/rule-switch.ts'
 import { writeCurrent, writeEntryHead } from '../replication/primary/entry-result.ts'
 import { InvalidationBarrier } from '../replication/primary/invalidation-barrier.ts'
@@ -20,15 +19,12 @@ import { checkKey, checkWrite, type WriteLimits } from '../replication/primary/w
 import type { Replicator } from '../replication/replicator.ts'
 import type { SessionOutcomes } from '../replication/state/clients/operation-table.ts'
 import { Outcome } from '../replication/state/clients/outcome.ts'
-import { findRecord } from '../replication/state/regions/pending-records.ts'
 import { isReservedForOthers, reservedForOthers } from '../replication/state/regions/reserved-entries.ts'
 import type { Replica } from '../replication/state/replicas/replica.ts'
-import { May } from '../security/access.ts'
 import { isSupported } from '../topology/feature-levels/features.ts'
 import { INLINE_VALUE_BYTES_MAX } from '../wire/frames.ts'
 import { specOf } from '../wire/operation-specs.ts'
 import {
-  Codec,
   FetchMode,
   Flag,
   NameKind,
@@ -37,20 +33,15 @@ import {
   RECORD_VERSION,
   ReadCode,
   STORES_VERSION,
-  tagRanges,
   tagViews,
 } from '../wire/operations.ts'
 import { Status, writeResult } from '../wire/results.ts'
+import { EntryLookup } from './entry-lookup.ts'
 import type { NearFeed } from './near-feed.ts'
 import type { LargeResults, OperationContext } from './operation-context.ts'
 import type { RegionCounters } from './region-counters.ts'
 import { ReplicaAccess, unknownRegion } from './replica-access.ts'
 
-const SCAN_BYTES_MAX = 128 * 1024
-/** A page of a scan ends after the bucket in which this much time has passed: other requests wait meanwhile. */
-const SCAN_MS_MAX = 5
-const BUCKETS = 64
-const BUCKET_SHIFT = 26
 /**
  * A FETCH with a shorter timeout does not wait for another client's load. A wait can end up to 50 ms late, which the
  * client would mistake for a dead node.
@@ -72,23 +63,19 @@ export interface DispatcherPorts {
 export class Dispatcher {
   readonly #ports: DispatcherPorts
   readonly #access: ReplicaAccess
+  readonly #lookup: EntryLookup
   readonly #scratch: ByteWriter
-  // The following flags are false only in tests that break their rules.
-  readonly #checksInvalidationStamps: boolean
+  /** This is false only in tests that break the rule. */
   readonly #confirmsInvalidationStamps: boolean
-  readonly #confirmsPages: boolean
-  readonly #seesRecords: boolean
   /** The entry whose value still has to be appended to the payload of the current FETCH. */
   #fetchedEntry: EntryIndex = NO_ENTRY
 
   constructor(ports: DispatcherPorts, scratch: ByteWriter) {
     this.#ports = ports
     this.#access = new ReplicaAccess(ports.replicator, ports.nodeId)
+    this.#lookup = new EntryLookup(ports)
     this.#scratch = scratch
-    this.#checksInvalidationStamps = keeps(ports.brokenRules, 'read-checks-marks')
     this.#confirmsInvalidationStamps = keeps(ports.brokenRules, 'marked-read-confirmed')
-    this.#confirmsPages = keeps(ports.brokenRules, 'scan-page-confirmed')
-    this.#seesRecords = keeps(ports.brokenRules, 'read-sees-record')
   }
 
   /**
@@ -101,14 +88,14 @@ export class Dispatcher {
     const { engine, clock, limits } = this.#ports
     checkKey(op, limits.keyBytesMax)
     const replica = this.#access.readable(op, body)
-    const isCoherent = this.#isCoherent(op)
+    const isCoherent = this.#access.isCoherent(op)
     if (!isCoherent && this.#lacksAssurance(op, replica)) {
       this.#readLater(replica, context)
       return
     }
     const nowMs = replica.clock.nowMs(clock.monotonicMs())
     const hash = engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd)
-    const entry = this.#visibleEntry(replica, op, body, hash, nowMs)
+    const entry = this.#lookup.visible(replica, op, body, hash, nowMs)
     const isUnsettled =
       isCoherent && (!this.#isSettled(replica, hash, entry) || this.#lacksAssurance(op, replica))
     if (isUnsettled || this.#mustConfirmStamp(op)) {
@@ -140,7 +127,7 @@ export class Dispatcher {
     if (isRecorded) op.hasInvalidationStamp = op.tagCount > 0
     else {
       const entry = this.#readInto(outcome, replica, hash, context)
-      if (entry === NO_ENTRY && this.#isCoherent(op)) replicator.tracker.ended(replica.partition, hash)
+      if (entry === NO_ENTRY && this.#access.isCoherent(op)) replicator.tracker.ended(replica.partition, hash)
       isRecorded = session !== undefined && recorded.record(replica, session, op.counter, outcome)
     }
     this.#sendWhenCurrent(replica, op, outcome)
@@ -158,8 +145,8 @@ export class Dispatcher {
     if (replica === undefined || this.#lacksAssurance(op, replica)) return false
     const nowMs = replica.clock.nowMs(monotonicMs)
     const hash = engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd)
-    const entry = this.#visibleEntry(replica, op, body, hash, nowMs)
-    if ((this.#isCoherent(op) && !this.#isSettled(replica, hash, entry)) || this.#mustConfirmStamp(op))
+    const entry = this.#lookup.visible(replica, op, body, hash, nowMs)
+    if ((this.#access.isCoherent(op) && !this.#isSettled(replica, hash, entry)) || this.#mustConfirmStamp(op))
       return false
     // A large value can only be sent on a stream.
     if (entry !== NO_ENTRY && engine.valueBytes(entry) > INLINE_VALUE_BYTES_MAX) return false
@@ -203,7 +190,7 @@ export class Dispatcher {
     const status = this.#runFetch(replica, hash, context, result)
     const entry = this.#fetchedEntry
     const large = entry === NO_ENTRY ? undefined : engine.largeValue(entry)
-    const isCoherent = this.#isCoherent(op)
+    const isCoherent = this.#access.isCoherent(op)
     const isHeld = isCoherent && replicator.unacknowledged.waitsForAcknowledgements
     const shown = isHeld
       ? new InvalidationBarrier(sink, replicator.unacknowledged, replica.partition, hash)
@@ -292,7 +279,7 @@ export class Dispatcher {
   /** Returns the entry of the operation's key if it is fresh, and otherwise NO_ENTRY. */
   #freshEntry(replica: Replica, op: Operation, body: Uint8Array, hash: number): EntryIndex {
     const nowMs = replica.clock.nowMs(this.#ports.clock.monotonicMs())
-    return this.#visibleEntry(replica, op, body, hash, nowMs, false)
+    return this.#lookup.visible(replica, op, body, hash, nowMs, false)
   }
 
   /**
@@ -303,7 +290,7 @@ export class Dispatcher {
     const { op, body } = context
     const { engine, clock, counters, replicator } = this.#ports
     const nowMs = replica.clock.nowMs(clock.monotonicMs())
-    const fresh = this.#visibleEntry(replica, op, body, hash, nowMs, false)
+    const fresh = this.#lookup.visible(replica, op, body, hash, nowMs, false)
     if (fresh === NO_ENTRY || op.mode === FetchMode.load)
       replicator.curves.read(replica, op.regionId, hash, fresh)
     if (fresh !== NO_ENTRY) {
@@ -335,7 +322,7 @@ export class Dispatcher {
     const { op, body, stream: holder } = context
     const { replicator } = this.#ports
     // A write-behind of this key has not reached the database, so a load could return an outdated row (R135).
-    if (this.#pendingRecord(replica, op, body) !== NO_ENTRY) {
+    if (this.#lookup.pendingRecord(replica, op, body) !== NO_ENTRY) {
       if (fresh !== NO_ENTRY) return this.#writeFetched(fresh, context, w)
       if (op.clientVersion >= STORES_VERSION) return Status.absent
       throw new CacheError('UNSUPPORTED', 'the key was deleted by a write-behind: upgrade this client')
@@ -351,7 +338,7 @@ export class Dispatcher {
       body.subarray(op.keyStart, op.keyEnd),
       replicator.sites.get(op.regionId)?.tagsSeen,
     )
-    const held = fresh !== NO_ENTRY ? fresh : this.#visibleEntry(replica, op, body, hash, nowMs, true)
+    const held = fresh !== NO_ENTRY ? fresh : this.#lookup.visible(replica, op, body, hash, nowMs, true)
     const shown = held === NO_ENTRY ? undefined : held
     if (token !== undefined) {
       w.varint(token)
@@ -443,96 +430,15 @@ export class Dispatcher {
     near.keep(replica, hash, requestId, entry, freshMs, isCoherent ? op.regionId : undefined)
   }
 
-  /** What the operation finds: the entry of its key, or else the value of a write that is not flushed yet. */
-  #visibleEntry(
-    replica: Replica,
-    op: Operation,
-    body: Uint8Array,
-    hash: number,
-    nowMs: number,
-    isStaleAccepted: boolean = (op.flags & Flag.allowStale) !== 0,
-  ): EntryIndex {
-    const { engine } = this.#ports
-    op.hasInvalidationStamp = false
-    op.isStaleByTag = false
-    if (op.readKind === ReadCode.record) return findRecord(engine, replica.partition, op, body)
-    const entry = this.#cachedEntry(replica, op, body, hash, nowMs, isStaleAccepted)
-    if (entry !== NO_ENTRY) return entry
-    const record = this.#pendingRecord(replica, op, body)
-    return record === NO_ENTRY || engine.codec(record) === Codec.none ? NO_ENTRY : record
-  }
-
-  /** The record of a write-behind of the operation's key that has not reached the database yet, or NO_ENTRY. */
-  #pendingRecord({ partition }: Replica, op: Operation, body: Uint8Array): EntryIndex {
-    const { engine, replicator } = this.#ports
-    const isBehind = replicator.region(op.regionId)?.write === 'behind' && this.#seesRecords
-    return isBehind ? findRecord(engine, partition, op, body) : NO_ENTRY
-  }
-
-  /** The entry of the operation's key, if the operation may see it. */
-  #cachedEntry(
-    replica: Replica,
-    op: Operation,
-    body: Uint8Array,
-    hash: number,
-    nowMs: number,
-    isStaleAccepted: boolean,
-  ): EntryIndex {
-    const { engine } = this.#ports
-    const entry = engine.find(replica.partition, op.regionId, hash, body, op.keyStart, op.keyEnd)
-    if (entry === NO_ENTRY) return NO_ENTRY
-    const freshness = engine.freshness(entry, nowMs)
-    if (freshness === Freshness.gone || (freshness === Freshness.stale && !isStaleAccepted)) return NO_ENTRY
-    if (!engine.admits(entry, op.roles)) return NO_ENTRY
-    if (op.tagCount === 0) return entry
-    for (const { start, end } of tagRanges(op, body)) {
-      const freshnessByStamp = this.#freshnessByStamp(entry, op, body, start, end)
-      if (freshnessByStamp !== Freshness.fresh) op.hasInvalidationStamp = true
-      else if (!engine.tags.isInvalidated(entry, false, body, start, end, nowMs)) continue
-      if (!isStaleAccepted || freshnessByStamp === Freshness.gone) return NO_ENTRY
-      if (engine.tags.isInvalidated(entry, true, body, start, end, nowMs)) return NO_ENTRY
-      op.isStaleByTag = true
-    }
-    return entry
-  }
-
-  /**
-   * The entry's freshness according to the invalidation stamps of the tag in `body[start..end)`. A tag that the entry
-   * carries is ignored here, because its invalidations are applied through the log (R127).
-   */
-  #freshnessByStamp(
-    entry: EntryIndex,
-    op: Operation,
-    body: Uint8Array,
-    start: number,
-    end: number,
-  ): Freshness {
-    const { engine, clock } = this.#ports
-    const stamp = engine.stamp(entry)
-    if (stamp === engine.invalidationStamps.highest || !this.#checksInvalidationStamps) return Freshness.fresh
-    const hash = engine.hashTag(op.regionId, body, start, end)
-    const freshnessByStamp = engine.invalidationStamps.freshness(
-      hash,
-      stamp,
-      body,
-      op.keyStart,
-      op.keyEnd,
-      clock.monotonicMs(),
-    )
-    return freshnessByStamp === Freshness.fresh || engine.carries(entry, body.subarray(start, end))
-      ? Freshness.fresh
-      : freshnessByStamp
-  }
-
   /**
    * Whether a strongly consistent answer depends on an invalidation stamp. A confirmation round must then bring the
-   * stamp to a quorum first, so that a failover cannot undo the answer (R127). Call this after `#visibleEntry`.
+   * stamp to a quorum first, so that a failover cannot undo the answer (R127). Call this after `#lookup.visible`.
    */
   #mustConfirmStamp(op: Operation): boolean {
     return (
       op.hasInvalidationStamp &&
       this.#confirmsInvalidationStamps &&
-      (this.#assurance(op) !== undefined || this.#isCoherent(op))
+      (this.#assurance(op) !== undefined || this.#access.isCoherent(op))
     )
   }
 
@@ -562,13 +468,6 @@ export class Dispatcher {
         if (this.#writeValue(op, entry, requestId, w, large) === Status.large) return
     }
     counters.hit(op.regionId)
-  }
-
-  /** Whether the read must be coherent. In a coherent region, only reads that a follower may answer need not be. */
-  #isCoherent(op: Operation): boolean {
-    if (this.#ports.replicator.region(op.regionId)?.coherent !== true) return false
-    const kind = this.#access.readKind(op)
-    return kind !== 'replica' && kind !== 'nearest'
   }
 
   /**
@@ -617,7 +516,7 @@ export class Dispatcher {
     // later confirm a value that it read before its log was complete.
     this.#access.requirePrimary(replica)
     const { clock, replicator } = this.#ports
-    const isHeld = this.#isCoherent(op) && replicator.unacknowledged.waitsForAcknowledgements
+    const isHeld = this.#access.isCoherent(op) && replicator.unacknowledged.waitsForAcknowledgements
     const shown = isHeld
       ? new InvalidationBarrier(sink, replicator.unacknowledged, replica.partition, hash)
       : sink
@@ -631,7 +530,7 @@ export class Dispatcher {
     const { op, body, requestId, large } = context
     const { engine, clock, counters, replicator } = this.#ports
     const nowMs = replica.clock.nowMs(clock.monotonicMs())
-    const entry = this.#visibleEntry(replica, op, body, hash, nowMs)
+    const entry = this.#lookup.visible(replica, op, body, hash, nowMs)
     replicator.curves.read(replica, op.regionId, hash, entry)
     if (entry === NO_ENTRY) {
       counters.miss(op.regionId)
@@ -654,7 +553,7 @@ export class Dispatcher {
 
   #sendWhenCurrent(replica: Replica, op: Operation, outcome: Outcome): void {
     const asked = this.#mustConfirmStamp(op) ? 'round' : this.#assurance(op)
-    const assurance = asked ?? (this.#isCoherent(op) ? 'lease' : undefined)
+    const assurance = asked ?? (this.#access.isCoherent(op) ? 'lease' : undefined)
     if (assurance === undefined) outcome.complete()
     else this.#ports.replicator.reads.admit(replica, outcome, assurance)
   }
@@ -713,67 +612,6 @@ export class Dispatcher {
     if (replica.lastSequence > lastSequence || specOf(opcode).result !== 'grant')
       counters.written(regionId, opcode)
     return effect
-  }
-
-  /** SCAN: returns whole buckets of one partition, from `op.bucket`, until they hold `op.bytesMax` bytes of keys. */
-  scan({ op, body, requestId, results: w, sink, timeoutMs, access }: OperationContext): void {
-    const grants = access.keys(op.regionId)
-    const { engine, replicator, clock } = this.#ports
-    this.#access.checkPartition(op)
-    if (op.bucket >= BUCKETS) {
-      throw invalidArgument(`bucket ${op.bucket}; a partition has buckets 0 to ${BUCKETS - 1}`)
-    }
-    const replica = this.#access.scannable(op)
-    if (replicator.region(op.regionId) === undefined) throw unknownRegion(op.regionId)
-    const bytesMax = Math.min(Math.max(1, op.bytesMax), SCAN_BYTES_MAX)
-    const begunMs = clock.monotonicMs()
-    const nowMs = replica.clock.nowMs(begunMs)
-    const keys = this.#scratch
-    keys.clear()
-    const glob = new Glob(body, op.patternStart, op.patternEnd)
-    const oldest = op.flags & Flag.stale ? Freshness.stale : Freshness.fresh
-    let count = 0
-    let bucket = op.bucket
-    for (let isDue = false; bucket < BUCKETS && keys.length < bytesMax && !isDue; bucket++) {
-      engine.forEachInBucket(op.partition, bucket, (entry) => {
-        if (engine.regionId(entry) !== op.regionId || engine.freshness(entry, nowMs) > oldest) return
-        const before = keys.length
-        keys.varint(engine.keyBytes(entry))
-        const start = keys.length
-        engine.copyKey(entry, keys)
-        const isShown =
-          engine.admits(entry, op.roles) && grants?.allow(May.read, keys.bytes, start, keys.length) !== false
-        if (isShown && glob.matches(keys.bytes, start, keys.length)) count++
-        else keys.length = before
-      })
-      isDue = clock.monotonicMs() - begunMs >= SCAN_MS_MAX
-    }
-    const loads = op.flags & Flag.stale ? replicator.fillLeases.loading(op.partition, op.regionId) : []
-    for (const { hash, key } of loads) {
-      const at = hash >>> BUCKET_SHIFT
-      if (at < op.bucket || at >= bucket || !glob.matches(key, 0, key.length)) continue
-      if (grants?.allow(May.read, key, 0, key.length) === false) continue
-      keys.blob(key)
-      count++
-    }
-    // A client that scans in order to delete relies on the page being complete, so the page waits until a quorum has
-    // confirmed this primary (R124).
-    const waits =
-      (op.flags & Flag.stale) !== 0 && op.readKind === ReadCode.linearizable && this.#confirmsPages
-    const start = w.length
-    if (!waits) writeResult(w, requestId, Status.ok)
-    w.varint(bucket)
-    w.varint(count)
-    w.raw(keys.bytes, 0, keys.length)
-    if (!waits) return
-    const pageSink = this.#isCoherent(op)
-      ? new InvalidationBarrier(sink, replicator.unacknowledged, replica.partition, undefined)
-      : sink
-    const outcome = new Outcome(pageSink, requestId, op.opcode, begunMs + timeoutMs)
-    outcome.shows(replica.lastSequence)
-    outcome.payload = w.bytes.slice(start, w.length)
-    w.length = start
-    replicator.reads.admit(replica, outcome)
   }
 
   stats({ op, requestId, results: w }: OperationContext): void {

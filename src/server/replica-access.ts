@@ -57,6 +57,13 @@ export class ReplicaAccess {
     return READ_KINDS[op.readKind] ?? this.#replicator.region(op.regionId)?.read ?? 'primary'
   }
 
+  /** Whether the read must be coherent. In a coherent region, only reads that a follower may answer need not be. */
+  isCoherent(op: Operation): boolean {
+    if (this.#replicator.region(op.regionId)?.coherent !== true) return false
+    const kind = this.readKind(op)
+    return kind !== 'replica' && kind !== 'nearest'
+  }
+
   /** The replica that answers the read of a key. @throws CacheError when there is none */
   readable(op: Operation, body: Uint8Array): Replica {
     const replica = this.#checkEpoch(this.#replicator.replica(this.partitionOf(op, body)), op)

@@ -2,7 +2,7 @@
 
 import { afterEach, expect, it } from 'vitest'
 import { ByteReader, ByteWriter } from '../../../src/kernel/bytes.ts'
-import { Dispatcher } from '../../../src/server/dispatcher.ts'
+import { ScanRequests } from '../../../src/server/scan-requests.ts'
 import { Opcode, Operation } from '../../../src/wire/operations.ts'
 import { ClusterBench, partitionOfKey, text } from '../../support/cluster-bench.ts'
 
@@ -19,13 +19,11 @@ it('a page ends with the bucket in which its time is over, and the next one goes
 
   const plane = bench.node(bench.primaryOf(partition)).core?.dataPlane
   if (plane === undefined) throw new Error('the node has no data')
-  const { engine, replicator, counters } = plane
-  const limits = { keyBytesMax: 1024, valueBytesMax: 1024, timeoutMaxMs: 1000 }
+  const { engine, replicator } = plane
   let nowMs = bench.cluster.time.monotonicMs()
   /** Each look at the clock finds it 2 ms later: three buckets fill a page. */
   const clock = { monotonicMs: () => (nowMs += 2), wallMs: () => 0 }
-  const ports = { engine, replicator, counters, clock, limits, nodeId: 'n', stats: () => '' }
-  const dispatcher = new Dispatcher(ports, new ByteWriter(64))
+  const scans = new ScanRequests({ engine, replicator, clock, nodeId: 'n' })
 
   const op = Object.assign(new Operation(), { opcode: Opcode.scan, partition, bytesMax: 100_000 })
   const access = { keys: () => undefined }
@@ -34,7 +32,7 @@ it('a page ends with the bucket in which its time is over, and the next one goes
   while (op.bucket < 64) {
     const w = new ByteWriter(64)
     const context = { op, body: new Uint8Array(0), requestId: 1, results: w, timeoutMs: 1000, access }
-    dispatcher.scan(context as never)
+    scans.execute(context as never)
     const r = new ByteReader(w.bytes, 5, w.length)
     const next = r.varint()
     pages.push(next - op.bucket)

@@ -1,0 +1,105 @@
+/** Lists the keys of a partition in pages. The keys are divided into buckets by the highest bits of their hash. */
+
+import { type Engine, Freshness } from '../engine/engine.ts'
+import { ByteWriter } from '../kernel/bytes.ts'
+import type { Clock } from '../kernel/clock.ts'
+import { invalidArgument } from '../kernel/errors.ts'
+import { Glob } from '../kernel/glob.ts'
+import { type BrokenRules, keeps } from '../kernel/rule-switch.ts'
+import { InvalidationBarrier } from '../replication/primary/invalidation-barrier.ts'
+import type { Replicator } from '../replication/replicator.ts'
+import { Outcome } from '../replication/state/clients/outcome.ts'
+import { May } from '../security/access.ts'
+import { Flag, ReadCode } from '../wire/operations.ts'
+import { Status, writeResult } from '../wire/results.ts'
+import type { OperationContext } from './operation-context.ts'
+import { ReplicaAccess, unknownRegion } from './replica-access.ts'
+
+const SCAN_BYTES_MAX = 128 * 1024
+/** A page of a scan ends after the bucket in which this much time has passed: other requests wait meanwhile. */
+const SCAN_MS_MAX = 5
+const BUCKETS = 64
+const BUCKET_SHIFT = 26
+
+export interface ScanRequestsPorts {
+  readonly engine: Engine
+  readonly replicator: Replicator
+  readonly clock: Clock
+  readonly nodeId: string
+  readonly brokenRules?: BrokenRules | undefined
+}
+
+export class ScanRequests {
+  readonly #ports: ScanRequestsPorts
+  readonly #access: ReplicaAccess
+  readonly #keys = new ByteWriter(4096)
+  /** This is false only in tests that break the rule. */
+  readonly #confirmsPages: boolean
+
+  constructor(ports: ScanRequestsPorts) {
+    this.#ports = ports
+    this.#access = new ReplicaAccess(ports.replicator, ports.nodeId)
+    this.#confirmsPages = keeps(ports.brokenRules, 'scan-page-confirmed')
+  }
+
+  /** SCAN: returns whole buckets of one partition, from `op.bucket`, until they hold `op.bytesMax` bytes of keys. */
+  execute({ op, body, requestId, results: w, sink, timeoutMs, access }: OperationContext): void {
+    const grants = access.keys(op.regionId)
+    const { engine, replicator, clock } = this.#ports
+    this.#access.checkPartition(op)
+    if (op.bucket >= BUCKETS) {
+      throw invalidArgument(`bucket ${op.bucket}; a partition has buckets 0 to ${BUCKETS - 1}`)
+    }
+    const replica = this.#access.scannable(op)
+    if (replicator.region(op.regionId) === undefined) throw unknownRegion(op.regionId)
+    const bytesMax = Math.min(Math.max(1, op.bytesMax), SCAN_BYTES_MAX)
+    const begunMs = clock.monotonicMs()
+    const nowMs = replica.clock.nowMs(begunMs)
+    const keys = this.#keys
+    keys.clear()
+    const glob = new Glob(body, op.patternStart, op.patternEnd)
+    const oldest = op.flags & Flag.stale ? Freshness.stale : Freshness.fresh
+    let count = 0
+    let bucket = op.bucket
+    for (let isDue = false; bucket < BUCKETS && keys.length < bytesMax && !isDue; bucket++) {
+      engine.forEachInBucket(op.partition, bucket, (entry) => {
+        if (engine.regionId(entry) !== op.regionId || engine.freshness(entry, nowMs) > oldest) return
+        const before = keys.length
+        keys.varint(engine.keyBytes(entry))
+        const start = keys.length
+        engine.copyKey(entry, keys)
+        const isShown =
+          engine.admits(entry, op.roles) && grants?.allow(May.read, keys.bytes, start, keys.length) !== false
+        if (isShown && glob.matches(keys.bytes, start, keys.length)) count++
+        else keys.length = before
+      })
+      isDue = clock.monotonicMs() - begunMs >= SCAN_MS_MAX
+    }
+    const loads = op.flags & Flag.stale ? replicator.fillLeases.loading(op.partition, op.regionId) : []
+    for (const { hash, key } of loads) {
+      const at = hash >>> BUCKET_SHIFT
+      if (at < op.bucket || at >= bucket || !glob.matches(key, 0, key.length)) continue
+      if (grants?.allow(May.read, key, 0, key.length) === false) continue
+      keys.blob(key)
+      count++
+    }
+    // A client that scans in order to delete relies on the page being complete, so the page waits until a quorum has
+    // confirmed this primary (R124).
+    const waits =
+      (op.flags & Flag.stale) !== 0 && op.readKind === ReadCode.linearizable && this.#confirmsPages
+    const start = w.length
+    if (!waits) writeResult(w, requestId, Status.ok)
+    w.varint(bucket)
+    w.varint(count)
+    w.raw(keys.bytes, 0, keys.length)
+    if (!waits) return
+    const pageSink = this.#access.isCoherent(op)
+      ? new InvalidationBarrier(sink, replicator.unacknowledged, replica.partition, undefined)
+      : sink
+    const outcome = new Outcome(pageSink, requestId, op.opcode, begunMs + timeoutMs)
+    outcome.shows(replica.lastSequence)
+    outcome.payload = w.bytes.slice(start, w.length)
+    w.length = start
+    replicator.reads.admit(replica, outcome)
+  }
+}
