@@ -45,8 +45,8 @@ export class FailureReports {
   readonly #oldVerdicts = new Map<string, OldVerdict>()
 
   /**
-   * @param contradictionMs how long a verdict must stand. News of a death may be old: a live process refutes it within one
-   * or two rounds of gossip
+   * @param contradictionMs how long a verdict must stand. News of a death may be old: a live process refutes it within
+   * one or two rounds of gossip
    */
   constructor(liveness: Liveness, contradictionMs: number) {
     this.#contradictionMs = contradictionMs

@@ -69,7 +69,9 @@ export interface NodeOptions {
   readonly regions: readonly BootstrapRegion[]
   readonly partitionCount: number
   readonly replicationFactor: number
-  /** All placement groups of the first topology. Default: only `default`, on all nodes and with the two options above. */
+  /**
+   * All placement groups of the first topology. Default: only `default`, on all nodes and with the two options above.
+   */
   readonly groups?: readonly NewGroup[]
   readonly memoryLimitBytes: number
   /** Share of the memory limit at which eviction begins, 0..1. */

@@ -1,6 +1,6 @@
 /**
- * One client's stream at a node: the handshake, the topology that the client is sent, and the end of the stream. Between
- * them request-runner.ts runs its requests.
+ * One client's stream at a node: the handshake, the topology that the client is sent, and the end of the stream.
+ * Between them request-runner.ts runs its requests.
  */
 
 import { ByteReader, ByteWriter } from '../kernel/bytes.ts'

@@ -308,8 +308,8 @@ export class Dispatcher {
   }
 
   /**
-   * Continues `#runFetch` for an entry that is missing or due for a refresh: tries to grant the fill lease, which is the
-   * right of one client to load the key.
+   * Continues `#runFetch` for an entry that is missing or due for a refresh: tries to grant the fill lease, which is
+   * the right of one client to load the key.
    */
   #tryFillLease(
     replica: Replica,
@@ -591,7 +591,10 @@ export class Dispatcher {
     return this.#access.primaryOf(isPattern ? op.partition : this.#access.partitionOf(op, body), op)
   }
 
-  /** The replica that WATCH or an operation of a synchronizer names. @throws CacheError when this node is not its primary */
+  /**
+   * The replica that WATCH or an operation of a synchronizer names. @throws CacheError when this node is not its
+   * primary
+   */
   watched(op: Operation): Replica {
     return this.#access.namedPrimary(op)
   }

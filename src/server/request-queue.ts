@@ -81,7 +81,10 @@ export class RequestQueue {
     this.#frames.push({ bytes: frame, arrivedMs })
   }
 
-  /** Makes a REQUEST the current frame of an empty queue. Its bytes need to be valid only until the caller has called `keep`. */
+  /**
+   * Makes a REQUEST the current frame of an empty queue. Its bytes need to be valid only until the caller has called
+   * `keep`.
+   */
   lend(frame: Uint8Array, arrivedMs: number): void {
     this.#begin(frame, arrivedMs)
     this.#isLent = true

@@ -1,4 +1,6 @@
-/** The problems that a cluster can have, and how grave each is. The commands, the admin API and the dashboard show them. */
+/**
+ * The problems that a cluster can have, and how grave each is. The commands, the admin API and the dashboard show them.
+ */
 
 import { shellWord } from '../../kernel/one-line.ts'
 

@@ -1,6 +1,6 @@
 /**
- * What a node learns from the calls of all its clients: sampled latencies, refusals, hot keys and slow calls. Each stream
- * reports through its `CallTimer`. Modules read the results here, or listen with `observe`.
+ * What a node learns from the calls of all its clients: sampled latencies, refusals, hot keys and slow calls. Each
+ * stream reports through its `CallTimer`. Modules read the results here, or listen with `observe`.
  */
 
 import type { Engine } from '../../engine/engine.ts'
@@ -16,7 +16,10 @@ import { Stalls } from './stalls.ts'
 /** The kind `other` covers scans, searches, locks, messages and the like. */
 export type CallKind = 'read' | 'write' | 'other'
 
-/** A sampled call that was answered. Calls that wait on purpose, for a lock, a change or another client's load, are left out. */
+/**
+ * A sampled call that was answered. Calls that wait on purpose, for a lock, a change or another client's load, are left
+ * out.
+ */
 export interface TimedCall {
   /** The region that the client named, which may not exist. It is meaningless for some calls of the kind `other`. */
   readonly regionId: number

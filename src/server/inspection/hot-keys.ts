@@ -1,15 +1,15 @@
 /**
  * Finds the keys with the most requests in a stream of weighted samples, in bounded memory.
  *
- * Each period of 5 s has a Space-Saving summary (Metwally et al., ICDT 2005) that drops its lower half at once when it is
- * full. A key's count is what was seen since it entered, so it errs on the low side. Periods that are over keep their top
- * keys, and are merged by the minute after two minutes. A query adds up the periods of its window.
+ * Each period of 5 s has a Space-Saving summary (Metwally et al., ICDT 2005) that drops its lower half at once when it
+ * is full. A key's count is what was seen since it entered, so it errs on the low side. Periods that are over keep
+ * their top keys, and are merged by the minute after two minutes. A query adds up the periods of its window.
  *
- * On a busy node one sample stands for many requests, also when its key had only that one. So a query leaves out the keys
- * whose count chance could explain.
+ * On a busy node one sample stands for many requests, also when its key had only that one. So a query leaves out the
+ * keys whose count chance could explain.
  *
- * Keys are told apart by their keyed 32-bit hash. Bounds: COUNTERS_MAX counters for the present, and about 90 periods of
- * TOP_KEYS_MAX.
+ * Keys are told apart by their keyed 32-bit hash. Bounds: COUNTERS_MAX counters for the present, and about 90 periods
+ * of TOP_KEYS_MAX.
  */
 
 import { HOT_WINDOW_MS_MAX } from '../../wire/admin-inspection.ts'

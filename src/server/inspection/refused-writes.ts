@@ -1,6 +1,6 @@
 /**
- * The writes of one stream whose last attempt ended with an error that clients retry. A client does not say when it gives
- * up, so such a write has failed only if no further attempt follows.
+ * The writes of one stream whose last attempt ended with an error that clients retry. A client does not say when it
+ * gives up, so such a write has failed only if no further attempt follows.
  */
 
 export interface RefusedWrite {

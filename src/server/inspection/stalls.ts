@@ -1,8 +1,8 @@
 /**
  * Notices that the event loop stood still, by a timer that runs while clients send requests.
  *
- * Requests wait in their sockets meanwhile, where nobody times them. Those that are read right after a stall count as having
- * arrived when it began, which is an upper bound of their wait.
+ * Requests wait in their sockets meanwhile, where nobody times them. Those that are read right after a stall count as
+ * having arrived when it began, which is an upper bound of their wait.
  */
 
 import type { Clock } from '../../kernel/clock.ts'

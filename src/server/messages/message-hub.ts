@@ -1,9 +1,9 @@
 /**
  * Channels of one node: who has subscribed, and what is passed on to them (docs/internals/replication.md, "Messages").
  *
- * A channel belongs to a partition like a key, and only the primary of the partition passes its messages on. So there is
- * one order of messages in a channel, and nodes need not tell each other. Nothing is stored: a message exists until it is
- * written to the streams of those who have subscribed.
+ * A channel belongs to a partition like a key, and only the primary of the partition passes its messages on. So there
+ * is one order of messages in a channel, and nodes need not tell each other. Nothing is stored: a message exists until
+ * it is written to the streams of those who have subscribed.
  *
  * Cost: one look-up for the channel, and a comparison with each pattern of the region.
  */
@@ -270,8 +270,8 @@ export class MessageHub {
   }
 
   /**
-   * Passes the messages on once a quorum has confirmed that this node is still primary. Later ones of the partition wait
-   * behind them, so that the order is kept.
+   * Passes the messages on once a quorum has confirmed that this node is still primary. Later ones of the partition
+   * wait behind them, so that the order is kept.
    */
   #deliverLater(publication: Publication, answer: Outcome): void {
     const { replica } = publication

@@ -2,8 +2,8 @@
  * The messages that wait for one client. A client that reads too slowly loses the newest ones and is told how many, for
  * each of its subscriptions. So it neither slows others down nor fills the memory of the node.
  *
- * Messages share the stream with results. Frames are small and wait here, not in the stream, so that a result never waits
- * behind more than the buffer of the stream.
+ * Messages share the stream with results. Frames are small and wait here, not in the stream, so that a result never
+ * waits behind more than the buffer of the stream.
  */
 
 import { ByteWriter } from '../../kernel/bytes.ts'
