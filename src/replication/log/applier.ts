@@ -1,8 +1,9 @@
 /**
- * Applies effects to the engine, at the primary and at its followers alike. Only here does the log become state.
+ * Applies effects (the logged results of writes) to the engine, at the primary and at its followers alike. No other
+ * code turns log records into entries.
  *
- * A batch is applied completely or not at all (R151). Only its first effect can be refused. The others may exceed the
- * memory limit, and no further batch that could do so begins until the node is within it again.
+ * A batch is applied completely or not at all (R151), so only its first effect can be refused. The later effects may
+ * exceed the memory limit. Further batches that need memory are then refused until the node is within its limit again.
  */
 
 import {
@@ -26,10 +27,10 @@ import type { Replica } from '../state/replicas/replica.ts'
 import { fillDraft } from './effect-draft.ts'
 import { Effect, EffectKind, isRewrite, readEffect } from './effects.ts'
 
-/** Returns the large value of a stage. */
+/** Returns the staged value with this id: a large value that was transferred separately from its log record. */
 export type ResolveStage = (stageId: number) => LargeValue | undefined
 
-/** What the primary knows of clients that read, load or keep entries. */
+/** The parts that are notified when entries change: loads in progress, near caches and hit-rate curves. */
 export interface ClientsOfEntries {
   readonly fillLeases: FillLeases
   readonly tracker: NearCacheTracker
@@ -51,18 +52,21 @@ export class Applier {
   readonly #fillLeases: FillLeases | undefined
   readonly #tracker: NearCacheTracker | undefined
   readonly #curves: HitCurves | undefined
+  /** The next three flags are false only in tests that break their rules. */
   readonly #sharesInvalidations: boolean
   readonly #hidesUntilRemoved: boolean
   readonly #sparesHistory: boolean
   readonly reservedRemovals: ReservedRemovals = new ReservedRemovals()
-  /** Entries that the last clear, or step of one, has removed or is known to hide. */
+  /** The number of entries that the last clear or clear step has removed, or is known to hide. */
   removed = 0
-  /** Partition time at which the last applied effect was ordered; 0 if the effect does not contain it. */
+  /** The partition time at which the primary logged the last applied effect, or 0 if the effect does not say. */
   orderedMs = 0
-  /** Latest partition time in the last applied effect, of an entry or an invalidation; 0: none. */
+  /**
+   * The latest time of an entry's creation or of an invalidation in the last applied effect, or 0 if it has neither.
+   */
   latestMs = 0
 
-  /** @param regions undefined if no region was ever dropped */
+  /** @param regions recognizes effects on dropped regions. It may be left out if no region was ever dropped */
   constructor(
     engine: Engine,
     operations: OperationTable,
@@ -81,7 +85,7 @@ export class Applier {
     this.#operations = operations
   }
 
-  /** Stage to which the effect in `bytes[start..end)` refers, or −1. */
+  /** Returns the id of the staged value to which the effect in `bytes[start..end)` refers, or −1 if there is none. */
   stageOf(bytes: Uint8Array, start: number, end: number): number {
     const effect = this.#effect
     readEffect(this.#reader.reset(bytes, start, end), effect)
@@ -113,7 +117,7 @@ export class Applier {
     // Everything that can fail comes before the first change.
     const outcomes = hasId ? this.#operations.session(sessionLow, sessionHigh) : undefined
     outcomes?.reserve(counter)
-    // An increment keeps the creation time of its counter, so it does not show when it was ordered.
+    // An increment keeps the creation time of its counter, so a set with a number does not show when it was logged.
     this.latestMs = 0
     this.orderedMs = kind === EffectKind.set && Number.isNaN(number) ? effect.createdAtMs : 0
     let payload: Uint8Array | undefined
@@ -142,7 +146,7 @@ export class Applier {
 
   /**
    * Stores the entry that the set in `bytes[start..end)` describes, and returns it.
-   * @param keepsNewer test switch: an entry of a later version stays
+   * @param keepsNewer leaves an entry of a later version in place. Only tests that break a rule set it
    * @throws CacheError OVERLOADED, UNKNOWN_REGION, PROTOCOL_ERROR
    */
   store(
@@ -172,7 +176,7 @@ export class Applier {
     return engine.find(replica.partition, regionId, hash, bytes, keyStart, keyEnd)
   }
 
-  /** Reads the whole batch, so that one that is malformed or can't be finished is refused before any of it is applied. */
+  /** Reads the whole batch, so that a malformed batch or a lack of memory is found before anything is applied. */
   #checkBatch(count: number, isStaged: boolean): void {
     const effect = this.#effect
     let mayOverdraw = false
@@ -187,7 +191,10 @@ export class Applier {
     if (mayOverdraw) this.#engine.log.admitBatch(count)
   }
 
-  /** Applies an effect of a batch that has begun. The first attempt compacts, so an overdraft is the last resort. */
+  /**
+   * Applies an effect after the first of a batch, which must not fail. The first attempt compacts memory if necessary.
+   * Only if that is not enough does the second attempt exceed the memory limit.
+   */
   #applyFurther(
     replica: Replica,
     bytes: Uint8Array,
@@ -205,7 +212,7 @@ export class Applier {
 
   #checkRegion(): void {
     const { regionId, kind } = this.#effect
-    // A snapshot may have brought the clear of a region that no record has.
+    // A snapshot may have restored a pending clear of a region that the topology lacks. Its steps must still apply.
     if (kind === EffectKind.clearStep) return
     if (!this.#engine.hasRegion(regionId) && !this.#regions?.admitDropped(regionId)) {
       throw new CacheError('UNKNOWN_REGION', `an effect on region ${regionId}, which is not known here yet`)
@@ -284,12 +291,12 @@ export class Applier {
         const heldEpoch = engine.versionEpoch(entry)
         const heldSequence = engine.versionSequence(entry)
         if (!state.learner.vouchesFor(hash, heldEpoch, heldSequence)) {
-          // With the new version an unverified value would pass as the primary's. The range brings the entry back
-          // (R45).
+          // The new version would make an unverified value look like that of the primary. The entry is removed instead,
+          // and the copy of its hash range brings it back (R45).
           engine.remove(entry)
           return
         }
-        // A range was ahead of the log: the entry is already newer than this change, perhaps with another value.
+        // The copy of the partition may be ahead of the log. The entry is then newer than this change, and stays.
         if (heldEpoch > versionEpoch || (heldEpoch === versionEpoch && heldSequence > sequence)) return
       }
       engine.setExpiry(entry, effect.expiresAtMs, versionEpoch, sequence)

@@ -2,8 +2,8 @@ import type { EntryDraft } from '../../engine/engine.ts'
 import type { Effect } from './effects.ts'
 
 /**
- * Copies the fields of a set that was read from `bytes` to the draft. The caller sets partition, hash and version, and
- * after this call a staged value.
+ * Copies the fields of a logged set, which was decoded from `bytes`, to the draft of an entry. The caller sets the
+ * partition, hash and version. It must set `draft.large` after this call, because this call resets it.
  */
 export function fillDraft(draft: EntryDraft, effect: Effect, bytes: Uint8Array): void {
   draft.regionId = effect.regionId

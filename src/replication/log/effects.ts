@@ -1,10 +1,12 @@
 /**
- * Encodes and decodes the effects in the log (docs/internals/replication.md, "Log", "Effects"). An effect is the result of an
- * operation, not the request: a conditional set becomes a set, an increment the sum, a touch an absolute expiry. So
- * replicas apply and never decide (R11).
+ * Encodes and decodes the effects in the log (docs/internals/replication.md, "Log", "Effects"). An effect is the result
+ * of an operation, not the request: a conditional set becomes a set, an increment the sum, and a touch an absolute
+ * expiry. So followers apply effects without deciding anything (R11).
  *
- * `number` is the result for a retry if it is more than "done": a sum or a count. The primary applies the bytes it logs
- * through the same code as its followers, so they cannot differ.
+ * The `number` of an effect is the result that a retry of the operation gets, such as a sum or a count. The primary
+ * applies the bytes that it logs through the same code as its followers, so the replicas cannot differ.
+ *
+ * A "feature" below is an entry of topology/feature-levels/features.ts, which all nodes must support before it is used.
  */
 
 import { HASH_END, type PendingClear, STAMP_END } from '../../engine/engine.ts'
@@ -13,7 +15,7 @@ import { CacheError } from '../../kernel/errors.ts'
 import { KEY_BYTES_MAX } from '../../kernel/key.ts'
 import { INLINE_VALUE_BYTES_MAX } from '../../wire/frames.ts'
 
-/** Times are whole milliseconds below this. */
+/** The exclusive upper bound of the times in effects. */
 const TIME_MS_END = 2 ** 48
 const EPOCH_MAX = 0xffff_ffff
 const TAG_COUNT_MAX = 255
@@ -29,19 +31,22 @@ export const EffectKind = {
   batch: 7,
   /** A tag was invalidated (feature `tagInvalidations`). Its key is the tag. */
   tagInvalidated: 8,
-  /** The same for a tag that has a mark (feature `tagMarks`). Logged only where entries carry the tag. */
+  /**
+   * A tag that also has an invalidation stamp was invalidated (feature `tagMarks`). This kind is logged only in
+   * partitions whose entries carry the tag.
+   */
   tagMatched: 9,
-  /** Changes nothing, and is logged for its note (feature `sites`). */
+  /** Changes nothing here. It is logged to carry a note for replication between sites (feature `sites`). */
   unchanged: 10,
-  /** Not an effect, but a blob before one (site-notes.ts). */
+  /** Introduces a note for replication between sites, which precedes the actual effect (site-notes.ts). */
   note: 11,
-  /** A clear that only hides its entries (feature `clearSteps`). */
+  /** A clear that hides its entries, and leaves their removal to later steps (feature `clearSteps`). */
   clearBegun: 12,
-  /** Removes those of them that are in a range of hashes. */
+  /** Removes the entries that a `clearBegun` has hidden in one range of hashes. */
   clearStep: 13,
 } as const
 const KIND_MAX = EffectKind.clearStep
-/** Their key is a prefix or a name, which may be empty. */
+/** In these kinds, the key field holds a prefix or a name, and may therefore be empty. */
 const KINDS_WITHOUT_KEY: readonly number[] = [
   EffectKind.clear,
   EffectKind.unchanged,
@@ -53,13 +58,16 @@ const HAS_ID = 0x01
 const HAS_NUMBER = 0x02
 const HAS_EXPIRY = 0x04
 const HAS_TAGS = 0x08
-/** Of a batch (feature `stores`): its staged sets share one stage, whose number follows the last effect. */
+/**
+ * The value was transferred separately, and the effect has only its stage id. The staged sets of a batch share one
+ * value, whose stage id follows the last effect (feature `stores`).
+ */
 const IS_STAGED = 0x10
-/** Feature `grace`. */
+/** The set has a grace period (feature `grace`). */
 const HAS_GRACE = 0x20
-/** Copies of entries and REWRITE only. Feature `valueVersions`. */
+/** The value is older than its entry. Only copies of entries and rewrites have this (feature `valueVersions`). */
 const HAS_VALUE_VERSION = 0x40
-/** Feature `tagMarks`: before it, every stamp is 0. */
+/** The set has a write stamp (feature `tagMarks`). Without this flag, the stamp is 0. */
 const HAS_STAMP = 0x80
 
 /** Id of the client operation that caused an effect. */
@@ -73,13 +81,13 @@ export interface OperationId {
 export class Effect {
   kind = 0
   noteStart = 0
-  /** 0: it has no note. */
+  /** The end of the note for other sites, or 0 if the effect has no note. */
   noteEnd = 0
   hasId = false
   sessionLow = 0
   sessionHigh = 0
   counter = 0
-  /** NaN: none. */
+  /** The numeric result for a retry, or NaN if there is none. */
   number: number = Number.NaN
   regionId = 0
   keyStart = 0
@@ -87,16 +95,18 @@ export class Effect {
   codec = 0
   createdAtMs = 0
   stamp = 0
-  /** 0: never. */
+  /** When the entry expires, or 0 if it never does. */
   expiresAtMs = 0
-  /** Set: the last part of the entry's life. Invalidated tag: the longest time that entries stay as stale ones. */
+  /**
+   * In a set, the period before the expiry in which the entry is stale. In an invalidation, the longest such period.
+   */
   graceMs = 0
-  /** Set: the version of the value if it is older than that of the entry; epoch 0: it is not. */
+  /** In a set, the version of the value if it is older than that of the entry. Otherwise the epoch is 0. */
   valueEpoch = 0
   valueSequence = 0
-  /** Invalidated tag: entries of earlier invalidations, up to this sequence, are removed. */
+  /** In an invalidation, the sequence up to which the entries of earlier invalidations have been removed. */
   settled = 0
-  /** Step of a clear: the sequence of the clear, and the range of hashes without its end. */
+  /** In a clear step, the sequence of its clear. The step covers the hashes `[fromHash..nextHash)`. */
   clearSequence = 0
   fromHash = 0
   nextHash = 0
@@ -113,7 +123,9 @@ export class Effect {
   count = 0
 }
 
-/** Reads an effect that the engine can hold. @throws CacheError PROTOCOL_ERROR if it is malformed */
+/**
+ * Decodes an effect, and checks it against the engine's limits. @throws CacheError PROTOCOL_ERROR if it is malformed
+ */
 export function readEffect(r: ByteReader, effect: Effect): void {
   effect.kind = r.uint8()
   effect.noteEnd = 0
@@ -122,7 +134,7 @@ export function readEffect(r: ByteReader, effect: Effect): void {
     effect.noteEnd = r.at
     effect.kind = r.uint8()
   }
-  // The format after an unknown kind is unknown.
+  // An effect of an unknown kind cannot be skipped, because its length is unknown.
   if (effect.kind === 0 || effect.kind === EffectKind.note || effect.kind > KIND_MAX) {
     throw new CacheError(
       'PROTOCOL_ERROR',
@@ -221,7 +233,7 @@ function readSet(r: ByteReader, effect: Effect, flags: number): void {
 
 function readTime(r: ByteReader): number {
   const timeMs = r.float64()
-  // Also fails for NaN.
+  // The condition is negated so that NaN is refused too.
   if (!(timeMs >= 0 && timeMs < TIME_MS_END)) throw new CacheError('PROTOCOL_ERROR', `the time ${timeMs}`)
   return timeMs
 }
@@ -230,11 +242,11 @@ function readTime(r: ByteReader): number {
 export interface SetFields {
   readonly codec: number
   readonly createdAtMs: number
-  /** See engine/invalidation-stamps.ts. Missing: 0. */
+  /** The write stamp, which orders the write among tag invalidations (engine/invalidation-stamps.ts). Defaults to 0. */
   readonly stamp?: number
   readonly expiresAtMs: number
   readonly graceMs: number
-  /** Copies of entries: the version of the value if it is older; epoch 0: it is not. */
+  /** The version of the value if it is older than that of the entry. Otherwise the epoch is 0 or missing. */
   readonly valueEpoch?: number
   readonly valueSequence?: number
   readonly tagCount: number
@@ -263,7 +275,7 @@ export function writeEffectStart(
 /**
  * Writes effects as one batch.
  * @param results what a retry of the operation gets
- * @param stageId of the large value that its staged sets store
+ * @param stageId identifies the large value that the staged sets of the batch store
  */
 export function writeBatch(
   w: ByteWriter,
@@ -327,8 +339,8 @@ export function writeKey(w: ByteWriter, regionId: number, key: Uint8Array, start
 
 /**
  * Writes the invalidation of a tag.
- * @param staleMs how long entries stay as stale ones at most
- * @param settled entries of invalidations up to this sequence are removed
+ * @param staleMs the longest time for which the invalidated entries remain readable as stale
+ * @param settled the sequence up to which the entries of earlier invalidations have been removed
  */
 export function writeInvalidation(
   w: ByteWriter,
@@ -355,7 +367,7 @@ export function writeClearStep(w: ByteWriter, clear: PendingClear, fromHash: num
   w.varint(nextHash)
 }
 
-/** Whether an effect of the log stores the value that its entry had, in another form. */
+/** Whether the effect only stores the entry's present value in another form, such as under a new encryption key. */
 export function isRewrite(effect: Effect): boolean {
   return effect.kind === EffectKind.set && effect.valueEpoch > 0
 }

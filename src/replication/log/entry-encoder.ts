@@ -1,6 +1,4 @@
-/**
- * Encodes entries as the sets that would store them, for learners and snapshots.
- */
+/** Encodes entries as the set effects that would store them. Snapshots and copies to new replicas use this form. */
 
 import type { Engine, EntryIndex, LargeValue } from '../../engine/engine.ts'
 import { ByteWriter } from '../../kernel/bytes.ts'
@@ -41,7 +39,10 @@ export class EntryEncoder {
     )
   }
 
-  /** Appends the entry. `stageOf` returns the stage of its large value; without a stage the entry is marked as kept. */
+  /**
+   * Appends the entry with its version. A large value is transferred separately, under the stage id that `stageOf`
+   * returns. If there is no such id, only the key is written, which tells the receiver to keep the entry that it has.
+   */
   write(e: EntryIndex, w: ByteWriter, stageOf: (value: LargeValue) => number | undefined): void {
     const engine = this.#engine
     const key = this.#key
@@ -66,14 +67,14 @@ export class EntryEncoder {
     w.raw(effect.bytes, 0, effect.length)
   }
 
-  /** Appends only the set. A large value is named by its stage, a small one is copied. */
+  /** Appends the set effect without the version. It contains the value, or `stageId` in place of a large value. */
   writeSet(e: EntryIndex, w: ByteWriter, stageId: number | undefined): void {
     this.#key.clear()
     this.#engine.copyKey(e, this.#key)
     this.#writeSet(e, w, stageId)
   }
 
-  /** As `writeSet`, for the entry whose key is in `#key`. */
+  /** Appends the set effect. The caller must have copied the entry's key to `#key`. */
   #writeSet(e: EntryIndex, w: ByteWriter, stageId: number | undefined): void {
     const engine = this.#engine
     const key = this.#key

@@ -1,12 +1,12 @@
 /**
- * Estimates how long the log frames of one primary were held up, by a cut link or by a pause of this process. A follower
- * sets the clock of a partition by each write. Without this correction, a write that arrives a minute late would set the
- * clock back by a minute, and after a takeover all entries of the partition would expire that much too late.
+ * Estimates how long the log frames of one primary were held up, by a cut link or by a pause of this process. A
+ * follower sets the clock of a partition by each write. Without this correction, a write that arrives a minute late
+ * would set the clock back by a minute, and after a takeover all entries of the partition would expire that much later.
  *
  * Each frame has the sender's time. The fastest frame so far gives the offset between the two clocks, and the delay of
- * another frame is by how much it falls short of that offset. One frame cannot tell a delay from a sender whose clock
- * stood still, but the following ones can: frames that were held up arrive in a burst, whereas a clock that has lost time
- * stays behind by the same amount. In that case the corrected clocks are set back by that amount.
+ * any other frame is measured against that offset. A single late frame looks the same as a sender whose clock stood
+ * still. The following frames show the difference: delayed frames arrive in a burst, whereas a clock that has lost time
+ * stays behind by a constant amount. In that case the corrected clocks are set back by that amount.
  */
 
 import type { NodeIndex } from '../../topology/topology.ts'
@@ -14,7 +14,7 @@ import type { Replica } from '../state/replicas/replica.ts'
 
 /** Shorter delays are ordinary latency, and are not corrected. */
 const JITTER_MS = 50
-/** A delay that stays the same for so long is taken for a change of the sender's clock. */
+/** A delay that stays constant for this time is treated as a change of the sender's clock. */
 const STEADY_MS = 1000
 /** Delays that differ by no more than this count as the same. */
 const STEADY_SPREAD_MS = 250
@@ -43,7 +43,7 @@ export class FrameDelay {
   /** Notes a frame, before its records are applied. */
   arrived(sentMs: number, monotonicMs: number): void {
     const offsetMs = sentMs - monotonicMs
-    // A time that goes back is no delay: the sender has taken over a partition whose clock is further behind.
+    // A step back in time is not a delay. It means that the sender took over a partition whose clock is further behind.
     if (sentMs < this.#lastSentMs - JITTER_MS) this.#offsetMs = offsetMs + this.#delayMs
     this.#lastSentMs = sentMs
     this.#offsetMs = Math.max(this.#offsetMs, offsetMs)

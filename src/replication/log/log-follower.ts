@@ -1,9 +1,9 @@
 /**
- * Applies another node's log to replicas of this node, in order, and adds it to the backlog. Followers use it for the
- * log they receive, new primaries for the tail they fetch.
+ * Applies another node's log records to the replicas of this node, in order, and adds them to the backlog (the buffer
+ * of recent records). Followers use it for the records that they receive, and new primaries for those that they fetch.
  *
- * Invariant: the backlog holds the newest records of a replica's log, as at the primary, so that this node can supply
- * others when it becomes primary.
+ * Invariant: a follower's backlog holds the newest records of each replica, like that of the primary, so that this node
+ * can bring other replicas up to date when it becomes primary.
  */
 
 import { CacheError } from '../../kernel/errors.ts'
@@ -18,7 +18,10 @@ import type { Applier } from './applier.ts'
 import { FrameDelay } from './frame-delay.ts'
 import type { ReplicationLog } from './replication-log.ts'
 
-/** Followers keep outcomes longer than the primary. Else a session's counters could arrive without its watermark. */
+/**
+ * Followers keep the results of a client session this much longer than the primary. Otherwise they could receive
+ * further operations of a session after forgetting its watermark, which says which results are no longer needed.
+ */
 export const SESSION_GRACE_MS = 30_000
 
 export interface LogFollowerParts extends NodeState {
@@ -28,7 +31,9 @@ export interface LogFollowerParts extends NodeState {
 }
 
 /**
- * - `gap`: the record is not the next one.
+ * What happened to a record.
+ * - `repeated`: it had been applied before.
+ * - `gap`: earlier records are missing.
  * - `notStaged`: its large value has not arrived.
  * - `full`: memory is full.
  * - `later`: this node does not know its region yet.
@@ -37,7 +42,9 @@ export type FollowResult = 'applied' | 'repeated' | 'gap' | 'notStaged' | 'full'
 
 export class LogFollower {
   readonly #parts: LogFollowerParts
-  /** By sending node. They outlast a stream, since the first frame of the next one can be late, too. */
+  /**
+   * The delay estimate of each sender. It outlives a stream, since the first frame of the next stream can be late too.
+   */
   readonly #delays: (FrameDelay | undefined)[] = []
 
   constructor(parts: LogFollowerParts) {
@@ -50,9 +57,9 @@ export class LogFollower {
   }
 
   /**
-   * Handles a frame without records: all partitions whose primary is `node` have reached `timeMs`. This applies only
-   * right after a sync session began. Later the node may no longer be primary, and its time may not include the
-   * partition.
+   * Handles a frame without records, which says that all partitions led by `node` have reached `timeMs`. Only replicas
+   * whose sync session has just begun take this time. Later the sender may no longer be their primary, and its time may
+   * then say nothing about their partitions.
    */
   heard(node: NodeIndex, timeMs: number): void {
     const { lateClocks } = this.#parts.replicas
@@ -112,7 +119,7 @@ export class LogFollower {
     }
     replica.appended(versionEpoch)
     const { orderedMs, latestMs } = applier
-    // Records fetched for a takeover may have been ordered a while ago.
+    // Records that are fetched for a takeover may be old, so their times are only a lower bound for the clock.
     if (role === 'taking-over') replica.clock.reach(Math.max(clockMs, latestMs), nowMs)
     else if (orderedMs > 0) this.#delayOf(from).setClock(replica, Math.max(clockMs, orderedMs), nowMs)
     else replica.clock.heard(Math.max(clockMs, latestMs), nowMs)

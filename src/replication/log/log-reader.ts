@@ -1,8 +1,8 @@
 /**
- * Reads what was committed in a partition after a given position, from the backlog. What a quorum holds is never ordered
- * anew, so a position stays right on every later primary.
+ * Reads the committed records of a partition after a given position, from the backlog (the buffer of recent records). A
+ * record that a quorum holds never changes its position, so a position remains valid on every later primary.
  *
- * The same sequence in another epoch belongs to the log of a cluster that has lost data.
+ * If the record at a position has another epoch than the reader expects, the cluster has lost data since.
  *
  * Invariant: `after` returns every committed record after the position, in order, or says that some are missing.
  */
@@ -11,12 +11,12 @@ import { NO_RECORD } from '../state/replicas/backlog.ts'
 import type { Replica } from '../state/replicas/replica.ts'
 import type { ReplicationLog } from './replication-log.ts'
 
-/** A place in a log. Everything up to `sequence` is known. */
+/** A reader's position in a log. The reader has seen all records up to and including `sequence`. */
 export interface LogPlace {
-  /** In which the record at `sequence` was ordered. */
+  /** The epoch in which the record at `sequence` was logged. */
   readonly epoch: number
   readonly sequence: number
-  /** Where that record may be in the backlog, or NO_RECORD. */
+  /** A hint at the index of that record in the backlog, which saves a search, or NO_RECORD. */
   readonly record: number
 }
 
@@ -28,15 +28,15 @@ export class LogReader {
   }
 
   /**
-   * The present end. Whoever reads entries afterwards sees what is not committed yet, too. If that is lost with this primary,
-   * another record takes its place, and the epoch tells.
+   * Returns the end of the log, including uncommitted records, because a caller that reads entries sees those too. If
+   * they are lost with this primary, other records get their sequences, which `after` detects by the epoch.
    */
   end({ lastSequence, lastEpoch, lastRecord }: Replica): LogPlace {
     return { sequence: lastSequence, epoch: lastEpoch, record: lastRecord }
   }
 
   /**
-   * The first record after the place, which may not be committed yet. NO_RECORD if there is none.
+   * Returns the first record after `place`, or NO_RECORD if there is none. The record may not be committed yet.
    * @returns undefined if records are missing in between
    */
   after(replica: Replica, place: LogPlace): number | undefined {
@@ -44,9 +44,9 @@ export class LogReader {
     const { lastSequence, lastEpoch } = replica
     if (place.sequence > lastSequence) return undefined
     if (place.sequence === lastSequence) return place.epoch === lastEpoch ? NO_RECORD : undefined
-    let record = this.#isAt(replica, place) ? place.record : replica.firstRecord
+    let record = this.#isHintValid(replica, place) ? place.record : replica.firstRecord
     if (record < backlog.first) return undefined
-    // The record of the place itself may have left the backlog just now, or was never kept.
+    // The record at `place` itself need not be in the backlog, as long as its successor is.
     if (backlog.sequence(record) === place.sequence + 1)
       return place.epoch === replica.epochBeforeFirst ? record : undefined
     while (record !== NO_RECORD && backlog.sequence(record) < place.sequence) record = backlog.next(record)
@@ -56,7 +56,7 @@ export class LogReader {
     return next === NO_RECORD ? undefined : next
   }
 
-  #isAt(replica: Replica, { record, sequence }: LogPlace): boolean {
+  #isHintValid(replica: Replica, { record, sequence }: LogPlace): boolean {
     const { backlog } = this.#log
     return (
       record >= replica.firstRecord &&

@@ -1,9 +1,10 @@
 /**
- * The log of this node's replicas: what it orders as primary and applies as follower. The newest records stay in the
- * backlog, with their large values, so that other replicas can catch up from it.
+ * The log of this node's replicas: the records that it appends as primary and applies as follower. Each record holds an
+ * effect, the result of a write. The newest records stay in a buffer, the backlog, from which other replicas catch up.
+ * A large value is held outside its record as a stage, to which the record refers by an id.
  *
  * Invariant: the backlog holds the newest records of a replica's log, without a gap. While a primary has no followers
- * and no client or other site reads its log, it keeps no records; the backlog starts again with the next record that is kept.
+ * and no client or other site reads its log, it keeps no records. Its backlog starts again with the next record kept.
  */
 
 import type { LargeValue } from '../../engine/engine.ts'
@@ -28,30 +29,30 @@ export interface ReplicationLogParts extends NodeState {
   readonly backlogBytes: number
   readonly clearedPerTurn: number | undefined
   readonly mediumBytesMax: number | undefined
-  /** Expires, evicts and compacts. Every change wakes it. */
+  /** The timer that expires, evicts and compacts entries. Every change wakes it. */
   readonly maintenance: SleepingTimer | undefined
 }
 
-/** A primary without followers keeps records for so long after a client read them, or after it had followers. */
-const KEEPING_MS = 60_000
+/** How long a primary without followers still keeps records after a client read its log or its last follower left. */
+const RETENTION_MS = 60_000
 
 const CLEARED_PER_TURN = 8192
-/** Pending clears of a partition. Each read of it looks at all of them. */
+/** The most unfinished clears in one partition. The limit is low because each read has to check all of them. */
 export const CLEARS_MAX = 64
 
-/** `number` of effects that have none. */
+/** The `number` of an effect whose operation has no numeric result. */
 export const NO_NUMBER: number = Number.NaN
 
 export class ReplicationLog {
-  /** The next effect. To be cleared before it is written. */
+  /** The shared buffer for the next effect. Callers clear it, write the effect and then call `append`. */
   readonly effect: ByteWriter = new ByteWriter(4096)
   readonly backlog: Backlog
   readonly notes: SiteNotes
-  /** Entries that clears visit in one turn of the event loop. */
+  /** The most entries that clears may visit in one turn of the event loop. */
   readonly clearedPerTurn: number
   #clearedInTurn = 0
   readonly #parts: ReplicationLogParts
-  /** Stage of a record's large value, by record. */
+  /** Maps each backlog record that has a large value to the stage id of that value. */
   readonly #stageOf = new Map<number, number>()
 
   constructor(parts: ReplicationLogParts) {
@@ -74,14 +75,17 @@ export class ReplicationLog {
     return Math.floor(replica.clock.nowMs(this.#parts.clock.monotonicMs()))
   }
 
-  /** The effect for a clear that is logged now: it removes its entries at once if this turn has room for that. */
+  /**
+   * Chooses the effect kind for a clear. The clear removes its entries at once if that fits the work limit of this
+   * event-loop turn. Otherwise it hides them, and later steps remove them.
+   */
   clearKind(partition: number, regionId: number): number {
     const { engine, topology, scheduler } = this.#parts
     const pending = engine.clears.pending(partition).length
     const work = engine.regionEntries(partition, regionId) === 0 ? 0 : engine.entries(partition)
     const mayHide = topology.current !== undefined && isSupported(topology.current, 'clearSteps')
     if (work === 0 || !mayHide || pending >= CLEARS_MAX) return EffectKind.clear
-    // Otherwise it would count the entries that an earlier clear hides.
+    // While an earlier clear is pending, an immediate clear would wrongly count the entries that are already hidden.
     if (pending > 0 || this.#clearedInTurn + work > this.clearedPerTurn) return EffectKind.clearBegun
     if (this.#clearedInTurn === 0) scheduler.endOfTurn(() => (this.#clearedInTurn = 0))
     this.#clearedInTurn += work
@@ -90,8 +94,8 @@ export class ReplicationLog {
 
   /**
    * Applies `effect` as the partition's next operation and keeps it for the followers.
-   * @param nowMs from `timeMs`
-   * @returns whether there are followers that need it
+   * @param nowMs the partition time, as returned by `timeMs`
+   * @returns whether there are followers that need the record
    */
   append(
     replica: Replica,
@@ -121,10 +125,10 @@ export class ReplicationLog {
       outcome.sequence = sequence
       outcome.waitSequence = sequence
     }
-    return this.#keep(replica, staged)
+    return this.#retainIfNeeded(replica, staged)
   }
 
-  /** Keeps what this node applied as a follower, so that it can supply others. */
+  /** Adds a record that this node has applied as a follower to the backlog, so that other replicas can fetch it. */
   followed(
     replica: Replica,
     bytes: Uint8Array,
@@ -139,7 +143,7 @@ export class ReplicationLog {
       return
     }
     const { largeValues } = this.#parts
-    // The value gets a stage of this node, to which the record refers here.
+    // Stage ids belong to their sender, so the value gets an id of this node, which replaces the id in the record.
     const stageId = largeValues.keep(large)
     const record = this.#record(replica, versionEpoch, bytes, start, end - start, {
       byteLength: large.totalBytes,
@@ -149,7 +153,7 @@ export class ReplicationLog {
     this.#stageOf.set(record, stageId)
   }
 
-  /** Stages that records in the backlog refer to. */
+  /** The number of stages that records in the backlog refer to. */
   get stageCount(): number {
     return this.#stageOf.size
   }
@@ -160,14 +164,14 @@ export class ReplicationLog {
     return false
   }
 
-  /** Whether the value may travel with its record. */
+  /** Whether the value is small enough to be sent on the log stream with its record, and all nodes support that. */
   isMedium({ totalBytes }: LargeValue): boolean {
     const { topology, mediumBytesMax = MEDIUM_VALUE_BYTES_MAX } = this.#parts
     const { current } = topology
     return totalBytes <= mediumBytesMax && current !== undefined && isSupported(current, 'recordValues')
   }
 
-  /** The value that the node is to be sent with the record, if any. */
+  /** Returns the medium value that has to be sent to the node together with the record, if there is one. */
   carried(node: NodeIndex, record: number): StagedValue | undefined {
     const stageId = this.#stageOf.size === 0 ? undefined : this.#stageOf.get(record)
     const staged = stageId === undefined ? undefined : this.#parts.largeValues.unsent(node, stageId)
@@ -191,8 +195,9 @@ export class ReplicationLog {
   }
 
   /**
-   * Frees staged values at nodes that will not get their records: a follower may have left, or been copied meanwhile. While a
-   * partition is unsettled, its new primary may still fetch them.
+   * Frees staged values at nodes that will never get their records, because they have left the partition or received a
+   * full copy of it. Partitions whose failover is not settled are skipped, since the new primary may still fetch
+   * records.
    */
   recallStages(): void {
     const { largeValues, replicas, topology } = this.#parts
@@ -208,7 +213,7 @@ export class ReplicationLog {
     }
   }
 
-  #keep(replica: Replica, staged: StagedValue | undefined): boolean {
+  #retainIfNeeded(replica: Replica, staged: StagedValue | undefined): boolean {
     const { largeValues } = this.#parts
     const isFollowed = replica.members.length > 0 || replica.learners.length > 0
     if (!isFollowed && this.#parts.links.isEmpty && !this.#mayBeRead(replica)) {
@@ -227,11 +232,13 @@ export class ReplicationLog {
     return isFollowed
   }
 
-  /** Whether clients may read the log of a primary without followers. It may have lost the last one just now. */
+  /**
+   * Whether clients may want the log of a primary without followers: it was recently read, or recently had followers.
+   */
   #mayBeRead({ watchedMs, hadCopies, enteredMs }: Replica): boolean {
     const sinceMs = hadCopies ? Math.max(watchedMs, enteredMs) : watchedMs
-    // Most never were, and need not read the clock.
-    return sinceMs > Number.NEGATIVE_INFINITY && sinceMs + KEEPING_MS > this.#parts.clock.monotonicMs()
+    // Most such logs were never read, and the first comparison saves them a reading of the clock.
+    return sinceMs > Number.NEGATIVE_INFINITY && sinceMs + RETENTION_MS > this.#parts.clock.monotonicMs()
   }
 
   #record(
@@ -261,17 +268,17 @@ export class ReplicationLog {
     const { backlog } = this
     this.#stageOf.delete(record)
     const replica = this.#parts.replicas.get(backlog.partition(record))
-    // Records of an abandoned log precede those of the present one.
+    // The record may belong to an earlier log of the partition that was abandoned. No follower needs it then.
     if (replica === undefined || replica.firstRecord !== record) return
     if (!this.#parts.links.isEmpty) this.notes.dropped(backlog, record)
     replica.firstRecord = backlog.next(record)
     replica.epochBeforeFirst = backlog.epoch(record)
     const sequence = backlog.sequence(record)
-    for (const member of replica.members) this.#overrun(replica, member, sequence)
-    for (const learner of replica.learners) this.#overrun(replica, learner, sequence)
+    for (const member of replica.members) this.#reportIfLagging(replica, member, sequence)
+    for (const learner of replica.learners) this.#reportIfLagging(replica, learner, sequence)
   }
 
-  #overrun(replica: Replica, follower: FollowerProgress, sequence: number): void {
+  #reportIfLagging(replica: Replica, follower: FollowerProgress, sequence: number): void {
     if (follower.state === 'needs-sync' || follower.state === 'probing' || follower.acked >= sequence) return
     this.#parts.faults.lags(replica, follower, 'the records that it lacks have left the backlog')
   }

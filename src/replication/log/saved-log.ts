@@ -1,6 +1,8 @@
 /**
- * What the streams of a partition need besides its entries to go on after an orderly stop (X15): the horizons, and the end of
- * the backlog. With them the next process sends what was not delivered, and judges what arrives, as the stopped one would have.
+ * Saves and restores what replication between sites needs, besides the entries, to continue after an orderly stop
+ * (X15). That is the end of each partition's backlog (its recent log records) and its horizons, which say up to where
+ * changes were delivered or have left the backlog. With them, the next process sends the undelivered changes and
+ * resolves conflicts as the stopped process would have.
  */
 
 import { blob, flag, type Layout, list, struct, varint } from '../../wire/layouts.ts'
@@ -21,14 +23,17 @@ import { Horizon, horizonKey } from '../state/sites/horizon.ts'
 import type { Link } from '../state/sites/link.ts'
 import { type NotedEffect, notedEffects, positionOf } from './site-notes.ts'
 
-/** Of one partition's records, if the older ones are delivered. Imports that had not seen those are dropped. */
+/**
+ * The bytes of a partition's newest records that are saved even if they were delivered. Arriving values are compared
+ * with them, and a value that is concurrent with an older record is dropped.
+ */
 const DELIVERED_BYTES_MAX = 4 * 1024 * 1024
-/** Of one partition's records in any case, so that they fit in a record of the snapshot. Changes in older ones are lost. */
+/** The most bytes of records saved for a partition, so that they fit one snapshot record. Older changes are lost. */
 const RECORDS_BYTES_MAX = 32 * 1024 * 1024
 
 interface SavedHorizon {
   readonly regionId: number
-  /** Of the region's list of sites. */
+  /** The version of the region's list of sites. */
   readonly version: number
   readonly isOfTags: boolean
   readonly lost: readonly Cursor[]
@@ -39,7 +44,7 @@ interface SavedHorizon {
 interface SavedRecord {
   readonly position: Position
   readonly effect: Uint8Array
-  /** What `ReservedRemovals` has of it. */
+  /** The tags of the role-restricted entries that this record has changed, as held by `ReservedRemovals`. */
   readonly reserved: readonly { readonly hash: number; readonly tags: Uint8Array }[]
 }
 
@@ -79,10 +84,10 @@ export class SavedLogs {
   readonly #node: NodeState
   readonly #backlog: Backlog
   readonly #reserved: ReservedRemovals
-  /** By partition: where the log ended when it was saved. */
+  /** The position at which the log of each partition ended when it was saved. */
   readonly #ends = new Map<number, Position>()
   /** The partitions whose saved log lacks changes that were not delivered. */
-  readonly #cut = new Set<number>()
+  readonly #truncated = new Set<number>()
 
   constructor(node: NodeState, backlog: Backlog, reserved: ReservedRemovals) {
     this.#node = node
@@ -90,31 +95,31 @@ export class SavedLogs {
     this.#reserved = reserved
   }
 
-  /** What the other sites lose with the logs that were saved. */
+  /** A warning for the operator if the saved logs lack changes that other sites have not received. */
   get loss(): string | undefined {
-    if (this.#cut.size === 0) return undefined
-    return `${this.#cut.size} partitions have changes that other sites lack, before the last ${RECORDS_BYTES_MAX / 2 ** 20} MiB of their log. Unless another replica sends them, those sites may empty the partitions: let the synchronizer catch up before nodes stop`
+    if (this.#truncated.size === 0) return undefined
+    return `${this.#truncated.size} partitions have changes that other sites lack, before the last ${RECORDS_BYTES_MAX / 2 ** 20} MiB of their log. Unless another replica sends them, those sites may empty the partitions: let the synchronizer catch up before nodes stop`
   }
 
-  /** @returns undefined if no region of the partition has other sites */
+  /** Encodes the replica's log. Returns undefined if no region of the partition is linked to other sites. */
   save(replica: Replica): Uint8Array | undefined {
     const { links } = this.#node
     const backlog = this.#backlog
-    const own = links.of(replica.partition)
-    if (own.length === 0) return undefined
+    const partitionLinks = links.of(replica.partition)
+    if (partitionLinks.length === 0) return undefined
     this.#ends.set(replica.partition, { epoch: replica.lastEpoch, sequence: replica.lastSequence })
     const all: number[] = []
     for (let record = replica.firstRecord; record >= backlog.first; record = backlog.next(record))
       all.push(record)
-    const cut = this.#cutOf(replica, own, all)
-    // As if these had left the backlog.
-    const left = all.slice(0, cut).flatMap((record) => notedEffects(backlog, record))
-    const horizons = own.flatMap((link) =>
+    const omittedCount = this.#countOmitted(replica, partitionLinks, all)
+    // The saved horizons treat the omitted records as if they had left the backlog.
+    const omitted = all.slice(0, omittedCount).flatMap((record) => notedEffects(backlog, record))
+    const horizons = partitionLinks.flatMap((link) =>
       [false, true].map((isOfTags) => {
         const { regionId } = link.region
         const { lost, delivered, beforeNewest } = links.knownHorizon(replica, link, isOfTags)
         const horizon = Object.assign(new Horizon(undefined), { lost })
-        for (const { note, effect } of left)
+        for (const { note, effect } of omitted)
           if (effect.regionId === regionId && isOfTagStream(note.kind) === isOfTags)
             horizon.lose(note.site, note.position)
         return {
@@ -127,11 +132,11 @@ export class SavedLogs {
         }
       }),
     )
-    const before = all[cut - 1]
+    const before = all[omittedCount - 1]
     return encode(SAVED_LOG, {
       horizons,
       epochBeforeFirst: before === undefined ? replica.epochBeforeFirst : backlog.epoch(before),
-      records: all.slice(cut).map((record) => this.#saved(record)),
+      records: all.slice(omittedCount).map((record) => this.#saved(record)),
     })
   }
 
@@ -141,7 +146,7 @@ export class SavedLogs {
     return end !== undefined && (end.epoch !== lastEpoch || end.sequence !== lastSequence)
   }
 
-  /** For a replica that starts at the end of the saved log. It has no effect if the sites have changed since. */
+  /** Restores a saved log for a replica that starts at its end. Does nothing if the list of sites has changed since. */
   resume(replica: Replica, bytes: Uint8Array, partitionEpoch: number): void {
     const { links, clock } = this.#node
     const { partition } = replica
@@ -181,11 +186,11 @@ export class SavedLogs {
     }
   }
 
-  /** How many of the oldest records are left out. Notes if that is a `loss`. */
-  #cutOf(replica: Replica, own: readonly Link[], all: readonly number[]): number {
+  /** Returns how many of the oldest records are not saved. If some of them are undelivered, `loss` will report it. */
+  #countOmitted(replica: Replica, partitionLinks: readonly Link[], all: readonly number[]): number {
     const { links } = this.#node
     const backlog = this.#backlog
-    const sending = own.filter(({ sends }) => sends)
+    const sending = partitionLinks.filter(({ sends }) => sends)
     if (sending.length === 0) return all.length
     const firstWithin = (bytesMax: number): number => {
       let bytes = 0
@@ -207,7 +212,8 @@ export class SavedLogs {
     const [oldest, recent] = [firstWithin(RECORDS_BYTES_MAX), firstWithin(DELIVERED_BYTES_MAX)]
     // Only a primary learns what was delivered.
     const isLost = (record: number): boolean => notedEffects(backlog, record).some(isUndelivered)
-    if (replica.role === 'primary' && all.slice(0, oldest).some(isLost)) this.#cut.add(replica.partition)
+    if (replica.role === 'primary' && all.slice(0, oldest).some(isLost))
+      this.#truncated.add(replica.partition)
     const first = all.findIndex(
       (record, at) =>
         at >= oldest && notedEffects(backlog, record).some((one) => at >= recent || isUndelivered(one)),

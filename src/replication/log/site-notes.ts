@@ -1,6 +1,9 @@
 /**
- * In a region with other sites, a *note* precedes each effect that travels or has arrived (X1, X3). It says who made the
- * change and what that had seen. Effects without a note, such as evictions, stay in their site. Applying ignores notes.
+ * Writes and reads notes, the log's metadata for replication between sites (docs/internals/sites.md).
+ *
+ * A note precedes each effect (logged result of a write) that is sent to other sites or was received from one (X1, X3).
+ * It names the site that made the change, and holds its cursors: the positions up to which that site had received the
+ * changes of the others. Effects without a note, such as evictions, stay in their site. The applier ignores notes.
  */
 
 import { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
@@ -27,19 +30,20 @@ import { cursorKey } from '../state/sites/links.ts'
 import { Effect, EffectKind, readEffect, writeEffectStart, writeKey, writeSetStart } from './effects.ts'
 
 export interface Note {
-  /** The id of the member that made the change. */
+  /** The id of the site that made the change. */
   readonly site: number
   readonly kind: ChangeKind
-  /** In the log of that site. START is written for that of the record itself. */
+  /** The position of the change in the log of that site. START is encoded to mean the position of this very record. */
   readonly position: Position
-  /** By the wall clock of that site. */
+  /** When the change was made, by the wall clock of that site. */
   readonly timeMs: number
+  /** How far that site had received the changes of each other site when it made this change. */
   readonly seen: readonly Cursor[]
-  /** Of this site's values. */
+  /** For a value written in this site, the tag invalidations that were known when it was written or began to load. */
   readonly tagsSeen: readonly Cursor[]
-  /** In the stream of tags: the marks of the invalidation are above this one. */
+  /** For an announced tag invalidation, a lower bound of the invalidation stamps that its tags will get. */
   readonly mark: number
-  /** In the stream of tags: how long entries stay as stale ones at most. */
+  /** For an announced tag invalidation, the longest time for which its entries remain readable as stale. */
   readonly staleMs: number
 }
 
@@ -50,7 +54,7 @@ export interface NotedEffect {
   readonly bytes: Uint8Array
 }
 
-/** Effects for a batch. */
+/** Encoded effects that are to be logged as one batch. */
 export interface Effects {
   readonly count: number
   readonly effects: ByteWriter
@@ -86,16 +90,16 @@ export class SiteNotes {
     this.#clearKind = clearKind
   }
 
-  /** Whether the changes of the region travel. */
+  /** Whether this site sends the changes of the region to other sites. */
   sends(regionId: number): boolean {
     const { links } = this.#parts
     return !links.isEmpty && links.get(regionId)?.sends === true
   }
 
   /**
-   * Writes the note for a change of this site, if it travels.
-   * @param tagsSeen of a load: as when it began
-   * @param sites of a copy: the ids of those that it is for. None: all
+   * Writes the note for a change made in this site, unless the change is not sent to other sites.
+   * @param tagsSeen for a loaded value, the tag invalidations that were known when the load began
+   * @param sites for a copied entry, the ids of the sites that are to store it. An empty list means all sites
    */
   own(
     w: ByteWriter,
@@ -120,7 +124,7 @@ export class SiteNotes {
     })
   }
 
-  /** Writes the effect that moves a cursor, and forgets those of former members. */
+  /** Writes the effect that advances the cursor of one site. It also drops the cursors of sites that were removed. */
   moveCursor(
     w: ByteWriter,
     partition: number,
@@ -151,7 +155,10 @@ export class SiteNotes {
     w.raw(value.bytes, 0, value.length)
   }
 
-  /** For the first record of a partition that starts over: it may hold what other sites have removed since (X9). */
+  /**
+   * Returns the effects for the first record of a partition that starts over after losing its log. They clear the
+   * linked regions if `onGap` says so, because the partition may hold entries that other sites have removed since (X9).
+   */
   startOver(partition: number): Effects {
     const { links, brokenRules } = this.#parts
     const effects = new ByteWriter(64)
@@ -172,7 +179,7 @@ export class SiteNotes {
     return { count, effects }
   }
 
-  /** A record leaves the backlog. */
+  /** Remembers that the changes in this record are leaving the backlog, so they can no longer be sent or compared. */
   dropped(backlog: Backlog, record: number): void {
     const { links, replicas } = this.#parts
     const replica = replicas.get(backlog.partition(record))
@@ -184,7 +191,7 @@ export class SiteNotes {
 
 export function writeNote(w: ByteWriter, note: Note): void {
   w.uint8(EffectKind.note)
-  // Its length, as a varint that is padded to two bytes.
+  // Two bytes are reserved for the length of the note, which is filled in below as a padded varint.
   const at = w.length
   w.uint16(0)
   w.varint(note.site)
@@ -200,7 +207,7 @@ export function writeNote(w: ByteWriter, note: Note): void {
   w.bytes[at + 1] = bytes >>> 7
 }
 
-/** Writes an effect that has a name and nothing else, or the beginning of one that has more. */
+/** Writes the kind, region and name (key, prefix or tag) of an effect. The caller appends any further fields. */
 export function writeNamed(w: ByteWriter, kind: number, regionId: number, name: Uint8Array): void {
   writeEffectStart(w, kind, undefined, Number.NaN)
   writeKey(w, regionId, name, 0, name.length)
@@ -258,6 +265,6 @@ function readNote(r: ByteReader, site: number, kind: ChangeKind, backlog: Backlo
 
 function staysHere({ sites }: Link, kind: ChangeKind, brokenRules: BrokenRules | undefined): boolean {
   if (kind === 'clear') return isJoining(sites)
-  // Where sets travel as deletes, a load must not remove what the other sites have loaded (X2).
+  // This mode sends sets as deletes. A load is not sent, since it would remove what other sites have loaded (X2).
   return sites.mode === 'invalidate' && kind === 'load' && keeps(brokenRules, 'site-loads-stay')
 }
