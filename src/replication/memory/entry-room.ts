@@ -1,14 +1,15 @@
 /**
- * The memory that this node has for entries, and its division among the primaries that fill it, this node included
- * (docs/internals/replication.md, "Memory"). Each primary is told its allowance and evicts to stay within it (memory-quotas.ts).
+ * Measures the room, which is the memory that this node has for entries, and divides it among the primaries of its
+ * replicas, this node included (docs/internals/replication.md, "Memory"). Each primary is sent a memory quota, and
+ * evicts entries to stay within it (memory-quotas.ts).
  *
- * - The room is the watermark less all else that the node needs. Garbage does not reduce it (R105).
+ * - The room is the high watermark of memory minus all other memory in use. Garbage counts as free (R105).
  * - Regions with a budget get the room first. The others share what is left (R104).
- * - A large value needs its memory before it is written. If it was refused for that, the room shrinks until it comes again.
- * - An allowance is an amount, not a request to remove something. One that is late or repeated evicts nothing twice.
+ * - If a large value is refused for lack of memory, the room shrinks for a while, so that the retry finds memory.
+ * - A quota is an amount, not a request to evict. So a late or repeated quota never causes a second eviction.
  *
- * The room is divided with each heartbeat of a node that is not idle, and whenever the entries have changed by a step.
- * That visits each replica once. A node that is less than half full sends nothing.
+ * The room is divided at each heartbeat of a busy node, and whenever the size of the entries has changed by STEP_SHARE.
+ * A division visits each replica once. A node that is less than half full sets no quotas.
  */
 
 import { keeps } from '../../kernel/rule-switch.ts'
@@ -26,9 +27,9 @@ import { fairShares } from './fair-shares.ts'
 import type { MemoryQuotas } from './memory-quotas.ts'
 
 export interface EntryRoomParts extends NodeState {
-  /** By primary. */
+  /** The incoming log stream of each primary, on which its quota is sent. */
   readonly receivers: ReadonlyMap<NodeIndex, LogReceiver>
-  /** Of this node as primary. */
+  /** The quotas that this node obeys as a primary. */
   readonly memoryQuotas: MemoryQuotas
 }
 
@@ -41,24 +42,24 @@ interface Holding {
 
 /** The room is divided again when the entries have changed by this share of the memory limit. */
 const STEP_SHARE = 1 / 256
-/** An allowance is sent again when it has changed by this share of itself. */
+/** A quota is sent again when it has changed by this fraction. */
 const RESEND_SHARE = 1 / 512
-/** Least room, as a share of the limit. A node whose other memory grows without bound must not empty the cluster. */
+/** The smallest room, as a share of the limit. Without it, a memory leak in one node could empty the whole cluster. */
 const ROOM_SHARE_MIN = 1 / 8
-/** A refused value is awaited for so long. Its sender tries again much sooner. */
+/** How long memory is kept free for a large value that was refused. Its sender tries again much sooner. */
 const AWAIT_MS = 5000
-/** Freed besides an awaited value, because memory returns in whole segments. */
+/** Extra bytes that are freed for a refused value, because memory is reclaimed only in whole segments. */
 const AWAIT_SLACK_BYTES = 1024 * 1024
 
 export class EntryRoom {
   readonly #parts: EntryRoomParts
   readonly #stepBytes: number
-  /** Test switches. */
-  readonly #tellsPrimaries: boolean
+  /** The following flags are false only in tests that break their rules. */
+  readonly #sendsQuotas: boolean
   readonly #isFair: boolean
   readonly #putsBudgetsFirst: boolean
   readonly #ignoresGarbage: boolean
-  /** A new stream begins without an allowance. */
+  /** The last quota sent on each stream. A new stream begins without a quota. */
   readonly #sent = new WeakMap<LogReceiver, MemoryQuota>()
   /** `engine.entriesBytes` at the last division. */
   #dividedAtBytes = 0
@@ -68,15 +69,15 @@ export class EntryRoom {
   constructor(parts: EntryRoomParts) {
     this.#parts = parts
     this.#stepBytes = parts.memory.limitBytes * STEP_SHARE
-    this.#tellsPrimaries = keeps(parts.brokenRules, 'pressure-reaches-primaries')
+    this.#sendsQuotas = keeps(parts.brokenRules, 'pressure-reaches-primaries')
     this.#isFair = keeps(parts.brokenRules, 'room-by-partition')
     this.#putsBudgetsFirst = keeps(parts.brokenRules, 'budgets-first')
     this.#ignoresGarbage = keeps(parts.brokenRules, 'garbage-evicts-nothing')
   }
 
   /**
-   * Bytes of entries that the node holds, counted as for budgets, and how many it has room for.
-   * @param backlogBytes the room is that with a backlog of at least this size
+   * Returns the bytes of entries that the node holds, counted as region budgets count them, and the room for entries.
+   * @param backlogBytes assumes that the buffer of recent log records grows to at least this size
    */
   measure(backlogBytes = 0): { readonly heldBytes: number; readonly roomBytes: number } {
     const { engine, memory, replicas } = this.#parts
@@ -90,15 +91,15 @@ export class EntryRoom {
     return { heldBytes, roomBytes: Math.floor(roomBytes) }
   }
 
-  /** To be called after entries were stored. */
+  /** Divides the room again if the size of the entries has changed enough. Call it after storing entries. */
   check(): void {
     if (Math.abs(this.#parts.engine.entriesBytes - this.#dividedAtBytes) >= this.#stepBytes) this.divide()
   }
 
   /**
-   * A large value was refused for lack of memory. Has entries of regions without a budget evicted for its next attempt (R104),
-   * unless it could not be kept anyway.
-   * @param regionId a follower does not know it
+   * Makes room for the retry of a large value that was refused for lack of memory, by lowering the quotas of regions
+   * without a budget (R104). Does nothing if the value is too large to be stored anyway.
+   * @param regionId undefined on a follower, which receives the value before it learns the region
    */
   awaitValue(bytes: number, regionId?: number): void {
     const { engine, clock, regions, replicas } = this.#parts
@@ -124,15 +125,11 @@ export class EntryRoom {
       awaitedBytes === 0 ? wholeBytes : Math.max(0, wholeBytes - awaitedBytes - AWAIT_SLACK_BYTES)
     const shares = heldBytes > roomBytes / 2 ? this.#shares(roomBytes) : undefined
     const own = shares?.get(topology.self) ?? UNLIMITED
-    if (
-      this.#tellsPrimaries &&
-      topology.current !== undefined &&
-      isSupported(topology.current, 'allowances')
-    ) {
-      for (const [node, receiver] of receivers) this.#tell(receiver, shares?.get(node) ?? UNLIMITED)
+    if (this.#sendsQuotas && topology.current !== undefined && isSupported(topology.current, 'allowances')) {
+      for (const [node, receiver] of receivers) this.#sendQuota(receiver, shares?.get(node) ?? UNLIMITED)
       memoryQuotas.set(topology.self, own)
     } else {
-      memoryQuotas.set(topology.self, this.#unaided(own, heldBytes - roomBytes))
+      memoryQuotas.set(topology.self, this.#quotaDuringUpgrade(own, heldBytes - roomBytes))
     }
   }
 
@@ -181,10 +178,10 @@ export class EntryRoom {
   }
 
   /**
-   * Until all nodes know allowances, other primaries may go on filling this one. Before it is full, it gives up more
-   * than its share of the regions without a budget.
+   * Returns this node's own quota during an upgrade in which some nodes do not support quotas. Other primaries may then
+   * go on filling this node, so it evicts more than its fair share from regions without a budget before it is full.
    */
-  #unaided(own: MemoryQuota, excessBytes: number): MemoryQuota {
+  #quotaDuringUpgrade(own: MemoryQuota, excessBytes: number): MemoryQuota {
     const { memory, topology } = this.#parts
     const overBytes = excessBytes - (memory.limitBytes - memory.highBytes) / 4
     if (overBytes <= 0) return own
@@ -192,7 +189,7 @@ export class EntryRoom {
     return { ...own, unbudgetedBytes: Math.max(0, Math.min(own.unbudgetedBytes, leftBytes)) }
   }
 
-  #tell(receiver: LogReceiver, memoryQuota: MemoryQuota): void {
+  #sendQuota(receiver: LogReceiver, memoryQuota: MemoryQuota): void {
     const sent = this.#sent.get(receiver) ?? UNLIMITED
     const isSame =
       sent.partitions === memoryQuota.partitions &&

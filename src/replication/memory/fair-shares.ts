@@ -1,16 +1,17 @@
 /**
- * Divides the room of one node among the primaries that fill it, by max-min fairness per partition (R103).
+ * Divides a node's memory for entries (its room) among the primaries that fill it, by max-min fairness per partition
+ * (R103). The level of a primary is the average number of bytes in its partitions on the node.
  *
- * - If the claims exceed the room, there is one level of bytes per partition. Primaries above it are cut to it, those
- *   below it keep what they have, and the sum is the room.
- * - Otherwise each primary may grow by all that is free, and up to the level of the fullest. So no primary is over its
- *   share unless the node is over its room. The shares then add up to more than the room, and the node divides it again
- *   as it fills.
+ * - If the primaries hold more than the room, all get the same maximum level. Those above it have to evict, those below
+ *   it keep what they have, and the result fills the room exactly.
+ * - Otherwise each primary may reach the level of the fullest primary, plus all free bytes. So no primary exceeds its
+ *   share unless the node exceeds its room. The shares then add up to more than the room, which is safe because the
+ *   node divides it again as it fills.
  */
 
 /** What one primary holds on the node. */
 export interface Claim {
-  /** At least 1. */
+  /** The number of the primary's partitions on the node, which is at least 1. */
   readonly partitions: number
   readonly bytes: number
 }

@@ -1,9 +1,9 @@
 /**
- * What the partitions of this primary may hold on each node with copies of them, this node included, and what they hold
- * there (R102). The nodes set the allowances (entry-room.ts).
+ * Keeps this primary within its memory quotas (R102). Each node that holds replicas of its partitions, this node
+ * included, sets a quota for them (entry-room.ts). This class counts their bytes, and chooses the entries to evict.
  *
- * Each write and each eviction is counted at once, for the nodes of its partition. Other changes are counted with the
- * next allowance or heartbeat. While no node sets a limit, nothing is counted.
+ * Each write and eviction is counted at once, for all nodes of its partition. Other changes are counted when the next
+ * quota or heartbeat arrives. While no node sets a quota, nothing is counted.
  */
 
 import { type EntryIndex, NO_ENTRY } from '../../engine/engine.ts'
@@ -14,15 +14,15 @@ import type { NodeState } from '../state/node-state.ts'
 import type { Replica } from '../state/replicas/replica.ts'
 
 export interface MemoryQuotasParts extends NodeState {
-  /** An allowance is exceeded, and no write may come that evicts. */
+  /** Schedules an eviction pass, because a new quota may already be exceeded and no write may come to enforce it. */
   evictSoon(): void
 }
 
-/** The partitions that this node leads and another one holds. */
+/** The quota of one node, and its use by the partitions that this node leads and that node holds. */
 interface Account {
   memoryQuota: MemoryQuota
   readonly partitions: Set<number>
-  /** Bytes that may still be added. Negative: bytes to evict. */
+  /** The bytes that regions without and with a budget may still add. A negative number is the amount to evict. */
   unbudgetedLeft: number
   budgetedLeft: number
   /** The placement groups of the partitions, by their first partition. */
@@ -31,11 +31,11 @@ interface Account {
 
 export class MemoryQuotas {
   readonly #parts: MemoryQuotasParts
-  /** Test switches. */
+  /** The following flags are false only in tests that break their rules. */
   readonly #followsPartitions: boolean
   readonly #choosesByGroup: boolean
   readonly #accounts = new Map<NodeIndex, Account>()
-  /** By partition: the bytes that the accounts include. */
+  /** The bytes of each partition that have been charged to the accounts, for regions without and with a budget. */
   readonly #unbudgeted: number[] = []
   readonly #budgeted: number[] = []
   #isStale = false
@@ -63,17 +63,17 @@ export class MemoryQuotas {
     this.#parts.evictSoon()
   }
 
-  /** An allowance ends with the stream on which it arrived. */
+  /** Forgets the quota of a node. A quota is valid only as long as the stream on which it arrived. */
   end(node: NodeIndex): void {
     this.#accounts.delete(node)
   }
 
-  /** Partitions or their entries have changed in other ways than `count` is told. */
+  /** Forces a recount, because partitions or their entries have changed without a call of `count`. */
   outdate(): void {
     this.#isStale = true
   }
 
-  /** To be called after a write or an eviction. */
+  /** Charges the change in a partition's size to the nodes that hold it. Call it after a write or an eviction. */
   count(replica: Replica): void {
     if (this.#accounts.size === 0 || this.#isStale) return
     const { engine, topology } = this.#parts
@@ -89,7 +89,7 @@ export class MemoryQuotas {
     for (const { node } of replica.learners) this.#charge(node, unbudgeted, budgeted)
   }
 
-  /** The entry to evict next; NO_ENTRY if all allowances are kept, or nothing is left that would help. */
+  /** Returns the entry to evict next, or NO_ENTRY if no quota is exceeded or no eviction would help. */
   victim(): EntryIndex {
     if (this.#accounts.size === 0) return NO_ENTRY
     if (this.#isStale) this.#recount()
@@ -104,7 +104,9 @@ export class MemoryQuotas {
     return NO_ENTRY
   }
 
-  /** Of the fullest region that has copies on the account's node (R106). */
+  /**
+   * Chooses from the fullest region with replicas on the account's node, as other regions free nothing there (R106).
+   */
   #victimFor({ groups, partitions }: Account, isBudgeted: boolean): EntryIndex {
     const { engine, regions } = this.#parts
     const fullest = engine.fullestRegion(isBudgeted, (regionId) => {
@@ -134,7 +136,7 @@ export class MemoryQuotas {
     const groups = topology.current?.groups ?? []
     for (const replica of replicas.led) {
       const { partition } = replica
-      // The list of led replicas follows their roles at the end of the turn.
+      // The list may contain a removed replica, because it is updated only at the end of the event-loop turn.
       if (replicas.get(partition) !== replica) continue
       const budgeted = engine.budgetedBytes(partition)
       const unbudgeted = engine.partitionBytes(partition) - budgeted
@@ -155,13 +157,16 @@ export class MemoryQuotas {
     }
     for (const account of this.#accounts.values()) {
       const { unbudgetedBytes, budgetedBytes } = account.memoryQuota
-      account.unbudgetedLeft = this.#left(account, unbudgetedBytes, -account.unbudgetedLeft)
-      account.budgetedLeft = this.#left(account, budgetedBytes, -account.budgetedLeft)
+      account.unbudgetedLeft = this.#unusedBytes(account, unbudgetedBytes, -account.unbudgetedLeft)
+      account.budgetedLeft = this.#unusedBytes(account, budgetedBytes, -account.budgetedLeft)
     }
   }
 
-  /** Partitions that the node did not count yet bring their bytes with them: they are no reason to evict (R107). */
-  #left({ memoryQuota, partitions }: Account, allowedBytes: number, heldBytes: number): number {
+  /**
+   * Returns the unused bytes of a quota. If this node leads more partitions than the quota was made for, the quota is
+   * scaled up and causes no eviction, because a partition that only changed its primary takes no more memory (R107).
+   */
+  #unusedBytes({ memoryQuota, partitions }: Account, allowedBytes: number, heldBytes: number): number {
     if (allowedBytes >= UNLIMITED_BYTES) return Number.POSITIVE_INFINITY
     if (partitions.size <= memoryQuota.partitions || !this.#followsPartitions) return allowedBytes - heldBytes
     return Math.max(0, (allowedBytes * partitions.size) / memoryQuota.partitions - heldBytes)
