@@ -10,7 +10,7 @@
 import type { Clock } from '../../kernel/clock.ts'
 import type { Scheduler, Timer } from '../../kernel/scheduler.ts'
 
-/** Bytes of one step: less than a millisecond of work at either end. */
+/** The bytes that a stream sends between two pauses. They take less than a millisecond of work at either end. */
 export const STEP_BYTES: number = 192 * 1024
 const STEP_MS = 1
 /** Without small operations for this long, large values are not slowed down. */
@@ -27,17 +27,17 @@ export class BulkPace {
     this.#scheduler = scheduler
   }
 
-  /** Small operations arrived. */
+  /** Records that small operations have arrived. */
   sawSmall(nowMs: number = this.#clock.monotonicMs()): void {
     this.#lastSmallMs = nowMs
   }
 
-  /** Small operations have to wait for another turn of the event loop. */
+  /** Records that small operations have to wait for another turn of the event loop. */
   sawWait(): void {
     this.#waits++
   }
 
-  /** How often that was the case. */
+  /** How often small operations had to wait for another turn of the event loop. */
   get waits(): number {
     return this.#waits
   }
@@ -47,49 +47,50 @@ export class BulkPace {
     return this.#clock.monotonicMs() - this.#lastSmallMs
   }
 
+  /** Whether small operations arrived recently, so that bulk work has to share the CPU with them. */
   get isShared(): boolean {
     return this.quietMs < QUIET_MS
   }
 
-  /** @param goOn called when the pause after a step ends */
-  steps(goOn: () => void): BulkSteps {
-    return new BulkSteps(this, this.#scheduler, goOn)
+  /** Creates the throttle of one stream. `resume` is called whenever a pause ends. */
+  steps(resume: () => void): BulkSteps {
+    return new BulkSteps(this, this.#scheduler, resume)
   }
 }
 
-/** The steps of one stream. */
+/** Throttles one stream, by pausing it after each step of STEP_BYTES. */
 export class BulkSteps {
   readonly #pace: BulkPace
   readonly #scheduler: Scheduler
-  readonly #goOn: () => void
+  readonly #resume: () => void
   #bytes = 0
-  #rest: Timer | undefined
+  #pauseTimer: Timer | undefined
 
-  constructor(pace: BulkPace, scheduler: Scheduler, goOn: () => void) {
+  constructor(pace: BulkPace, scheduler: Scheduler, resume: () => void) {
     this.#pace = pace
     this.#scheduler = scheduler
-    this.#goOn = goOn
+    this.#resume = resume
   }
 
-  /** Whether nothing may be sent until `goOn`. */
+  /** Whether the stream is paused. It must then send nothing until `resume` is called. */
   get isResting(): boolean {
-    return this.#rest !== undefined
+    return this.#pauseTimer !== undefined
   }
 
-  /** Counts sent bytes. */
+  /** Counts bytes that were sent, and starts a pause if they complete a step while small operations arrive. */
   spend(bytes: number): void {
     this.#bytes += bytes
     if (this.#bytes < STEP_BYTES) return
     this.#bytes = 0
-    if (this.#rest !== undefined || !this.#pace.isShared) return
-    this.#rest = this.#scheduler.after(STEP_MS, () => {
-      this.#rest = undefined
-      this.#goOn()
+    if (this.#pauseTimer !== undefined || !this.#pace.isShared) return
+    this.#pauseTimer = this.#scheduler.after(STEP_MS, () => {
+      this.#pauseTimer = undefined
+      this.#resume()
     })
   }
 
   stop(): void {
-    this.#rest?.cancel()
-    this.#rest = undefined
+    this.#pauseTimer?.cancel()
+    this.#pauseTimer = undefined
   }
 }

@@ -1,7 +1,9 @@
 /**
- * Receives the medium value that a primary sends on the stream of its log, just before the frame whose last record stores it.
+ * Receives a medium value: a value that is too large to be inside its log record, but small enough for the log stream.
+ * The primary sends it just before the frame whose last record stores it.
  *
- * It holds one value, and only until that frame is applied. A record that is sent again brings its value again.
+ * Only one value is held, and only until that frame is applied. If the primary sends a record again, it also sends the
+ * value again.
  */
 
 import { type Engine, INLINE_VALUE_BYTES_MAX } from '../../engine/engine.ts'

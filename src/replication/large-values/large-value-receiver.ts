@@ -1,9 +1,9 @@
 /**
- * Receives large values for this node's replicas before the operation that uses them is ordered, so that a large value
- * never delays its partition's log.
+ * Receives large values ahead of the log records that store them, so that a large value never delays the log of its
+ * partition. A value that is held for its record is called a stage, and the record refers to it by its stage id.
  *
- * Limited to `bytesMax` over all senders. A stage beyond that is refused, and the sender's replica here lags until
- * there is room. A sender's stages are dropped with its bulk stream.
+ * The stages of all senders together take at most `bytesMax`. A further stage is refused, and the replica that needs it
+ * lags until there is room. The stages of a sender are dropped when its bulk stream ends.
  */
 
 import { type Engine, INLINE_VALUE_BYTES_MAX, type LargeValue } from '../../engine/engine.ts'
@@ -23,7 +23,7 @@ export class LargeValueReceiver {
   readonly #engine: Engine
   readonly #bytesMax: number
   readonly #valueBytesMax: number
-  readonly #lacksMemory: ((bytes: number) => void) | undefined
+  readonly #onOutOfMemory: ((bytes: number) => void) | undefined
   readonly #senders = new Map<NodeIndex, Map<number, Stage>>()
   #heldBytes = 0
 
@@ -32,9 +32,9 @@ export class LargeValueReceiver {
     engine: Engine,
     bytesMax: number,
     valueBytesMax: number,
-    lacksMemory?: (bytes: number) => void,
+    onOutOfMemory?: (bytes: number) => void,
   ) {
-    this.#lacksMemory = lacksMemory
+    this.#onOutOfMemory = onOutOfMemory
     this.#engine = engine
     this.#bytesMax = bytesMax
     this.#valueBytesMax = valueBytesMax
@@ -71,7 +71,7 @@ export class LargeValueReceiver {
       this.#heldBytes += chunk.totalBytes
     }
     const stage = stages.get(chunk.stageId)
-    // A later chunk of a refused stage.
+    // The stage was refused at its first chunk, so its remaining chunks are ignored.
     if (stage === undefined) return 'more'
     const bytes = chunk.end - chunk.start
     if (chunk.offset !== stage.receivedBytes || stage.receivedBytes + bytes > stage.totalBytes) {
@@ -95,7 +95,7 @@ export class LargeValueReceiver {
     return stage !== undefined && stage.receivedBytes === stage.totalBytes ? stage.value : undefined
   }
 
-  /** An entry now holds the value: releases it here. */
+  /** Releases a stage whose value has been stored in an entry, which holds its own reference. */
   take(node: NodeIndex, stageId: number): void {
     const stage = this.#senders.get(node)?.get(stageId)
     if (stage === undefined) return
@@ -108,7 +108,7 @@ export class LargeValueReceiver {
     this.take(node, stageId)
   }
 
-  /** The sender's stream has ended. The sender assumes nothing and sends again what is still needed. */
+  /** Drops the stages of a sender whose stream has ended. The sender transfers again what is still needed. */
   dropSender(node: NodeIndex): void {
     for (const stageId of [...(this.#senders.get(node)?.keys() ?? [])]) this.drop(node, stageId)
     this.#senders.delete(node)
@@ -119,7 +119,7 @@ export class LargeValueReceiver {
       return this.#engine.newLargeValue(totalBytes)
     } catch (error) {
       if (!(error instanceof CacheError) || error.code !== 'OVERLOADED') throw error
-      this.#lacksMemory?.(totalBytes)
+      this.#onOutOfMemory?.(totalBytes)
       return undefined
     }
   }

@@ -1,14 +1,16 @@
 /**
- * Sends large values to other replicas before the operation that stores them is ordered. They are sent in chunks on
- * separate streams, so that small operations of the same partition can pass them.
+ * Sends large values to other replicas before the write that stores them is logged. They are sent in chunks on separate
+ * streams, so that small operations of the same partition can pass them.
  *
- * A stage lasts from `begin` to `end`: until its operation was refused, or its record has left the backlog, since a
- * replica that returns may need it again. Transfers to one peer alternate chunk by chunk, as fast as its stream drains
- * and small operations permit (bulk-pace.ts).
+ * A value that is held for such transfers is called a stage, and its log record refers to it by its stage id. A stage
+ * lasts until its write is refused or its record leaves the backlog (the buffer of recent log records), since a replica
+ * that reconnects may need the value again. Transfers to one peer alternate chunk by chunk, as fast as its stream
+ * drains and small operations permit (bulk-pace.ts).
  *
- * A medium value may be staged for nobody. It then travels with its record (followers/log-sender.ts).
+ * A value of medium size may be staged without recipients. It is then sent on the log stream, together with its record
+ * (followers/log-sender.ts).
  *
- * At most `bytesMax` of values may be staged and not yet ordered; more are refused with OVERLOADED.
+ * The staged values whose writes are not logged yet take at most `bytesMax`. More are refused with OVERLOADED.
  */
 
 import type { LargeValue } from '../../engine/engine.ts'
@@ -19,7 +21,7 @@ import { encodeStageHead, encodeStageState } from '../../wire/peer-frames.ts'
 import type { FrameStream } from '../../wire/transport.ts'
 import type { BulkPace, BulkSteps } from './bulk-pace.ts'
 
-/** A large value whose bytes enough replicas hold. */
+/** A large value, with the id by which its log record refers to it. */
 export interface StagedValue {
   readonly stageId: number
   readonly value: LargeValue
@@ -33,9 +35,9 @@ interface Stage {
   readonly refused: Set<NodeIndex>
   /** Peers that were sent every byte and have not answered. */
   readonly sent: Set<NodeIndex>
-  /** Peers to which it was or will be sent. */
+  /** Peers to which the value was or will be sent. */
   readonly nodes: NodeIndex[]
-  /** Peers still needed before the operation may be ordered; undefined once `done` was called. */
+  /** How many peers must hold the value before its write may be logged. It is undefined once `done` was called. */
   waiting: { readonly needed: number; readonly done: (error: CacheError | undefined) => void } | undefined
 }
 
@@ -44,6 +46,7 @@ interface Transfer {
   offset: number
 }
 
+/** The bulk stream to one peer, and the transfers that are queued for it. */
 interface Lane {
   stream: FrameStream | undefined
   readonly transfers: Transfer[]
@@ -57,12 +60,15 @@ export class LargeValueSender {
   readonly #lanes = new Map<NodeIndex, Lane>()
   readonly #stages = new Map<number, Stage>()
   #lastStageId = 0
-  /** Bytes of stages whose operation is not ordered yet. */
+  /** The bytes of the stages whose writes are not logged yet. */
   #pendingBytes = 0
   readonly #onAnswer: (node: NodeIndex, refusedStageId?: number) => void
   readonly #pace: BulkPace
 
-  /** @param onAnswer called when a peer received or refused a stage that was already ordered, for which replicas may wait */
+  /**
+   * @param onAnswer called when a peer has received or refused the value of a write that is already logged, because the
+   * log to that peer may be waiting for the value
+   */
   constructor(
     bytesMax: number,
     pace: BulkPace,
@@ -81,17 +87,17 @@ export class LargeValueSender {
     return this.#pendingBytes
   }
 
-  /** Copies stage values only while this holds, so that writes find room. */
+  /** Partition copies may stage values only while this is true, which leaves room for the writes of clients. */
   get isHalfEmpty(): boolean {
     return this.#pendingBytes <= this.bytesMax / 2
   }
 
-  /** How often the peer has dropped all that it was sent. */
+  /** How often the stream to the peer has broken. Each time, the peer dropped all stages that it had received. */
   lostStreams(node: NodeIndex): number {
     return this.#lane(node).lostStreams
   }
 
-  /** What is left of a transfer under way. */
+  /** The bytes of the stage that are still queued for the peer. */
   unsentBytes(node: NodeIndex, stageId: number): number {
     const transfer = this.#lane(node).transfers.find(({ stage }) => stage.stageId === stageId)
     return transfer === undefined ? 0 : transfer.stage.value.totalBytes - transfer.offset
@@ -132,7 +138,7 @@ export class LargeValueSender {
     return stageId
   }
 
-  /** Keeps a value that this node received as a follower, so that it can supply others. @returns its stage */
+  /** Stages a value that is already stored here, so that other replicas can get it. Returns the stage id. */
   keep(value: LargeValue): number {
     this.#lastStageId = (this.#lastStageId + 1) >>> 0
     const stageId = this.#lastStageId
@@ -148,7 +154,7 @@ export class LargeValueSender {
     return stageId
   }
 
-  /** The stage, if it is not sent to the node from here. */
+  /** Returns the staged value, unless the node is among its recipients on the bulk streams. */
   unsent(node: NodeIndex, stageId: number): StagedValue | undefined {
     const stage = this.#stages.get(stageId)
     return stage?.nodes.includes(node) === false ? stage : undefined
@@ -173,12 +179,12 @@ export class LargeValueSender {
     if (stage === undefined) return
     this.#stages.delete(stageId)
     this.#settle(stage, new CacheError('ABORTED', 'the write was abandoned'))
-    // Also if its record left the backlog: a peer that lags then may hold the bytes and never receive the record.
+    // Even the value of a logged write is recalled, because a lagging peer may hold it and never receive the record.
     this.#recall(stage, () => false)
     stage.value.release()
   }
 
-  /** Peers that do not need the stage drop it. `missing` would send it again. */
+  /** Tells the peers that no longer need the stage to drop it. A later call of `missing` sends it again. */
   recall(stageId: number, isNeededBy: (node: NodeIndex) => boolean): void {
     const stage = this.#stages.get(stageId)
     if (stage !== undefined && stage.nodes.length > 0) this.#recall(stage, isNeededBy)
@@ -216,7 +222,7 @@ export class LargeValueSender {
     this.#pump(node, lane)
   }
 
-  /** The peer's answer to a stage. */
+  /** Handles a peer's report that it holds the whole value (`ok`), or has refused it. */
   answered(node: NodeIndex, stageId: number, ok: boolean): void {
     const stage = this.#stages.get(stageId)
     if (stage === undefined || !stage.nodes.includes(node)) return
@@ -240,7 +246,7 @@ export class LargeValueSender {
       this.#onAnswer(node)
       return
     }
-    // Counted each time, since a peer whose stream broke is no longer a holder.
+    // The holders are counted afresh, because a peer whose stream has broken no longer holds the value.
     if (stage.holders.size >= stage.waiting.needed) this.#settle(stage, undefined)
   }
 
@@ -292,11 +298,11 @@ export class LargeValueSender {
       const { value } = stage
       const bytes = Math.min(UPLOAD_CHUNK_BYTES, value.totalBytes - offset)
       transfer.offset += bytes
-      // Appended after the others, so that transfers alternate.
+      // An unfinished transfer goes to the end of the queue, so that transfers alternate.
       if (transfer.offset < value.totalBytes) transfers.push(transfer)
       else stage.sent.add(node)
       const head = encodeStageHead(stage.stageId, value.totalBytes, offset, bytes)
-      // Sent without a copy, and retained until then: the stage may end earlier.
+      // The stream sends the bytes without copying them. It needs its own reference, since the stage may end first.
       value.retain()
       if (!stream.sendParts(head, value.views(offset, bytes), () => value.release())) lane.blocked = true
       lane.steps.spend(bytes)
