@@ -1,0 +1,547 @@
+/**
+ * Decides what a write does to its entry, once the primary has admitted it (primary.ts). The result is logged as an
+ * effect, such as the sum of an increment or an absolute expiry, which followers apply without deciding anything (R11).
+ *
+ * It also fills in the outcome, the pending response of the write. The caller decides when that may be sent.
+ */
+
+import { type EntryIndex, Freshness, NO_ENTRY } from '../../engine/engine.ts'
+import { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
+import { CacheError, invalidArgument } from '../../kernel/errors.ts'
+import { keeps } from '../../kernel/rule-switch.ts'
+import { isSupported } from '../../topology/feature-levels/features.ts'
+import { specOf } from '../../wire/operation-specs.ts'
+import {
+  Codec,
+  ConditionCode,
+  Flag,
+  keepsExpiry,
+  Opcode,
+  type Operation,
+  SITES_VERSION,
+  tagRanges,
+  tagViews,
+} from '../../wire/operations.ts'
+import { Status } from '../../wire/results.ts'
+import type { ChangeKind, Cursor } from '../../wire/site-changes.ts'
+import type { LogShipping } from '../followers/log-shipping.ts'
+import type { Applier } from '../log/applier.ts'
+import {
+  EffectKind,
+  type SetFields,
+  writeBatch,
+  writeEffectStart,
+  writeInvalidation,
+  writeKey,
+  writeSetStart,
+} from '../log/effects.ts'
+import { NO_NUMBER, type ReplicationLog } from '../log/replication-log.ts'
+import { Outcome } from '../state/clients/outcome.ts'
+import type { NodeState } from '../state/node-state.ts'
+import { findRecord } from '../state/regions/pending-records.ts'
+import { isReservedForOthers, reservedForOthers } from '../state/regions/reserved-entries.ts'
+import type { Replica } from '../state/replicas/replica.ts'
+import { expiryOf, freshUntilMs, hasRoomForBatch, stampOf, ttlOf, type Write } from './admitted-write.ts'
+import type { AtomicGroup } from './atomic-group.ts'
+import type { ClearSteps } from './clear-steps.ts'
+import { conditionHolds } from './entry-condition.ts'
+import { writeCurrent } from './entry-result.ts'
+import type { ExpiryAndEviction } from './expiry-and-eviction.ts'
+import type { PendingWrites } from './pending-writes.ts'
+import { rewrittenFields } from './rewritten-entry.ts'
+import type { Imports } from './sites/imports.ts'
+import type { TagSweeps } from './tag-sweeps.ts'
+import { requireStore } from './write-admission.ts'
+import { checkSum } from './write-limits.ts'
+
+export interface WriteDeciderParts extends NodeState {
+  readonly applier: Applier
+  readonly log: ReplicationLog
+  readonly shipping: LogShipping
+  readonly atomic: AtomicGroup
+  readonly expiryAndEviction: ExpiryAndEviction
+  readonly tagSweeps: TagSweeps
+  readonly clearSteps: ClearSteps
+  readonly pendingWrites: PendingWrites
+  readonly imports: Imports
+}
+
+/**
+ * The logged result of a delete that found no fresh entry. Its caller and any retry are told that the key was absent.
+ */
+export const NO_FRESH_ENTRY = 1
+const NO_RESULTS = new Uint8Array(0)
+
+export class WriteDecider {
+  readonly #parts: WriteDeciderParts
+  readonly #log: ReplicationLog
+  /** The next two flags are false only in tests that break their rules. */
+  readonly #rewriteKeepsStamp: boolean
+  readonly #recordBarsLoads: boolean
+  readonly #value: ByteWriter = new ByteWriter(64)
+  readonly #valueReader: ByteReader = new ByteReader(new Uint8Array(0))
+  readonly #fields: { -readonly [K in keyof SetFields]: SetFields[K] } = {
+    codec: 0,
+    createdAtMs: 0,
+    stamp: 0,
+    expiresAtMs: 0,
+    graceMs: 0,
+    tagCount: 0,
+    tags: undefined,
+    tagsStart: 0,
+    tagsEnd: 0,
+  }
+
+  constructor(parts: WriteDeciderParts) {
+    this.#parts = parts
+    this.#log = parts.log
+    this.#rewriteKeepsStamp = keeps(parts.brokenRules, 'rewrite-keeps-stamp')
+    this.#recordBarsLoads = keeps(parts.brokenRules, 'record-bars-loads')
+  }
+
+  /** Logs the effect of the write, if any, and fills in its outcome. @throws CacheError if the write is refused */
+  decide(write: Write): void {
+    const { replica, op, body, outcome, nowMs } = write
+    const { engine } = this.#parts
+    if (op.opcode === Opcode.clear) {
+      this.#clear(write)
+      return
+    }
+    if (op.opcode === Opcode.invalidate) {
+      this.#invalidate(write)
+      return
+    }
+    const hash = engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd)
+    const found = engine.find(replica.partition, op.regionId, hash, body, op.keyStart, op.keyEnd)
+    const freshness = found === NO_ENTRY ? Freshness.gone : engine.freshness(found, nowMs)
+    // Atomic groups and imports check the roles for each of their keys themselves.
+    const isOwnKey = op.opcode !== Opcode.atomic && op.opcode !== Opcode.importUploaded
+    if (isOwnKey && isReservedForOthers(engine, found, op.roles, nowMs)) {
+      if (specOf(op.opcode).creates) throw reservedForOthers('this key holds an entry that is')
+      this.#answerAbsent(replica, outcome)
+      return
+    }
+    const entry = freshness === Freshness.fresh ? found : undefined
+    switch (op.opcode) {
+      case Opcode.fill:
+      case Opcode.fillUploaded:
+        if (op.token > 0 && op.codec !== Codec.none)
+          this.#parts.fillLeases.loaded(replica.partition, hash, op, body, write.staged?.value)
+        if (op.token > 0 && !this.#mayFill(write, hash)) this.#answerAbsent(replica, outcome)
+        else if (op.token > 0 && op.opcode === Opcode.fill && op.codec === Codec.none)
+          this.#deleteAfterEmptyLoad(write)
+        else if (!this.#conditionHolds(op, entry)) this.#answerConditionFailed(replica, op, entry, outcome)
+        else this.#set(write, entry)
+        return
+      case Opcode.set:
+      case Opcode.setUploaded:
+        if (!this.#conditionHolds(op, entry)) this.#answerConditionFailed(replica, op, entry, outcome)
+        else this.#set(write, entry)
+        return
+      case Opcode.rewrite:
+      case Opcode.rewriteUploaded:
+        if (freshness === Freshness.gone || !this.#conditionHolds(op, found))
+          this.#answerAbsent(replica, outcome)
+        else this.#store(write, this.#rewritten(found, op.codec), undefined)
+        return
+      case Opcode.delete:
+        if (op.beforeStamp >= 0 && this.#sparesEntry(op, found, freshness)) {
+          this.#answerAbsent(replica, outcome)
+          return
+        }
+        if (op.beforeStamp < 0 && !this.#conditionHolds(op, entry)) {
+          this.#answerConditionFailed(replica, op, entry, outcome)
+          return
+        }
+        // Loads of the key are cancelled even if no entry exists, because their values may predate this delete (R49).
+        this.#parts.fillLeases.written(replica.partition, hash)
+        this.#parts.curves.deleted(op.regionId, hash)
+        if (freshness === Freshness.gone) this.#deleteNothing(write)
+        else this.#delete(write, found, freshness)
+        return
+      case Opcode.expire:
+      case Opcode.touch:
+        if (entry === undefined) this.#answerAbsent(replica, outcome)
+        else this.#changeExpiry(write, entry)
+        return
+      case Opcode.increment:
+        this.#increment(write, entry)
+        return
+      case Opcode.atomic:
+        this.#atomic(write)
+        return
+      case Opcode.store:
+      case Opcode.storeUploaded:
+      case Opcode.storeDeletion:
+      case Opcode.amend:
+      case Opcode.amendUploaded:
+        requireStore(write.region)
+        if (op.opcode === Opcode.storeDeletion) this.#parts.curves.deleted(op.regionId, hash)
+        this.#parts.pendingWrites.store(write, hash, entry)
+        return
+      case Opcode.importUploaded:
+        this.#parts.imports.uploaded(write)
+        return
+      case Opcode.settle:
+      case Opcode.settleRow:
+        requireStore(write.region)
+        this.#parts.pendingWrites.settle(write, hash, found)
+        return
+      default:
+        if (specOf(op.opcode).result !== 'answer')
+          throw new CacheError('UNSUPPORTED', `operation 0x${op.opcode.toString(16)} is not a write`)
+        this.#decideWithResult(write)
+    }
+  }
+
+  /**
+   * Whether a loaded value may be stored. The client must still hold the fill lease (the right to load the key), and no
+   * write of the key may be pending for the database, since the loaded row would be about to change (R135).
+   */
+  #mayFill({ replica: { partition }, region, op, body }: Write, hash: number): boolean {
+    const { engine, fillLeases } = this.#parts
+    const isPending = region.write !== undefined && findRecord(engine, partition, op, body) !== NO_ENTRY
+    return (
+      !(isPending && this.#recordBarsLoads) &&
+      fillLeases.mayFill(partition, hash, op.token, tagViews(op, body))
+    )
+  }
+
+  /** Whether all nodes support grace periods. Until they do, entries get none and end with their time to live. */
+  #supportsGrace(): boolean {
+    const { current } = this.#parts.topology
+    return current === undefined || isSupported(current, 'grace')
+  }
+
+  #rewritten(entry: EntryIndex, codec: number): SetFields {
+    const { engine } = this.#parts
+    const fields = rewrittenFields(engine, entry, codec)
+    return this.#rewriteKeepsStamp ? fields : { ...fields, stamp: engine.invalidationStamps.highest }
+  }
+
+  #conditionHolds(op: Operation, entry: EntryIndex | undefined): boolean {
+    return conditionHolds(this.#parts.engine, op, entry)
+  }
+
+  #answerConditionFailed(
+    replica: Replica,
+    op: Operation,
+    entry: EntryIndex | undefined,
+    outcome: Outcome,
+  ): void {
+    const w = this.#value
+    w.clear()
+    writeCurrent(this.#parts.engine, entry, w, op.clientVersion)
+    outcome.status = Status.conditionFailed
+    outcome.payload = w.toBytes()
+    outcome.shows(replica.lastSequence)
+  }
+
+  /**
+   * Whether a delete with `beforeStamp` leaves the key alone. A client sends such a delete in place of a write that its
+   * own later invalidation has overtaken. It must neither remove nor reveal an entry that was written afterwards
+   * (R158).
+   */
+  #sparesEntry(op: Operation, found: EntryIndex, freshness: Freshness): boolean {
+    const namesEntry = op.condition !== ConditionCode.none
+    if (freshness === Freshness.gone) return namesEntry && op.beforeStamp === 0
+    if (this.#parts.engine.stamp(found) < op.beforeStamp) return false
+    return !namesEntry || !this.#conditionHolds(op, freshness === Freshness.fresh ? found : undefined)
+  }
+
+  /** Answers that there is no such entry. That reveals state, so the answer waits until the log so far is committed. */
+  #answerAbsent(replica: Replica, outcome: Outcome): void {
+    outcome.status = Status.absent
+    outcome.shows(replica.lastSequence)
+  }
+
+  #set(write: Write, replaced: EntryIndex | undefined): void {
+    const { replica, region, op, body, nowMs } = write
+    const fields = this.#fields
+    const { engine, fillLeases } = this.#parts
+    const isLoad = op.token > 0 && isFill(op)
+    const hash = isLoad ? engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd) : 0
+    const load = isLoad ? fillLeases.begun(replica.partition, hash, op.token) : undefined
+    fields.codec = op.codec
+    fields.createdAtMs = Math.max(0, nowMs - (load?.ageMs ?? 0))
+    fields.stamp = load?.stamp ?? stampOf(engine, op, body)
+    fields.graceMs = isFill(op) && this.#supportsGrace() ? op.graceMs : 0
+    if (!keepsExpiry(op)) fields.expiresAtMs = expiryOf(ttlOf(write), fields.graceMs, nowMs)
+    else if (replaced === undefined) fields.expiresAtMs = 0
+    else fields.expiresAtMs = freshUntilMs(engine.expiresAtMs(replaced), engine.graceMs(replaced))
+    fields.tagCount = op.tagCount
+    fields.tags = body
+    fields.tagsStart = op.tagsStart
+    fields.tagsEnd = op.tagsEnd
+    const tagsSeen =
+      isLoad && region.sites !== undefined ? fillLeases.tagsSeen(replica.partition, hash) : undefined
+    this.#store(write, fields, isLoad ? 'load' : 'set', tagsSeen)
+  }
+
+  /** Begins the effect of a write with its note for other sites. Without a `kind`, the write is not sent to them. */
+  #beginEffect(
+    { replica, region }: Write,
+    kind: ChangeKind | undefined,
+    tagsSeen?: readonly Cursor[],
+  ): ByteWriter {
+    const w = this.#log.effect
+    w.clear()
+    if (region.sites !== undefined && kind !== undefined)
+      this.#log.notes.own(w, replica.partition, region.regionId, kind, tagsSeen)
+    return w
+  }
+
+  /** Logs a set of the request's value. */
+  #store(write: Write, fields: SetFields, kind: ChangeKind | undefined, tagsSeen?: readonly Cursor[]): void {
+    const { replica, region, op, body, staged, id, outcome, nowMs } = write
+    const valueBytes = staged === undefined ? op.valueEnd - op.valueStart : staged.value.totalBytes
+    const budgetBytes = this.#parts.regions.budgetBytes(op.regionId)
+    // An entry above `maxEntryBytes` is accepted, since it needs no budget: it replaces the old entry and is evicted.
+    if (budgetBytes > 0 && valueBytes > budgetBytes && valueBytes <= (region.maxEntryBytes ?? valueBytes)) {
+      throw new CacheError(
+        'VALUE_TOO_LARGE',
+        `the value has ${valueBytes} bytes, but this node may hold ${budgetBytes} of region ${region.name}: raise its size`,
+      )
+    }
+    const w = this.#beginEffect(write, kind, tagsSeen)
+    // Followers set their clocks by the creation time of a set that has no number. A backdated set therefore gets one.
+    const number = fields.createdAtMs === nowMs ? NO_NUMBER : 0
+    writeSetStart(w, id, number, op.regionId, body, op.keyStart, op.keyEnd, fields, staged !== undefined)
+    if (staged === undefined) {
+      w.varint(op.valueEnd - op.valueStart)
+      w.raw(body, op.valueStart, op.valueEnd)
+    } else {
+      w.uint32(staged.stageId)
+    }
+    this.#parts.shipping.append(replica, outcome, nowMs, staged)
+    this.#parts.expiryAndEviction.makeRoom(replica, op.regionId)
+  }
+
+  /** Answers a delete that changes nothing here. It is logged anyway if other sites may hold the key (X1). */
+  #deleteNothing(write: Write): void {
+    const { replica, op, body, id, outcome, nowMs } = write
+    if (!this.#log.notes.sends(op.regionId) || !keeps(this.#parts.brokenRules, 'site-logs-absent-delete')) {
+      this.#answerAbsent(replica, outcome)
+      return
+    }
+    const w = this.#beginEffect(write, op.flags & Flag.stale ? 'stale' : 'delete')
+    writeEffectStart(w, EffectKind.unchanged, id, NO_FRESH_ENTRY)
+    writeKey(w, op.regionId, body, op.keyStart, op.keyEnd)
+    outcome.status = Status.absent
+    this.#parts.shipping.append(replica, outcome, nowMs, undefined)
+  }
+
+  #delete(write: Write, found: EntryIndex, freshness: Freshness): void {
+    const { replica, op, body, id, outcome, nowMs } = write
+    const { engine } = this.#parts
+    const graceMs = op.flags & Flag.stale ? engine.graceMs(found) : 0
+    const isStale = freshness === Freshness.stale
+    if (isStale) {
+      outcome.status = Status.absent
+      outcome.number = NO_FRESH_ENTRY
+      if (graceMs > 0) {
+        this.#deleteNothing(write)
+        return
+      }
+    }
+    const w = this.#beginEffect(write, op.flags & Flag.stale ? 'stale' : 'delete')
+    writeEffectStart(
+      w,
+      graceMs > 0 ? EffectKind.expiry : EffectKind.deleted,
+      id,
+      isStale ? NO_FRESH_ENTRY : NO_NUMBER,
+    )
+    writeKey(w, op.regionId, body, op.keyStart, op.keyEnd)
+    if (graceMs > 0) {
+      const endMs = engine.expiresAtMs(found)
+      w.float64(endMs > 0 ? Math.min(endMs, nowMs + graceMs) : nowMs + graceMs)
+    }
+    this.#parts.shipping.append(replica, outcome, nowMs, undefined)
+  }
+
+  /** Deletes the entry after a load found that its source is gone, so that it is not even served as stale (R132). */
+  #deleteAfterEmptyLoad({ replica, op, body, id, outcome, nowMs }: Write): void {
+    const w = this.#log.effect
+    w.clear()
+    writeEffectStart(w, EffectKind.deleted, id, NO_NUMBER)
+    writeKey(w, op.regionId, body, op.keyStart, op.keyEnd)
+    this.#parts.shipping.append(replica, outcome, nowMs, undefined)
+  }
+
+  #changeExpiry(write: Write, entry: EntryIndex): void {
+    const { replica, region, op, body, id, outcome, nowMs } = write
+    const { engine } = this.#parts
+    let ttlMs = op.ttlMs
+    if (ttlMs < 0) {
+      if (op.opcode === Opcode.expire) throw invalidArgument('expire needs a time to live')
+      // A touch without a time to live renews the expiry: by the region's time to live, or by the entry's original one.
+      const endMs = engine.expiresAtMs(entry)
+      const lifeMs = endMs > 0 ? endMs - engine.graceMs(entry) - engine.createdAtMs(entry) : 0
+      ttlMs = region.ttlMs > 0 ? region.ttlMs : lifeMs
+    }
+    const w = this.#beginEffect(write, 'expiry')
+    writeEffectStart(w, EffectKind.expiry, id, NO_NUMBER)
+    writeKey(w, op.regionId, body, op.keyStart, op.keyEnd)
+    w.float64(expiryOf(ttlMs, engine.graceMs(entry), nowMs))
+    engine.touch(entry)
+    this.#parts.shipping.append(replica, outcome, nowMs, undefined)
+  }
+
+  #increment(write: Write, entry: EntryIndex | undefined): void {
+    const { replica, region, op, body, id, outcome, nowMs } = write
+    const { engine } = this.#parts
+    let sum = op.initial + op.by
+    const fields = this.#fields
+    fields.codec = Codec.counter
+    fields.createdAtMs = nowMs
+    fields.stamp = stampOf(engine, op, body)
+    fields.expiresAtMs = expiryOf(op.ttlMs < 0 ? region.ttlMs : op.ttlMs, 0, nowMs)
+    fields.graceMs = 0
+    fields.tagCount = 0
+    fields.tags = undefined
+    if (entry !== undefined) {
+      if (engine.codec(entry) !== Codec.counter || engine.valueBytes(entry) !== 8) {
+        throw new CacheError(
+          'WRONG_TYPE',
+          'the value is not a counter: only a value created by increment() or count() can be incremented, and counters are never encrypted',
+        )
+      }
+      const value = this.#value
+      value.clear()
+      engine.copyValue(entry, value)
+      sum = this.#valueReader.reset(value.bytes, 0, 8).float64() + op.by
+      fields.createdAtMs = engine.createdAtMs(entry)
+      fields.stamp = engine.stamp(entry)
+      fields.expiresAtMs = engine.expiresAtMs(entry)
+      fields.graceMs = engine.graceMs(entry)
+    }
+    checkSum(sum)
+    const w = this.#beginEffect(write, 'set')
+    writeSetStart(w, id, sum, op.regionId, body, op.keyStart, op.keyEnd, fields, false)
+    w.varint(8)
+    w.float64(sum)
+    outcome.number = sum
+    this.#parts.shipping.append(replica, outcome, nowMs, undefined)
+    this.#parts.expiryAndEviction.makeRoom(replica, op.regionId)
+  }
+
+  #clear(write: Write): void {
+    const { replica, op, body, id, outcome, nowMs } = write
+    const { engine, applier, fillLeases, clearSteps } = this.#parts
+    const isForOtherSitesOnly = (op.flags & Flag.elsewhere) !== 0 && op.clientVersion >= SITES_VERSION
+    if (engine.entries(replica.partition) === 0 && !this.#log.notes.sends(op.regionId)) {
+      fillLeases.cleared(replica.partition, op.regionId)
+      outcome.shows(replica.lastSequence)
+      return
+    }
+    clearSteps.admit(replica)
+    if (!engine.clears.admits(replica.partition, op.regionId, body, op.patternStart, op.patternEnd, op.roles))
+      throw reservedForOthers('some of these entries are')
+    const w = this.#beginEffect(write, 'clear')
+    const kind = isForOtherSitesOnly
+      ? EffectKind.unchanged
+      : this.#log.clearKind(replica.partition, op.regionId)
+    writeEffectStart(w, kind, id, NO_NUMBER)
+    writeKey(w, op.regionId, body, op.patternStart, op.patternEnd)
+    this.#parts.shipping.append(replica, outcome, nowMs, undefined)
+    outcome.number = isForOtherSitesOnly ? 0 : applier.removed
+    if (kind === EffectKind.clearBegun) clearSteps.begin(replica, outcome)
+  }
+
+  /** INVALIDATE: hides the entries that carry one of the tags, and removes them later (R52). */
+  #invalidate({ replica, op, body, id, outcome, nowMs }: Write): void {
+    const { engine, tagSweeps } = this.#parts
+    if (op.tagCount === 0) throw invalidArgument('no tag to invalidate')
+    for (const { start, end } of tagRanges(op, body)) {
+      if (!engine.tags.admits(replica.partition, op.regionId, body.subarray(start, end), op.roles))
+        throw reservedForOthers('some of the entries with these tags are')
+    }
+    tagSweeps.admit(replica, op.tagCount)
+    const settled = tagSweeps.settled(replica)
+    const w = this.#log.effect
+    w.clear()
+    if (op.tagCount > 1) {
+      writeEffectStart(w, EffectKind.batch, id, NO_NUMBER)
+      w.blob(NO_RESULTS)
+      w.varint(op.tagCount)
+    }
+    const ownId = op.tagCount > 1 ? undefined : id
+    for (const { start, end } of tagRanges(op, body)) {
+      const tag = body.subarray(start, end)
+      this.#log.notes.own(w, replica.partition, op.regionId, 'tag')
+      writeInvalidation(w, EffectKind.tagInvalidated, ownId, op.regionId, tag, nowMs, op.graceMs, settled)
+    }
+    this.#parts.shipping.append(replica, outcome, nowMs, undefined)
+    tagSweeps.begin(replica)
+  }
+
+  /** Decides a write that returns more than a number. */
+  #decideWithResult(write: Write): void {
+    const { replica, op, body, id, outcome, nowMs } = write
+    const { atomic } = this.#parts
+    const { partition, partitionEpoch } = replica
+    atomic.decideOne(partition, partitionEpoch, replica.lastSequence + 1, op, body, nowMs)
+    const result = atomic.results.toBytes()
+    fillOutcome(outcome, result)
+    this.#logGroup(write, id === undefined ? NO_RESULTS : result)
+  }
+
+  /** Logs what `atomic` has decided as one batch, with the results that a retry gets. */
+  #logGroup({ replica, op, id, outcome, nowMs }: Write, results: Uint8Array): void {
+    const { atomic } = this.#parts
+    if (atomic.effectCount === 0) {
+      outcome.shows(replica.lastSequence)
+      return
+    }
+    const w = this.#log.effect
+    w.clear()
+    writeBatch(w, id, results, atomic.effectCount, atomic.effects)
+    this.#parts.shipping.append(replica, outcome, nowMs, undefined)
+    this.#parts.expiryAndEviction.makeRoom(replica, op.regionId)
+  }
+
+  #atomic(write: Write): void {
+    const { replica, op, body, outcome, nowMs } = write
+    const { atomic } = this.#parts
+    const { partition, partitionEpoch } = replica
+    const sequence = replica.lastSequence + 1
+    const failed = atomic.decide(
+      partition,
+      partitionEpoch,
+      sequence,
+      op,
+      body,
+      op.valueStart,
+      op.valueEnd,
+      nowMs,
+    )
+    const w = this.#log.effect
+    w.clear()
+    if (failed >= 0) {
+      w.varint(failed)
+      outcome.status = Status.conditionFailed
+      outcome.payload = w.toBytes()
+      outcome.shows(replica.lastSequence)
+      return
+    }
+    outcome.payload = atomic.results.toBytes()
+    // A batch cannot be refused once it is partly applied, so the memory for all of it is checked first.
+    if (atomic.effectCount > 0 && !hasRoomForBatch(this.#parts, atomic.effects.length)) {
+      throw new CacheError(
+        'OVERLOADED',
+        'the memory of this node has no room for an atomic group: raise memory.limit',
+      )
+    }
+    this.#logGroup(write, outcome.payload)
+  }
+}
+
+/** Fills the outcome from an encoded result, which is a status byte followed by the payload. */
+export function fillOutcome(outcome: Outcome, result: Uint8Array): void {
+  outcome.status = result[0] as number
+  outcome.payload = result.subarray(1)
+}
+
+function isFill(op: Operation): boolean {
+  return op.opcode === Opcode.fill || op.opcode === Opcode.fillUploaded
+}
