@@ -1,4 +1,4 @@
-/** A write that was admitted and is being decided. */
+/** The state of a write that the primary has admitted, and the calculations that all kinds of writes share. */
 
 import type { Engine } from '../../engine/engine.ts'
 import type { RegionRecord } from '../../topology/topology.ts'
@@ -17,42 +17,49 @@ export interface Write {
   readonly region: RegionRecord
   readonly id: OperationId | undefined
   readonly outcome: Outcome
-  /** The time of the partition. */
+  /** The present time by the clock of the partition. */
   readonly nowMs: number
 }
 
-/** Memory for the segments and columns that a batch may begin. With it, a primary stays within its limit. */
+/**
+ * Spare memory for the segments and columns that the engine may allocate for a batch, so that it stays in its limit.
+ */
 const BATCH_SLACK_BYTES = 4 * 1024 * 1024
 
 /**
- * Whether a primary may log a batch with so many bytes of effects. Garbage counts as free: it fills most of what a full cache
- * leaves above its watermark, and no eviction makes up for it (R105).
+ * Whether the primary has the memory to log a batch of this size. Garbage counts as free (R105): in a full cache it
+ * takes most of the memory between the high watermark and the limit, and evicting entries would not reduce it.
  */
 export function hasRoomForBatch({ engine, memory }: NodeState, bytes: number): boolean {
   return memory.limitBytes - memory.totalBytes + engine.reusableBytes >= bytes + BATCH_SLACK_BYTES
 }
 
-/** The time to live of the entry that a write stores. In a region with `write` it is finite (R144). */
+/** The time to live of the entry that a write stores. In a region with a database, entries always expire (R144). */
 export function ttlOf({ op, region }: Write): number {
   return op.ttlMs < 0 || (op.ttlMs === 0 && region.write !== undefined) ? region.ttlMs : op.ttlMs
 }
 
-/** The stamp of the entry that a write stores. It is below the mark of an invalidation that its client made later (R158). */
+/**
+ * Returns the write stamp of the new entry, a Lamport timestamp that orders it among tag invalidations. If the client
+ * issued an invalidation after this write, the write stamp is kept below the stamp of that invalidation (R158).
+ */
 export function stampOf(engine: Engine, op: Operation, body: Uint8Array): number {
   const { invalidationStamps } = engine
   const { beforeTag: tag } = op
-  const mark =
+  const laterInvalidationStamp =
     tag === undefined
       ? op.beforeStamp
       : invalidationStamps.last(engine.hashTag(op.regionId, tag, 0, tag.length), body, op.keyStart, op.keyEnd)
-  return mark > 0 ? Math.min(invalidationStamps.highest, mark - 1) : invalidationStamps.highest
+  return laterInvalidationStamp > 0
+    ? Math.min(invalidationStamps.highest, laterInvalidationStamp - 1)
+    : invalidationStamps.highest
 }
 
 export function expiryOf(ttlMs: number, graceMs: number, nowMs: number): number {
   return ttlMs > 0 ? nowMs + Math.ceil(ttlMs) + graceMs : 0
 }
 
-/** When an entry stops being fresh. 0: never. */
+/** When an entry stops being fresh, or 0 if it never does. */
 export function freshUntilMs(expiresAtMs: number, graceMs: number): number {
   return expiresAtMs > 0 ? expiresAtMs - graceMs : 0
 }

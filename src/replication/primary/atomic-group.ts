@@ -2,11 +2,11 @@
  * Decides an atomic group at the primary: first the checks, then the mutations in order, each of which sees the
  * previous ones. The result is logged as one batch effect with one sequence, so replicas apply all of it or nothing.
  *
- * A rate limit that refuses the group ends it. What is logged then is only that the limit has refused a call, with the
- * answer, so that a retry is not counted again.
+ * If a rate limit in the group refuses the call, the other mutations are dropped. Only the refusal and its answer are
+ * logged, so that a retry is not counted again.
  *
- * A write that returns more than a number is decided as a group of one (`decideOne`): the batch effect holds its answer,
- * which a retry gets again.
+ * A single write that returns more than a number is decided as a group of one (`decideOne`), because only a batch
+ * effect can hold the answer that a retry needs.
  */
 
 import { type EntryIndex, Freshness, NO_ENTRY } from '../../engine/engine.ts'
@@ -31,7 +31,7 @@ import { checkKey, checkSum, checkWrite, type WriteLimits } from './write-limits
 export type Uncompress = (stored: Uint8Array) => Uint8Array
 
 /** State of a key after the group's changes so far. */
-interface Changed {
+interface KeyState {
   readonly exists: boolean
   readonly codec: number
   readonly counter: number
@@ -39,11 +39,11 @@ interface Changed {
   readonly createdAtMs: number
   readonly stamp?: number
   readonly graceMs: number
-  /** Where the value is: in the entry, or in the group that set it. A counter's is `counter`. */
+  /** The stored entry that has the value, or the bytes that the group has set. A counter's value is in `counter`. */
   readonly value: EntryIndex | Uint8Array
 }
 
-const NOTHING: Changed = {
+const ABSENT: KeyState = {
   exists: false,
   codec: 0,
   counter: 0,
@@ -53,9 +53,9 @@ const NOTHING: Changed = {
   value: NO_ENTRY,
 }
 
-/** `mode` of COUNT that restarts the time to live. */
-const RESTARTS = 1
-/** Most bytes of the results of a group: with its effects they fit a frame between nodes. */
+/** The `mode` of a COUNT operation that restarts the time to live. */
+const RESTART_TTL_MODE = 1
+/** The limit for the results of a group, so that they fit into one frame between nodes together with its effects. */
 const RESULTS_BYTES_MAX = 256 * 1024
 
 export interface AtomicParts extends NodeState {
@@ -68,16 +68,16 @@ export class AtomicGroup {
   readonly #parts: AtomicParts
   readonly #reader: ByteReader = new ByteReader(new Uint8Array(0))
   readonly #member: Operation = new Operation()
-  readonly #changes: Map<string, Changed> = new Map()
+  readonly #changes: Map<string, KeyState> = new Map()
   readonly #scratch: ByteWriter = new ByteWriter(256)
-  /** After `decide`: the encoded effects and their number, and the encoded results of the mutations. */
+  /** The output of `decide`: the encoded effects and their number, and the encoded results of the mutations. */
   readonly effects: ByteWriter = new ByteWriter(1024)
   readonly results: ByteWriter = new ByteWriter(256)
   effectCount = 0
-  #isOne = false
-  /** Where the result and the effect of the latest rate limit begin. */
-  #limitResult = 0
-  #limitEffect = 0
+  #isSingleWrite = false
+  /** The offsets at which the result and the effect of the latest rate limit begin. */
+  #limitResultStart = 0
+  #limitEffectStart = 0
 
   constructor(parts: AtomicParts) {
     this.#parts = parts
@@ -106,7 +106,7 @@ export class AtomicGroup {
     this.effects.clear()
     this.results.clear()
     this.effectCount = 0
-    this.#isOne = false
+    this.#isSingleWrite = false
     const reader = this.#reader.reset(body, start, end)
     const member = this.#member
     member.roles = group.roles
@@ -134,7 +134,10 @@ export class AtomicGroup {
       }
       checkWrite(member, this.#parts.limits)
       checksDone = true
-      if (member.opcode === Opcode.rateLimit && !this.#passes(partition, member, body, nowMs, results)) {
+      if (
+        member.opcode === Opcode.rateLimit &&
+        !this.#passesRateLimit(partition, member, body, nowMs, results)
+      ) {
         this.#refuse(mutations, results)
         return -1
       }
@@ -154,7 +157,7 @@ export class AtomicGroup {
   }
 
   /**
-   * Decides a single write. Afterwards `results` holds its status and answer, and `effects` what it changes, if anything.
+   * Decides a single write. Afterwards `results` holds its status and answer, and `effects` holds any changes.
    * @param sequence the sequence that its effect would get
    * @throws CacheError if it is refused
    */
@@ -170,20 +173,28 @@ export class AtomicGroup {
     this.effects.clear()
     this.results.clear()
     this.effectCount = 0
-    this.#isOne = true
-    if (op.opcode === Opcode.rateLimit) this.#passes(partition, op, body, nowMs, this.results)
+    this.#isSingleWrite = true
+    if (op.opcode === Opcode.rateLimit) this.#passesRateLimit(partition, op, body, nowMs, this.results)
     else this.#mutate(partition, partitionEpoch, sequence, op, body, nowMs, this.results)
   }
 
-  /** Whether the limit lets the call pass. If not, the end of `effects` and `results` is what that changes and answers. */
-  #passes(partition: number, op: Operation, body: Uint8Array, nowMs: number, results: ByteWriter): boolean {
-    const name = this.#name(op, body)
+  /**
+   * Returns whether the rate limit allows the call, and appends its new state to `effects` and its answer to `results`.
+   */
+  #passesRateLimit(
+    partition: number,
+    op: Operation,
+    body: Uint8Array,
+    nowMs: number,
+    results: ByteWriter,
+  ): boolean {
+    const name = this.#keyId(op, body)
     if (this.#changes.has(name)) {
-      // A refusal is stored with what the key held before the group.
+      // A refusal drops the group's earlier changes, so the state of the limit must not depend on them.
       throw invalidArgument('the atomic group changes a key before its rateLimit(): limit it once, and first')
     }
-    this.#limitResult = results.length
-    this.#limitEffect = this.effects.length
+    this.#limitResultStart = results.length
+    this.#limitEffectStart = this.effects.length
     const { isAllowed, stored } = decideLimitedCall(
       this.#parts,
       partition,
@@ -199,16 +210,16 @@ export class AtomicGroup {
     return isAllowed
   }
 
-  /** Drops what the group has decided so far, but for the refusal of its last member. */
+  /** Drops all that the group has decided, except for the effect and the answer of the rate limit that refused it. */
   #refuse(index: number, results: ByteWriter): void {
-    const effect = this.effects.bytes.slice(this.#limitEffect, this.effects.length)
+    const effect = this.effects.bytes.slice(this.#limitEffectStart, this.effects.length)
     this.effects.clear()
     this.effects.raw(effect)
     this.effectCount = effect.length > 0 ? 1 : 0
     this.results.varint(0)
     this.results.varint(index)
-    // Its status is known.
-    this.results.raw(results.bytes, this.#limitResult + 1, results.length)
+    // The status byte is skipped, because it is always `ok` for a rate limit.
+    this.results.raw(results.bytes, this.#limitResultStart + 1, results.length)
   }
 
   #holds(partition: number, check: Operation, body: Uint8Array, nowMs: number): boolean {
@@ -218,7 +229,7 @@ export class AtomicGroup {
     return conditionHolds(engine, check, entry)
   }
 
-  /** Compares the uncompressed codec bytes. */
+  /** Whether the entry has the value that the check names. Compressed values are compared by their original bytes. */
   #equals(entry: EntryIndex, check: Operation, body: Uint8Array): boolean {
     const { engine, uncompress } = this.#parts
     const stored = engine.codec(entry)
@@ -234,7 +245,8 @@ export class AtomicGroup {
     const held = w.toBytes()
     const given = body.subarray(check.valueStart, check.valueEnd)
     if (rawLength(stored, held) !== rawLength(check.codec, given)) return false
-    // First what the client sent: a few bytes can't claim to be a large value, and so not have a stored one unpacked.
+    // The client's value is decompressed first. If it lies about its length, that fails before any work is spent on a
+    // large stored value.
     const theirs = check.codec & Codec.lz4 ? uncompress(given) : given
     const ours = stored & Codec.lz4 ? uncompress(held) : held
     for (let i = 0; i < ours.length; i++) if (ours[i] !== theirs[i]) return false
@@ -252,7 +264,7 @@ export class AtomicGroup {
   ): void {
     const region = this.#parts.regions.get(op.regionId)
     if (region === undefined) throw new CacheError('UNKNOWN_REGION', `there is no region ${op.regionId}`)
-    const name = this.#name(op, body)
+    const name = this.#keyId(op, body)
     const before = this.#changes.get(name) ?? this.#stored(partition, op, body, nowMs)
     const ttlExpiryMs = keepsExpiry(op)
       ? freshUntilMs(before.exists ? before.expiresAtMs : 0, before.graceMs)
@@ -269,11 +281,11 @@ export class AtomicGroup {
       if (!returnsValue) results.uint8(before.exists ? Status.ok : Status.absent)
       const { engine, fillLeases, notes } = this.#parts
       const hash = engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd)
-      // Even if nothing is stored: what a client loads now may be older than this delete (R49).
+      // Loads of the key are cancelled even if no entry exists, because their values may predate this delete (R49).
       fillLeases.written(partition, hash)
       this.#parts.curves.deleted(op.regionId, hash)
       const isFound = before.exists || this.#isStale(partition, op, body, nowMs)
-      if (!isFound && !this.#travels(partition, op, hash, body, nowMs)) return
+      if (!isFound && !this.#isSentToSites(partition, op, hash, body, nowMs)) return
       notes.own(this.effects, partition, op.regionId, 'delete')
       writeEffectStart(
         this.effects,
@@ -292,7 +304,7 @@ export class AtomicGroup {
       results.uint8(Status.absent)
       return
     }
-    const restarts = isCount && before.exists && op.mode === RESTARTS
+    const restarts = isCount && before.exists && op.mode === RESTART_TTL_MODE
     let counter = 0
     if (!isSet) {
       if (before.exists && before.codec !== Codec.counter) {
@@ -303,30 +315,30 @@ export class AtomicGroup {
       }
       const base = before.exists ? before.counter : op.initial
       counter = base + op.by
-      // A step down ends at the floor, or stays where it is if that is lower.
+      // A decrement stops at the floor. A counter that is already below the floor stays unchanged.
       if (isCount && op.by < 0) counter = Math.max(counter, Math.min(base, op.floor))
       checkSum(counter)
     }
-    const keep = !isSet && before.exists
-    const keptMs = restarts ? this.#restartedMs(op, before, region.ttlMs, nowMs) : before.expiresAtMs
+    const updatesCounter = !isSet && before.exists
+    const counterExpiryMs = restarts ? this.#restartedMs(op, before, region.ttlMs, nowMs) : before.expiresAtMs
     if (isCount) {
-      const endMs = keep ? keptMs - before.graceMs : ttlExpiryMs
+      const endMs = updatesCounter ? counterExpiryMs - before.graceMs : ttlExpiryMs
       results.uint8(Status.ok)
       results.float64(counter)
       results.float64(endMs > 0 ? Math.max(0, endMs - nowMs) : -1)
-      results.uint8(keep ? 0 : 1)
-      if (keep && counter === before.counter) {
-        // The value stays, and so does its version.
-        if (restarts) this.#changes.set(name, this.#expire(partition, op, body, before, keptMs))
+      results.uint8(updatesCounter ? 0 : 1)
+      if (updatesCounter && counter === before.counter) {
+        // The count is unchanged, so no set is logged and the value keeps its version.
+        if (restarts) this.#changes.set(name, this.#expire(partition, op, body, before, counterExpiryMs))
         return
       }
     }
     const fields: SetFields = {
       codec: isSet ? op.codec : Codec.counter,
-      createdAtMs: keep ? before.createdAtMs : nowMs,
-      stamp: keep ? (before.stamp ?? 0) : stampOf(this.#parts.engine, op, body),
-      expiresAtMs: keep ? keptMs : ttlExpiryMs,
-      graceMs: keep ? before.graceMs : 0,
+      createdAtMs: updatesCounter ? before.createdAtMs : nowMs,
+      stamp: updatesCounter ? (before.stamp ?? 0) : stampOf(this.#parts.engine, op, body),
+      expiresAtMs: updatesCounter ? counterExpiryMs : ttlExpiryMs,
+      graceMs: updatesCounter ? before.graceMs : 0,
       tagCount: isSet ? op.tagCount : 0,
       tags: body,
       tagsStart: op.tagsStart,
@@ -357,19 +369,19 @@ export class AtomicGroup {
 
   /**
    * Writes status and value of an operation that returns the value it found.
-   * @returns false if it must change nothing
+   * @returns false if the operation must change nothing, because its condition failed or the value is too large
    */
   #returnValue(
     partition: number,
     op: Operation,
     body: Uint8Array,
-    { exists, codec, counter, value }: Changed,
+    { exists, codec, counter, value }: KeyState,
     nowMs: number,
     results: ByteWriter,
   ): boolean {
     const { engine } = this.#parts
     if (op.condition !== ConditionCode.none) {
-      // Whoever names a version knows the value.
+      // A client that names a version has already read the value, so only the status is returned.
       const isMet = conditionHolds(engine, op, this.#find(partition, op, body, nowMs))
       results.uint8(isMet ? Status.ok : Status.conditionFailed)
       return isMet
@@ -381,7 +393,7 @@ export class AtomicGroup {
     const isStored = typeof value === 'number'
     const bytes = codec === Codec.counter ? 8 : isStored ? engine.valueBytes(value) : value.length
     if (bytes > INLINE_VALUE_BYTES_MAX) {
-      if (!this.#isOne) {
+      if (!this.#isSingleWrite) {
         throw new CacheError(
           'VALUE_TOO_LARGE',
           `an atomic group can't return a value of ${bytes} bytes: read it before, and check its version in the group`,
@@ -400,15 +412,24 @@ export class AtomicGroup {
     return true
   }
 
-  /** The expiry of an entry whose time to live begins again. Without a new one: the region's, or its original one. */
-  #restartedMs(op: Operation, before: Changed, regionTtlMs: number, nowMs: number): number {
+  /**
+   * Returns the expiry of an entry whose time to live restarts. If the operation names no time to live, that of the
+   * region is used, or else the entry's original one.
+   */
+  #restartedMs(op: Operation, before: KeyState, regionTtlMs: number, nowMs: number): number {
     const { expiresAtMs: endMs, graceMs, createdAtMs } = before
     const lifeMs = endMs > 0 ? endMs - graceMs - createdAtMs : 0
     const ttlMs = op.ttlMs >= 0 ? op.ttlMs : regionTtlMs > 0 ? regionTtlMs : lifeMs
     return ttlMs > 0 ? expiryOf(ttlMs, nowMs) + graceMs : 0
   }
 
-  #expire(partition: number, op: Operation, body: Uint8Array, before: Changed, expiresAtMs: number): Changed {
+  #expire(
+    partition: number,
+    op: Operation,
+    body: Uint8Array,
+    before: KeyState,
+    expiresAtMs: number,
+  ): KeyState {
     this.#parts.notes.own(this.effects, partition, op.regionId, 'expiry')
     writeEffectStart(this.effects, EffectKind.expiry, undefined, Number.NaN)
     writeKey(this.effects, op.regionId, body, op.keyStart, op.keyEnd)
@@ -418,13 +439,13 @@ export class AtomicGroup {
     return { ...before, expiresAtMs }
   }
 
-  #stored(partition: number, op: Operation, body: Uint8Array, nowMs: number): Changed {
+  #stored(partition: number, op: Operation, body: Uint8Array, nowMs: number): KeyState {
     const { engine } = this.#parts
     const entry = this.#find(partition, op, body, nowMs)
-    if (entry === undefined) return NOTHING
+    if (entry === undefined) return ABSENT
     const codec = engine.codec(entry)
     let counter = 0
-    // A client can store any bytes under the counter codec.
+    // The length is checked too, because a client can store any bytes under the counter codec.
     const isCounter = codec === Codec.counter && engine.valueBytes(entry) === 8
     if (isCounter) {
       const w = this.#scratch
@@ -458,7 +479,7 @@ export class AtomicGroup {
     return freshness === Freshness.fresh ? entry : undefined
   }
 
-  /** Whether a stale entry is stored, which only callers that accept one see. */
+  /** Whether the key has a stale entry. A delete must remove it, since reads that accept stale values still see it. */
   #isStale(partition: number, op: Operation, body: Uint8Array, nowMs: number): boolean {
     const { engine } = this.#parts
     const hash = engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd)
@@ -470,20 +491,20 @@ export class AtomicGroup {
     )
   }
 
-  /** Whether a delete that has found nothing is logged for other sites (X1). */
-  #travels(partition: number, op: Operation, hash: number, body: Uint8Array, nowMs: number): boolean {
+  /** Whether a delete that found no entry is logged anyway, because other sites may hold the key (X1). */
+  #isSentToSites(partition: number, op: Operation, hash: number, body: Uint8Array, nowMs: number): boolean {
     const { engine, notes } = this.#parts
     if (!notes.sends(op.regionId)) return false
     const entry = engine.find(partition, op.regionId, hash, body, op.keyStart, op.keyEnd)
     return !isReservedForOthers(engine, entry, op.roles, nowMs)
   }
 
-  #name(op: Operation, body: Uint8Array): string {
+  #keyId(op: Operation, body: Uint8Array): string {
     return `${op.regionId}:${Buffer.from(body.subarray(op.keyStart, op.keyEnd)).toString('latin1')}`
   }
 }
 
-/** The length of a value before compression, as it says. @throws CacheError PROTOCOL_ERROR if it says none */
+/** The uncompressed length that a value declares. @throws CacheError PROTOCOL_ERROR if its header is malformed */
 function rawLength(codec: number, bytes: Uint8Array): number {
   return codec & Codec.lz4 ? new ByteReader(bytes).varint() : bytes.length
 }

@@ -1,9 +1,9 @@
 /**
- * Removes the entries that a clear has hidden (docs/internals/replication.md, "Clearing"). It walks through the hashes of
- * each partition, one step in a turn of the event loop, and logs each range that has such entries.
+ * Removes the entries that a clear has hidden (docs/internals/replication.md, "Clearing"). It walks through the key
+ * hashes of each partition, one step per event-loop turn, and logs each range of hashes that contains hidden entries.
  *
- * A step is a small record that is much work. So only a few steps are on their way to a follower, which would otherwise
- * apply hundreds of them in one turn.
+ * The log record of a step is small, but takes long to apply. So each follower may have only a few unacknowledged
+ * steps. Otherwise it could receive hundreds at once, and block its event loop while it applies them.
  */
 
 import { HASH_END, type PendingClear } from '../../engine/engine.ts'
@@ -34,20 +34,20 @@ interface Walk {
 interface Step {
   readonly replica: Replica
   readonly sequence: number
-  /** Entries that it visits. */
+  /** The number of entries that the step visits. */
   readonly work: number
 }
 
-/** A clear that is as durable as asked, and is answered once its entries are removed. */
+/** The response to a clear that is already durable. It is held back until the entries are removed. */
 interface Answer {
   readonly replica: Replica
   readonly outcome: Outcome
   readonly sink: OutcomeSink
-  /** Monotonic time at which it is sent anyway. */
+  /** The monotonic time at which the response is sent even if entries remain. */
   readonly dueMs: number
 }
 
-/** So many steps make up the entries of one turn, and may be on their way to a follower. */
+/** A follower may have this number of full steps unacknowledged. Together they visit `clearedPerTurn` entries. */
 const STEPS_AHEAD = 4
 /** The pause while no partition can take a step. */
 const WAIT_MS = 5
@@ -56,16 +56,16 @@ export class ClearSteps {
   readonly #parts: ClearStepsParts
   /** Partitions with pending clears, in the order of their next steps. */
   readonly #due = new Map<Replica, Walk | undefined>()
-  /** Outcomes of clears that are not answered yet, with their partitions. The walks count for them. */
+  /** The pending responses of clears, with their replicas. Each step updates their count of removed entries. */
   readonly #counted = new Map<Outcome, Replica>()
   readonly #answers = new Set<Answer>()
-  readonly #later: SleepingTimer
+  readonly #retryTimer: SleepingTimer
   #unacknowledged: Step[] = []
-  #isPlanned = false
+  #isScheduled = false
 
   constructor(parts: ClearStepsParts) {
     this.#parts = parts
-    this.#later = onDemand(parts.scheduler, WAIT_MS, () => {
+    this.#retryTimer = onDemand(parts.scheduler, WAIT_MS, () => {
       this.#runSoon()
       return false
     })
@@ -80,7 +80,7 @@ export class ClearSteps {
     )
   }
 
-  /** Goes on with the pending clears of the partition, if it has any. */
+  /** Schedules the removal steps for the pending clears of the partition, if it has any. */
   add(replica: Replica): void {
     if (this.#due.has(replica) || this.#parts.engine.clears.pending(replica.partition).length === 0) return
     this.#due.set(replica, undefined)
@@ -99,8 +99,9 @@ export class ClearSteps {
   }
 
   /**
-   * The sink for the outcome of a CLEAR. It delays the answer until the entries are removed, for half of the time that is
-   * left at most. That counts the entries of a prefix, and keeps a client from clearing faster than the nodes do.
+   * Wraps the sink of a CLEAR so that its response waits until the entries are removed, but for at most half of the
+   * remaining time. The response can then count the entries of a prefix, and a client cannot issue clears faster than
+   * the nodes finish them.
    */
   delaying(replica: Replica, sink: OutcomeSink): OutcomeSink {
     return {
@@ -118,35 +119,35 @@ export class ClearSteps {
     }
   }
 
-  /** The clear of this outcome was logged just now. */
+  /** Starts to remove and count the entries of a clear that was just logged. */
   begin(replica: Replica, outcome: Outcome): void {
     this.#counted.set(outcome, replica)
     this.add(replica)
   }
 
   close(): void {
-    this.#later.cancel()
+    this.#retryTimer.cancel()
     this.#due.clear()
     for (const answer of this.#answers) this.#answer(answer)
   }
 
   #runSoon(): void {
-    if (this.#isPlanned) return
-    this.#isPlanned = true
+    if (this.#isScheduled) return
+    this.#isScheduled = true
     this.#parts.scheduler.nextTurn(() => {
-      this.#isPlanned = false
+      this.#isScheduled = false
       const hasWorked = this.#run()
       for (const answer of this.#answers) if (!this.#isAwaited(answer)) this.#answer(answer)
       if (this.#due.size === 0) return
       if (hasWorked) this.#runSoon()
-      else this.#later.wake()
+      else this.#retryTimer.wake()
     })
   }
 
   /** @returns whether any partition could take a step */
   #run(): boolean {
     const { engine, log } = this.#parts
-    const full = this.#fullNodes()
+    const full = this.#saturatedFollowers()
     const entriesMax = Math.ceil(log.clearedPerTurn / STEPS_AHEAD)
     let left = entriesMax
     for (const [replica, begun] of this.#due) {
@@ -163,7 +164,7 @@ export class ClearSteps {
     return left < entriesMax
   }
 
-  /** @returns the work that it took */
+  /** Removes the hidden entries in the next range of hashes, and returns the number of entries visited. */
   #step(replica: Replica, walk: Walk, entriesMax: number): number {
     const { engine, applier, log, shipping } = this.#parts
     const { clear } = walk
@@ -187,19 +188,21 @@ export class ClearSteps {
     return work
   }
 
-  /** The followers that have as many steps to apply as they may. */
-  #fullNodes(): Set<NodeIndex> {
-    const works = new Map<NodeIndex, number>()
+  /** Returns the followers that have reached their limit of unacknowledged steps. */
+  #saturatedFollowers(): Set<NodeIndex> {
+    const workByNode = new Map<NodeIndex, number>()
     this.#unacknowledged = this.#unacknowledged.filter(({ replica, sequence, work }) => {
       if (!this.#leads(replica)) return false
       const behind = [
         ...replica.members.filter(({ state }) => state !== 'needs-sync'),
         ...replica.learners.filter(({ state }) => state === 'replicating'),
       ].filter(({ acked }) => acked < sequence)
-      for (const { node } of behind) works.set(node, (works.get(node) ?? 0) + work)
+      for (const { node } of behind) workByNode.set(node, (workByNode.get(node) ?? 0) + work)
       return behind.length > 0
     })
-    return new Set([...works].flatMap(([node, work]) => (work < this.#parts.log.clearedPerTurn ? [] : node)))
+    return new Set(
+      [...workByNode].flatMap(([node, work]) => (work < this.#parts.log.clearedPerTurn ? [] : node)),
+    )
   }
 
   #leads(replica: Replica): boolean {

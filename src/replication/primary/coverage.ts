@@ -1,13 +1,16 @@
 /**
- * Delays the answer of a search until it holds for each partition that it names (R124).
+ * Delays the answer of a search (a request that visits many partitions, such as a tag invalidation) until the answer is
+ * certain for each partition that it names (R124).
  *
- * "Nothing here" shows the state of a partition, like a linearizable read of all its keys. So a partition is *covered* once
- * - a quorum holds the log as it was searched: an entry whose deletion is rolled back would return;
- * - a quorum has acknowledged a later frame: no other node was primary, and the marks of the search outlast this node;
- * - in a coherent region, clients know of all changes so far.
+ * Even "nothing found" reveals the state of a partition, like a linearizable read of all its keys. So a partition
+ * counts as *covered* only when all of the following hold:
+ * - A quorum holds the log up to the moment of the search. Otherwise a failover could bring back a deleted entry.
+ * - A quorum has acknowledged a frame that was sent after the search. This confirmation round proves that no other node
+ *   was primary, and that the invalidation stamps of the search survive this node.
+ * - In a coherent region, the near caches have acknowledged all changes so far.
  *
- * One round serves all partitions, and only logs that are ahead of their members are looked at. A partition whose epoch
- * changes meanwhile is left out.
+ * One confirmation round serves all partitions, and only logs that are ahead of their followers are checked. A
+ * partition whose epoch changes meanwhile is left out of the answer.
  */
 
 import { CacheError, type ErrorCode } from '../../kernel/errors.ts'
@@ -29,9 +32,11 @@ export interface SearchRequest {
   readonly region: RegionRecord
   readonly durability: Durability
   readonly partitions: readonly AskedPartition[]
-  /** Receives the covered partitions. `applied` is set once the search has changed something. */
+  /** The pending response, which will list the covered partitions. Its `applied` says that something was changed. */
   readonly outcome: Outcome
-  /** Of the tags or values that it holds. They count towards the credit of its stream. */
+  /**
+   * The size of the tags or values in the request. It counts towards the flow-control credit of the client's stream.
+   */
   readonly bytes?: number
 }
 
@@ -41,7 +46,7 @@ interface Wait {
   isOver(): boolean
 }
 
-/** A peer that no quorum needs is awaited for so long, unless it has been silent for as long. Two heartbeats. */
+/** The longest wait (two heartbeats) for a peer that no quorum needs. A peer silent for that long is not awaited. */
 const PEER_WAIT_MS = 500
 
 export class Coverage {
@@ -51,15 +56,16 @@ export class Coverage {
   readonly #searched: ServedPartitions
   readonly #found: readonly number[]
   readonly #waits: Wait[] = []
-  /** Set once no partition is left to wait for. */
+  /** The partitions that the answer names. It is undefined while any partition still waits. */
   #covered: ServedPartitions | undefined
   #round: ConfirmationRound | undefined
+  /** The following flags are false only in tests that break their rules. */
   readonly #waitsForCommit: boolean
   readonly #needsRound: boolean
   readonly #waitsForClients: boolean
   readonly #waitsForPeers: boolean
 
-  /** @param found the partitions that have what was looked for */
+  /** @param found the partitions in which the search had a match */
   constructor(
     parts: CoverageParts,
     request: SearchRequest,
@@ -131,7 +137,7 @@ export class Coverage {
     }
   }
 
-  /** @returns undefined while a partition that is still served is not covered */
+  /** Returns the covered partitions, or undefined while one that this node still serves is not covered yet. */
   #coveredBy(round: ConfirmationRound): ServedPartitions | undefined {
     const { samples } = this.#searched
     if (this.#request.durability !== 'one' && this.#needsRound) {
@@ -142,7 +148,10 @@ export class Coverage {
     return samples.every(isServed) ? this.#searched : this.#searched.filter(isServed)
   }
 
-  /** A node that gets a mark after the call has returned would hide entries that are newer than the call. */
+  /**
+   * Whether the answer still waits for peers outside the quorums. If a node received the invalidation stamp only after
+   * the call had returned, it would hide entries that were written after the call.
+   */
   #awaitsPeers({ stamp, arrivedMs }: ConfirmationRound, nowMs: number): boolean {
     const { outcome } = this.#request
     const endMs = Math.min(arrivedMs + PEER_WAIT_MS, (arrivedMs + outcome.deadlineMs) / 2)
@@ -156,7 +165,7 @@ export class Coverage {
   }
 }
 
-/** @param code if the search has changed nothing */
+/** Fails a search with `code`, or with OUTCOME_UNKNOWN if the search has already changed something. */
 export function failSearch({ outcome }: SearchRequest, code: ErrorCode, why: string): void {
   outcome.fail(
     outcome.applied

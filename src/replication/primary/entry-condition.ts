@@ -12,6 +12,7 @@ export function conditionHolds(engine: Engine, op: Operation, entry: EntryIndex 
       return entry !== undefined
     case ConditionCode.version:
       if (entry === undefined) return false
+      // A client adds OF_VALUE to the epoch to name the version of the value instead of that of the entry.
       return op.conditionEpoch < OF_VALUE
         ? engine.versionEpoch(entry) === op.conditionEpoch &&
             engine.versionSequence(entry) === op.conditionSequence
@@ -22,7 +23,8 @@ export function conditionHolds(engine: Engine, op: Operation, entry: EntryIndex 
   }
 }
 
-const OF_AN_ENTRY: ReadonlySet<number> = new Set([
+/** The operations that do nothing if their key has no entry. */
+const NEEDS_ENTRY: ReadonlySet<number> = new Set([
   Opcode.delete,
   Opcode.expire,
   Opcode.touch,
@@ -38,7 +40,7 @@ export function changesNothing(
   body: Uint8Array,
   nowMs: number,
 ): boolean {
-  if (op.opcode !== Opcode.set && !OF_AN_ENTRY.has(op.opcode)) return false
+  if (op.opcode !== Opcode.set && !NEEDS_ENTRY.has(op.opcode)) return false
   const hash = engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd)
   const found = engine.find(partition, op.regionId, hash, body, op.keyStart, op.keyEnd)
   const freshness = found === NO_ENTRY ? Freshness.gone : engine.freshness(found, nowMs)

@@ -9,9 +9,9 @@ import { ROLES_VERSION, VALUES_VERSION } from '../../wire/operations.ts'
 import { OLDER_VALUE } from '../../wire/results.ts'
 
 /**
- * Writes version, times by the wall clock of this node, tags and codec: everything but the value.
- * @param clientVersion the protocol version of the reader: not all know versions of values, and roles among the tags
- * @param isStale to this reader the entry is stale, whatever its times say
+ * Writes all of an entry except its value: the version, the times (by this node's wall clock), the tags and the codec.
+ * @param clientVersion the protocol version of the reader. Older clients get no value versions and no role tags
+ * @param isStale reports the entry as stale, whatever its times say
  */
 export function writeEntryHead(
   engine: Engine,
@@ -38,7 +38,10 @@ export function writeEntryHead(
   w.uint8(engine.codec(entry))
 }
 
-/** When the entry becomes stale, or a time after it did. 0: never, or only when it expires. */
+/**
+ * When the entry becomes stale, or 0 if it stays fresh for as long as it exists. For an entry that is already stale,
+ * the result may be later than the actual time.
+ */
 function staleAtMs(engine: Engine, entry: EntryIndex): number {
   const graceMs = engine.graceMs(entry)
   if (graceMs === 0) return 0

@@ -1,7 +1,7 @@
 /**
- * Removes entries on the primary's own decision: expired ones, those over a region's budget or a node's allowance
- * (memory/memory-quotas.ts), those of dropped regions, and those that a cleanup selects. Each removal is logged like a write,
- * since replicas never decide (R11).
+ * Removes entries without a client's request: expired entries, entries over a region's budget or a node's memory quota
+ * (memory/memory-quotas.ts), entries of dropped regions, and entries that a cleanup selects. The primary logs each
+ * removal like a write, because followers that chose for themselves would diverge (R11).
  *
  * Each call removes a limited number of entries. Later writes and maintenance remove the rest.
  */
@@ -28,7 +28,7 @@ export interface ExpiryAndEvictionParts extends NodeState {
   removed(regionId: number, why: 'evicted' | 'expired'): void
 }
 
-/** Entries evicted for one write at most. */
+/** The most entries that one write evicts for a budget, and again for the memory quotas. */
 export const EVICTIONS_PER_WRITE = 64
 const CLEARS_PER_TICK = 64
 
@@ -53,10 +53,10 @@ export class ExpiryAndEviction {
 
   /**
    * Removes entries of one partition that were written before `beforeMs`: one page of its index, in hash order.
-   * @param beforeMs by the wall clock of this node
+   * @param beforeMs a time by the wall clock of this node
    * @param isWanted whether entries of a region are included
    * @param dryRun counts the entries and does not remove them
-   * @returns undefined if this node may not order writes of the partition now
+   * @returns undefined if this node may not write to the log of the partition now
    */
   removeOlder(
     partition: number,
@@ -94,7 +94,7 @@ export class ExpiryAndEviction {
     }
   }
 
-  /** Evicts at most `limit` entries: of regions over their budget, and while an allowance is exceeded. Returns how many. */
+  /** Evicts up to `limit` entries while a region's budget or a node's memory quota is exceeded. Returns how many. */
   evict(limit: number): number {
     let count = 0
     for (const regionId of this.#parts.regions.ids) {
@@ -103,7 +103,7 @@ export class ExpiryAndEviction {
     return count + this.#enforceMemoryQuotas(limit - count)
   }
 
-  /** To be called after each write that adds to the region. */
+  /** Evicts entries if a budget or memory quota is exceeded. Call it after each write that adds to the region. */
   makeRoom(replica: Replica, regionId: number): void {
     this.#parts.memoryQuotas.count(replica)
     for (let i = 0; i < EVICTIONS_PER_WRITE && this.#isOverBudget(regionId); i++) {
@@ -114,9 +114,10 @@ export class ExpiryAndEviction {
 
   #isOverBudget(regionId: number): boolean {
     const { engine, replicas } = this.#parts
-    // Cleared entries still count, and must not push out others. The allowances keep the memory bounded meanwhile.
+    // Entries that a clear has hidden count until they are removed, and must not cause the eviction of live entries.
+    // The memory quotas keep the memory bounded meanwhile.
     if (!engine.overBudget(regionId) || this.#parts.clearSteps.isClearing(regionId)) return false
-    // A partition that was taken over in this turn has brought its entries, but not yet its share of the budget.
+    // The budgets are updated first: a partition that was just taken over has added its entries, but not yet its share.
     replicas.listIfDue()
     return engine.overBudget(regionId)
   }
@@ -141,7 +142,7 @@ export class ExpiryAndEviction {
     return true
   }
 
-  /** @returns whether there was anything to do */
+  /** Logs a clear of the region in one partition, if that is needed and possible now. Returns whether it did. */
   #clear(replica: Replica, regionId: number): boolean {
     const { engine, log } = this.#parts
     const { partition } = replica

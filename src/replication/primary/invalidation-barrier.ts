@@ -1,4 +1,7 @@
-/** Delays an outcome of a coherent region until every client knows of the changes that it shows (R77). */
+/**
+ * Holds back a response in a coherent region until all near caches have acknowledged the changes that the response
+ * reveals. Otherwise one client could see a new value while another still reads the old one (R77).
+ */
 
 import type { CacheError } from '../../kernel/errors.ts'
 import type { Outcome, OutcomeSink } from '../state/clients/outcome.ts'
@@ -11,7 +14,7 @@ export class InvalidationBarrier implements OutcomeSink {
   readonly #hash: number | undefined
   readonly #since: number
 
-  /** @param hash undefined: the outcome shows or changes more than one key */
+  /** @param hash the hash of the operation's key, or undefined if it reads or changes several keys */
   constructor(
     sink: OutcomeSink,
     unacknowledged: UnacknowledgedChanges,

@@ -1,6 +1,7 @@
 /**
- * The rate limits on one key: a state for each algorithm and window, because a state means nothing under another one. A block
- * holds for the whole key, and refusals are counted for each window.
+ * The rate limits on one key. Each pair of algorithm and window length has its own state, because their counts are not
+ * comparable. A block (a period in which all calls are refused) applies to the whole key. Refusals are counted per
+ * window length. The value of the key has one of two formats:
  *
  *     one     := LIMIT_MARK:u32 algorithm:u8 …                        a LimitState; its window is not known
  *     several := LIMIT_MARK:u32 0xff (windowMs:varint one:blob)*      from feature level 7 on
@@ -21,12 +22,12 @@ interface Limit {
 }
 
 export class KeyLimits {
-  /** The one that was decided last is the last. */
+  /** The limits in the order of their last use, with the most recent at the end. */
   #limits: Limit[] = []
 
   /**
-   * @param windowMs for a state whose window is not known
-   * @throws CacheError WRONG_TYPE if the bytes are no limits
+   * @param windowMs the window to assume for the format with a single limit, which does not store it
+   * @throws CacheError WRONG_TYPE if the bytes do not encode rate limits
    */
   static read(bytes: Uint8Array, windowMs: number): KeyLimits {
     const read = new KeyLimits()
@@ -39,10 +40,13 @@ export class KeyLimits {
       if (r.uint32() !== LIMIT_MARK) throw notLimit()
       r.uint8()
       while (r.remaining > 0 && read.#limits.length < LIMITS_MAX) {
-        const ownMs = r.varint()
+        const storedWindowMs = r.varint()
         const length = r.varint()
         const start = r.skip(length)
-        read.#limits.push({ windowMs: ownMs, state: LimitState.read(bytes.subarray(start, start + length)) })
+        read.#limits.push({
+          windowMs: storedWindowMs,
+          state: LimitState.read(bytes.subarray(start, start + length)),
+        })
       }
       return read
     } catch {
@@ -69,14 +73,14 @@ export class KeyLimits {
     return limit.state.decide(call, nowMs)
   }
 
-  /** From when on they say no more than none. */
+  /** The time after which none of the limits affects a call, so that the entry can expire. */
   get endMs(): number {
     return Math.max(...this.#limits.map(endOf))
   }
 
-  /** @param hasSeveral whether all nodes know that form. Otherwise only the last limit is kept */
-  write(w: ByteWriter, hasSeveral: boolean): void {
-    if (!hasSeveral) {
+  /** @param supportsSeveral whether all nodes read the format for several limits. If not, only the latest is written */
+  write(w: ByteWriter, supportsSeveral: boolean): void {
+    if (!supportsSeveral) {
       this.#limits.at(-1)?.state.write(w)
       return
     }

@@ -13,13 +13,13 @@ import { KeyLimits } from './key-limits.ts'
 
 export interface LimitDecision {
   readonly isAllowed: boolean
-  /** What the effect stores. `undefined`: the call only asked, and there is no effect. */
+  /** The entry that holds the new state. It is undefined for a call of cost 0, which only queries the limit. */
   readonly stored: { readonly fields: SetFields; readonly value: Uint8Array } | undefined
 }
 
 /**
- * @param results gets status and answer
- * @param effects gets the new state, if it is another
+ * @param results receives the status and the answer for the client
+ * @param effects receives the set that logs the new state, unless the call costs 0
  * @throws CacheError INVALID_ARGUMENT, WRONG_TYPE
  */
 export function decideLimitedCall(

@@ -7,10 +7,11 @@
  *   (R26; ReadIndex, Ongaro 2014, 6.4). This relies on no clock, since those of a suspended machine stop with it (R27).
  * - A quorum holds all that the log held at that moment, even if no entry was found (R25).
  *
- * All requests of one event-loop turn share a round. A primary alone in its set asks the voters instead: if a majority
- * of them knows no later epoch, no other node was made primary.
+ * The exchange that proves the first condition is a confirmation round, and all requests of one event-loop turn share
+ * it. A primary without followers asks the voters instead: if a majority of them knows no later epoch, no other node
+ * was made primary.
  *
- * A lease can replace the round. The answer is then only as reliable as the clocks.
+ * A lease can replace the confirmation round. The answer is then only as reliable as the clocks.
  */
 
 import { CacheError } from '../../kernel/errors.ts'
@@ -35,51 +36,53 @@ export interface LinearizableReadsParts extends NodeState {
 
 export interface VotersPort extends ClusterPort {
   /**
-   * Asks the voters in a round that begins after this call, and returns its number. Calls `answered` with the number of
-   * each round that a majority answered without knowing a later epoch. If this is missing, the time of the last contact
-   * is used.
+   * Asks the voters in a round that begins after this call, and returns the number of that round. Calls `answered` for
+   * each round that a majority answered without knowing a later epoch. If a port lacks this method, any contact with
+   * the voters after the arrival of a request confirms that request.
    */
   askVoters?(answered: (round: number) => void): number
 }
 
-/** Proof that no other node was primary when the value was read. */
+/** The way to prove that no other node was primary when the value was read. */
 export type Assurance = 'round' | 'lease'
 
 /** A request to confirm that this node is still primary. */
 export interface ConfirmationRound {
-  /** Called whenever a round of all partitions may have been confirmed. */
+  /** Called whenever the round may have been confirmed. Only rounds from `beginRound` have it. */
   readonly advanced?: (nowMs: number) => void
   /** Frames with a later stamp were sent after the request arrived. */
   readonly stamp: number
   readonly arrivedMs: number
-  /** The voters' round that confirms it, once requested. */
+  /** The number of the round among the voters that confirms this request, once they have been asked. */
   votersRound: number | undefined
 }
 
-/** An answer that waits for its round. */
+/** An answer that waits for its confirmation round. */
 interface Unconfirmed extends ConfirmationRound {
   readonly outcome: Outcome
 }
 
+/** Tests that break the rule `confirm-after-arrival` accept an acknowledgement of this age as a confirmation. */
 const RECENT_MS = 600
 
 export class LinearizableReads {
   readonly #parts: LinearizableReadsParts
   readonly #suspends: SuspendDetector
-  /** In order of arrival. */
+  /** The waiting answers of each replica, in order of arrival. */
   readonly #unconfirmed = new Map<Replica, Unconfirmed[]>()
   #waiting = 0
-  /** Rounds of all partitions. */
+  /** The confirmation rounds of requests that concern many partitions. */
   readonly #rounds = new WaitingList<ConfirmationRound>()
   /** The end of the last suspension that `wasSuspended` reported. */
-  #lookedMs = Number.NEGATIVE_INFINITY
+  #reportedSuspensionMs = Number.NEGATIVE_INFINITY
   /** The last round that a majority of the voters answered. */
   #votersRound = 0
+  /** The following fields have other values than true and LEASE_SHARE only in tests that break their rules. */
   readonly #needsGrants: boolean
-  readonly #fromSend: boolean
-  readonly #share: number
+  readonly #leaseStartsAtSend: boolean
+  readonly #leaseShare: number
   readonly #needsLease: boolean
-  readonly #outdoesLease: boolean
+  readonly #confirmsDespiteLease: boolean
   readonly #waitsForCommit: boolean
   readonly #confirmsAfterArrival: boolean
   readonly #loneNeedsVoters: boolean
@@ -89,10 +92,10 @@ export class LinearizableReads {
     const { brokenRules } = parts
     this.#suspends = new SuspendDetector(parts.clock)
     this.#needsGrants = keeps(brokenRules, 'lease-needs-grants')
-    this.#fromSend = keeps(brokenRules, 'lease-from-send')
-    this.#share = keeps(brokenRules, 'lease-ends-early') ? LEASE_SHARE : 1
+    this.#leaseStartsAtSend = keeps(brokenRules, 'lease-from-send')
+    this.#leaseShare = keeps(brokenRules, 'lease-ends-early') ? LEASE_SHARE : 1
     this.#needsLease = keeps(brokenRules, 'read-under-lease')
-    this.#outdoesLease = keeps(brokenRules, 'confirm-despite-lease') && this.#needsLease
+    this.#confirmsDespiteLease = keeps(brokenRules, 'confirm-despite-lease') && this.#needsLease
     this.#waitsForCommit = keeps(brokenRules, 'read-waits-for-commit')
     this.#confirmsAfterArrival = keeps(brokenRules, 'confirm-after-arrival')
     this.#loneNeedsVoters = keeps(brokenRules, 'lone-primary-needs-voters')
@@ -119,13 +122,13 @@ export class LinearizableReads {
       if (!member.hasAdopted) continue
       const peer = this.#parts.shipping.peer(member.node)
       if (peer === undefined) continue
-      const sinceMs = this.#fromSend ? peer.grantSentMs : peer.lastAckMs
-      if (sinceMs >= steadySinceMs && nowMs - sinceMs < this.#share * LEASE_MS) granted++
+      const sinceMs = this.#leaseStartsAtSend ? peer.grantSentMs : peer.lastAckMs
+      if (sinceMs >= steadySinceMs && nowMs - sinceMs < this.#leaseShare * LEASE_MS) granted++
     }
     return granted >= replica.quorum
   }
 
-  /** Until when `hasLease` holds at least, by what was granted so far, in monotonic milliseconds. */
+  /** The monotonic time until which `hasLease` stays true even if no further lease is granted. */
   leasedUntilMs(replica: Replica): number {
     if (replica.role !== 'primary') return Number.NEGATIVE_INFINITY
     if (replica.quorum === 1)
@@ -143,8 +146,8 @@ export class LinearizableReads {
   /** Whether the machine was suspended since the last call. */
   wasSuspended(): boolean {
     const sinceMs = this.#suspends.steadySinceMs()
-    const isLater = sinceMs > this.#lookedMs
-    this.#lookedMs = sinceMs
+    const isLater = sinceMs > this.#reportedSuspensionMs
+    this.#reportedSuspensionMs = sinceMs
     return isLater
   }
 
@@ -168,18 +171,18 @@ export class LinearizableReads {
     const stamp = this.#parts.stamps.next()
     const arrivedMs = this.#parts.clock.monotonicMs()
     const votersRound = replica.quorum === 1 ? this.#askVoters() : undefined
-    const one: Unconfirmed = { outcome, stamp, arrivedMs, votersRound }
+    const request: Unconfirmed = { outcome, stamp, arrivedMs, votersRound }
     const waiting = this.#unconfirmed.get(replica)
-    if (waiting === undefined) this.#unconfirmed.set(replica, [one])
-    else waiting.push(one)
+    if (waiting === undefined) this.#unconfirmed.set(replica, [request])
+    else waiting.push(request)
     this.#waiting++
     this.#parts.outcomes.confirm(replica)
     if (!this.#confirmsAfterArrival) this.check()
   }
 
   /**
-   * Sends every peer a frame, for a request that concerns many partitions.
-   * @param advanced called with the monotonic time after each acknowledgement, and every now and then, until `endRound`
+   * Begins a confirmation round for a request that concerns many partitions, by sending a frame to every peer.
+   * @param advanced called with the monotonic time after each acknowledgement and periodically, until `endRound`
    */
   beginRound(advanced: (nowMs: number) => void): ConfirmationRound {
     const { stamps, clock, outcomes } = this.#parts
@@ -208,7 +211,7 @@ export class LinearizableReads {
     this.#rounds.delete(round)
   }
 
-  /** To be called after acknowledgements or answers of voters: waiting answers may be confirmed. */
+  /** Releases the answers that are now confirmed. Call it after an acknowledgement or an answer of the voters. */
   check(): void {
     if (this.#rounds.size > 0) {
       const nowMs = this.#parts.clock.monotonicMs()
@@ -265,7 +268,7 @@ export class LinearizableReads {
   }
 
   #isAssured(replica: Replica, assurance: Assurance): boolean {
-    return (assurance === 'lease' || !this.#outdoesLease) && this.hasLease(replica)
+    return (assurance === 'lease' || !this.#confirmsDespiteLease) && this.hasLease(replica)
   }
 
   #askVoters(): number | undefined {
@@ -285,9 +288,7 @@ export class LinearizableReads {
     this.#parts.outcomes.add(replica, outcome, 'quorum')
   }
 
-  /**
-   * How many waiting answers arrived before a round that was answered. They are in order, so these are the first ones.
-   */
+  /** Counts the confirmed answers. They are at the start of `waiting`, because it is in order of arrival. */
   #countConfirmed(replica: Replica, waiting: readonly Unconfirmed[]): number {
     let count = 0
     if (replica.quorum === 1) {
@@ -301,10 +302,12 @@ export class LinearizableReads {
     return count
   }
 
-  #isConfirmedByVoters(one: ConfirmationRound, contactMs: number): boolean {
-    // The other members may have left the set while it waited.
-    one.votersRound ??= this.#askVoters()
-    return one.votersRound === undefined ? contactMs > one.arrivedMs : one.votersRound <= this.#votersRound
+  #isConfirmedByVoters(request: ConfirmationRound, contactMs: number): boolean {
+    // The voters have not been asked yet if the last follower left the in-sync set while the request waited.
+    request.votersRound ??= this.#askVoters()
+    return request.votersRound === undefined
+      ? contactMs > request.arrivedMs
+      : request.votersRound <= this.#votersRound
   }
 
   /** The latest stamp up to which a quorum, this node included, has acknowledged frames. */

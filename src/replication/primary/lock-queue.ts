@@ -4,19 +4,21 @@ import { type Attempt, type ClientName, isSameToken, type LockToken, NO_TOKEN } 
 import type { Outcome } from '../state/clients/outcome.ts'
 import type { Replica } from '../state/replicas/replica.ts'
 
-/** A client that has lost its stream, or waited for as long as it asked, may come back to its place within this time. */
+/** How long a client keeps its place in the queue after its stream has ended or its request has timed out. */
 const PLACE_KEPT_MS = 5000
 
 export interface Waiter {
   readonly attempt: Attempt
   readonly ttlMs: number
-  /** Answered when the lock is granted. Undefined: the place is kept for the client. */
+  /**
+   * The response that is sent when the lock is granted. It is undefined while the client is away and keeps its place.
+   */
   readonly outcome: Outcome | undefined
   /** The client's stream. */
   readonly client: object
   readonly clientName: ClientName
   readonly arrivedMs: number
-  /** It waits until then, or its place is kept until then. */
+  /** The monotonic time at which the request times out or, if the client is away, at which it loses its place. */
   readonly untilMs: number
 }
 
@@ -28,11 +30,11 @@ export interface LockName {
 export class LockQueue {
   readonly replica: Replica
   readonly name: LockName
-  /** Of the last grant; NO_TOKEN: nobody has the lock. */
+  /** The fencing token of the present holder, or NO_TOKEN if nobody holds the lock. */
   token: LockToken = NO_TOKEN
   holder: Attempt | undefined
   ttlMs = 0
-  /** Monotonic time at which it ends, unless it is extended. */
+  /** The monotonic time at which the holder loses the lock, unless it is extended. */
   endMs: number = Number.NEGATIVE_INFINITY
   #waiters: Waiter[] = []
 
@@ -73,7 +75,11 @@ export class LockQueue {
     this.token = NO_TOKEN
   }
 
-  /** Adds the client at the end, or at the place that it had. @returns its former request, if it still waited */
+  /**
+   * Queues the client at the end, or at the place that it already has.
+   * @param keepsPlace false only in tests that break the rule
+   * @returns the pending response of the request that this one replaces, if there is one
+   */
   join(waiter: Waiter, keepsPlace = true): Outcome | undefined {
     const at = this.#waiters.findIndex(({ attempt }) => isSame(attempt, waiter.attempt))
     const former = this.#waiters[at]?.outcome
@@ -86,25 +92,25 @@ export class LockQueue {
     return former
   }
 
-  /** The first client that waits for an answer. */
+  /** The first waiter that has a pending request. Clients that are away are skipped. */
   first(): Waiter | undefined {
     return this.#waiters.find(({ outcome }) => outcome !== undefined)
   }
 
-  /** @returns the request that waited */
+  /** Removes the attempt from the queue, and returns its pending response if it has one. */
   leave(attempt: Attempt): Outcome | undefined {
     const at = this.#waiters.findIndex((waiter) => isSame(waiter.attempt, attempt))
     return at < 0 ? undefined : this.#waiters.splice(at, 1)[0]?.outcome
   }
 
-  /** The client's stream has ended. */
+  /** Drops the requests of a client whose stream has ended, but keeps its places in case it reconnects. */
   gone(client: object, nowMs: number): void {
     this.#waiters = this.#waiters.map((waiter) =>
-      waiter.client === client && waiter.outcome !== undefined ? kept(waiter, nowMs) : waiter,
+      waiter.client === client && waiter.outcome !== undefined ? placeholderFor(waiter, nowMs) : waiter,
     )
   }
 
-  /** Requests that have waited for as long as they asked. Their places are kept for a while. */
+  /** Returns the responses of the requests that have timed out. Their clients keep their places for PLACE_KEPT_MS. */
   expire(nowMs: number): Outcome[] {
     if (!this.#waiters.some(({ untilMs }) => untilMs <= nowMs)) return []
     const late: Outcome[] = []
@@ -112,19 +118,19 @@ export class LockQueue {
       if (waiter.untilMs > nowMs) return [waiter]
       if (waiter.outcome === undefined) return []
       late.push(waiter.outcome)
-      return [kept(waiter, nowMs)]
+      return [placeholderFor(waiter, nowMs)]
     })
     return late
   }
 
-  /** Nobody has it or waits for it here any more. @returns the requests that waited */
+  /** Frees the lock, empties the queue, and returns the responses that were pending. */
   close(): Outcome[] {
     this.free()
     return this.#waiters.splice(0).flatMap(({ outcome }) => outcome ?? [])
   }
 }
 
-function kept(waiter: Waiter, nowMs: number): Waiter {
+function placeholderFor(waiter: Waiter, nowMs: number): Waiter {
   return { ...waiter, outcome: undefined, untilMs: nowMs + PLACE_KEPT_MS }
 }
 

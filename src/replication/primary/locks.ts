@@ -1,15 +1,16 @@
 /**
  * Grants locks at the primary (docs/internals/replication.md, "Locks").
  *
- * - A grant is a logged entry of a hidden region. Its version, counted from the founding of the cluster, is the fencing
- *   token (R85). It is answered once a quorum holds it (R86).
- * - Who has the lock, until when, and who waits is in memory. Extensions are not logged: a new primary gives each lock its
- *   whole time again (R87, R88).
- * - After a loss of the partition no lock is granted for `LOCK_TTL_MS_MAX` (R89).
- * - Only who names the grant ends or extends it (R90). Clients get the lock in the order in which they asked (R91).
+ * - A grant is logged as an entry of a hidden region. The fencing token is the version of that entry, offset by the
+ *   founding time of the cluster (R85). The client is answered once a quorum holds the entry (R86).
+ * - Expiry times and waiting clients exist only in the primary's memory. Extensions are not logged, so a new primary
+ *   restarts the time to live of each lock (R87, R88).
+ * - After a partition has lost its data, no lock is granted for `LOCK_TTL_MS_MAX`, since holders are unknown (R89).
+ * - A release or extension must name the grant, so that a former holder cannot affect the present one (R90).
+ * - Clients get the lock in the order in which they asked (R91).
  *
- * Cost: one logged write for a grant, one for a release; one for both if somebody waits.
- * Bounds: `LOCKS_MAX` locks and `WAITING_MAX` waiting clients of a node.
+ * Cost: a grant and a release each log one write. Passing a lock to a waiting client logs one write for both.
+ * Bounds: a node has at most `LOCKS_MAX` locks and `WAITING_MAX` waiting clients.
  */
 
 import { NO_ENTRY } from '../../engine/engine.ts'
@@ -49,42 +50,44 @@ export interface LocksParts extends NodeState {
   readonly outcomes: PendingOutcomes
   readonly reads: LinearizableReads
   readonly selfFencing: SelfFencing
-  /** Has `expire` called every now and then, until it returns false. */
+  /** Starts a timer that calls `expire` until it returns false. */
   expireSoon(): void
 }
 
 export interface LockRequest {
   readonly attempt: Attempt
   readonly ttlMs: number
-  /** 0: the answer is given at once. */
+  /** How long the request may wait for the lock. With 0, it is answered at once. */
   readonly waitMs: number
   readonly outcome: Outcome
   /** The client's stream. */
   readonly client: object
-  /** Stored with the grant, so that later primaries know it. */
+  /** The name is stored with the grant, so that later primaries can also report who holds the lock. */
   readonly clientName: ClientName
 }
 
 const LOCKS_MAX = 65_536
 const WAITING_MAX = 65_536
-/** Bytes of locks in one answer to LOCKS. */
+/** The size at which a page of the list of locks ends. */
 const LIST_BYTES = 64 * 1024
-const MARK = new Uint8Array(1)
+/** The key of the entry which records that the wait after a data loss is over. */
+const WAIT_OVER_KEY = new Uint8Array(1)
 
 export class Locks {
   readonly #parts: LocksParts
-  /** By partition, then by name. */
+  /** The locks that are held or awaited, by partition and then by name. */
   readonly #locks = new Map<number, Map<string, LockQueue>>()
-  /** Those for which somebody waits. */
+  /** The locks for which a client waits. */
   readonly #contended = new Set<LockQueue>()
-  /** Partitions that this node has begun to serve, whose locks are still to be read from memory. */
-  readonly #begun = new Map<number, Replica>()
+  /** Partitions that this node has begun to serve, and whose locks have not been restored from their entries yet. */
+  readonly #unrestored = new Map<number, Replica>()
   readonly #value = new ByteWriter(64)
   #size = 0
   #waiting = 0
   #isClosed = false
-  /** Test switch: counts grants, in place of their versions. */
+  /** Counts grants. Tests that break the rule `lock-token-is-version` use this count as the token. */
   #grants = 0
+  /** The following flags are false only in tests that break their rules. */
   readonly #numbersByVersion: boolean
   readonly #answersAtQuorum: boolean
   readonly #extendsUnderLease: boolean
@@ -107,20 +110,20 @@ export class Locks {
     this.#keepsPlaces = keeps(brokenRules, 'lock-keeps-place')
   }
 
-  /** Requests that wait for a lock. */
+  /** The number of clients that wait for a lock. */
   get waiting(): number {
     return this.#waiting
   }
 
-  /** Grants the lock, perhaps later. Answers `again` if the client has waited for as long as it asked. */
+  /** Grants the lock now, or when it becomes free. Answers with the status `again` if `waitMs` passes first. */
   lock(replica: Replica, name: LockName, request: LockRequest): void {
     const { attempt, outcome, waitMs, ttlMs, client, clientName } = request
     const nowMs = this.#parts.clock.monotonicMs()
     const known = this.#find(replica, name)
     if (known?.isHeldBy(attempt) && nowMs < known.endMs) {
-      // The answer to an earlier request was lost, or is under way.
+      // This is a retry by the holder: the answer to its earlier request was lost, or is still under way.
       outcome.applied = false
-      this.#extended(known, outcome, nowMs)
+      this.#renew(known, outcome, nowMs)
       return
     }
     if (this.#waiting >= WAITING_MAX)
@@ -130,50 +133,50 @@ export class Locks {
       )
     const lock = known ?? this.#add(new LockQueue(replica, name))
     const waiter = { attempt, ttlMs, outcome, client, clientName, arrivedMs: nowMs, untilMs: nowMs + waitMs }
-    const former = this.#count(lock, () => lock.join(waiter, this.#keepsPlaces))
+    const former = this.#update(lock, () => lock.join(waiter, this.#keepsPlaces))
     if (former !== undefined) answerAgain(former)
-    this.#next(lock, nowMs)
+    this.#grantNext(lock, nowMs)
     if (!lock.isAwaitedBy(attempt)) return
     if (waitMs > 0) {
       outcome.wait()
       this.#parts.expireSoon()
       return
     }
-    this.#count(lock, () => lock.leave(attempt))
+    this.#update(lock, () => lock.leave(attempt))
     answerAgain(outcome)
   }
 
   /**
    * Ends the grant with this token. With NO_TOKEN the attempt gives up, whether it still waits or has the lock. Answers
    * `absent` if there was no such grant.
-   * @returns whether it was taken from another client
+   * @returns whether the caller has released a lock that another client held
    */
   unlock(replica: Replica, name: LockName, attempt: Attempt, token: LockToken, outcome: Outcome): boolean {
     const lock = this.#find(replica, name)
-    let isBroken = false
+    let isForced = false
     const isByToken = !isSameToken(token, NO_TOKEN)
     if (lock?.isHeld && (!this.#checksToken || (isByToken ? lock.isGrant(token) : lock.isHeldBy(attempt)))) {
-      if (!this.#mayOrder(replica))
+      if (!this.#mayLog(replica))
         throw new CacheError('UNAVAILABLE', 'the partition is moving to another node: try again')
-      isBroken = !lock.isHeldBy(attempt)
+      isForced = !lock.isHeldBy(attempt)
       this.#release(lock)
     } else {
-      const waiting = lock === undefined ? undefined : this.#count(lock, () => lock.leave(attempt))
+      const waiting = lock === undefined ? undefined : this.#update(lock, () => lock.leave(attempt))
       if (waiting !== undefined) answerAgain(waiting)
       outcome.status = Status.absent
       outcome.applied = false
     }
     outcome.waitSequence = replica.lastSequence
     this.#parts.outcomes.add(replica, outcome, 'quorum')
-    return isBroken
+    return isForced
   }
 
-  /** Gives the holder the whole time again. Answers `absent` if the lock is no longer its. */
+  /** Restarts the time to live of the grant with this token. Answers `absent` if that grant has ended. */
   extend(replica: Replica, name: LockName, token: LockToken, outcome: Outcome): void {
     const nowMs = this.#parts.clock.monotonicMs()
     const lock = this.#find(replica, name)
     if (lock?.isGrant(token) && nowMs < lock.endMs) {
-      this.#extended(lock, outcome, nowMs)
+      this.#renew(lock, outcome, nowMs)
       return
     }
     outcome.status = Status.absent
@@ -181,7 +184,11 @@ export class Locks {
     this.#parts.reads.admit(replica, outcome, 'lease')
   }
 
-  /** Appends locks of a region in one partition, from number `from` on: their count, the next number (0: none), each. */
+  /**
+   * Writes a page of the held locks of a region in one partition, starting at index `from`. The page has the number of
+   * its locks, the index of the next page (0 after the last page), the locks, and optionally the names of their
+   * holders.
+   */
   list(
     replica: Replica,
     regionId: number,
@@ -190,7 +197,7 @@ export class Locks {
     isShown: (key: Uint8Array) => boolean,
     withNames = false,
   ): void {
-    this.#readBegun()
+    this.#restoreLocks()
     const nowMs = this.#parts.clock.monotonicMs()
     const held = [...(this.#locks.get(replica.partition)?.values() ?? [])].filter(
       ({ name, endMs, isHeld }) => name.regionId === regionId && isHeld && endMs > nowMs && isShown(name.key),
@@ -210,18 +217,18 @@ export class Locks {
     w.raw(names.bytes, 0, names.length)
   }
 
-  /** This node serves the partition, after another one or after a loss. */
+  /** Schedules the restoration of the locks of a partition that this node has begun to serve as primary. */
   began(replica: Replica): void {
     replica.servesSinceMs = this.#parts.clock.monotonicMs()
-    if (this.#begun.size === 0) this.#parts.scheduler.endOfTurn(() => this.#readBegun())
-    this.#begun.set(replica.partition, replica)
+    if (this.#unrestored.size === 0) this.#parts.scheduler.endOfTurn(() => this.#restoreLocks())
+    this.#unrestored.set(replica.partition, replica)
   }
 
-  /** This node is no longer primary of the partition. Who waits asks the next one. */
+  /** Forgets the locks of a partition that this node no longer leads. Waiting clients are sent to the new primary. */
   left(partition: number): void {
-    this.#begun.delete(partition)
+    this.#unrestored.delete(partition)
     for (const lock of [...(this.#locks.get(partition)?.values() ?? [])]) {
-      const waiting = this.#count(lock, () => lock.close())
+      const waiting = this.#update(lock, () => lock.close())
       for (const outcome of waiting)
         outcome.fail(
           new CacheError('NOT_PRIMARY', 'another node became primary: send the request to that node'),
@@ -229,36 +236,36 @@ export class Locks {
     }
   }
 
-  /** The stream of a client has ended. */
+  /** Drops the waiting requests of a client whose stream has ended. */
   gone(client: object): void {
     const nowMs = this.#parts.clock.monotonicMs()
     for (const lock of this.#contended) lock.gone(client, nowMs)
   }
 
-  /** Passes on locks that are over, and answers those who have waited long enough. @returns whether anybody waits */
+  /** Passes expired locks on, and answers requests that have timed out. Returns whether any client still waits. */
   expire(): boolean {
     const nowMs = this.#parts.clock.monotonicMs()
     for (const lock of this.#contended) {
-      this.#next(lock, nowMs)
-      for (const outcome of this.#count(lock, () => lock.expire(nowMs))) answerAgain(outcome)
+      this.#grantNext(lock, nowMs)
+      for (const outcome of this.#update(lock, () => lock.expire(nowMs))) answerAgain(outcome)
     }
     return this.#contended.size > 0
   }
 
-  /** Tells all who wait to ask again. */
+  /** Tells all waiting clients to send their requests again. */
   endWaits(): void {
     for (const lock of this.#contended)
-      for (const outcome of this.#count(lock, () => lock.expire(Number.POSITIVE_INFINITY)))
+      for (const outcome of this.#update(lock, () => lock.expire(Number.POSITIVE_INFINITY)))
         answerAgain(outcome)
   }
 
-  /** Removes locks that are over and that nobody wants. To be called every quarter of a second. */
+  /** Removes expired locks for which no client waits. Call it every quarter of a second. */
   tick(): void {
     if (this.#size === 0) return
     const nowMs = this.#parts.clock.monotonicMs()
     for (const locks of this.#locks.values()) {
       for (const lock of locks.values()) {
-        if (lock.isHeld && lock.endMs <= nowMs && lock.waiting === 0 && this.#mayOrder(lock.replica))
+        if (lock.isHeld && lock.endMs <= nowMs && lock.waiting === 0 && this.#mayLog(lock.replica))
           this.#release(lock)
       }
     }
@@ -270,7 +277,7 @@ export class Locks {
   }
 
   #find({ partition }: Replica, name: LockName): LockQueue | undefined {
-    this.#readBegun()
+    this.#restoreLocks()
     return this.#locks.get(partition)?.get(idOf(name))
   }
 
@@ -300,8 +307,8 @@ export class Locks {
     return lock
   }
 
-  /** Changes who has the lock or waits for it. It is forgotten if nobody does. */
-  #count<T>(lock: LockQueue, change: () => T): T {
+  /** Runs a change of the lock's holder or queue, updates the counts, and forgets the lock if it is now unused. */
+  #update<T>(lock: LockQueue, change: () => T): T {
     const before = lock.waiting
     const result = change()
     this.#waiting += lock.waiting - before
@@ -315,8 +322,8 @@ export class Locks {
     return result
   }
 
-  /** Grants the lock to the first who waits, if it is free or over. @returns whether it did */
-  #next(lock: LockQueue, nowMs: number): boolean {
+  /** Grants a free or expired lock to the first waiting client, and returns whether it did. */
+  #grantNext(lock: LockQueue, nowMs: number): boolean {
     if (lock.isHeld && nowMs < lock.endMs) return false
     const waiter = lock.first()
     if (waiter?.outcome === undefined || !this.#mayGrant(lock.replica, lock.name.regionId, nowMs))
@@ -337,7 +344,7 @@ export class Locks {
     try {
       this.#store(replica, lockRegionOf(name.regionId), name.key, outcome)
     } catch (error) {
-      this.#count(lock, () => lock.leave(attempt))
+      this.#update(lock, () => lock.leave(attempt))
       outcome.fail(toCacheError(error))
       return false
     }
@@ -345,19 +352,22 @@ export class Locks {
     const token = this.#numbersByVersion
       ? this.#tokenOf(epoch, sequence)
       : { epoch: 1, sequence: ++this.#grants }
-    this.#count(lock, () => {
+    this.#update(lock, () => {
       lock.leave(attempt)
       lock.hold(attempt, token, ttlMs, nowMs + ttlMs)
     })
-    tell(outcome, token, nowMs - arrivedMs)
-    // It may have been allowed to wait for hours, but not for the quorum.
+    describeGrant(outcome, token, nowMs - arrivedMs)
+    // The deadline may be hours away to allow for the queue. The wait for the quorum needs a shorter bound.
     outcome.deadlineMs = Math.min(outcome.deadlineMs, nowMs + LOCK_TTL_MS_MAX)
     if (this.#answersAtQuorum) this.#parts.reads.admit(replica, outcome, 'lease')
     else outcome.complete()
     return true
   }
 
-  /** Epochs rise more slowly than milliseconds, so a later cluster starts above every token of an earlier one. */
+  /**
+   * Adds the founding time of the cluster to the epoch. Epochs rise more slowly than milliseconds, so the tokens of a
+   * recreated cluster are above all tokens of its predecessor.
+   */
   #tokenOf(epoch: number, sequence: number): LockToken {
     return { epoch: foundedMsOf(this.#parts.topology.current?.clusterId ?? '') + epoch, sequence }
   }
@@ -366,29 +376,31 @@ export class Locks {
   #release(lock: LockQueue): void {
     const { replica, name } = lock
     lock.endMs = Number.NEGATIVE_INFINITY
-    // One record says both: the next holder's entry replaces this one.
-    if (this.#next(lock, this.#parts.clock.monotonicMs())) return
+    // The entry of the next holder replaces the present entry, so no deletion has to be logged.
+    if (this.#grantNext(lock, this.#parts.clock.monotonicMs())) return
     const { log, shipping } = this.#parts
     const w = log.effect
     w.clear()
     writeEffectStart(w, EffectKind.deleted, undefined, NO_NUMBER)
     writeKey(w, lockRegionOf(name.regionId), name.key, 0, name.key.length)
     shipping.append(replica, undefined, log.timeMs(replica), undefined)
-    this.#count(lock, () => lock.free())
+    this.#update(lock, () => lock.free())
   }
 
-  /** The holder has its whole time again, unless another node is primary (R87). */
-  #extended(lock: LockQueue, outcome: Outcome, nowMs: number): void {
+  /**
+   * Restarts the lock's time to live. Since that is not logged, the answer needs proof that this node is primary (R87).
+   */
+  #renew(lock: LockQueue, outcome: Outcome, nowMs: number): void {
     const { replica, token } = lock
     lock.endMs = nowMs + lock.ttlMs
-    tell(outcome, token, 0)
+    describeGrant(outcome, token, 0)
     outcome.waitSequence = token.sequence
     if (this.#extendsUnderLease) this.#parts.reads.admit(replica, outcome, 'lease')
     else outcome.complete()
   }
 
   /** Whether the node may write to the log of the partition now. */
-  #mayOrder(replica: Replica): boolean {
+  #mayLog(replica: Replica): boolean {
     const { selfFencing } = this.#parts
     selfFencing.look()
     return replica.role === 'primary' && !replica.frozen && !selfFencing.isIsolated
@@ -397,34 +409,35 @@ export class Locks {
   #mayGrant(replica: Replica, regionId: number, nowMs: number): boolean {
     const needed = Math.max(this.#parts.regions.get(regionId)?.minInSync ?? 1, replica.quorum)
     return (
-      this.#mayOrder(replica) &&
+      this.#mayLog(replica) &&
       this.#parts.shipping.available(replica) >= needed &&
-      this.#isOpen(replica, nowMs)
+      this.#isLossWaitOver(replica, nowMs)
     )
   }
 
   /**
-   * After a loss of the partition nobody knows who had locks. None is granted until all of them are over (R89). A logged
-   * entry marks the end of the wait, so that later primaries know of it (R92).
+   * Whether the partition may grant locks. After a data loss, the holders are unknown, so no lock is granted until all
+   * earlier ones must have expired (R89). The end of the wait is logged, so that later primaries need not repeat it
+   * (R92).
    */
-  #isOpen(replica: Replica, nowMs: number): boolean {
+  #isLossWaitOver(replica: Replica, nowMs: number): boolean {
     const { engine } = this.#parts
     const { partition } = replica
     const lostAt = this.#lostAt(partition)
     if (lostAt === 0 || !this.#waitsAfterLoss) return true
     if (engine.hasRegion(MARKS_REGION)) {
-      const hash = engine.hashKey(MARKS_REGION, MARK, 0, MARK.length)
-      const mark = engine.find(partition, MARKS_REGION, hash, MARK, 0, MARK.length)
+      const hash = engine.hashKey(MARKS_REGION, WAIT_OVER_KEY, 0, WAIT_OVER_KEY.length)
+      const mark = engine.find(partition, MARKS_REGION, hash, WAIT_OVER_KEY, 0, WAIT_OVER_KEY.length)
       if (mark !== NO_ENTRY && engine.versionEpoch(mark) >= lostAt) return true
     }
     if (!this.#marksEndOfWait && lostAt < replica.termEpoch) return true
     if (nowMs < replica.servesSinceMs + LOCK_TTL_MS_MAX) return false
     this.#value.clear()
-    this.#store(replica, MARKS_REGION, MARK, undefined)
+    this.#store(replica, MARKS_REGION, WAIT_OVER_KEY, undefined)
     return true
   }
 
-  /** The epoch in which the partition started over; 0: it was never lost. */
+  /** The epoch in which the partition started over after losing its data, or 0 if that never happened. */
   #lostAt(partition: number): number {
     return this.#parts.topology.current?.partitions[partition]?.recoveredAt ?? 0
   }
@@ -435,18 +448,28 @@ export class Locks {
     const createdAtMs = log.timeMs(replica)
     const w = log.effect
     w.clear()
-    writeSetStart(w, undefined, NO_NUMBER, regionId, key, 0, key.length, { ...PLAIN, createdAtMs }, false)
+    writeSetStart(
+      w,
+      undefined,
+      NO_NUMBER,
+      regionId,
+      key,
+      0,
+      key.length,
+      { ...LOCK_ENTRY_FIELDS, createdAtMs },
+      false,
+    )
     w.varint(this.#value.length)
     w.raw(this.#value.bytes, 0, this.#value.length)
     shipping.append(replica, outcome, createdAtMs, undefined)
   }
 
-  /** Reads the locks of partitions that this node has begun to serve. Each has its whole time again (R88). */
-  #readBegun(): void {
-    if (this.#begun.size === 0 || this.#isClosed) return
+  /** Restores the locks of newly served partitions. Their times to live restart, as extensions are not logged (R88). */
+  #restoreLocks(): void {
+    if (this.#unrestored.size === 0 || this.#isClosed) return
     const { engine } = this.#parts
-    const begun = [...this.#begun.values()]
-    this.#begun.clear()
+    const begun = [...this.#unrestored.values()]
+    this.#unrestored.clear()
     for (const regionId of engine.regionIds().filter(isLockRegion)) {
       for (const [replica, entry] of begun.flatMap((one) =>
         Array.from(engine.pinnedEntries(one.partition, regionId), (e) => [one, e] as const),
@@ -458,7 +481,7 @@ export class Locks {
         const token = this.#tokenOf(epoch, engine.versionSequence(entry))
         const grantedMs = engine.createdAtMs(entry) - replica.clock.offsetMs
         const sinceMs = this.#renewsAll ? replica.servesSinceMs : grantedMs
-        // What was granted before a loss is void: others may have been granted since.
+        // A grant from before a data loss is void, because the lost records may have given the lock to another client.
         const isVoid = epoch < this.#lostAt(replica.partition)
         const lock = new LockQueue(replica, { regionId: ownerOf(regionId), key: key.toBytes() })
         lock.hold(attempt, token, ttlMs, isVoid ? Number.NEGATIVE_INFINITY : sinceMs + ttlMs)
@@ -468,7 +491,7 @@ export class Locks {
   }
 }
 
-const PLAIN: SetFields = {
+const LOCK_ENTRY_FIELDS: SetFields = {
   codec: 0,
   createdAtMs: 0,
   expiresAtMs: 0,
@@ -480,9 +503,10 @@ const PLAIN: SetFields = {
 }
 
 /**
- * @param waitedMs how long the client has waited here. It need not count that as time of the lock
+ * Puts a grant into the response.
+ * @param waitedMs the time spent in the queue, which the client need not subtract from the lock's time to live
  */
-function tell(outcome: Outcome, token: LockToken, waitedMs: number): void {
+function describeGrant(outcome: Outcome, token: LockToken, waitedMs: number): void {
   outcome.partitionEpoch = token.epoch
   outcome.sequence = token.sequence
   outcome.number = Math.max(0, Math.floor(waitedMs))

@@ -1,6 +1,4 @@
-/**
- * Holds the outcomes of writes and reads until enough replicas hold what they depend on.
- */
+/** Holds outcomes (the pending responses of writes and reads) until enough replicas have the records they depend on. */
 
 import type { SleepingTimer } from '../../kernel/scheduler.ts'
 import type { LogShipping } from '../followers/log-shipping.ts'
@@ -11,7 +9,7 @@ export class PendingOutcomes {
   readonly #shipping: LogShipping
   readonly #sweep: SleepingTimer
 
-  /** @param sweep fails outcomes past their deadline; runs while any wait */
+  /** @param sweep the timer that fails outcomes past their deadline. It is woken whenever an outcome has to wait */
   constructor(shipping: LogShipping, sweep: SleepingTimer) {
     this.#shipping = shipping
     this.#sweep = sweep
@@ -28,13 +26,13 @@ export class PendingOutcomes {
     this.#shipping.flushFor(replica, by)
   }
 
-  /** Asks the members to confirm that this node is still primary, for an answer that waits. */
+  /** Asks the followers of a partition to confirm that this node is still its primary. */
   confirm(replica: Replica): void {
     this.#sweep.wake()
     this.#shipping.probe(replica)
   }
 
-  /** As `confirm`, for all partitions. */
+  /** Asks all peers to confirm that this node is still the primary of its partitions. */
   confirmAll(): void {
     this.#sweep.wake()
     this.#shipping.probeAll()

@@ -1,14 +1,18 @@
 /**
- * Decides STORE and SETTLE, the writes of regions that have a database behind them (docs/internals/replication.md,
- * "Stores"). Nodes never talk to the database: clients list the pending records, store them there, and settle them.
+ * Decides STORE, AMEND and SETTLE, the writes of regions that have a database behind them
+ * (docs/internals/replication.md, "Stores"). A write that the database may still lack is held as a *pending record*,
+ * which is a hidden entry. Nodes never talk to the database: clients list the records, write them there, and then
+ * settle them.
  *
- * - The change of an entry and that of its record are one batch in the log (R133). A key has one record.
- * - Write-behind caches the value with its record. Write-through caches it once the database has it (R140).
- * - AMEND replaces a record only if it has the same note, or names it. Its client has then added the two writes up (R150).
- * - SETTLE changes only the record that it names, and ends the loads of a key that is left without one (R139).
- * - Only the first effect of a batch may need memory, unless there is room for all. The entry is left out otherwise.
+ * - A key has at most one record. The entry and its record change in one batch, so they cannot diverge (R133).
+ * - Write-behind caches the value together with its record. Write-through caches it once the database has it (R140).
+ * - AMEND carries a note in which the client describes its write. It replaces a record only if that has the same note,
+ *   or if the client names the record's version to show that it has merged the two writes (R150).
+ * - SETTLE changes only the record whose version it names. When it removes the record, it cancels the loads of the key,
+ *   because they may have read the old row (R139).
+ * - If memory is too short for both, only the record is stored, and the value is not cached.
  *
- * Cost: a pending value is held and replicated twice. A large one is shared by entry and record.
+ * Cost: a pending value is held and replicated twice, except that the entry and the record share a large value.
  */
 
 import { type EntryIndex, NO_ENTRY } from '../../engine/engine.ts'
@@ -44,14 +48,14 @@ export interface PendingWritesParts extends NodeState {
   readonly expiryAndEviction: ExpiryAndEviction
 }
 
-/** A value to log: inside the effect, or as a stage. */
+/** A value to log. It is either inline in `bytes`, or large and transferred separately as `staged`. */
 interface Value {
   readonly codec: number
   readonly bytes: Uint8Array
   readonly staged: StagedValue | undefined
 }
 
-/** The records that a node leads take this share of its memory at most. It holds those of other primaries, too. */
+/** The share of memory that a region's records may take at their primary. It is low, since nodes hold replicas too. */
 const MEMORY_SHARE_MAX = 1 / 8
 const NO_BYTES = new Uint8Array(0)
 const NOTE_START = Buffer.from(NOTE_PREFIX)
@@ -64,12 +68,12 @@ export class PendingWrites {
   #effectCount = 0
   readonly #scratch = new ByteWriter(256)
   readonly #tags = new ByteWriter(64)
-  /** Test switches. */
+  /** The following flags are false only in tests that break their rules. */
   readonly #waitsForWriter: boolean
   readonly #checksVersion: boolean
   readonly #endsLoads: boolean
   readonly #dropsWhenLate: boolean
-  readonly #addsUp: boolean
+  readonly #requiresMerge: boolean
 
   constructor(parts: PendingWritesParts) {
     this.#parts = parts
@@ -77,14 +81,15 @@ export class PendingWrites {
     this.#checksVersion = keeps(parts.brokenRules, 'settle-names-version')
     this.#endsLoads = keeps(parts.brokenRules, 'settle-ends-loads')
     this.#dropsWhenLate = keeps(parts.brokenRules, 'late-settle-drops')
-    this.#addsUp = keeps(parts.brokenRules, 'amend-adds-up')
+    this.#requiresMerge = keeps(parts.brokenRules, 'amend-adds-up')
   }
 
   /**
-   * STORE and AMEND. The outcome's number is 1 if the records fill half of their limit, so that the client flushes early.
-   * @param hash of the entry's key
-   * @param entry if it is fresh
-   * @throws CacheError OVERLOADED at the limit (R141)
+   * Decides STORE and AMEND. The response has the number 1 if the records fill half of their memory limit, which tells
+   * the client to flush early.
+   * @param hash the hash of the entry's key
+   * @param entry the key's entry, if it is fresh
+   * @throws CacheError OVERLOADED if the records have reached their memory limit (R141)
    */
   store(write: Write, hash: number, entry: EntryIndex | undefined): void {
     const { replica, region, op, body, staged, outcome } = write
@@ -94,9 +99,9 @@ export class PendingWrites {
         `in the region ${region.name} a condition must name a version: an absent entry says nothing about the row`,
       )
     const record = findRecord(engine, replica.partition, op, body)
-    const isBehind = region.write === 'behind'
+    const isWriteBehind = region.write === 'behind'
     if (
-      !isBehind &&
+      !isWriteBehind &&
       record !== NO_ENTRY &&
       engine.carries(record, STATE_TAGS.pending) &&
       this.#waitsForWriter
@@ -105,8 +110,8 @@ export class PendingWrites {
       outcome.shows(replica.lastSequence)
       return
     }
-    const isShown = isBehind && record !== NO_ENTRY && engine.codec(record) !== Codec.none
-    const current = entry ?? (isShown ? record : undefined)
+    const isRecordVisible = isWriteBehind && record !== NO_ENTRY && engine.codec(record) !== Codec.none
+    const current = entry ?? (isRecordVisible ? record : undefined)
     if (!conditionHolds(engine, op, current)) {
       this.#scratch.clear()
       writeCurrent(engine, current, this.#scratch, op.clientVersion)
@@ -116,7 +121,7 @@ export class PendingWrites {
       return
     }
     const note = noteOf(write)
-    if (note !== undefined && !this.#mayAmend(write, record, note) && this.#addsUp) {
+    if (note !== undefined && !this.#mayAmend(write, record, note) && this.#requiresMerge) {
       outcome.status = Status.again
       outcome.shows(replica.lastSequence)
       return
@@ -127,7 +132,7 @@ export class PendingWrites {
     const value = isDeletion ? DELETION : { codec: op.codec, bytes, staged }
     const valueBytes = staged?.value.totalBytes ?? bytes.length
     outcome.number = this.#admit(write, record, valueBytes) ? 1 : 0
-    this.#begin()
+    this.#beginBatch()
     this.#set(
       write,
       pendingRegionOf(op.regionId),
@@ -137,16 +142,21 @@ export class PendingWrites {
     const budgetBytes = regions.budgetBytes(op.regionId)
     const fits =
       (budgetBytes === 0 || valueBytes <= budgetBytes) && hasRoomForBatch(this.#parts, bytes.length)
-    if (isBehind && !isDeletion && fits)
+    if (isWriteBehind && !isDeletion && fits)
       this.#set(write, op.regionId, this.#entryFields(write, op.codec), value)
-    else this.#remove(write, op.regionId, isBehind && isDeletion ? EffectKind.deleted : EffectKind.evicted)
+    else
+      this.#writeKeyEffect(
+        write,
+        op.regionId,
+        isWriteBehind && isDeletion ? EffectKind.deleted : EffectKind.evicted,
+      )
     this.#append(write, staged)
     fillLeases.written(replica.partition, hash)
   }
 
   /**
-   * SETTLE and SETTLE_ROW. Answers `absent` unless the record is the one that the condition names.
-   * @param hash of the entry's key
+   * Decides SETTLE and SETTLE_ROW. Answers `absent` unless the key's record has the version that the condition names.
+   * @param hash the hash of the entry's key
    * @param found the entry, fresh or not
    */
   settle(write: Write, hash: number, found: EntryIndex): void {
@@ -157,33 +167,33 @@ export class PendingWrites {
     const isRow = op.opcode === Opcode.settleRow
     if (isRow && op.codec === Codec.none) throw invalidArgument('SETTLE_ROW needs a value')
     const mode = isRow ? SettleMode.cached : op.mode
-    this.#begin()
+    this.#beginBatch()
     if (record === NO_ENTRY || (!conditionHolds(engine, op, record) && this.#checksVersion)) {
       outcome.status = Status.absent
       // The record was lost or dropped, and its write may have reached the database since the entry was loaded.
       const isLate = record === NO_ENTRY && mode <= SettleMode.cached && this.#dropsWhenLate
       if (isLate) fillLeases.written(replica.partition, hash)
       if (isLate && found !== NO_ENTRY) {
-        this.#remove(write, op.regionId, EffectKind.evicted)
-        // Without the operation id: a retry must not learn that it has settled a record.
+        this.#writeKeyEffect(write, op.regionId, EffectKind.evicted)
+        // The operation id is not logged, because a retry would then be told that it has settled a record.
         this.#append({ ...write, id: undefined }, undefined)
       } else outcome.shows(replica.lastSequence)
       return
     }
     switch (mode) {
       case SettleMode.adopt:
-        this.#remove(write, pendingRegionOf(op.regionId), EffectKind.expiry)
+        this.#writeKeyEffect(write, pendingRegionOf(op.regionId), EffectKind.expiry)
         this.#effects.float64(0)
         this.#append(write, undefined)
         return
       case SettleMode.fail:
       case SettleMode.retry:
-        this.#mark(write, record, mode === SettleMode.fail ? 'failed' : 'pending')
+        this.#changeState(write, record, mode === SettleMode.fail ? 'failed' : 'pending')
         return
       case SettleMode.stored:
       case SettleMode.cached:
       case SettleMode.drop:
-        this.#end(write, record, mode)
+        this.#removeRecord(write, record, mode)
         if (this.#endsLoads) fillLeases.written(replica.partition, hash)
         return
       default:
@@ -191,7 +201,7 @@ export class PendingWrites {
     }
   }
 
-  /** A record from before a loss is not worth adding up: its row may be newer (R143). */
+  /** Whether AMEND may replace the record. A record from before a data loss is ignored: the row may be newer (R143). */
   #mayAmend(write: Write, record: EntryIndex, note: Uint8Array): boolean {
     const { engine } = this.#parts
     const { replacedEpoch, replacedSequence } = write.op
@@ -205,7 +215,7 @@ export class PendingWrites {
     return engine.valueEpoch(record) < (topology.current?.partitions[replica.partition]?.recoveredAt ?? 0)
   }
 
-  /** @returns whether the records fill half of their limit */
+  /** Throws OVERLOADED if the records are at their memory limit, and returns whether they fill half of it. */
   #admit({ region }: Write, replaced: EntryIndex, valueBytes: number): boolean {
     const { engine, regions, memory } = this.#parts
     const limitBytes = Math.min(
@@ -221,28 +231,30 @@ export class PendingWrites {
     return 2 * bytes >= limitBytes
   }
 
-  /** Removes the record, and gives the entry the state that follows from that. */
-  #end(write: Write, record: EntryIndex, mode: number): void {
+  /** Removes the record. Depending on the mode and the record, the entry is removed, cached or left as it is. */
+  #removeRecord(write: Write, record: EntryIndex, mode: number): void {
     const { region, op, body } = write
     const { engine } = this.#parts
     const isRow = op.opcode === Opcode.settleRow
-    if (mode === SettleMode.drop) this.#remove(write, op.regionId, EffectKind.evicted)
+    if (mode === SettleMode.drop) this.#writeKeyEffect(write, op.regionId, EffectKind.evicted)
     else if (region.write === 'through' && engine.codec(record) === Codec.none)
-      this.#remove(write, op.regionId, EffectKind.deleted)
+      this.#writeKeyEffect(write, op.regionId, EffectKind.deleted)
     else if (mode === SettleMode.cached && (isRow || engine.largeValue(record) === undefined)) {
       const value = isRow
         ? { codec: op.codec, bytes: body.subarray(op.valueStart, op.valueEnd), staged: undefined }
         : this.#valueOf(record)
-      // The row may be newer than a record from before a loss (R143).
+      // A record from before a data loss is not cached, because the row in the database may be newer (R143).
       if (!this.#isFromBeforeLoss(write, record) && hasRoomForBatch(this.#parts, value.bytes.length))
         this.#set(write, op.regionId, this.#entryFields(write, value.codec), value)
     }
-    this.#remove(write, pendingRegionOf(op.regionId), EffectKind.deleted)
+    this.#writeKeyEffect(write, pendingRegionOf(op.regionId), EffectKind.deleted)
     this.#append(write, undefined)
   }
 
-  /** Stores the record again, in another state. Its value keeps its version, and so its stamp (R137). */
-  #mark(write: Write, record: EntryIndex, state: RecordState): void {
+  /**
+   * Changes the state of a record. Its value keeps its version, by which the database orders the row's writes (R137).
+   */
+  #changeState(write: Write, record: EntryIndex, state: RecordState): void {
     const { engine, largeValues } = this.#parts
     const note = this.#noteAt(record)
     const value = this.#valueOf(record)
@@ -270,7 +282,9 @@ export class PendingWrites {
     return last !== undefined && NOTE_START.equals(last.subarray(0, NOTE_START.length)) ? last : undefined
   }
 
-  /** Valid until the next call. A large value gets a stage, from which followers are supplied. */
+  /**
+   * Returns the record's value, which is valid until `#scratch` is reused. A large value is staged for the followers.
+   */
   #valueOf(record: EntryIndex): Value {
     const { engine, largeValues } = this.#parts
     const codec = engine.codec(record)
@@ -322,7 +336,7 @@ export class PendingWrites {
     }
   }
 
-  #begin(): void {
+  #beginBatch(): void {
     this.#effects.clear()
     this.#effectCount = 0
   }
@@ -345,8 +359,8 @@ export class PendingWrites {
     this.#effectCount++
   }
 
-  /** Writes an effect that names only the key, or the start of one that begins so. */
-  #remove({ op, body }: Write, regionId: number, kind: number): void {
+  /** Writes the kind, region and key of an effect. The caller appends any further fields. */
+  #writeKeyEffect({ op, body }: Write, regionId: number, kind: number): void {
     writeEffectStart(this.#effects, kind, undefined, NO_NUMBER)
     writeKey(this.#effects, regionId, body, op.keyStart, op.keyEnd)
     this.#effectCount++
@@ -361,7 +375,7 @@ export class PendingWrites {
   }
 }
 
-/** The tag with the note of an AMEND. @throws CacheError INVALID_ARGUMENT */
+/** Returns the tag that stores the note of an AMEND. @throws CacheError INVALID_ARGUMENT if the note is too long */
 function noteOf({ op, body }: Write): Uint8Array | undefined {
   if (op.opcode !== Opcode.amend && op.opcode !== Opcode.amendUploaded) return undefined
   const note = Buffer.concat([NOTE_START, body.subarray(op.patternStart, op.patternEnd)])

@@ -1,14 +1,14 @@
 /**
- * Rate limits: whether a call passes, and what is kept for the next ones.
+ * Decides whether a rate limit allows a call, and holds the state for later calls. Each call has a cost.
  *
- * - `fixed`: the first call begins a window, in which calls of at most `limit` pass.
- * - `sliding`: in any period as long as the window, calls of at most `limit` pass. The window has 32 slots, and calls in
- *   one slot count as made with the last of them. So what passed is free again up to a 32nd of the window late, never
+ * - `fixed`: the first call begins a window, in which calls with a total cost of at most `limit` pass.
+ * - `sliding`: the total cost is at most `limit` in any period as long as the window. The window has 32 slots, and all
+ *   calls in a slot count as made at the time of the last one. So capacity returns up to one slot late, but never
  *   early.
- * - `token-bucket`: a bucket of `limit` tokens, refilled evenly, one bucket per window. What is kept is the time at which
- *   it is full again (the "theoretical arrival time" of GCRA, ITU-T I.371).
+ * - `token-bucket`: a bucket of `limit` tokens is refilled evenly, once per window. The state is the time at which the
+ *   bucket is full again (the "theoretical arrival time" of GCRA, ITU-T I.371).
  *
- * A refused call consumes nothing. Refused calls are counted apart, for one window from the first on.
+ * A refused call consumes nothing. Refusals are counted separately, for one window after the first refusal.
  *
  * Times are those of the partition, in milliseconds.
  */
@@ -18,30 +18,31 @@ import { CacheError } from '../../kernel/errors.ts'
 import { LIMIT_MARK, LimitAlgorithm } from '../../wire/operations.ts'
 
 export interface LimitedCall {
-  /** A LimitAlgorithm. */
+  /** One of the values of `LimitAlgorithm`. */
   readonly algorithm: number
   readonly limit: number
   readonly windowMs: number
-  /** 0: only asks. */
+  /** How much of the limit the call uses. A call of cost 0 only queries the state. */
   readonly cost: number
-  /** How long all calls are refused after one that exceeds the limit. 0: not beyond the limit. */
+  /** How long all calls are refused after a call has exceeded the limit. With 0, there is no such penalty. */
   readonly blockMs: number
 }
 
 export interface Verdict {
   readonly isAllowed: boolean
-  /** What may still pass now. */
+  /** The total cost that the limit still allows now. */
   readonly remaining: number
-  /** When the limit is unused again. */
+  /** The time at which the whole limit is available again. */
   readonly resetMs: number
   /** When the call may pass, if it was refused. */
   readonly retryMs: number
+  /** The number of calls that were refused in the present window. */
   readonly refused: number
 }
 
 const TIME_MS_END = 2 ** 47
 const SLOTS = 32
-/** Bounds a state whose window grew again and again. */
+/** The most slots in a state. A caller that keeps lengthening the window could otherwise add slots without end. */
 const USES_MAX = 2 * SLOTS
 /** Sums of fractions of a millisecond may be off by this much. */
 const ROUNDING_MS = 0.001
@@ -56,10 +57,13 @@ export class LimitState {
   blockedUntilMs = 0
   refused = 0
   refusedSinceMs = 0
-  /** `fixed`: begin and sum of the window. `sliding`: the slots in use. `token-bucket`: when the bucket is full. */
+  /**
+   * The recorded usage. `fixed` has one element, with the start and the total cost of the window. `sliding` has one for
+   * each slot in use. `token-bucket` has one, with the time at which the bucket is full again.
+   */
   uses: Use[] = []
 
-  /** @throws CacheError WRONG_TYPE if the bytes are no state */
+  /** @throws CacheError WRONG_TYPE if the bytes do not encode the state of a rate limit */
   static read(bytes: Uint8Array): LimitState {
     const state = new LimitState()
     try {
@@ -90,7 +94,7 @@ export class LimitState {
     }
   }
 
-  /** From when on the state says no more than none. */
+  /** The time after which this state no longer affects any call, so that it can be dropped. */
   endMs({ algorithm, windowMs }: Pick<LimitedCall, 'algorithm' | 'windowMs'>): number {
     const last = this.uses.at(-1)
     const usedMs =
@@ -108,8 +112,8 @@ export class LimitState {
     }
     this.#forget(call, nowMs)
     const isBlocked = nowMs < this.blockedUntilMs
-    const freeMs = this.#freeMs(call, nowMs)
-    const isAllowed = !isBlocked && freeMs <= nowMs
+    const allowedAtMs = this.#allowedAtMs(call, nowMs)
+    const isAllowed = !isBlocked && allowedAtMs <= nowMs
     if (cost > 0 && isAllowed) this.#use(call, nowMs)
     if (cost > 0 && !isAllowed) {
       if (this.refused++ === 0) this.refusedSinceMs = nowMs
@@ -123,31 +127,31 @@ export class LimitState {
       isAllowed,
       remaining: blockedMs > 0 ? 0 : this.#remaining(call, nowMs),
       resetMs: Math.max(nowMs, usedMs, blockedMs),
-      retryMs: isAllowed ? nowMs : Math.max(freeMs, blockedMs),
+      retryMs: isAllowed ? nowMs : Math.max(allowedAtMs, blockedMs),
       refused: this.refused,
     }
   }
 
-  /** Drops what no longer counts. */
+  /** Drops the uses and refusals whose window has passed. */
   #forget({ algorithm, windowMs }: LimitedCall, nowMs: number): void {
     const isOver = ({ atMs }: Use): boolean =>
       algorithm === LimitAlgorithm.tokenBucket ? atMs <= nowMs : atMs + windowMs <= nowMs
     const [first] = this.uses
     if (first !== undefined && isOver(first)) {
       this.uses = this.uses.filter((use) => !isOver(use))
-      // A new window counts anew.
+      // A new fixed window also restarts the count of refusals.
       if (algorithm === LimitAlgorithm.fixed) this.refused = 0
     }
     if (this.refusedSinceMs + windowMs <= nowMs) this.refused = 0
   }
 
-  /** From when on the limit lets the call pass. */
-  #freeMs({ algorithm, limit, windowMs, cost }: LimitedCall, nowMs: number): number {
+  /** The earliest time at which the limit has capacity for the call. */
+  #allowedAtMs({ algorithm, limit, windowMs, cost }: LimitedCall, nowMs: number): number {
     const [first] = this.uses
     if (first === undefined) return nowMs
     if (algorithm === LimitAlgorithm.tokenBucket) {
-      const freeMs = first.atMs + (cost * windowMs) / limit - windowMs
-      return freeMs <= nowMs + ROUNDING_MS ? nowMs : freeMs
+      const allowedAtMs = first.atMs + (cost * windowMs) / limit - windowMs
+      return allowedAtMs <= nowMs + ROUNDING_MS ? nowMs : allowedAtMs
     }
     let used = this.#used()
     for (const use of this.uses) {
@@ -194,10 +198,10 @@ export class LimitState {
   }
 }
 
-/** Anybody can store bytes that begin like a state. */
+/** Reads a time and checks its range, because a client can store arbitrary bytes that begin like a state. */
 function readTime(r: ByteReader): number {
   const timeMs = r.float64()
-  // Also fails for NaN.
+  // The condition is negated so that NaN is refused too.
   if (!(timeMs >= 0 && timeMs < TIME_MS_END)) throw notLimit()
   return timeMs
 }

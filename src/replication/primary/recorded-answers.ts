@@ -1,12 +1,12 @@
 /**
  * Logs the answers of operations that change nothing, if their client asks for it (R157).
  *
- * A client sends an operation behind an unanswered one of its key only if the retry of the earlier one cannot come out
- * differently. For a write that changed something, the log ensures this. A read, or a write that had nothing to do, gets
- * the same property from a record without effects, which holds its answer under its operation id. The record precedes
- * the later write in the log, so every replica that has that write can repeat the answer.
+ * A client may pipeline two operations on a key only if a retry of the first cannot get a different answer. For a write
+ * that changed something, the log ensures this. A read, or a write that changed nothing, gets the same guarantee from a
+ * log record that holds only its operation id and answer. That record precedes the second operation in the log, so
+ * every replica that has the second operation can repeat the answer of the first.
  *
- * Recording is best effort. If it is not possible, the node sends the later operation back, which costs a round trip.
+ * Recording is best effort. If it is not possible, the client has to send the second operation again.
  */
 
 import { keeps } from '../../kernel/rule-switch.ts'
@@ -26,12 +26,13 @@ export interface RecordedAnswersParts extends NodeState {
   readonly shipping: LogShipping
 }
 
-/** The number of such a record. Other batches have none. */
+/** A recorded answer is logged as an empty batch with this `number`. No other batch has a number. */
 const RECORDED = 1
 const NO_PAYLOAD = new Uint8Array(0)
 
 export class RecordedAnswers {
   readonly #parts: RecordedAnswersParts
+  /** False only in tests that break the rule. */
   readonly #repeatsAnswers: boolean
 
   constructor(parts: RecordedAnswersParts) {
@@ -39,7 +40,7 @@ export class RecordedAnswers {
     this.#repeatsAnswers = keeps(parts.brokenRules, 'retry-gets-recorded-answer')
   }
 
-  /** Whether the outcome that the session has just found is a recorded answer. */
+  /** Whether the result of the last `session.find` is a recorded answer, and not the result of a logged write. */
   isFound({ foundNumber, foundPayload }: SessionOutcomes): boolean {
     return foundNumber === RECORDED && foundPayload !== undefined
   }
@@ -55,12 +56,14 @@ export class RecordedAnswers {
     return true
   }
 
-  /** Logs the answer of an operation that has just been decided. The answer does not wait for the record. */
+  /**
+   * Logs the answer of an operation, and returns whether that was possible. The response does not wait for the record.
+   */
   record(replica: Replica, session: SessionOutcomes, counter: number, outcome: Outcome): boolean {
     const { log, shipping, topology } = this.#parts
     const { status, payload = NO_PAYLOAD } = outcome
-    const isWhole = status !== Status.large && outcome.large === undefined
-    if (!isWhole || payload.length > INLINE_VALUE_BYTES_MAX || replica.frozen) return false
+    const isInline = status !== Status.large && outcome.large === undefined
+    if (!isInline || payload.length > INLINE_VALUE_BYTES_MAX || replica.frozen) return false
     if (topology.current === undefined || !isSupported(topology.current, 'recordedAnswers')) return false
     if (!session.admitAnswer(counter)) return false
     const id: OperationId = { sessionLow: session.low, sessionHigh: session.high, counter }

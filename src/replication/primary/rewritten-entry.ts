@@ -1,18 +1,18 @@
 /**
- * REWRITE stores the same value in another form, such as under another encryption key. To applications the entry stays
- * what it was: as old, as fresh or stale, with its tags and roles, and with the version of its value.
+ * REWRITE stores the same value in another form, such as under another encryption key. Applications must not notice it,
+ * so the entry keeps its age, its freshness, its tags and roles, and the version of its value.
  */
 
 import type { Engine, EntryIndex } from '../../engine/engine.ts'
 import { ByteWriter } from '../../kernel/bytes.ts'
 import type { SetFields } from '../log/effects.ts'
 
-/** @param entry fresh or stale */
+/** Returns the fields for the rewritten form of an entry, which may be fresh or stale. */
 export function rewrittenFields(engine: Engine, entry: EntryIndex, codec: number): SetFields {
   const tags = new ByteWriter(64)
   engine.copyTags(entry, tags)
   const expiresAtMs = engine.expiresAtMs(entry)
-  // An invalidation hides older versions only. The new one has to be stale by its expiry (R52).
+  // A tag invalidation hides only older versions, so the new version needs an earlier expiry to remain stale (R52).
   const endMs = engine.tags.invalidatedEndMs(engine.partition(entry), entry) ?? expiresAtMs
   return {
     codec,

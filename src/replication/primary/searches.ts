@@ -1,12 +1,12 @@
 /**
- * Runs requests that look through many partitions of this node: for the entries of tags, or for keys
+ * Runs searches: requests that visit many partitions of this node, for example to find keys or to invalidate tags
  * (docs/internals/replication.md, "Searches").
  *
- * - A search visits only partitions that this node serves, under the epoch that the client has named (R121). It leaves the
- *   others out, and the client asks for them again. It fails only if it covers none.
- * - Searches run one after the other, in the order of their arrival. So one that its client has repeated is over before
- *   the repetition begins (R121).
- * - They run in slices. One that takes long answers for the partitions that it has visited.
+ * - A search visits only partitions that this node serves under the epoch that the client has named (R121). It leaves
+ *   the others out, and the client asks for them again. It fails only if it covers no partition.
+ * - Searches run one at a time, in order of arrival. So a first attempt always ends before its retry begins (R121).
+ * - Searches run in short slices, so that they do not block the event loop. A search that takes too long answers for
+ *   the partitions that it has visited so far.
  */
 
 import { CacheError, toCacheError } from '../../kernel/errors.ts'
@@ -24,16 +24,16 @@ export interface SearchesParts extends CoverageParts {
 }
 
 /**
- * Does a bounded amount of work in a partition. After `again` it is called once more, unless the partition has left this
- * node.
- * @param isLate the time of the search is over, and it has covered nothing yet
- * @throws CacheError: the search fails
+ * Does a bounded amount of work in a partition. If it returns `again`, it is called once more, unless the partition has
+ * left this node.
+ * @param isLate whether the search has used up its time without finishing any partition
+ * @throws CacheError, which fails the whole search
  */
 export type Visit = (replica: Replica, isLate: boolean) => 'none' | 'found' | 'again'
 
 /**
  * Called once, before the visits, if there is a partition to search.
- * @returns the partitions to visit, in their order. The others count as searched, and have nothing
+ * @returns the partitions to visit, in order. The other partitions count as searched without a match
  */
 export type Begin = (partitions: ServedPartitions) => readonly ServedPartition[]
 
@@ -41,14 +41,17 @@ interface Search {
   readonly request: SearchRequest
   readonly visit: Visit
   readonly begin: Begin | undefined
-  /** Monotonic time at which it stops, if it has searched a partition by then. */
+  /** The monotonic time at which the search stops early, provided that it has finished at least one partition. */
   stopMs: number
-  /** Those that were served when it began. One that this node takes over later may have stamps above its mark. */
+  /**
+   * The partitions that this node served when the search began. A partition that it takes over later is not added,
+   * because its entries may have write stamps above the invalidation stamp of this search.
+   */
   partitions: ServedPartitions | undefined
   visits: readonly ServedPartition[]
-  /** Position in `visits`. */
+  /** The index in `visits` of the next partition to visit. */
   next: number
-  /** The visits before it that were refused. */
+  /** The partitions of `visits` that were skipped, because this node could no longer serve them. */
   readonly refused: ServedPartition[]
   readonly found: number[]
   /** Why the first partition was left out. */
@@ -64,19 +67,20 @@ interface Slice {
 
 const SEARCHES_MAX = 4096
 const SLICE_MS = 2
-/** Work of a slice: one step for a visit without matches, WORK_STEPS for any other and for the end of a search. */
+/** The work limit of a slice. A visit without matches costs 1. Other visits and the end of a search cost WORK_STEPS. */
 const SLICE_STEPS = 2048
 const WORK_STEPS = 64
-/** The searches behind one wait for so long at most. */
+/** A search stops early after running for this time, so that it does not hold up the queue. */
 const RUN_MS_MAX = 200
 
 export class Searches {
   readonly #parts: SearchesParts
   readonly #queue: Search[] = []
-  /** Those that wait for other nodes. */
+  /** The searches that have finished their visits, and wait for acknowledgements. */
   readonly #waiting = new WaitingList<Coverage>()
-  /** By the list in a request, if all its partitions were admitted. */
+  /** Caches the admitted partitions for each list that requests name, if the whole list was admitted. */
   readonly #admitted = new WeakMap<readonly AskedPartition[], ServedPartitions>()
+  /** False only in tests that break the rule. */
   readonly #checksEpoch: boolean
 
   constructor(parts: SearchesParts) {
@@ -84,7 +88,7 @@ export class Searches {
     this.#checksEpoch = keeps(parts.brokenRules, 'search-names-epoch')
   }
 
-  /** The outcome is settled later, or before this returns. @throws CacheError OVERLOADED */
+  /** Queues a search, which may be answered before this returns. @throws CacheError OVERLOADED if the queue is full */
   add(request: SearchRequest, visit: Visit, begin?: Begin): void {
     if (this.#queue.length + this.#waiting.size >= SEARCHES_MAX) {
       throw new CacheError(
@@ -95,7 +99,7 @@ export class Searches {
     const { outcome } = request
     outcome.applied = false
     outcome.wait(request.bytes)
-    // The other half of its time is for the waits.
+    // The visits get half of the remaining time. The other half is left for the acknowledgements of other nodes.
     const stopMs = (this.#parts.clock.monotonicMs() + outcome.deadlineMs) / 2
     this.#queue.push({
       request,
@@ -109,7 +113,7 @@ export class Searches {
       found: [],
       refusal: undefined,
     })
-    if (this.#queue.length === 1) this.#slice()
+    if (this.#queue.length === 1) this.#runSlice()
   }
 
   close(): void {
@@ -117,7 +121,7 @@ export class Searches {
     for (const coverage of this.#waiting.toArray()) coverage.fail('UNAVAILABLE', 'the node stopped')
   }
 
-  #slice(): void {
+  #runSlice(): void {
     const { clock, scheduler, selfFencing } = this.#parts
     const slice: Slice = { beganMs: clock.monotonicMs(), steps: 0, isOver: false }
     selfFencing.look(slice.beganMs)
@@ -129,8 +133,8 @@ export class Searches {
       this.#queue.shift()
       if (this.#queue.length > 0) this.#spend(slice, WORK_STEPS)
     }
-    if (this.#queue.length > 0) scheduler.nextTurn(() => this.#slice())
-    // Last, because an answer may start the next request of its client.
+    if (this.#queue.length > 0) scheduler.nextTurn(() => this.#runSlice())
+    // The searches are answered last, because an answer may start the client's next request and so change the queue.
     for (const end of ends) end()
   }
 
@@ -140,7 +144,7 @@ export class Searches {
     slice.isOver = slice.steps >= SLICE_STEPS || this.#parts.clock.monotonicMs() >= slice.beganMs + SLICE_MS
   }
 
-  /** @returns what ends the search; undefined if it needs another slice */
+  /** Continues a search. Returns the function that finishes it, or undefined if it needs another slice. */
   #advance(search: Search, slice: Slice): (() => void) | undefined {
     const { request } = search
     if (slice.beganMs >= request.outcome.deadlineMs)
@@ -155,8 +159,8 @@ export class Searches {
     } catch (error) {
       return () => request.outcome.fail(toCacheError(error))
     }
-    const isCut = slice.beganMs >= search.stopMs && hasSearched(search)
-    if (search.next < search.visits.length && !isCut) return undefined
+    const stopsEarly = slice.beganMs >= search.stopMs && hasSearched(search)
+    if (search.next < search.visits.length && !stopsEarly) return undefined
     const { refusal, found } = search
     if (!hasSearched(search) && refusal !== undefined)
       return () => failSearch(request, refusal.code, refusal.message)
@@ -225,7 +229,7 @@ export class Searches {
   }
 }
 
-/** Whether it has searched a partition, with a visit or without. */
+/** Whether the search has finished any partition, including those that needed no visit. */
 function hasSearched({ partitions, visits, next, refused }: Search): boolean {
   return (partitions?.all.length ?? 0) > visits.length - next + refused.length
 }

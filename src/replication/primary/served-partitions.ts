@@ -1,8 +1,10 @@
 /**
- * Partitions that this node served under the epochs that a client named. All searches that name the same share one list.
+ * The partitions of a search (a request that visits many partitions) that this node served under the epochs which the
+ * client named. Searches that name the same partitions and epochs share one instance.
  *
- * Hundreds of partitions have few different in-sync sets. So a search asks one *sample* of each `Replica.standing` whether
- * it can take a write, and whether a round confirms it. The samples are chosen again after any replica has changed.
+ * Hundreds of partitions have only a few different in-sync sets. Partitions with the same `Replica.standing` agree on
+ * whether they can take a write, and on whether a quorum has confirmed their primary. So a search checks only one
+ * *sample* of each standing. The samples are chosen again after any replica has changed.
  */
 
 import { type AskedPartition, CoveredList } from '../../wire/searches.ts'
@@ -14,14 +16,14 @@ export interface ServedPartition extends AskedPartition {
 }
 
 export class ServedPartitions {
-  /** Ascending. */
+  /** The partitions, in ascending order. */
   readonly all: readonly ServedPartition[]
-  /** The same without objects, each of which would miss the CPU cache. */
+  /** The numbers of the partitions in `all`. Scanning them avoids a CPU cache miss for each object. */
   readonly numbers: Int32Array
   readonly #replicas: ReplicaTable
   readonly #byNumber = new Map<number, ServedPartition>()
   #samples: readonly ServedPartition[] = []
-  /** `ReplicaTable.standings` when the samples were chosen. */
+  /** The value of the change counter `ReplicaTable.standings` when the samples were chosen. */
   #standings = -1
   #covered: CoveredList | undefined
 
@@ -32,7 +34,7 @@ export class ServedPartitions {
     for (const one of all) this.#byNumber.set(one.partition, one)
   }
 
-  /** One partition of each standing, and one of those that are no longer served. */
+  /** One partition of each standing, plus one partition that is no longer served, if there is any. */
   get samples(): readonly ServedPartition[] {
     if (this.#standings !== this.#replicas.standings) {
       this.#standings = this.#replicas.standings
@@ -47,11 +49,11 @@ export class ServedPartitions {
     return this.#byNumber.get(partition)
   }
 
-  filter(keeps: (one: ServedPartition) => boolean): ServedPartitions {
-    return new ServedPartitions(this.all.filter(keeps), this.#replicas)
+  filter(isWanted: (one: ServedPartition) => boolean): ServedPartitions {
+    return new ServedPartitions(this.all.filter(isWanted), this.#replicas)
   }
 
-  /** The answer of a search that covers them all. */
+  /** Encodes the answer of a search that has covered all these partitions, with matches in those of `found`. */
   encode(found: readonly number[]): Uint8Array {
     this.#covered ??= new CoveredList(this.all)
     return this.#covered.encode(found)

@@ -7,7 +7,7 @@ import { type Attempt, type ClientName, readClientName } from '../../wire/locks.
 
 export const NO_NAME: ClientName = { name: '', address: '' }
 
-/** The name is stored from feature level 7 on. */
+/** Decodes the entry of a lock. Entries written before feature level 7 lack the client's name, and yield NO_NAME. */
 export function attemptOf(
   engine: Engine,
   entry: EntryIndex,

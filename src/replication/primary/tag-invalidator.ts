@@ -1,9 +1,10 @@
 /**
  * Invalidates tags in many partitions of this node (docs/internals/replication.md, "Tags").
  *
- * It first marks the tags, which ends loads and affects reads that name them (R122). Then it visits the partitions whose
- * filters may have a tag, and logs the invalidation only where a stored entry carries it (R123). So a tag of two entries
- * costs two records, whatever the number of partitions.
+ * It first gives the tags a new invalidation stamp (a Lamport timestamp), which outdates running loads with these tags
+ * and hides older entries from reads that name them (R122). Then it visits the partitions whose tag filters may contain
+ * a tag, and logs the invalidation only where a stored entry carries it (R123). So a tag on two entries costs at most
+ * two log records, whatever the number of partitions.
  */
 
 import { type EntryIndex, Freshness, type StampScope } from '../../engine/engine.ts'
@@ -25,24 +26,27 @@ export interface TagInvalidatorParts extends SearchesParts {
 
 export interface TagRequest extends SearchRequest {
   readonly tags: readonly Uint8Array[]
-  /** How long the entries stay as stale ones at most; 0: not at all. */
+  /** The longest time for which the entries remain readable as stale. With 0, they disappear at once. */
   readonly staleMs: number
-  /** The keys that the caller may delete; undefined: all. */
+  /** The keys that the caller may delete, or undefined if it may delete all keys. */
   readonly scopes: readonly StampScope[] | undefined
-  /** @throws CacheError if the caller may not delete the entry. Undefined: it may delete all */
+  /**
+   * Throws a CacheError if the caller may not delete the entry. It is undefined if the caller may delete all entries.
+   */
   readonly require: ((entry: EntryIndex) => void) | undefined
-  /** In a region with other sites. */
+  /** The log record that has announced this invalidation to other sites, if the region has any. */
   readonly announcement: Announcement | undefined
 }
 
-/** Most records of one visit. */
+/** The most records that one visit of a partition logs before it lets other work run. */
 const MATCHES_PER_VISIT = 8
-/** With more tags, reading all filters at once would take too long for a slice. */
+/** With more tags, the partitions are not preselected by their filters, because that would block the event loop. */
 const FILTERED_TAGS_MAX = 32
 
 export class TagInvalidator {
   readonly #parts: TagInvalidatorParts
   readonly #searches: Searches
+  /** False only in tests that break the rule. */
   readonly #findsStale: boolean
 
   constructor(parts: TagInvalidatorParts) {
@@ -64,7 +68,7 @@ export class TagInvalidator {
     this.#searches.close()
   }
 
-  /** Marks the tags. @returns the partitions that may need a record */
+  /** Gives the tags their invalidation stamp, and returns the partitions that may need a log record. */
   #begin(
     request: TagRequest,
     hashes: readonly number[],
@@ -90,38 +94,45 @@ export class TagInvalidator {
         next = 0
         isFound = false
       }
-      const travels = this.#isOvertaken(replica, request)
+      const isSentToSites = this.#wasCopiedSinceAnnouncement(replica, request)
       for (let matches = 0; next < tags.length; next++) {
         const tag = tags[next] as Uint8Array
         const mayMatch = engine.tags.mayHave(visited, hashes[next] as number)
-        const isUnknown = mayMatch && !engine.tags.awaitIndex(visited)
-        // A new primary logs the invalidation in any case, unless each entry has to be checked first.
-        if (isUnknown && request.require !== undefined) return 'again'
-        const isMatch = isUnknown || (mayMatch && this.#matches(replica, request, tag))
-        if (!isMatch && !travels) continue
+        const isIndexMissing = mayMatch && !engine.tags.awaitIndex(visited)
+        // A new primary that is still building its tag index logs the invalidation without looking for entries. It has
+        // to wait for the index only if the caller's permission must be checked for each entry.
+        if (isIndexMissing && request.require !== undefined) return 'again'
+        const isMatch = isIndexMissing || (mayMatch && this.#matches(replica, request, tag))
+        if (!isMatch && !isSentToSites) continue
         if (matches++ === MATCHES_PER_VISIT || !tagSweeps.makeRoom(replica)) return 'again'
-        this.#log(replica, request, tag, travels)
+        this.#log(replica, request, tag, isSentToSites)
         isFound = true
       }
       return isFound ? 'found' : 'none'
     }
   }
 
-  /** Whether an older entry may have been copied to other sites since the announcement, as if it had seen it (X12). */
-  #isOvertaken(replica: Replica, { region, announcement }: TagRequest): boolean {
+  /**
+   * Whether entries were copied to other sites since the announcement. Those sites take the copies for newer than the
+   * invalidation, so it has to be sent to them again from this partition (X12).
+   */
+  #wasCopiedSinceAnnouncement(replica: Replica, { region, announcement }: TagRequest): boolean {
     if (announcement === undefined) return false
     const { seenByCopy } = this.#parts.links.horizon(replica, region.regionId, false)
     return hasSeen(seenByCopy, announcement.site, announcement.position)
   }
 
-  /** Stale and hidden entries count: they may have to end sooner. @throws what `require` throws */
+  /**
+   * Whether an entry may carry the tag. Stale and hidden entries count, because this invalidation may end them sooner.
+   * @throws CacheError if `require` refuses an entry
+   */
   #matches(replica: Replica, { region, require }: TagRequest, tag: Uint8Array): boolean {
     const { engine, log } = this.#parts
     const { entries, next } =
       require === undefined
         ? engine.tags.page(replica.partition, region.regionId, tag, 0, 1)
         : { entries: engine.tags.find(replica.partition, region.regionId, tag), next: undefined }
-    // A record that hides nothing costs less than a search through many removed entries.
+    // An empty page that is not the last counts as a match, since a needless log record is cheaper than reading on.
     if (entries.length === 0) return next !== undefined
     const nowMs = log.timeMs(replica)
     if (require !== undefined)
@@ -129,12 +140,12 @@ export class TagInvalidator {
     return entries.some((entry) => this.#findsStale || engine.isFresh(entry, nowMs))
   }
 
-  #log(replica: Replica, { region, staleMs }: TagRequest, tag: Uint8Array, travels: boolean): void {
+  #log(replica: Replica, { region, staleMs }: TagRequest, tag: Uint8Array, isSentToSites: boolean): void {
     const { log, shipping, tagSweeps } = this.#parts
     const nowMs = log.timeMs(replica)
     const settled = tagSweeps.settled(replica)
     log.effect.clear()
-    if (travels) log.notes.own(log.effect, replica.partition, region.regionId, 'tag')
+    if (isSentToSites) log.notes.own(log.effect, replica.partition, region.regionId, 'tag')
     writeInvalidation(
       log.effect,
       EffectKind.tagMatched,

@@ -1,9 +1,9 @@
 /**
  * Removes the entries of invalidated tags. The invalidation has hidden them already; this frees their memory, in steps.
- * It is in no hurry while clients call: each removal costs every replica of the entry time.
+ * It works slowly while clients are active, because each removal takes CPU time on every replica of the entry.
  *
- * Each removal is logged, since replicas never decide (R11). Entries with a grace period stay as stale ones: their
- * expiry is set to its end.
+ * Each removal is logged, so that all replicas remove the same entries (R11). An entry with a grace period remains as a
+ * stale entry, and its expiry is set to the end of that period.
  */
 
 import { type EntryIndex, PENDING_MAX, type PendingInvalidation } from '../../engine/engine.ts'
@@ -22,35 +22,37 @@ export interface TagSweepsParts extends NodeState {
   readonly pace: BulkPace
 }
 
-/** So many entries of a partition are removed in the turn of the invalidation. Most tags have no more. */
-const AT_ONCE = 32
+/** Up to this number of entries in a partition are removed together with the invalidation. Most tags have no more. */
+const IMMEDIATE_ENTRIES_MAX = 32
 /**
- * While clients call, the removal of more entries waits for so long. The invalidation of all partitions is over by then,
- * so their calls do not wait for both at once.
+ * While clients are active, larger removals start after this delay. The invalidation has reached all partitions by
+ * then, so calls do not compete with the invalidation and the removal at once.
  */
 const DELAY_MS = 1000
 /**
- * The first steps are smaller, up to this time after the delay. A node that removes its first entries compiles the code
- * for it meanwhile, which takes longer than the removal.
+ * After the delay, the steps grow to their full size over this time. The first removals of a process are slow, because
+ * the JavaScript engine still has to compile their code.
  */
-const GROWTH_MS = 4000
+const RAMP_UP_MS = 4000
 const STEP_MS = 10
-/** Entries removed in a step while clients call, and otherwise. */
+/**
+ * A step removes STEP_ENTRIES entries while clients are active, and STEP_ENTRIES_MAX if they are not or it is urgent.
+ */
 const STEP_ENTRIES = 50
 const STEP_ENTRIES_MAX = 500
-/** With more pending invalidations in a partition, clients may soon have to wait for their removal. */
+/** With more pending invalidations in a partition, removal is urgent, because new ones are held up at PENDING_MAX. */
 const PENDING_HIGH = PENDING_MAX / 4
-/** Looking at so many entries takes as long as removing one. */
+/** Examining this number of entries takes about as long as removing one entry. */
 const LOOKS_PER_REMOVAL = 16
 
-/** Removes the entries of the tags that one operation invalidated. */
+/** The progress of removing the entries of the tags that one operation invalidated. */
 interface Sweep {
   readonly replica: Replica
   readonly sequence: number
-  /** The tags whose entries are not all listed yet, and where the list of the first one goes on. */
+  /** The tags whose entries are not all listed yet. The listing of the first tag continues at `from`. */
   readonly tags: PendingInvalidation[]
   from: number
-  /** Listed, and not looked at yet. */
+  /** The entries that were listed and still have to be removed. */
   readonly entries: EntryIndex[]
 }
 
@@ -60,7 +62,7 @@ export class TagSweeps {
   readonly #due = new Set<Replica>()
   readonly #steps: SleepingTimer
   #sweep: Sweep | undefined
-  /** When there was something to remove again. */
+  /** The monotonic time since which `#due` has not been empty. */
   #dueSinceMs = 0
   #isUrgent = false
 
@@ -81,7 +83,7 @@ export class TagSweeps {
     )
   }
 
-  /** Whether another invalidation may be logged. If not, it removes some entries of earlier ones. */
+  /** Whether another invalidation may be logged. If not, this removes some entries of earlier invalidations. */
   makeRoom(replica: Replica): boolean {
     const pending = this.#parts.engine.tags.invalidations(replica.partition)?.pending.length ?? 0
     if (pending > PENDING_HIGH) this.#isUrgent = true
@@ -101,9 +103,9 @@ export class TagSweeps {
   begin(replica: Replica): void {
     const sweep = this.#due.has(replica) ? undefined : this.#oldest(replica)
     for (let left = sweep?.tags.length ?? 0; sweep !== undefined && left > 0 && sweep.from === 0; left--)
-      if (sweep.entries.length <= AT_ONCE) this.#list(sweep, AT_ONCE + 1)
-    if (sweep?.tags.length === 0 && sweep.entries.length <= AT_ONCE) {
-      for (const entry of sweep.entries) this.#settle(replica, entry)
+      if (sweep.entries.length <= IMMEDIATE_ENTRIES_MAX) this.#list(sweep, IMMEDIATE_ENTRIES_MAX + 1)
+    if (sweep?.tags.length === 0 && sweep.entries.length <= IMMEDIATE_ENTRIES_MAX) {
+      for (const entry of sweep.entries) this.#removeOrExpire(replica, entry)
       this.#parts.engine.tags.invalidations(replica.partition)?.settle(sweep.sequence)
       if (this.settled(replica) === replica.lastSequence) return
     }
@@ -111,7 +113,7 @@ export class TagSweeps {
     this.#steps.wake()
   }
 
-  /** Finds partitions whose former primary did not finish. */
+  /** Schedules all partitions with pending invalidations, which a former primary may have left unfinished. */
   tick(): void {
     const { engine, replicas } = this.#parts
     for (const replica of replicas.primaries)
@@ -132,7 +134,7 @@ export class TagSweeps {
   #step(): boolean {
     const { clock, pace, memory } = this.#parts
     if (pace.isShared && !this.#isUrgent && memory.level === 'normal') {
-      const growth = Math.min(1, (clock.monotonicMs() - this.#dueSinceMs - DELAY_MS) / GROWTH_MS)
+      const growth = Math.min(1, (clock.monotonicMs() - this.#dueSinceMs - DELAY_MS) / RAMP_UP_MS)
       if (growth > 0) this.#run(Math.ceil(growth * STEP_ENTRIES))
     } else this.#run(STEP_ENTRIES_MAX)
     if (this.#due.size === 0) this.#isUrgent = false
@@ -146,7 +148,7 @@ export class TagSweeps {
       const sweep = this.#sweep ?? this.#next()
       if (sweep === undefined) break
       this.#sweep = sweep
-      if (!this.#leads(sweep.replica)) {
+      if (!this.#maySweep(sweep.replica)) {
         this.#due.delete(sweep.replica)
         this.#sweep = undefined
         continue
@@ -154,7 +156,7 @@ export class TagSweeps {
       while (left > 0 && sweep.entries.length + sweep.tags.length > 0) {
         const entry = sweep.entries.pop()
         if (entry === undefined) left -= this.#list(sweep) / LOOKS_PER_REMOVAL
-        else if (this.#settle(sweep.replica, entry)) left--
+        else if (this.#removeOrExpire(sweep.replica, entry)) left--
       }
       if (sweep.entries.length + sweep.tags.length > 0) break
       this.#parts.engine.tags.invalidations(sweep.replica.partition)?.settle(sweep.sequence)
@@ -176,7 +178,7 @@ export class TagSweeps {
   #oldest(replica: Replica): Sweep | undefined {
     const pending = this.#parts.engine.tags.invalidations(replica.partition)?.pending ?? []
     const sequence = pending[0]?.sequence
-    if (sequence === undefined || !this.#leads(replica)) return undefined
+    if (sequence === undefined || !this.#maySweep(replica)) return undefined
     return {
       replica,
       sequence,
@@ -202,8 +204,8 @@ export class TagSweeps {
     return work
   }
 
-  /** A new primary can't list the entries of a tag until it has indexed them. */
-  #leads(replica: Replica): boolean {
+  /** Whether this node may sweep the partition now. It must be its primary, and must have built its tag index. */
+  #maySweep(replica: Replica): boolean {
     return (
       replica.role === 'primary' &&
       !replica.frozen &&
@@ -213,8 +215,8 @@ export class TagSweeps {
     )
   }
 
-  /** Removes the entry, or lets it expire at the end of its grace. @returns whether it was hidden */
-  #settle(replica: Replica, entry: EntryIndex): boolean {
+  /** Removes an invalidated entry, or lets it expire with its grace period. Returns false if it was not invalidated. */
+  #removeOrExpire(replica: Replica, entry: EntryIndex): boolean {
     const { engine, log, shipping } = this.#parts
     const endMs = engine.tags.invalidatedEndMs(replica.partition, entry)
     if (endMs === undefined) return false

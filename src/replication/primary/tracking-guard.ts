@@ -1,9 +1,12 @@
 /**
- * Makes sure that this node may say what changes: each response to a client that keeps answers says that it was told of
- * every change (docs/internals/replication.md, "Near caches"). That holds only for partitions that no other node can lead. The
- * others are given up before the response is sent (R72).
+ * Stops tracking keys for near caches in partitions whose lease has ended (docs/internals/replication.md, "Near
+ * caches").
  *
- * The leases of all partitions concerned are looked at when the first of them may have ended, about once a second.
+ * Each response to a client with a near cache implies that the client has been notified of every change. This node can
+ * promise that only while its lease rules out another primary. So it gives up the tracked keys of all other partitions
+ * before the response is sent (R72).
+ *
+ * The leases are checked together when the earliest of them may have ended, which is about once a second.
  */
 
 import type { Clock } from '../../kernel/clock.ts'
@@ -22,30 +25,32 @@ export interface TrackingGuardParts {
 
 export class TrackingGuard {
   readonly #parts: TrackingGuardParts
-  readonly #givesUp: boolean
-  /** Until then no lease ends. */
-  #untilMs = Number.NEGATIVE_INFINITY
-  /** The last partition that was looked at. */
-  #begun = 0
+  /** False only in tests that break the rule. */
+  readonly #requiresLease: boolean
+  /** The monotonic time until which all checked leases are valid. */
+  #leasedUntilMs = Number.NEGATIVE_INFINITY
+  /** The value of `tracker.begun` at the last check. It changes when tracking begins in another partition. */
+  #begunAtLastCheck = 0
 
   constructor(parts: TrackingGuardParts) {
     this.#parts = parts
-    this.#givesUp = keeps(parts.brokenRules, 'near-needs-lease')
+    this.#requiresLease = keeps(parts.brokenRules, 'near-needs-lease')
   }
 
-  /** To be called before each response that answers a client which keeps answers. */
+  /** Gives up the partitions without a lease. Call it before each response to a client with a near cache. */
   look(): void {
     const { clock, tracker, replicas, reads } = this.#parts
-    if (tracker.partitions.size === 0 || !this.#givesUp) return
+    if (tracker.partitions.size === 0 || !this.#requiresLease) return
     const nowMs = clock.monotonicMs()
-    if (nowMs < this.#untilMs && this.#begun === tracker.begun && !reads.wasSuspended()) return
-    this.#untilMs = Number.POSITIVE_INFINITY
+    if (nowMs < this.#leasedUntilMs && this.#begunAtLastCheck === tracker.begun && !reads.wasSuspended())
+      return
+    this.#leasedUntilMs = Number.POSITIVE_INFINITY
     for (const partition of tracker.partitions) {
       const replica = replicas.get(partition)
       const untilMs = replica === undefined ? Number.NEGATIVE_INFINITY : reads.leasedUntilMs(replica)
       if (untilMs <= nowMs) tracker.left(partition)
-      else this.#untilMs = Math.min(this.#untilMs, untilMs)
+      else this.#leasedUntilMs = Math.min(this.#leasedUntilMs, untilMs)
     }
-    this.#begun = tracker.begun
+    this.#begunAtLastCheck = tracker.begun
   }
 }

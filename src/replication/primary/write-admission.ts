@@ -1,4 +1,4 @@
-/** Decides whether a region takes a write, and whether its primary can make it as durable as it was asked to. */
+/** Checks that a region accepts a write, and that the primary can give the write the requested durability. */
 
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 import type { Durability, RegionRecord } from '../../topology/topology.ts'
@@ -34,7 +34,7 @@ export function requireWritable(
   }
 }
 
-/** For a region with `write`, whose entries are copies of rows. @throws CacheError INVALID_ARGUMENT */
+/** Refuses operations that would bypass the database of a region that has one. @throws CacheError INVALID_ARGUMENT */
 export function requireAllowed(region: RegionRecord, op: Operation): void {
   const { withStore } = specOf(op.opcode)
   if (withStore === 'allowed' || (withStore === 'with-lease' && op.token > 0)) return
@@ -53,7 +53,10 @@ export function requireStore({ name, write }: RegionRecord): void {
     throw invalidArgument(`the region ${name} writes to no database: it was created without \`write\``)
 }
 
-/** @param code the DurabilityCode of an operation */
+/**
+ * Returns the durability of a write. Coherent regions and regions with a database always use at least `quorum`.
+ * @param code the DurabilityCode of the operation
+ */
 export function durabilityOf(code: number, region: RegionRecord): Durability {
   const durability = givenDurability(code, region)
   return durability === 'one' && (region.coherent === true || region.write !== undefined)

@@ -1,12 +1,12 @@
 /**
- * Holds the large value of a write from its arrival at the primary until the write is ordered or refused.
+ * Holds the large value of a write, as a *stage*, from its arrival at the primary until the write is logged or refused.
  *
- * The members receive the value first (large-value-sender.ts). The write is ordered once so many of them hold the bytes
- * that its record, which only refers to them, can reach a quorum. The stage stays as long as the record is in the
- * backlog, so that other replicas can be supplied.
+ * The log record only refers to the value, so the followers receive the value first (large-value-sender.ts). The write
+ * is logged once a quorum holds the value. The stage then stays while the record is in the backlog (the buffer of
+ * recent records), because lagging replicas may still need it.
  *
- * A medium value travels with its record instead, so its write is ordered at once. That would delay small writes if the
- * streams of the log were full of such values: then it is sent first, too.
+ * A value of medium size is sent on the log stream with its record, so its write is logged at once. If the log streams
+ * are already full of such values, it is sent ahead like a large value, so that it does not delay small writes.
  */
 
 import type { LargeValue } from '../../engine/engine.ts'
@@ -29,8 +29,8 @@ export class WriteStages {
   }
 
   /**
-   * Sends a large value to the replica's members. `ready` is called once enough of them hold it for the write to be
-   * ordered, perhaps before this returns. Returns a function that cancels the transfer.
+   * Sends a large value to the followers. `ready` is called once enough of them hold it for the write to be logged,
+   * perhaps before this returns. Returns a function that cancels the transfer.
    * @throws CacheError OVERLOADED
    */
   begin(
@@ -41,8 +41,8 @@ export class WriteStages {
     const members = replica.members.filter((one) => one.state !== 'needs-sync').map((one) => one.node)
     const nodes = this.#isCarried(value, members, replica.quorum - 1) ? [] : members
     let stageId = -1
-    let early: { error: CacheError | undefined } | undefined
-    const tell = (error: CacheError | undefined): void => {
+    let synchronousResult: { error: CacheError | undefined } | undefined
+    const finish = (error: CacheError | undefined): void => {
       if (error === undefined) {
         ready({ stageId, value }, undefined)
         return
@@ -51,19 +51,20 @@ export class WriteStages {
       ready(undefined, error)
     }
     stageId = this.#largeValues.begin(value, nodes, Math.min(replica.quorum - 1, nodes.length), (error) => {
-      if (stageId < 0) early = { error }
-      else tell(error)
+      if (stageId < 0) synchronousResult = { error }
+      else finish(error)
     })
-    if (early !== undefined) tell((early as { error: CacheError | undefined }).error)
+    if (synchronousResult !== undefined)
+      finish((synchronousResult as { error: CacheError | undefined }).error)
     return () => this.#largeValues.end(stageId)
   }
 
-  /** The write was executed or refused. Ends its stage, unless a record refers to it. */
+  /** Ends the stage of a write that was executed or refused, unless a log record refers to it. */
   end(staged: StagedValue): void {
     if (!this.#log.names(staged.stageId)) this.#largeValues.end(staged.stageId)
   }
 
-  /** Whether the value is medium, and the logs of `needed` members have room for it. */
+  /** Whether the value is sent with its record: it is of medium size, and `needed` log streams have room for it. */
   #isCarried(value: LargeValue, members: readonly NodeIndex[], needed: number): boolean {
     const free = members.filter((node) => this.#shipping.hasRoom(node, value.totalBytes))
     return this.#log.isMedium(value) && free.length >= needed

@@ -1,9 +1,12 @@
 /**
- * Applies the changes of another site to a partition (X4 to X10).
+ * Applies the changes of another site to a partition (rules X4 to X10 of docs/internals/sites.md). They arrive in
+ * *sections*, each with all changes between two positions of the sender's log. The *cursor* is the position up to which
+ * they have been imported. A change has *seen* the changes that its site had imported when it was made.
  *
- * - The changes at one position are logged as one batch with the cursor, so each takes effect once.
- * - Each leaves a noted effect, also one that lost: a change of a third site is compared with it.
- * - A removal always applies. A value is stored only if nothing that it had not seen beats it. In doubt its key is dropped.
+ * - The changes at one position are logged in one batch with the new cursor, so each takes effect exactly once.
+ * - Even a change that loses a conflict is logged, because changes from a third site must be compared with it.
+ * - A removal always applies. A value is stored only if it wins against every change that it had not seen. If that
+ *   cannot be determined, its key is removed.
  */
 
 import { type EntryIndex, Freshness, NO_ENTRY } from '../../../engine/engine.ts'
@@ -69,20 +72,21 @@ interface Import {
   readonly link: Link
   readonly origin: SiteMember
   readonly changes: readonly SiteChange[]
-  /** Of the caller. */
+  /** The roles of the caller, which decide whether it may replace reserved entries. */
   readonly roles: RoleTags
   readonly arrivals: Arrivals
   readonly nowMs: number
   /** The time of the partition minus that of the wall clock. */
   readonly offsetMs: number
-  /** The value of its only change. */
+  /** The large value that was uploaded separately. A section with such a value has only one change. */
   readonly staged: StagedValue | undefined
   unseen: UnseenChanges | undefined
   unnamed: UnnamedKeys | undefined
+  /** Whether the batch that is being written stores `staged`. */
   isStaged: boolean
 }
 
-/** One of its changes, with the entry of its key. */
+/** One change of a section, with the entry that its key has in this site. */
 interface Arrival {
   readonly change: SiteChange
   readonly note: Note
@@ -135,9 +139,9 @@ export class Imports {
     let cursor: Position = known ?? START
     if (isGap || known === undefined) {
       cursor = section.from
-      // A site that follows a new source may hold what the former one has not sent there.
+      // After a switch to a new source, this site may hold entries that the former source never sent to the new one.
       const isMissing = isGap || link.sites.source !== ''
-      const clears = isMissing && link.sites.onGap === 'clear' && this.#keeps('site-gap-clears')
+      const clears = isMissing && link.sites.onGap === 'clear' && this.#keepsRule('site-gap-clears')
       if (clears) links.emptying(link, replica.partition, isGap ? 'gap' : 'new-source')
       this.#log(run, cursor, clears ? [removal('clear', NO_BYTES, cursor)] : [], [])
       if (known !== undefined) arrivals.gaps++
@@ -146,7 +150,7 @@ export class Imports {
     for (let from = 0, to = 0; from < changes.length; from = to) {
       const { position } = changes[from] as SiteChange
       while (to < changes.length && !isAfter((changes[to] as SiteChange).position, position)) to++
-      if (!isAfter(position, cursor) && this.#keeps('site-skips-repeats')) continue
+      if (!isAfter(position, cursor) && this.#keepsRule('site-skips-repeats')) continue
       this.#log(run, position, changes.slice(from, to), stamps.slice(from, to))
       arrivals.imported += to - from
       cursor = position
@@ -156,13 +160,16 @@ export class Imports {
     return true
   }
 
-  /** Passes over a slice of the records that the section had seen. @returns false if more are left */
+  /** Skips a bounded number of log records that the section had seen, to keep `apply` short. Returns true when done. */
   prepare(replica: Replica, link: Link, origin: SiteMember, { changes }: Section): boolean {
     const first = changes.find(({ kind }) => !isRemoval(kind))
     return first === undefined || skipSeen(this.#scan(replica, link, origin, first))
   }
 
-  /** IMPORT_UPLOADED: a section whose only change has a large value. The outcome is `absent` if `apply` returns false. */
+  /**
+   * Handles IMPORT_UPLOADED, a section whose only change has a large value. Answers `absent` if an earlier section has
+   * to come first.
+   */
   uploaded({ replica, op, body, staged, outcome }: Write): void {
     const link = this.#parts.links.require(op.regionId)
     const { origin, sections } = decode(IMPORT_REQUEST, body.subarray(op.patternStart, op.patternEnd))
@@ -173,7 +180,7 @@ export class Imports {
     outcome.shows(replica.lastSequence)
   }
 
-  #keeps(rule: Rule): boolean {
+  #keepsRule(rule: Rule): boolean {
     return keeps(this.#parts.brokenRules, rule)
   }
 
@@ -205,7 +212,7 @@ export class Imports {
     w.clear()
     log.notes.moveCursor(w, replica.partition, link, false, { ...position, site: origin.id }, nowMs)
     for (const [i, arrived] of changes.entries()) {
-      const change = isUnnamed(arrived) ? this.#named(run, arrived) : arrived
+      const change = isUnnamed(arrived) ? this.#resolveKey(run, arrived) : arrived
       const { kind, timeMs, seen } = change
       const note = { ...EMPTY_NOTE, site: origin.id, kind, position, timeMs, seen }
       writeNote(w, note)
@@ -221,8 +228,11 @@ export class Imports {
     expiryAndEviction.makeRoom(replica, link.region.regionId)
   }
 
-  /** X14. It stays unnamed if this site does not have its key. */
-  #named(run: Import, change: SiteChange): SiteChange {
+  /**
+   * Finds the key of an unnamed removal, which has only a digest because its sender may not see the entry (X14). The
+   * change stays unnamed if no key matches, and becomes a clear if the key is ambiguous.
+   */
+  #resolveKey(run: Import, change: SiteChange): SiteChange {
     run.unnamed ??= unnamedKeys(
       this.#parts.engine,
       run.replica.partition,
@@ -237,7 +247,7 @@ export class Imports {
       : removal('dropped', key, change.position)
   }
 
-  /** Writes exactly one effect. */
+  /** Decides a change. It must write exactly one effect, because the batch counts one for each change. */
   #decide(run: Import, change: SiteChange, note: Note, stamps: Stamps): void {
     const { engine, fillLeases, tagSweeps } = this.#parts
     const { replica, link, nowMs } = run
@@ -249,7 +259,7 @@ export class Imports {
       return
     }
     if (isUnnamed(change)) {
-      // Any load may be that of its key.
+      // The key is unknown, so all loads of the region in this partition are cancelled.
       fillLeases.cleared(replica.partition, regionId)
       writeNamed(w, EffectKind.unchanged, regionId, name)
       return
@@ -273,19 +283,19 @@ export class Imports {
     const hash = engine.hashKey(regionId, name, 0, name.length)
     const entry = engine.find(replica.partition, regionId, hash, name, 0, name.length)
     const arrival = { change, note, entry, stamps }
-    // What a client loads now may be older than the change.
-    if (kind !== 'expiry' && this.#keeps('site-import-ends-loads'))
+    // Loads of the key are cancelled, because their values may predate the change.
+    if (kind !== 'expiry' && this.#keepsRule('site-import-ends-loads'))
       fillLeases.written(replica.partition, hash)
     if (kind === 'dropped') run.arrivals.dropped++
-    if (value !== undefined) this.#value(run, arrival, value)
-    else if (kind === 'expiry') this.#expiry(run, arrival)
+    if (value !== undefined) this.#importValue(run, arrival, value)
+    else if (kind === 'expiry') this.#importExpiry(run, arrival)
     else if (kind === 'stale' && entry !== NO_ENTRY && engine.graceMs(entry) > 0)
-      this.#endAt(run, arrival, nowMs + engine.graceMs(entry), false)
-    else this.#leave(run, arrival, true)
+      this.#setExpiry(run, arrival, nowMs + engine.graceMs(entry), false)
+    else this.#removeOrKeep(run, arrival, true)
   }
 
-  /** Removes the entry, or leaves it as it is. */
-  #leave({ link }: Import, { change, entry }: Arrival, removes: boolean): void {
+  /** Writes an effect that deletes the entry if `removes` is set, and otherwise one that changes nothing. */
+  #removeOrKeep({ link }: Import, { change, entry }: Arrival, removes: boolean): void {
     const kind = removes && entry !== NO_ENTRY ? EffectKind.deleted : EffectKind.unchanged
     writeNamed(this.#effects, kind, link.region.regionId, change.name)
   }
@@ -301,73 +311,82 @@ export class Imports {
     return { backlog: log.backlog, replica, link, horizon, origin: origin.id, seen }
   }
 
-  /** X7 */
-  #expiry(run: Import, arrival: Arrival): void {
+  /**
+   * Imports an expiry. Shortening always applies, but extending only if the sender had seen all changes of the key
+   * (X7).
+   */
+  #importExpiry(run: Import, arrival: Arrival): void {
     const { change } = arrival
     const unseen = this.#unseen(run, change)
-    // Where no values travel, the sender has another entry than this site.
+    // Only in the mode `copy` do the sites hold the same value. In other modes, an extension concerns another value.
     const isShared = run.link.sites.mode === 'copy'
     const hasSeenAll =
       isShared &&
       !this.#isReserved(run, arrival) &&
       unseen.areKnown(change) &&
       unseen.of(change, []).length === 0
-    this.#endAt(run, arrival, endOf(run, change), hasSeenAll || !this.#keeps('site-extends-seen-only'))
+    this.#setExpiry(
+      run,
+      arrival,
+      expiryOf(run, change),
+      hasSeenAll || !this.#keepsRule('site-extends-seen-only'),
+    )
   }
 
-  /** @param endMs Infinity: never */
-  #endAt(run: Import, arrival: Arrival, endMs: number, mayExtend: boolean): void {
+  /** Sets the expiry of a fresh entry (Infinity means never), or removes the entry if there is no memory for that. */
+  #setExpiry(run: Import, arrival: Arrival, endMs: number, mayExtend: boolean): void {
     const { engine } = this.#parts
     const { entry, change } = arrival
     const isFresh = entry !== NO_ENTRY && engine.freshness(entry, run.nowMs) === Freshness.fresh
     const applies = isFresh && (mayExtend || endMs < (engine.expiresAtMs(entry) || Number.POSITIVE_INFINITY))
     if (!applies || !this.#hasRoom(0)) {
-      this.#leave(run, arrival, applies)
+      this.#removeOrKeep(run, arrival, applies)
       return
     }
     writeNamed(this.#effects, EffectKind.expiry, run.link.region.regionId, change.name)
     this.#effects.float64(Number.isFinite(endMs) ? endMs : 0)
   }
 
-  /** X5, X6 */
-  #value(run: Import, arrival: Arrival, value: ChangedValue): void {
+  /** Imports a value, which is stored only if it wins against every change that it had not seen (X5, X6). */
+  #importValue(run: Import, arrival: Arrival, value: ChangedValue): void {
     const { engine, brokenRules } = this.#parts
     const { change, note, entry, stamps } = arrival
     const { link } = run
     const tags = tagsOf(value)
     const backlog = this.#unseen(run, change)
-    const isUnsure = !backlog.areKnown(change) && this.#keeps('site-unsure-drops')
+    const isUnsure = !backlog.areKnown(change) && this.#keepsRule('site-unsure-drops')
     const isInvalidated =
-      isOutdated(this.#parts, link, change.name, tags, stamps.ofOwn) && this.#keeps('site-tags-bar-values')
+      isOutdated(this.#parts, link, change.name, tags, stamps.ofOwn) &&
+      this.#keepsRule('site-tags-bar-values')
     if (isUnsure || isInvalidated || !this.#fits(run, change, value)) {
       this.#drop(run, arrival)
       return
     }
-    const unseen = this.#keeps('site-reads-backlog') ? backlog.of(change, tags) : []
+    const unseen = this.#keepsRule('site-reads-backlog') ? backlog.of(change, tags) : []
     const wins = (other: LoggedChange): boolean => beats(note, other.note, link, brokenRules)
     const present = entry === NO_ENTRY ? undefined : writerOf(unseen, link, engine.valueSequence(entry))
     const stays = present !== undefined && !wins(present)
-    const isStored = unseen.every(wins) && endOf(run, change) > run.nowMs
+    const isStored = unseen.every(wins) && expiryOf(run, change) > run.nowMs
     if (isStored && this.#isReserved(run, arrival)) {
       this.#drop(run, arrival)
       return
     }
     if (isStored) this.#store(run, arrival, value)
-    else this.#leave(run, arrival, !stays)
+    else this.#removeOrKeep(run, arrival, !stays)
     if (change.kind !== 'set' || !(isStored || stays) || unseen.some((other) => isRemoval(other.note.kind)))
       return
     const own = unseen.findLast((other) => other.note.site === link.self.id && other.note.kind === 'set')
-    // If the key has neither value by now, a merge of the two would replace a newer one.
+    // A conflict is reported only while the key has one of the two values. Otherwise a merge would replace a newer one.
     if (own !== undefined && (isStored || own === present)) this.#conflict(run, arrival, value, own, isStored)
   }
 
   #drop(run: Import, arrival: Arrival): void {
     run.arrivals.dropped++
-    // A copy outdates nothing.
-    this.#leave(run, arrival, arrival.change.kind !== 'copy')
+    // A copy of an existing entry is not a new write, so dropping it leaves the local entry valid.
+    this.#removeOrKeep(run, arrival, arrival.change.kind !== 'copy')
   }
 
-  /** X14 */
+  /** Whether the entry is reserved for roles that the caller lacks. An import must not replace or extend it (X14). */
   #isReserved({ roles, nowMs }: Import, { entry }: Arrival): boolean {
     return isReservedForOthers(this.#parts.engine, entry, roles, nowMs)
   }
@@ -384,7 +403,7 @@ export class Imports {
     )
   }
 
-  /** Only what the primary has room for goes into a batch. */
+  /** Whether the primary has memory for the batch so far plus `bytes`. A batch cannot be refused halfway. */
   #hasRoom(bytes: number): boolean {
     return hasRoomForBatch(this.#parts, this.#effects.length + bytes)
   }
@@ -392,7 +411,7 @@ export class Imports {
   #store(run: Import, { change, stamps }: Arrival, value: ChangedValue): void {
     const { name, timeMs, graceMs } = change
     const { nowMs, staged } = run
-    const endMs = endOf(run, change)
+    const endMs = expiryOf(run, change)
     const fields = {
       codec: value.codec,
       createdAtMs: Math.max(0, Math.min(nowMs, timeMs + run.offsetMs)),
@@ -421,7 +440,10 @@ export class Imports {
     else w.uint32(staged.stageId)
   }
 
-  /** X10. Both sites count it, and the one with the lower name raises it. */
+  /**
+   * Handles two concurrent sets. Both sites count the conflict, but only the site with the lower name resolves it
+   * (X10).
+   */
   #conflict(
     run: Import,
     { change, note, entry }: Arrival,
@@ -431,10 +453,10 @@ export class Imports {
   ): void {
     const { engine, log, brokenRules } = this.#parts
     const { replica, link, origin } = run
-    // A merge would bring back what that site has cleared.
+    // The other site has emptied the partition since the local set, and a merge would bring the cleared value back.
     if (own.record < (run.arrivals.emptiedAt.get(replica.partition) ?? 0)) return
     run.arrivals.conflicts++
-    const isRaised = link.self.name < origin.name || !this.#keeps('site-one-resolver')
+    const isRaised = link.self.name < origin.name || !this.#keepsRule('site-one-resolver')
     if (!isRaised || !link.takesConflicts || own.record < log.backlog.first) return
     const logged = notedEffects(log.backlog, own.record).findLast(
       ({ effect, bytes }) =>
@@ -462,7 +484,7 @@ export class Imports {
   }
 }
 
-/** The change that stands for the entry whose value was stored at this sequence, if it is among these. */
+/** Finds the change that wrote the value stored at `valueSequence`, or that copied it to other sites afterwards. */
 function writerOf(
   changes: readonly LoggedChange[],
   link: Link,
@@ -475,8 +497,8 @@ function writerOf(
   )
 }
 
-/** The expiry by the clock of the partition. Infinity: none. */
-function endOf({ nowMs, offsetMs }: Import, { expiresAtMs }: SiteChange): number {
+/** Converts the expiry of a change to the clock of the partition. Returns Infinity if it never expires. */
+function expiryOf({ nowMs, offsetMs }: Import, { expiresAtMs }: SiteChange): number {
   if (expiresAtMs === 0) return Number.POSITIVE_INFINITY
   return Math.max(1, Math.min(expiresAtMs + offsetMs, nowMs + 2 * TTL_MS_MAX))
 }

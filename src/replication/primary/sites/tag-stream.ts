@@ -1,12 +1,13 @@
 /**
- * Tag invalidations across sites (X11, X12).
+ * Replicates tag invalidations between sites (rules X11 and X12 of docs/internals/sites.md).
  *
- * An invalidation is *announced* by one record in the region's first partition, and then carried out by a search like any
- * other. That holds for those of this site and for those that arrive. The record has a mark, and the search marks the tags
- * above it.
+ * Every invalidation, whether local or imported, is first *announced* by one log record in the region's first
+ * partition. It is then carried out in all partitions as usual. The announcement has an invalidation stamp (a Lamport
+ * timestamp, `mark`), and the tags get a higher one.
  *
- * An arriving value says which announcements it had seen, and its importer turns that into *stamps* (sites/announcements.ts).
- * The table of marks then refuses it, and hides it from reads that name tags, exactly as it does with a load that began back then.
+ * A value from another site says which announcements it had seen, and the importer turns that into write stamps
+ * (sites/announcements.ts). The value is then treated like a load that began at that time: if one of its tags has a
+ * later invalidation stamp, the value is refused, or hidden from reads that name the tag.
  */
 
 import { Freshness } from '../../../engine/engine.ts'
@@ -36,11 +37,11 @@ export interface TagStreamParts extends NodeState {
   readonly shipping: LogShipping
 }
 
-/** No tag is empty. The mark of this one concerns every arriving value. */
+/** Stands for all tags, since no real tag is empty. Its invalidation stamp is checked for every arriving value. */
 const ANY_TAG = NO_BYTES
-/** A row in the table of marks that nothing reads. It takes the mark of an announcement to the other nodes. */
+/** A dummy tag hash. Stamping it raises the highest invalidation stamp, which is then replicated to the other nodes. */
 const ANNOUNCED = [0]
-/** An answer with announcements ends after so many records, or bytes. */
+/** A page of announcements ends when it reaches either of these limits. */
 const PAGE_RECORDS = 10_000
 const PAGE_BYTES = 128 * 1024
 
@@ -52,7 +53,7 @@ export class TagStream {
     this.#parts = parts
   }
 
-  /** Logs an invalidation of this site. */
+  /** Logs the announcement of an invalidation that was made in this site. */
   announce(replica: Replica, link: Link, { tags, staleMs }: AnnounceRequest): Announcement {
     const { clock } = this.#parts
     const site = link.self.id
@@ -67,7 +68,7 @@ export class TagStream {
     return { site, position: { epoch: replica.lastEpoch, sequence: replica.lastSequence }, mark }
   }
 
-  /** Announces the invalidations of another site, or moves its cursor once they are carried out. */
+  /** Announces the invalidations of another site (step `begin`), or records that they have been carried out. */
   import(replica: Replica, link: Link, origin: SiteMember, request: TagImportRequest): TagImportAnswer {
     const { links, log, clock, brokenRules } = this.#parts
     const { regionId } = link.region
@@ -102,18 +103,21 @@ export class TagStream {
     return { cursor, announcement: undefined, clears: false }
   }
 
-  /** A page of the announcements in the backlog. Those that are logged later get higher marks. */
+  /**
+   * Returns a page of the announcements in the recent log. Any that are logged later get higher invalidation stamps.
+   */
   announcements(replica: Replica, link: Link, asked: AnnouncementsPlace): AnnouncementsAnswer {
     const { links, log, engine } = this.#parts
     const { backlog } = log
-    // Both only rise. Records are numbered by each node, and former members do not count.
+    // The reader must start over if the primary changes, since record numbers are local to a node, or if the list of
+    // sites changes. Both numbers only rise, so their sum changes whenever either does.
     const generation = replica.partitionEpoch + link.sites.version
     let last = asked.generation === generation ? asked.record - 1 : -1
-    const isKept =
+    const canResume =
       last >= Math.max(replica.firstRecord, backlog.first) &&
       last < backlog.end &&
       backlog.partition(last) === replica.partition
-    let record = isKept ? backlog.next(last) : replica.firstRecord
+    let record = canResume ? backlog.next(last) : replica.firstRecord
     const announced = []
     for (
       let left = PAGE_RECORDS, bytes = 0;
@@ -140,7 +144,10 @@ export class TagStream {
     }
   }
 
-  /** For a search that stands for invalidations which are lost: it clears the region, and refuses older values. */
+  /**
+   * Returns the work to do in each partition after invalidations from another site were lost. Their tags are unknown,
+   * so it clears the region, and stamps ANY_TAG so that older values are refused.
+   */
   clearing(link: Link): Visit {
     const { engine, clock, links, log, shipping } = this.#parts
     const { regionId } = link.region
@@ -171,7 +178,7 @@ export class TagStream {
   }
 }
 
-/** Whether an invalidation that an arriving value had not seen concerns it. */
+/** Whether a tag of an arriving value was invalidated after the value's write stamp. */
 export function isOutdated(
   { engine, clock }: NodeState,
   { region }: Link,

@@ -1,17 +1,21 @@
 /**
- * Finds the keys of the unnamed removals in a section (X14). Each cluster hashes keys with a secret of its own, so its index is
- * of no use here, and the partition is read once for the section.
+ * Finds the keys of unnamed removals from another site. Such a removal has only a digest of its key, in the field
+ * `expiresAtMs`, because its sender may not see the entry (X14). The index cannot look up a digest, since each cluster
+ * hashes keys with its own secret. So the partition is scanned, once for all changes that arrive together.
  */
 
 import type { Engine, EntryIndex } from '../../../engine/engine.ts'
 import { ByteWriter } from '../../../kernel/bytes.ts'
 import { digestOf, hasValue, isUnnamed, type SiteChange } from '../../../wire/site-changes.ts'
 
-/** Reading more would stall the node. */
+/** A partition with more entries is not scanned, because that would stall the node. */
 const ENTRIES_MAX = 65_536
 const HASHES = 2 ** 32
 
-/** By digest: the key, or `many` if it is in doubt. Keys that the site does not have are left out. */
+/**
+ * Maps each digest to its key, or to `many` if several keys match or the partition is too large to scan. Digests that
+ * match no key are left out.
+ */
 export type UnnamedKeys = ReadonlyMap<number, Uint8Array | 'many'>
 
 export function unnamedKeys(
@@ -31,7 +35,7 @@ export function unnamedKeys(
     const known = found.get(digest) ?? key
     found.set(digest, known !== 'many' && Buffer.compare(known, key) === 0 ? new Uint8Array(key) : 'many')
   }
-  // The section may store the key before it removes it.
+  // A key may not be stored yet, because an earlier one of these changes creates it.
   for (const { kind, name } of changes) if (hasValue(kind)) consider(name)
   const key = new ByteWriter(256)
   for (let hash = 0; hasEntries && hash < HASHES; ) {

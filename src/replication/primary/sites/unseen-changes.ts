@@ -1,8 +1,10 @@
 /**
- * The changes in a partition's backlog that an arriving change had not seen, and which of two changes wins (X5, X6).
+ * Finds the logged changes that a change from another site had not *seen*, which means that its site had not received
+ * them when it was made. Also decides which of two such changes wins (rules X5 and X6 of docs/internals/sites.md).
  *
- * The backlog is read once for a whole section, from the first record that the sender's previous change had not seen. So
- * the cost depends on the writes during one round trip between the sites, not on the length of the backlog.
+ * The backlog (the buffer of recent log records) is read once for each section, a run of changes that arrive together.
+ * Reading starts at the first record that the sender's previous change had not seen. So the cost depends on the writes
+ * during one round trip between the sites, not on the length of the backlog.
  */
 
 import { xxh32 } from '../../../kernel/hash.ts'
@@ -28,7 +30,7 @@ import type { Replica } from '../../state/replicas/replica.ts'
 import type { Horizon } from '../../state/sites/horizon.ts'
 import type { Link } from '../../state/sites/link.ts'
 
-/** With more records to read, the key is dropped. */
+/** The most records that are read for a section. If there are more, its values cannot be checked and are dropped. */
 const RECORDS_MAX = 5000
 
 export interface LoggedChange {
@@ -36,7 +38,7 @@ export interface LoggedChange {
   readonly name: string
   readonly record: number
   readonly sequence: number
-  /** Whether it stored its value. */
+  /** Whether the change stored a value in this site. A change that lost a conflict is logged without its value. */
   readonly isStored: boolean
 }
 
@@ -45,41 +47,45 @@ export interface Scan {
   readonly backlog: Backlog
   readonly replica: Replica
   readonly link: Link
+  /** Says which changes have left the backlog, and where the last scan for each sender stopped. */
   readonly horizon: Horizon
-  /** The id of the site that has sent it. */
+  /** The id of the site that has sent the section. */
   readonly origin: number
-  /** By its first change. Later ones have seen at least as much. */
+  /** What the first change of the section had seen. Its later changes have seen at least as much. */
   readonly seen: readonly Cursor[]
 }
 
 export class UnseenChanges {
   readonly #scan: Scan
   readonly #byKey = new Map<string, LoggedChange[]>()
-  /** Of prefixes and tags. */
-  readonly #wide: LoggedChange[] = []
+  /** The unseen changes that affect many keys: clears, restarts and tag invalidations. */
+  readonly #multiKeyChanges: LoggedChange[] = []
   #isComplete = true
 
-  /** @param changes those that will be asked for. Changes of other keys are not decoded */
+  /** @param changes the arriving changes. Logged changes of other keys are not decoded */
   constructor(scan: Scan, changes: readonly SiteChange[]) {
     this.#scan = scan
-    // The only sender has seen everything that counts.
+    // A site that follows a single source has no concurrent changes, so it need not read its backlog.
     if (scan.link.sites.source === '') this.#read(scan, changes)
   }
 
-  /** Whether the backlog has all that the change had not seen. */
+  /** Whether all changes that this change had not seen were still in the backlog, and have been read. */
   areKnown({ seen }: SiteChange): boolean {
-    const isLost = (lost: Cursor): boolean => counts(this.#scan, lost.site) && !hasSeen(seen, lost.site, lost)
+    const isLost = (lost: Cursor): boolean =>
+      mayConflict(this.#scan, lost.site) && !hasSeen(seen, lost.site, lost)
     return this.#isComplete && !this.#scan.horizon.lost.some(isLost)
   }
 
-  /** Those that concern its key or one of its tags, the changes of the key in the order of the log. */
+  /**
+   * Returns the unseen changes that affect the key or the tags of a change. Those of the key come first, in log order.
+   */
   of({ name, seen }: SiteChange, tags: readonly Uint8Array[]): LoggedChange[] {
-    if (this.#byKey.size === 0 && this.#wide.length === 0) return []
+    if (this.#byKey.size === 0 && this.#multiKeyChanges.length === 0) return []
     const key = latin1(name)
-    const wide = this.#wide.filter((other) =>
+    const multiKey = this.#multiKeyChanges.filter((other) =>
       other.note.kind === 'tag' ? tags.some((tag) => latin1(tag) === other.name) : key.startsWith(other.name),
     )
-    return [...(this.#byKey.get(key) ?? []), ...wide].filter(
+    return [...(this.#byKey.get(key) ?? []), ...multiKey].filter(
       ({ note }) => !hasSeen(seen, note.site, note.position),
     )
   }
@@ -88,7 +94,7 @@ export class UnseenChanges {
     const { backlog } = scan
     const hashes = new Set(changes.map(({ name }) => shortHash(name, 0, name.length)))
     const concerns: NoteFilter = (_site, kind, { keyStart, keyEnd }, bytes) =>
-      isWide(kind) || hashes.has(shortHash(bytes, keyStart, keyEnd))
+      affectsManyKeys(kind) || hashes.has(shortHash(bytes, keyStart, keyEnd))
     skipSeen(scan, Number.POSITIVE_INFINITY)
     let record = resumeAt(scan)
     for (let left = RECORDS_MAX; record !== NO_RECORD && left > 0; left--, record = backlog.next(record)) {
@@ -104,7 +110,7 @@ export class UnseenChanges {
   #add(change: LoggedChange): void {
     const { kind } = change.note
     if (kind === 'restart' && this.#scan.link.sites.onGap === 'keep') return
-    if (isWide(kind)) this.#wide.push(change)
+    if (affectsManyKeys(kind)) this.#multiKeyChanges.push(change)
     else if (this.#byKey.get(change.name)?.push(change) === undefined) this.#byKey.set(change.name, [change])
   }
 }
@@ -117,7 +123,8 @@ export function skipSeen(scan: Scan, recordsMax: number = RECORDS_MAX): boolean 
   const { backlog, link, horizon, origin, seen } = scan
   let record = resumeAt(scan)
   if (record === NO_RECORD || link.sites.source !== '') return true
-  // Without a third site only this one's changes count, and their positions are those of their records.
+  // With two sites, only local changes can be unseen. They have the positions of their records, so seen records can be
+  // skipped without decoding.
   const isPair = link.sites.members.length === 2
   let left = recordsMax
   for (; backlog.next(record) !== NO_RECORD && left > 0; record = backlog.next(record)) {
@@ -143,31 +150,35 @@ function unseenIn(scan: Scan, record: number, concerns?: NoteFilter): NotedEffec
     !isOfTagStream(kind) &&
     (concerns === undefined || concerns(site, kind, effect, bytes))
   return notedEffects(scan.backlog, record, isWanted).filter(
-    ({ note }) => counts(scan, note.site) && !hasSeen(scan.seen, note.site, note.position),
+    ({ note }) => mayConflict(scan, note.site) && !hasSeen(scan.seen, note.site, note.position),
   )
 }
 
-function isWide(kind: ChangeKind): boolean {
+function affectsManyKeys(kind: ChangeKind): boolean {
   return kind === 'clear' || kind === 'restart' || kind === 'tag'
 }
 
-/** A collision only costs the decoding of a change. */
+/** Hashes a key for the filter of changes. A collision is harmless: it only costs the decoding of a change. */
 function shortHash(bytes: Uint8Array, start: number, end: number): number {
   return xxh32(bytes, start, end, 0) >>> 2
 }
 
-function counts({ origin, link }: Scan, site: number): boolean {
+/** Whether the changes of a site can conflict with the section. Those of its sender and of removed sites cannot. */
+function mayConflict({ origin, link }: Scan, site: number): boolean {
   return site !== origin && link.sender(site) !== undefined
 }
 
-const REMOVAL = 4
+const REMOVAL_RANK = 4
 const RANKS: Partial<Record<ChangeKind, number>> = { set: 3, load: 2, copy: 1, expiry: 0 }
 
 export function isRemoval(kind: ChangeKind): boolean {
   return RANKS[kind] === undefined
 }
 
-/** X5, for an arriving change and one that it had not seen. Exactly one of the two wins. */
+/**
+ * Whether an arriving change wins against a logged change that it had not seen (X5). It loses if the logged change had
+ * seen it. Otherwise the rank of the kind decides, then the time, then the site name, so all sites agree.
+ */
 export function beats(
   arrived: Note,
   logged: Note,
@@ -176,7 +187,7 @@ export function beats(
 ): boolean {
   if (hasSeen(logged.seen, arrived.site, arrived.position) && keeps(brokenRules, 'site-successor-wins'))
     return false
-  const byKind = (RANKS[arrived.kind] ?? REMOVAL) - (RANKS[logged.kind] ?? REMOVAL)
+  const byKind = (RANKS[arrived.kind] ?? REMOVAL_RANK) - (RANKS[logged.kind] ?? REMOVAL_RANK)
   if (byKind !== 0 && keeps(brokenRules, 'site-kind-wins')) return byKind > 0
   if (arrived.timeMs !== logged.timeMs) return arrived.timeMs > logged.timeMs
   return (link.sender(arrived.site)?.name ?? '') > (link.sender(logged.site)?.name ?? '')
