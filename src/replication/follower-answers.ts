@@ -1,6 +1,7 @@
 /**
- * Processes the answers of this node's followers. An acknowledgement completes the outcomes that waited for it
- * (`Replica.advance`), and may complete a move or settle an earlier in-sync set.
+ * Processes the answers of this node's followers. An acknowledgement completes the outcomes (pending responses) that
+ * waited for it (`Replica.advance`). It may also complete the handover of a partition, or show that the present in-sync
+ * set holds all writes of an earlier set.
  */
 
 import { ByteReader } from '../kernel/bytes.ts'
@@ -52,18 +53,18 @@ export class FollowerAnswers {
     this.#parts = parts
   }
 
-  /** A log stream to the follower is up. */
+  /** Starts to send the log on a new stream to a follower, from the positions that the follower has reported. */
   linked(node: NodeIndex, stream: FrameStream, positions: readonly ReplicaPosition[]): void {
     const sender = this.#parts.shipping.peer(node)
     this.#parts.memoryQuotas.end(node)
-    if (sender !== undefined) this.#advanced(sender.start(stream, positions))
+    if (sender !== undefined) this.#reportProgress(sender.start(stream, positions))
   }
 
   acknowledged(node: NodeIndex, ack: Ack): void {
     const { shipping, reads } = this.#parts
     const sender = shipping.peer(node)
     if (sender !== undefined) {
-      this.#advanced(sender.acked(ack))
+      this.#reportProgress(sender.acked(ack))
       sender.flushWaiting()
     }
     reads.check()
@@ -77,7 +78,7 @@ export class FollowerAnswers {
     const { failover, syncs, antiEntropy, silence } = this.#parts
     switch (body[0]) {
       case FrameType.positions:
-        this.#positioned(node, decodePositions(new ByteReader(body, 1)))
+        this.#handlePositions(node, decodePositions(new ByteReader(body, 1)))
         return
       case FrameType.tail:
         failover.tail(node, body)
@@ -108,7 +109,8 @@ export class FollowerAnswers {
     }
   }
 
-  #advanced(replicas: Iterable<Replica>): void {
+  /** Notifies takeovers and handovers that followers hold more of the logs of these replicas. */
+  #reportProgress(replicas: Iterable<Replica>): void {
     const { failover, moves } = this.#parts
     for (const replica of replicas) {
       failover.advanced(replica)
@@ -116,7 +118,8 @@ export class FollowerAnswers {
     }
   }
 
-  #positioned(node: NodeIndex, positions: readonly Position[]): void {
+  /** Passes the log positions that a node has reported to the sync session, takeover or sender that needs them. */
+  #handlePositions(node: NodeIndex, positions: readonly Position[]): void {
     const { shipping, reads, failover, syncs } = this.#parts
     const sender = shipping.peer(node)
     for (const { replica, follower, position } of sender?.positioned(positions) ?? []) {
@@ -126,7 +129,7 @@ export class FollowerAnswers {
         failover.answered(replica, node, position)
       } else {
         sender?.followFrom(replica, follower, { epoch: position.lastEpoch, sequence: position.lastSequence })
-        this.#advanced([replica])
+        this.#reportProgress([replica])
       }
     }
     sender?.flush()

@@ -1,6 +1,7 @@
 /**
- * Serves the primaries of this node's replicas: answers their requests, supplies missing log records, and applies sync
- * sessions. One receiver per stream applies their logs (followers/log-receiver.ts).
+ * Handles the requests that primaries send to this node as their follower. It reports log positions, supplies missing
+ * log records, compares replicas, and applies the sync sessions that copy a partition. The log itself is applied by
+ * followers/log-receiver.ts.
  */
 
 import { ByteReader } from '../kernel/bytes.ts'
@@ -37,7 +38,7 @@ export class FollowerServices {
   }
 
   /**
-   * Processes a frame, other than of the log, that a peer sent on a stream it opened.
+   * Processes a request that a peer sent on a stream which that peer opened. Log frames do not come here.
    * @throws CacheError PROTOCOL_ERROR if it is malformed or of an unknown type.
    */
   asked(receiver: LogReceiver, body: Uint8Array): void {

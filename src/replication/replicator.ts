@@ -3,9 +3,9 @@
  *
  * - Writes: `primary.write` appends to the log (log/replication-log.ts) and ships it (followers/log-shipping.ts).
  *   Acknowledgements arrive through follower-answers.ts and complete the outcome (state/replicas/replica.ts).
- * - Other nodes' logs: followers/log-receiver.ts. All other requests of a primary: follower-services.ts.
- * - Roles (failover/) follow the topology, epoch by epoch as records are learned; some may be skipped. The primary of a
- *   later epoch may ask before this node has learned of the record.
+ * - The logs of other nodes arrive in followers/log-receiver.ts, and their other requests in follower-services.ts.
+ * - The roles of replicas (failover/) follow the topology. This node may skip epochs, and may get a request from the
+ *   primary of an epoch that it has not learned yet.
  */
 
 import type { Engine } from '../engine/engine.ts'
@@ -100,24 +100,26 @@ export interface ReplicatorPorts {
   readonly memory: MemoryAccount
   readonly log: Log
   readonly uncompress: Uncompress
+  /** Counts an entry that this node has evicted or expired as primary. */
   removed(regionId: number, why: 'evicted' | 'expired'): void
+  /** Called when two replicas of a partition turn out to differ. */
   readonly differed?: ((difference: Difference) => void) | undefined
-  /** Expires, evicts and compacts. Every change of the engine wakes it. */
+  /** The timer that expires, evicts and compacts entries. Every change of the engine wakes it. */
   readonly maintenance?: SleepingTimer
-  /** Undefined: the topology never changes. */
+  /** Connects to the control plane. Without it, the topology never changes. */
   readonly cluster?: ClusterPort | undefined
   /** Rules that a test breaks. */
   readonly brokenRules?: BrokenRules | undefined
 }
 
-/** Outcomes past their deadline fail at most this much later. */
+/** The interval at which pending responses are checked against their deadlines. */
 const WAIT_SWEEP_MS = 50
-/** Heartbeats between two visits of the partitions of an idle node. */
+/** An idle node does the periodic work on its partitions only once in this number of heartbeats. */
 const VISIT_HEARTBEATS = 10
 /** Heartbeats between two comparisons of replicas. Few large frames cost less than many small ones. */
 const COMPARE_HEARTBEATS = 20
 const SESSION_SWEEP_MS = 5000
-/** Partitions in which others catch up from this node at one time, and in which it catches up from others. */
+/** The most partitions that are copied at one time from this node (OUT), and to this node (IN). */
 const SYNC_SESSIONS_OUT_MAX = 16
 const SYNC_SESSIONS_IN_MAX = 64
 
@@ -142,28 +144,28 @@ export class Replicator {
   /** Sends the log to the other nodes. */
   readonly shipping: LogShipping
   readonly reads: LinearizableReads
-  /** Removals that this node decides as primary. */
+  /** Expires and evicts entries of the partitions that this node leads. */
   readonly expiryAndEviction: ExpiryAndEviction
-  /** The memory of this node for entries. */
+  /** Divides this node's memory for entries into quotas for the primaries. */
   readonly room: EntryRoom
   readonly #memoryQuotas: MemoryQuotas
   readonly #clearSteps: ClearSteps
   readonly tagSweeps: TagSweeps
   readonly tagInvalidator: TagInvalidator
-  /** Searches for keys. They take longer than those for tags, which must not wait for them. */
+  /** The queue of searches for keys. It is separate because they are slow, and must not delay tag invalidations. */
   readonly keySearches: Searches
-  /** The regions that have other sites. */
+  /** The regions that are replicated between this cluster and other sites. */
   readonly sites: Links
   readonly curves: HitCurves
   readonly imports: Imports
-  /** Imports into many partitions, in the order of their arrival. */
+  /** The queue that applies changes from other sites to many partitions, in the order of their arrival. */
   readonly importSearches: Searches
   readonly tagStream: TagStream
   readonly fillLeases: FillLeases
-  /** Answers in the near caches of clients. */
+  /** Tracks which keys clients hold in their near caches. */
   readonly tracker: NearCacheTracker
   readonly trackingGuard: TrackingGuard
-  /** Changes of coherent regions that clients may not know of. */
+  /** Changes of coherent regions whose invalidations some near caches have not acknowledged yet. */
   readonly unacknowledged: UnacknowledgedChanges
   readonly locks: Locks
   readonly primary: Primary
@@ -182,10 +184,10 @@ export class Replicator {
   readonly #fence: EpochFence
   readonly #services: FollowerServices
   readonly #answers: FollowerAnswers
-  /** In quarantine a node answers only reads that accept stale values. */
+  /** Detects that this node is isolated from the cluster. It then answers only reads that accept stale values. */
   readonly selfFencing: SelfFencing
   readonly #timers: Timer[]
-  /** Runs while outcomes wait. */
+  /** Enforces the deadlines of responses, loads and lock requests. It runs only while some of them wait. */
   readonly #sweep: SleepingTimer
   readonly #idleness = new Idleness()
   #heartbeats = 0
@@ -322,31 +324,31 @@ export class Replicator {
     })
     const tagSweeps = new TagSweeps({ ...state, log, shipping, pace })
     const atomic = new AtomicGroup({ ...state, uncompress, limits: options, notes: log.notes })
-    const written = { log, shipping, outcomes, reads, selfFencing, atomic, expiryAndEviction, tagSweeps }
+    const writeParts = { log, shipping, outcomes, reads, selfFencing, atomic, expiryAndEviction, tagSweeps }
     this.stages = new WriteStages(largeValuesOut, log, shipping)
     this.reads = reads
     this.expiryAndEviction = expiryAndEviction
     this.tagSweeps = tagSweeps
-    this.tagInvalidator = new TagInvalidator({ ...state, ...written })
-    this.keySearches = new Searches({ ...state, ...written })
-    this.imports = new Imports({ ...state, ...written, clearSteps, limits: options })
-    this.importSearches = new Searches({ ...state, ...written })
-    this.tagStream = new TagStream({ ...state, ...written })
+    this.tagInvalidator = new TagInvalidator({ ...state, ...writeParts })
+    this.keySearches = new Searches({ ...state, ...writeParts })
+    this.imports = new Imports({ ...state, ...writeParts, clearSteps, limits: options })
+    this.importSearches = new Searches({ ...state, ...writeParts })
+    this.tagStream = new TagStream({ ...state, ...writeParts })
     this.fillLeases = fillLeases
     this.tracker = tracker
     this.unacknowledged = unacknowledged
     this.trackingGuard = new TrackingGuard({ ...state, reads })
-    const pendingWrites = new PendingWrites({ ...state, ...written, largeValues: largeValuesOut })
+    const pendingWrites = new PendingWrites({ ...state, ...writeParts, largeValues: largeValuesOut })
     this.#clearSteps = clearSteps
     this.primary = new Primary({
       ...state,
       applier,
-      ...written,
+      ...writeParts,
       clearSteps,
       pendingWrites,
       imports: this.imports,
     })
-    const locks = new Locks({ ...state, ...written, expireSoon: () => this.#sweep.wake() })
+    const locks = new Locks({ ...state, ...writeParts, expireSoon: () => this.#sweep.wake() })
     this.locks = locks
 
     // Roles
@@ -453,7 +455,7 @@ export class Replicator {
     return this.#topology.current
   }
 
-  /** Position of this process in the topology; −1: it has no role in it. */
+  /** The index of this process among the nodes of the topology, or −1 if it has no role there. */
   get self(): NodeIndex {
     return this.#topology.self
   }
@@ -463,7 +465,7 @@ export class Replicator {
     return this.#idleness.isIdle(this.pace.quietMs)
   }
 
-  /** Large values that wait for a write or a copy, here or at a peer. */
+  /** The number of large values that were transferred ahead of a write or a copy, and still wait for it. */
   get stagedValues(): number {
     return this.largeValuesIn.stageCount + this.largeValuesOut.stageCount - this.log.stageCount
   }
@@ -473,13 +475,13 @@ export class Replicator {
   }
 
   /**
-   * Adopts a newly committed topology: roles start, change and end. Older ones than the present are ignored.
-   * @param self this node's position in it; −1: it has no role
+   * Adopts a newly committed topology, which starts, changes and ends roles. An outdated topology is ignored.
+   * @param self the index of this node in the topology, or −1 if it has no role there
    */
   adopt(topology: Topology, self: NodeIndex): void {
     const before = this.#topology.current
     if (before !== undefined && topology.epoch <= before.epoch) return
-    const isOther = before !== undefined && this.#topology.self !== self
+    const hasNewIndex = before !== undefined && this.#topology.self !== self
     this.#idleness.disturb()
     this.#topology.current = topology
     this.#topology.self = self
@@ -494,13 +496,13 @@ export class Replicator {
     this.shipping.adopt(before, topology, self)
     topology.partitions.forEach((record, partition) => {
       // A commit changes few partitions; the records of the others are the same objects.
-      if (record === before?.partitions[partition] && !isOther) return
+      if (record === before?.partitions[partition] && !hasNewIndex) return
       this.roles.adopt(
         record,
         before?.partitions[partition],
         partition,
         self,
-        isOther,
+        hasNewIndex,
         lacksReplica(topology, record, partition),
         partition >= (topology.groups[0]?.partitionCount ?? 0),
       )
@@ -539,14 +541,14 @@ export class Replicator {
     return this.#regions.locate(regionId, key, start, end)
   }
 
-  /** The client has finished all operations of the session below `firstIncomplete`. */
+  /** Forgets the results of the session's operations below `firstIncomplete`, since the client will not retry them. */
   advanceWatermark(session: SessionOutcomes, firstIncomplete: number): void {
     if (firstIncomplete <= session.watermark) return
     this.shipping.moved(session)
     session.advance(firstIncomplete)
   }
 
-  /** A log stream to the peer is up. */
+  /** Starts to send the log on a new stream to the peer. */
   peerLinked(node: NodeIndex, stream: FrameStream, positions: readonly ReplicaPosition[]): void {
     this.#idleness.disturb()
     this.#answers.linked(node, stream, positions)
@@ -572,13 +574,13 @@ export class Replicator {
     this.#answers.answered(node, body)
   }
 
-  /** For the receiver of a peer's log, one per stream. */
+  /** Returns the dependencies of a `LogReceiver`, which is created for each incoming log stream. */
   receiverParts(): LogReceiverParts {
     return this.#receiverParts
   }
 
   /**
-   * Processes a frame, other than of the log, that a peer sent on a stream it opened.
+   * Processes a request that a peer sent on a stream which that peer opened. Log frames do not come here.
    * @throws CacheError PROTOCOL_ERROR if it is malformed or of an unknown type.
    */
   peerAsked(receiver: LogReceiver, body: Uint8Array): void {
@@ -588,10 +590,10 @@ export class Replicator {
   }
 
   /**
-   * Begins to hand a partition over to another member of its in-sync set. To be called at its primary. The move ends in
-   * a topology that names the new primary, or shortly after without effect.
-   * @returns false if that is not possible now: this node does not serve the partition, the member is far behind or was
-   * silent lately, earlier sets are not settled yet, or other sites need its log
+   * Begins to hand a partition that this node leads over to another member of its in-sync set. The move either ends in
+   * a topology that names the new primary, or is abandoned after a short time.
+   * @returns false if no move is possible now: this node does not serve the partition, the member is far behind or was
+   * recently silent, the set may still lack writes of an earlier in-sync set, or other sites need this node's log
    */
   movePrimary(partition: number, node: NodeIndex): boolean {
     const replica = this.#replicas.get(partition)
@@ -643,7 +645,7 @@ export class Replicator {
     this.operations.close()
   }
 
-  /** @returns whether anything still waits */
+  /** Ends the waits that are past their deadline, and returns whether anything still waits. */
   #sweepWaiting(): boolean {
     const nowMs = this.#clock.monotonicMs()
     const isAwaited = this.#replicas.expire(nowMs)
@@ -654,9 +656,12 @@ export class Replicator {
   }
 
   #checkIdleness(): void {
-    const isMissed = this.shipping.isAnySilent(Math.min(1.5 * HEARTBEAT_MS, this.#options.replicaTimeoutMs))
-    // Near caches lose their answers when a lease ends, so those leases are renewed with every heartbeat.
-    if (isMissed || this.tracker.partitions.size > 0) this.#idleness.disturb()
+    const isHeartbeatMissed = this.shipping.isAnySilent(
+      Math.min(1.5 * HEARTBEAT_MS, this.#options.replicaTimeoutMs),
+    )
+    // Near caches drop their entries when the primary's lease ends. A node that tracks keys therefore never idles, so
+    // that every heartbeat renews its leases.
+    if (isHeartbeatMissed || this.tracker.partitions.size > 0) this.#idleness.disturb()
     this.#idleness.check(this.#clock.monotonicMs(), this.backlog.end)
   }
 
@@ -666,15 +671,15 @@ export class Replicator {
     this.#peerActivity.tick(this.#clock.monotonicMs(), HEARTBEAT_MS)
     this.#checkIdleness()
     const { isIdle } = this
-    const visits = !isIdle || this.#heartbeats % VISIT_HEARTBEATS === 0
+    const visitsPartitions = !isIdle || this.#heartbeats % VISIT_HEARTBEATS === 0
     if (isIdle) this.shipping.idleHeartbeat()
     else this.shipping.heartbeat(this.#options.replicaTimeoutMs)
-    if (isIdle && visits) this.shipping.askAgain()
-    this.failover.tick(visits ? primaries : [])
+    if (isIdle && visitsPartitions) this.shipping.askAgain()
+    this.failover.tick(visitsPartitions ? primaries : [])
     this.#fence.review()
     this.syncs.tick()
     this.spares.freeSoon()
-    if (visits) {
+    if (visitsPartitions) {
       this.antiEntropy.tick(primaries, this.#heartbeats === 0 ? COMPARE_HEARTBEATS * HEARTBEAT_MS : 0)
       this.log.recallStages()
       this.room.divide()
@@ -682,6 +687,6 @@ export class Replicator {
     }
     this.locks.tick()
     this.expiryAndEviction.clearDropped(this.#regions.dropped(), primaries)
-    if (visits) for (const replica of primaries) this.#clearSteps.add(replica)
+    if (visitsPartitions) for (const replica of primaries) this.#clearSteps.add(replica)
   }
 }
