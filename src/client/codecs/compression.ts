@@ -23,7 +23,7 @@ const SAMPLE_BYTES = 16 * 1024
 /** Smallest share of a sample that compression must save. */
 const SAMPLE_SAVING_MIN = 1 / 32
 
-/** Blocks up to this size get their prefix in a buffer that is used again. */
+/** Decompression copies a block behind its prefix. Up to this size, the copy goes into a reused buffer. */
 const SCRATCH_BYTES = 256 * 1024
 let scratch: Buffer | undefined
 
@@ -44,12 +44,12 @@ export function compress(raw: Uint8Array): Uint8Array | undefined {
   return block.subarray(start)
 }
 
-/** By the hash of four bytes: where they were seen last, in this value or an earlier one. */
+/** Maps the hash of four bytes to their last position. It is never cleared, because each match is verified. */
 const positions = new Int32Array(4096)
 
 /**
- * Whether LZ4 finds four bytes twice. It looks at the same positions as the library, whose steps grow while it finds nothing. So
- * this takes a few microseconds for an image or an archive, for which the library would allocate a buffer in vain.
+ * Whether LZ4 would find a repeated sequence of four bytes. It probes the same positions as the library, with steps
+ * that grow while nothing matches. This rules out an image or archive in microseconds, without the library's buffer.
  */
 function hasRepetition(raw: Uint8Array): boolean {
   for (let at = 0, misses = 32; at + 4 <= raw.length; at += misses++ >> 5) {
@@ -99,7 +99,7 @@ export function decompress(r: ByteReader, rawBytesMax: number): Uint8Array {
   return raw
 }
 
-/** The length that a compressed value says it has. @throws CacheError SERIALIZATION if it says none */
+/** Reads the uncompressed length with which a compressed value begins. @throws CacheError SERIALIZATION */
 export function readRawBytes(r: ByteReader): number {
   try {
     return r.varint()

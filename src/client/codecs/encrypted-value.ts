@@ -13,13 +13,12 @@ import { TAG_BYTES, WRAPPED_BYTES } from '../../security/data-keys.ts'
 import { KEY_ID_MAX } from '../../security/encryption-keys.ts'
 
 export const FORMAT = 1
-/** Before the id of the key. */
+/** The offset of `keyId` in the header. */
 export const ID_AT = 2
 export const COUNTER_BYTES = 4
-/** Longest header. */
 export const HEADER_BYTES_MAX: number = ID_AT + KEY_ID_MAX + WRAPPED_BYTES + COUNTER_BYTES
 
-/** Returns where the header of an encrypted value ends. @throws CacheError SERIALIZATION if it is none */
+/** Returns where the header of an encrypted value ends. @throws CacheError SERIALIZATION if the header is invalid */
 export function headerEnd(bytes: Uint8Array, start: number, end: number): number {
   const idBytes = bytes[start + 1] ?? 0
   const at = start + ID_AT + idBytes + WRAPPED_BYTES + COUNTER_BYTES
@@ -33,7 +32,7 @@ export function headerEnd(bytes: Uint8Array, start: number, end: number): number
   return at
 }
 
-/** The id of the master key. @throws CacheError SERIALIZATION if this is no encrypted value */
+/** Returns the id of the value's master key. @throws CacheError SERIALIZATION if the header is invalid */
 export function keyIdOf(bytes: Uint8Array, start: number, end: number): string {
   headerEnd(bytes, start, end)
   const from = start + ID_AT

@@ -1,8 +1,9 @@
 /**
  * Encrypts values with AES-256-GCM after they are encoded and compressed, and decrypts them.
  *
- * - A data key of this object encrypts (security/data-keys.ts). The nonce is the number of the value under that key, so none
- *   repeats. A new key follows after `rotationMs`, with a new master key, and before the limits of GCM.
+ * - Each codec encrypts with its own data key, which a master key wraps (security/data-keys.ts). The nonce counts the
+ *   values under that data key, so it never repeats. The data key is replaced after `rotationMs`, when the master key
+ *   changes, and before the limits of GCM are reached.
  * - Region and key are associated data: a value that somebody copies to another place does not decrypt.
  * - A value whose master key is not known here is read once the key provider has been asked (late-value.ts).
  */
@@ -34,7 +35,7 @@ import type { ValueFormat } from './value-format.ts'
 export interface EncryptionSettings {
   /** Whether values are encrypted unless the call says otherwise. */
   readonly isDefault: boolean
-  /** Whether values in clear are refused. Counters never are. */
+  /** Whether unencrypted values are refused. Counters are always accepted, because nodes must read them. */
   readonly isRequired: boolean
   /** Longest use of one data key, in milliseconds. */
   readonly rotationMs: number
@@ -43,24 +44,25 @@ export interface EncryptionSettings {
 export interface EncryptionPorts {
   readonly keys: KeyRing
   readonly random: Random
-  /** Monotonic. */
+  /** Reads the monotonic clock. */
   nowMs(): number
 }
 
 const ALGORITHM = 'aes-256-gcm'
 const TAG = { authTagLength: TAG_BYTES } as const
-/** Values under one data key: the counter has four bytes. */
+/** The most values under one data key, because the nonce counter has four bytes. */
 const VALUES_MAX = 0xffff_ffff
-/** Bytes under one data key: 2^36 blocks leave an advantage of 2^-56 to who tells ciphertext from noise. */
+/** The most bytes under one data key. With 2^36 blocks, an attacker's distinguishing advantage is about 2^-56. */
 const BYTES_MAX = 2 ** 40
-/** Smaller values are copied, to be encrypted in one piece with their codec. */
+/** Values up to this size are copied next to their codec byte, so that one cipher call encrypts both. */
 const COPIED_BYTES_MAX = 16 * 1024
-/** Data keys of other processes that are kept ready. */
+/** The most unwrapped data keys that are cached for decryption. */
 const OPENED_MAX = 4096
-/** Values and messages can't take each other's place. */
+/** The purpose is part of the associated data, so that a message cannot be passed off as a value or vice versa. */
 const Purpose = { value: 0, message: 1 } as const
 const REGION_BYTES_MAX = 1024
 
+/** The data key that currently encrypts, and how much it has been used. */
 interface Sealing {
   readonly master: MasterKey
   readonly dataKey: DataKey
@@ -71,6 +73,7 @@ interface Sealing {
   bytes: number
 }
 
+/** An unwrapped data key, with the master key that wrapped it. */
 interface Opened {
   readonly master: MasterKey
   readonly dataKey: DataKey
@@ -80,21 +83,21 @@ export class EncryptingCodec extends ValueCodec {
   readonly #settings: EncryptionSettings
   readonly #ports: EncryptionPorts
   #sealing: Sealing | undefined
-  /** By the id of the master key and the wrapped data key. */
+  /** The cache of unwrapped data keys, indexed by the master key's id followed by the wrapped data key. */
   readonly #opened = new Map<string, Opened>()
   readonly #nonce = Buffer.alloc(NONCE_BYTES)
-  /** Associated data: purpose, region and key. The beginning stays for the next value of the region. */
-  readonly #data = Buffer.alloc(3 + REGION_BYTES_MAX + KEY_BYTES_ROOM)
+  /** Holds the purpose, region and key. The first two are rewritten only when they change. */
+  readonly #associatedData = Buffer.alloc(3 + REGION_BYTES_MAX + KEY_BYTES_ROOM)
   #dataRegion: RegionHandle | undefined
   #dataPurpose = -1
   #dataKeyAt = 0
-  /** For small values: what is encrypted, and the result. */
+  /** Reused buffers for the plaintext and the ciphertext of small values. */
   readonly #small = Buffer.allocUnsafeSlow(COPIED_BYTES_MAX + 1)
   readonly #sealed = Buffer.allocUnsafeSlow(HEADER_BYTES_MAX + COPIED_BYTES_MAX + 1 + TAG_BYTES)
   /** The data key of the last value that was read, and the id and wrapped key that name it. */
   #last: Opened | undefined
   #lastName: Uint8Array = new Uint8Array(0)
-  /** What the last encrypted value contained. */
+  /** The plaintext of the value that was decrypted last, for `plainOf`. */
   #plain: EncodedValue = { codec: 0, bytes: this.#small, start: 0, end: 0 }
   readonly #releasePlain = (): void => {
     this.#plain = { codec: 0, bytes: this.#small, start: 0, end: 0 }
@@ -171,7 +174,7 @@ export class EncryptingCodec extends ValueCodec {
 
   /**
    * Whether the stored value is encrypted with the master key that encrypts now.
-   * @throws CacheError SERIALIZATION; CONFIGURATION if its key has the same id, but other bytes
+   * @throws CacheError SERIALIZATION; CONFIGURATION if the value was encrypted with a different key of the same id
    */
   hasFirstKey(key: string, { codec, bytes }: RawValue): boolean {
     const { id } = this.#ports.keys.current
@@ -188,7 +191,11 @@ export class EncryptingCodec extends ValueCodec {
     }
   }
 
-  /** As `encodeFor`, for a stored value, encrypted or not. @throws CacheError SERIALIZATION */
+  /**
+   * Encrypts a stored value under the current master key, after decrypting it if necessary. The result is left in the
+   * codec's fields.
+   * @throws CacheError SERIALIZATION
+   */
   encodeAnew(region: RegionHandle, key: string, { codec, bytes }: RawValue): void {
     const plain =
       codec === Codec.encrypted
@@ -226,7 +233,7 @@ export class EncryptingCodec extends ValueCodec {
     header.writeUInt32BE(counter, headerBytes - COUNTER_BYTES)
     this.#nonce.writeUInt32BE(counter, NONCE_BYTES - COUNTER_BYTES)
     const cipher = createCipheriv(ALGORITHM, dataKey.key, this.#nonce, TAG)
-    cipher.setAAD(this.#dataOf(region, key, purpose))
+    cipher.setAAD(this.#associatedDataOf(region, key, purpose))
     const plain = start === 0 && end === bytes.length ? bytes : bytes.subarray(start, end)
     const small = this.#small
     let sealed = this.#sealed
@@ -249,7 +256,7 @@ export class EncryptingCodec extends ValueCodec {
     this.codec = Codec.encrypted
   }
 
-  /** The data key for the next value. */
+  /** Returns the data key for the next value, and rotates it first if that is due. */
   #sealingFor(bytes: number): Sealing {
     const { keys, random } = this.#ports
     const nowMs = this.#ports.nowMs()
@@ -286,7 +293,7 @@ export class EncryptingCodec extends ValueCodec {
   ): unknown {
     const format = purpose === Purpose.value ? region?.format : undefined
     if (codec !== Codec.encrypted || region === undefined || key === undefined) {
-      // What a near cache has decrypted comes without its place.
+      // A near cache decodes values that are already decrypted. It passes no region, so those are not refused.
       if (this.#settings.isRequired && region !== undefined && codec !== Codec.counter)
         throw new CacheError(
           'SERIALIZATION',
@@ -311,7 +318,10 @@ export class EncryptingCodec extends ValueCodec {
     return this.decodePlain(codec, bytes, start, end, end - start > COPIED_BYTES_MAX, format)
   }
 
-  /** @throws CacheError SERIALIZATION; LateValue if the key may be there soon */
+  /**
+   * Decrypts a value.
+   * @throws CacheError SERIALIZATION; LateValue if the key provider may still supply the master key
+   */
   #open(
     bytes: Uint8Array,
     start: number,
@@ -322,13 +332,13 @@ export class EncryptingCodec extends ValueCodec {
   ): EncodedValue {
     const sealedAt = headerEnd(bytes, start, end)
     const opened = this.#openedFor(bytes, start, sealedAt - COUNTER_BYTES)
-    if (opened === undefined) throw this.#later(bytes, start, end, region, key, purpose)
+    if (opened === undefined) throw this.#unknownKeyError(bytes, start, end, region, key, purpose)
     const buffer = asBuffer(bytes)
     const tagAt = end - TAG_BYTES
     buffer.copy(this.#nonce, NONCE_BYTES - COUNTER_BYTES, sealedAt - COUNTER_BYTES, sealedAt)
     try {
       const decipher = createDecipheriv(ALGORITHM, opened.dataKey.key, this.#nonce, TAG)
-      decipher.setAAD(this.#dataOf(region, key, purpose))
+      decipher.setAAD(this.#associatedDataOf(region, key, purpose))
       decipher.setAuthTag(buffer.subarray(tagAt, end))
       if (tagAt - sealedAt <= COPIED_BYTES_MAX) {
         const plain = decipher.update(buffer.subarray(sealedAt, tagAt))
@@ -349,7 +359,7 @@ export class EncryptingCodec extends ValueCodec {
     }
   }
 
-  /** The data key of a value; undefined if its master key is not known. @param end of the wrapped key */
+  /** Returns a value's data key, or undefined if its master key is unknown. @param end where the wrapped key ends */
   #openedFor(bytes: Uint8Array, start: number, end: number): Opened | undefined {
     const { keys } = this.#ports
     const last = this.#last
@@ -379,8 +389,8 @@ export class EncryptingCodec extends ValueCodec {
     return opened
   }
 
-  /** The error for a value whose master key is not known, or not yet. */
-  #later(
+  /** Builds the error for an unknown master key. It is a LateValue if asking the key provider may help. */
+  #unknownKeyError(
     bytes: Uint8Array,
     start: number,
     end: number,
@@ -401,8 +411,8 @@ export class EncryptingCodec extends ValueCodec {
     return new LateValue(message, later, learn)
   }
 
-  #dataOf(region: RegionHandle, key: string, purpose: number): Buffer {
-    const data = this.#data
+  #associatedDataOf(region: RegionHandle, key: string, purpose: number): Buffer {
+    const data = this.#associatedData
     if (region !== this.#dataRegion || purpose !== this.#dataPurpose) {
       const regionBytes = data.write(region.name, 3, REGION_BYTES_MAX, 'utf8')
       data[0] = purpose

@@ -1,4 +1,4 @@
-/** Reads back the values that graph-writer.ts wrote. It does not recurse either. */
+/** Reads the value graphs (value-graph.ts) that graph-writer.ts wrote. It does not recurse, so depth costs no stack. */
 
 import { types } from 'node:util'
 import { CacheError } from '../../kernel/errors.ts'
@@ -26,7 +26,7 @@ export function readGraph(table: unknown): unknown {
 
 class GraphReader {
   readonly #table: readonly unknown[]
-  readonly #made: unknown[] = []
+  readonly #objects: unknown[] = []
 
   constructor(table: readonly unknown[]) {
     this.#table = table
@@ -36,9 +36,9 @@ class GraphReader {
     for (let at = 1; at < this.#table.length; at++) {
       const node = this.#table[at]
       if (!Array.isArray(node)) throw malformed()
-      this.#made[at] = makeEmpty(node, this.#table)
+      this.#objects[at] = makeEmpty(node, this.#table)
     }
-    for (let at = 1; at < this.#table.length; at++) this.#fill(this.#made[at], this.#table[at] as Node)
+    for (let at = 1; at < this.#table.length; at++) this.#fill(this.#objects[at], this.#table[at] as Node)
     return this.#member(this.#table[0])
   }
 
@@ -48,14 +48,14 @@ class GraphReader {
 
   #referred(reference: unknown): unknown {
     const index: unknown = Array.isArray(reference) && reference.length === 1 ? reference[0] : undefined
-    if (typeof index !== 'number' || !(index in this.#made)) throw malformed()
-    return this.#made[index]
+    if (typeof index !== 'number' || !(index in this.#objects)) throw malformed()
+    return this.#objects[index]
   }
 
-  #fill(made: unknown, node: Node): void {
+  #fill(created: unknown, node: Node): void {
     switch (node[0]) {
       case Tag.array: {
-        const array = made as unknown[]
+        const array = created as unknown[]
         array.length = node.length - 1
         for (let i = 1; i < node.length; i++) {
           const member = node[i]
@@ -64,18 +64,18 @@ class GraphReader {
         return
       }
       case Tag.object:
-        this.#fillMembers(made as object, node, 1, true)
+        this.#fillMembers(created as object, node, 1, true)
         return
       case Tag.map:
         for (let i = 1; i + 1 < node.length; i += 2) {
-          ;(made as Map<unknown, unknown>).set(this.#member(node[i]), this.#member(node[i + 1]))
+          ;(created as Map<unknown, unknown>).set(this.#member(node[i]), this.#member(node[i + 1]))
         }
         return
       case Tag.set:
-        for (let i = 1; i < node.length; i++) (made as Set<unknown>).add(this.#member(node[i]))
+        for (let i = 1; i < node.length; i++) (created as Set<unknown>).add(this.#member(node[i]))
         return
       case Tag.error: {
-        const error = made as Error
+        const error = created as Error
         define(error, 'stack', String(this.#member(node[3])), false)
         let at = 4
         // `cause` and `errors` come first, because they are not enumerable on real errors.
@@ -86,7 +86,7 @@ class GraphReader {
         return
       }
       case Tag.negativeZero: {
-        // Named members of another node.
+        // With further elements, this tag holds the named members of another node instead of −0 (see value-graph.ts).
         if (node.length === 1) return
         const target = this.#referred(node[1])
         if (typeof target !== 'object' || target === null) throw malformed()

@@ -1,7 +1,7 @@
 /**
  * Encodes as a graph (value-graph.ts) what plain MessagePack cannot represent: Map, Set, RegExp, Error, ArrayBuffer,
- * DataView, −0, strings with lone surrogates, sparse arrays, `__proto__` members, shared references, cycles, and objects
- * of another realm. It does not recurse, so depth costs no stack.
+ * DataView, −0, strings with lone surrogates, sparse arrays, `__proto__` members, shared references, cycles, and
+ * objects of another realm. It does not recurse, so depth costs no stack.
  *
  * Instances of other classes are written as the result of their `toJSON`, or else as their own enumerable members.
  * Functions, symbols and objects whose content would be lost are refused, with their path in the error.
@@ -14,10 +14,10 @@ import { type Refusal, refusal, refuseAlways, refuseEmptyLeaf, refuseOpaque, ste
 import { type Form, formOf, isArrayPrototype, leafOf } from './value-form.ts'
 import { type Node, Tag } from './value-graph.ts'
 
-/** Most holes in one array. */
+/** The most holes in one sparse array. Each hole is written out, so more would take too much memory. */
 const HOLES_MAX = 1_000_000
 const BYTE_ORDER_MARK = 0xfeff
-/** Members of an error that have a place of their own. */
+/** The members of an error that `#fillError` writes separately from its enumerable members. */
 const ERROR_MEMBERS: ReadonlySet<string> = new Set(['name', 'message', 'stack', 'cause', 'errors'])
 
 /** The parent of a node, for the path in an error message. Node 0 is the value itself. */
@@ -28,7 +28,7 @@ interface Origin {
 
 type Members = Readonly<Record<string, unknown>>
 
-/** The source of a node with named members of another node. */
+/** The extra named properties of the container in node `of`, such as those of a Map. They get a node of their own. */
 class NamedMembers {
   readonly of: number
   readonly members: Members
@@ -49,7 +49,7 @@ export function writeGraph(value: unknown): unknown[] {
 class GraphWriter {
   readonly #table: unknown[] = [undefined]
   readonly #seen = new Map<object, number>()
-  /** The source of each node. */
+  /** The JavaScript value from which each node is filled. */
   readonly #sources: unknown[] = [undefined]
   readonly #origins: Origin[] = [{ parent: -1, step: 'the value' }]
 
@@ -70,12 +70,12 @@ class GraphWriter {
   #member(value: unknown, parent: number, step: string): unknown {
     switch (typeof value) {
       case 'string':
-        // Without its native part, msgpackr drops the mark from long texts.
+        // Without its native addon, msgpackr drops a leading byte order mark from long strings. A text node keeps it.
         return isWellFormed(value) && value.charCodeAt(0) !== BYTE_ORDER_MARK
           ? value
-          : this.#enter(value, parent, step)
+          : this.#addNode(value, parent, step)
       case 'number':
-        return isNegativeZero(value) ? this.#enter(value, parent, step) : value
+        return isNegativeZero(value) ? this.#addNode(value, parent, step) : value
       case 'function':
       case 'symbol':
         throw this.#refuse(plainRefusal(`a ${typeof value}`), parent, step)
@@ -87,7 +87,7 @@ class GraphWriter {
         if (replaced !== value && (typeof replaced !== 'object' || replaced === null || isLeaf(replaced))) {
           return this.#member(replaced, parent, step)
         }
-        const reference = this.#enter(replaced, parent, step)
+        const reference = this.#addNode(replaced, parent, step)
         this.#seen.set(value, reference[0] as number)
         return reference
       }
@@ -96,14 +96,14 @@ class GraphWriter {
     }
   }
 
-  #enter(source: unknown, parent: number, step: string): number[] {
+  #addNode(source: unknown, parent: number, step: string): number[] {
     const index = this.#table.push([]) - 1
     this.#sources.push(source)
     this.#origins.push({ parent, step })
     return [index]
   }
 
-  /** What is written in place of an object without a format of its own. */
+  /** Returns what to write for an object: a boxed primitive's value, the result of `toJSON`, or the object itself. */
   #replace(value: object, parent: number, step: string): unknown {
     const form = formOf(value)
     if (form === 'boxed') return value.valueOf()
@@ -173,7 +173,7 @@ class GraphWriter {
         this.#fillMembers(node, value as Members, at, Object.keys(value))
         return
     }
-    this.#enterNamed(value, at, Object.keys(value))
+    this.#addNamedMembers(value, at, Object.keys(value))
   }
 
   #fillArray(node: Node, array: readonly unknown[], at: number): void {
@@ -189,10 +189,10 @@ class GraphWriter {
         node.push([])
       }
     }
-    // Listing the names takes as long as writing the items, so it is left out where there are none as a rule.
+    // Listing the names is as slow as writing the items, so it is done only for subclasses and RegExp matches.
     if (isArrayPrototype(Object.getPrototypeOf(array)) && !isMatch(array)) return
     const isIndex = (name: string): boolean => String(Number(name) >>> 0) === name
-    this.#enterNamed(
+    this.#addNamedMembers(
       array,
       at,
       Object.keys(array).filter((name) => !isIndex(name)),
@@ -206,22 +206,22 @@ class GraphWriter {
     }
     const members = error as unknown as Members // errors may have any own members
     const enumerable = Object.keys(error)
-    // Readers take these two, at the beginning, for members that are not enumerable, as they are on most errors.
+    // The reader makes `cause` and `errors` non-enumerable if they come first, as they are on most errors.
     const first = ['cause', 'errors'].filter((name) => Object.hasOwn(error, name))
     this.#fillMembers(node, members, at, first)
     const others = enumerable.filter((name) => !ERROR_MEMBERS.has(name))
     this.#fillMembers(node, members, at, others)
-    // Named again, they become enumerable.
+    // If they were enumerable, they are repeated as named members, which the reader defines as enumerable.
     const again = first.filter((name) => enumerable.includes(name))
-    if (again.length > 0) this.#enter(new NamedMembers(at, members, again), at, '')
+    if (again.length > 0) this.#addNode(new NamedMembers(at, members, again), at, '')
   }
 
   /** Adds the members that a container has besides its content. Methods of a subclass are not data. */
-  #enterNamed(container: object, at: number, names: readonly string[]): void {
+  #addNamedMembers(container: object, at: number, names: readonly string[]): void {
     if (names.length === 0) return
     const members = container as Members
     const data = names.filter((name) => typeof members[name] !== 'function')
-    if (data.length > 0) this.#enter(new NamedMembers(at, members, data), at, '')
+    if (data.length > 0) this.#addNode(new NamedMembers(at, members, data), at, '')
   }
 
   #fillMembers(node: Node, source: Members, at: number, names: readonly string[]): void {
@@ -242,7 +242,7 @@ class GraphWriter {
     return refusal(this.#pathTo(parent, step), found)
   }
 
-  /** What is thrown when a getter or a method of the value threw. */
+  /** Builds the error for a getter or method of the value that threw. */
   #unreadable(cause: unknown, parent: number, step: string): CacheError {
     if (cause instanceof CacheError) return cause
     const message = `${this.#pathTo(parent, step)} could not be read: ${String(cause)}`
@@ -260,7 +260,7 @@ class GraphWriter {
   }
 }
 
-/** Whether MessagePack can read this Date, Buffer or typed array. A Proxy has their prototype, but not their content. */
+/** Whether this is a real Date, Buffer or typed array. A Proxy has their prototype, but msgpackr cannot read it. */
 function isLeaf(value: object): boolean {
   return isLeafObject(value) && (ArrayBuffer.isView(value) || types.isDate(value))
 }

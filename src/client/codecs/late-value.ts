@@ -1,12 +1,12 @@
-/** A value that can't be decoded yet: the process is asking its key provider for the key that it names. */
+/** Signals that a value cannot be decrypted yet, because its master key must first be fetched from the key provider. */
 
 import { CacheError } from '../../kernel/errors.ts'
 
-/** An error like any other to those who can't wait. */
+/** Thrown by a codec. Callers that can wait use `later` or `learn`, and others treat it as a SERIALIZATION error. */
 export class LateValue<T = unknown> extends CacheError {
-  /** Call it before the bytes of the value are reused, and at most once. */
+  /** Fetches the key and resolves to the value. Call it at most once, and before the value's bytes are reused. */
   readonly later: () => Promise<T>
-  /** In place of `later`, for those who decode the value again: resolves once the provider has been asked. */
+  /** Only fetches the key. Callers that decode the value again themselves use this instead of `later`. */
   readonly learn: () => Promise<unknown>
 
   constructor(message: string, later: () => Promise<T>, learn: () => Promise<unknown>) {

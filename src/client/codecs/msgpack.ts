@@ -21,9 +21,9 @@ import { releaseIfLarge } from './release.ts'
 const GRAPH_TYPE = 0x47
 const EXT_32 = 0xc9
 const GRAPH_HEADER_BYTES = 6
-/** Released clients read longer values with msgpackr alone. */
-const MARKED_BYTES_MAX = 64 * 1024
-/** msgpackr's buffer grows to four times what is needed, so values of up to 8 MiB find theirs again. */
+/** Clients of earlier releases read longer values with msgpackr, which may drop a string's byte order mark. */
+const BOM_SAFE_BYTES_MAX = 64 * 1024
+/** A larger msgpackr buffer is freed. It grows to four times the need, so values up to 8 MiB can reuse it. */
 const TARGET_BYTES_MAX = 33 * 1024 * 1024
 const TARGET_BYTES_FIRST = 8192
 const NIL = 0xc0
@@ -43,7 +43,10 @@ export class MsgpackCodec {
   readonly #range = { start: 0, end: 0 }
   readonly #plainReader = new PlainReader((bytes, start, end) => this.#unpack(bytes, start, end))
   readonly #plainWriter = new PlainWriter((value) => this.#packr.pack(value, msgpackr().RESET_BUFFER_MODE))
-  /** msgpackr keeps its last source and its largest buffer for the whole process. A `pack` under way would lose its buffer. */
+  /**
+   * Frees msgpackr's last input and an oversized output buffer, which it would otherwise hold for the life of the
+   * process. This must not run during a `pack`, which would lose its buffer.
+   */
   readonly #release = (): void => {
     const packr = this.#loaded
     if (packr === undefined) return
@@ -116,11 +119,11 @@ export class MsgpackCodec {
       else if (isPlain(value)) this.#pack(value, into)
       else return false
     } catch {
-      // A getter threw, or a Proxy has no content. The writer of graphs says where.
+      // A getter threw, or a Proxy has no content. The graph writer will report the error with its path.
       return false
     }
-    // Without its native part, msgpackr drops the mark from the beginning of long texts. Graphs keep it.
-    return into.end - into.start <= MARKED_BYTES_MAX || !hasMark(into)
+    // Without its native addon, msgpackr drops a leading byte order mark from long strings. A graph preserves it.
+    return into.end - into.start <= BOM_SAFE_BYTES_MAX || !hasByteOrderMark(into)
   }
 
   #written(end: number, into: ByteRange): void {
@@ -138,7 +141,7 @@ export class MsgpackCodec {
 
   #pack(value: unknown, into: ByteRange): void {
     const { RESET_BUFFER_MODE, REUSE_BUFFER_MODE } = msgpackr()
-    // Before the size is known, because a getter may throw when the buffer has grown.
+    // Schedule the release before the size is known, because a getter may throw after the buffer has grown.
     releaseIfLarge(Number.POSITIVE_INFINITY, this.#release)
     const reused = this.#packr.pack(value, REUSE_BUFFER_MODE | RESET_BUFFER_MODE) as ReusedBuffer
     into.bytes = reused
@@ -149,7 +152,7 @@ export class MsgpackCodec {
 
 function newPackr(): Packr {
   const { C1, Packr } = msgpackr()
-  // msgpackr returns this one object for a byte that MessagePack never uses. It must not carry anything from one value to another.
+  // msgpackr decodes the unused byte 0xc1 to this shared object. Freezing it keeps data from leaking between values.
   Object.freeze(C1)
   return new Packr({
     useRecords: false,
@@ -162,6 +165,6 @@ function newPackr(): Packr {
   })
 }
 
-function hasMark({ bytes, start, end }: ByteRange): boolean {
+function hasByteOrderMark({ bytes, start, end }: ByteRange): boolean {
   return asBuffer(bytes).subarray(start, end).includes(BYTE_ORDER_MARK)
 }

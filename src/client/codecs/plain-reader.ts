@@ -4,7 +4,7 @@
  * malformed input, it gives up, and msgpackr reads the whole value or reports the error.
  *
  * - Property names are predicted, and objects are built, by their shapes (shapes.ts).
- * - The value is decoded as Latin-1 strings of up to 64 KiB; ASCII strings are slices of them.
+ * - The input is converted to Latin-1 strings in windows of up to 64 KiB, and ASCII strings are cheap slices of those.
  */
 
 import { type Members, NAMES_MAX, type Shape, Shapes, wordAt } from './shapes.ts'
@@ -15,7 +15,7 @@ export const NOT_PLAIN: unique symbol = Symbol('not plain')
 
 /** Deeper values are left to msgpackr. */
 const DEPTH_MAX = 64
-/** A slice can keep the whole string in memory from which it was taken. */
+/** The window is limited, because V8 may keep all of it in memory for as long as one slice lives. */
 const TEXT_BYTES_MAX = 64 * 1024
 const TIMESTAMP = 0xff
 
@@ -34,7 +34,7 @@ export class PlainReader {
   #view: DataView = new DataView(new ArrayBuffer(0))
   #at = 0
   #end = 0
-  /** The last position at which a whole word can be read. */
+  /** The last position at which a whole 32-bit word can be read. */
   #wordAtMax = 0
   /** The bytes from `#textStart` to `#textEnd` as a Latin-1 string. */
   #text = ''
@@ -48,7 +48,7 @@ export class PlainReader {
     this.#readElement = readElement
   }
 
-  /** The value that is exactly `bytes[start..end)`, or NOT_PLAIN. */
+  /** Decodes the value that fills exactly `bytes[start..end)`, or returns NOT_PLAIN. */
   read(bytes: Buffer, start: number, end: number): unknown {
     if (bytes !== this.#bytes) this.#use(bytes)
     this.#at = start
@@ -60,7 +60,7 @@ export class PlainReader {
       const value = this.#value()
       return this.#at === end ? value : NOT_PLAIN
     } catch {
-      // Malformed or not plain: msgpackr decides.
+      // The input is malformed or not plain. msgpackr will either read it or report the error.
       return NOT_PLAIN
     } finally {
       this.#text = ''
@@ -94,51 +94,51 @@ export class PlainReader {
       case 0xc3:
         return true
       case 0xcb:
-        return this.#view.getFloat64(this.#pass(8))
+        return this.#view.getFloat64(this.#advance(8))
       case 0xcc:
-        return this.#view.getUint8(this.#pass(1))
+        return this.#view.getUint8(this.#advance(1))
       case 0xcd:
-        return this.#view.getUint16(this.#pass(2))
+        return this.#view.getUint16(this.#advance(2))
       case 0xce:
-        return this.#view.getUint32(this.#pass(4))
+        return this.#view.getUint32(this.#advance(4))
       case 0xd0:
-        return this.#view.getInt8(this.#pass(1))
+        return this.#view.getInt8(this.#advance(1))
       case 0xd1:
-        return this.#view.getInt16(this.#pass(2))
+        return this.#view.getInt16(this.#advance(2))
       case 0xd2:
-        return this.#view.getInt32(this.#pass(4))
+        return this.#view.getInt32(this.#advance(4))
       case 0xd6:
       case 0xd7:
         return this.#bytes[this.#at] === TIMESTAMP ? this.#date(token) : this.#element(token)
       case 0xd9:
-        return this.#string(this.#view.getUint8(this.#pass(1)))
+        return this.#string(this.#view.getUint8(this.#advance(1)))
       case 0xda:
-        return this.#string(this.#view.getUint16(this.#pass(2)))
+        return this.#string(this.#view.getUint16(this.#advance(2)))
       case 0xdb:
-        return this.#string(this.#view.getUint32(this.#pass(4)))
+        return this.#string(this.#view.getUint32(this.#advance(4)))
       case 0xdc:
-        return this.#array(this.#view.getUint16(this.#pass(2)))
+        return this.#array(this.#view.getUint16(this.#advance(2)))
       case 0xdd:
-        return this.#array(this.#view.getUint32(this.#pass(4)))
+        return this.#array(this.#view.getUint32(this.#advance(4)))
       case 0xde:
-        return this.#object(this.#view.getUint16(this.#pass(2)))
+        return this.#object(this.#view.getUint16(this.#advance(2)))
       default:
         return this.#element(token)
     }
   }
 
   /** Skips `count` bytes and returns where they start. */
-  #pass(count: number): number {
+  #advance(count: number): number {
     const start = this.#at
     this.#at = start + count
     return start
   }
 
-  /** Timestamp 32: seconds. Timestamp 64: 30 bits of nanoseconds, then 34 bits of seconds. */
+  /** Reads a timestamp. The 32-bit form holds seconds, and the 64-bit form 30 bits of nanoseconds and 34 of seconds. */
   #date(token: number): Date {
-    const first = this.#view.getUint32(this.#pass(5) + 1)
+    const first = this.#view.getUint32(this.#advance(5) + 1)
     if (token === 0xd6) return new Date(first * 1000)
-    const seconds = (first & 3) * 2 ** 32 + this.#view.getUint32(this.#pass(4))
+    const seconds = (first & 3) * 2 ** 32 + this.#view.getUint32(this.#advance(4))
     return new Date((first >>> 2) / 1e6 + seconds * 1000)
   }
 
@@ -164,7 +164,7 @@ export class PlainReader {
 
   #array(count: number): unknown[] {
     this.#enter(count)
-    // Nested arrays may all claim the remaining bytes, but together they have no more items than the value has bytes.
+    // Each nested array could claim all remaining bytes. Limiting the total of items bounds what bad input allocates.
     this.#itemsLeft -= count
     if (this.#itemsLeft < 0) throw GIVE_UP
     const array = new Array<unknown>(count)
@@ -192,7 +192,7 @@ export class PlainReader {
     return this.#shapes.build(shape, values)
   }
 
-  /** Reads the value of `key` and `count` more members, whose names are not kept. */
+  /** Finishes an object that has no shape, by reading the value of `key` and `count` more members. */
   #rest(object: Members, key: string, count: number): Members {
     object[key] = this.#value()
     for (let i = 0; i < count; i++) object[this.#key()] = this.#value()
@@ -205,7 +205,7 @@ export class PlainReader {
     if (++this.#depth > DEPTH_MAX || bytesMin > this.#end - this.#at) throw GIVE_UP
   }
 
-  /** Reads the next name if it is that of a known successor. */
+  /** If the next property name has followed this shape before, consumes it and returns the extended shape. */
   #predicted(shape: Shape): Shape | undefined {
     const start = this.#at
     for (let next = shape.next; next !== undefined; next = next.sibling) {
@@ -240,7 +240,7 @@ export class PlainReader {
     return this.#readElement(this.#bytes, start, end)
   }
 
-  /** Bytes that follow the token. */
+  /** Returns how many bytes of the element follow its token. */
   #elementBytes(token: number): number {
     const at = this.#at
     switch (token) {

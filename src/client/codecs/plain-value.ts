@@ -9,7 +9,9 @@ import { isArrayPrototype, isRecordPrototype } from './value-form.ts'
 
 /** Deeper values are written as a value graph, which does not recurse. */
 export const DEPTH_MAX = 64
-/** A value with more parts is either huge or refers to the same objects many times. */
+/**
+ * The most objects and array items in a plain value. With more, it is huge or refers to the same objects many times.
+ */
 export const PARTS_MAX = 1_000_000
 
 let partsLeft = 0
@@ -67,8 +69,8 @@ function plainObject(value: object, depth: number): boolean {
 }
 
 /**
- * Whether an array is the result of a RegExp, which has named members. Other names are not looked for: that would take
- * as long as encoding the array.
+ * Whether an array is a RegExp match, whose named members MessagePack would lose. Other arrays are not checked for
+ * named members, because that would take as long as encoding them.
  */
 export function isMatch(array: readonly unknown[]): boolean {
   return typeof array[0] === 'string' && 'groups' in array

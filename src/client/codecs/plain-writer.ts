@@ -3,23 +3,26 @@
  * value in the same pass and copies property names from their shapes (shapes.ts). Typed arrays, BigInts and rare dates
  * are encoded by msgpackr one by one.
  *
- * Each method takes the position to write at, and returns the position after what it wrote, or one of the two negative
- * results. All values share one buffer.
+ * Each method takes the position to write at, and returns the position after what it wrote, or NEEDS_GRAPH or
+ * UNDECIDED. All values share one buffer.
  */
 
 import { DEPTH_MAX, isLeafObject, isMatch, isNegativeZero, isWellFormed, PARTS_MAX } from './plain-value.ts'
 import { type Members, type Shape, Shapes } from './shapes.ts'
 import { isArrayPrototype, isRecordPrototype } from './value-form.ts'
 
-/** The value is not plain. */
+/** The value is not plain, and must be written by graph-writer.ts. */
 export const NEEDS_GRAPH = -1
-/** The value is too large for the buffer, or the buffer is in use: a getter of another value stores this one. */
+/**
+ * The caller must check and encode the value another way. Either it is too large for the buffer, or the buffer is in
+ * use because a getter of the value being written has called the cache.
+ */
 export const UNDECIDED = -2
 
 const BUFFER_BYTES_MIN = 1024
 /** Bounds the memory that is kept, and the work that is lost on a value with cycles. */
 const BUFFER_BYTES_MAX = 4 * 1024 * 1024
-/** Enough for any header, number or date. */
+/** This much room suffices for any header, number or date. */
 const SCALAR_BYTES_MAX = 16
 /** Shorter strings are encoded here, because a call into Node.js costs more. */
 const NATIVE_FROM_CHARS = 48
@@ -55,7 +58,7 @@ export class PlainWriter {
     }
   }
 
-  /** As `write`, but the UTF-8 of a text without a header. */
+  /** Writes a string as bare UTF-8, without a header. @returns the length, NEEDS_GRAPH or UNDECIDED */
   writeText(text: string): number {
     return this.#isWriting || !this.#hasRoom(3 * text.length) ? UNDECIDED : this.#utf8(text, 0)
   }
@@ -78,7 +81,7 @@ export class PlainWriter {
     if (Array.isArray(value)) {
       return isArrayPrototype(prototype) && !isMatch(value) ? this.#array(value, at, depth + 1) : NEEDS_GRAPH
     }
-    // The prototypes say what the objects are. If they are not, their methods throw.
+    // Checking the prototype is enough: if an object only pretends to be a Date or Buffer, its methods throw.
     if (prototype === Date.prototype) return this.#date(value as Date, at)
     if (prototype === Buffer.prototype) return this.#buffer(value as Buffer, at)
     if (isLeafObject(value)) {
@@ -106,7 +109,8 @@ export class PlainWriter {
     let at = start + 1
     let count = 0
     for (const key in record) {
-      // biome-ignore lint/suspicious/noPrototypeBuiltins: V8 removes this call from a for-in loop, but not Object.hasOwn
+      // biome-ignore lint/suspicious/noPrototypeBuiltins: V8 removes this call from a for-in loop, but not
+      // Object.hasOwn
       if (!Object.prototype.hasOwnProperty.call(record, key)) return NEEDS_GRAPH
       let next: Shape | undefined = shape?.next
       while (next !== undefined && next.key !== key) next = next.sibling
@@ -137,7 +141,7 @@ export class PlainWriter {
   #string(text: string, at: number): number {
     const { length } = text
     if (!this.#hasRoom(at + 5 + 3 * length)) return UNDECIDED
-    // The text has at least as many bytes as characters. With more, its header may have to grow.
+    // Size the header for one byte per character. If the UTF-8 is longer, the header may have to grow afterwards.
     const start = at + stringHeaderBytes(length)
     let end = this.#utf8(text, start)
     if (end < 0) return end
@@ -153,7 +157,7 @@ export class PlainWriter {
     return end
   }
 
-  /** Needs room for three bytes per character. */
+  /** Writes a string as UTF-8. The caller must have made room for three bytes per character. */
   #utf8(text: string, start: number): number {
     const { length } = text
     if (length >= NATIVE_FROM_CHARS) return this.#longUtf8(text, start)
@@ -188,7 +192,7 @@ export class PlainWriter {
   #longUtf8(text: string, start: number): number {
     const end = start + this.bytes.write(text, start)
     if (end - start === text.length) return end
-    // Searching the bytes of a page is ten times as fast as checking its characters.
+    // For a long string, searching the bytes for REPLACEMENT is ten times as fast as checking for lone surrogates.
     const isSuspect = text.length < 256 || this.bytes.subarray(start, end).includes(REPLACEMENT)
     return isSuspect && !isWellFormed(text) ? NEEDS_GRAPH : end
   }
@@ -208,7 +212,7 @@ export class PlainWriter {
     return at + 9
   }
 
-  /** Timestamp 32 for whole seconds, else timestamp 64. */
+  /** Writes a date as a 32-bit timestamp if it has whole seconds, and otherwise as a 64-bit timestamp. */
   #date(date: Date, at: number): number {
     const timeMs = date.getTime()
     if (!(timeMs >= 0 && timeMs < 2 ** 32 * 1000)) return this.#raw(this.#writeElement(date), at)
@@ -231,7 +235,7 @@ export class PlainWriter {
     return at + bytes.length
   }
 
-  /** Writes `token` with 16 bits, or the token after it with 32. */
+  /** Writes `token` and a 16-bit count, or `token + 1` and a 32-bit count if 16 bits are too few. */
   #count(token: number, count: number, at: number): number {
     return count < 0x1_0000 ? this.#with16(token, count, at) : this.#with32(token + 1, count, at)
   }

@@ -1,8 +1,11 @@
-/** Codecs leave their last value in fields, to allocate nothing. Callers use it at once, so a large one can go after that. */
+/**
+ * Codecs leave their last result in fields, to avoid allocations. A result above this size is released soon, so that it
+ * does not stay in memory until the next call.
+ */
 
 const KEPT_BYTES_MAX = 64 * 1024
 
-/** Runs `release` once the code that runs now has returned, if the value is large. */
+/** Runs `release` in a microtask if the value is large. That is safe, because callers use a result synchronously. */
 export function releaseIfLarge(valueBytes: number, release: () => void): void {
   if (valueBytes > KEPT_BYTES_MAX) void Promise.resolve().then(release)
 }

@@ -2,28 +2,33 @@
  * The shapes of the objects that a codec has seen: a trie of property names.
  *
  * Objects of one kind have the same names in the same order, so the names before a property predict its name. The
- * reader compares the encoded bytes of the prediction instead of creating and looking up a string, and the writer copies
- * them. Both work on 32-bit words.
+ * reader compares the encoded bytes of the prediction instead of creating and looking up a string, and the writer
+ * copies them. Both work on 32-bit words.
  *
  * A shape that is read often gets a generated function with an object literal, which V8 runs several times faster than
  * assignments by variable names. Its source consists of fixed text, indexes and names as JSON strings, never
  * `__proto__`, so a name cannot become code. Where code generation is disallowed, the assignments remain.
  */
 
-/** Most successors kept per shape. With more, the names may be data (an object used as a map). */
+/** The most successors (children in the trie) of a shape. With more, the object is probably used as a map. */
 const SUCCESSORS_MAX = 16
-/** One in so many names that find no place replaces the oldest successor, so that early names do not stay for ever. */
+/**
+ * A miss is a name for which there is no room. After this many misses, the name replaces the oldest successor, so that
+ * early names do not stay for ever.
+ */
 const MISSES_PER_REPLACEMENT = 256
 const SHAPES_MAX = 4096
 /**
- * A full trie starts again after so many names that found no place. Objects with many optional members have more shapes
- * than fit, and adding a shape costs ten times as much as writing a name.
+ * A full trie is emptied after this many misses. That must be rare, because objects with many optional members have
+ * more shapes than fit, and adding a shape costs ten times as much as writing a name.
  */
 const MISSES_PER_RESTART = 16 * SHAPES_MAX
 const NAME_BYTES_MAX = 64
-/** Most names of a shape. */
+/** The most property names in one shape. */
 export const NAMES_MAX = 128
-/** Objects of a shape that are built before it gets a function. Compiling one takes as long as building some hundred. */
+/**
+ * A shape gets a generated function after this many objects, because compiling costs as much as a few hundred builds.
+ */
 const BUILDS_BEFORE_CODE = 256
 /** Most generated functions in the trie. */
 const FUNCTIONS_MAX = 256
@@ -31,7 +36,7 @@ const FUNCTIONS_MAX = 256
 export type Members = Record<string, unknown>
 type Builder = (values: readonly unknown[]) => Members
 
-/** A sequence of property names. The fields describe the last one. */
+/** A sequence of property names. `key`, `byteCount`, `words` and `lastMask` describe the last name. */
 export class Shape {
   readonly parent: Shape | undefined
   /** The number of names. */
@@ -43,7 +48,7 @@ export class Shape {
   readonly words: readonly number[]
   /** The bits of the last word that belong to the name. */
   readonly lastMask: number
-  /** The newest successor; the others are its siblings. */
+  /** The newest successor. The other successors are linked through its `sibling`. */
   next: Shape | undefined = undefined
   sibling: Shape | undefined = undefined
   successors = 0
@@ -74,7 +79,7 @@ export class Shapes {
 
   /**
    * Adds a successor whose name is encoded in `bytes[start..end)`.
-   * @returns undefined if it is not kept
+   * @returns the new shape, or undefined if a limit is reached or the name is `__proto__`
    */
   add(parent: Shape, key: string, bytes: Uint8Array, start: number, end: number): Shape | undefined {
     if (end - start > NAME_BYTES_MAX || parent.size === NAMES_MAX || key === '__proto__') return undefined
@@ -95,7 +100,7 @@ export class Shapes {
     return shape
   }
 
-  /** An object with the names of the shape and the first of the values. */
+  /** Builds an object from the names of the shape and the first `shape.size` values. */
   build(shape: Shape, values: readonly unknown[]): Members {
     if (shape.builder !== undefined) return shape.builder(values)
     if (++shape.builds === BUILDS_BEFORE_CODE) shape.builder = this.#generate(shape)
@@ -122,7 +127,7 @@ export class Shapes {
       // The type of generated code cannot be checked.
       return new Function('v', `return{${members.join()}}`) as Builder
     } catch {
-      // --disallow-code-generation-from-strings, or a vm context with that setting.
+      // Code generation is forbidden by --disallow-code-generation-from-strings, or by the vm context.
       this.#mayGenerate = false
       return undefined
     }

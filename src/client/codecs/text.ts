@@ -1,11 +1,11 @@
 /**
- * Decodes UTF-8. Before Node.js 24, `toString` goes byte by byte from the first character that is not ASCII, and one euro
- * sign makes a page ten times as slow. `transcode` uses vector instructions.
+ * Decodes UTF-8. Before Node.js 24, `toString` goes byte by byte from the first character that is not ASCII, so one
+ * euro sign makes a long text ten times as slow. `transcode` avoids that with vector instructions.
  */
 
 import { isAscii, isUtf8, transcode } from 'node:buffer'
 
-/** For shorter texts, the further calls cost more than they save. */
+/** Shorter texts use `toString` directly, because the extra native calls would cost more than they save. */
 export const LONG_TEXT_BYTES = 2048
 /** Longer texts would need too large a temporary buffer. */
 const TRANSCODED_BYTES_MAX = 512 * 1024

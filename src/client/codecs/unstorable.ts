@@ -2,13 +2,13 @@
  * Recognises objects whose content would be lost when they are stored: promises, streams, iterators, weak references,
  * and most objects of the platform, such as Response, Headers, Blob and Intl.NumberFormat.
  *
- * Objects of a class of the application are stored as their own enumerable members, as JSON does. One without such
- * members is refused if it shows that its content is elsewhere:
+ * An instance of an application's class is stored as its own enumerable members, as in JSON. An instance that has none
+ * is refused if there are signs that its content is elsewhere:
  *
  * - it has own members that are hidden (symbols, or not enumerable),
  * - its class is iterable, has private fields, or is built into the JavaScript engine or an addon.
  *
- * What remains is an object without content: `new Empty()` of `class Empty {}`.
+ * Any other instance without members is really empty, such as one of `class Empty {}`, and is accepted.
  */
 
 import { types } from 'node:util'
@@ -16,7 +16,7 @@ import { CacheError } from '../../kernel/errors.ts'
 import { classOf, isNative, prototypesOf } from './value-form.ts'
 
 export interface Refusal {
-  /** With its article: `a Response`. */
+  /** The kind of object for the error message, with its article, such as `a Response`. */
   readonly what: string
   /** What to do instead. */
   readonly advice: string
@@ -26,7 +26,7 @@ export interface Refusal {
 const PRIVATE_FIELD =
   /[{};\n]\s*#[\p{ID_Start}$_][\p{ID_Continue}$]*\s*[=;}\n]|\b_\w+\.set\(this, |(?:__privateAdd|_classPrivateFieldInitSpec)\(this, (?!\w+_instances\b)/u
 
-/** Objects that can't be stored even if they have a `toJSON`. */
+/** Returns a refusal for objects that cannot be stored even if they have a `toJSON`. */
 export function refuseAlways(value: object): Refusal | undefined {
   if (types.isPromise(value) || typeof (value as { then?: unknown }).then === 'function') {
     return { what: nameOf(value), advice: 'await it first' }
@@ -36,29 +36,29 @@ export function refuseAlways(value: object): Refusal | undefined {
   return isUnreadable ? { what: nameOf(value), advice: 'leave it out or convert it' } : undefined
 }
 
-/** An object with the prototype of a Date or typed array, but without its content. */
+/** Returns the refusal for an object that has the prototype of a Date or typed array, but not its content. */
 export function refuseEmptyLeaf(value: object): Refusal {
   if (types.isProxy(value)) return { what: 'a Proxy', advice: 'store the object behind it' }
   return { what: `${nameOf(value)} without content`, advice: 'leave it out or convert it' }
 }
 
-/** An object of a class without `toJSON`: why it can't be stored, if so. */
+/** Returns a refusal if storing this class instance as its enumerable members would lose its content. */
 export function refuseOpaque(value: object): Refusal | undefined {
   return isOpaque(value) ? { what: nameOf(value), advice: adviceFor(value) } : undefined
 }
 
-/** @param path such as `the value.user.photo` */
+/** Builds the error for a refusal. @param path where the object is, such as `the value.user.photo` */
 export function refusal(path: string, { what, advice }: Refusal): CacheError {
   return new CacheError('SERIALIZATION', `${path} is ${what}, which can't be stored: ${advice}`)
 }
 
-/** How a member is written in a path. */
+/** Formats a member name as a step of a path: `.name` or `["other name"]`. */
 export function stepTo(key: string): string {
   return /^[\p{L}_$][\p{L}\p{N}_$]*$/u.test(key) ? `.${key}` : `[${JSON.stringify(key)}]`
 }
 
 function isOpaque(value: object): boolean {
-  // A typed array is one that the format does not know.
+  // The supported typed arrays never get here, so any typed array here is of a kind that the format lacks.
   const isTagged = Symbol.toStringTag in value
   if (isTagged && (types.isTypedArray(value) || prototypesOf(value).some(isOfPlatform))) return true
   if (Object.keys(value).length > 0) return isStream(value)
@@ -66,15 +66,15 @@ function isOpaque(value: object): boolean {
 }
 
 /**
- * Whether the prototype belongs to a class of the engine or the platform, such as Response. These have a constant as
- * their tag; classes of applications, if any, have a getter. An EventTarget has listeners, but no content.
+ * Whether the prototype belongs to a built-in class, such as Response. Built-in classes have a constant
+ * `Symbol.toStringTag`, while application classes have a getter or none. EventTarget is exempt, as it hides no content.
  */
 function isOfPlatform(prototype: object): boolean {
   const tag: unknown = Object.getOwnPropertyDescriptor(prototype, Symbol.toStringTag)?.value
   return tag !== undefined && tag !== 'EventTarget'
 }
 
-/** Streams of Node.js, which have members, but not for their content. */
+/** Recognises Node.js streams, which have enumerable members that do not hold their content. */
 function isStream(value: object): boolean {
   const { pipe, on } = value as { pipe?: unknown; on?: unknown }
   return typeof pipe === 'function' && typeof on === 'function'
@@ -82,8 +82,11 @@ function isStream(value: object): boolean {
 
 function hidesContent(prototype: object): boolean {
   if (Object.hasOwn(prototype, Symbol.iterator) || Object.hasOwn(prototype, Symbol.asyncIterator)) return true
-  const made = classOf(prototype)
-  return made !== undefined && (isNative(made) || PRIVATE_FIELD.test(Function.prototype.toString.call(made)))
+  const ownerClass = classOf(prototype)
+  return (
+    ownerClass !== undefined &&
+    (isNative(ownerClass) || PRIVATE_FIELD.test(Function.prototype.toString.call(ownerClass)))
+  )
 }
 
 function adviceFor(value: object): string {
@@ -98,7 +101,7 @@ function adviceFor(value: object): string {
 /** The name of an object's kind, with its article. */
 function nameOf(value: object): string {
   const tag = Object.prototype.toString.call(value).slice(8, -1)
-  const made: unknown = value.constructor
-  const name = tag === 'Object' && typeof made === 'function' ? made.name : tag
+  const ownerClass: unknown = value.constructor
+  const name = tag === 'Object' && typeof ownerClass === 'function' ? ownerClass.name : tag
   return `${/^[AEIO]/i.test(name) ? 'an' : 'a'} ${name || 'object'}`
 }

@@ -30,9 +30,9 @@ import {
   ValueMismatch,
 } from './value-format.ts'
 
-/** With `Codec.bytes`: the value was a Buffer. */
+/** Added to `Codec.bytes` if the value was a Buffer. */
 const BUFFER_BIT = 0x10
-/** Clients and tools that know no versions take it for a value of a custom serializer, and leave it alone. */
+/** The codec byte of a versioned value. Tools that know no versions see a custom serializer, and leave it alone. */
 const VERSIONED = Codec.custom | 0x10
 const COUNTER_BYTES = 8
 const NO_BYTES = new Uint8Array(0)
@@ -43,7 +43,7 @@ export interface ValueCodecOptions {
   readonly compressFromBytes: number
   /** Largest decompressed value that is accepted, in bytes. */
   readonly rawBytesMax: number
-  /** Is told of each value that a read takes for a miss. */
+  /** Called for each value that a read treats as a miss because it does not match the schema or version. */
   readonly onMismatch?: (mismatch: Mismatch) => void
 }
 
@@ -55,9 +55,9 @@ export interface EncodedValue {
   readonly end: number
 }
 
-/** Encrypts nothing; encrypting-codec.ts does. */
+/** The codec of a client without encryption. The subclass in encrypting-codec.ts uses the parameters ignored here. */
 export class ValueCodec implements ByteRange {
-  /** The result of the last `encode`, valid until the next, and not after an `await`. */
+  /** These four fields hold the result of the last `encode`. It is valid until the next `encode` or `await`. */
   bytes: Uint8Array = NO_BYTES
   start = 0
   end = 0
@@ -89,9 +89,9 @@ export class ValueCodec implements ByteRange {
   }
 
   /**
-   * Whether a value is encrypted.
-   * @param choice the option `encryption` of a call
-   * @throws CacheError INVALID_ARGUMENT when it can't be encrypted, or must be
+   * Returns whether a call's value is to be encrypted.
+   * @param choice the option `encryption` of the call
+   * @throws CacheError INVALID_ARGUMENT if the choice contradicts the client's encryption settings
    */
   encrypts(choice: boolean | undefined): boolean {
     if (choice !== true) return false
@@ -99,16 +99,16 @@ export class ValueCodec implements ByteRange {
   }
 
   /**
-   * Encodes the value of an entry, as `encode`.
-   * @param encryption as in the options of the call
-   * @throws CacheError INVALID_ARGUMENT when it can't be encrypted, or must be; ValueMismatch
+   * Encodes the value of an entry in its region's format, and leaves the result in the fields.
+   * @param encryption the option `encryption` of the call
+   * @throws CacheError INVALID_ARGUMENT if that contradicts the client's encryption settings; ValueMismatch
    */
   encodeFor(region: RegionHandle, _key: string, value: unknown, encryption?: boolean): void {
     this.encrypts(encryption)
     this.encode(value, region.format)
   }
 
-  /** Encodes a message, as `encodeFor`. */
+  /** Encodes a message, and leaves the result in the fields. The region's format does not apply to messages. */
   encodeMessage(_region: RegionHandle, _channel: string, message: unknown, encryption?: boolean): void {
     this.encrypts(encryption)
     this.encode(message)
@@ -120,7 +120,8 @@ export class ValueCodec implements ByteRange {
   }
 
   /**
-   * Encodes what a region's format has returned, so that `decode` makes copies of it without that format.
+   * Encodes a value that is already validated and migrated, so that a near cache can decode copies without doing so
+   * again.
    * @returns undefined if a copy would differ, as that of a class instance does
    */
   snapshot(value: unknown): EncodedValue | undefined {
@@ -138,9 +139,9 @@ export class ValueCodec implements ByteRange {
 
   /**
    * @param owned whether the buffer holds only this value; the result may then refer to it
-   * @param region of the entry, with its key: an encrypted value belongs to one place
-   * @throws CacheError SERIALIZATION when the bytes do not match the codec; ValueMismatch when the value does not fit the
-   * region; LateValue when the key may be there soon
+   * @param region the entry's region. Decryption needs it and the key, because the ciphertext is bound to both.
+   * @throws CacheError SERIALIZATION when the bytes do not match the codec; ValueMismatch when the value does not fit
+   *   the region; LateValue when its encryption key has to be fetched first
    */
   decode(
     codec: number,
@@ -154,7 +155,7 @@ export class ValueCodec implements ByteRange {
     return this.decodePlain(codec, bytes, start, end, owned, region?.format)
   }
 
-  /** As `decode`, but a value that does not fit is a counted miss: `undefined`. */
+  /** Decodes a value. If it does not match the region's schema or version, reports that and returns undefined. */
   decodeOrMiss(
     codec: number,
     bytes: Uint8Array,
@@ -176,12 +177,12 @@ export class ValueCodec implements ByteRange {
     }
   }
 
-  /** A read takes the value for a miss. */
+  /** Reports a value that a read treats as a miss because it does not match the schema or version. */
   countMismatch(region: RegionHandle, key: string, error: ValueMismatch): void {
     this.#options.onMismatch?.({ region: region.name, key, error })
   }
 
-  /** Decodes a message, as `decode`. */
+  /** Decodes a message. The region's format does not apply to messages. */
   decodeMessage(
     codec: number,
     bytes: Uint8Array,
@@ -193,7 +194,7 @@ export class ValueCodec implements ByteRange {
     return this.decode(codec, bytes, start, end)
   }
 
-  /** The value that was just decoded, as it was before it was encrypted. Valid until the next is decoded. */
+  /** Returns the unencrypted bytes of the value that was just decoded. They are valid until the next `decode`. */
   plainOf(codec: number, bytes: Uint8Array, start: number, end: number): EncodedValue {
     return { codec, bytes, start, end }
   }
@@ -212,7 +213,7 @@ export class ValueCodec implements ByteRange {
       const raw = decompress(this.#reader.reset(bytes, start, end), this.#options.rawBytesMax)
       return this.decodePlain(codec & ~Codec.lz4, raw, 0, raw.length, true, format)
     }
-    // An encrypted value gets here without a key. That is an error, whatever its version is.
+    // An encrypted value gets here only if it could not be decrypted. That must be an error, not a version mismatch.
     if ((format === undefined && codec !== VERSIONED) || codec === Codec.encrypted)
       return this.#decodeRaw(codec, bytes, start, end, owned, this.#options.serializer)
     return this.#decodeWith(format, codec, bytes.subarray(start, end), owned)
@@ -235,7 +236,7 @@ export class ValueCodec implements ByteRange {
       stored === VERSIONED ? readVersionHead(bytes) : { version: 0, codec: stored, start: 0 }
     if (format === undefined) throw otherVersion(version, 0)
     const serializer = format.serializer ?? this.#options.serializer
-    // Nodes write counters, without a version.
+    // Nodes write counters without a version, so a counter is treated as having the current one.
     return format.read(codec === Codec.counter ? format.version : version, () =>
       this.#decodeRaw(codec, bytes, start, bytes.length, owned, serializer),
     )
@@ -255,7 +256,7 @@ export class ValueCodec implements ByteRange {
     }
     if (serializer === 'msgpack') {
       this.#encodeMsgpack(value)
-      // Only now, because a getter of the value may have encoded another one.
+      // Set the codec afterwards, because a getter of the value may have used this object to encode another value.
       this.codec = Codec.msgpack
     } else if (serializer === 'json') {
       this.#set(Codec.json, encodeJson(value))
@@ -288,7 +289,7 @@ export class ValueCodec implements ByteRange {
       case Codec.text:
         return decodeText(asBuffer(bytes), start, end)
       case Codec.bytes: {
-        // A copy, because the memory of the frame is reused.
+        // Copy bytes that are not owned, because the memory of the frame is reused.
         const view = bytes.subarray(start, end)
         if (codec & BUFFER_BIT) return owned ? asBuffer(view) : Buffer.from(view)
         return owned ? new Uint8Array(view.buffer, view.byteOffset, view.length) : new Uint8Array(view)
@@ -300,7 +301,7 @@ export class ValueCodec implements ByteRange {
       case Codec.json:
         return decodeJson(decodeText(asBuffer(bytes), start, end))
       case Codec.custom: {
-        // A serializer of the application may keep the bytes, as `v8.deserialize` does.
+        // Copy bytes that are not owned, because a serializer may keep referring to them, as `v8.deserialize` does.
         const view = bytes.subarray(start, end)
         return decodeCustom(serializer, owned ? view : ownBuffer(view))
       }
@@ -322,7 +323,9 @@ export class ValueCodec implements ByteRange {
   }
 }
 
-/** A copy outside the pool of Buffer, so that it can be transferred to a worker, and keeps no other bytes in memory. */
+/**
+ * Copies bytes outside the Buffer pool, so that the copy can be transferred to a worker and retains no other memory.
+ */
 export function ownBuffer(bytes: Uint8Array): Buffer {
   const copy = Buffer.allocUnsafeSlow(bytes.length)
   copy.set(bytes)
@@ -380,7 +383,7 @@ function decodeCustom(serializer: ValueCodecOptions['serializer'], bytes: Uint8A
   }
 }
 
-/** What precedes the bytes of a value with a version. */
+/** Reads the version and the inner codec byte with which a versioned value begins. */
 function readVersionHead(bytes: Uint8Array): { version: number; codec: number; start: number } {
   try {
     const r = new ByteReader(bytes)

@@ -1,15 +1,15 @@
 /**
  * Tells what kind of object a value is.
  *
- * Objects are recognised by what they are, not by `instanceof`: in Jest and in `vm` contexts there are two of each
- * class. Most objects are found by their prototype; only the others take the slower checks of `node:util`.
+ * `instanceof` is not enough, because each realm (a `vm` context, as in Jest) has its own built-in classes. Most
+ * objects are recognised by their prototype, and only the others take the slower checks of `node:util`.
  */
 
 import { types } from 'node:util'
 
 /**
- * `leaf`: Date, Buffer and typed arrays. `boxed`: `new String('a')` and the like. `instance`: an object of any other
- * class.
+ * The kinds of object. A `record` is a plain object. A `leaf` is a Date, Buffer or typed array. `boxed` is a wrapped
+ * primitive such as `new String('a')`. An `instance` is an object of any other class.
  */
 export type Form =
   | 'array'
@@ -39,7 +39,7 @@ export const TYPED_ARRAYS: readonly TypedArrayClass[] = [
   BigInt64Array,
   BigUint64Array,
 ]
-const BY_NAME: ReadonlyMap<string, TypedArrayClass> = new Map(TYPED_ARRAYS.map((made) => [made.name, made]))
+const BY_NAME: ReadonlyMap<string, TypedArrayClass> = new Map(TYPED_ARRAYS.map((ctor) => [ctor.name, ctor]))
 
 const FORMS: ReadonlyMap<object | null, Form> = new Map<object | null, Form>([
   [null, 'record'],
@@ -51,7 +51,7 @@ const FORMS: ReadonlyMap<object | null, Form> = new Map<object | null, Form>([
   [DataView.prototype, 'dataView'],
   [Date.prototype, 'leaf'],
   [Buffer.prototype, 'leaf'],
-  ...TYPED_ARRAYS.map((made) => [made.prototype as object, 'leaf'] as const),
+  ...TYPED_ARRAYS.map((ctor) => [ctor.prototype as object, 'leaf'] as const),
 ])
 
 /** Reads the class name that a typed array has, whatever its prototype says. */
@@ -65,11 +65,11 @@ export function formOf(value: object): Form {
   return FORMS.get(Object.getPrototypeOf(value) as object | null) ?? formOfOther(value)
 }
 
-/** For subclasses and objects of another realm. */
+/** Classifies objects whose prototype is not in FORMS, such as those of subclasses or of another realm. */
 function formOfOther(value: object): Form {
   if (isRecordPrototype(Object.getPrototypeOf(value) as object)) return 'record'
   if (value instanceof Error) return 'error'
-  // Objects of the other forms have a tag. Most classes have none, and this saves them the checks below.
+  // All forms below have their own string tag. Most classes have none, so they skip those slower checks.
   if (Object.prototype.toString.call(value) === '[object Object]') return 'instance'
   // `instanceof` finds proxies that pass as a Map or Set, such as those of Vue.
   if (types.isMap(value) || value instanceof Map) return 'map'
@@ -87,23 +87,23 @@ export function isRecordPrototype(prototype: object): boolean {
   return Object.getPrototypeOf(prototype) === null && Object.hasOwn(prototype, 'isPrototypeOf')
 }
 
-/** Whether the prototype of an array is the `Array.prototype` of any realm. That of a subclass is no array itself. */
+/** Whether this is the `Array.prototype` of any realm, which, unlike a subclass's prototype, is itself an array. */
 export function isArrayPrototype(prototype: unknown): boolean {
   return prototype === Array.prototype || Array.isArray(prototype)
 }
 
-/** Also true for errors of another realm that are no native ones, such as DOMException. */
+/** Whether the value is an error of any realm, including non-native errors such as DOMException. */
 function isError(value: object): boolean {
   if (types.isNativeError(value)) return true
   return prototypesOf(value).some((prototype) => {
-    const made = classOf(prototype)
-    return made?.name === 'Error' && isNative(made)
+    const ctor = classOf(prototype)
+    return ctor?.name === 'Error' && isNative(ctor)
   })
 }
 
 /**
- * A Date or typed array of another realm, or of a subclass, as one of this realm. Undefined for other objects, and for
- * subclasses that say themselves how they are stored.
+ * Converts a Date or typed array of another realm or of a subclass to the plain class of this realm. Returns undefined
+ * for other objects, and for subclasses that define their own JSON form.
  */
 export function leafOf(value: object): object | undefined {
   if (types.isDate(value)) {
@@ -117,13 +117,13 @@ export function leafOf(value: object): object | undefined {
     return Buffer.from(buffer as ArrayBuffer, byteOffset, length)
   }
   if (typeof (value as { toJSON?: unknown }).toJSON === 'function') return undefined
-  const made = BY_NAME.get(name)
-  return made === undefined ? undefined : new made(buffer, byteOffset, length)
+  const ctor = BY_NAME.get(name)
+  return ctor === undefined ? undefined : new ctor(buffer, byteOffset, length)
 }
 
-/** Also true for the Buffer classes of packages for browsers. */
-function isBufferClass(made: unknown): boolean {
-  return typeof (made as { readonly isBuffer?: unknown } | undefined)?.isBuffer === 'function'
+/** Whether this is a Buffer class, including the polyfills for browsers. */
+function isBufferClass(ctor: unknown): boolean {
+  return typeof (ctor as { readonly isBuffer?: unknown } | undefined)?.isBuffer === 'function'
 }
 
 /** The prototypes of an object, without `Object.prototype`. */
@@ -139,13 +139,13 @@ export function prototypesOf(value: object): object[] {
 
 /** The class to which a prototype belongs. */
 export function classOf(prototype: object): { readonly name: string } | undefined {
-  const made: unknown = Object.getOwnPropertyDescriptor(prototype, 'constructor')?.value
-  return typeof made === 'function' && made.prototype === prototype ? made : undefined
+  const ctor: unknown = Object.getOwnPropertyDescriptor(prototype, 'constructor')?.value
+  return typeof ctor === 'function' && ctor.prototype === prototype ? ctor : undefined
 }
 
 /** Whether this is a function that is built into the JavaScript engine or an addon. */
-export function isNative(made: unknown): boolean {
+export function isNative(ctor: unknown): boolean {
   return (
-    typeof made === 'function' && /\{\s*\[native code\]\s*\}$/.test(Function.prototype.toString.call(made))
+    typeof ctor === 'function' && /\{\s*\[native code\]\s*\}$/.test(Function.prototype.toString.call(ctor))
   )
 }

@@ -10,20 +10,27 @@ export interface Serializer {
   encode(value: unknown): Uint8Array
   /** The bytes are valid only during the call: copy what you keep. */
   decode(bytes: Uint8Array): unknown
-  /** For a `decode` that adapts values to its own schema: returns all that the writer gave. A region's store gets this. */
+  /**
+   * Decodes a value exactly as it was written. Implement this if `decode` adapts values to its own schema, so that a
+   * region's store gets all fields that the writer gave.
+   */
   decodeAsWritten?(bytes: Uint8Array): unknown
 }
 
 export interface ValueFormat {
   /** Within one client, formats with the same id read the same values. Never empty. */
   readonly id: string
-  /** Undefined: the client's. */
+  /** The region's serializer, or undefined if the client's serializer applies. */
   readonly serializer: 'msgpack' | 'json' | Serializer | undefined
-  /** 0: none. */
+  /** The version of the region's values, or 0 if they have none. */
   readonly version: number
-  /** Returns what a read of this value would return. @throws ValueMismatch */
+  /** Validates a value against the schema, and returns the schema's output. @throws ValueMismatch */
   check(value: unknown): unknown
-  /** Returns the value for the application. @param version of the stored value @throws ValueMismatch */
+  /**
+   * Decodes, migrates and validates a stored value.
+   * @param version the version with which it was stored
+   * @throws ValueMismatch
+   */
   read(version: number, decode: () => unknown): unknown
 }
 
@@ -34,7 +41,7 @@ export class ValueMismatch extends CacheError {
   }
 }
 
-/** A stored value that a read took for a miss. */
+/** Describes a stored value that a read treated as a miss because of a ValueMismatch. */
 export interface Mismatch {
   readonly region: string
   readonly key: string
@@ -42,7 +49,7 @@ export interface Mismatch {
   readonly error: CacheError
 }
 
-/** 0 stands for no version. */
+/** Builds the error for a value of the wrong version. The number 0 means that there is no version. */
 export function otherVersion(stored: number, wanted: number): ValueMismatch {
   const name = (version: number): string => (version === 0 ? 'no version' : `the version v${version}`)
   return new ValueMismatch(`the stored value has ${name(stored)}, and this region has ${name(wanted)}`)

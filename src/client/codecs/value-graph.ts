@@ -1,12 +1,13 @@
 /**
  * The format of values that plain MessagePack cannot represent: a table of plain nodes.
  *
- * The table is an array: first the value as a member, then the nodes, numbered from 1. A node is an array that begins
- * with its tag. A member is either the value itself (primitives, Date, Buffer, typed arrays) or an array: `[n]` refers
- * to node n, `[]` is a hole of a sparse array.
+ * The table is an array. Element 0 is the root value, encoded as a member, and the nodes follow from index 1. A node is
+ * an array of its tag and its members. A member is either a value itself (a primitive, Date, Buffer or typed array) or
+ * an array: `[n]` refers to node n, and `[]` is a hole of a sparse array.
  *
- * Named members of an array, Map or other container are in a node of their own, which no member refers to:
- * `[6, [n], name, member, …]` for those of node n. Readers of earlier releases take it for a −0 that is not used.
+ * If the container in node n, such as an array or Map, has extra named properties, they get a separate node that
+ * nothing refers to: `[6, [n], name, member, …]`. It reuses the tag of −0, so that readers of earlier releases ignore
+ * it.
  */
 
 export const Tag = {
