@@ -1,10 +1,10 @@
 /**
  * The schema, serializer and version of a region, as its options give them.
  *
- * 1. A key has one entry, whatever its version: the version is stored with the value, not in the key. So each write, delete,
- *    invalidation, expiry and eviction ends all versions of the key, also for processes that use another one.
- * 2. A read changes nothing. It migrates the value in memory, so it can undo no write or delete, expiry and tags stay as they
- *    are, and processes of the older version can still read the entry.
+ * 1. A key has one entry, whatever its version: the version is stored with the value, not in the key. So each write,
+ *    delete, invalidation, expiry and eviction ends all versions of the key, also for processes that use another one.
+ * 2. A read changes nothing. It migrates the value in memory, so it can undo no write or delete, expiry and tags stay
+ *    as they are, and processes of the older version can still read the entry.
  * 3. A read returns only values of its own version, or older ones that `migrate` has converted.
  * 4. A value is stored as it was given, and each read returns the schema's output. So a transformation is applied once.
  */
@@ -12,16 +12,19 @@
 import type { ClientCore } from '../client-core.ts'
 import { otherVersion, type ValueFormat, ValueMismatch } from '../codecs/value-format.ts'
 import { type RegionOptions, versionNumber } from '../options/region-options.ts'
-import { atOnce, type StandardSchema, validate } from './standard-schema.ts'
+import { requireSync, type StandardSchema, validate } from './standard-schema.ts'
 
-/** Undefined if the options say nothing of values. @param options checked */
+/** Returns the format for validated options, or undefined if they have no schema, serializer or version. */
 export function formatOf(core: ClientCore, options: RegionOptions): ValueFormat | undefined {
   const { schema, serializer, version } = options
   if (schema === undefined && serializer === undefined && version === undefined) return undefined
   return new RegionFormat(formatIdOf(core, options), options)
 }
 
-/** @param more further objects on which the values depend */
+/**
+ * Returns an id that is equal for options which read values in the same way.
+ * @param more further objects on which the decoded values depend
+ */
 export function formatIdOf(core: ClientCore, options: RegionOptions, ...more: object[]): string {
   const { schema, serializer, version, migrate } = options
   const ids = core.features.get(objectIds)
@@ -69,11 +72,11 @@ export class RegionFormat implements ValueFormat {
       throw new ValueMismatch(`migrate.v${version} threw: ${String(cause)}`, cause)
     }
     if (value === undefined) throw new ValueMismatch(`migrate.v${version} returned undefined`)
-    return atOnce(value, `migrate.v${version} is asynchronous`)
+    return requireSync(value, `migrate.v${version} is asynchronous`)
   }
 }
 
-/** Numbers objects, so that regions with the same options share a near cache and loads. */
+/** Gives each object a number by identity, so that handles with the same options share near-cache entries and loads. */
 function objectIds(): { of(part: object): number } {
   const ids = new WeakMap<object, number>()
   let count = 0

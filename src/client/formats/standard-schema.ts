@@ -19,7 +19,7 @@ interface Issue {
   readonly path?: readonly (PropertyKey | { readonly key: PropertyKey })[] | undefined
 }
 
-/** Issues that an error message lists. Its `cause` has all of them. */
+/** The most issues that an error message lists. The error's `cause` has all of them. */
 const ISSUES_SHOWN = 3
 
 export function isStandardSchema(given: unknown): given is StandardSchema {
@@ -35,8 +35,8 @@ export function validate(schema: StandardSchema, value: unknown): unknown {
   } catch (cause) {
     throw new ValueMismatch(`the schema threw on the value: ${String(cause)}`, cause)
   }
-  // Zod answers with a promise, too, when a function of the schema throws.
-  const result = atOnce(answer, 'the schema is asynchronous, or one of its functions threw')
+  // Zod also returns a promise when a function of a synchronous schema throws, so the message names both causes.
+  const result = requireSync(answer, 'the schema is asynchronous, or one of its functions threw')
   if (result.issues === undefined) return result.value
   const { issues } = result
   const shown = issues.slice(0, ISSUES_SHOWN).map(({ path, message }) => `${pathText(path)}: ${message}`)
@@ -44,14 +44,14 @@ export function validate(schema: StandardSchema, value: unknown): unknown {
   throw new ValueMismatch(`the value does not fit the schema (${shown.join('; ')})`, issues)
 }
 
-/** Refuses a promise: values are checked while frames are read and written. @throws CacheError INVALID_ARGUMENT */
-export function atOnce<T>(result: T | Promise<T>, problem: string): T {
+/** Refuses a promise, because values are encoded and decoded synchronously. @throws CacheError INVALID_ARGUMENT */
+export function requireSync<T>(result: T | Promise<T>, problem: string): T {
   if (!(result instanceof Promise)) return result
   result.catch(() => {})
   throw invalidArgument(`${problem}: a region needs the result at once, not a promise`)
 }
 
-/** `value.items[0].price` */
+/** Formats the path of an issue, such as `value.items[0].price`. */
 export function pathText(path: Issue['path'] = []): string {
   const steps = path.map((step) => {
     const name = String(typeof step === 'object' ? step.key : step)
