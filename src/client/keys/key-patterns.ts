@@ -1,8 +1,9 @@
 /**
  * Named patterns that build keys from arguments.
  *
- * Each argument is percent-encoded: `%`, the separator `:`, the characters of globs and the braces of hash tags. So in a pattern
- * that puts `:` between its arguments, different arguments give different keys, and none adds a wildcard or a hash tag.
+ * In each argument, `%`, the separator `:`, glob characters and the braces of hash tags are percent-encoded. So if a
+ * pattern puts `:` between its arguments, different arguments give different keys, and no argument can add a wildcard
+ * or a hash tag.
  */
 
 import { invalidArgument } from '../../kernel/errors.ts'
@@ -36,13 +37,13 @@ export type KeyBuilder<Parts extends readonly string[]> = (...args: { [I in keyo
 
 type Pattern = (...parts: never) => string
 
-/** The number of arguments of each. */
+/** Maps each built-in pattern to its number of arguments. */
 const BUILT_IN: ReadonlyMap<string, number> = new Map(
   Object.entries({ user: 1, inventory: 1, order: 1, session: 1, analytics: 2, forecast: 2, channel: 2 }),
 )
 const SPECIAL = /[%:*?[\]\\{}]/g
 
-/** The patterns of the application, by name. */
+/** Creates a client's table of the patterns that the application registers, by name. */
 function ownPatterns(): Map<string, Pattern> {
   return new Map()
 }
