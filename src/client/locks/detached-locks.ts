@@ -1,6 +1,6 @@
 /**
- * Locks that a client takes for somebody else and then forgets, as the gateway does for its callers. Any client can extend
- * or release such a lock, because the primary knows a grant by its token and not by a connection (R90).
+ * Locks that a client takes for somebody else and then forgets, as the gateway does for its callers. Any client can
+ * extend or release such a lock, because the primary knows a grant by its token and not by a connection (R90).
  */
 
 import type { Attempt, LockToken } from '../../wire/locks.ts'
@@ -15,7 +15,7 @@ import { locking, settingsOf } from './locking-calls.ts'
 
 export interface DetachedLock {
   readonly key: string
-  /** A release without it would count as breaking the lock. */
+  /** Identifies the request that took the lock. A release without it would count as breaking the lock. */
   readonly attempt: Attempt
   readonly token: LockToken
   readonly ttlMs: number
@@ -28,7 +28,9 @@ export class DetachedLocks {
     this.#calls = new RegionCalls(core, region)
   }
 
-  /** Resolves to undefined if others have the lock for all of `waitTimeout`. `leftMs` is how long it can be relied on. */
+  /**
+   * Resolves to undefined if others have the lock for all of `waitTimeout`. `leftMs` is how long it can be relied on.
+   */
   async acquire(
     key: string,
     options: LockOptions,

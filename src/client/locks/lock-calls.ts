@@ -1,4 +1,7 @@
-/** The operations of locks: LOCK, UNLOCK, EXTEND_LOCK, LOCKS. They may be repeated, since they name the attempt or the grant. */
+/**
+ * The lock operations LOCK, UNLOCK, EXTEND_LOCK and LOCKS. They are safe to retry, because each change names its
+ * attempt (a client's try to get the lock) or the token of its grant.
+ */
 
 import type { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import type { Clock } from '../../kernel/clock.ts'
@@ -22,7 +25,7 @@ import { needOperation } from '../calls/protocol-version.ts'
 import { expectStatus } from '../calls/read-call.ts'
 import type { RegionHandle, Target } from '../calls/target.ts'
 
-/** The lock of a key. */
+/** Identifies a lock by its region and key. */
 export interface LockPlace {
   readonly region: RegionHandle
   readonly key: string
@@ -30,11 +33,10 @@ export interface LockPlace {
 
 abstract class LockOperation<T> extends PrimaryCall<T> implements Call {
   readonly isWrite = false
-  /** The primary answers. */
   readonly operation: string
   protected readonly place: LockPlace
   protected readonly clock: Clock
-  /** When it was last written into a frame, by the monotonic clock and by the wall clock. Undefined: never. */
+  /** When the request was last sent, by the monotonic clock and the wall clock. Undefined if it was never sent. */
   sent: { readonly ms: number; readonly wallMs: number } | undefined
 
   constructor(operation: string, place: LockPlace, clock: Clock, deadlineMs: number) {
@@ -52,7 +54,7 @@ abstract class LockOperation<T> extends PrimaryCall<T> implements Call {
     target.setKey(this.place.region, this.place.key)
   }
 
-  /** Writes what all of them begin with. */
+  /** Writes the fields with which every lock operation begins, and records the send time. */
   protected begin(w: ByteWriter, opcode: Opcode, target: Target, link: Link): void {
     needOperation(opcode, link)
     const ms = this.clock.monotonicMs()
@@ -63,12 +65,12 @@ abstract class LockOperation<T> extends PrimaryCall<T> implements Call {
 
   abstract encode(slot: number, w: ByteWriter, target: Target, link: Link): void
 
-  /** The error of a request that may have taken effect. @param fate what that means for the lock */
-  protected unconfirmed(cause: CacheError, fate: string): CacheError {
+  /** Builds the error for a request that may have taken effect. @param consequence what that means for the lock */
+  protected unconfirmed(cause: CacheError, consequence: string): CacheError {
     const { node } = cause
     return new CacheError(
       'OUTCOME_UNKNOWN',
-      `the request was sent but not confirmed (${cause.message}): the lock ${quoteKey(this.place.key)} ${fate}`,
+      `the request was sent but not confirmed (${cause.message}): the lock ${quoteKey(this.place.key)} ${consequence}`,
       { cause, ...(node === undefined ? {} : { node }) },
     )
   }
@@ -81,30 +83,30 @@ export interface Grant {
   readonly waitedMs: number
 }
 
-export interface LockWish {
+export interface LockRequest {
   readonly attempt: Attempt
   readonly ttlMs: number
-  /** Monotonic time until which it waits. */
+  /** The monotonic time until which the request waits for the lock. */
   readonly untilMs: number
   /** Called with a grant that nobody waits for any more. */
   readonly unwanted: (token: LockToken) => void
 }
 
 /**
- * Resolves to undefined if others have the lock for as long as it waits. If it rejects, the client does not have the lock,
- * and gives back what it may have been granted.
+ * Requests a lock. Resolves to undefined if other clients hold it for the whole wait. If the call rejects, the client
+ * does not hold the lock, and releases any grant that arrives later.
  */
 export class LockCall extends LockOperation<Grant | undefined> {
-  readonly #wish: LockWish
+  readonly #request: LockRequest
   #isGranted = false
 
-  constructor(operation: string, place: LockPlace, clock: Clock, deadlineMs: number, wish: LockWish) {
+  constructor(operation: string, place: LockPlace, clock: Clock, deadlineMs: number, request: LockRequest) {
     super(operation, place, clock, deadlineMs)
-    this.#wish = wish
+    this.#request = request
   }
 
   encode(_slot: number, w: ByteWriter, target: Target, link: Link): void {
-    const { attempt, ttlMs, untilMs } = this.#wish
+    const { attempt, ttlMs, untilMs } = this.#request
     this.begin(w, Opcode.lock, target, link)
     writeAttempt(w, attempt)
     w.varint(ttlMs)
@@ -122,7 +124,7 @@ export class LockCall extends LockOperation<Grant | undefined> {
       this.#isGranted = true
       this.resolve(grant)
     } else if (!this.isLate && !this.#isGranted) {
-      this.#wish.unwanted(grant.token)
+      this.#request.unwanted(grant.token)
     }
   }
 
@@ -135,7 +137,7 @@ export class LockCall extends LockOperation<Grant | undefined> {
   }
 }
 
-/** Ends a grant. With NO_TOKEN the attempt gives up, whether it still waits or has the lock. */
+/** Releases a grant. With NO_TOKEN it cancels the attempt, whether that is still waiting or holds the lock. */
 export class UnlockCall extends LockOperation<boolean> {
   readonly #attempt: Attempt
   readonly #token: LockToken
@@ -161,13 +163,13 @@ export class UnlockCall extends LockOperation<boolean> {
 
   result(_slot: number, status: number): void {
     expectStatus(status, Status.ok, Status.absent)
-    // An earlier request, whose answer was lost, has ended it.
+    // After a lost answer, `absent` counts as success, because the earlier request may have released the lock.
     this.resolve(status === Status.ok || this.wasLost(0))
   }
 
   override reject(slot: number, error: CacheError): void {
-    const fate = 'may be free, or last until its ttl has passed'
-    super.reject(slot, this.wasLost(slot) ? this.unconfirmed(error, fate) : error)
+    const consequence = 'may be free, or last until its ttl has passed'
+    super.reject(slot, this.wasLost(slot) ? this.unconfirmed(error, consequence) : error)
   }
 }
 
@@ -191,13 +193,13 @@ export class ExtendCall extends LockOperation<boolean> {
   }
 
   override reject(slot: number, error: CacheError): void {
-    const fate = 'may not have been extended: try again while its signal is not aborted'
-    super.reject(slot, this.wasLost(slot) ? this.unconfirmed(error, fate) : error)
+    const consequence = 'may not have been extended: try again while its signal is not aborted'
+    super.reject(slot, this.wasLost(slot) ? this.unconfirmed(error, consequence) : error)
   }
 }
 
 export interface LockPage {
-  /** The number from which to continue; 0: these were the last. */
+  /** The position at which the next page starts, or 0 after the last page. */
   readonly next: number
   readonly locks: readonly ListedLock[]
 }

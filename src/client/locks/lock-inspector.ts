@@ -5,8 +5,8 @@ import type { RegionCalls } from '../calls/region-calls.ts'
 import { Target } from '../calls/target.ts'
 import { ListLocksCall, UnlockCall } from './lock-calls.ts'
 
-/** Partitions that are asked at the same time. */
-const AHEAD = 64
+const CONCURRENT_PARTITIONS = 64
+/** An attempt that belongs to no client. An UNLOCK with it counts as breaking the lock. */
 const NOBODY = { client: '0000000000000000', number: 0 }
 
 export class LockInspector {
@@ -21,9 +21,10 @@ export class LockInspector {
     const { core, region } = this.#calls
     const { firstPartition, partitionCount } = region.group(core.router.topology)
     const found: ListedLock[] = []
-    for (let from = 0; from < partitionCount; from += AHEAD) {
-      const partitions = Array.from({ length: Math.min(AHEAD, partitionCount - from) }, (_, i) =>
-        this.#partition(firstPartition + from + i),
+    for (let from = 0; from < partitionCount; from += CONCURRENT_PARTITIONS) {
+      const partitions = Array.from(
+        { length: Math.min(CONCURRENT_PARTITIONS, partitionCount - from) },
+        (_, i) => this.#listPartition(firstPartition + from + i),
       )
       found.push(...(await Promise.all(partitions)).flat())
     }
@@ -37,11 +38,13 @@ export class LockInspector {
     const { core, region } = this.#calls
     const target = new Target(core.router.topology)
     target.setKey(region, key)
-    const found = (await this.#partition(target.partition)).find((lock) => lock.key === region.prefix + key)
+    const found = (await this.#listPartition(target.partition)).find(
+      (lock) => lock.key === region.prefix + key,
+    )
     return found === undefined ? undefined : { ...found, key }
   }
 
-  /** Takes the lock from its holder, if it is still this grant. @returns whether it was */
+  /** Takes the lock from its holder, provided that it still has this token. Returns whether it did. */
   async break({ key, token }: Pick<ListedLock, 'key' | 'token'>): Promise<boolean> {
     const { core, region } = this.#calls
     const { deadlineMs } = core.deadline(undefined)
@@ -50,7 +53,7 @@ export class LockInspector {
     return call.promise
   }
 
-  async #partition(partition: number): Promise<ListedLock[]> {
+  async #listPartition(partition: number): Promise<ListedLock[]> {
     const { core, region } = this.#calls
     const found: ListedLock[] = []
     for (let next = 0; ; ) {

@@ -1,9 +1,9 @@
 /**
- * A lock that this client holds. It counts the time of the lock from when it sent the request, and ends a tenth early, so
- * that it always stops before the node gives the lock to another client (R93).
+ * A lock that this client holds. It counts the time of the lock from when it sent the request, and ends a tenth early,
+ * so that it always stops before the node gives the lock to another client (R93).
  *
- * After a pause of the process, code runs before timers that are late. So the clock is read at each use, and the timer
- * only aborts the signal of those who wait for it (R94).
+ * After a pause of the process, application code runs before overdue timers. So the clock is read at each use, and the
+ * timer serves only to notify the listeners of the signal (R94).
  */
 
 import type { Clock } from '../../kernel/clock.ts'
@@ -17,12 +17,14 @@ import type { CallOptions } from '../options/client-options.ts'
 export interface Lock extends AsyncDisposable {
   readonly key: string
   /**
-   * Rises with each grant of the lock, also when nodes fail or the cluster is created anew. Pass it to what the lock guards, which refuses a token that is
-   * lower than the highest it has seen. It does not fit into 64 bits or a `number`.
+   * Rises with each grant of the lock, also when nodes fail or the cluster is created anew. Pass it to what the lock
+   * guards, which refuses a token that is lower than the highest it has seen. It does not fit into 64 bits or a
+   * `number`.
    */
   readonly fencingToken: bigint
   /**
-   * Aborted when the lock is lost. Check `signal.aborted` before each step, and pass the signal on to calls that take one.
+   * Aborted when the lock is lost. Check `signal.aborted` before each step, and pass the signal on to calls that take
+   * one.
    */
   readonly signal: AbortSignal
   /** Holds the lock for its whole `ttl` from now on. Rejects with LOCK_LOST if another client may have it. */
@@ -31,9 +33,9 @@ export interface Lock extends AsyncDisposable {
   release(options?: CallOptions): Promise<void>
 }
 
-/** Node and client end the lock at different times, since their clocks may differ by 5 % each. */
+/** The client relies on only this fraction of the ttl, because its clock and the node's may each be off by 5 %. */
 export const HELD_SHARE: number = 0.9
-/** A machine was suspended, with its monotonic clock, if the wall clock has advanced by so much more. */
+/** The monotonic clock stops while a machine is suspended, so the wall clock counts too, less this tolerance. */
 const SUSPENDED_MS = 500
 
 /** A moment by both clocks of this machine. */
@@ -45,7 +47,7 @@ export interface Moment {
 export interface HeldLockServices {
   readonly clock: Clock
   readonly scheduler: Scheduler
-  /** Whether the clock is read at each use. */
+  /** Whether the clock is read at each use. It is false only in tests that break R94. */
   readonly readsClock: boolean
   extend(lock: HeldLock, options: CallOptions | undefined): Promise<Moment | undefined>
   release(lock: HeldLock, options: CallOptions | undefined): Promise<void>
@@ -58,7 +60,7 @@ export class HeldLock implements Lock {
   readonly ttlMs: number
   readonly #services: HeldLockServices
   readonly #abort = new AbortController()
-  /** From when on the node grants the whole time. */
+  /** The earliest moment at which the node can have started the current ttl. */
   #since: Moment
   #timer: Timer | undefined
   #state: 'held' | 'lost' | 'released' = 'held'
@@ -79,11 +81,11 @@ export class HeldLock implements Lock {
     this.ttlMs = ttlMs
     this.#since = since
     const { signal } = this.#abort
-    // Whoever has kept the signal reads the clock, too.
+    // A caller may hold only the signal, so its `aborted` and `throwIfAborted` must check the clock too.
     const { get } = Object.getOwnPropertyDescriptor(AbortSignal.prototype, 'aborted') ?? {}
     Object.defineProperty(signal, 'aborted', {
       get: () => {
-        this.#look()
+        this.#checkExpiry()
         return get?.call(signal) === true
       },
     })
@@ -92,7 +94,7 @@ export class HeldLock implements Lock {
         if (signal.aborted) throw signal.reason
       },
     })
-    this.#watch()
+    this.#armTimer()
   }
 
   get fencingToken(): bigint {
@@ -100,13 +102,13 @@ export class HeldLock implements Lock {
   }
 
   get signal(): AbortSignal {
-    this.#look()
+    this.#checkExpiry()
     return this.#abort.signal
   }
 
   /** Whether this client has the lock now. */
   get isHeld(): boolean {
-    this.#look()
+    this.#checkExpiry()
     return this.#state === 'held'
   }
 
@@ -123,10 +125,10 @@ export class HeldLock implements Lock {
     if (!this.isHeld) throw this.#lostError()
     const since = await this.#services.extend(this, options)
     if (since === undefined) this.lose('another client may have it')
-    // The lock may have ended before the answer arrived. Whoever heard of that has stopped.
+    // A lock that expired before the answer arrived stays lost, because its signal is already aborted.
     if (!this.isHeld || since === undefined) throw this.#lostError()
     if (since.ms > this.#since.ms) this.#since = since
-    this.#watch()
+    this.#armTimer()
   }
 
   release(options?: CallOptions): Promise<void> {
@@ -135,18 +137,18 @@ export class HeldLock implements Lock {
     const released = this.#release(options)
     this.#released = released
     released.catch(() => {
-      // It can be tried again.
+      // Forget the failed release, so that the caller can try again.
       this.#released = undefined
     })
     return released
   }
 
-  /** A lock that can't be released ends by itself. */
+  /** Releases the lock and ignores errors, because the lock expires anyway. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.release().catch(() => {})
   }
 
-  /** The lock is over for this client. */
+  /** Marks the lock as lost and aborts its signal. Nothing is sent to the node. */
   lose(why: string): void {
     if (this.#state !== 'held') return
     this.#state = 'lost'
@@ -157,23 +159,23 @@ export class HeldLock implements Lock {
   }
 
   async #release(options: CallOptions | undefined): Promise<void> {
-    this.#look()
+    this.#checkExpiry()
     if (this.#state === 'held') this.#state = 'released'
     this.#timer?.cancel()
     await this.#services.release(this, options)
   }
 
-  #look(): void {
+  #checkExpiry(): void {
     if (this.#state !== 'held' || !this.#services.readsClock) return
     if (this.leftMs <= 0) this.lose('it was not extended in time')
   }
 
-  #watch(): void {
+  #armTimer(): void {
     this.#timer?.cancel()
     if (this.#state !== 'held') return
     this.#timer = this.#services.scheduler.after(Math.max(1, this.leftMs), () => {
       if (this.leftMs <= 0) this.lose('it was not extended in time')
-      else this.#watch()
+      else this.#armTimer()
     })
   }
 

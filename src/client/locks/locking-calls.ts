@@ -14,11 +14,14 @@ import { Locking, type LockSettings } from './locking.ts'
 
 const TTL_MS = 10_000
 const WAIT_MS = 10_000
-/** How long a call from within the holder waits. The holder may not await it, and end meanwhile. */
+/**
+ * How long a call waits for a lock that its own enclosing `withLock` holds. It is not refused at once, because the
+ * holder may not await the call, and may release the lock meanwhile.
+ */
 const OWN_WAIT_MS = 1_000
-/** The lock is extended after this share of its time. */
+/** `withLock` extends the lock after this fraction of its ttl. */
 const EXTEND_AFTER = 1 / 3
-/** If that fails, it is tried again after this share. */
+/** A failed extension is retried after this fraction of the ttl. */
 const EXTEND_AGAIN = 1 / 20
 
 export function locking(core: ClientCore): Locking {
@@ -44,7 +47,9 @@ export function tryLock(
   })
 }
 
-/** Rejects with LOCK_LOST if the lock was lost before `run` had ended, else as `run` does. */
+/**
+ * Runs `run` under the lock and passes on its result or error. Rejects with LOCK_LOST if the lock was lost meanwhile.
+ */
 export function withLock<T>(
   calls: RegionCalls,
   key: string,
@@ -58,13 +63,13 @@ export function withLock<T>(
   })
 }
 
-/** Takes a lock for the client itself, and lets it run out. @returns false if another client has it */
+/** Takes a lock for internal use, which expires instead of being released. Returns false if the lock is taken. */
 export async function takeLock({ core, region }: RegionCalls, key: string, ttl: number): Promise<boolean> {
   const settings = settingsOf(core, { ttl, waitTimeout: 0 })
   return (await core.features.get(locking).acquire('tryLock', { region, key }, settings)) !== undefined
 }
 
-/** As `withLock`, as a step of another call. */
+/** Does the work of `withLock`. Other calls use it directly, so that it is not counted as a call of its own. */
 export async function holdLock<T>(
   calls: RegionCalls,
   key: string,
@@ -112,14 +117,14 @@ async function acquire(
   const { core, region } = calls
   const { ownWaits } = core
   const locks = core.features.get(locking)
-  let waited: (() => void) | undefined
+  let endWait: (() => void) | undefined
   try {
     checkKey(region, key)
     if (options?.maxHold !== undefined) parseDurationMs(options.maxHold, 'maxHold')
     const settings = settingsOf(core, options)
     const place = { region, key }
     const isOwn = (): boolean => ownWaits.isOwn('lock', region, key)
-    waited = ownWaits.wait('lock', region, key)
+    endWait = ownWaits.wait('lock', region, key)
     const firstMs = isOwn() ? Math.min(OWN_WAIT_MS, settings.waitMs) : settings.waitMs
     let held = await locks.acquire(method, place, { ...settings, waitMs: firstMs })
     if (held === undefined && firstMs < settings.waitMs && !isOwn())
@@ -132,7 +137,7 @@ async function acquire(
   } catch (error) {
     return rejectWithCallers(calls.failure(error, method, key))
   } finally {
-    waited?.()
+    endWait?.()
   }
 }
 

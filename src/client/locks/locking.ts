@@ -1,4 +1,6 @@
-/** The locks of one client: asks for them, extends and releases them, and gives back those that nobody wants any more. */
+/**
+ * The locks of one client: asks for them, extends and releases them, and gives back those that nobody wants any more.
+ */
 
 import type { Clock } from '../../kernel/clock.ts'
 import { CacheError } from '../../kernel/errors.ts'
@@ -28,9 +30,9 @@ export interface LockSettings {
   readonly signal: AbortSignal | undefined
 }
 
-/** A client that waits for longer asks again, and keeps its place. One request waits for as long as its stream and the primary last. */
+/** The longest wait of one request. A client that waits longer asks again, and keeps its place in the queue. */
 const WAIT_MS_MAX = 86_400_000
-/** How much of the time that a node says it let a request wait has passed for certain. */
+/** Clocks run at different rates, so only this fraction of the wait that a node reports has surely passed here. */
 const WAITED_SHARE = 0.9
 
 export class Locking {
@@ -39,6 +41,7 @@ export class Locking {
   #attempts = 0
   #isClosed = false
   readonly #held = new Map<HeldLock, LockPlace>()
+  /** These three flags are false only in tests that break their rules. */
   readonly #readsClock: boolean
   readonly #countsFromSend: boolean
   readonly #returnsUnwanted: boolean
@@ -51,11 +54,11 @@ export class Locking {
     this.#returnsUnwanted = keeps(ports.brokenRules, 'lock-unwanted-released')
   }
 
-  /** Resolves to undefined if others have the lock for as long as it waits. */
+  /** Acquires a lock. Resolves to undefined if other clients hold it for all of `waitMs`. */
   async acquire(operation: string, place: LockPlace, settings: LockSettings): Promise<HeldLock | undefined> {
     const { clock } = this.#ports
     const untilMs = clock.monotonicMs() + settings.waitMs
-    let attempt = this.#next()
+    let attempt = this.#nextAttempt()
     for (;;) {
       const call = this.#call(operation, place, settings, attempt, untilMs)
       const grant = await this.#ask(call, place, attempt, settings.signal)
@@ -63,9 +66,9 @@ export class Locking {
         const since = await this.#heldSince(call, grant, place, attempt, settings)
         const lock = since && this.#hold(place, attempt, grant.token, settings.ttlMs, since)
         if (lock?.isHeld === true) return lock
-        // The answer took too long.
+        // The grant arrived too late to be relied on, so release it and begin a new attempt.
         void lock?.release().catch(() => {})
-        attempt = this.#next()
+        attempt = this.#nextAttempt()
       }
       if (clock.monotonicMs() >= untilMs) return undefined
     }
@@ -86,7 +89,7 @@ export class Locking {
     this.#held.clear()
   }
 
-  #next(): Attempt {
+  #nextAttempt(): Attempt {
     return { client: this.#client, number: ++this.#attempts }
   }
 
@@ -120,20 +123,21 @@ export class Locking {
     try {
       return await call.promise
     } catch (error) {
-      // It may be in the queue, or have the lock.
+      // The node may have queued or granted the request, so cancel the attempt.
       if (call.sent !== undefined) this.#giveBack(place, attempt, NO_TOKEN)
       throw error
     }
   }
 
-  /** Gives back what was asked for and is no longer wanted, so that others need not wait until it ends (R95). */
+  /** Cancels an unwanted attempt or grant, so that other clients need not wait for it to expire (R95). */
   #giveBack(place: LockPlace, attempt: Attempt, token: LockToken): void {
     if (!this.#returnsUnwanted) return
     void this.#unlock('lock', place, attempt, token, this.#ports.timeoutMs, undefined).catch(() => {})
   }
 
   /**
-   * A tenth of the wait counts against the lock (R93). After a long one little would be left of it, so it is extended first.
+   * Returns the moment from which the ttl counts. To allow for clock drift, a tenth of the wait is deducted from the
+   * ttl (R93). A long wait would leave little time, so the lock is then extended first.
    * @returns undefined if the lock is lost already
    */
   async #heldSince(
@@ -159,7 +163,7 @@ export class Locking {
     }
   }
 
-  /** From when on the lock is held for its whole time. */
+  /** Returns the earliest moment at which the node can have granted the lock. */
   #since(call: LockCall, waitedMs: number): Moment {
     const { clock } = this.#ports
     const { sent } = call
