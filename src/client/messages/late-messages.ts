@@ -1,14 +1,17 @@
-/** Keeps the order of a subscription while a message waits for an encryption key. It has the bounds of the inbox. */
+/**
+ * Queues the messages of a subscription while one of them waits for an encryption key, so that they stay in order. The
+ * queue has the same limits as the subscription's inbox.
+ */
 
 import { BUFFERED_BYTES_MAX, BUFFERED_MAX, type Inbox } from './subscription.ts'
 
 export class LateMessages {
   readonly #inbox: Inbox<unknown>
-  /** Settles once nothing waits. */
+  /** The tail of the queue, which settles when all queued tasks have run. Undefined while the queue is empty. */
   #end: Promise<void> | undefined
   #count = 0
   #bytes = 0
-  /** Set while the last that waits is a loss. Further losses join it, so they take no memory. */
+  /** Set while the last queued task reports dropped messages. Further drops add to its count and take no memory. */
   #lost: { count: number } | undefined
 
   constructor(inbox: Inbox<unknown>) {

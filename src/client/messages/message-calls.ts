@@ -12,17 +12,16 @@ import { needOperation, needVersion } from '../calls/protocol-version.ts'
 import { expectStatus } from '../calls/read-call.ts'
 import type { RegionHandle, Target } from '../calls/target.ts'
 
-/** What all of them have in common. */
+/** The base of all message operations. They go to a primary, but change no entry. */
 abstract class MessageCall<T> extends PrimaryCall<T> {
   readonly isWrite = false
-  /** The primary answers. */
 }
 
 /** A message, encoded. */
 export interface EncodedMessage {
   readonly codec: number
   readonly value: Uint8Array
-  /** Whether nobody waits for it any more. */
+  /** Whether the message's `publish` call has ended, for example by a timeout. The message is then not sent. */
   readonly settled: boolean
 }
 
@@ -49,7 +48,7 @@ export class PublishCall extends MessageCall<number> implements Call {
     this.#messages = messages
   }
 
-  /** Whether a node may have carried it out, or may still do so. */
+  /** Whether a node may have published the messages, or may still do so. */
   get isUnderWay(): boolean {
     return this.#isUnderWay
   }
@@ -81,7 +80,7 @@ export class PublishCall extends MessageCall<number> implements Call {
     this.resolve(r.varint())
   }
 
-  /** It failed without effect, and may be sent again. */
+  /** Prepares a retry. Unless its answer was lost, the failed attempt is known to have published nothing. */
   override nextAttempt(slot: number): number {
     if (!this.wasLost(slot)) this.#isUnderWay = false
     return super.nextAttempt(slot)
@@ -131,26 +130,27 @@ export function unconfirmed(cause: CacheError): CacheError {
   )
 }
 
-/** The name that a subscription is for, and where it is registered. */
+/** What a SubscribeCall needs of the subscription that it registers. */
 export interface Subscribing {
   /** The subscription's number on every stream of this client. */
   readonly id: number
   readonly region: RegionHandle
   readonly isClosed: boolean
-  /** Undefined for a pattern. */
+  /** The channel, or undefined if the subscription is for a pattern. */
   readonly channel: string | undefined
-  /** As stored, prefix included. */
+  /** The encoded pattern, including the client's key prefix. */
   readonly pattern: Uint8Array
-  /** The number of subscribers that it stands for. */
+  /** The number of subscribers that this subscription counts as. */
   readonly weight: number
   /** Rises whenever the weight is set. */
   readonly revision: number
-  /** The request is about to be sent to this node. */
+  /** Called just before the request is sent to this node. */
   asking(link: Link): void
   /**
-   * The node passes on to this client what it publishes in these partitions, each with its term.
+   * Called when the node confirms that it forwards the messages of the partitions in `terms`. A term identifies an
+   * uninterrupted period in which the node is a partition's primary.
    * @param known the topology when the node was asked
-   * @param revision the one that the node was sent
+   * @param revision the revision of the weight that was sent to the node
    */
   covered(link: Link, terms: ReadonlyMap<number, number>, known: Topology, revision: number): void
 }
@@ -158,7 +158,7 @@ export interface Subscribing {
 /** Subscribes at the primary of one partition, which answers for all partitions that it serves. */
 export class SubscribeCall extends MessageCall<void> implements Call {
   readonly operation = 'subscribe'
-  readonly #for: Subscribing
+  readonly #subscription: Subscribing
   readonly #partition: number
   readonly #timeoutMs: number
   #known: Topology | undefined
@@ -166,13 +166,13 @@ export class SubscribeCall extends MessageCall<void> implements Call {
 
   constructor(subscribing: Subscribing, partition: number, deadline: Deadline) {
     super(deadline.deadlineMs, undefined)
-    this.#for = subscribing
+    this.#subscription = subscribing
     this.#partition = partition
     this.#timeoutMs = deadline.timeoutMs
   }
 
   locate(_slot: number, target: Target): void {
-    const { region, channel, isClosed } = this.#for
+    const { region, channel, isClosed } = this.#subscription
     if (isClosed) throw new CacheError('CLOSED', 'the subscription was closed')
     if (channel === undefined) target.setPartition(region, this.#partition)
     else target.setKey(region, channel)
@@ -180,10 +180,10 @@ export class SubscribeCall extends MessageCall<void> implements Call {
 
   encode(_slot: number, w: ByteWriter, target: Target, link: Link): void {
     needOperation(Opcode.subscribe, link)
-    const { id, channel, pattern, weight, revision } = this.#for
+    const { id, channel, pattern, weight, revision } = this.#subscription
     const hasWeight = weight !== 1 && link.protocolVersion >= WEIGHTS_VERSION
     this.#revision = revision
-    this.#for.asking(link)
+    this.#subscription.asking(link)
     this.#known = target.topology
     writeOperationStart(w, Opcode.subscribe, hasWeight ? Flag.weight : 0, this.#timeoutMs)
     w.varint(target.regionId)
@@ -205,14 +205,14 @@ export class SubscribeCall extends MessageCall<void> implements Call {
     expectStatus(status, Status.ok)
     const terms = new Map<number, number>()
     for (let left = r.varint(); left > 0; left--) terms.set(r.varint(), r.varint())
-    // At once: the stream may end in the next turn.
+    // Record this synchronously, because the stream may end before the promise's callbacks run.
     if (!this.settled && this.#known !== undefined)
-      this.#for.covered(link, terms, this.#known, this.#revision)
+      this.#subscription.covered(link, terms, this.#known, this.#revision)
     this.resolve()
   }
 }
 
-/** Ends a subscription at one node. It is sent once: a later one could end the subscription begun meanwhile. */
+/** Ends a subscription at one node. It is never retried, because a retry could end a newer registration there. */
 export class UnsubscribeCall extends MessageCall<void> implements Call {
   readonly operation = 'close'
   readonly #id: number

@@ -51,7 +51,7 @@ export function subscribe<T>(
   )
 }
 
-/** @param weight the number of subscribers that it stands for */
+/** Opens and registers a subscription. @param weight the number of subscribers that it counts as */
 export async function openSubscription<T>(
   { core, region }: RegionCalls,
   name: string | ChannelPattern,
@@ -84,7 +84,7 @@ export async function openSubscription<T>(
   return open
 }
 
-/** Leaves out those who have subscribed to patterns. */
+/** Counts the subscribers of a channel, without the subscribers of patterns. */
 export function countSubscribers(calls: RegionCalls, channel: string): Promise<number> {
   return calls.send(
     new CountSubscribersCall(calls.region, channel, calls.core.deadline(undefined)),
@@ -104,7 +104,7 @@ function nameOf(
   return { channel: name, pattern: new Uint8Array(0) }
 }
 
-/** A channel can't be taken for a pattern, or the other way round: neither call would ever tell. */
+/** Refuses `*` in a channel name, because a pattern passed as a channel would silently match nothing. */
 function checkChannel(channel: unknown): void {
   if (typeof channel !== 'string' || channel === '')
     throw invalidArgument("a channel is a string of at least one character, such as 'orders'")

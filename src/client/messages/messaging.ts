@@ -1,4 +1,4 @@
-/** The messages of one client: what it publishes, and its subscriptions by number. */
+/** Holds a client's publisher and open subscriptions, and routes each incoming message to its subscription by id. */
 
 import type { ByteReader } from '../../kernel/bytes.ts'
 import { CacheError, toCacheError } from '../../kernel/errors.ts'
@@ -53,18 +53,18 @@ export class Messaging implements RouterListener {
     const inbox = new Inbox<unknown>({ handler, onMissed, scheduler, close: () => this.end(id) })
     const late = new LateMessages(inbox)
     const registration = new Registration(id, name, this.#services, () => late.gap())
-    const one: OpenSubscription = { registration, inbox, late }
-    this.#open.set(id, one)
+    const subscription: OpenSubscription = { registration, inbox, late }
+    this.#open.set(id, subscription)
     router.listener = this
-    return one
+    return subscription
   }
 
   async end(id: number): Promise<void> {
-    const one = this.#open.get(id)
-    if (one === undefined) return
+    const subscription = this.#open.get(id)
+    if (subscription === undefined) return
     this.#open.delete(id)
-    one.inbox.end(one.registration.isInterrupted)
-    await one.registration.end()
+    subscription.inbox.end(subscription.registration.isInterrupted)
+    await subscription.registration.end()
   }
 
   topologyChanged(): void {
@@ -77,15 +77,15 @@ export class Messaging implements RouterListener {
 
   messages(r: ByteReader): void {
     while (r.remaining > 0) {
-      const one = this.#open.get(r.varint())
+      const subscription = this.#open.get(r.varint())
       const lost = r.varint()
       if (lost > 0) {
-        one?.late.drop(lost)
+        subscription?.late.drop(lost)
         continue
       }
       readMessage(r, this.#message)
       // Messages may still arrive when a subscription has just been closed.
-      if (one !== undefined) this.#deliver(one, r.bytes)
+      if (subscription !== undefined) this.#deliver(subscription, r.bytes)
     }
   }
 
@@ -94,8 +94,8 @@ export class Messaging implements RouterListener {
     for (const id of [...this.#open.keys()]) void this.end(id)
   }
 
-  #deliver(one: OpenSubscription, bytes: Uint8Array): void {
-    const { registration, inbox, late } = one
+  #deliver(subscription: OpenSubscription, bytes: Uint8Array): void {
+    const { registration, inbox, late } = subscription
     const { partition, term, channelStart, channelEnd, codec, valueStart, valueEnd } = this.#message
     if (!registration.accepts(partition, term)) {
       late.drop(1)
@@ -112,7 +112,7 @@ export class Messaging implements RouterListener {
     } catch (error) {
       if (error instanceof LateValue)
         this.#deliverLate(
-          one,
+          subscription,
           name,
           codec,
           new Uint8Array(bytes.subarray(valueStart, valueEnd)),
@@ -125,18 +125,18 @@ export class Messaging implements RouterListener {
     }
   }
 
-  /** The message waits as it came, since nobody knows how large it is once it is decoded. */
+  /** Delivers a message once its encryption key is fetched. It is queued undecoded, because only that size is known. */
   #deliverLate(
     { registration, inbox, late }: OpenSubscription,
     name: string,
     codec: number,
     bytes: Uint8Array,
-    learnt: Promise<unknown>,
+    keysFetched: Promise<unknown>,
   ): void {
     const { values } = this.#services
     late.add(name.length + bytes.length, async () => {
       try {
-        await learnt
+        await keysFetched
         const message = values.decodeMessage(codec, bytes, 0, bytes.length, registration.region, name)
         inbox.deliver(message, name, name.length + rawBytesOf(values.plainOf(codec, bytes, 0, bytes.length)))
       } catch (error) {
@@ -146,7 +146,7 @@ export class Messaging implements RouterListener {
     })
   }
 
-  /** Another client wrote what this one can't read: the application can't catch that. */
+  /** Warns once about an undecodable message, because there is no call through which an error could be thrown. */
   #warn({ message }: CacheError): void {
     if (this.#hasWarned) return
     this.#hasWarned = true

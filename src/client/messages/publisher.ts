@@ -1,6 +1,7 @@
 /**
- * Sends messages, in order for each channel: one request of a channel is under way at a time, and the messages published
- * meanwhile form the next. So no later message overtakes one that has to be sent again, and batches grow with the load.
+ * Sends messages, in order for each channel: one request of a channel is under way at a time, and the messages
+ * published meanwhile form the next. So no later message overtakes one that has to be sent again, and batches grow with
+ * the load.
  *
  * A message that waits here counts as a pending operation of the client. It holds its bytes until it is settled.
  */
@@ -15,7 +16,7 @@ import type { RegionHandle } from '../calls/target.ts'
 import type { PublishOptions } from '../options/client-options.ts'
 import { type EncodedMessage, PublishCall, unconfirmed } from './message-calls.ts'
 
-/** A request ends with the message that reaches this size, in bytes. */
+/** The most bytes of messages in one request. A larger message is sent alone. */
 const REQUEST_BYTES_TARGET = 40 * 1024
 /** Deadlines closer together than this, in milliseconds, are handled together. */
 const DEADLINE_GRAIN_MS = 10
@@ -35,7 +36,7 @@ class Publication implements EncodedMessage {
   readonly promise: Promise<number>
   #resolve: ((receivers: number | Promise<never>) => void) | undefined
   readonly #pending: PendingBudget
-  readonly #room: { bytes: number }
+  readonly #freeSpace: { bytes: number }
   /** Stops watching the caller's signal. */
   unwatch: (() => void) | undefined
 
@@ -45,11 +46,11 @@ class Publication implements EncodedMessage {
     value: Uint8Array,
     deadlineMs: number,
     pending: PendingBudget,
-    room: { bytes: number },
+    freeSpace: { bytes: number },
   ) {
     reserve(pending)
-    room.bytes -= value.length
-    this.#room = room
+    freeSpace.bytes -= value.length
+    this.#freeSpace = freeSpace
     this.#pending = pending
     this.channel = channel
     this.codec = codec
@@ -69,7 +70,7 @@ class Publication implements EncodedMessage {
     if (resolve === undefined) return
     this.#resolve = undefined
     this.#pending.count--
-    this.#room.bytes += this.value.length
+    this.#freeSpace.bytes += this.value.length
     this.value = NO_BYTES
     this.unwatch?.()
     resolve(receivers)
@@ -82,26 +83,26 @@ class Publication implements EncodedMessage {
 }
 
 /** The messages of one channel. */
-interface Lane {
+interface ChannelQueue {
   readonly key: string
   readonly region: RegionHandle
   readonly channel: string
   readonly waiting: Set<Publication>
-  /** What is under way. */
+  /** The messages of the request that is in flight. */
   sent: readonly Publication[]
   call: PublishCall | undefined
 }
 
 export class Publisher {
   readonly #services: PublisherServices
-  readonly #lanes = new Map<string, Lane>()
-  /** What is left for further messages. */
-  readonly #room: { bytes: number }
+  readonly #queues = new Map<string, ChannelQueue>()
+  /** How many more bytes pending messages may take. */
+  readonly #freeSpace: { bytes: number }
   #timer: Timer | undefined
   #timerMs = Number.POSITIVE_INFINITY
 
   constructor(services: PublisherServices, bytesMax: number = PENDING_BYTES_MAX) {
-    this.#room = { bytes: bytesMax }
+    this.#freeSpace = { bytes: bytesMax }
     this.#services = services
   }
 
@@ -122,7 +123,7 @@ export class Publisher {
         `the message has ${bytes} bytes encoded; at most ${MESSAGE_BYTES_MAX} are allowed: store the value under a key and publish the key`,
       )
     if (signal?.aborted === true) throw aborted(signal.reason)
-    if (bytes > this.#room.bytes)
+    if (bytes > this.#freeSpace.bytes)
       throw new CacheError(
         'OVERLOADED',
         'the pending messages take 1 GiB: wait for some before publishing more',
@@ -135,13 +136,13 @@ export class Publisher {
       value,
       deadline.deadlineMs,
       pending,
-      this.#room,
+      this.#freeSpace,
     )
-    const lane = this.#laneOf(region, channel)
-    lane.waiting.add(publication)
+    const queue = this.#queueOf(region, channel)
+    queue.waiting.add(publication)
     if (signal !== undefined)
       publication.unwatch = signals.watch(signal, (reason) =>
-        this.#giveUp(lane, publication, aborted(reason)),
+        this.#giveUp(queue, publication, aborted(reason)),
       )
     if (deadline.deadlineMs < this.#timerMs) this.#arm(deadline.deadlineMs)
     return publication.promise
@@ -150,65 +151,65 @@ export class Publisher {
   close(error: CacheError): void {
     this.#timer?.cancel()
     this.#timer = undefined
-    for (const { waiting } of this.#lanes.values()) {
+    for (const { waiting } of this.#queues.values()) {
       for (const publication of waiting) publication.fail(error)
       waiting.clear()
     }
   }
 
-  #laneOf(region: RegionHandle, channel: string): Lane {
+  #queueOf(region: RegionHandle, channel: string): ChannelQueue {
     const key = `${region.name}\n${region.prefix}${channel}`
-    const known = this.#lanes.get(key)
+    const known = this.#queues.get(key)
     if (known !== undefined) return known
-    const lane: Lane = { key, region, channel, waiting: new Set(), sent: [], call: undefined }
-    this.#lanes.set(key, lane)
-    // Messages published in the same turn share a request.
-    this.#services.scheduler.endOfTurn(() => this.#send(lane))
-    return lane
+    const queue: ChannelQueue = { key, region, channel, waiting: new Set(), sent: [], call: undefined }
+    this.#queues.set(key, queue)
+    // Messages published in the same event-loop turn share a request.
+    this.#services.scheduler.endOfTurn(() => this.#send(queue))
+    return queue
   }
 
-  /** Sends the next messages. A lane without any ends. */
-  #send(lane: Lane): void {
+  /** Sends the next batch of the queue, or removes the queue if it is empty. */
+  #send(queue: ChannelQueue): void {
     const batch: Publication[] = []
     let bytes = 0
-    for (const publication of lane.waiting) {
+    for (const publication of queue.waiting) {
       if (bytes >= REQUEST_BYTES_TARGET) break
       if (batch.length > 0 && bytes + publication.value.length > REQUEST_BYTES_TARGET) break
       bytes += publication.value.length
       batch.push(publication)
-      lane.waiting.delete(publication)
+      queue.waiting.delete(publication)
     }
-    lane.sent = batch
+    queue.sent = batch
     if (batch.length === 0) {
-      this.#lanes.delete(lane.key)
+      this.#queues.delete(queue.key)
       return
     }
     const deadlineMs = batch.reduce((latest, one) => Math.max(latest, one.deadlineMs), 0)
-    const call = new PublishCall(lane.region, lane.channel, batch, deadlineMs)
-    lane.call = call
+    const call = new PublishCall(queue.region, queue.channel, batch, deadlineMs)
+    queue.call = call
     call.promise.then(
       (receivers) => {
         for (const publication of batch) publication.resolve(receivers)
-        this.#send(lane)
+        this.#send(queue)
       },
       (error: unknown) => {
         for (const publication of batch) publication.fail(toCacheError(error))
-        this.#send(lane)
+        this.#send(queue)
       },
     )
     this.#services.router.submit(call, 0)
   }
 
   /** Fails one message. The others of its request go on. */
-  #giveUp(lane: Lane, publication: Publication, error: CacheError): void {
-    const { call, sent, waiting } = lane
+  #giveUp(queue: ChannelQueue, publication: Publication, error: CacheError): void {
+    const { call, sent, waiting } = queue
     waiting.delete(publication)
     const isUnderWay = call?.isUnderWay === true && sent.includes(publication)
     publication.fail(isUnderWay ? unconfirmed(error) : error)
     if (call === undefined || !sent.every((one) => one.settled)) return
     const { router } = this.#services
     router.abandon(call, error)
-    // A call that waits for a retry is in no connection's table.
+    // `abandon` finds only calls that a connection holds, so a call that waits for a retry must be failed here.
     router.failed(call, 0, error, 'unsent')
   }
 
@@ -223,13 +224,13 @@ export class Publisher {
   #expire(): void {
     const nowMs = this.#services.clock.nowMs()
     let nextMs = Number.POSITIVE_INFINITY
-    for (const lane of [...this.#lanes.values()]) {
-      const callDeadlineMs = lane.call?.deadlineMs
-      for (const publication of [...lane.sent, ...lane.waiting]) {
-        // The call fails its last ones itself, and knows why.
+    for (const queue of [...this.#queues.values()]) {
+      const callDeadlineMs = queue.call?.deadlineMs
+      for (const publication of [...queue.sent, ...queue.waiting]) {
+        // Messages with the call's own deadline are left to the call, whose error names the cause.
         if (publication.settled || publication.deadlineMs === callDeadlineMs) continue
         if (publication.deadlineMs > nowMs) nextMs = Math.min(nextMs, publication.deadlineMs)
-        else this.#giveUp(lane, publication, new CacheError('TIMEOUT', 'no node took the message in time'))
+        else this.#giveUp(queue, publication, new CacheError('TIMEOUT', 'no node took the message in time'))
       }
     }
     this.#timer = undefined

@@ -1,13 +1,12 @@
 /**
- * Keeps one subscription registered at the nodes that serve its partitions: the one of its channel, or for a pattern all of
- * the region's group.
+ * Keeps one subscription registered at the primaries of its partitions. A channel has one partition, and a pattern
+ * needs all partitions of the region. The subscription is live once its first registration is complete.
  *
- * A primary serves in terms. As long as the stream to it lasts and its term does, it passes on everything. Otherwise the
- * subscription is registered again, and then tells of a gap, after which everything arrives again (R82). Partitions that
- * can't be reached delay this for the others by one timeout.
+ * A term is an uninterrupted period in which a node is a partition's primary. While the term and the stream last, the
+ * node forwards every message. When either ends, the client registers again and then reports a gap, so that every
+ * message after the report arrives (R82). An unreachable partition delays that report by one timeout.
  *
- * A subscriber takes messages of a partition in the order of terms. What an earlier primary sent and arrives late is
- * dropped, so that the order of a channel is kept (R81).
+ * A message that arrives late from an earlier term is dropped, so that each channel stays in order (R81).
  */
 
 import { type Backoff, backoffMs } from '../../kernel/backoff.ts'
@@ -20,9 +19,9 @@ import type { Link } from '../calls/pending.ts'
 import type { RegionHandle } from '../calls/target.ts'
 import { SubscribeCall, type Subscribing, UnsubscribeCall } from './message-calls.ts'
 
-/** In place of a partition. */
+/** Stands for a channel's partition until the first answer names it. */
 const UNKNOWN = -1
-/** In place of a term. */
+/** A value in `#earlyTerms` that matches no real term, and so forces a gap to be reported. */
 const INTERRUPTED = -1
 const RETRY: Backoff = { firstMs: 20, maxMs: 1000 }
 
@@ -36,18 +35,18 @@ export interface RegistrationServices extends CallServices {
 /** The name that is subscribed to. */
 export interface SubscribedName {
   readonly region: RegionHandle
-  /** Undefined for a pattern. */
+  /** The channel, or undefined if the subscription is for a pattern. */
   readonly channel: string | undefined
-  /** As stored, prefix included. */
+  /** The encoded pattern, including the client's key prefix. */
   readonly pattern: Uint8Array
 }
 
-/** Who passes on the messages of one partition. */
+/** A node's confirmation that it covers a partition, which means that it forwards the partition's messages. */
 interface Cover {
   readonly link: Link
   readonly term: number
   readonly revision: number
-  /** The newest epoch of the partition in which it is known to do so. */
+  /** The newest epoch of the partition in which the node is known to forward them. */
   epoch: number
 }
 
@@ -57,17 +56,17 @@ export class Registration implements Subscribing {
   readonly channel: string | undefined
   readonly pattern: Uint8Array
   readonly #services: RegistrationServices
-  readonly #gap: () => void
+  readonly #onGap: () => void
   readonly #covers = new Map<number, Cover>()
   /** Nodes that may have the subscription. */
   readonly #asked = new Set<Link>()
-  /** The newest term from which a message of a partition was taken. */
+  /** Maps each partition to the newest term from which a message was accepted. */
   readonly #terms = new Map<number, number>()
-  /** The term of the first message that was taken from a partition before it was live. */
+  /** Maps each partition to the term of its first message, if that arrived before the subscription was live. */
   readonly #earlyTerms = new Map<number, number>()
-  /** Whether it was complete once. */
+  /** Whether the first registration has completed. */
   #isLive = false
-  /** Whether messages may have been lost that arrive again, and the application was not told. */
+  /** Whether delivery has resumed after a possible loss that has not been reported to the application yet. */
   #hasGap = false
   #isRenewing = false
   isClosed = false
@@ -84,22 +83,25 @@ export class Registration implements Subscribing {
     this.channel = name.channel
     this.pattern = name.pattern
     this.#services = services
-    this.#gap = gap
+    this.#onGap = gap
   }
 
-  /** Registers it where it belongs. @throws CacheError when that was not possible in time */
+  /** Registers the subscription for the first time. @throws CacheError if that was not possible in time */
   async begin(deadline: Deadline, watch: (call: SubscribeCall) => void): Promise<void> {
     await this.#cover(deadline, watch)
     this.#isLive = true
-    // Until now, a gap matters only after a message: the application may take that one for the newest.
+    // A gap during the first registration matters only if a message preceded it, which could be taken for the newest.
     this.#hasGap = [...this.#earlyTerms].some(
       ([partition, term]) => this.#covers.get(partition)?.term !== term,
     )
     this.#earlyTerms.clear()
-    this.#tell()
+    this.#reportGap()
   }
 
-  /** Resolves once the nodes know. @throws CacheError if they were not reached in time; it then keeps trying */
+  /**
+   * Sets the number of subscribers that this subscription counts as, and resolves once the nodes know it.
+   * @throws CacheError if they were not reached in time. The attempts then continue in the background.
+   */
   async setWeight(weight: number): Promise<void> {
     this.weight = weight
     this.revision++
@@ -115,7 +117,7 @@ export class Registration implements Subscribing {
     return this.#isLive && (this.#hasGap || !this.#isComplete())
   }
 
-  /** The topology or a connection has changed. */
+  /** Registers again if necessary. Called when the topology or a connection has changed. */
   check(): void {
     if (!this.#isLive || this.#isRenewing || this.isClosed) return
     if (this.#hasGap || !this.#isComplete()) void this.#renew()
@@ -140,7 +142,7 @@ export class Registration implements Subscribing {
     }
   }
 
-  /** Whether to take a message. It belongs before those already taken if it is of an earlier term. */
+  /** Whether to deliver a message. A message of an earlier term is refused, because it would be out of order. */
   accepts(partition: number, term: number): boolean {
     const newest = this.#terms.get(partition) ?? 0
     if (term < newest) return false
@@ -149,14 +151,14 @@ export class Registration implements Subscribing {
     return true
   }
 
-  /** Resolves once the nodes know, or can't be reached: then they notice by themselves. */
+  /** Unsubscribes at all nodes. Failures are ignored, because a node drops the subscription when the stream ends. */
   async end(): Promise<void> {
     this.isClosed = true
     this.#timer?.cancel()
-    await this.#leave([...this.#asked])
+    await this.#unsubscribe([...this.#asked])
   }
 
-  /** Registers it until every partition is covered by its present primary. */
+  /** Sends SUBSCRIBE until every partition is covered by its current primary. */
   async #cover(deadline: Deadline, watch?: (call: SubscribeCall) => void): Promise<void> {
     const { router } = this.#services
     for (;;) {
@@ -184,7 +186,10 @@ export class Registration implements Subscribing {
     }
   }
 
-  /** One partition for each primary that is to be asked. @throws CacheError UNKNOWN_REGION */
+  /**
+   * Returns one uncovered partition per primary, because a node answers for all its partitions at once.
+   * @throws CacheError UNKNOWN_REGION
+   */
   #missing(): number[] {
     const { router } = this.#services
     const { topology } = router
@@ -193,7 +198,7 @@ export class Registration implements Subscribing {
       const primary = router.primaryOf(partition)
       const cover = this.#covers.get(partition)
       const epoch: number = topology.partitions[partition]?.partitionEpoch ?? 0
-      // It may have served with an interruption if more than one change is unknown here.
+      // If this client skipped an epoch, another node may have been primary in between, so the node is asked again.
       if (cover?.revision === this.revision && cover.link === primary && epoch <= cover.epoch + 1) {
         cover.epoch = Math.max(cover.epoch, epoch)
         continue
@@ -203,7 +208,7 @@ export class Registration implements Subscribing {
     return [...byPrimary.values()]
   }
 
-  /** The partitions to be covered. That of a channel is known from the first answer. */
+  /** Returns the partitions to cover. A channel's partition is known only after the first answer. */
   #partitions(): number[] {
     const { topology } = this.#services.router
     const { regionId } = this.region.record(topology)
@@ -229,39 +234,39 @@ export class Registration implements Subscribing {
         break
       } catch (error) {
         const { code, node } = toCacheError(error)
-        // A node that says so is about to stop.
+        // Give up only if this client is closed. CLOSED from a node means that the node is shutting down.
         if (code === 'CLOSED' && node === undefined) break
-        // Other partitions may be away for long.
-        this.#tell()
-        await this.#rest(attempt)
+        // Report the gap of the recovered partitions now, because the others may stay unreachable for long.
+        this.#reportGap()
+        await this.#backOff(attempt)
       }
     }
     this.#isRenewing = false
     if (this.isClosed) return
-    this.#tell()
+    this.#reportGap()
     const inUse = new Set([...this.#covers.values()].map((cover) => cover.link))
-    void this.#leave([...this.#asked].filter((link) => !inUse.has(link)))
+    void this.#unsubscribe([...this.#asked].filter((link) => !inUse.has(link)))
   }
 
-  /** Messages may be missing after those that were taken before it is live. */
+  /** Notes a possible gap in each partition that delivered a message before the subscription was live. */
   #interruptEarly(): void {
     for (const partition of this.#earlyTerms.keys()) this.#earlyTerms.set(partition, INTERRUPTED)
   }
 
-  #tell(): void {
+  #reportGap(): void {
     if (!this.#hasGap || this.isClosed) return
     this.#hasGap = false
-    this.#gap()
+    this.#onGap()
   }
 
-  #rest(attempt: number): Promise<void> {
+  #backOff(attempt: number): Promise<void> {
     const { scheduler, random } = this.#services
     return new Promise((resolve) => {
       this.#timer = scheduler.after(backoffMs(RETRY, attempt, random), resolve)
     })
   }
 
-  async #leave(links: readonly Link[]): Promise<void> {
+  async #unsubscribe(links: readonly Link[]): Promise<void> {
     const { router } = this.#services
     await Promise.allSettled(
       links.map((link) => {

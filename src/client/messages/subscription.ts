@@ -1,6 +1,6 @@
 /**
- * What an application holds of a subscription: the messages that wait to be read, or the function that gets them, and the
- * counts of what is missing.
+ * The application's side of a subscription. It passes messages to a handler or buffers them for `for await`, and counts
+ * the messages that are missing.
  */
 
 import type { Scheduler } from '../../kernel/scheduler.ts'
@@ -12,27 +12,27 @@ export interface Message<T = unknown> {
 }
 
 /**
- * Gets the messages of each channel in order, but none before `subscribe` has resolved. A promise that it returns is not
- * awaited.
+ * Gets the messages of each channel in order, but none before `subscribe` has resolved. A promise that it returns is
+ * not awaited.
  */
 export type MessageHandler<T = unknown> = (message: T, channel: string) => unknown
 
 /**
- * A subscription to one channel or to those that match a pattern. Without a handler, read the messages with `for await`;
- * leaving the loop closes the subscription.
+ * A subscription to one channel or to those that match a pattern. Without a handler, read the messages with `for
+ * await`; leaving the loop closes the subscription.
  */
 export interface Subscription<T = unknown> extends AsyncIterable<Message<T>>, AsyncDisposable {
   /** How many messages were dropped because this process, or its connection, was too slow. */
   readonly dropped: number
   /** How often messages may have been lost because a connection broke or the channel moved to another node. */
   readonly gaps: number
-  /** Whether it has ended: by `close`, its signal, or with the client. */
+  /** Whether the subscription was ended by `close`, by its signal, or by closing the client. */
   readonly closed: boolean
-  /** Ends it: no message is delivered any more. Resolves once the nodes know. */
+  /** Ends the subscription, so that no further message is delivered. Resolves once the nodes know. */
   close(): Promise<void>
 }
 
-/** Messages that wait, to be read with `for await` or for the subscription to become live, and their size before compression. */
+/** The limits on the number and the uncompressed size of waiting messages. Further messages are dropped. */
 export const BUFFERED_MAX: number = 10_000
 export const BUFFERED_BYTES_MAX: number = 16 * 1024 * 1024
 
@@ -40,7 +40,7 @@ export interface InboxOptions<T> {
   readonly handler: MessageHandler<T> | undefined
   readonly onMissed: (() => void) | undefined
   readonly scheduler: Scheduler
-  /** The application closes it. */
+  /** Called when the application closes the subscription. */
   close(): Promise<void>
 }
 
@@ -48,7 +48,7 @@ interface Buffered<T> extends Message<T> {
   readonly bytes: number
 }
 
-/** In place of messages that are missing there. */
+/** Marks the place in a queue where messages are missing. */
 const MISSING = Symbol('missing')
 
 type Queue<T> = (Buffered<T> | typeof MISSING)[]
@@ -60,17 +60,17 @@ export class Inbox<T> implements Subscription<T> {
   #first = 0
   /** What has arrived between `hold` and `release`. */
   #held: Queue<T> | undefined
-  /** Messages in the buffer, or held. */
+  /** The number of messages in `#buffer` or `#held`. */
   #waiting = 0
   #bytes = 0
   #readers: ((result: IteratorResult<Message<T>, undefined>) => void)[] = []
   #dropped = 0
   #gaps = 0
   #closed = false
-  /** Runs when it ends. */
+  /** Called when the subscription ends. */
   ended: (() => void) | undefined
-  /** Whether it was reported in this turn that messages are missing, and none has come since. */
-  #isTold = false
+  /** Whether `onMissed` was called in this event-loop turn, and no message has reached the handler since. */
+  #isNotified = false
 
   constructor(options: InboxOptions<T>) {
     this.#options = options
@@ -107,8 +107,8 @@ export class Inbox<T> implements Subscription<T> {
   }
 
   /**
-   * Keeps what arrives from the application until `release`. The first node sends while others have not answered yet, and
-   * a handler may use the subscription, which the application does not have by then.
+   * Holds messages back until `release`. One node may send messages before `subscribe` has resolved, and the handler
+   * may refer to the subscription, which the application does not have yet.
    */
   hold(): void {
     this.#held = []
@@ -119,39 +119,39 @@ export class Inbox<T> implements Subscription<T> {
     this.#options.scheduler.endOfTurn(() => this.#passOnHeld())
   }
 
-  /** @param bytes its size before compression */
+  /** @param bytes the size of the message before compression */
   deliver(message: T, channel: string, bytes: number): void {
     if (this.#closed) return
     if (this.#held !== undefined) {
-      this.#keep(this.#held, { channel, message, bytes })
+      this.#enqueue(this.#held, { channel, message, bytes })
       return
     }
     const { handler } = this.#options
     if (handler !== undefined) {
-      this.#isTold = false
+      this.#isNotified = false
       this.#call(() => handler(message, channel))
       return
     }
     const reader = this.#readers.shift()
-    if (reader === undefined) this.#keep(this.#buffer, { channel, message, bytes })
+    if (reader === undefined) this.#enqueue(this.#buffer, { channel, message, bytes })
     else reader({ done: false, value: { channel, message } })
   }
 
-  /** So many messages are missing here. */
+  /** Records that `count` messages were dropped at this point. */
   drop(count: number): void {
     if (this.#closed) return
     this.#dropped += count
     this.#missed()
   }
 
-  /** Messages may have been lost before now. From now on all are delivered again. */
+  /** Records that messages may have been lost, and that delivery has now resumed. */
   gap(): void {
     if (this.#closed) return
     this.#gaps++
     this.#missed()
   }
 
-  /** @param hasGap whether messages may have been lost that it was not told of */
+  /** @param hasGap whether there is a possible loss that `gap` has not recorded yet */
   end(hasGap: boolean): void {
     if (this.#closed) return
     if (hasGap) this.#gaps++
@@ -162,14 +162,14 @@ export class Inbox<T> implements Subscription<T> {
     for (const reader of this.#readers.splice(0)) reader({ done: true, value: undefined })
   }
 
-  #keep(queue: Queue<T>, one: Buffered<T>): void {
-    if (this.#waiting >= BUFFERED_MAX || this.#bytes + one.bytes > BUFFERED_BYTES_MAX) {
+  #enqueue(queue: Queue<T>, item: Buffered<T>): void {
+    if (this.#waiting >= BUFFERED_MAX || this.#bytes + item.bytes > BUFFERED_BYTES_MAX) {
       this.drop(1)
       return
     }
-    queue.push(one)
+    queue.push(item)
     this.#waiting++
-    this.#bytes += one.bytes
+    this.#bytes += item.bytes
   }
 
   #passOnHeld(): void {
@@ -177,16 +177,16 @@ export class Inbox<T> implements Subscription<T> {
     this.#held = undefined
     this.#waiting = 0
     this.#bytes = 0
-    for (const one of held) {
+    for (const item of held) {
       if (this.#closed) return
-      if (one === MISSING) this.#missed()
-      else this.deliver(one.message, one.channel, one.bytes)
+      if (item === MISSING) this.#missed()
+      else this.deliver(item.message, item.channel, item.bytes)
     }
   }
 
   /**
-   * Tells the application at once. A loop is told again in the place where messages are missing: the older ones, which it
-   * still has to read, could replace what it has read again.
+   * Calls `onMissed` at once, so that the application can reload its state. A `for await` loop gets a second call when
+   * it reaches the gap, because the older buffered messages may have overwritten the reloaded state.
    */
   #missed(): void {
     const { handler, onMissed, scheduler } = this.#options
@@ -201,16 +201,16 @@ export class Inbox<T> implements Subscription<T> {
       this.#call(onMissed)
       return
     }
-    // What is missed in a later turn may be newer than what the application has read again.
-    if (this.#isTold) return
-    this.#isTold = true
+    // Only losses of one event-loop turn share a call. A later loss may be newer than the application's reload.
+    if (this.#isNotified) return
+    this.#isNotified = true
     scheduler.endOfTurn(() => {
-      this.#isTold = false
+      this.#isNotified = false
     })
     this.#call(onMissed)
   }
 
-  /** An exception is uncaught, as one of a listener of `cache.on`, and stops no other subscription. */
+  /** Runs a callback. Its exception is rethrown later as uncaught, so that it interrupts no other subscription. */
   #call(task: () => unknown): void {
     try {
       task()
