@@ -1,15 +1,15 @@
-/** Sampled hits on the answers of one stream, until they are reported to its node (wire/near-hits.ts). */
+/** Counts sampled near-cache hits on the entries from one node, until they are reported to it (wire/near-hits.ts). */
 
 import type { Topology } from '../../topology/topology.ts'
 import { HIT_KEYS_MAX, type KeyHits, type NearHits } from '../../wire/near-hits.ts'
 import { type RegionHandle, Target } from '../calls/target.ts'
 import type { NearEntry } from './near-entry.ts'
 
-/** About as many as there are samples between two reports. */
+/** The most keys that are counted. It is about the number of samples between two reports. */
 const COUNTS_MAX = 4096
 
 export class HitCounts {
-  /** By key rather than by entry: each change of a key makes a new entry. */
+  /** Hits are counted per key and not per entry, because each change of a key creates a new entry. */
   readonly #counts = new Map<string, { readonly region: RegionHandle; readonly key: string; hits: number }>()
   readonly #totals = new Map<number, { readonly regionId: number; hits: number; absent: number }>()
 
@@ -24,7 +24,7 @@ export class HitCounts {
     else if (this.#counts.size < COUNTS_MAX) this.#counts.set(name, { region, key, hits: weight })
   }
 
-  /** The hits since the last call. */
+  /** Returns the hits since the last call, and resets the counts. */
   take(topology: Topology): NearHits {
     const regions = [...this.#totals.values()]
     this.#totals.clear()

@@ -1,9 +1,12 @@
 /**
- * The near cache of one region: answers in this process, decrypted, each with the stream that says when it changes.
+ * The near cache of one region. It holds the decrypted answers of nodes in this process. Each entry refers, through its
+ * `fence`, to the stream on which its node reports changes.
  *
- * All handles of the region share it. An answer serves those with the format that has checked it, and is not checked again.
+ * All handles of the region share the near cache. An entry is validated once, so it serves only handles with the same
+ * format (schema, serializer and version) as the handle that read it.
  *
- * A hit reads the clock: after a pause of the process, code runs before timers and before what waits in sockets.
+ * Every hit reads the clock, because after a pause of the process, application code runs before overdue timers and
+ * before the invalidations that wait in sockets.
  */
 
 import type { LRUCache } from 'lru-cache'
@@ -21,34 +24,34 @@ import type { NearStream, Replacement } from './near-stream.ts'
 import { freezeWhole, isImmutable } from './shared-values.ts'
 import { templateOf } from './value-template.ts'
 
-/** No answer may be used. */
+/** The result of `read` when the near cache has no usable entry. */
 export const MISS: unique symbol = Symbol('miss')
 
-/** Clocks may differ by this share. */
+/** `maxStaleness` is shortened by this fraction, because the clock of this process may run slow. */
 const DRIFT = 0.05
-/** Counters of writes, by the hash of the key. */
-const MARKS = 4096
-/** Estimate of what an entry takes besides its key and value. */
+/** The number of write counters. A key's hash selects its counter. */
+const WRITE_COUNTERS = 4096
+/** The estimated memory of an entry, without its key and value. */
 const ENTRY_BYTES = 300
-/** The same for each of its tags, besides the name. */
+/** The estimated memory of each tag of an entry, without the tag's name. */
 const TAG_BYTES = 100
 
 export interface NearCacheParts {
   readonly clock: Clock
-  /** Test switch, if false: a hit takes the time of the last answer for the present. */
+  /** False only in tests that break the rule that every hit reads the clock. */
   readonly readsClock: boolean
   readonly values: ValueCodec
   readonly settings: NearSettings
-  /** Picks the hits that nodes learn of. */
+  /** Picks the hits that are reported to the nodes. */
   readonly sampler: Sampler
-  /** An entry was read: heartbeats are needed. */
+  /** Called on a hit, to start the heartbeats that keep the entry trusted. */
   readonly wasUsed: (leaseMs: number) => void
-  /** Whether a long call has yet to write the key. A hit would then overtake that write. */
+  /** Whether an earlier call with many keys has yet to write this key. A hit would then overtake that write. */
   readonly isReserved: (region: RegionHandle, key: string) => boolean
 }
 
 export class NearCache implements NearStore {
-  /** Since the client connected. */
+  /** Hits and misses are counted since the client connected. */
   hits = 0
   misses = 0
   /** When the last hit was, in monotonic milliseconds. */
@@ -56,9 +59,9 @@ export class NearCache implements NearStore {
   readonly #parts: NearCacheParts
   readonly #entries: LRUCache<string, NearEntry>
   readonly #stalenessMs: number
-  /** Rises with each write of the client to a key with this hash. */
-  readonly #marks = new Uint32Array(MARKS)
-  /** Counts as part of each mark. */
+  /** Counts this client's writes per key hash, so that a read can detect a write made while it was in flight. */
+  readonly #writeCounts = new Uint32Array(WRITE_COUNTERS)
+  /** This is added to every write count, so incrementing it counts as a write to all keys. */
   #generation = 0
 
   constructor(parts: NearCacheParts) {
@@ -66,14 +69,17 @@ export class NearCache implements NearStore {
     this.#parts = parts
     this.#stalenessMs = stalenessMs * (1 - DRIFT)
     const { LRUCache } = lruCache()
-    // With `max`, it would allocate room for all entries at once.
+    // `#put` limits the number of entries, because with `max` the LRUCache would allocate all slots at once.
     this.#entries = new LRUCache({
       maxSize: bytesMax,
       dispose: (entry) => entry.fence.stream.remove(entry),
     })
   }
 
-  /** Which replicas to ask for an answer that may be kept: the primary, unless the region or the client wants more. */
+  /**
+   * Returns the ReadCode for a read that fills the near cache. Only primaries track keys, so `replica` and `nearest`
+   * become `primary`. Stronger kinds stay as they are.
+   */
   readKind(readKind: number, region: RegionHandle, topology: Topology): number {
     if (readKind === ReadCode.replica || readKind === ReadCode.nearest) return ReadCode.primary
     if (readKind !== ReadCode.region) return readKind
@@ -107,18 +113,21 @@ export class NearCache implements NearStore {
     return this.valueOf(entry)
   }
 
-  /** The answer itself, for what else is known of it. */
+  /** Looks the key up as `read` does, but returns the entry, for callers that need its metadata. */
   entry(region: RegionHandle, key: string, stalenessMs: number = this.#stalenessMs): NearEntry | undefined {
     return this.#find(region, key, stalenessMs)
   }
 
-  /** A value that expired at most `graceMs` ago. `maxStaleness` applies all the same: somebody may have deleted it. */
+  /**
+   * Returns a value even if it expired up to `graceMs` ago. `maxStaleness` still applies, because another client may
+   * have deleted the key.
+   */
   stale(region: RegionHandle, key: string, graceMs: number): { readonly value: unknown } | undefined {
     const entry = this.#find(region, key, this.#stalenessMs, graceMs)
     return entry === undefined || entry.isAbsent ? undefined : { value: this.valueOf(entry) }
   }
 
-  /** What a hit returns. */
+  /** Returns the entry's value: a copy or a shared object, as the option `values` says. */
   valueOf(entry: NearEntry): unknown {
     const { template, bytes } = entry
     if (template !== undefined) return template.copy()
@@ -128,7 +137,7 @@ export class NearCache implements NearStore {
     return value
   }
 
-  /** Makes the next hits faster, if the value allows it. */
+  /** Saves later hits the decoding, by storing the shared value or a template for copies where possible. */
   #prepare(entry: NearEntry, value: unknown): void {
     const { values } = this.#parts.settings
     entry.isPrepared = true
@@ -151,7 +160,7 @@ export class NearCache implements NearStore {
     const trustedUntilMs = fence.stream.trustedMs + Math.min(stalenessMs, this.#stalenessMs, entry.leaseMs)
     if (!fence.isOpen || nowMs >= entry.freshUntilMs + graceMs || nowMs >= trustedUntilMs) {
       this.misses++
-      // Without an answer of the node it may still be trusted again, or serve as a stale one.
+      // While the node tracks the entry, it stays: a heartbeat may renew the trust, or `stale` may return it.
       if (!fence.isOpen) this.drop(entry)
       return undefined
     }
@@ -172,20 +181,20 @@ export class NearCache implements NearStore {
     return entry
   }
 
-  /** The state of a key before it is asked for. The answer is kept only if the client has not written it since. */
-  markOf(key: string): number {
-    return (this.#marks[markIndex(key)] as number) + this.#generation
+  /** A read notes this count before it is sent. Its answer is cached only if the count has not changed since. */
+  writeCountOf(key: string): number {
+    return (this.#writeCounts[counterIndex(key)] as number) + this.#generation
   }
 
-  /** Keeps an answer. The value belongs to whoever asked. */
+  /** Caches an answer. The reader may modify `value`, so objects are cached in encoded form. */
   keep(
     entry: NearEntry,
-    mark: number,
+    writeCount: number,
     value: unknown,
     stored: EncodedValue | undefined,
     head?: EntryHead,
   ): void {
-    if (this.markOf(entry.key) !== mark || this.#parts.isReserved(entry.region, entry.key)) return
+    if (this.writeCountOf(entry.key) !== writeCount || this.#parts.isReserved(entry.region, entry.key)) return
     const encoded = stored && this.#sourceOfHits(entry, value, stored)
     if (stored !== undefined && encoded === undefined) return
     this.#fill(entry, value, encoded)
@@ -193,7 +202,7 @@ export class NearCache implements NearStore {
     this.#put(entry, encoded)
   }
 
-  /** Drops what is kept about a key, since the node's newest answer may not be kept. */
+  /** Drops a key whose newest answer cannot be cached, so that no later hit returns an older value. */
   forget(key: string): void {
     this.#entries.delete(key)
   }
@@ -203,23 +212,24 @@ export class NearCache implements NearStore {
   }
 
   /**
-   * The client writes the key, or a write has been answered. An answer that was read before may not show up after it.
-   * @param by the stream that answered the write: it tells of the change itself
+   * Called when this client issues a write of the key, and again when the write is answered. A value that was read
+   * before the write must not be returned after it.
+   * @param by the stream that answered the write. Its entry stays, because that stream reports the change itself.
    */
   wrote(key: string, by: NearStream | undefined): void {
-    const at = markIndex(key)
-    this.#marks[at] = (this.#marks[at] as number) + 1
+    const at = counterIndex(key)
+    this.#writeCounts[at] = (this.#writeCounts[at] as number) + 1
     const entry = this.#entries.peek(key)
     if (entry !== undefined && (by === undefined || entry.fence.stream !== by)) this.#entries.delete(key)
   }
 
-  /** The client changes many keys, or has done so. */
+  /** Drops all entries. Called before and after this client changes many keys at once. */
   wroteMany(): void {
     this.wroteSome()
     this.#entries.clear()
   }
 
-  /** The client changes keys that it can't name. No answer that is under way is kept. */
+  /** Prevents all reads in flight from being cached. Called when this client changes keys that it cannot list. */
   wroteSome(): void {
     this.#generation++
   }
@@ -238,7 +248,7 @@ export class NearCache implements NearStore {
     }
     entry.head = undefined
     entry.tags = tags
-    // The message may have waited in a socket. The node wrote it after it had answered the newest answered request.
+    // The message may have waited in a socket, so count from `trustedMs`, which is surely before the node sent it.
     entry.freshUntilMs = freshMs === 0 ? Number.POSITIVE_INFINITY : entry.fence.stream.trustedMs + freshMs
     this.#put(entry, encoded)
     return true
@@ -248,7 +258,7 @@ export class NearCache implements NearStore {
     this.#entries.clear()
   }
 
-  /** The bytes that hits decode. Undefined: the value can't be kept. */
+  /** Returns the bytes that hits will decode, or undefined if the value cannot be cached. */
   #sourceOfHits({ region }: NearEntry, value: unknown, stored: EncodedValue): EncodedValue | undefined {
     return region.format === undefined || isImmutable(value) ? stored : this.#parts.values.snapshot(value)
   }
@@ -262,7 +272,7 @@ export class NearCache implements NearStore {
     for (const tag of entry.tags) size += TAG_BYTES + 2 * tag.length
     this.#entries.set(key, entry, { size })
     if (this.#entries.size > this.#parts.settings.entriesMax) this.#entries.pop()
-    // It may be too large for the whole cache.
+    // The LRUCache silently refuses an entry that is larger than its whole capacity.
     if (this.#entries.peek(key) !== entry) entry.fence.stream.remove(entry)
   }
 
@@ -290,11 +300,11 @@ function memoryOf(value: unknown, encoded: EncodedValue): number {
   return value.length === bytes ? bytes : 2 * value.length
 }
 
-/** Keys with the same number share a counter, which costs no more than an answer that is not kept. */
-function markIndex(key: string): number {
+/** Hashes a key to its write counter. A collision is harmless: at worst an answer is not cached. */
+function counterIndex(key: string): number {
   let hash = key.length
-  // The ends of keys differ most.
+  // Only the end of the key is hashed, because keys tend to share their beginning.
   for (let i = Math.max(0, key.length - 12); i < key.length; i++)
     hash = (Math.imul(hash, 31) + key.charCodeAt(i)) | 0
-  return (hash ^ (hash >>> 12)) & (MARKS - 1)
+  return (hash ^ (hash >>> 12)) & (WRITE_COUNTERS - 1)
 }

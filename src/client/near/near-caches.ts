@@ -1,6 +1,6 @@
 /**
- * The near caches of a client, one for each region, and what keeps them going: a heartbeat to each node whose answers are
- * in use, so that they stay trusted without further reads.
+ * Holds the near caches of a client, one for each region. An entry is trusted only for `maxStaleness` after the last
+ * exchange with its node, so heartbeats go to each node whose entries are being hit.
  */
 
 import type { Clock } from '../../kernel/clock.ts'
@@ -17,25 +17,28 @@ import { NearStream } from './near-stream.ts'
 import { TaggedEntries } from './tagged-entries.ts'
 
 /**
- * What `cache.on('invalidation')` tells: entries of this client's near cache were dropped or replaced.
- * - `key`: this one. `tag`: those with the tag. `clear`: those of the region, or of a part of it.
- * - `flush`: those of a node that no longer says what changes, of one region or all.
+ * The event of `cache.on('invalidation')`: entries of this client's near cache were dropped or replaced. `kind` says
+ * which entries:
+ * - `key`: the entry of `key`.
+ * - `tag`: the entries with `tag`.
+ * - `clear`: the entries of the region, or of a part of it.
+ * - `flush`: the entries from a node that no longer reports their changes.
  */
 export interface Invalidation {
   readonly kind: 'key' | 'tag' | 'clear' | 'flush'
-  /** Undefined: all regions. */
+  /** The name of the region, or undefined if the event concerns all regions. */
   readonly region: string | undefined
   readonly key?: string
   readonly tag?: string
-  /** Who changed the entry: this client, or any other one or the cluster itself. */
+  /** `'client'` if this client made the change, and `'cluster'` if another client or the cluster itself did. */
   readonly source: 'client' | 'cluster'
 }
 
-/** The connection over which a node tells of changes. */
+/** The connection over which a node reports changes. */
 export interface NearConnection {
   readonly isReady: boolean
   readonly protocolVersion: number
-  /** Sends a request without operations if none waits for its answer. */
+  /** Sends an empty request as a heartbeat, unless a request is already in flight. */
   ask(): void
   send(message: Uint8Array): boolean
 }
@@ -47,35 +50,36 @@ export interface NearCachesPorts {
   readonly settings: NearSettings
   readonly keyPrefix: string
   topology(): Topology
-  /** Undefined while nobody listens. */
+  /** Returns the listener for invalidation events, or undefined if the application has none. */
   listener(): ((event: Invalidation) => void) | undefined
   readonly isReserved: NearCacheParts['isReserved']
   readonly brokenRules: BrokenRules | undefined
 }
 
 const BEAT_MAX_MS = 1_000
-/** Leases last a second. */
+/** The heartbeat interval in coherent regions. Their entries are held under leases that last one second. */
 const LEASE_BEAT_MS = 200
 
 export class NearCaches {
   readonly #ports: NearCachesPorts
-  /** By name of the region. */
+  /** The near caches by region name. */
   readonly #caches = new Map<string, NearCache>()
   readonly #streams = new Map<NearStream, NearConnection>()
   readonly #tagged = new TaggedEntries()
   readonly #sampler: Sampler
-  /** Events of this event-loop turn that concern many entries. */
+  /** The events other than `key` that were emitted in this event-loop turn, to suppress duplicates. */
   readonly #notifiedInTurn = new Set<string>()
-  readonly #beat: SleepingTimer
-  readonly #beatMs: number
-  /** For answers of coherent regions. */
-  readonly #leaseBeat: SleepingTimer
+  readonly #heartbeat: SleepingTimer
+  readonly #heartbeatMs: number
+  /** The heartbeat that renews the leases of entries in coherent regions. */
+  readonly #leaseHeartbeat: SleepingTimer
 
-  /** Runs when the answers of streams that ended are too old. */
-  readonly #ending: SleepingTimer
-  /** When the last of them ended. */
+  /** Emits `flush` when the entries of ended streams have exceeded `maxStaleness`. */
+  readonly #expiryTimer: SleepingTimer
+  /** When a stream with entries last ended, in monotonic milliseconds. */
   #endedMs = Number.NEGATIVE_INFINITY
 
+  /** These three flags are false only in tests that break their rules. */
   readonly #isPerStream: boolean
   readonly #dropsOwnWrites: boolean
   readonly #trustsFromSend: boolean
@@ -86,12 +90,14 @@ export class NearCaches {
     this.#trustsFromSend = keeps(ports.brokenRules, 'near-from-send')
     this.#ports = ports
     this.#sampler = new Sampler(ports.clock.monotonicMs() * 1000)
-    this.#beatMs = Math.min(BEAT_MAX_MS, ports.settings.stalenessMs / 4)
-    this.#beat = onDemand(ports.scheduler, this.#beatMs, () => this.#beatOnce(this.#beatMs))
-    this.#leaseBeat = onDemand(ports.scheduler, LEASE_BEAT_MS, () => this.#beatOnce(LEASE_BEAT_MS))
+    this.#heartbeatMs = Math.min(BEAT_MAX_MS, ports.settings.stalenessMs / 4)
+    this.#heartbeat = onDemand(ports.scheduler, this.#heartbeatMs, () =>
+      this.#sendHeartbeats(this.#heartbeatMs),
+    )
+    this.#leaseHeartbeat = onDemand(ports.scheduler, LEASE_BEAT_MS, () => this.#sendHeartbeats(LEASE_BEAT_MS))
     const { stalenessMs } = ports.settings
-    this.#ending = onDemand(ports.scheduler, stalenessMs, () => {
-      this.#tell('flush', undefined, {})
+    this.#expiryTimer = onDemand(ports.scheduler, stalenessMs, () => {
+      this.#emit('flush', undefined, {})
       return ports.clock.monotonicMs() - this.#endedMs < stalenessMs
     })
   }
@@ -107,7 +113,7 @@ export class NearCaches {
         settings,
         sampler: this.#sampler,
         isReserved: this.#ports.isReserved,
-        wasUsed: (leaseMs) => (Number.isFinite(leaseMs) ? this.#leaseBeat : this.#beat).wake(),
+        wasUsed: (leaseMs) => (Number.isFinite(leaseMs) ? this.#leaseHeartbeat : this.#heartbeat).wake(),
       })
       this.#caches.set(region.name, cache)
     }
@@ -119,19 +125,22 @@ export class NearCaches {
     return this.#caches.get(name)
   }
 
-  /** A stream of operations was opened. @param former the one before to the same node */
+  /**
+   * Registers a newly opened stream to a node.
+   * @param former the previous stream to that node, which is reused only in tests that break a rule
+   */
   opened(connection: NearConnection, former?: NearStream): NearStream {
     const { clock } = this.#ports
-    const another = this.#isPerStream ? undefined : former
+    const reused = this.#isPerStream ? undefined : former
     const stream =
-      another ??
+      reused ??
       new NearStream({
         tagged: this.#tagged,
         sentMs: (atMs) => (this.#trustsFromSend ? atMs : clock.monotonicMs()),
         events: {
-          changed: (entry) => this.#tell('key', entry.fence.regionId, { key: entry.key }),
-          invalidated: (regionId, tag) => this.#tell('tag', regionId, { tag }),
-          forgotten: (regionId) => this.#tell(regionId === undefined ? 'flush' : 'clear', regionId, {}),
+          changed: (entry) => this.#emit('key', entry.fence.regionId, { key: entry.key }),
+          invalidated: (regionId, tag) => this.#emit('tag', regionId, { tag }),
+          forgotten: (regionId) => this.#emit(regionId === undefined ? 'flush' : 'clear', regionId, {}),
         },
         replace: (entry, replacement) => this.#replace(entry, replacement),
       })
@@ -139,14 +148,17 @@ export class NearCaches {
     return stream
   }
 
-  /** The stream ended. Its answers live out their time. Then the application learns that they may have changed. */
+  /** Handles the end of a stream. Its entries stay usable for `maxStaleness`, and then a `flush` event is emitted. */
   closed(stream: NearStream): void {
     if (!this.#streams.delete(stream) || !stream.hasEntries) return
     this.#endedMs = this.#ports.clock.monotonicMs()
-    this.#ending.wake()
+    this.#expiryTimer.wake()
   }
 
-  /** The client writes the key, or a write has been answered. @param by the stream that answered */
+  /**
+   * Called when this client issues a write of the key, and again when the write is answered.
+   * @param by the stream that answered the write
+   */
   wrote(region: RegionHandle, key: string, by?: NearStream): void {
     if (!this.#dropsOwnWrites) return
     const cache = this.#caches.get(region.name)
@@ -157,7 +169,7 @@ export class NearCaches {
       this.#ports.listener()?.({ kind: 'key', region: region.name, key, source: 'client' })
   }
 
-  /** The client changes many keys of the region, or has done so. */
+  /** Empties the region's near cache. Called before and after this client changes many keys at once. */
   wroteMany(region: RegionHandle): void {
     const cache = this.#caches.get(region.name)
     if (cache === undefined) return
@@ -166,13 +178,16 @@ export class NearCaches {
     if (before > 0) this.#ports.listener()?.({ kind: 'clear', region: region.name, source: 'client' })
   }
 
-  /** The client invalidates tags, or has done so. Streams that have ended do not tell of it. */
+  /**
+   * Drops the entries with these tags, before and after this client invalidates them. The client cannot rely on the
+   * nodes' notices, because entries from an ended stream get none.
+   */
   invalidated(region: RegionHandle, tags: readonly string[]): void {
     const cache = this.#caches.get(region.name)
     if (cache === undefined) return
     cache.wroteSome()
     const isOfRegion = (entry: NearEntry): boolean => entry.store === cache
-    // An entry may have several of the tags. Each of them is reported, after all are dropped.
+    // An entry may have several of the tags, so find all tags to report before dropping any entry.
     const found = tags.filter((tag) => this.#tagged.find(tag, isOfRegion).length > 0)
     for (const tag of found) for (const entry of this.#tagged.find(tag, isOfRegion)) cache.drop(entry)
     const listener = this.#ports.listener()
@@ -184,24 +199,24 @@ export class NearCaches {
     for (const [stream, connection] of this.#streams) if (connection.isReady) this.#report(stream, connection)
   }
 
-  /** No answer holds any more. */
+  /** Empties all near caches and emits a `flush` event. */
   flush(): void {
     for (const cache of this.#caches.values()) cache.wroteMany()
-    this.#tell('flush', undefined, {})
+    this.#emit('flush', undefined, {})
   }
 
   /** @returns whether it has queued a frame that releases leases */
   close(): boolean {
-    this.#beat.cancel()
-    this.#leaseBeat.cancel()
-    this.#ending.cancel()
+    this.#heartbeat.cancel()
+    this.#leaseHeartbeat.cancel()
+    this.#expiryTimer.cancel()
     for (const cache of this.#caches.values()) cache.clear()
     let hasQueued = false
     for (const [stream, connection] of this.#streams) {
-      // Otherwise writers in coherent regions would wait until its lease is over.
-      const { farewell } = stream
-      if (farewell === undefined || !connection.isReady) continue
-      connection.send(farewell)
+      // Release the lease, or writers in coherent regions would have to wait until it expires.
+      const { leaseRelease } = stream
+      if (leaseRelease === undefined || !connection.isReady) continue
+      connection.send(leaseRelease)
       hasQueued = true
     }
     this.#streams.clear()
@@ -215,8 +230,11 @@ export class NearCaches {
     return name !== undefined && this.#caches.get(name)?.replace(entry, replacement) === true
   }
 
-  /** Asks the nodes whose answers were read since the last time. @returns whether there are any */
-  #beatOnce(everyMs: number): boolean {
+  /**
+   * Sends a heartbeat and a hit report to each node whose entries were hit since the last run.
+   * @returns whether there was such a node, in which case the timer keeps running
+   */
+  #sendHeartbeats(everyMs: number): boolean {
     const nowMs = this.#ports.clock.monotonicMs()
     this.#sampler.adjust(nowMs)
     let isUsed = false
@@ -236,7 +254,7 @@ export class NearCaches {
     if (report !== undefined) connection.send(report)
   }
 
-  #tell(
+  #emit(
     kind: Invalidation['kind'],
     regionId: number | undefined,
     what: { readonly key?: string; readonly tag?: string },
@@ -246,7 +264,7 @@ export class NearCaches {
     const region = regionId === undefined ? undefined : this.#nameOf(regionId)
     const event: Invalidation = { kind, region, ...what, source: 'cluster' }
     if (kind !== 'key') {
-      // Each partition tells on its own.
+      // Each partition sends its own notice, but the application needs only one event.
       const text = JSON.stringify(event)
       if (this.#notifiedInTurn.has(text)) return
       if (this.#notifiedInTurn.size === 0) this.#ports.scheduler.endOfTurn(() => this.#notifiedInTurn.clear())

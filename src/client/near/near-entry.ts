@@ -1,14 +1,14 @@
-/** An answer that a near cache keeps. */
+/** An entry of a near cache: a node's answer about one key, which is a value or the fact that there is none. */
 
 import type { RegionHandle } from '../calls/target.ts'
 import type { EntryHead } from '../operations/entry.ts'
 import type { ValueTemplate } from './value-template.ts'
 
-/** The stream on which answers came, as they see it. */
+/** What entries need of the stream on which they arrived. near-stream.ts implements it. */
 export interface AnswerSource {
-  /** Since when its answers are trusted, in monotonic milliseconds. */
+  /** The monotonic time up to which all changes are known. The staleness of entries is measured from it. */
   readonly trustedMs: number
-  /** Whether an answer was read since the last heartbeat. */
+  /** Whether any entry of the stream was hit since the last heartbeat. */
   isUsed: boolean
   readonly hits: { add(entry: NearEntry, weight: number): void }
   used(entry: NearEntry): void
@@ -17,52 +17,52 @@ export interface AnswerSource {
 }
 
 /**
- * The answers about one partition and region that came on one stream. It closes when the node no longer says what changes
- * there.
+ * A validity flag that is shared by all entries of one stream, region and partition. It closes when the node stops
+ * tracking that partition, which invalidates those entries without visiting them.
  */
 export interface Fence {
   readonly stream: AnswerSource
   readonly regionId: number
   readonly partition: number
   isOpen: boolean
-  /** Entries that have these answers. */
+  /** The number of entries that refer to this fence. */
   entries: number
 }
 
-/** Where the entry lies, so that it can be dropped. */
+/** The near cache that holds an entry, and can drop it. */
 export interface NearStore {
   drop(entry: NearEntry): void
 }
 
 export class NearEntry {
   readonly store: NearStore
-  /** The handle that read it. Those with another format may not use it. */
+  /** The handle that read the entry. Handles with another schema, serializer or version must not use the entry. */
   readonly region: RegionHandle
   readonly key: string
   readonly fence: Fence
-  /** Names the answer when it changes. */
+  /** The number under which the node tracks the key. Change notices carry it instead of the key. */
   readonly record: number
   /** Monotonic time at which the entry is no longer fresh. */
   freshUntilMs: number
-  /** For so long it may be used after its node was last heard, in milliseconds. `Infinity`: as the client wants. */
+  /** How long after its stream's `trustedMs` the entry may be used. `Infinity` if only `maxStaleness` applies. */
   readonly leaseMs: number
   tags: readonly string[]
   /** Whether the answer is that there is no entry. */
   isAbsent = false
-  /** What hits return. Undefined for a miss, and where each hit gets a copy. */
+  /** The value that all hits share. Undefined if the key is absent, or if each hit gets a copy. */
   value: unknown = undefined
   /** Makes the copy that a hit gets. */
   template: ValueTemplate | undefined
-  /** The encoded value: until the first hit, and where each hit decodes it. */
+  /** The encoded value. The first hit replaces it with `value` or `template`, unless each hit has to decode it. */
   bytes: Uint8Array | undefined
   codec = 0
-  /** Whether the value was decoded for a hit. Most entries are never read again, so nothing is prepared for them. */
+  /** Whether a hit has tried to set `value` or `template`. That is done lazily, because most entries are never hit. */
   isPrepared = false
-  /** Known after `getOrSet`. */
+  /** The entry's metadata, which is known only if `getOrSet` read the entry. */
   head: EntryHead | undefined
-  /** Whether the next report to its node says that it was read. */
+  /** Whether the entry is already listed in the next usage report to its node. */
   isUsed = false
-  /** Another answer with the same record. */
+  /** The next entry in the linked list of entries that have the same `record`. */
   next: NearEntry | undefined
 
   constructor(

@@ -6,27 +6,27 @@ import { type Bytes, type Duration, parseBytes } from '../../kernel/units.ts'
 
 export interface NearCacheOptions {
   /**
-   * Which keys are kept: `'all'` that are read, or only those that their node finds `'hot'`, from about 1,000 reads per minute
-   * on. Default `'all'`.
+   * Which keys the near cache holds: `'all'` keys that are read, or only keys that their node finds `'hot'`, which
+   * takes about 1,000 reads per minute. Default `'all'`.
    */
   readonly keys?: 'all' | 'hot'
-  /** Most entries of each region. Default 10,000. */
+  /** The maximum number of entries per region. Default 10,000. */
   readonly maxEntries?: number
-  /** Most memory for the entries of each region, estimated from the size of keys and values. Default 64 MB. */
+  /** The maximum memory per region, estimated from the size of keys and values. Default 64 MB. */
   readonly maxBytes?: Bytes
   /**
-   * How old an answer may be, whatever happens to the network, the nodes or this process: at least as long ago it was
-   * current. Default 5 s.
+   * A hit returns a value that was current at most this long ago, whatever happens to the network, the nodes or this
+   * process. Default 5 s.
    */
   readonly maxStaleness?: Duration
   /**
-   * What becomes of an entry that somebody changes: `'invalidate'` drops it, `'update'` replaces it by the new value, if
-   * that is small. Default `'invalidate'`.
+   * What becomes of an entry that somebody changes: `'invalidate'` drops it, `'update'` replaces it by the new value,
+   * if that is small. Default `'invalidate'`.
    */
   readonly mode?: 'invalidate' | 'update'
   /**
-   * What a hit returns: `'copy'` an own copy, `'frozen'` one object for all, which can't be changed, `'shared'` one object
-   * for all, which the application must not change. Default `'copy'`.
+   * What a hit returns. With `'copy'`, each caller gets its own copy. With `'frozen'`, all callers share one frozen
+   * object. With `'shared'`, they share one object that the application must not change. Default `'copy'`.
    */
   readonly values?: 'copy' | 'frozen' | 'shared'
 }
@@ -92,7 +92,7 @@ export function resolveNearCache(
 
 let isWarned = false
 
-/** `peek` finds nothing in a client without a near cache, which looks like a cache that is always cold. */
+/** Warns once that `peek` has no near cache to look in. Otherwise the mistake would look like a cold cache. */
 export function warnWithoutNearCache(): void {
   if (isWarned) return
   isWarned = true

@@ -1,4 +1,4 @@
-/** One read of a key whose answer the near cache may keep. */
+/** One read from a node that asks it to track the key, and puts the answer into the near cache if it does. */
 
 import { invalidArgument } from '../../kernel/errors.ts'
 import { parseDurationMs } from '../../kernel/units.ts'
@@ -26,7 +26,7 @@ export function usesNear(options: ReadOptions | undefined): boolean {
 }
 
 /**
- * How old the answer may be by the options of the call, in milliseconds. Undefined: as old as the near cache allows.
+ * Returns the call's `maxStaleness` in milliseconds, or undefined if the near cache's own limit applies.
  * @throws CacheError INVALID_ARGUMENT
  */
 export function stalenessOf(options: ReadOptions | undefined): number | undefined {
@@ -42,14 +42,14 @@ export function stalenessOf(options: ReadOptions | undefined): number | undefine
 
 /** The share of a lease that the client uses: its clock may be slower than that of the node. */
 const LEASE_SHARE = 0.9
-/** A key that is kept because it is hot is asked for again after this time. So it leaves once it has cooled down. */
+/** With `keys: 'hot'`, a key is read again after this time, so that it leaves the near cache once it has cooled. */
 const HOT_HOLD_MS = 10_000
 
 export class NearRead {
   readonly #cache: NearCache
   readonly #region: RegionHandle
   readonly #key: string
-  readonly #mark: number
+  readonly #writeCount: number
   #regionId = 0
   #stream: NearStream | undefined
   #tracked: Tracked | undefined
@@ -58,26 +58,26 @@ export class NearRead {
     this.#region = region
     this.#cache = cache
     this.#key = key
-    this.#mark = cache.markOf(key)
+    this.#writeCount = cache.writeCountOf(key)
   }
 
-  /** The read is being sent. @returns flags of the operation */
+  /** Called when the read is sent. Returns the operation flags that ask the node to track the key. */
   flags(link: Link, regionId: number): number {
     this.#regionId = regionId
-    // Before the node has answered, its release is not known. Earlier ones ignore the flags.
+    // The version is 0 until the node has answered. Sending the flags is safe then, because older nodes ignore them.
     if (link.protocolVersion !== 0 && link.protocolVersion < TELLING_VERSION) return 0
     if (this.#cache.isHotOnly) return Flag.trackIfHot
     return this.#cache.takesValues ? Flag.track | Flag.update : Flag.track
   }
 
-  /** The answer arrived. If nobody says when it changes, an earlier answer is dropped, too: it may be older. */
+  /** Called when the answer arrives. If the node does not track the key, any cached entry is dropped as outdated. */
   answered(link: Link, requestId: number): void {
     this.#stream = link.near
     this.#tracked = this.#stream?.take(requestId)
     if (this.#tracked === undefined) this.#cache.forget(this.#key)
   }
 
-  /** Keeps the value, or that there is none. */
+  /** Caches the value, or the absence of the key, provided that the node tracks the key. */
   keep(value: unknown, encoded?: EncodedValue, head?: EntryHead): void {
     const stream = this.#stream
     const tracked = this.#tracked
@@ -98,6 +98,6 @@ export class NearRead {
       limitMs,
       tags,
     )
-    this.#cache.keep(entry, this.#mark, value, encoded, head)
+    this.#cache.keep(entry, this.#writeCount, value, encoded, head)
   }
 }

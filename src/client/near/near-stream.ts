@@ -1,10 +1,11 @@
 /**
- * What one stream from a node says about the answers that this client keeps (docs/guide/loading-and-invalidating.md).
+ * Applies the change notices of one stream to the near-cache entries that arrived on it
+ * (docs/guide/loading-and-invalidating.md). A notice names a key by its `record`, the number under which the node
+ * tracks it.
  *
- * The node writes each change between its results, in the order of events. So when it has answered a request, the client
- * knows of every change up to the moment in which the node read that request, and so of every change before the request was
- * *sent*. From then on the answers are trusted for `maxStaleness` (R73). A new stream says nothing about the answers of an
- * older one, which live out that time (R74).
+ * The node writes notices between its results, in the order of events. So once a request is answered, the client knows
+ * of every change made before that request was *sent*. Entries are trusted for `maxStaleness` from that moment (R73). A
+ * new stream does not report on the entries of an older stream, so those expire after that time (R74).
  */
 
 import type { ByteReader } from '../../kernel/bytes.ts'
@@ -17,7 +18,7 @@ import { HitCounts } from './hit-counts.ts'
 import type { AnswerSource, Fence, NearEntry } from './near-entry.ts'
 import type { TaggedEntries } from './tagged-entries.ts'
 
-/** What happened to answers, for `cache.on('invalidation')`. */
+/** Reports what happened to entries, for `cache.on('invalidation')`. */
 export interface NearEvents {
   changed(entry: NearEntry): void
   invalidated(regionId: number, tag: string): void
@@ -36,51 +37,51 @@ export interface Replacement {
 
 export interface NearStreamOptions {
   readonly events: NearEvents
-  /** Shared by all streams. */
+  /** The index of entries by tag, which all streams share. */
   readonly tagged: TaggedEntries
-  /** From when an answer is trusted whose request was sent at this time. */
+  /** Returns `atMs`, the send time of a request. Only tests that break R73 return a later time. */
   sentMs(atMs: number): number
-  /** Stores the new value. @returns false if the entry can't have it */
+  /** Stores the new value. @returns false if the value belongs to another key or cannot be cached */
   replace(entry: NearEntry, replacement: Replacement): boolean
 }
 
 const ALL_PARTITIONS = 0xffff_ffff
-/** Records in one report. */
+/** The most records in one usage report. */
 const USED_MAX = 1024
-/** After so many bytes of changes the node hears that they were read. It gives up clients that leave 64 KiB unread. */
+/** Notices are acknowledged after this many bytes, because a node stops tracking for a client that is 64 KiB behind. */
 const UNCONFIRMED_BYTES_MAX = 16 * 1024
-/** A result begins with its id and status. */
+/** The size of the id and status with which each notice begins. */
 const RESULT_BYTES = 5
 
 export class NearStream implements AnswerSource {
   /** When the newest answered request was sent, in monotonic milliseconds. */
   trustedMs: number = Number.NEGATIVE_INFINITY
-  /** When the request was sent to which the results that arrive belong. */
+  /** The send time of the request whose results are being read now. */
   askedMs: number = Number.NEGATIVE_INFINITY
-  /** Whether an answer was read since the last heartbeat. */
+  /** Whether any entry of this stream was hit since the last heartbeat. */
   isUsed = false
   readonly hits: HitCounts = new HitCounts()
   readonly #options: NearStreamOptions
   readonly #entries = new Map<number, NearEntry>()
-  /** By region, then by partition. */
+  /** The open fences by region id and partition. Closing a fence invalidates all entries that share it. */
   readonly #fences = new Map<number, Map<number, Fence>>()
-  /** Records rather than entries, which may be dropped before the report. */
+  /** The records for the next usage report. Holding the entries instead would keep dropped values in memory. */
   readonly #used: number[] = []
-  /** Changes that the node has told, and how many of them it knows to be applied. */
-  #told = 0
+  /** How many notices have arrived, and how many of them this client has acknowledged. */
+  #noticeCount = 0
   #acknowledged = 0
   /** Bytes of the changes since the last acknowledgement. */
   #unconfirmedBytes = 0
-  /** Whether the node waits for acknowledgements. */
+  /** Whether the node has granted a lease. Writes in coherent regions then wait for this client's acknowledgements. */
   #hasLeases = false
   #tracked: Tracked | undefined
-  #trackingOf = -1
+  #trackedRequestId = -1
 
   constructor(options: NearStreamOptions) {
     this.#options = options
   }
 
-  /** Results of the request that was sent at this time begin to arrive. */
+  /** Called before the results of a request are read, with the time at which that request was sent. */
   begin(sentMs: number): void {
     this.askedMs = this.#options.sentMs(sentMs)
   }
@@ -92,24 +93,24 @@ export class NearStream implements AnswerSource {
 
   /** The frame that tells the node which changes were applied; undefined if it need not know yet. */
   takeAcknowledgement(): Uint8Array | undefined {
-    const isAwaited = this.#hasLeases && this.#told !== this.#acknowledged
+    const isAwaited = this.#hasLeases && this.#noticeCount !== this.#acknowledged
     if (!isAwaited && this.#unconfirmedBytes < UNCONFIRMED_BYTES_MAX) return undefined
-    this.#acknowledged = this.#told
+    this.#acknowledged = this.#noticeCount
     this.#unconfirmedBytes = 0
-    return acknowledgementFrame(this.#told)
+    return acknowledgementFrame(this.#noticeCount)
   }
 
-  /** The frame that tells the node not to wait for this client any more; undefined if it never does. */
-  get farewell(): Uint8Array | undefined {
+  /** The frame that tells the node to stop waiting for this client, or undefined if there is no lease to release. */
+  get leaseRelease(): Uint8Array | undefined {
     return this.#hasLeases ? acknowledgementFrame(KEEPS_NOTHING) : undefined
   }
 
-  /** Handles what the node wrote between its results. @throws CacheError PROTOCOL_ERROR */
+  /** Handles a notice that the node wrote between its results. @throws CacheError PROTOCOL_ERROR */
   told(status: number, id: number, r: ByteReader): void {
     const start = r.at
     this.#apply(status, id, r)
     if (status === Status.tracked) return
-    this.#told++
+    this.#noticeCount++
     this.#unconfirmedBytes += RESULT_BYTES + r.at - start
   }
 
@@ -117,7 +118,7 @@ export class NearStream implements AnswerSource {
     switch (status) {
       case Status.tracked:
         this.#tracked = readTracked(r)
-        this.#trackingOf = id
+        this.#trackedRequestId = id
         this.#hasLeases ||= this.#tracked.leaseMs > 0
         return
       case Status.changed:
@@ -146,11 +147,11 @@ export class NearStream implements AnswerSource {
     }
   }
 
-  /** What the node said about the answer to this request: undefined if it does not say when that changes. */
+  /** Returns the tracking details that preceded this request's result, or undefined if the key is not tracked. */
   take(requestId: number): Tracked | undefined {
-    const tracked = this.#trackingOf === requestId ? this.#tracked : undefined
+    const tracked = this.#trackedRequestId === requestId ? this.#tracked : undefined
     this.#tracked = undefined
-    this.#trackingOf = -1
+    this.#trackedRequestId = -1
     return tracked
   }
 
@@ -165,7 +166,7 @@ export class NearStream implements AnswerSource {
     return fence
   }
 
-  /** Whether any of its answers are kept. */
+  /** Whether a near cache holds any entry from this stream. */
   get hasEntries(): boolean {
     return this.#entries.size > 0
   }
@@ -177,7 +178,7 @@ export class NearStream implements AnswerSource {
     this.#options.tagged.add(entry)
   }
 
-  /** The entry has left its store. */
+  /** Unregisters an entry that has left its near cache. */
   remove(entry: NearEntry): void {
     entry.fence.entries--
     const first = this.#entries.get(entry.record)
@@ -191,14 +192,14 @@ export class NearStream implements AnswerSource {
     this.#options.tagged.remove(entry)
   }
 
-  /** The entry was read, and is not in the next report yet. If that is full, it may be in the one after it. */
+  /** Adds an entry that was hit to the next usage report. If the report is full, a later hit tries again. */
   used(entry: NearEntry): void {
     if (this.#used.length === USED_MAX) return
     entry.isUsed = true
     this.#used.push(entry.record)
   }
 
-  /** The frame that tells the node which entries were read, so that it does not evict them, and which most often. */
+  /** Builds the usage report: the entries that were hit, so that the node does not evict them, and the hottest keys. */
   takeReport(hits: NearHits, protocolVersion: number): Uint8Array | undefined {
     const used = this.#used.splice(0)
     if (used.length === 0) return undefined
@@ -227,7 +228,7 @@ export class NearStream implements AnswerSource {
       const { next } = entry
       this.#options.events.changed(entry)
       this.#options.tagged.remove(entry)
-      // Two keys may share a record: the other one is read again.
+      // Two keys may share a record. The key to which the value does not belong is dropped.
       if (!this.#options.replace(entry, replacement)) entry.store.drop(entry)
       entry = next
     }

@@ -1,14 +1,14 @@
-/** Values that all callers may share. */
+/** Recognises and creates immutable values, which a near cache can return to all callers without copying. */
 
-/** Whether nobody can change the value. */
+/** Whether the value is a primitive, which no caller can change. */
 export function isImmutable(value: unknown): boolean {
   return value === null || typeof value !== 'object'
 }
 
 /**
  * Freezes plain objects and arrays with all that they hold.
- * @returns false if the value holds anything else, such as a Date, Map or Buffer, which can't be frozen. Then nothing was
- *    changed.
+ * @returns false if the value holds anything else, such as a Date, Map or Buffer, which can't be frozen. Then nothing
+ *   was changed.
  */
 export function freezeWhole(value: unknown): boolean {
   const found = new Set<object>()

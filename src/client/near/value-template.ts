@@ -1,7 +1,7 @@
 /**
  * Makes copies of a value of plain objects and arrays, ten times as fast as decoding it.
  *
- * A template holds one object or array without the members that are objects themselves, and a template for each of those.
+ * A template holds a shallow copy of one object or array, and a nested template for each member that is an object.
  */
 
 import { isImmutable } from './shared-values.ts'
@@ -30,7 +30,7 @@ export class ValueTemplate {
   }
 }
 
-/** @returns undefined if the value holds what can't be copied so: a Date, a Map, or an object in two places */
+/** Returns undefined if a template cannot copy the value, as with a Date, a Map or an object that occurs twice. */
 export function templateOf(
   value: object,
   seen: Set<object> = new Set(),
@@ -49,7 +49,7 @@ export function templateOf(
     if (isImmutable(member)) continue
     const template = name === '__proto__' ? undefined : templateOf(member as object, seen, depth + 1)
     if (template === undefined) return undefined
-    // Keeps the place of the member, not the member, which belongs to the application.
+    // The placeholder preserves the order of members without retaining an object that the application owns.
     source[name] = undefined
     names.push(isArray ? Number(name) : name)
     members.push(template)
