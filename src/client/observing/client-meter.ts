@@ -18,21 +18,23 @@ export interface RegionMetrics {
   readonly failedLoads: number
   /** How often `getOrSet`, or a read of a region with a store, returned a value from its grace period. */
   readonly staleAnswers: number
-  /** By method. Above 100 calls per second a sample is timed, and the counts are estimates. */
+  /** The durations of calls by method. Above 100 calls per second a sample is timed, and the counts are estimates. */
   readonly latency: Readonly<Record<string, DurationHistogram>>
 }
 
 export interface ClientMetrics {
   readonly regions: Readonly<Record<string, RegionMetrics>>
-  /** Wrong arguments, and operations that failed after their last retry, also if a fallback or a loader hid that. */
+  /**
+   * Counts invalid arguments and operations that failed after their last retry, even if a fallback or loader hid that.
+   */
   readonly errors: Readonly<Partial<Record<ErrorCode, number>>>
 }
 
-/** Further regions are counted together. */
+/** Regions beyond this number are counted together under the name OTHER, which bounds the memory. */
 const REGIONS_MAX = 256
 const OTHER = '(other)'
-/** Their steps serve several calls, and run in the async context of none. */
-const SHARED: ReadonlySet<string> = new Set(['invalidateTags', 'flush'])
+/** A request of these operations serves several calls, so it cannot be attributed to one trace. */
+const SHARED_OPERATIONS: ReadonlySet<string> = new Set(['invalidateTags', 'flush'])
 
 export class ClientMeter {
   readonly #clock: Clock
@@ -58,10 +60,13 @@ export class ClientMeter {
     this.#errors[code] = (this.#errors[code] ?? 0) + 1
   }
 
-  /** Has the nodes time a step, if its call is traced. Call it in the async context of that call, before the step is sent. */
+  /**
+   * Asks the nodes to time a step (one request of a call) if the call is traced. Use it in the async context of that
+   * call, before the step is sent.
+   */
   sends(step: Call & { readonly operation: string }): void {
     const timed = this.#observer?.send()
-    if (timed !== undefined && !SHARED.has(step.operation)) step.timed = timed
+    if (timed !== undefined && !SHARED_OPERATIONS.has(step.operation)) step.timed = timed
   }
 
   read(near: NearCaches | undefined): ClientMetrics {

@@ -1,4 +1,4 @@
-/** The counters of a client for the application: as an object, and in the text format of Prometheus. */
+/** Exposes a client's counters to the application, as an object and in the text format of Prometheus. */
 
 import { invalidArgument } from '../../kernel/errors.ts'
 import type { Cache } from '../cache.ts'
@@ -18,7 +18,7 @@ const COUNTERS: readonly [name: string, help: string, of: (region: RegionMetrics
 
 /**
  * Returns what the client has counted since it connected, for all its regions. It asks no node.
- * @throws CacheError INVALID_ARGUMENT if `cache` is no client
+ * @throws CacheError INVALID_ARGUMENT if `cache` is not a client
  */
 export function clientMetrics<V>(cache: Cache<V>): ClientMetrics {
   if (cache instanceof CacheClient) return cache.metrics
@@ -26,8 +26,8 @@ export function clientMetrics<V>(cache: Cache<V>): ClientMetrics {
 }
 
 /**
- * Returns `clientMetrics(cache)` in the text format of Prometheus, to be served as `text/plain; version=0.0.4` or appended to
- * the application's own metrics.
+ * Returns `clientMetrics(cache)` in the text format of Prometheus, to be served as `text/plain; version=0.0.4` or
+ * appended to the application's own metrics.
  */
 export function prometheusText<V>(cache: Cache<V>): string {
   const metrics = clientMetrics(cache)
@@ -69,7 +69,7 @@ export function prometheusText<V>(cache: Cache<V>): string {
   ].join('')
 }
 
-/** @param samples lines without the family's name */
+/** Formats one metric family. @param samples its lines, each without the leading metric name */
 function family(name: string, type: string, help: string, samples: readonly string[]): string {
   const full = `ringcache_client_${name}`
   return `# HELP ${full} ${help}\n# TYPE ${full} ${type}\n${samples.map((rest) => full + rest).join('')}`

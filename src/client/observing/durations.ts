@@ -3,7 +3,7 @@
 export interface DurationHistogram {
   readonly count: number
   readonly sumMs: number
-  /** Each counts all durations up to its bound. The last bound is `Infinity`. */
+  /** Each bucket is cumulative: it counts all durations up to its bound. The last bound is `Infinity`. */
   readonly buckets: readonly { readonly upToMs: number; readonly count: number }[]
 }
 

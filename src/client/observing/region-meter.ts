@@ -1,34 +1,34 @@
 /**
- * Counts what a client does in one region, and shows it to the observer.
+ * Counts a client's calls in one region, and passes its loads and store calls to the CallObserver for tracing.
  *
- * A call costs one decrement. Reading the clock twice would cost more than a hit of the near cache, so only some calls are
- * timed: all while they are few, and about a hundred a second under load. A timed call stands for those that were skipped
- * before it.
+ * A call costs one decrement. Reading the clock twice would cost more than a hit of the near cache, so only some calls
+ * are timed: all while they are few, and about a hundred a second under load. A timed call stands for those that were
+ * skipped before it.
  */
 
 import type { Clock } from '../../kernel/clock.ts'
 import type { CallObserver, LoadMessage, StoreMessage } from '../../observability/call-observer.ts'
 import { Durations } from './durations.ts'
 
-/** Timed calls that follow each other faster than this, in milliseconds, double the stride. */
+/** The intended time between two timed calls. `#stride`, the mean number of calls per timed call, adapts to it. */
 const APART_MS = 10
 const STRIDE_MAX = 4096
 
 export class RegionMeter {
   readonly name: string
   staleAnswers = 0
-  /** Of loaders and of `store.load`. */
+  /** The durations of loaders and of `store.load`. */
   readonly loads: Durations = new Durations()
   failedLoads = 0
-  /** By method. */
+  /** The durations of calls by method name. */
   readonly latency: Map<string, Durations> = new Map()
   readonly #clock: Clock
   readonly #observer: CallObserver | undefined
-  /** Calls up to the last timed one. */
+  /** The number of calls so far, without those skipped since the last timed call. */
   #calls = 0
-  /** Calls to skip after it, and how many of them are still to come. */
-  #gap = 0
-  #left = 0
+  /** How many calls are not timed after the last timed call, and how many of them are still to come. */
+  #skipCount = 0
+  #skipsLeft = 0
   #stride = 1
   #timedMs = Number.NEGATIVE_INFINITY
 
@@ -38,31 +38,34 @@ export class RegionMeter {
     this.#observer = observer
   }
 
-  /** Counts a call. @returns false instead if it is to go through `time` */
+  /** Counts a call that is not timed and returns true. If it returns false, the caller must use `time` instead. */
   skips(): boolean {
-    if (this.#left === 0) return false
-    this.#left--
+    if (this.#skipsLeft === 0) return false
+    this.#skipsLeft--
     return true
   }
 
   /** Counts a call and times it. */
   time<T>(method: string, run: () => Promise<T>): Promise<T> {
     const startMs = this.#clock.monotonicMs()
-    const weight = this.#gap + 1
+    const weight = this.#skipCount + 1
     this.#calls += weight
     this.#planNext(startMs)
-    // A client on virtual time has no observer. Timing would change the order in which its calls settle.
+    // Only simulated clients lack an observer. They skip timing, whose extra promise would reorder their results.
     if (this.#observer === undefined) return run()
     const durations = this.latency.get(method) ?? new Durations()
     this.latency.set(method, durations)
     return this.#measured(run(), startMs, (ms) => durations.add(ms, weight))
   }
 
-  /** The number of calls so far. The next one is timed, so that a client that became quiet is not skipped for long. */
+  /**
+   * Returns the number of calls so far. It also has the next call timed, because a client that has become quiet would
+   * otherwise take long to use up its skips.
+   */
   countCalls(): number {
-    this.#calls += this.#gap - this.#left
-    this.#gap = 0
-    this.#left = 0
+    this.#calls += this.#skipCount - this.#skipsLeft
+    this.#skipCount = 0
+    this.#skipsLeft = 0
     return this.#calls
   }
 
@@ -71,12 +74,12 @@ export class RegionMeter {
     return this.countLoad(() => this.#observer?.load(this.#message(keys), run) ?? run())
   }
 
-  /** Waits for the store. */
+  /** Runs a call of the store under the observer, so that it appears in traces. */
   store<T>(method: StoreMessage['method'], keys: readonly string[], run: () => Promise<T>): Promise<T> {
     return this.#observer?.store({ method, ...this.#message(keys) }, run) ?? run()
   }
 
-  /** Counts one query of the source. The caller must handle its failure. */
+  /** Times one run of a loader or of `store.load`. The caller must handle a rejection. */
   countLoad<T>(run: () => Promise<T>): Promise<T> {
     const startMs = this.#clock.monotonicMs()
     const loaded = run()
@@ -97,10 +100,10 @@ export class RegionMeter {
     this.#timedMs = nowMs
     const wanted = Math.min(2 * this.#stride, STRIDE_MAX, (this.#stride * APART_MS) / apartMs)
     this.#stride = Math.max(1, wanted)
-    // The gaps vary, or an application that alternates between two methods could have only one of them timed.
+    // Vary the number of skips. Otherwise, of two methods that are called alternately, only one might be timed.
     const share = (Math.imul(this.#calls, 0x9e37_79b1) >>> 0) / 2 ** 32
-    this.#gap = Math.round(2 * share * (this.#stride - 1))
-    this.#left = this.#gap
+    this.#skipCount = Math.round(2 * share * (this.#stride - 1))
+    this.#skipsLeft = this.#skipCount
   }
 
   /** Returns a new promise: a handler on the given one would hide a rejection that the application does not handle. */
