@@ -54,13 +54,13 @@ export type AtomicExpectation<V> = 'absent' | 'present' | VersionCondition | { r
 export type AtomicResult<R = Version | boolean | number> =
   /**
    * All writes were applied. One result per write, in order: the version for a set, whether the key existed for a
-   * delete, the new value for an increment, the `Count` for `count`, the value for `getAndDelete` and `getAndTouch`, the
-   * `RateLimitResult` for `rateLimit`.
+   * delete, the new value for an increment, the `Count` for `count`, the value for `getAndDelete` and `getAndTouch`,
+   * the `RateLimitResult` for `rateLimit`.
    */
   | { readonly ok: true; readonly results: readonly R[] }
   /**
-   * Nothing was changed. `failedCheck` is the index of the first check that failed, or −1 if a rate limit refused the group:
-   * then `refusedBy` says which, and it has counted the refusal.
+   * Nothing was changed. `failedCheck` is the index of the first check that failed, or −1 if a rate limit refused the
+   * group. In that case `refusedBy` names the limit, which has counted the refusal.
    */
   | { readonly ok: false; readonly failedCheck: number; readonly refusedBy?: RefusedBy }
 
@@ -79,7 +79,7 @@ interface Write {
   readonly mutation: Mutation
 }
 
-/** `R` is the type of the results. */
+/** Builds an atomic group, which `execute` sends. `R` is the type of the results of its writes. */
 export class Atomic<V = unknown, R = Version | boolean | number> {
   readonly #calls: RegionCalls
   readonly #defaults: WriteDefaults
@@ -102,7 +102,7 @@ export class Atomic<V = unknown, R = Version | boolean | number> {
     value: V,
     options?: Pick<SetOptions, 'ttl' | 'tags' | 'accessControl' | 'encryption'>,
   ): this {
-    // Nodes would refuse the whole frame for `grace`. The check has warned of it.
+    // Remove `grace`, for which nodes would refuse the whole frame. The options check has already warned about it.
     return this.#write<SetOptions>('atomic.set', key, options, ({ grace: _grace, ...own } = {}) => {
       const { core, region } = this.#calls
       return setMutation(core.values, region, key, value, own, this.#defaults, INLINE_VALUE_BYTES_MAX)
@@ -120,7 +120,7 @@ export class Atomic<V = unknown, R = Version | boolean | number> {
     return this as Atomic<V, R | V | undefined>
   }
 
-  /** Changes the time to live as `Cache.getAndTouch`. @throws CacheError INVALID_ARGUMENT. */
+  /** Changes the time to live and returns the value, like `Cache.getAndTouch`. @throws CacheError INVALID_ARGUMENT. */
   getAndTouch(key: string, options?: Pick<GetAndTouchOptions, 'ttl'>): Atomic<V, R | V | undefined> {
     return this.#write(
       'atomic.getAndTouch',
@@ -130,7 +130,7 @@ export class Atomic<V = unknown, R = Version | boolean | number> {
     ) as Atomic<V, R | V | undefined>
   }
 
-  /** As `Cache.count`. @throws CacheError INVALID_ARGUMENT. */
+  /** Changes a counter, like `Cache.count`. @throws CacheError INVALID_ARGUMENT. */
   count(
     key: string,
     by = 1,
@@ -145,7 +145,8 @@ export class Atomic<V = unknown, R = Version | boolean | number> {
   }
 
   /**
-   * As `Cache.rateLimit`. If the limit refuses the call, nothing of the group happens: other limits stay as they are, too.
+   * Applies a rate limit, like `Cache.rateLimit`. If it refuses the call, the group has no effect, and other rate
+   * limits in the group are not consumed.
    * @throws CacheError INVALID_ARGUMENT.
    */
   rateLimit(
@@ -190,7 +191,7 @@ export class Atomic<V = unknown, R = Version | boolean | number> {
   ): this {
     return this.#add(method, key, () => {
       const mutation = make(this.#calls.core.options.check(method, given))
-      // The durability is that of the group.
+      // A member has no durability of its own, because the options of `execute` apply to the whole group.
       mutation.flags &= ~Flag.durability
       mutation.replication = 0
       this.#writes.push({ key, mutation })
@@ -257,7 +258,7 @@ class AtomicCall extends PrimaryCall<AtomicResult<unknown>> implements Call {
     super(deadline.deadlineMs, undefined)
     this.#services = services
     this.#region = region
-    // The application may go on adding to its group.
+    // Copy the lists, because the application may keep adding to its group while this call is in flight.
     this.#checks = [...checks]
     this.#writes = [...writes]
     this.#durability =

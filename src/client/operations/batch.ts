@@ -59,7 +59,7 @@ interface Step<V> {
 /** What a batch needs to know of its region. */
 export interface BatchRegion {
   readonly calls: RegionCalls
-  /** Set if the region has a store: the key under which a row is cached. */
+  /** Returns the canonical spelling of a key, under which its row is cached. Only regions with a store have this. */
   readonly spelt: ((key: unknown) => unknown) | undefined
 }
 
@@ -67,8 +67,8 @@ const READS: ReadonlySet<Method> = new Set(['get', 'has'])
 const COUNTS: ReadonlySet<Method> = new Set(['increment', 'count', 'rateLimit'])
 
 /**
- * Operations run concurrently. Two operations on the same key are sent in the order in which they were added. `R` is the type
- * of further results.
+ * Operations run concurrently. Two operations on the same key are sent in the order in which they were added. `R`
+ * collects the result types that `count` and `rateLimit` add.
  */
 export class Batch<V = unknown, R = never> {
   readonly #cache: BatchOperations<V>
@@ -135,8 +135,9 @@ export class Batch<V = unknown, R = never> {
   }
 
   /**
-   * Sends all operations added since the last `execute`. Results are in the order of the operations. Never rejects. More than
-   * 1,024 operations are sent in portions, and `timeout` applies to each portion: do not change their values before the call ends.
+   * Sends all operations added since the last `execute`. Results are in the order of the operations. Never rejects.
+   * More than 1,024 operations are sent in portions, and `timeout` applies to each portion: do not change their values
+   * before the call ends.
    */
   async execute(options?: CallOptions): Promise<BatchResult<V | R>[]> {
     const steps = this.#steps
@@ -188,7 +189,7 @@ async function sendLong<V, T>(
     const end = Promise.all(results.slice(start)).then(() => 0)
     return { count: results.length - start, isLast: results.length === steps.length, end }
   }
-  // If there is no room for a portion, each remaining operation gets its own result.
+  // If the client is too loaded to admit a portion, issue all remaining operations, so that each gets a result.
   const running = sendInPortions(calls.pace(undefined), next, false).catch(() => next(steps.length))
   members.reserve(running)
   await running

@@ -1,4 +1,4 @@
-/** INCREMENT and COUNT. */
+/** The counter operations. INCREMENT returns only the new value. COUNT has more options and returns a `Count`. */
 
 import type { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import { invalidArgument } from '../../kernel/errors.ts'
@@ -16,7 +16,7 @@ import {
 /** The result of `count`. */
 export interface Count {
   readonly value: number
-  /** Milliseconds until the counter ends; undefined: it does not expire. */
+  /** The milliseconds until the counter expires, or undefined if it does not expire. */
   readonly ttlRemaining: number | undefined
   /** Whether this call created the counter. */
   readonly created: boolean
@@ -48,7 +48,7 @@ export class IncrementMutation extends Mutation {
 export class CountMutation extends Mutation {
   readonly #by: number
   readonly #initial: number
-  /** A step down ends here. */
+  /** A negative step does not take the counter below this value. */
   readonly #floor: number
   readonly #restartsTtl: boolean
 

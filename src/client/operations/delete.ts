@@ -1,4 +1,4 @@
-/** DELETE. Its outcome is whether there was an entry. */
+/** The operation DELETE, which resolves to whether the key had an entry. */
 
 import type { ByteReader } from '../../kernel/bytes.ts'
 import { invalidArgument } from '../../kernel/errors.ts'

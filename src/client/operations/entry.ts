@@ -1,4 +1,4 @@
-/** Entries as GET_ENTRY returns them, and versions. */
+/** Decodes the metadata and versions in a node's results, and builds the `Entry` that `getEntry` returns. */
 
 import type { ByteReader } from '../../kernel/bytes.ts'
 import type { Version } from '../../kernel/ids.ts'
@@ -16,28 +16,28 @@ export interface Entry<V> {
   readonly value: V
   readonly version: Version
   /**
-   * The version that the entry had when its value was written. Unlike `version`, it stays the same when only the time to live
-   * changes, so that `when: { valueVersion }` survives a `touch`.
+   * The version that the entry had when its value was written. Unlike `version`, it stays the same when only the time
+   * to live changes, so that `when: { valueVersion }` survives a `touch`.
    */
   readonly valueVersion: Version
   readonly createdAt: number
-  /** undefined: the entry does not expire. */
+  /** When the entry expires, or undefined if it does not. */
   readonly expiresAt: number | undefined
-  /** Milliseconds, at least 0, by this process's clock. undefined: the entry does not expire. */
+  /** The milliseconds until `expiresAt` by this process's clock, at least 0. Undefined if the entry does not expire. */
   readonly ttlRemaining: number | undefined
   readonly tags: readonly string[]
-  /** The roles that the entry is reserved for. Missing: none. */
+  /** The roles that the entry is reserved for. It is missing if the entry is not reserved. */
   readonly accessControl?: AccessControl
-  /** Whether the entry is past its freshness. Stale entries are returned only with `allowStale`. */
+  /** Whether the entry has expired and is in its grace period. Stale entries are returned only with `allowStale`. */
   readonly stale: boolean
 }
 
-/** The fields before the value. */
+/** The metadata that precedes the value in a node's result. */
 export interface EntryHead {
   readonly meta: EntryMeta
   readonly tags: readonly string[]
   readonly roles: readonly string[]
-  /** undefined: that of the entry. */
+  /** The version of the value, or undefined if it equals the version of the entry. */
   readonly valueVersion: Version | undefined
   /** The cluster that answered. */
   readonly clusterId: string
@@ -46,11 +46,17 @@ export interface EntryHead {
 export function readEntryHead(r: ByteReader, clusterId: string): EntryHead {
   const meta = readEntryMeta(r)
   const count = r.varint()
-  const isOlder = count >= OLDER_VALUE
-  const tagCount = isOlder ? count - OLDER_VALUE : count
+  const hasValueVersion = count >= OLDER_VALUE
+  const tagCount = hasValueVersion ? count - OLDER_VALUE : count
   const roles = readRoleList(r, tagCount)
   const tags = readTagList(r, tagCount - roles.length)
-  return { meta, tags, roles, valueVersion: isOlder ? readVersion(r, clusterId) : undefined, clusterId }
+  return {
+    meta,
+    tags,
+    roles,
+    valueVersion: hasValueVersion ? readVersion(r, clusterId) : undefined,
+    clusterId,
+  }
 }
 
 export function readVersion(r: ByteReader, clusterId: string): Version {

@@ -21,15 +21,15 @@ export type Pair = readonly [string, unknown, SetOptions?]
 /** The outcomes of some entries. It never rejects. */
 type Step = Promise<readonly Pick<ManyWritesItem, 'key' | 'outcome'>[]>
 
-/** Encoded values in a portion, in bytes. */
+/** A portion ends once its encoded values reach this size. */
 const PORTION_BYTES = 256 * 1024
-/** Failures that get their stack in one event-loop turn. */
+/** The most errors that get the caller's stack trace in one event-loop turn, so that the loop is not blocked. */
 const FAILURES_MAX = 8192
 /** Placeholder until the outcome is known. */
 const NO_OUTCOME: Version = { partitionEpoch: 0, sequence: 0 }
 
-/** Failures that concern a single entry. After any other, nothing more is sent. */
-const OF_ONE_ENTRY: ReadonlySet<ErrorCode> = new Set([
+/** Errors that concern a single entry. After any other error, the remaining entries are not sent. */
+const ENTRY_ERRORS: ReadonlySet<ErrorCode> = new Set([
   'INVALID_ARGUMENT',
   'KEY_TOO_LARGE',
   'VALUE_TOO_LARGE',
@@ -59,10 +59,12 @@ class EntriesCall {
   readonly pairs: Members<Pair, Step>
   readonly #calls: RegionCalls
   readonly #options: SetOptions | undefined
-  /** Why nothing more is sent. */
-  #stop: CacheError | undefined
-  /** The end of the portion before. Outcomes are noted in order, because the last one of a key counts. */
-  #before: Promise<unknown> = Promise.resolve()
+  /** The first error that is not in ENTRY_ERRORS. Once it is set, nothing more is sent. */
+  #stopReason: CacheError | undefined
+  /**
+   * Resolves when the previous portion has ended. Outcomes are recorded in order, so that a key's last write counts.
+   */
+  #previousPortion: Promise<unknown> = Promise.resolve()
 
   constructor(calls: RegionCalls, list: Iterable<Pair>, options: SetOptions | undefined) {
     this.#calls = calls
@@ -83,8 +85,8 @@ class EntriesCall {
       if (checking !== undefined) await checking
       await sendInPortions(this.#calls.pace(this.#options), (countMax) => this.#next(countMax), false)
     } catch (error) {
-      const reason = this.#stop === undefined ? toCacheError(error) : notSent(this.#stop)
-      if (this.#stop === undefined && reason.code !== 'OVERLOADED') {
+      const reason = this.#stopReason === undefined ? toCacheError(error) : notSent(this.#stopReason)
+      if (this.#stopReason === undefined && reason.code !== 'OVERLOADED') {
         await this.pairs.close()
         throw error
       }
@@ -93,7 +95,7 @@ class EntriesCall {
   }
 
   async #next(countMax: number): Promise<Portion | undefined> {
-    // In the order of the entries, because a key may be named twice.
+    // The steps keep the order of the entries, because a key may occur twice.
     const steps: Step[] = []
     const items: ManyWritesItem[] = []
     let count = 0
@@ -111,14 +113,14 @@ class EntriesCall {
           else steps.push(this.#writeSmall(items.splice(0)), this.#writeLarge(key, mutation))
         }
       } catch (error) {
-        this.#note(key, toCacheError(error))
+        this.#recordOutcome(key, toCacheError(error))
       }
       return count < countMax && bytes < PORTION_BYTES
     })
     if (taking !== undefined) await taking
     if (count === 0) return undefined
-    const end = this.#finish([...steps, this.#writeSmall(items)], this.#before)
-    this.#before = end.catch(() => {})
+    const end = this.#finish([...steps, this.#writeSmall(items)], this.#previousPortion)
+    this.#previousPortion = end.catch(() => {})
     return { count, isLast: count < countMax && bytes < PORTION_BYTES, end }
   }
 
@@ -159,12 +161,12 @@ class EntriesCall {
     const written = await Promise.all(steps)
     await before
     for (const { key, outcome } of written.flat())
-      this.#note(key, versionOf(outcome as WriteOutcome | CacheError))
-    if (this.#stop !== undefined) throw this.#stop
+      this.#recordOutcome(key, versionOf(outcome as WriteOutcome | CacheError))
+    if (this.#stopReason !== undefined) throw this.#stopReason
     return 0
   }
 
-  #note(key: string, outcome: Version | CacheError): void {
+  #recordOutcome(key: string, outcome: Version | CacheError): void {
     if (!(outcome instanceof CacheError)) {
       this.outcomes.set(key, outcome)
       return
@@ -172,19 +174,19 @@ class EntriesCall {
     const error = errorOfCall(outcome, { operation: 'mset', key })
     this.outcomes.set(key, error)
     this.failures.push(error)
-    if (OF_ONE_ENTRY.has(error.code)) return
-    this.#stop ??= error
+    if (ENTRY_ERRORS.has(error.code)) return
+    this.#stopReason ??= error
     this.pairs.stop()
   }
 
-  /** Gives this outcome to the entries that were not sent. */
+  /** Fails all unsent entries with `reason`, and waits for the entries that were sent ahead of their portion. */
   async #refuseRest(reason: CacheError): Promise<void> {
     this.pairs.stop()
     const sentEarly: Step[] = []
     for (let count = PORTION_MAX; count === PORTION_MAX; ) {
       count = 0
       await this.pairs.take(([key], early) => {
-        if (early === undefined) this.#note(key, reason)
+        if (early === undefined) this.#recordOutcome(key, reason)
         else {
           this.outcomes.set(key, NO_OUTCOME)
           sentEarly.push(early)
@@ -193,7 +195,7 @@ class EntriesCall {
       })
       if (count === PORTION_MAX) await nextTurn(this.#calls.core.scheduler)
     }
-    await this.#finish(sentEarly, this.#before).catch(() => {})
+    await this.#finish(sentEarly, this.#previousPortion).catch(() => {})
   }
 }
 

@@ -49,7 +49,7 @@ async function getInPortions(
   return values
 }
 
-/** Rejects with an error that says how many entries were deleted. */
+/** Deletes the keys and resolves to the number of deleted entries. On failure, the error's `done` has that number. */
 export async function deleteMany(
   calls: RegionCalls,
   keys: Iterable<string> | AsyncIterable<string>,
@@ -62,7 +62,7 @@ export async function deleteMany(
     let failed: CacheError | undefined
     for (const { key, outcome } of items) {
       if (outcome === true) deleted++
-      // An unknown outcome says more than a known one.
+      // Prefer an error with an unknown outcome, because the caller must learn that a delete may have happened.
       else if (outcome instanceof CacheError && (failed === undefined || outcome.outcome === 'unknown'))
         failed = errorOfCall(outcome, { operation: 'mdelete', key })
     }
@@ -77,7 +77,7 @@ export async function deleteMany(
   }
 }
 
-/** Sends items as one call. They have their outcomes afterwards. */
+/** Sends the items as one call, which sets the `outcome` of each item. */
 export async function writeItems(
   calls: RegionCalls,
   items: readonly ManyWritesItem[],
@@ -110,13 +110,17 @@ function manyReads(
   )
 }
 
-/** What some keys were answered with, in their order, and how many bytes that took. */
+/** The results for some keys, in the order of the keys, and their total size. */
 interface KeyResults<T> {
   readonly results: readonly T[]
   readonly bytes: number
 }
 
-/** @param results gets the result of each key, if they are wanted */
+/**
+ * Sends a list of keys in portions. If a later call needs one of the keys, that key is sent early, ahead of its
+ * portion, so that the calls keep their order.
+ * @param results if given, receives the result of each key
+ */
 function sendKeys<T>(
   calls: RegionCalls,
   method: 'mget' | 'mdelete',
@@ -131,7 +135,7 @@ function sendKeys<T>(
     check: (key) => checkKey(calls.region, key),
     sendEarly: (key) => {
       const sent = send([key])
-      // A failure is reported with the portion of the key.
+      // Avoid an unhandled rejection. The failure is reported when the key's portion is reached.
       sent.catch(() => {})
       return sent
     },

@@ -16,15 +16,15 @@ import type { RateLimitOptions } from '../options/methods.ts'
 export interface RateLimitResult {
   readonly allowed: boolean
   readonly limit: number
-  /** What may still pass now. */
+  /** How much of the limit is still available. */
   readonly remaining: number
-  /** When the limit is unused again, in milliseconds since the Unix epoch. */
+  /** When the whole limit is available again, in milliseconds since the Unix epoch. */
   readonly resetAt: number
-  /** 0 if the call was allowed. Otherwise it may pass after this time. */
+  /** How long to wait before a refused call may be allowed. It is 0 if the call was allowed. */
   readonly retryAfterMs: number
   /** Refused calls in this window, this one included. */
   readonly refused: number
-  /** Why the cluster did not decide, so that `whenUnavailable` did. */
+  /** Set if the cluster could not decide. The result then follows the option `whenUnavailable`. */
   readonly error?: CacheError
 }
 
@@ -34,7 +34,7 @@ const ALGORITHMS = {
   'token-bucket': LimitAlgorithm.tokenBucket,
 } as const
 
-/** Failures that say nothing about the cluster. */
+/** Errors that do not mean an unavailable cluster. They are thrown whatever `whenUnavailable` says. */
 const CALLERS_FAULT: ReadonlySet<string> = new Set([
   'INVALID_ARGUMENT',
   'KEY_TOO_LARGE',
@@ -63,13 +63,13 @@ export async function rateLimit(
     return (answer as Answer).value as RateLimitResult
   } catch (thrown) {
     const error = toCacheError(thrown)
-    const instead = given?.whenUnavailable ?? 'throw'
+    const whenUnavailable = given?.whenUnavailable ?? 'throw'
     // From a node, CLOSED means that it is stopping.
-    const isOfNode = error.code === 'CLOSED' && error.node !== undefined
-    if (instead === 'throw' || (CALLERS_FAULT.has(error.code) && !isOfNode)) throw thrown
+    const isNodeStopping = error.code === 'CLOSED' && error.node !== undefined
+    if (whenUnavailable === 'throw' || (CALLERS_FAULT.has(error.code) && !isNodeStopping)) throw thrown
     const { limit, cost = 1 } = given
     const windowMs = parseSpanMs(given.window, 'window')
-    const allowed = instead === 'allow'
+    const allowed = whenUnavailable === 'allow'
     const remaining = allowed ? limit - cost : 0
     const resetAt = calls.core.wallMs() + windowMs
     return { allowed, limit, remaining, resetAt, retryAfterMs: allowed ? 0 : windowMs, refused: 0, error }

@@ -9,7 +9,7 @@ import { MISS } from '../near/near-cache.ts'
 import { NearRead, stalenessOf, usesNear } from '../near/near-read.ts'
 import { type ReadOptions, readCode } from '../options/client-options.ts'
 
-/** A `get` without options is the hottest path: it skips the entry, and allocates one call and one promise at most. */
+/** A `get` without options is the hottest path, so it bypasses `calls.enter` and allocates as little as possible. */
 export function getAtOnce({ core, region, readKind, near }: RegionCalls, key: string): Promise<unknown> {
   if (near !== undefined) {
     const value = near.read(region, key)
@@ -27,12 +27,12 @@ export function getAtOnce({ core, region, readKind, near }: RegionCalls, key: st
   return call.promise
 }
 
-/** A function of its own, so that other calls do not allocate its closure. */
+/** Times a `get`. This is a separate function, so that untimed calls do not allocate its closure. */
 export function getTimed(calls: RegionCalls, key: string): Promise<unknown> {
   return calls.meter.time('get', () => getAtOnce(calls, key))
 }
 
-/** @param link the node to ask, whatever the topology says */
+/** Checks the options and reads one key. @param link the node to ask, whatever the topology says */
 export function read(
   calls: RegionCalls,
   method: 'get' | 'getEntry' | 'has' | 'ttl',
@@ -43,7 +43,7 @@ export function read(
   return calls.enter(method, key, given, (options) => readChecked(calls, method, key, options, link))
 }
 
-/** As `read`, as a step of another call. */
+/** Reads one key with options that are already checked. Other calls use this as one of their steps. */
 export function readChecked(
   calls: RegionCalls,
   method: 'get' | 'getEntry' | 'has' | 'ttl',

@@ -1,8 +1,8 @@
 /**
  * getAndDelete and getAndTouch: the primary changes the entry and returns the value that it had, in one step.
  *
- * A value over 64 KiB does not fit the answer, which a retry must get again. The client then reads the entry, and changes
- * it only if the value is still the one that it read. Otherwise it begins again.
+ * Nodes store that answer for retries, so it cannot hold a value over 64 KiB. For a larger value, the client reads the
+ * entry, and then changes it on the condition that the value is still the same. If it is not, the client starts over.
  */
 
 import type { ByteReader } from '../../kernel/bytes.ts'
@@ -22,7 +22,7 @@ import { type Entry, type EntryHead, makeEntry } from './entry.ts'
 
 type ReturningMethod = 'getAndDelete' | 'getAndTouch'
 
-/** The value is too large to be returned with its change: nothing was changed. */
+/** The outcome when the value is too large to be returned. The node has then changed nothing. */
 const IS_LARGE = new Answer(undefined)
 
 export function changeAndReturn(
@@ -34,18 +34,18 @@ export function changeAndReturn(
   const { core, region, defaults } = calls
   return calls.enterSteps(method, key, given, async (options) => {
     const endMs = core.deadline(options).deadlineMs
-    const left = (): Deadline =>
+    const remainingDeadline = (): Deadline =>
       core.deadline({ timeout: Math.max(1, Math.min(core.timeoutMs(options), endMs - core.clock.nowMs())) })
-    /** The place of the call in the order, once it needs further steps. Later calls on the key wait for them. */
-    let kept: PendingOperation | undefined
+    /** Holds this call's position in the key's queue if it needs more steps, so that later calls wait for them. */
+    let queued: PendingOperation | undefined
     const change = (deadline: Deadline, entry?: Entry<unknown>): Promise<WriteOutcome> => {
       const mutation = new ReturningMutation(method, options, defaults)
       if (entry !== undefined) mutation.setCondition({ valueVersion: entry.valueVersion })
       const call = new WriteCall(core, region, key, mutation, deadline, method)
-      if (kept !== undefined) call.continues(kept)
+      if (queued !== undefined) call.continues(queued)
       mutation.onLarge = () => {
-        if (!call.settled) kept ??= call.pendingOf(0)
-        if (kept !== undefined) kept.hasSteps = true
+        if (!call.settled) queued ??= call.pendingOf(0)
+        if (queued !== undefined) queued.hasSteps = true
       }
       return calls.send(call, options)
     }
@@ -60,21 +60,24 @@ export function changeAndReturn(
           Opcode.getEntry,
           ReadCode.primary,
           0,
-          left(),
+          remainingDeadline(),
           undefined,
         )
         const entry = (await calls.send(read, options)) as Entry<unknown> | undefined
-        if (entry !== undefined && (await change(left(), entry)) === true) return entry.value
+        if (entry !== undefined && (await change(remainingDeadline(), entry)) === true) return entry.value
       }
     } finally {
-      kept?.end(undefined)
+      queued?.end(undefined)
     }
   })
 }
 
-/** An entry whose value does not fit its region is changed all the same, so its version is needed. */
+/**
+ * Reads a large entry. If its value does not match the region's schema, the read still returns the version, because the
+ * entry must be changed all the same.
+ */
 class LargeValueRead extends ReadCall {
-  /** The write that it belongs to has the place in the order. */
+  /** This read is not queued, because it would wait for the write of which it is a step. */
   override enqueue(): void {}
 
   mismatch(_slot: number, _error: CacheError, head: EntryHead | undefined): void {
@@ -82,7 +85,7 @@ class LargeValueRead extends ReadCall {
   }
 }
 
-/** With a condition, its outcome is whether that held. */
+/** Changes an entry and resolves to its value. With a condition, it resolves only to whether the condition held. */
 export class ReturningMutation extends Mutation {
   onLarge: (() => void) | undefined
 

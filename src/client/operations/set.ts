@@ -1,4 +1,7 @@
-/** SET, FILL and REWRITE: the writes that store a value. */
+/**
+ * The writes that store a value. SET is the ordinary write. FILL adds a grace period or a fill lease, which is a
+ * loader's right to store its result. REWRITE replaces only the value of an entry and leaves its metadata alone.
+ */
 
 import { ByteReader, type ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
@@ -19,32 +22,35 @@ import { parseGraceMs, parseTtlMs, type SetOptions, type WriteOptions } from '..
 import type { StoredEntry } from '../order/pending-writes.ts'
 import { type AccessControl, readVersion } from './entry.ts'
 
-/** In bytes. Larger values are uploaded on the bulk stream, so that a frame can hold several operations. */
+/** Larger values are uploaded separately from their operation, so that a frame can hold several operations. */
 export const INLINE_SET_BYTES_MAX: number = 32 * 1024
 
-/** An internal option of `set`: the entry keeps its expiry. Give the time that is left as `ttl`, for nodes of earlier releases. */
+/**
+ * An internal option of `set` with which the entry keeps its expiry. Older nodes do not support it, so also pass the
+ * remaining time as `ttl`.
+ */
 export const KEEP_EXPIRY: unique symbol = Symbol('keep expiry')
 
-/** Roles that one entry can be reserved for. */
+/** The most roles for which one entry can be reserved. */
 const ENTRY_ROLES_MAX = 16
 
 export class SetMutation extends Mutation {
   /** Tag count and tags, encoded. */
   tags: Uint8Array | undefined
-  /** Whether there are roles among the tags. */
+  /** Whether the entry is reserved for roles (`accessControl`), which are encoded among the tags. */
   isReserved = false
   codec = 0
   /** A private copy, kept until the write has finished. */
   value: Uint8Array | undefined
-  /** FILL: how long the entry stays available as a stale one. */
+  /** How long the entry stays available as stale after its time to live. Only FILL and writes to a store send it. */
   graceMs = 0
-  /** FILL: the lease to load the entry; 0: none. */
+  /** The token of the fill lease under which the value was loaded, or 0 if there is no lease. */
   token = 0
 
   override get version(): number {
     if (this.codec === Codec.none) return NOT_FOUND_VERSION
     if (this.isReserved) return SECURITY_VERSION
-    // Any version above 1 makes the write wait until the version of the node is known.
+    // `keepsExpiry` depends on the node's protocol version. Requiring any version above 1 waits until that is known.
     return this.keepsExpiry ? LOADING_VERSION : super.version
   }
 
@@ -60,6 +66,7 @@ export class SetMutation extends Mutation {
     return (this.opcode === Opcode.set || this.opcode === Opcode.fill) && (this.flags & Flag.condition) === 0
   }
 
+  /** Turns the write into a delete, because a later invalidation by this client covers its entry. */
   override drop(replaced?: Version): void {
     this.opcode = Opcode.delete
     this.flags &= Flag.durability
@@ -75,7 +82,10 @@ export class SetMutation extends Mutation {
     return [{ region, key, tags: readTagList(r, count - readRoleList(r, count).length) }]
   }
 
-  /** Copies the value that was just encoded. The copy ends with the next call. @throws CacheError VALUE_TOO_LARGE */
+  /**
+   * Copies the value that was just encoded. The call that sends the mutation frees the copy.
+   * @throws CacheError VALUE_TOO_LARGE
+   */
   setValue(values: ValueCodec, valueBytesMax: number, copies: CopyPool | undefined): void {
     const length = checkSize(values, valueBytesMax)
     const encoded =
@@ -98,7 +108,7 @@ export class SetMutation extends Mutation {
   ): WriteOutcome | CacheError {
     if (this.opcode === Opcode.rewrite) return super.readResult(status, r, services, region, key)
     if (this.opcode === Opcode.delete) {
-      // It was dropped. No entry has this version, just as none has the version of a value that was invalidated.
+      // `drop` made this write a delete. Return a version that matches no entry, as if the value had been invalidated.
       super.readResult(status, r, services, region, key)
       return { partitionEpoch: 0, sequence: 0 }
     }
@@ -131,7 +141,7 @@ export class SetMutation extends Mutation {
 
 /**
  * @param copies the pool that the value is copied into
- * @param token the lease to load the entry; 0: none
+ * @param token the token of the fill lease, or 0 if there is no lease
  * @throws CacheError when the value or an option is invalid
  */
 export function setMutation(
@@ -161,14 +171,14 @@ export function setMutation(
       if (mutation.tags !== undefined) mutation.flags |= Flag.tags
     }
   }
-  // Only a load may store `undefined` against a schema: it found nothing.
+  // The codec does not validate `undefined`, with which a load records that it found nothing. A `set` must.
   if (value === undefined && token === 0) region.format?.check(value)
   values.encodeFor(region, key, value, options?.encryption)
   mutation.setValue(values, valueBytesMax, copies)
   return mutation
 }
 
-/** The end of a load that found nothing. @param token the lease to load the entry */
+/** Builds the FILL that ends a load which found nothing. @param token the token of the fill lease */
 export function notFoundMutation(
   token: number,
   tags: Uint8Array | undefined,

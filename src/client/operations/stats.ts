@@ -23,11 +23,13 @@ export type Stats = { readonly [name in Counter]: number } & {
   /** The share of hits among the reads that reached a node, 0..1; 0 without reads. */
   readonly hitRate: number
   /**
-   * The same for all reads, including the `nearHits` that the near caches of all clients answered. `nearAbsent` of those
-   * found no entry. Both are estimated from a sample.
+   * The share of hits among all reads, including those that the near caches of all clients answered. `nearHits` counts
+   * those reads, and `nearAbsent` the ones among them that found no entry. Both counts are estimated from a sample.
    */
   readonly applicationHitRate: number
-  /** Reads of this client that were misses because the value did not fit a schema or version. Nodes count them as hits. */
+  /**
+   * Reads of this client that were misses because the value did not fit a schema or version. Nodes count them as hits.
+   */
   readonly mismatches: number
   readonly nodes: readonly NodeStats[]
   /** Nodes that did not answer. The sums do not include them. */

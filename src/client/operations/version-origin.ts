@@ -1,21 +1,21 @@
 /**
- * A cluster that is created anew gives the same version numbers again, so a version remembers its cluster.
+ * Records which cluster issued a version, because a recreated cluster issues the same version numbers again.
  *
- * It stays a plain object of two numbers: the cluster is in a private field that is added to it. Every `set` returns a
- * version, and a hidden property would take ten times as long to add.
+ * A version stays a plain object of two numbers, and the cluster id is added to it as a private field. Every `set`
+ * returns a version, and a non-enumerable property would take ten times as long to add.
  */
 
 import type { Version } from '../../kernel/ids.ts'
 
 /** Makes a subclass add its fields to the given object. */
-class Given {
+class FieldHost {
   constructor(object: object) {
     // biome-ignore lint/correctness/noConstructorReturn: the only way to give a plain object a private field
     return object
   }
 }
 
-class Origin extends Given {
+class Origin extends FieldHost {
   readonly #clusterId: string
 
   constructor(version: Version, clusterId: string) {
@@ -34,7 +34,7 @@ export function newVersion(partitionEpoch: number, sequence: number, clusterId: 
   return version
 }
 
-/** The cluster that gave the version; undefined for a copy. */
+/** Returns the id of the cluster that issued the version, or undefined if the application has copied the object. */
 export function clusterOf(version: Version): string | undefined {
   return Origin.of(version)
 }

@@ -13,24 +13,27 @@ import { invalidateAfterWrites } from '../searches/earlier-writes.ts'
 import { allAnswers, partitionsOf, partitionsWithKeys } from '../searches/search.ts'
 import { type NodeStats, parseNodeStats, type Stats, sumStats } from './stats.ts'
 
-/** How a call goes through the partitions of a region. After each step it rests as long, so that others find the nodes idle. */
+/**
+ * How a call paces itself through the partitions of a region. After each step it pauses for as long as the step took,
+ * up to `restMsMax`, to leave the nodes time for other calls.
+ */
 export interface Steps {
-  /** Partitions that are asked at the same time. */
+  /** The number of partitions in one step, which are asked concurrently. */
   readonly partitions: number
-  /** Whether partitions of the same nodes go together, and share their messages. */
+  /** Whether partitions with the same replicas are put into the same step, so that they share network messages. */
   readonly isGrouped: boolean
   readonly restMsMax: number
-  /** Steps grow if the call would take longer: with many partitions, or with nodes that are far away. */
+  /** The target duration of the call. Steps grow if it would take longer, as with many partitions or distant nodes. */
   readonly aimMs: number
 }
 
-/** Each partition deletes all of its entries. */
+/** A clear takes small steps, because each partition deletes all of its entries. */
 const CLEAR_STEPS: Steps = { partitions: 16, isGrouped: false, restMsMax: 5, aimMs: Number.POSITIVE_INFINITY }
-/** Each partition logs a small record. */
+/** A clear at other sites can take large steps, because each local partition only logs a small record. */
 const ELSEWHERE_STEPS: Steps = { ...CLEAR_STEPS, partitions: 128, isGrouped: true }
 const STEP_PARTITIONS_MAX = 128
 
-/** Rejects with an error that says how many entries were deleted. */
+/** Clears the region and resolves to the number of deleted entries. On failure, the error's `done` has that number. */
 export async function clearRegion(calls: RegionCalls, options: WriteOptions | undefined): Promise<number> {
   const { core, region, defaults } = calls
   let removed = 0
@@ -41,7 +44,8 @@ export async function clearRegion(calls: RegionCalls, options: WriteOptions | un
     const overtaken = await invalidateAfterWrites(calls, { prefix: region.prefix }, options, async () => {
       core.near?.wroteMany(region)
       const all = partitionsOf(calls)
-      // One step costs less than a search, and keeps its place among the calls of this client. A search counts no copies.
+      // Skip the search for non-empty partitions if all fit into one step, which is cheaper and keeps the order of
+      // calls. Also skip it with the option `replication`, which a search cannot enforce.
       const partitions =
         all.length <= CLEAR_STEPS.partitions || replication > 0
           ? all
@@ -79,7 +83,10 @@ export function clearElsewhere(
   })
 }
 
-/** @throws the error of one partition; then others may have been changed */
+/**
+ * Runs `change` on each partition, in paced steps.
+ * @throws the error of a failed partition. Other partitions may have been changed by then.
+ */
 export async function onPartitions(
   { core }: RegionCalls,
   wanted: readonly number[],
@@ -97,7 +104,7 @@ export async function onPartitions(
     )
   const dueMs = core.clock.nowMs() + steps.aimMs
   let count = steps.partitions
-  let formerMs = 0
+  let previousStepMs = 0
   for (let from = 0; from < end; ) {
     const partitions = all.slice(from, from + count)
     const startMs = core.clock.nowMs()
@@ -106,15 +113,15 @@ export async function onPartitions(
     const restMs = Math.min(steps.restMsMax, core.clock.nowMs() - startMs)
     if (restMs > 0 && from < end) await core.rest(restMs)
     const nowMs = core.clock.nowMs()
-    // One slow step says little.
+    // Estimate from the faster of the last two steps, so that one outlier does not enlarge the steps.
     const needed =
-      ((end - from) * Math.min(formerMs, nowMs - startMs)) / Math.max(steps.aimMs / 8, dueMs - nowMs)
+      ((end - from) * Math.min(previousStepMs, nowMs - startMs)) / Math.max(steps.aimMs / 8, dueMs - nowMs)
     count = Math.max(steps.partitions, Math.min(Math.round(needed), 2 * count, STEP_PARTITIONS_MAX))
-    formerMs = nowMs - startMs
+    previousStepMs = nowMs - startMs
   }
 }
 
-/** @param rank 0: the primary; 1: the backup that completes its quorum */
+/** Returns a replica's node index. Rank 0 is the primary, and rank 1 the follower that completes its quorum. */
 function replicaOf({ partitions, nodes }: Topology, partition: number, rank: number): number {
   return partitions[partition]?.inSync[rank] ?? nodes.length
 }
