@@ -1,9 +1,9 @@
 /**
  * Checks the options of every call.
  *
- * Writes refuse what is no object, options of other clients and misspelt ones: ignoring them would store an entry for
- * ever, or overwrite one. Other unknown members are ignored, because callers may pass a larger object, and so is
- * whatever a read can't use. Both are reported once, as a warning of the process.
+ * Writes refuse an options argument that is not an object, the options of other cache libraries, and misspelt options,
+ * because ignoring them could store an entry for ever or overwrite one. Other unknown members are ignored, because
+ * callers may pass a larger object. Reads ignore whatever they cannot use. Each ignored option causes one warning.
  *
  * A call without options pays nothing; one with options pays a look-up for each member.
  */
@@ -14,18 +14,18 @@ import { checkSignal } from '../calls/signals.ts'
 import {
   display,
   foreignOption,
-  type Instead,
   isForeignName,
   plainName,
   positionalOptions,
+  type Suggestion,
 } from './foreign-options.ts'
 import { type Method, OF_A_KEY, OPTIONS, STORING, WRITES } from './methods.ts'
 
 const SOME_ENTRIES = 'mdelete(keys) or mdelete(cache.scan(pattern)) for some of the entries'
 const PATTERN = 'the first argument for the pattern'
 
-/** Members that other clients have for one kind of call, and what to write. For any other call they mean nothing. */
-const OF_ONE_METHOD: Readonly<Partial<Record<Method, Readonly<Record<string, string>>>>> = {
+/** Options that other libraries have for one particular method, each with the advice on what to use instead. */
+const ADVICE_BY_METHOD: Readonly<Partial<Record<Method, Readonly<Record<string, string>>>>> = {
   clear: {
     pattern: SOME_ENTRIES,
     match: SOME_ENTRIES,
@@ -39,7 +39,7 @@ const OF_ONE_METHOD: Readonly<Partial<Record<Method, Readonly<Record<string, str
   keys: { pattern: PATTERN, match: PATTERN, count: 'batchSize' },
 }
 
-/** Names under which callers ask to protect an entry, as `plainName` writes them. */
+/** Option names with which callers try to protect an entry, normalised by `plainName`. */
 const PROTECTIONS: ReadonlySet<string> = new Set([
   'accesscontrol',
   'acl',
@@ -49,10 +49,10 @@ const PROTECTIONS: ReadonlySet<string> = new Set([
   'encrypted',
 ])
 
-/** One for each client, so that its regions do not repeat a warning. */
+/** Each client has one instance, so that its regions do not repeat a warning. */
 export class CallOptionsCheck {
   readonly #warnings = new IgnoredArguments()
-  /** By method: members that mean nothing, whatever their value. */
+  /** The unknown members of each method that have been warned about, and need no further check. */
   readonly #ignored: Partial<Record<Method, Set<string>>> = {}
 
   /**
@@ -75,10 +75,10 @@ export class CallOptionsCheck {
     return options
   }
 
-  /** Handles what is no options object. */
+  /** Handles an argument that is not an options object: a write throws, and a read warns. */
   #ignore(method: Method, given: unknown): undefined {
     if (method in WRITES) refuseArguments(method, [given])
-    const use = typeof given === 'number' && OF_A_KEY.has(method) ? `; use ${forMap(method)}` : ''
+    const use = typeof given === 'number' && OF_A_KEY.has(method) ? `; use ${mapAdvice(method)}` : ''
     this.#warnings.warn(
       `${method} ignored ${display(given)}: its options are an object such as { timeout: '1s' }${use}`,
       method,
@@ -94,7 +94,7 @@ export class CallOptionsCheck {
     const instead = insteadOf(method, name, value)
     if (instead !== undefined && method in WRITES) refuseMembers(method, name, members)
     if (isForeignName(name) || PROTECTIONS.has(plainName(name))) {
-      // `nx: false` asks for nothing, while a later `nx: true` must be refused.
+      // This name is not added to `#ignored`: `nx: false` is harmless, but a later `nx: true` must be refused.
       if (value === false || value === null) return
     } else if (!this.#warnings.isFull) {
       this.#ignored[method] ??= new Set()
@@ -117,7 +117,7 @@ function unprotected(method: Method, name: string): CacheError {
   return invalidArgument(`${method} has no option ${display(name)}, and would not protect anything: ${use}`)
 }
 
-/** Joins options that may be missing; of two values the later one counts. Members that are `undefined` do not. */
+/** Merges the `shared` options that the method knows with `own`, whose members win unless they are `undefined`. */
 export function mergeOptions<T extends object>(
   method: Method,
   shared: object | undefined,
@@ -130,7 +130,7 @@ export function mergeOptions<T extends object>(
   return merged as T
 }
 
-/** Refuses options for one of their members, and says what to write in place of each that is wrong. */
+/** Throws an error that names the member `wrong`, and suggests a replacement for each wrong member. */
 function refuseMembers(method: Method, wrong: string, members: Readonly<Record<string, unknown>>): never {
   const use = new Set<string>()
   for (const [name, value] of Object.entries(members)) {
@@ -141,22 +141,22 @@ function refuseMembers(method: Method, wrong: string, members: Readonly<Record<s
   throw invalidArgument(`${method} has no option ${display(wrong)}: use ${[...use].join(', ')}`)
 }
 
-/** What to write in place of an unknown member; undefined if the member was not meant for a cache. */
+/** Returns the advice for an unknown member, or undefined if it does not look like a cache option. */
 function insteadOf(method: Method, name: string, value: unknown): string | undefined {
   if (name === 'when' || (name === 'ttl' && method === 'touch')) return withoutOption(method, name)
   const typed = plainName(name)
-  const own = OF_ONE_METHOD[method]
+  const own = ADVICE_BY_METHOD[method]
   if (own !== undefined && Object.hasOwn(own, typed)) return own[typed]
   const foreign = foreignOption(name, value)
   if (foreign !== undefined) return writeFor(method, foreign)
-  return [...OPTIONS[method]].find((known) => isSlipOf(typed, known.toLowerCase()))
+  return [...OPTIONS[method]].find((known) => isTypoOf(typed, known.toLowerCase()))
 }
 
-function writeFor(method: Method, { option, write }: Instead): string {
+function writeFor(method: Method, { option, write }: Suggestion): string {
   return option === undefined || OPTIONS[method].has(option) ? write : withoutOption(method, option)
 }
 
-/** What to write where a method lacks an option that would change its effect. */
+/** Returns the advice for an option that exists, but not for this method. */
 function withoutOption(method: Method, option: string): string {
   if (option === 'when')
     return method.startsWith('atomic') ? 'check() of the group' : 'atomic().check() for a condition'
@@ -175,20 +175,21 @@ export function refuseArguments(method: Method, all: readonly unknown[]): never 
 function insteadOfArguments(method: Method, given: readonly unknown[]): string {
   const [first] = given
   if (method === 'delete' && typeof first === 'string') return 'mdelete([key, …]) for several keys'
-  if (method === 'delete' && typeof first === 'number') return forMap(method)
+  if (method === 'delete' && typeof first === 'number') return mapAdvice(method)
   if (method === 'clear' && typeof first === 'string')
     return `mdelete(cache.scan(${display(first)})) to delete by pattern`
   const meant = positionalOptions(given).map((one) => writeFor(method, one))
-  if (method === 'touch' && typeof first === 'number') meant.push(forMap(method))
+  if (method === 'touch' && typeof first === 'number') meant.push(mapAdvice(method))
   return meant.join(', ')
 }
 
-function forMap(method: Method): string {
+/** Returns the advice for a method that was passed directly to `keys.map`, and got the index as its options. */
+function mapAdvice(method: Method): string {
   return `keys.map((key) => cache.${method}(key)) for several keys`
 }
 
 /** Whether one letter is missing, added, replaced or swapped with its neighbour. */
-function isSlipOf(typed: string, name: string): boolean {
+function isTypoOf(typed: string, name: string): boolean {
   const shorter = Math.min(typed.length, name.length)
   let start = 0
   while (start < shorter && typed[start] === name[start]) start++

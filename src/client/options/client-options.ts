@@ -35,7 +35,7 @@ const COMPRESSION_THRESHOLD_BYTES = 1024
 const TIMEOUT_MAX_MS = 30_000
 
 export interface CloseOptions {
-  /** Waits for the calls that are under way before it closes. Default false. */
+  /** Whether `close` first waits for the calls that are in flight. Default false. */
   readonly drain?: boolean
   /** How long `drain` waits at most. Default 10 s. */
   readonly timeout?: Duration
@@ -53,7 +53,8 @@ export interface ReadOptions extends CallOptions {
   /** Which replicas may answer. Default: the client's `read`, else the region's, else `'primary'`. */
   readonly read?: ReadKind
   /**
-   * Accepts an entry past its freshness, and answers of a node that has lost contact with the cluster. Default false.
+   * Accepts an expired entry in its grace period, and answers of a node that has lost contact with the cluster. Default
+   * false.
    */
   readonly allowStale?: boolean
   /**
@@ -61,9 +62,7 @@ export interface ReadOptions extends CallOptions {
    * carry the tag.
    */
   readonly tags?: string | readonly string[]
-  /**
-   * With a near cache: how old its answer may be, up to the client's `maxStaleness`. 0 asks the node.
-   */
+  /** The maximum age of an answer from the near cache, up to the client's `maxStaleness`. With 0, the node is asked. */
   readonly maxStaleness?: Duration
 }
 
@@ -96,8 +95,8 @@ export interface WriteOptions extends CallOptions {
 /** Options of calls that store or send a value. */
 export interface EncryptionChoice {
   /**
-   * Whether the client encrypts the value; true needs a client with keys. Default: yes if it was connected with
-   * `encryption`, unless that says `enabled: false`.
+   * Whether the client encrypts the value, which needs a client with keys. The default is true if the client was
+   * connected with `encryption`, unless that says `enabled: false`.
    */
   readonly encryption?: boolean
 }
@@ -109,25 +108,25 @@ export type VersionCondition = { readonly version: Version } | { readonly valueV
 
 export interface SetOptions extends WriteOptions, EncryptionChoice {
   /**
-   * Time to live: milliseconds, a string with a unit, or `'never'`; `Infinity` is the same. Default: the client's `ttl`,
-   * else the region's. `undefined` is the default, too, so that the result of `ttl()` fits.
+   * Time to live: milliseconds, a string with a unit, or `'never'`; `Infinity` is the same. Default: the client's
+   * `ttl`, else the region's. `undefined` also selects the default, so the result of `ttl()` can be passed as it is.
    */
   readonly ttl?: Duration | undefined
   /**
-   * How long the entry stays available after its time to live, for callers that accept a stale one: `getOrSet`, and reads
-   * with `allowStale`. Default: not at all.
+   * How long the entry stays available after its time to live, for callers that accept a stale one: `getOrSet`, and
+   * reads with `allowStale`. Default: not at all.
    */
   readonly grace?: Duration
   /** One tag, or at most 64 of them, of at most 256 bytes each. */
   readonly tags?: string | readonly string[]
   /**
-   * Reserves the entry for callers with one of these roles; those with the role `admin` may always use it. Each `set` states it
-   * anew. The cluster has to ask its clients who they are.
+   * Reserves the entry for callers with one of these roles. Callers with the role `admin` may always use it. Each `set`
+   * replaces the reservation. The cluster must have authentication enabled.
    */
   readonly accessControl?: AccessControl | undefined
   /**
-   * Stores the value only if the key has no entry, has one, or has exactly this version. `valueVersion` is that of the value
-   * alone, which a change of the time to live leaves as it is.
+   * Stores the value only if the key is absent, is present, or has exactly this version. Unlike `version`,
+   * `valueVersion` still matches after a change of the time to live.
    */
   readonly when?: 'absent' | 'present' | VersionCondition
 }
@@ -140,8 +139,8 @@ export interface DeleteOptions extends WriteOptions {
 
 export interface GetAndTouchOptions extends WriteOptions {
   /**
-   * The new time to live, counted from now; `'never'` removes the expiry. Default: as for `touch`, the region's, or else the
-   * one that the entry was written with.
+   * The new time to live, counted from now; `'never'` removes the expiry. The default is the same as for `touch`: the
+   * region's time to live, or else the one that the entry was written with.
    */
   readonly ttl?: Duration | undefined
 }
@@ -158,7 +157,7 @@ export interface IncrementOptions extends WriteOptions {
 export interface CountOptions extends IncrementOptions {
   /** Changes the counter only if there is one; otherwise `count` returns `undefined`. */
   readonly when?: 'present'
-  /** A negative step ends here at the latest. It never raises a counter that is lower. */
+  /** A negative step does not take the counter below this value. A counter that is already lower is not raised. */
   readonly min?: number
   /** Whether the time to live of an existing counter begins again, with `ttl` if that is given. Default false. */
   readonly restartTtl?: boolean
@@ -172,15 +171,18 @@ export interface ScanOptions extends CallOptions {
 }
 
 export interface ConnectOptions {
-  /** Addresses of nodes, `host:port`. One is enough; the client discovers the others. Behind port mappings, give one for each node. */
+  /**
+   * Addresses of nodes, `host:port`. One is enough; the client discovers the others. Behind port mappings, give one for
+   * each node.
+   */
   readonly nodes?: readonly string[]
   /** The region that the client uses. Default `default`. */
   readonly region?: string
   /** Prepended to every key. Default: none. */
   readonly keyPrefix?: string
   /**
-   * Keys of more than 1,024 bytes, prefix included: `'refuse'` (default) ends the call with KEY_TOO_LARGE, `'hash'` stores them
-   * as their first 200 bytes, `~` and their SHA-256.
+   * Keys of more than 1,024 bytes, prefix included: `'refuse'` (default) ends the call with KEY_TOO_LARGE, `'hash'`
+   * stores them as their first 200 bytes, `~` and their SHA-256.
    */
   readonly longKeys?: 'refuse' | 'hash'
   /** The time to live of entries that are written without one. Default: the region's. */
@@ -194,48 +196,48 @@ export interface ConnectOptions {
   /** Time limit of `connect`. Default 5 s. */
   readonly connectTimeout?: Duration
   /**
-   * What the client does when its cluster is gone and a new one of the same name answers at one of `nodes`: `'adopt'` (default)
-   * goes on with that one, `'refuse'` ends calls with WRONG_CLUSTER.
+   * What the client does when its cluster is gone and a new one of the same name answers at one of `nodes`: `'adopt'`
+   * (default) goes on with that one, `'refuse'` ends calls with WRONG_CLUSTER.
    */
   readonly newCluster?: 'adopt' | 'refuse'
   /** Replaces the default retry policy. It is called only for operations that are safe to repeat. */
   readonly retry?: RetryPolicy
-  /** Most pending operations; further ones reject with OVERLOADED. Default 65,536, at most 1,048,576. */
+  /** The limit on pending operations, beyond which calls reject with OVERLOADED. Default 65,536, at most 1,048,576. */
   readonly maxPending?: number
   /** The format of stored values. Default `'msgpack'`. */
   readonly serializer?: 'msgpack' | 'json' | Serializer
   /**
-   * Compresses values of at least `threshold` bytes (default 1 KiB) with LZ4 if that makes them smaller. Default: on; `false`
-   * or `enabled: false` disables it.
+   * Compresses values of at least `threshold` bytes (default 1 KiB) with LZ4 if that makes them smaller. Default: on;
+   * `false` or `enabled: false` disables it.
    */
   readonly compression?:
     | boolean
     | { readonly enabled?: boolean; readonly algorithm?: 'lz4'; readonly threshold?: Bytes }
   /**
-   * Spares a database that is down: after so many failed loads of `getOrSet` in a row, loaders are not called for
-   * `retryAfter` (default 1 s). Default: no limit.
+   * Protects a database that is down: after `failures` failed loads of `getOrSet` in a row, loaders are not called for
+   * `retryAfter` (default 1 s). Default: off.
    */
   readonly circuitBreaker?: { readonly failures: number; readonly retryAfter?: Duration }
   /**
-   * Keeps answers in the memory of this process, which is told when they change. Hits take no time on the network, and are
-   * at most `maxStaleness` old. `'hot'` keeps only the keys that nodes find hot. Default: off.
+   * Caches values in the memory of this process, and has the nodes report their changes. Hits need no network, and are
+   * at most `maxStaleness` old. `'hot'` caches only the keys that nodes find hot. Default: off.
    */
   readonly nearCache?: boolean | 'hot' | NearCacheOptions
   /**
-   * Encrypts values in this process (docs/guide/security.md): nodes, disks and backups hold no value in clear. `true` takes the
-   * keys from the environment variable RINGCACHE_ENCRYPTION_KEYS. Default: off.
+   * Encrypts values in this process (docs/guide/security.md): nodes, disks and backups hold no value in clear. `true`
+   * takes the keys from the environment variable RINGCACHE_ENCRYPTION_KEYS. Default: off.
    */
   readonly encryption?: boolean | EncryptionOptions
   /**
-   * What proves to the cluster who this client is: a token, or a function that returns one. The function is called again
-   * before its last token expires. Default: the environment variable RINGCACHE_TOKEN, or the file that RINGCACHE_TOKEN_FILE
-   * names.
+   * What proves to the cluster who this client is: a token, or a function that returns one. The function is called
+   * again before its last token expires. Default: the environment variable RINGCACHE_TOKEN, or the file that
+   * RINGCACHE_TOKEN_FILE names.
    */
   readonly auth?: { readonly token: TokenSource }
   /**
-   * Encrypts all connections, and checks the certificates of the nodes. `true`: with the files in the environment variables
-   * RINGCACHE_CA, RINGCACHE_CERT and RINGCACHE_KEY, or the authorities that Node.js trusts. Default: true if one of these
-   * variables is set.
+   * Encrypts all connections, and checks the certificates of the nodes. `true`: with the files in the environment
+   * variables RINGCACHE_CA, RINGCACHE_CERT and RINGCACHE_KEY, or the authorities that Node.js trusts. Default: true if
+   * one of these variables is set.
    */
   readonly tls?: boolean | TlsOptions
   /** The client's name, shown to operators. Longer names are cut to 32 characters. */
@@ -248,7 +250,7 @@ export interface ClientSettings {
   readonly region: string
   readonly keyPrefix: string
   readonly hashesLongKeys: boolean
-  /** −1: none given, 0: no expiry. */
+  /** The default time to live. It is −1 if the region's default applies, and 0 for no expiry. */
   readonly ttlMs: number
   readonly durability: number
   readonly readKind: number
@@ -262,7 +264,7 @@ export interface ClientSettings {
   readonly breaker: { readonly failures: number; readonly retryAfterMs: number } | undefined
   readonly near: NearSettings | undefined
   readonly encryption: ClientEncryption | undefined
-  /** '': none. */
+  /** The authentication token or its provider. It is the empty string if none was given. */
   readonly token: TokenSource
   readonly name: string
 }
@@ -348,7 +350,7 @@ export function parseGraceMs(grace: Duration): number {
   return Math.round(ms)
 }
 
-/** Returns a period of at least 1 and at most 100 years, in whole milliseconds. @throws CacheError INVALID_ARGUMENT. */
+/** Parses a period between 1 ms and 100 years into whole milliseconds. @throws CacheError INVALID_ARGUMENT. */
 export function parseSpanMs(span: Duration, what: string): number {
   const ms = Math.ceil(positive(span, what))
   if (ms > TTL_MS_MAX) throw invalidArgument(`${what} is ${JSON.stringify(span)}; give at most 100 years`)
@@ -445,8 +447,8 @@ function compressionThreshold(given: ConnectOptions['compression'] = true): numb
 }
 
 /**
- * Returns what a counter starts from or changes by.
- * @throws CacheError INVALID_ARGUMENT when it is no finite number, or an integer that a double can't hold exactly.
+ * Validates the initial value or the step of a counter, and returns it.
+ * @throws CacheError INVALID_ARGUMENT if it is not finite, or is an integer that a double can't hold exactly.
  */
 export function checkCounterStep(step: number): number {
   if (typeof step !== 'number' || !Number.isFinite(step))
@@ -460,7 +462,7 @@ export function checkCounterStep(step: number): number {
   return step
 }
 
-/** Refuses what no message can show, such as a BigInt. */
+/** Refuses wrong types early, because later error messages use `JSON.stringify`, which throws on a BigInt. */
 function checkDuration(value: Duration, what: string): Duration {
   if (value === null || typeof value === 'number' || typeof value === 'string') return value
   throw invalidArgument(

@@ -24,7 +24,7 @@ import type { TlsSources } from './tls-options.ts'
 
 /**
  * A region of an embedded node, with the settings of `NewRegion` in `ringcache/admin`. They mean the same as in
- * cluster.yaml. With `write`, the cache has no other copy of writes that are not flushed yet.
+ * cluster.yaml. With `write`, this process holds the only copy of writes that are not flushed yet.
  */
 export interface EmbeddedRegion extends Omit<NewRegion, 'group'> {
   readonly name: string
@@ -33,7 +33,10 @@ export interface EmbeddedRegion extends Omit<NewRegion, 'group'> {
 export interface EmbeddedOptions {
   /** Regions in addition to `default`. A region named `default` replaces the built-in one. */
   readonly regions?: readonly EmbeddedRegion[]
-  /** Memory for the entries and the backlog of the node; the application's own does not count. Default 1 GiB, at least 16 MiB; at least 128 MiB with `join`. */
+  /**
+   * The memory for the node's entries and its replication backlog. The application's own memory does not count. Default
+   * 1 GiB, at least 16 MiB; at least 128 MiB with `join`.
+   */
   readonly memory?: Bytes
   /**
    * Addresses of existing nodes. This process becomes a member of their cluster: it holds a share of the data and
@@ -58,9 +61,9 @@ export interface EmbeddedOptions {
    */
   readonly dataDir?: string
   /**
-   * With `join`: how the node proves to the others that it belongs to the cluster, and how clients prove to it who they are. The
-   * same as the section `auth` of the cluster's cluster.yaml. Default: it has no secret, and asks the other nodes who its clients
-   * are, so that they need the credentials of the cluster. `{ mode: 'optional' }` lets in everybody.
+   * With `join`: how this node authenticates to other nodes, and how clients authenticate to it. It has the form of the
+   * section `auth` of cluster.yaml. By default the node has no secret and lets the other nodes verify its clients,
+   * which therefore need the cluster's credentials. `{ mode: 'optional' }` admits every client.
    */
   readonly auth?: object
   /**
@@ -69,8 +72,8 @@ export interface EmbeddedOptions {
    */
   readonly clients?: 'optional' | 'required'
   /**
-   * With `join`: allows addresses beyond this machine without `tls` or `clients: 'required'`, although anyone who reaches
-   * them can read and change everything.
+   * With `join`: allows addresses beyond this machine without `tls` or `clients: 'required'`, although anyone who
+   * reaches them can read and change everything.
    */
   readonly insecure?: boolean
 }
@@ -114,13 +117,15 @@ export function resolveRegions(embedded: EmbeddedOptions): EmbeddedRegionSetting
     throw invalidArgument("embedded.regions must be an array, such as [{ name: 'sessions', size: '64mb' }]")
   const regions = (given as readonly EmbeddedRegion[]).map(resolveRegion)
   const names = regions.map((region) => region.name)
-  const twice = names.find((name, i) => names.indexOf(name) !== i)
-  if (twice !== undefined) throw invalidArgument(`two embedded regions are named ${JSON.stringify(twice)}`)
+  const duplicate = names.find((name, i) => names.indexOf(name) !== i)
+  if (duplicate !== undefined)
+    throw invalidArgument(`two embedded regions are named ${JSON.stringify(duplicate)}`)
   return names.includes('default') ? regions : [resolveRegion({ name: 'default' }), ...regions]
 }
 
 /**
- * Returns undefined when the node is a cluster of its own. @throws CacheError INVALID_ARGUMENT naming the wrong option.
+ * Returns the settings for joining a cluster, or undefined if the node is a cluster of its own.
+ * @throws CacheError INVALID_ARGUMENT naming the wrong option.
  */
 export function resolveMember(embedded: EmbeddedOptions, tls?: TlsSources): MemberSettings | undefined {
   const { join, address, listen, cluster, zone, dataDir, auth, insecure } = embedded
@@ -185,13 +190,13 @@ function resolveRegion(region: EmbeddedRegion): EmbeddedRegionSettings {
   refuseUnknown(region, REGION_OPTIONS, `region ${name}`)
   const given = settingsFrom(region, name)
   for (const mistake of mistakesIn(given, given.write, 1)) {
-    if (!wasAccepted(mistake, given.write !== undefined)) throw invalidArgument(mistakeText(mistake, name))
+    if (!isTolerated(mistake, given.write !== undefined)) throw invalidArgument(mistakeText(mistake, name))
     warnOfMistake(mistakeText(mistake, name))
   }
   return { name, ...newSettings(given, 1) }
 }
 
-/** Programs of earlier releases may have these. */
-function wasAccepted(mistake: Mistake, hasStore: boolean): boolean {
+/** Whether earlier releases accepted this mistake. It then causes only a warning, so that programs keep working. */
+function isTolerated(mistake: Mistake, hasStore: boolean): boolean {
   return isOddLimit(mistake) || (hasStore && ['ttlMs', 'maxPendingBytes'].includes(mistake.setting))
 }

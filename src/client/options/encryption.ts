@@ -12,22 +12,25 @@ import type { EncryptionSettings } from '../codecs/encrypting-codec.ts'
 
 export interface EncryptionOptions {
   /**
-   * The master keys, as `id:key` pairs of 32 bytes in base64. The first one encrypts, all of them decrypt. Give them as text
-   * or as an array, the `file` or environment variable (`env`) that has them, or a function that returns them, such as one that
-   * asks a key management service. Default: the environment variable RINGCACHE_ENCRYPTION_KEYS.
+   * The master keys, as `id:key` pairs of 32 bytes in base64. The first one encrypts, all of them decrypt. Give them as
+   * text or as an array, the `file` or environment variable (`env`) that has them, or a function that returns them,
+   * such as one that asks a key management service. Default: the environment variable RINGCACHE_ENCRYPTION_KEYS.
    */
   readonly keys?: GivenKeys | KeyProvider | { readonly file: string } | { readonly env: string }
   /** Whether calls that do not say otherwise encrypt their values. Default true. */
   readonly enabled?: boolean
-  /** Refuses values in clear, except counters. Default false, so that an application can change over. */
+  /** Refuses unencrypted values, except counters. Default false, so that encryption can be introduced gradually. */
   readonly required?: boolean
-  /** `'AES-256-GCM'` is the one there is. */
+  /** The cipher. Only `'AES-256-GCM'` is supported. */
   readonly algorithm?: 'AES-256-GCM'
-  /** A new data key, under the first master key, at least this often. Default 24 h. */
+  /**
+   * Values are encrypted with a data key, which the first master key wraps. The data key is replaced at least this
+   * often. Default 24 h.
+   */
   readonly keyRotationInterval?: Duration
   /**
-   * How often the master keys are read anew, in addition to whenever a value names an unknown one. Default 1 min. A function has
-   * 10 s to answer.
+   * How often the master keys are reloaded. They are also reloaded when a value names an unknown key. Default 1 min. A
+   * function given as `keys` has 10 s to answer.
    */
   readonly refreshInterval?: Duration
 }
@@ -41,7 +44,7 @@ export interface ClientEncryption extends EncryptionSettings {
 export interface KeyPorts {
   readonly clock: Clock
   readonly scheduler: Scheduler
-  /** Reads keys outside the process. */
+  /** Reads keys from a file or an environment variable. */
   readonly keysFrom?: KeysFrom
 }
 
@@ -108,7 +111,7 @@ function providerOf(keys: ClientEncryption['keys'], keysFrom: KeysFrom | undefin
   return keysFrom(keys as KeyPlace)
 }
 
-/** The application goes on with the keys that it has, so it can't catch this. */
+/** Reports a failed reload as a warning, because it runs in the background, where no caller could catch an error. */
 function warn({ message }: CacheError): void {
   process.emitWarning(
     `the encryption keys could not be reloaded, so the previous ones stay in use: ${message}`,

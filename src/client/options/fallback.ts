@@ -9,7 +9,7 @@ const CALLERS_FAULT: ReadonlySet<string> = new Set([
   'ABORTED',
 ])
 
-/** Replaces a missing value or a failed read. Invalid and aborted calls still reject. */
+/** Returns the fallback if the value is missing or the read fails. Invalid and aborted calls still reject. */
 export async function withFallback<V>(
   value: Promise<V | undefined>,
   fallback: V | (() => V | Promise<V>) | undefined,

@@ -1,26 +1,26 @@
 /**
- * What other clients call the options of a call, and what to write here.
+ * Recognises the call options of other cache libraries, so that an error can suggest the equivalent in ringcache.
  *
- * Redis's `EX`, `PX`, `NX` and their kin, as members (node-redis) or as arguments (ioredis), and the names of Keyv,
- * cache-manager, lru-cache, node-cache, memcached and HTTP. Case, hyphens and underscores do not matter.
+ * It covers Redis's `EX`, `PX`, `NX` and the like, as members (node-redis) or as arguments (ioredis), and the names of
+ * Keyv, cache-manager, lru-cache, node-cache, memcached and HTTP. Case, hyphens and underscores do not matter.
  */
 
-/** Something that another client understands. */
-export interface Instead {
+/** What to use in place of another library's option. */
+export interface Suggestion {
   /** The option that does the same here; undefined if none does. */
   readonly option: string | undefined
-  /** What to write: `ttl: '60s'`. */
+  /** The code to suggest, such as `ttl: '60s'`. */
   readonly write: string
 }
 
 const ABSENT = condition('absent')
 const PRESENT = condition('present')
-const KEEP = (value: unknown): Instead | undefined =>
+const KEEP = (value: unknown): Suggestion | undefined =>
   value === false ? undefined : ttl('await cache.ttl(key)')
-const VERSION = (): Instead => ({ option: 'when', write: 'when: { version }' })
+const VERSION = (): Suggestion => ({ option: 'when', write: 'when: { version }' })
 
-/** By name in lower case. The functions return undefined for values that ask for nothing, such as `nx: false`. */
-const OPTIONS: Readonly<Record<string, (value: unknown) => Instead | undefined>> = {
+/** Maps each normalised name to its suggestion. A value that asks for nothing, such as `nx: false`, gets undefined. */
+const OPTIONS: Readonly<Record<string, (value: unknown) => Suggestion | undefined>> = {
   ex: seconds,
   ttlseconds: seconds,
   ttlinseconds: seconds,
@@ -70,7 +70,7 @@ const WITH_VALUE = /^(?:ex|px|exat|pxat)$/i
 const DURATION = /^\s*\d+(?:\.\d+)?\s*(?:ms|s|m|h|d)\s*$/
 
 /** Returns undefined if no client that we know has an option of this name, or if the value asks for nothing. */
-export function foreignOption(name: string, value: unknown): Instead | undefined {
+export function foreignOption(name: string, value: unknown): Suggestion | undefined {
   return isForeignName(name) ? OPTIONS[plainName(name)]?.(value) : undefined
 }
 
@@ -79,14 +79,14 @@ export function isForeignName(name: string): boolean {
   return Object.hasOwn(OPTIONS, plainName(name))
 }
 
-/** Without what clients write differently: case, hyphens and underscores. */
+/** Normalises an option name to lower case without hyphens and underscores. */
 export function plainName(name: string): string {
   return name.toLowerCase().replaceAll(/[-_]/g, '')
 }
 
-/** What was meant by arguments where options belong: `'EX', 60, 'NX'`, a number, a duration, a Date. */
-export function positionalOptions(given: readonly unknown[]): Instead[] {
-  const found: Instead[] = []
+/** Suggests options for positional arguments such as `'EX', 60, 'NX'`, a number, a duration or a Date. */
+export function positionalOptions(given: readonly unknown[]): Suggestion[] {
+  const found: Suggestion[] = []
   for (let i = 0; i < given.length; i++) {
     const value = given[i]
     if (typeof value === 'string') {
@@ -111,7 +111,7 @@ export function positionalOptions(given: readonly unknown[]): Instead[] {
   return found
 }
 
-/** A value of the caller for a message: short, and quoted as in the caller's code. */
+/** Formats a caller's value for an error message: shortened, and quoted as in source code. */
 export function display(value: unknown): string {
   if (typeof value === 'string') {
     const text = value.length <= 40 ? value : `${value.slice(0, 40)}…`
@@ -126,39 +126,39 @@ export function display(value: unknown): string {
       : `(the ${typeof value})`
 }
 
-function ttl(text: string): Instead {
+function ttl(text: string): Suggestion {
   return { option: 'ttl', write: `ttl: ${text}` }
 }
 
-function seconds(value: unknown): Instead {
+function seconds(value: unknown): Suggestion {
   return isNumeric(value) ? ttl(`'${Number(value)}s'`) : ttl("'60s' for 60 seconds")
 }
 
-function milliseconds(value: unknown): Instead {
+function milliseconds(value: unknown): Suggestion {
   return isNumeric(value) ? ttl(String(Number(value))) : ttl('60_000 for 60 seconds')
 }
 
-/** Some clients count seconds here, others milliseconds. */
-function eitherUnit(value: unknown): Instead {
+/** Suggests both units, for option names that mean seconds in some libraries and milliseconds in others. */
+function eitherUnit(value: unknown): Suggestion {
   if (value instanceof Date) return ttl('date - Date.now()')
   if (isNumeric(value))
     return ttl(`'${Number(value)}s' for seconds, or ttl: ${Number(value)} for milliseconds`)
   return typeof value === 'string' ? ttl(display(value)) : ttl("'60s' for 60 seconds")
 }
 
-function until(value: unknown): Instead {
+function until(value: unknown): Suggestion {
   return ttl(`${typeof value === 'number' ? value : 'date'} - Date.now()`)
 }
 
-/** node-redis 5: `{ type: 'EX', value: 60 }` or `'KEEPTTL'`. */
-function redisExpiration(value: unknown): Instead {
+/** Handles the option `expiration` of node-redis 5, which is `{ type: 'EX', value: 60 }` or `'KEEPTTL'`. */
+function redisExpiration(value: unknown): Suggestion {
   if (value === 'KEEPTTL') return ttl('await cache.ttl(key)')
   if (typeof value !== 'object' || value === null || !('type' in value)) return eitherUnit(value)
   const of = 'value' in value ? value.value : undefined
   return foreignOption(String(value.type), of) ?? eitherUnit(of)
 }
 
-function condition(when: 'absent' | 'present'): (value: unknown) => Instead | undefined {
+function condition(when: 'absent' | 'present'): (value: unknown) => Suggestion | undefined {
   return (value) => (value === false ? undefined : { option: 'when', write: `when: '${when}'` })
 }
 

@@ -22,17 +22,17 @@ import type {
 } from './client-options.ts'
 
 export interface RateLimitOptions extends WriteOptions {
-  /** How much passes in a window: an integer from 1 on. */
+  /** The total cost that is allowed per window, as an integer of at least 1. */
   readonly limit: number
   readonly window: Duration
-  /** How much this call takes of the limit. Default 1. 0 takes nothing, and only asks. */
+  /** How much of the limit this call consumes. Default 1. A cost of 0 only queries the limit. */
   readonly cost?: number
   /**
-   * `'fixed'` (default): the first call begins a window. `'sliding'`: no period as long as the window has more than `limit`.
-   * `'token-bucket'`: `limit` at once, and as much again evenly over each window.
+   * With `'fixed'` (default), the first call begins a window. With `'sliding'`, no period as long as the window allows
+   * more than `limit`. `'token-bucket'` allows a burst of `limit`, and refills evenly by `limit` per window.
    */
   readonly algorithm?: 'fixed' | 'sliding' | 'token-bucket'
-  /** After a call that exceeds the limit, all calls are refused for so long. Default: only as long as the limit says. */
+  /** After a call exceeds the limit, all calls are refused for this time. By default there is no additional block. */
   readonly blockFor?: Duration
   /** What happens if the cluster cannot decide in time. Default `'throw'`. */
   readonly whenUnavailable?: 'allow' | 'deny' | 'throw'
@@ -44,7 +44,7 @@ export interface InvalidateTagsOptions extends CallOptions {
    * accept stale entries.
    */
   readonly mode?: 'delete' | 'stale'
-  /** With `mode: 'stale'`: the longest time that they stay. Default: their whole grace period. */
+  /** With `mode: 'stale'`, the longest time that the entries stay available. Default: their whole grace period. */
   readonly expireAfter?: Duration
 }
 
@@ -54,7 +54,7 @@ export interface TryLockOptions extends CallOptions {
 }
 
 export interface LockOptions extends TryLockOptions {
-  /** How long to wait while others have the lock. Default 10 s. `timeout` is for the answers of the cluster, in addition. */
+  /** How long to wait while others hold the lock. Default 10 s. The cluster then has a further `timeout` to answer. */
   readonly waitTimeout?: Duration
 }
 
@@ -69,9 +69,9 @@ export interface SubscribeOptions extends CallOptions {
   /** Closes the subscription, or gives it up if it is not live yet. */
   readonly signal?: AbortSignal
   /**
-   * Called when messages were dropped, or may have been lost: once for a run of dropped ones, and after a gap when
-   * messages arrive again. Whoever keeps copies of data can then read it again. If a loop has older messages to read, it is
-   * called again in the place where messages are missing.
+   * Called when messages were dropped or may have been lost, so that the application can reload its state. It is called
+   * once for a run of dropped messages, and when delivery resumes after a gap. If a `for await` loop still has older
+   * messages to read, it is called again when the loop reaches the gap.
    */
   readonly onMissed?: () => void
 }
@@ -85,29 +85,31 @@ export interface WatchOptions extends CallOptions {
   readonly from?: string
 }
 
-/** `timeout` limits each read and write, not the whole. */
+/** `timeout` limits each read and write, not the whole call. */
 export interface ReencryptOptions extends CallOptions {
   /** Only keys that match this glob pattern. Default `'*'`. */
   readonly pattern?: string
   /** Also encrypts values that are stored in clear, except counters and rate limits. Default false. */
   readonly encryptPlain?: boolean
-  /** Most entries per second, at least 1. Default 5,000. */
+  /** The maximum number of entries per second, at least 1. Default 5,000. */
   readonly rate?: number
-  /** Continues where an earlier call was: the `cursor` of its progress. */
+  /** The `cursor` from the progress of an earlier call, to continue from there. */
   readonly cursor?: string
   /** Called about once per second, and at the end, also before an error. */
   readonly onProgress?: (progress: ReencryptProgress) => void
 }
 
 export interface ReencryptProgress {
-  /** Entries that were looked at. Those that the other counts leave have the first key already, or are gone. */
+  /**
+   * All entries that were visited. Those in none of the other counts already used the first master key, or are gone.
+   */
   readonly scanned: number
   readonly reencrypted: number
-  /** Entries that stay in clear. */
+  /** Entries that stay unencrypted. */
   readonly plain: number
   /** Entries that stay as they are because of an error. They may still need an old key. */
   readonly failed: number
-  /** The first 10 of these. */
+  /** The keys and errors of the first 10 failed entries. */
   readonly failures: readonly { readonly key: string; readonly error: CacheError }[]
   /** The part of the region that is done, 0 to 1. */
   readonly share: number
@@ -116,7 +118,7 @@ export interface ReencryptProgress {
   readonly cursor: string
 }
 
-/** `timeout` limits each read and write, not the whole. */
+/** `timeout` limits each read and write, not the whole call. */
 export interface RemoveOldVersionsOptions extends WriteOptions {
   /** Only keys that match this glob pattern. Default `'*'`. */
   readonly pattern?: string
@@ -164,7 +166,7 @@ type WriteMethod =
 /** A method, as errors and warnings name it. */
 export type Method = ReadMethod | WriteMethod
 
-/** The names do not compile if one is no option of `O`, or if one is missing. */
+/** Builds a set of option names. It compiles only if the list has exactly the options of `O`. */
 function all<O>(): <N extends keyof O & string>(names: AllOf<O, N>) => ReadonlySet<N> {
   return (names) => new Set(names)
 }
@@ -279,7 +281,10 @@ export const OF_A_KEY: ReadonlySet<Method> = new Set([
   'getAndTouch',
 ])
 
-/** Methods that store or send something, which anybody could read if such an option were ignored. */
+/**
+ * Methods that store or send data. They refuse unknown options that ask for encryption or access control, because
+ * ignoring those would leave the data unprotected.
+ */
 export const STORING: ReadonlySet<Method> = new Set([
   'set',
   'mset',

@@ -1,4 +1,7 @@
-/** The options of `cache.region`, and their validation. They belong to the returned object, not to the region in the cluster. */
+/**
+ * The options of `cache.region`, and their validation. They belong to the returned object, not to the region in the
+ * cluster.
+ */
 
 import { invalidArgument } from '../../kernel/errors.ts'
 import { refuseUnknown } from '../../kernel/option-checks.ts'
@@ -12,17 +15,17 @@ export type KeyVersion = `v${number}`
 
 export interface RegionOptions<V = unknown> {
   /**
-   * A synchronous Standard Schema validator, such as one of Zod, Valibot or ArkType. A write that does not fit rejects with
-   * SERIALIZATION. Reads return the validator's output, and a stored value that does not fit is a miss.
+   * A synchronous Standard Schema validator, such as one of Zod, Valibot or ArkType. A write that does not fit rejects
+   * with SERIALIZATION. Reads return the validator's output, and a stored value that does not fit is a miss.
    */
   readonly schema?: StandardSchema<V>
-  /** The format of the region's values. Messages keep the client's. Default: the client's `serializer`. */
+  /** The format of the region's values. It does not apply to messages. Default: the client's `serializer`. */
   readonly serializer?: 'msgpack' | 'json' | Serializer
   /** Stored with each value, from `'v1'` on. A value of another version is a miss, unless `migrate` converts it. */
   readonly version?: KeyVersion
   /**
-   * For each older version that stays readable, a synchronous function that converts its values to `version`. `v0` stands for
-   * values without a version. If the function throws or returns `undefined`, the read is a miss.
+   * For each older version that stays readable, a synchronous function that converts its values to `version`. `v0`
+   * stands for values without a version. If the function throws or returns `undefined`, the read is a miss.
    */
   readonly migrate?: { readonly [from: KeyVersion]: (old: never) => NoInfer<V> | undefined }
 }
@@ -46,7 +49,7 @@ export function checkRegionOptions(options: RegionOptions & Partial<StoreOptions
   if (migrate !== undefined) checkMigrate(migrate, version)
 }
 
-/** 2 for `'v2'`; NaN for what is no version. */
+/** Returns the number of a version, such as 2 for `'v2'`, or NaN if the argument is not a version. */
 export function versionNumber(version: unknown): number {
   return typeof version === 'string' ? Number(VERSION.exec(version)?.[1]) : Number.NaN
 }

@@ -6,15 +6,15 @@ import { textOfFile } from '../../kernel/secret-places.ts'
 
 /** Paths of files in PEM, or their contents. Files are read again when they change. */
 export interface TlsOptions {
-  /** Certificates of the authorities that sign those of the nodes. Default: the authorities that Node.js trusts. */
+  /** The certificate authorities that sign the nodes' certificates. Default: the authorities that Node.js trusts. */
   readonly ca?: string | Uint8Array
-  /** The client's certificate, where nodes ask for one. */
+  /** The client's certificate, which is needed if the nodes ask for one. */
   readonly cert?: string | Uint8Array
   /** The key of `cert`, without a password. */
   readonly key?: string | Uint8Array
 }
 
-/** Paths, or texts in PEM. */
+/** Validated TlsOptions. Each member is a file path or PEM text. */
 export interface TlsSources {
   readonly ca?: string
   readonly cert?: string
@@ -25,8 +25,8 @@ const VARIABLES = { ca: 'RINGCACHE_CA', cert: 'RINGCACHE_CERT', key: 'RINGCACHE_
 const NAMES = ['ca', 'cert', 'key'] as const
 
 /**
- * The variables count where no files are given: with `tls: true`, and without the option if one of them is set.
- * @returns undefined when nothing is to be encrypted
+ * Resolves the option `tls`. The environment variables apply with `tls: true`, and without the option if any is set.
+ * @returns undefined if TLS is off
  * @throws CacheError INVALID_ARGUMENT, which never quotes a value: it may be a key
  */
 export function resolveTls(
