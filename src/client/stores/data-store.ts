@@ -1,11 +1,11 @@
-/** What a database must offer to stand behind a region (docs/guide/databases.md). */
+/** The interface through which a region reads and writes a database (docs/guide/databases.md). */
 
 /** One write of one key. */
 export interface StoreRow<V> {
   readonly key: string
   /** `undefined` deletes the row. */
   readonly value: V | undefined
-  /** Positive and below 2^128. A later write of the key has a greater stamp. */
+  /** Orders the writes of a key: a later write has a greater stamp. It is positive and below 2^128. */
   readonly stamp: bigint
 }
 
@@ -14,15 +14,17 @@ export interface DataStore<V> {
   /** Returns the values of the keys that have a row. It must see every `write` that has resolved. Keys are distinct. */
   load(keys: readonly string[], signal: AbortSignal): Promise<ReadonlyMap<string, V>>
   /**
-   * Stores rows with distinct keys; not necessarily atomic. It may be called again with rows that it has stored. It throws
-   * `StoreRefusal` if the database rejects the data of a row, which must then be left as it was. After any other error the
-   * rows are written again. A store without `write` is only read.
+   * Stores rows with distinct keys; not necessarily atomic. It may be called again with rows that it has stored. It
+   * throws `StoreRefusal` if the database rejects the data of a row, which must then be left as it was. After any other
+   * error the rows are written again. A store without `write` is only read.
    * @param timeoutMs when the signal will fire at the latest
    */
   write?(rows: readonly StoreRow<V>[], signal: AbortSignal, timeoutMs?: number): Promise<void>
   /**
-   * Only for stores that ignore a row unless its stamp is greater than the stored one, also that of a deleted row.
-   * Returns the same number for the same owner, from 1, and a greater one for each new owner.
+   * Implement this only if `write` ignores a row whose stamp is not greater than the stored stamp, even if the stored
+   * row was deleted. `owner` changes when the region or cluster is recreated. Return the same number for the same
+   * owner, starting at 1, and a greater number for each new owner. It forms the high bits of stamps, so they keep
+   * rising.
    */
   generation?(owner: string, signal: AbortSignal): Promise<number>
 }

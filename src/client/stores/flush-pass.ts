@@ -1,10 +1,11 @@
 /**
- * One pass over the pending records of a region: lists them, writes them to the store in batches, and settles them.
+ * One pass over the pending records of a region, which are the writes that the database may not have yet. The pass
+ * lists the records, writes them to the store in batches, and settles them: it tells the cluster the result of each.
  *
  * - A record is settled only after the store has its write, so a pass may end at any point.
- * - Every record that exists when the pass begins is stored when it ends, or the pass has an error, a delay or a refusal.
- * - A row that is locked or refused holds up no other. One that may be accepted later is tried again by later passes (R142).
- * - Passes of several processes may overlap if the store compares stamps.
+ * - Every record that exists when the pass begins is stored when it ends, or `error`, `delay` or `refusal` is set.
+ * - A locked or refused row does not hold up other rows. Later passes retry it if it may still be accepted (R142).
+ * - Passes of several processes may overlap if the store compares stamps, because it then ignores outdated writes.
  */
 
 import { isDeepStrictEqual } from 'node:util'
@@ -24,12 +25,12 @@ import {
 } from './pending-records.ts'
 import { parseNote } from './record-note.ts'
 import { rowValue } from './row-values.ts'
-import type { Splits, StoreLink, StoreWriteResult } from './store-link.ts'
+import type { ShouldSplit, StoreLink, StoreWriteResult } from './store-link.ts'
 import type { Owner } from './store-mutations.ts'
 import { StoreRollback, type TableRow, TemporaryRefusal } from './table-store.ts'
 
 export interface FlushParts {
-  /** Of the region without its schema: a row gets the value as it was written. */
+  /** The region's calls without its schema, because the database must get each value as it was written. */
   readonly calls: RegionCalls
   readonly records: PendingRecords
   readonly link: StoreLink
@@ -37,25 +38,31 @@ export interface FlushParts {
   report(keys: readonly string[], error: CacheError): void
 }
 
-/** `pending`: leaves failed records alone. `retrying`: tries some of them again. `complete`: a caller waits for all. */
+/**
+ * A `pending` pass skips failed records, and a `retrying` pass tries some of them again. A `complete` pass tries to
+ * store everything, because a caller of `flush` is waiting.
+ */
 export type PassKind = 'pending' | 'retrying' | 'complete'
 
 /** A record with the row that it stands for. */
 interface Item {
   readonly record: PendingRecord
   readonly row: TableRow<unknown>
-  /** To be written before the row. */
+  /** An earlier deletion of the key that the record has replaced. It must reach the store before `row`. */
   readonly deletion: TableRow<unknown> | undefined
 }
 
-/** Batches that are under way at the same time: the store works while others are listed and settled. */
+/** The most batches in flight. With several, the store writes one batch while others are listed and settled. */
 const BATCHES_MAX = 3
 const BATCH_BYTES_MAX = 4 * 1024 * 1024
-/** Rejections of a batch after which rows that can wait are left to the next pass. One row among 500 takes nine. */
+/**
+ * After this many splits of a rejected batch, rows that can wait are left to the next pass. Isolating one bad row among
+ * 500 takes nine splits.
+ */
 const SPLITS_MAX = 32
-/** A pass tries no further failed records once so many have failed again. */
+/** A pass stops retrying failed records once this many have been refused again. */
 const REFUSED_AGAIN_MAX = 100
-/** A failed record is tried by every pass for so long after its write, and then by this share of the passes. */
+/** Every retrying pass tries a failed record younger than this. An older record has a chance of OLD_SHARE. */
 const RECENT_MS = 60_000
 const OLD_SHARE = 0.1
 const OLD_RECORD =
@@ -66,21 +73,21 @@ export class FlushPass {
   error: CacheError | undefined
   /** Why single records are still pending, although the cluster and the store work. */
   delay: CacheError | undefined
-  /** The first write-behind that is set aside as failed. */
+  /** The error for the first write-behind that this pass leaves in the failed state. */
   refusal: CacheError | undefined
-  /** Whether it has set a record aside that a later row of this pass may have made acceptable. */
+  /** Whether a row was refused temporarily. A later row of this pass, such as its parent, may have fixed that. */
   isWorthRepeating = false
-  /** Whether it leaves a failed record that a later pass may store. */
+  /** Whether this pass leaves a failed record that a later pass may store. */
   leavesRetries = false
   readonly #parts: FlushParts
   readonly #mode: WriteMode
   readonly #isComplete: boolean
   readonly #selection: Selection
   readonly #owner: Owner
-  /** Ages are taken at this time, so that a record which could wait when its batch was split still can when it is settled. */
+  /** All ages are measured at this time, so that `#canWait` gives the same answer for a record throughout the pass. */
   readonly #begunAt: number
-  /** Until when it waits for locked rows. */
-  #patienceEndMs = 0
+  /** Until when a complete pass retries locked rows. It is 0 until the first rejection. */
+  #retryDeadlineMs = 0
   #refusedAgain = 0
   #hasStoreFailed = false
 
@@ -88,20 +95,23 @@ export class FlushPass {
     this.#parts = parts
     this.#mode = mode
     this.#isComplete = kind === 'complete'
-    // A write-through belongs to its writer until that has had its time.
+    // The writer of a write-through gets `storeTimeout` to finish it before a pass takes it over.
     const ageMs = mode === 'through' ? Math.ceil(parts.link.settings.storeTimeoutMs) : 0
-    // Both states in the same visit: a write may replace a failed record between two.
+    // List both states at once. Separate listings would miss a failed record that a write replaces between them.
     this.#selection = { states: kind !== 'pending' && mode === 'behind' ? RECORD_STATES : ['pending'], ageMs }
     this.#owner = parts.records.owner
     this.#begunAt = parts.calls.core.wallMs()
   }
 
-  /** The partitions that have work. */
+  /** Returns the partitions that have records for this pass. */
   find(): Promise<number[]> {
     return this.#parts.records.find(this.#selection, this.#failed)
   }
 
-  /** Never rejects. @param signal fires when the process may no longer write to the store */
+  /**
+   * Flushes these partitions. It records errors in the fields and never rejects.
+   * @param signal fires when the process may no longer write to the store
+   */
   async run(partitions: readonly number[], signal?: AbortSignal): Promise<void> {
     let stampOf: (version: Version) => bigint
     try {
@@ -152,7 +162,7 @@ export class FlushPass {
         }
         const batch = record.reason === undefined ? pending : failed
         batch.records.push(record)
-        // The size of a large value is not known yet.
+        // A listing omits large values, so their size is estimated.
         batch.bytes += record.value?.bytes.length ?? BATCH_BYTES_MAX / 4
         if (batch.records.length < link.settings.batchSize && batch.bytes < BATCH_BYTES_MAX) continue
         batch.bytes = 0
@@ -172,7 +182,10 @@ export class FlushPass {
     )
   }
 
-  /** Whether the row that it waits for may just be pending in another region. It is not set aside for that. */
+  /**
+   * Whether a temporarily refused record stays pending instead of failing. A young record does, because the row that it
+   * depends on may still be pending in another region.
+   */
   #canWait(record: PendingRecord): boolean {
     return !this.#isComplete && this.#ageMs(record) < 2 * this.#parts.link.settings.flushIntervalMs
   }
@@ -203,14 +216,15 @@ export class FlushPass {
       )
     }
     const versions = await this.#settle(settlements)
-    // Only `stored` ends the entry and the loads of a key whose record is gone (R139).
+    // If the record was already gone, `drop` did nothing. Only `stored` then removes the cached entry and cancels the
+    // loads of the key, which may predate this write (R139).
     const late = settlements.filter(
       ({ mode, of }, i) => mode === SettleMode.drop && of === 'write' && versions[i] === false,
     )
     if (late.length > 0) await this.#settle(late.map((one) => ({ ...one, mode: SettleMode.stored })))
   }
 
-  /** @param settlements gets those of records that must not be written */
+  /** Decodes records into rows. @param settlements receives a settlement for each record that must not be written */
   async #items(
     records: readonly PendingRecord[],
     stampOf: (version: Version) => bigint,
@@ -246,20 +260,21 @@ export class FlushPass {
             deletion,
           })
         } catch (error) {
-          // It stays pending: a process with another key, serializer or version may read it.
+          // The record stays pending, because a process with another encryption key, serializer or version may decode
+          // it.
           this.#failed(toCacheError(error))
           report([key], toCacheError(error))
         }
       }
     }
-    // So the halves of a refused batch reach the table in the order of their writes.
+    // Sort by age, so that the halves of a refused batch reach the table in the order of their writes.
     return items.sort((a, b) => a.record.createdAt - b.record.createdAt)
   }
 
-  /** A deletion that the database has seen before is ignored by its stamp. */
+  /** Writes the deletions, and then the rows. Repeating a deletion is safe, because the database compares its stamp. */
   async #write(items: readonly Item[], signal: AbortSignal | undefined): Promise<StoreWriteResult> {
     const { link } = this.#parts
-    const splits: Splits = (error, rows, count) => {
+    const shouldSplit: ShouldSplit = (error, rows, count) => {
       if (count <= SPLITS_MAX) return true
       if (!(error instanceof TemporaryRefusal)) return !(error instanceof StoreRollback)
       const keys = new Set(rows.map(({ key }) => key))
@@ -268,10 +283,10 @@ export class FlushPass {
       )
     }
     const write = async (rows: readonly TableRow<unknown>[]): Promise<StoreWriteResult> => {
-      const written = await link.flush(rows, signal, splits)
+      const written = await link.flush(rows, signal, shouldSplit)
       if (!this.#isComplete || written.rejections.size === 0) return written
-      this.#patienceEndMs ||= link.patienceEndMs()
-      return link.insist(rows, written, this.#patienceEndMs, signal, splits)
+      this.#retryDeadlineMs ||= link.retryDeadlineMs()
+      return link.retryRolledBack(rows, written, this.#retryDeadlineMs, signal, shouldSplit)
     }
     const deletions = items.flatMap(({ deletion }) => deletion ?? [])
     if (deletions.length === 0 || !keeps(this.#parts.calls.core.brokenRules, 'deletion-first'))
@@ -283,7 +298,7 @@ export class FlushPass {
     return { rejections: new Map([...undeleted, ...rejections]), loaded }
   }
 
-  /** Undefined if the record stays as it is. */
+  /** Decides how to settle a record after the write. Returns undefined if the record stays as it is. */
   #settlement({ record, row }: Item, { rejections, loaded }: StoreWriteResult): Settlement | undefined {
     const { link, report } = this.#parts
     const { key } = record
@@ -304,7 +319,7 @@ export class FlushPass {
       return undefined
     }
     report([key], rejectedError(key, rejection))
-    // Nobody was told that a write-through has succeeded.
+    // A refused write-through can be dropped, because it was never acknowledged to its caller.
     if (this.#mode === 'through') return { record, mode: SettleMode.drop, of: 'state' }
     const reason = isTemporary ? RETRIED + rejection.message : rejection.message
     this.isWorthRepeating ||= isTemporary
@@ -325,7 +340,10 @@ export class FlushPass {
     }
   }
 
-  /** Takes the records from their writers, which then report no refusal of a write that this pass may store (R140). */
+  /**
+   * Takes write-through records over by changing their versions. Their writers then cannot drop them, and so cannot
+   * report a refusal of a write that this pass may store (R140).
+   */
   async #adopt(records: readonly PendingRecord[]): Promise<readonly PendingRecord[]> {
     if (!keeps(this.#parts.calls.core.brokenRules, 'adopt-first')) return records
     const versions = await this.#settle(
@@ -337,7 +355,10 @@ export class FlushPass {
     })
   }
 
-  /** Reads a large value. A write-behind takes the newest write of the key, so that a busy key gets stored, too. */
+  /**
+   * Fetches a value that was too large for the listing. If the key was written again meanwhile, write-behind takes the
+   * newer write, because a busy key would otherwise never be stored.
+   */
   async #withValue(listed: PendingRecord): Promise<PendingRecord | undefined> {
     const { records } = this.#parts
     const record = await records.read(listed.key)
@@ -352,7 +373,7 @@ export class FlushPass {
     return { ...record, isFromBeforeLoss }
   }
 
-  /** @returns for each record its new version, false if it was not the named one, or undefined after an error */
+  /** Returns each record's new version, false if the record has changed or is gone, or undefined after an error. */
   async #settle(settlements: readonly Settlement[]): Promise<(Version | false | undefined)[]> {
     const outcomes = await this.#parts.records.settle(this.#owner, settlements)
     return outcomes.map((outcome) => {

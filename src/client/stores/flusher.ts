@@ -2,7 +2,8 @@
  * Decides when this process makes a pass over the pending records of a region (flush-pass.ts).
  *
  * - Each process tries once per interval. The first takes a lock for that interval, so the others skip theirs.
- * - A pass holds a second lock. With stamps it only saves work. Without them it keeps the writes of a key in order.
+ * - A pass holds a second lock. If the store compares the stamps of writes, the lock only avoids duplicate work.
+ *   Otherwise it keeps the writes of a key in order.
  * - A pass starts early when records near their limit, and after a failure, with backoff.
  * - A process without sockets stays alive until its writes are flushed, and `close` flushes them.
  */
@@ -18,11 +19,11 @@ import type { WriteQueue } from './write-queue.ts'
 
 const INTERVAL_LOCK = 'ringcache:flush-interval'
 const PASS_LOCK = 'ringcache:flush'
-/** The lock ends a little before its holder's next turn. */
+/** The interval lock lasts this fraction of the interval, so that it is free again at its holder's next attempt. */
 const INTERVAL_SHARE = 0.9
-/** Another process flushes at most so long after one has died or stands still. */
+/** The ttl of the pass lock. If its holder dies or hangs, another process can flush after this time. */
 const PASS_LOCK_MS = 10_000
-/** How long `flush` waits for the lock. After a loss of data, none is granted for LOCK_TTL_MS_MAX. */
+/** How long `flush` waits for the pass lock. After a loss of data, nodes grant no locks for LOCK_TTL_MS_MAX. */
 const FLUSH_WAIT_MS = LOCK_TTL_MS_MAX + PASS_LOCK_MS
 /** The least pause between two early passes. */
 const EARLY_MS = 50
@@ -35,9 +36,12 @@ export class Flusher {
   #queue: Promise<unknown> = Promise.resolve()
   /** The pass of `flush` that has not begun yet. Later calls share it. */
   #nextFlush: Promise<void> | undefined
-  /** `early`: the next pass starts soon, whoever has the lock of the interval. */
+  /** In the state `early`, the next pass starts soon and ignores the interval lock. */
   #state: 'waiting' | 'early' | 'running' | 'closed' = 'waiting'
-  /** Whether an early pass is still owed. At the limit no write is acknowledged, so none would ask again. */
+  /**
+   * Whether an early pass was requested and has not run. This must be remembered: requests come from acknowledged
+   * writes, and a node at its limit of pending records acknowledges none.
+   */
   #isUrgentlyDue = false
   #failures = 0
   #hasReportedDenial = false
@@ -45,7 +49,10 @@ export class Flusher {
   #hasRetries = false
   /** When this process last tried failed records again. */
   #retriedMs = Number.NEGATIVE_INFINITY
-  /** Counts this process's write-behinds, and those that a complete pass has covered. */
+  /**
+   * `#written` rises with each write-behind of this process. `#flushed` is its value at the start of the last
+   * successful pass, so the two are equal when nothing is left to flush.
+   */
   #written = 0
   #flushed = 0
 
@@ -54,7 +61,7 @@ export class Flusher {
     this.#wait(parts.link.settings.flushIntervalMs, 'waiting')
   }
 
-  /** A write-behind is under way or acknowledged. */
+  /** Called when a write-behind is sent, and again when it is acknowledged. Keeps the process alive until the flush. */
   readonly written = (isUrgent: boolean): void => {
     if (this.#written++ === this.#flushed) this.#parts.calls.core.ports.processHold?.hold()
     if (isUrgent) this.flushNow()
@@ -66,7 +73,7 @@ export class Flusher {
     if (this.#state === 'waiting') this.#wait(EARLY_MS, 'early')
   }
 
-  /** Pending records end with their cluster. Whether another process has flushed them is not known. */
+  /** Reports a possible loss of writes: the old cluster's records are gone, and may not have been flushed. */
   clusterReplaced(): void {
     if (this.#written === this.#flushed) return
     const text = 'the cluster was created anew: writes that had not reached the store by then are lost'
@@ -94,18 +101,18 @@ export class Flusher {
     return this.#nextFlush
   }
 
-  /** Ends the passes after a last one for the writes of this process. @throws as `flush` */
+  /** Stops the scheduled passes and flushes the writes of this process. @throws CacheError as `flush` does */
   async close(queue: WriteQueue): Promise<void> {
     this.#state = 'closed'
     this.#timer?.cancel()
     try {
-      // None may be acknowledged after the last pass.
+      // Wait for queued writes, so that no write is acknowledged after the last pass.
       if (this.#mode() === 'behind') await queue.end()
       if (this.#hasRetries && this.#written === this.#flushed) await this.flush()
       while (this.#written > this.#flushed) await this.flush()
     } finally {
       this.#hasRetries = false
-      this.#cover(this.#written)
+      this.#markFlushed(this.#written)
     }
   }
 
@@ -113,10 +120,10 @@ export class Flusher {
     if (this.#state === 'closed') return
     this.#state = state
     this.#timer?.cancel()
-    this.#timer = this.#parts.calls.core.scheduler.after(delayMs, () => void this.#turn())
+    this.#timer = this.#parts.calls.core.scheduler.after(delayMs, () => void this.#runScheduledPass())
   }
 
-  async #turn(): Promise<void> {
+  async #runScheduledPass(): Promise<void> {
     const { calls, link, report } = this.#parts
     const { flushIntervalMs } = link.settings
     const { clock, random } = calls.core.ports
@@ -129,17 +136,17 @@ export class Flusher {
       if (this.#mode() === undefined) return undefined
       const ttl = Math.ceil(Math.min(flushIntervalMs * INTERVAL_SHARE, LOCK_TTL_MS_MAX))
       if (!isEarly && !(await takeLock(calls, INTERVAL_LOCK, ttl))) return undefined
-      // Only a table refuses rows for reasons that pass.
+      // Only table stores refuse rows temporarily, so other stores have nothing to retry.
       const isRetrying =
         link.table !== undefined && begunMs >= this.#retriedMs + flushIntervalMs * INTERVAL_SHARE
       if (isRetrying) this.#retriedMs = begunMs
       const failure = (await this.#pass(isRetrying ? 'retrying' : 'pending', 'try'))?.error
       if (failure?.code !== 'LOCK_TIMEOUT') return failure
-      // The pass of another process may have begun before the records that are urgent.
+      // Another process holds the lock, but its pass may have begun before the urgent records were written.
       this.#isUrgentlyDue ||= wasUrgentlyDue
       return undefined
     }).catch(toCacheError)
-    // The application's own calls tell of an outage of the cluster.
+    // Only a denial is reported here. The application learns of a cluster outage from its own calls.
     if (error?.code === 'PERMISSION_DENIED' && !this.#hasReportedDenial) {
       this.#hasReportedDenial = true
       report([], error)
@@ -150,7 +157,10 @@ export class Flusher {
     else this.#wait(Math.max(EARLY_MS, begunMs + flushIntervalMs - clock.monotonicMs()), 'waiting')
   }
 
-  /** @returns the pass, whose error is LOCK_TIMEOUT if another process has the lock; undefined for a region without `write` */
+  /**
+   * @returns the pass, whose error is LOCK_TIMEOUT if another process has the lock; undefined for a region without
+   *   `write`
+   */
   async #pass(kind: PassKind, lock: 'none' | 'try' | 'wait'): Promise<FlushPass | undefined> {
     const { calls } = this.#parts
     const written = this.#written
@@ -169,17 +179,17 @@ export class Flusher {
       }
     }
     this.#hasRetries = pass?.leavesRetries === true || (kind === 'pending' && this.#hasRetries)
-    if ((pass?.error ?? pass?.delay) === undefined) this.#cover(written)
+    if ((pass?.error ?? pass?.delay) === undefined) this.#markFlushed(written)
     return pass
   }
 
-  #cover(written: number): void {
+  #markFlushed(written: number): void {
     if (written <= this.#flushed) return
     this.#flushed = written
     if (written === this.#written) this.#parts.calls.core.ports.processHold?.release()
   }
 
-  /** Undefined also while the region is not known. */
+  /** Returns the region's write mode, or undefined if it has none or the region is not known yet. */
   #mode(): WriteMode | undefined {
     const { core, region } = this.#parts.calls
     if (!core.router.hasTopology) return undefined
@@ -188,7 +198,7 @@ export class Flusher {
 
   #enqueue<T>(run: () => Promise<T>): Promise<T> {
     const result = this.#queue.then(run)
-    // Keeps neither result nor error.
+    // The queue drops the result to free its memory, and the error so that later passes still run.
     this.#queue = result.then(
       () => {},
       () => {},

@@ -1,4 +1,4 @@
-/** Keys of one call that are under way at the same time. */
+/** The most keys of one call that are in flight at the same time. */
 export const PORTION = 1024
 
 /** Runs a call of many keys, one portion after the other. */

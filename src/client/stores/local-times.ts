@@ -1,9 +1,10 @@
 /**
- * A column such as `date` is loaded as a Date in the time zone of the process. In another zone that Date would be another
- * day. So a cached row notes the offsets from UTC with which its Dates were made, and a reader moves them to its own zone.
+ * A column such as `date` is loaded as a Date in the time zone of the process. In another zone that Date would be
+ * another day. So a cached row notes the offsets from UTC with which its Dates were made, and a reader moves them to
+ * its own zone.
  *
- * The offsets are in the name of a member whose value is `undefined`. Earlier releases, stores and `JSON.stringify` pass
- * over such a member.
+ * The offsets are in the name of a member whose value is `undefined`. Earlier releases, stores and `JSON.stringify`
+ * pass over such a member.
  */
 
 import { types } from 'node:util'
@@ -11,10 +12,10 @@ import { localOffsetMs, localTime, withLocalTime } from '../../kernel/local-time
 
 export type Row = Readonly<Record<string, unknown>>
 
-/** JSON follows: for each member its name, and the offset of each of its Dates in seconds. */
+/** Begins the name of the marker member. JSON follows, with each column's name and its Dates' offsets in seconds. */
 const PREFIX = 'ringcache:offsets'
 
-/** @param local the members whose Dates are local times */
+/** Adds the marker member with the offsets. @param local the members whose Dates are local times */
 export function withOffsets(row: Row, local: readonly string[]): Row {
   const offsets = local.flatMap((name) => {
     const dates = [row[name]].flat(Infinity).filter(types.isDate)
@@ -23,7 +24,10 @@ export function withOffsets(row: Row, local: readonly string[]): Row {
   return offsets.length === 0 ? row : { ...row, [PREFIX + JSON.stringify(offsets)]: undefined }
 }
 
-/** For the serializer `json`, which would write a local time in UTC, and a number that is not finite as null. */
+/**
+ * Gives the row a `toJSON` that preserves local times and non-finite numbers. The serializer `json` would otherwise
+ * write them in UTC and as null.
+ */
 export function withExactJson(row: Row, local: readonly string[]): Row {
   const exact = (part: unknown, isLocal: boolean): unknown => {
     if (Array.isArray(part)) return part.map((item) => exact(item, isLocal))
@@ -48,7 +52,7 @@ export function inOwnZone(row: Row): Row {
   return row
 }
 
-/** @param offsets loses one for each Date */
+/** Moves the Dates in `part` to this process's time zone. Each Date consumes the first element of `offsets`. */
 function moved(part: unknown, offsets: (number | null)[]): unknown {
   if (Array.isArray(part)) return part.map((item) => moved(item, offsets))
   if (!types.isDate(part)) return part

@@ -1,4 +1,7 @@
-/** Lists and settles the pending records of a region. Values stay as they are stored. For the flusher and for operators. */
+/**
+ * Lists the pending records of a region, and settles them: it tells the cluster what became of each write. The flusher
+ * and the operator commands use it. Values are not decoded.
+ */
 
 import { type ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import { type CacheError, toCacheError } from '../../kernel/errors.ts'
@@ -30,22 +33,22 @@ import { type Owner, requireOwner, SettleMutation } from './store-mutations.ts'
 
 /** A write that the database may not have yet. */
 export interface PendingRecord {
-  /** Without the client's prefix. */
+  /** The key without the client's prefix. */
   readonly key: string
-  /** Changes with the state of the record. */
+  /** The version of the record, which changes whenever its state does. */
   readonly version: Version
-  /** That of the write. */
+  /** The version of the write, which stays the same when the state changes. */
   readonly valueVersion: Version
   /** When it was written, by the node's clock. */
   readonly createdAt: number
   readonly isDeletion: boolean
-  /** Undefined: too large for a list. */
+  /** The value, or undefined if it was too large for a listing. `read` then fetches it. */
   readonly value: RawValue | undefined
-  /** Why the database refused it; undefined unless it has failed. */
+  /** Why the database refused the write, or undefined unless the record is in the failed state. */
   readonly reason: string | undefined
-  /** See record-note.ts. Empty if it has none. */
+  /** Describes the columns that the write changes (record-note.ts). It is empty if the record has no note. */
   readonly note: string
-  /** Whether it is from before a loss of its partition. The row may then be newer. */
+  /** Whether the record predates a loss of data in its partition. The database may then have a newer row. */
   readonly isFromBeforeLoss: boolean
 }
 
@@ -53,29 +56,28 @@ export type ReadRecord = Omit<PendingRecord, 'isFromBeforeLoss'> & { readonly va
 
 export interface Selection {
   readonly states: readonly RecordState[]
-  /** Only records that were written at least so long ago. */
+  /** Selects only records of at least this age. */
   readonly ageMs: number
 }
 
 export interface Settlement {
   readonly record: Pick<PendingRecord, 'key' | 'version' | 'valueVersion'>
   readonly mode: SettleMode
-  /** Whether any state of this write is meant, or only the one that was listed. */
+  /** `write` settles the record as long as it holds the same write. `state` also requires an unchanged state. */
   readonly of: 'write' | 'state'
   readonly reason?: string
 }
 
 interface Page {
   readonly records: readonly PendingRecord[]
-  /** 0: the partition has no more. */
+  /** The key hash at which the next page starts, or 0 after the last page. */
   readonly nextHash: number
 }
 
-/** Partitions that are asked at the same time. */
-const AHEAD = 32
-/** With its prefix, a reason fits a tag. */
+const CONCURRENT_PARTITIONS = 32
+/** A failure reason is stored in a tag of the record, so it is cut to a length that fits with its prefix. */
 const REASON_BYTES_MAX = 240
-/** Begins the reason of a failed record that the flushes try again. */
+/** A failure reason with this prefix is temporary, so later flushes retry the record. */
 export const RETRIED = 'for now: '
 
 export class PendingRecords {
@@ -85,13 +87,19 @@ export class PendingRecords {
     this.#calls = calls
   }
 
-  /** The present life of the region. @throws CacheError UNKNOWN_REGION */
+  /**
+   * Identifies the region's current incarnation, which changes if it is recreated.
+   * @throws CacheError UNKNOWN_REGION
+   */
   get owner(): Owner {
     const { topology } = this.#calls.core.router
     return { clusterId: topology.clusterId, regionId: this.#calls.region.record(topology).regionId }
   }
 
-  /** The partitions that have such records. @param failed is told of nodes that do not answer; the others are asked still */
+  /**
+   * Returns the partitions that have records matching the selection.
+   * @param failed gets the error of each node that does not answer. The other nodes are still asked.
+   */
   async find({ states, ageMs }: Selection, failed: (error: CacheError) => void): Promise<number[]> {
     const w = new ByteWriter(16)
     w.uint8(modeOf(states))
@@ -101,8 +109,9 @@ export class PendingRecords {
   }
 
   /**
-   * The records of these partitions that have the client's prefix. It visits each key once, so it ends while writes go on.
-   * It begins at random, so that a row on which the store always fails does not always hold up the same others.
+   * Lists the records in these partitions that have the client's prefix. Each key is visited once, so the listing ends
+   * even while writes continue. It starts at a random partition, so that a row on which the store always fails does not
+   * always block the same other rows.
    */
   async *list(
     owner: Owner,
@@ -114,7 +123,7 @@ export class PendingRecords {
     const left = partitions.map((partition) => ({ partition, hash: 0 }))
     left.push(...left.splice(0, integerBetween(core.random, 0, left.length)))
     while (left.length > 0) {
-      const pages = left.splice(0, AHEAD).map(async ({ partition, hash }) => {
+      const pages = left.splice(0, CONCURRENT_PARTITIONS).map(async ({ partition, hash }) => {
         const { deadlineMs } = core.deadline(undefined)
         const call = new PageCall(region, { owner, partition, hash, ...selection }, deadlineMs)
         const { records, nextHash } = await this.#calls.send(call, undefined)
@@ -143,7 +152,7 @@ export class PendingRecords {
     }
   }
 
-  /** `getEntry`, whatever the value is. @param readCode a ReadCode */
+  /** Reads an entry without decoding its value. @param readCode a ReadCode */
   async readRaw(key: string, readCode: number, options?: CallOptions): Promise<Entry<RawValue> | undefined> {
     const { core, region } = this.#calls
     const { router, clock, signals } = core
@@ -168,7 +177,7 @@ export class PendingRecords {
     return (await this.#calls.send(call, options)) as Entry<RawValue> | undefined
   }
 
-  /** @returns for each the new version, `false` if the record has changed or is gone, or the error */
+  /** Returns for each record its new version, `false` if it has changed or is gone, or the error. */
   async settle(owner: Owner, settlements: readonly Settlement[]): Promise<(Version | false | CacheError)[]> {
     const items = settlements.map(({ record: { key, version, valueVersion }, mode, of, reason }) => {
       const entry = reason === undefined ? undefined : { tags: encodeTags(REASON_PREFIX + shortened(reason)) }
@@ -176,7 +185,7 @@ export class PendingRecords {
       return new ManyWritesItem(key, new SettleMutation(owner, mode, named, entry))
     })
     await writeItems(this.#calls, items, undefined)
-    // See SettleMutation.
+    // A SettleMutation has no other outcomes.
     return items.map(({ outcome }) => outcome as Version | false | CacheError)
   }
 }
@@ -250,7 +259,7 @@ function modeOf(states: readonly RecordState[]): number {
   return states.reduce((mode, state) => mode | (1 << RECORD_STATES.indexOf(state)), 0)
 }
 
-/** @param tags of a record */
+/** Reads the failure reason and the note from a record's tags. The first tag is the record's state. */
 function stateOf([state, ...more]: readonly string[]): Pick<PendingRecord, 'reason' | 'note'> {
   const after = (prefix: string): string =>
     more.find((tag) => tag.startsWith(prefix))?.slice(prefix.length) ?? ''

@@ -1,6 +1,6 @@
 /**
- * The note of a pending record of a table says what the record changes. A write with the same note changes all of that
- * again, so a node lets it replace the record (R150).
+ * A note is a short text on a pending write-behind record that says which columns of the table the record changes. A
+ * write with the same note overwrites all of those columns, so a node lets it replace the record (R150).
  */
 
 import { createHash } from 'node:crypto'
@@ -8,13 +8,13 @@ import type { Version } from '../../kernel/ids.ts'
 import type { Layout } from './table-store.ts'
 
 export interface Note {
-  /** See `TableRow`. */
+  /** Bit n is set if the write names column number n of the table. */
   readonly columnBits: bigint
-  /** Of a pending deletion that the write has replaced. The row is deleted first, under the stamp of this version. */
+  /** The version of a pending deletion that the write has replaced. The flush first deletes the row as of it. */
   readonly deletion?: Version | undefined
 }
 
-/** So that a note fits a tag. */
+/** Columns with a higher number get no bit, because a note is stored in a tag, whose length is limited. */
 const COLUMN_NUMBER_MAX = 640
 
 export function columnBitsOf(members: readonly string[], layout: Layout | undefined): bigint {
@@ -23,7 +23,7 @@ export function columnBitsOf(members: readonly string[], layout: Layout | undefi
   return bits
 }
 
-/** `bits:others[:epoch.sequence]`. `others` is a hash of the members that have no bit. */
+/** Formats a note as `bits:others[:epoch.sequence]`. `others` is a hash of the members that have no bit. */
 export function noteText(
   { columnBits, deletion }: Note,
   members: readonly string[],

@@ -1,4 +1,4 @@
-/** What the objects of one region share in a client: the link to its store, and its flusher. */
+/** Holds what all `cache.region(…)` objects of one region share in a client: the link to the store, and the flusher. */
 
 import { type CacheError, invalidArgument, toCacheError } from '../../kernel/errors.ts'
 import { ignoredArguments } from '../../kernel/option-checks.ts'
@@ -38,8 +38,9 @@ export class RegionStores implements FeatureHooks {
   }
 
   /**
-   * The first call for a store decides how it is flushed.
-   * @throws CacheError INVALID_ARGUMENT if the region writes to another store, or in a form that its flusher cannot decode
+   * Returns the shared state of the region's store. The options of the first call decide how it is flushed.
+   * @throws CacheError INVALID_ARGUMENT if the region writes to another store, or in a form that its flusher cannot
+   *   decode
    */
   open({ name, prefix }: RegionHandle, options: RegionOptions, settings: StoreSettings): RegionStore {
     const { schema: _, ...form } = options
@@ -65,7 +66,7 @@ export class RegionStores implements FeatureHooks {
       throw invalidArgument(
         `this client has another store for the region ${name}: create the store once, and keep it`,
       )
-    // A row gets the value as it was written, and its key as it was given.
+    // The database must get the original value and key, so this handle applies no schema and hashes no long keys.
     const serializer = asWritten(form.serializer ?? this.#core.settings.serializer)
     const written = serializer === undefined ? form : { ...form, serializer }
     const { table } = settings.store
@@ -95,7 +96,10 @@ export class RegionStores implements FeatureHooks {
     for (const { flusher } of this.#byName.values()) flusher?.clusterReplaced()
   }
 
-  /** What is not flushed stays in the cluster for other processes. It is an error only if the cluster ends with this client. */
+  /**
+   * Flushes all stores. Writes that fail stay in the cluster for other processes, so a failure is only reported. It is
+   * thrown if this client's embedded node is the whole cluster, because the writes are then lost.
+   */
   async beforeClose(): Promise<void> {
     const { router, ports } = this.#core
     const isLost = ports.localNode !== undefined && router.hasTopology && router.topology.nodes.length === 1
@@ -108,7 +112,7 @@ export class RegionStores implements FeatureHooks {
     await Promise.all(
       [...this.#byName.values()].map((store) => attempt(store, store.flusher?.close(store.queue))),
     )
-    // A refused row may have waited for a row of another region.
+    // A refused row may depend on a row that another region has just flushed, so retry while there is progress.
     for (let before = this.#byName.size; failures.size < before; ) {
       before = failures.size
       const refused = [...failures].filter(([, { code }]) => code === 'INVALID_ARGUMENT')
@@ -121,7 +125,7 @@ export class RegionStores implements FeatureHooks {
   }
 }
 
-/** Undefined if the serializer's `decode` returns all that was written. */
+/** Returns a serializer that decodes with `decodeAsWritten`, or undefined if the given one has no such method. */
 function asWritten(serializer: string | Serializer): Serializer | undefined {
   if (typeof serializer === 'string' || serializer.decodeAsWritten === undefined) return undefined
   return { encode: (value) => serializer.encode(value), decode: serializer.decodeAsWritten.bind(serializer) }

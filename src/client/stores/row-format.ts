@@ -9,10 +9,12 @@ import { inOwnZone, type Row, withExactJson, withOffsets } from './local-times.t
 import type { Layout, TableSource } from './table-store.ts'
 
 /**
- * - `any`: returns what is cached.
- * - `whole`: a value must have the members that a load gives now. One from before a migration, or a pending write of some
- *   members, would be written back with the defaults of a schema in place of the others.
- * - `written`: for the table, which has no key versions. A value of a version that can't be migrated is returned as it is.
+ * How cached rows are read:
+ * - `any` returns whatever is cached.
+ * - `requireWholeRow` requires all columns that a load returns now. A row from before a migration, or a pending partial
+ *   write, lacks some. A schema would fill in defaults, which the application could then write back.
+ * - `written` is for writing to the table, which knows no value versions. A value whose version cannot be migrated is
+ *   returned as it is.
  */
 type Reading = 'any' | 'whole' | 'written'
 
@@ -31,7 +33,7 @@ export class RowFormat extends RegionFormat {
     this.#serializer = options.serializer ?? core.settings.serializer
   }
 
-  /** The value to encode in place of this one. */
+  /** Prepares a row for encoding, so that its local times can be read correctly in another time zone. */
   toCached(value: unknown): unknown {
     const local = this.#table.layout?.local
     if (local === undefined || typeof this.#serializer !== 'string' || !isRow(value)) return value
@@ -39,13 +41,13 @@ export class RowFormat extends RegionFormat {
   }
 
   override check(value: unknown): unknown {
-    return super.check(own(value))
+    return super.check(localized(value))
   }
 
   override read(version: number, decode: () => unknown): unknown {
     const isTaken = version === this.version || (this.#reading === 'written' && !this.#migrated.has(version))
     if (!isTaken) return super.read(version, decode)
-    const value = own(decode())
+    const value = localized(decode())
     if (value === undefined) return undefined
     const { layout } = this.#table
     // The application's own serializer may keep fewer members than a load gives.
@@ -56,11 +58,11 @@ export class RowFormat extends RegionFormat {
       !isRow(value)
     )
       return super.check(value)
-    return super.check(whole(value, layout))
+    return super.check(requireWholeRow(value, layout))
   }
 
   override migrate(version: number, decode: () => unknown): unknown {
-    return super.migrate(version, () => own(decode()))
+    return super.migrate(version, () => localized(decode()))
   }
 }
 
@@ -75,18 +77,18 @@ export function membersOf(row: Row): [name: string, member: unknown][] {
   return Object.entries(row).filter(([, member]) => member !== undefined)
 }
 
-/** Without the members that only another release of the application has chosen. */
+/** If the application selects columns, removes all others, which another release of it may have cached. */
 export function chosenOf(row: Row, layout: Layout): Row {
   if (!layout.isChosen || foreignMember(row, layout) === undefined) return row
   return Object.fromEntries(membersOf(row).filter(([name]) => isOwnMember(name, layout)))
 }
 
-function own(value: unknown): unknown {
+function localized(value: unknown): unknown {
   return isRow(value) ? inOwnZone(value) : value
 }
 
 /** @throws ValueMismatch */
-function whole(row: Row, layout: Layout): Row {
+function requireWholeRow(row: Row, layout: Layout): Row {
   for (const name of layout.writable)
     if (row[name] === undefined) throw new ValueMismatch(`the value lacks the column ${JSON.stringify(name)}`)
   if (layout.isChosen) return chosenOf(row, layout)

@@ -1,4 +1,4 @@
-/** Between the values that a store gets and gives, and their form in the cluster. */
+/** Converts between the values that a store reads and writes, and their encoded form in the cluster. */
 
 import type { RegionCalls } from '../calls/region-calls.ts'
 import type { ClientCore } from '../client-core.ts'
@@ -7,7 +7,7 @@ import { RawValue, RawValueCodec } from '../codecs/raw-value.ts'
 import type { SetMutation } from '../operations/set.ts'
 import { RowFormat } from './row-format.ts'
 
-/** The value that a row gets; a promise of it while its encryption key is being fetched. */
+/** Decodes a value for the store. Returns a promise if its encryption key has to be fetched first. */
 export function rowValue({ core, region }: RegionCalls, key: string, { codec, bytes }: RawValue): unknown {
   try {
     return core.values.decode(codec, bytes, 0, bytes.length, false, region, key)
@@ -17,12 +17,12 @@ export function rowValue({ core, region }: RegionCalls, key: string, { codec, by
   }
 }
 
-/** The value to encode in place of this one. */
+/** Prepares a table row for encoding, so that its local times survive. Other values are returned unchanged. */
 export function toCached({ region: { format } }: RegionCalls, value: unknown): unknown {
   return format instanceof RowFormat ? format.toCached(value) : value
 }
 
-/** @throws CacheError as a set does */
+/** Encodes a value into a buffer of its own. @throws CacheError if the value cannot be encoded */
 export function encodedRow(
   calls: RegionCalls,
   key: string,
@@ -34,7 +34,11 @@ export function encodedRow(
   return new RawValue(values.codec, Buffer.from(values.bytes.subarray(values.start, values.end)))
 }
 
-/** Gives the mutation a copy of the value, which ends with its next call. @throws CacheError VALUE_TOO_LARGE */
+/**
+ * Gives the mutation a copy of the value. The call that sends the mutation frees the copy, so repeat this before each
+ * send.
+ * @throws CacheError VALUE_TOO_LARGE
+ */
 export function setRawValue(core: ClientCore, mutation: SetMutation, value: RawValue): void {
   const encoded = core.features.get(rawCodec)
   encoded.encode(value)

@@ -1,8 +1,9 @@
 /**
- * Lets concurrent callers share one call of a store. A caller never joins a call that has begun: it could get a row from
- * before its own request.
+ * Lets concurrent callers share one call of a store. A caller never joins a call that has begun: it could get a row
+ * from before its own request.
  *
- * While a call runs, callers gather for the next one. They wait until that call ends, the batch is full, or WAIT_MS_MAX is over.
+ * While a call runs, callers gather for the next one. They wait until that call ends, the batch is full, or WAIT_MS_MAX
+ * is over.
  */
 
 import type { Scheduler, Timer } from '../../kernel/scheduler.ts'
@@ -33,7 +34,7 @@ export class SharedQuery<Item, Result> {
     this.#ports = ports
   }
 
-  /** Resolves to the result of the call that has the key. Of two items with one key, it gets the later. */
+  /** Adds an item to the next batch, and resolves to that batch's result. It replaces an earlier item of the key. */
   add(key: string, item: Item): Promise<Result> {
     const batch = this.#next ?? this.#open()
     batch.items.set(key, item)
@@ -44,7 +45,7 @@ export class SharedQuery<Item, Result> {
   #open(): Batch<Item, Result> {
     const { scheduler } = this.#ports
     let begin = (): void => {}
-    // Through a promise, so that the query runs in the async context of its first caller, and is part of that trace.
+    // Starting from a promise runs the query in the async context of its first caller, and so in that caller's trace.
     const result = new Promise<void>((resolve) => {
       begin = resolve
     }).then(() => this.#run(batch.items))
@@ -56,7 +57,7 @@ export class SharedQuery<Item, Result> {
       begin,
       timer: scheduler.after(waitMs, start),
     }
-    // A timer takes a millisecond at least.
+    // A timer takes at least a millisecond, so the next event-loop turn is sooner.
     if (waitMs === 0) scheduler.nextTurn(start)
     this.#next = batch
     return batch

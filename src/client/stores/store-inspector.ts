@@ -7,7 +7,7 @@ import { type RecordState, SettleMode } from '../../wire/pending.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
 import { type PendingRecord, PendingRecords } from './pending-records.ts'
 
-const LOOKS_APART_MS = 20
+const POLL_INTERVAL_MS = 20
 
 export class StoreInspector {
   readonly #calls: RegionCalls
@@ -37,7 +37,7 @@ export class StoreInspector {
       (await Promise.all(some.map((key) => this.#records.read(key)))).filter((one) => one !== undefined)
     let left = await read(keys)
     while (left.length > 0 && core.clock.nowMs() < untilMs) {
-      await sleep(core.scheduler, LOOKS_APART_MS)
+      await sleep(core.scheduler, POLL_INTERVAL_MS)
       const awaited = new Map(left.map(({ key, valueVersion }) => [key, valueVersion]))
       left = (await read([...awaited.keys()])).filter(
         (one) => compareVersions(awaited.get(one.key) as Version, one.valueVersion) === 0,
@@ -46,7 +46,7 @@ export class StoreInspector {
     return left.map(({ key }) => key)
   }
 
-  /** Leaves out records that have changed since they were listed. @returns how many it has changed */
+  /** Retries or drops the records, except those that changed since they were listed. Returns the number affected. */
   async change(action: 'retry' | 'drop', records: readonly PendingRecord[]): Promise<number> {
     const settlements = records.map((record) => ({ record, mode: SettleMode[action], of: 'state' }) as const)
     const outcomes = await this.#records.settle(this.#records.owner, settlements)

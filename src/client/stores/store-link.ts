@@ -1,6 +1,6 @@
 /**
- * All calls of one DataStore: each has a time limit, and fails with a CacheError. Makes the stamps of writes, and finds the
- * rows of a batch that the database refuses or rolls back.
+ * Makes all calls to one DataStore, with a time limit and with failures converted to CacheErrors. It also creates the
+ * stamps by which the database orders writes, and isolates the rows of a batch that the database rejects.
  */
 
 import { type Backoff, backoffMs } from '../../kernel/backoff.ts'
@@ -19,34 +19,34 @@ import { StoreRollback, TableLocked, type TableRow, type TableSource } from './t
 
 type Rows = readonly TableRow<unknown>[]
 
-/** By key: why the database has not stored the row. A StoreRefusal or a StoreRollback. */
+/** Maps the key of each row that was not stored to its StoreRefusal or StoreRollback. */
 export type Rejections = ReadonlyMap<string, Error>
 
 export interface StoreWriteResult {
   readonly rejections: Rejections
-  /** For a table: the rows that it has after the write, as far as they could be loaded. */
+  /** The rows as read back from a table after the write. It is empty for other stores, or if that read failed. */
   readonly loaded: ReadonlyMap<string, unknown>
 }
 
 interface Loaded {
   readonly rows: ReadonlyMap<string, unknown>
-  /** By key: why the row that the database has is no value. */
+  /** Maps the key of each row that could not be converted to a value to its error. */
   readonly unreadable: ReadonlyMap<string, CacheError>
 }
 
-/** Whether rows that were rejected together are worth a search for the one at fault. @param count of such rejections so far */
-export type Splits = (error: Error, rows: Rows, count: number) => boolean
+/** Decides whether to halve a rejected batch to find the bad row. `count` is the number of rejections so far. */
+export type ShouldSplit = (error: Error, rows: Rows, count: number) => boolean
 
-/** Waiting for a lock costs time, so write-throughs that were rolled back together go on alone. */
-const ONLY_REFUSED: Splits = (error) => !(error instanceof StoreRollback)
-const LOCKED: Backoff = { firstMs: 20, maxMs: 250 }
-/** The pause before a write-through that was rolled back is begun again. Jitter would part the rows of a batch. */
+/** Splits only refused batches. After a rollback, each half could wait for a lock, so the rows are retried singly. */
+const ONLY_REFUSED: ShouldSplit = (error) => !(error instanceof StoreRollback)
+const LOCKED_BACKOFF: Backoff = { firstMs: 20, maxMs: 250 }
+/** The pause before a rolled-back write-through is retried. It has no jitter, so that a batch stays together. */
 const REWRITE_MS = 200
-/** The share of `storeTimeout` in which a write that was rolled back is begun again. */
-const PATIENCE = 0.6
-/** The same for a write-through to a locked table. That holds up every writer, and a migration seldom ends soon. */
-const TABLE_PATIENCE = 0.2
-/** The answers of the nodes to concurrent misses arrive within about this time. */
+/** The fraction of `storeTimeout` during which a rolled-back write is retried. */
+const RETRY_SHARE = 0.6
+/** A write-through to a locked table gives up sooner, because that blocks all writers and seldom ends quickly. */
+const TABLE_RETRY_SHARE = 0.2
+/** How long a load waits for others to share its query. Concurrent misses arrive within about this time. */
 const GATHER_MS = 2
 
 export class StoreLink {
@@ -59,7 +59,7 @@ export class StoreLink {
   readonly #meter: RegionMeter
   readonly #loads: SharedQuery<undefined, Loaded>
   readonly #writes: SharedQuery<TableRow<unknown>, StoreWriteResult>
-  /** Rows that were rolled back wait together. Alone, they would take all connections of the store. */
+  /** Batches the retries of rolled-back rows. Separate retries would occupy all connections of the store. */
   readonly #rewrites: SharedQuery<TableRow<unknown>, StoreWriteResult>
   #generation: { readonly owner: string; readonly number: Promise<number> } | undefined
 
@@ -97,55 +97,55 @@ export class StoreLink {
     return rows.get(key)
   }
 
-  /** Why no row can have this key. */
+  /** Returns the reason why the key is invalid for this store, or undefined if none is known. */
   faultOfKey(key: string): string | undefined {
     return typeof key === 'string' ? this.settings.store.faultOfKey?.(key) : undefined
   }
 
-  /** Until when rows that were rolled back are written again, for a caller who begins to wait now. */
-  patienceEndMs(share: number = PATIENCE): number {
+  /** Returns the monotonic time until which a write that begins now is retried after a rollback. */
+  retryDeadlineMs(share: number = RETRY_SHARE): number {
     return this.#core.ports.clock.monotonicMs() + share * this.settings.storeTimeoutMs
   }
 
   /** Writes one row, in a query that it may share with others. */
   writeOne(row: TableRow<unknown>): Promise<StoreWriteResult> {
-    const endMs = this.patienceEndMs()
-    const tableEndMs = this.patienceEndMs(TABLE_PATIENCE)
+    const endMs = this.retryDeadlineMs()
+    const tableEndMs = this.retryDeadlineMs(TABLE_RETRY_SHARE)
     return this.#meter.store('write', [row.key], async () => {
       for (let query = this.#writes; ; query = this.#rewrites) {
         const written = await query.add(row.key, row)
         const error = written.rejections.get(row.key)
-        // The fault may be that of another row.
+        // Another row of the batch may have caused the rollback, so this row is then tried alone.
         const isUnsure = error instanceof StoreRollback && error.of === undefined
         const own = isUnsure ? await this.#writeAndLoad([row], undefined, ONLY_REFUSED) : written
         const last = own.rejections.get(row.key)
         const untilMs = last instanceof TableLocked ? tableEndMs : endMs
-        if (!mayPass(last) || this.#core.ports.clock.monotonicMs() >= untilMs) return own
+        if (!isTransient(last) || this.#core.ports.clock.monotonicMs() >= untilMs) return own
         await sleep(this.#core.scheduler, REWRITE_MS)
       }
     })
   }
 
   /** Writes a batch of write-behind. */
-  flush(rows: Rows, signal: AbortSignal | undefined, splits: Splits): Promise<StoreWriteResult> {
-    const run = (): Promise<StoreWriteResult> => this.#writeAndLoad(rows, signal, splits)
+  flush(rows: Rows, signal: AbortSignal | undefined, shouldSplit: ShouldSplit): Promise<StoreWriteResult> {
+    const run = (): Promise<StoreWriteResult> => this.#writeAndLoad(rows, signal, shouldSplit)
     return rows.length === 0 ? run() : this.#meter.store('flush', keysOf(rows), run)
   }
 
   /** Writes the rows that were rolled back again, until they are stored or refused, or the time is up. */
-  async insist(
+  async retryRolledBack(
     rows: Rows,
     first: StoreWriteResult,
     endMs: number,
     signal: AbortSignal | undefined,
-    splits: Splits,
+    shouldSplit: ShouldSplit,
   ): Promise<StoreWriteResult> {
     const { scheduler, random, ports } = this.#core
     for (let written = first, retries = 0; ; retries++) {
-      const left = rows.filter(({ key }) => mayPass(written.rejections.get(key)))
+      const left = rows.filter(({ key }) => isTransient(written.rejections.get(key)))
       if (left.length === 0 || ports.clock.monotonicMs() >= endMs) return written
-      await sleep(scheduler, backoffMs(LOCKED, retries, random))
-      const next = await this.#writeAndLoad(left, signal, splits)
+      await sleep(scheduler, backoffMs(LOCKED_BACKOFF, retries, random))
+      const next = await this.#writeAndLoad(left, signal, shouldSplit)
       const rejections = new Map(written.rejections)
       for (const { key } of left) rejections.delete(key)
       written = {
@@ -155,7 +155,7 @@ export class StoreLink {
     }
   }
 
-  /** It counts as a call, so that a draining `close` waits for the calls that wait for it. */
+  /** Reads the table's layout. This counts as a pending call, so that `close` waits for the calls that depend on it. */
   #describe(table: TableSource): Promise<void> {
     const { pending } = this.#core
     pending.hold()
@@ -165,18 +165,19 @@ export class StoreLink {
   async #writeAndLoad(
     rows: Rows,
     signal: AbortSignal | undefined,
-    splits: Splits,
+    shouldSplit: ShouldSplit,
   ): Promise<StoreWriteResult> {
-    const rejections = await this.#core.ownWaits.runStore(() => this.#write(rows, signal, splits))
+    const rejections = await this.#core.ownWaits.runStore(() => this.#write(rows, signal, shouldSplit))
     const stored = this.table && rows.filter(({ key, value }) => value !== undefined && !rejections.has(key))
     if (stored === undefined || stored.length === 0) return { rejections, loaded: new Map() }
-    // After the commit, so that it shows the work of deferred triggers, too. Without it the copies are dropped.
+    // Read the rows back after the commit, to see the work of deferred triggers too. If this read fails, the callers
+    // drop the cached copies.
     const loading = this.#call('load', (own) => this.settings.store.load(keysOf(stored), own), signal)
     return { rejections, loaded: await loading.catch(() => new Map()) }
   }
 
   /** A rejected batch is halved until the offending rows stand alone (R142). @param signal ends the write early */
-  async #write(all: Rows, signal: AbortSignal | undefined, splits: Splits): Promise<Rejections> {
+  async #write(all: Rows, signal: AbortSignal | undefined, shouldSplit: ShouldSplit): Promise<Rejections> {
     const { store, storeTimeoutMs } = this.settings
     const rejections = new Map<string, Error>()
     let count = 0
@@ -187,7 +188,7 @@ export class StoreLink {
       } catch (error) {
         if (!(error instanceof StoreRollback || isRefusal(error))) throw error
         const of = error instanceof StoreRollback ? error.of : undefined
-        if (of === undefined && rows.length > 1 && splits(error, rows, ++count)) {
+        if (of === undefined && rows.length > 1 && shouldSplit(error, rows, ++count)) {
           await attempt(rows.slice(0, rows.length >> 1))
           return attempt(rows.slice(rows.length >> 1))
         }
@@ -200,8 +201,11 @@ export class StoreLink {
   }
 
   /**
-   * Returns the function that makes the stamps of this life of the region (R137). It must be called before any record of that
-   * life is at hand: an earlier life that asks late gets a higher generation, but then has nothing left to write (R138).
+   * Returns the function that turns versions into stamps for this incarnation of the region. The store's generation
+   * forms the high bits, because versions restart when a region is recreated (R137).
+   *
+   * Call it before reading or creating any pending record. A dropped incarnation that asks late gets a higher
+   * generation, but then finds no records with which to overwrite newer rows (R138).
    */
   async stampsOf({ clusterId, regionId }: Owner): Promise<(version: Version) => bigint> {
     const owner = `${clusterId}/${regionId}`
@@ -234,7 +238,7 @@ export class StoreLink {
       try {
         return keys.length === 0 ? new Map() : await this.#query(keys)
       } catch (error) {
-        if (!isOfRow(error) || !keys.includes(error.key)) throw error
+        if (!isUnreadableRowError(error) || !keys.includes(error.key)) throw error
         unreadable.set(error.key, error)
         const left = keys.filter((key) => key !== error.key)
         const half = left.length >> 1
@@ -253,7 +257,7 @@ export class StoreLink {
       )
       this.#breaker.succeeded()
     } catch (error) {
-      if (isOfRow(error)) this.#breaker.succeeded()
+      if (isUnreadableRowError(error)) this.#breaker.succeeded()
       else this.#breaker.failed(error)
       throw error
     }
@@ -300,16 +304,16 @@ function keysOf(rows: Rows): string[] {
   return rows.map(({ key }) => key)
 }
 
-function isOfRow(error: unknown): error is CacheError & { readonly key: string } {
+function isUnreadableRowError(error: unknown): error is CacheError & { readonly key: string } {
   return error instanceof CacheError && error.code === 'SERIALIZATION' && error.key !== undefined
 }
 
 /** Whether the write was rolled back for a reason that may end by itself. */
-function mayPass(error: Error | undefined): boolean {
+function isTransient(error: Error | undefined): boolean {
   return error instanceof StoreRollback && error.retryable
 }
 
-/** By name, since the store may have its own copy of this package. */
+/** Compares the name instead of using `instanceof`, because the store may have its own copy of this package. */
 function isRefusal(error: unknown): error is Error {
   return (error as Partial<Error> | null | undefined)?.name === 'StoreRefusal'
 }

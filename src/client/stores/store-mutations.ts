@@ -1,4 +1,7 @@
-/** STORE, AMEND and SETTLE: the writes of a region with `write`. */
+/**
+ * The operations of a region that writes to a store. STORE creates a pending record for a write that the database does
+ * not have yet. AMEND does so for some columns of a row. SETTLE reports what became of the write.
+ */
 
 import type { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
@@ -20,13 +23,13 @@ import {
   type VersionCondition,
 } from '../options/client-options.ts'
 
-/** One life of a region. A region or a cluster that is created again has versions that begin anew. */
+/** Identifies one incarnation of a region. Versions restart when the region or its cluster is recreated. */
 export interface Owner {
   readonly clusterId: Topology['clusterId']
   readonly regionId: number
 }
 
-/** @throws CacheError UNKNOWN_REGION if the operation would go to another life of the region */
+/** @throws CacheError UNKNOWN_REGION if the region has been recreated since `owner` was determined */
 export function requireOwner(owner: Owner | undefined, { topology, regionId }: Target): void {
   if (owner === undefined || (owner.regionId === regionId && owner.clusterId === topology.clusterId)) return
   throw new CacheError('UNKNOWN_REGION', 'the region was dropped and created again during this call')
@@ -34,18 +37,18 @@ export function requireOwner(owner: Owner | undefined, { topology, regionId }: T
 
 const REGION_DEFAULTS: WriteDefaults = { ttlMs: -1, durability: 0 }
 
-/** What makes a write an AMEND. */
+/** The fields that an AMEND has beyond those of a STORE. `note` names the changed columns (record-note.ts). */
 export interface Amendment {
   readonly note: string
-  /** Of the value of the record that the write includes. */
+  /** The value version of the pending record that has been merged into this write. */
   readonly replaced?: Version
 }
 
-/** Resolves to `false` if the record of another write of the key is in its way; else as a set does. */
+/** Resolves to `false` if another write's pending record blocks the key, and otherwise to the result of a `set`. */
 export class StoreMutation extends SetMutation {
-  /** Set for a write-through, whose generation was fetched before. */
+  /** A write-through sets this, because its stamps are valid for only one incarnation of the region. */
   owner: Owner | undefined
-  /** Is told of the acknowledgement, and whether the node's pending records fill half of their limit. */
+  /** Called on acknowledgement. `isCrowded` says that the node's pending records fill half of their limit. */
   onStored: ((isCrowded: boolean) => void) | undefined
   readonly #amendment: Amendment | undefined
 
@@ -117,7 +120,7 @@ export class SettleMutation extends Mutation {
   readonly #graceMs: number
 
   /**
-   * @param mode or the row, which is cached in place of the record's value
+   * @param mode how to settle the record, or a row to cache in place of the record's value
    * @param entry how the value is cached, or the tag with the reason of a failure
    */
   constructor(

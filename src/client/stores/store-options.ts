@@ -18,15 +18,17 @@ const LOAD_OPTIONS = [
   'returnEarly',
 ] as const
 
-/** The options that `getOrSet` has too apply to each load. `ttl` and `grace` are also the defaults of writes. */
+/** The options shared with `getOrSet` apply to each load. `ttl` and `grace` are also the defaults of writes. */
 export interface StoreOptions<V = unknown> extends Pick<GetOrSetOptions, (typeof LOAD_OPTIONS)[number]> {
-  /** The database behind the region. Reads load what is missing. Writes reach it if the region was created with `write`. */
+  /**
+   * The database behind the region. Reads load what is missing. Writes reach it if the region was created with `write`.
+   */
   readonly store: DataStore<V>
-  /** How often pending writes are stored, by one process of all. Default 5 s. */
+  /** How often pending writes are stored. In each interval, one of the processes does it. Default 5 s. */
   readonly flushInterval?: Duration
-  /** Most keys in one call of the store. Default 500. */
+  /** The maximum number of keys in one call of the store. Default 500. */
   readonly batchSize?: number
-  /** Time limit of one call of the store. After it, others may finish a write-through. Default 5 s. */
+  /** The time limit of one call of the store. After it, other processes may finish a write-through. Default 5 s. */
   readonly storeTimeout?: Duration
 }
 

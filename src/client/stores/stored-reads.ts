@@ -33,32 +33,32 @@ import { waitForEarlier } from './write-queue.ts'
 
 export interface StoredReadsParts {
   readonly calls: RegionCalls
-  /** For a region with `write`: as `calls`, but only whole rows are hits. */
+  /** Calls that count a cached row as a hit only if it has all columns. Regions with `write` read through them. */
   readonly wholeRows: RegionCalls
   readonly store: RegionStore
   readonly settings: StoreSettings
   readonly hasSchema: boolean
 }
 
-/** No condition matches it. */
+/** The version of a value that was loaded but is not cached. No write condition matches it. */
 const NO_VERSION: Version = { partitionEpoch: 0, sequence: 0 }
-/** Of one read. Another one helps only if a write was made and flushed during the last. */
+/** The most loads for one read. A further load helps only if a write was made and flushed during the previous one. */
 const LOADS_MAX = 3
 
 export class StoredReads {
   readonly #parts: StoredReadsParts
-  /** Of loads without options, by the write mode that they were made for. */
-  #usual: { readonly mode: WriteMode | undefined; readonly settings: LoadSettings }
+  /** The cached settings for reads without options, and the write mode for which they were computed. */
+  #defaults: { readonly mode: WriteMode | undefined; readonly settings: LoadSettings }
   readonly #loader: Loader<unknown>
 
   /** @throws CacheError INVALID_ARGUMENT naming an option of loads */
   constructor(parts: StoredReadsParts) {
     this.#parts = parts
-    this.#usual = { mode: undefined, settings: this.#loadSettings(undefined, undefined) }
+    this.#defaults = { mode: undefined, settings: this.#loadSettings(undefined, undefined) }
     this.#loader = async ({ key }) => toCached(parts.calls, await parts.store.link.loadOne(key))
   }
 
-  /** Those with which the copies are read. */
+  /** The calls that read cached rows in the region's current write mode. */
   get calls(): RegionCalls {
     return this.#callsFor(this.#mode())
   }
@@ -91,23 +91,23 @@ export class StoredReads {
     })
   }
 
-  /** `get`, as a step of another call. @param key as the table spells it */
+  /** Performs a `get` as a step of another call. @param key the key in the table's canonical spelling */
   value(key: string, options: ReadOptions | undefined): Promise<unknown> {
     const { read, allowStale, tags, maxStaleness } = options ?? {}
     if ((read ?? allowStale ?? tags ?? maxStaleness) === undefined) return this.#load(key, options, false)
-    // These options are about the cached copy.
+    // These options apply only to the cached copy, so read that first and load after a miss.
     return readChecked(this.calls, 'get', key, options).then((value) =>
       value === undefined ? this.#load(key, options, true) : value,
     )
   }
 
-  /** `getEntry`, as a step of another call. @param key as the table spells it */
+  /** Performs a `getEntry` as a step of another call. @param key the key in the table's canonical spelling */
   async entry(key: string, options: ReadOptions | undefined): Promise<Entry<unknown> | undefined> {
     const { calls, store } = this.#parts
     const value = await this.value(key, options)
     if (value === undefined) return undefined
     const mode = this.#mode()
-    // See `read`. While the cluster is away, the value comes from the store alone.
+    // This read adds the metadata. Its errors are ignored, because the store may answer while the cluster is down.
     const cached = readChecked(this.#callsFor(mode), 'getEntry', key, options) as Promise<
       Entry<unknown> | undefined
     >
@@ -148,10 +148,10 @@ export class StoredReads {
 
   async #afterWrites<T>(key: string, options: ReadOptions | undefined, read: () => Promise<T>): Promise<T> {
     const { store } = this.#parts
-    const { turn, leave } = store.queue.join(key)
+    const { earlier, leave } = store.queue.join(key)
     try {
-      if (turn !== undefined) await waitForEarlier(store, key, turn, options)
-      // Not awaited, because it may wait for a load.
+      if (earlier !== undefined) await waitForEarlier(store, key, earlier, options)
+      // The read is not awaited, so that a slow load does not block the key's queue.
       return read()
     } finally {
       leave()
@@ -161,7 +161,7 @@ export class StoredReads {
   #mode(): WriteMode | undefined {
     const { core, region } = this.#parts.calls
     if (core.router.hasTopology) return region.record(core.router.topology).write
-    // Until the region is known, a store that writes may be behind.
+    // Until the topology is known, assume write-behind if the store can write: the database may be outdated.
     return this.#parts.settings.store.write && 'behind'
   }
 
@@ -171,9 +171,9 @@ export class StoredReads {
 
   #load(key: string, options: ReadOptions | undefined, hasMissed: boolean): Promise<unknown> {
     const mode = this.#mode()
-    if (this.#usual.mode !== mode) this.#usual = { mode, settings: this.#loadSettings(mode, undefined) }
+    if (this.#defaults.mode !== mode) this.#defaults = { mode, settings: this.#loadSettings(mode, undefined) }
     const settings =
-      options === undefined ? this.#usual.settings : this.#loadSettings(mode, options, hasMissed)
+      options === undefined ? this.#defaults.settings : this.#loadSettings(mode, options, hasMissed)
     const missed = hasMissed ? { tags: encodeTags(options?.tags ?? []) } : undefined
     const load = (): Promise<unknown> =>
       loadFromStore(this.#callsFor(mode), key, this.#loader, settings, mode === 'behind', missed)
@@ -181,7 +181,10 @@ export class StoredReads {
     return load().catch((error: unknown) => this.#afterMismatch(error, key, options, load))
   }
 
-  /** No load replaces a value that does not fit while its write is pending. */
+  /**
+   * Recovers from a cached value that is not a whole row. A load cannot replace a pending write, so that write is
+   * merged with the table's row instead.
+   */
   async #afterMismatch(
     first: unknown,
     key: string,
@@ -192,7 +195,7 @@ export class StoredReads {
       if (toCacheError(error).code !== 'SERIALIZATION') throw error
       const record = await this.#parts.store.records.read(key, options)
       if (record !== undefined) return record.isDeletion ? undefined : this.#completed(record)
-      // It was flushed meanwhile, or it is the row that does not fit.
+      // Either the write was flushed meanwhile, or the table's own row does not match the format.
       if (loads === LOADS_MAX) throw error
       try {
         return await load()
@@ -202,7 +205,7 @@ export class StoredReads {
     }
   }
 
-  /** The row as it will be, apart from defaults and the work of triggers. */
+  /** Returns the row as it will be after the flush, apart from column defaults and the work of triggers. */
   async #completed({ key, value, note }: ReadRecord): Promise<unknown> {
     const { calls, store, hasSchema } = this.#parts
     const written = await rowValue(store.calls, key, value)
@@ -211,7 +214,7 @@ export class StoredReads {
     try {
       if (parseNote(note).deletion === undefined) row = await store.link.loadOne(key)
     } catch (error) {
-      // The defaults of a schema would stand in for the other columns, and could be written back.
+      // A schema would fill the missing columns with defaults, which the application could write back.
       if (hasSchema) throw error
     }
     const whole = { ...(isRow(row) && row), ...Object.fromEntries(membersOf(written)) }
@@ -221,7 +224,7 @@ export class StoredReads {
 
   #loadSettings(mode: WriteMode | undefined, options: ReadOptions | undefined, fresh = false): LoadSettings {
     const timeoutMs = this.#parts.calls.core.timeoutMs(options)
-    // A write-behind region has no way around the cluster, so a read waits for it as long as it may.
+    // With write-behind the database may be outdated, so a read waits its full timeout for the cluster.
     const own = {
       ...(mode === 'behind' && { cacheTimeout: timeoutMs }),
       ...(options?.signal && { signal: options.signal }),

@@ -1,6 +1,6 @@
 /**
- * The writes of a region that has a store. They leave a pending record, and reach the store at once (write-through.ts) or
- * later (flusher.ts).
+ * The writes of a region that has a store. They leave a pending record, and reach the store at once (write-through.ts)
+ * or later (flusher.ts).
  */
 
 import { CacheError, invalidArgument, quoteKey, toCacheError } from '../../kernel/errors.ts'
@@ -40,18 +40,18 @@ interface Write {
   readonly method: 'set' | 'mset' | 'delete' | 'mdelete' | 'evict'
   readonly key: string
   readonly mutation: StoreMutation
-  /** Of a row of a table. */
+  /** The columns that the write sets. It is empty unless the value is a row of a table. */
   readonly members: readonly string[]
   readonly options: SetOptions | undefined
-  /** Of a delete: what is sent if it concerns only the copy. */
-  readonly ofCopy?: DeleteMutation
+  /** The mutation that a delete sends if it removes only the cached copy and leaves the database alone. */
+  readonly cacheDeletion?: DeleteMutation
 }
 
-/** Where a write goes. Undefined: it only removes the copy. */
-type Way = { readonly mode: WriteMode; readonly flusher: Flusher } | undefined
+/** How a write reaches the store. It is undefined if the write only removes the cached copy. */
+type Route = { readonly mode: WriteMode; readonly flusher: Flusher } | undefined
 
 const NO_MEMBERS: readonly string[] = []
-/** About what a waiting write takes besides its value. */
+/** The estimated memory of a waiting write, without its value. */
 const WRITE_BYTES = 2048
 
 export class StoredRegion {
@@ -60,7 +60,7 @@ export class StoredRegion {
   readonly #wholeRows: RegionCalls
   readonly #store: RegionStore
   /** The defaults of writes; undefined if there are none. */
-  readonly #entry: SetOptions | undefined
+  readonly #writeDefaults: SetOptions | undefined
 
   /** @throws CacheError INVALID_ARGUMENT naming an option */
   constructor(core: ClientCore, region: RegionHandle, options: RegionOptions, settings: StoreSettings) {
@@ -84,15 +84,15 @@ export class StoredRegion {
     })
     const { ttl, grace } = settings.load
     if (ttl !== undefined || grace !== undefined)
-      this.#entry = { ...(ttl !== undefined && { ttl }), ...(grace !== undefined && { grace }) }
+      this.#writeDefaults = { ...(ttl !== undefined && { ttl }), ...(grace !== undefined && { grace }) }
   }
 
-  /** For the calls that concern only the copies. */
+  /** The handle for calls that concern only the cached copies and not the store. */
   get handle(): RegionHandle {
     return this.#calls.region
   }
 
-  /** The key under which a row is cached. */
+  /** Returns the canonical spelling of a key, under which its row is cached. */
   readonly spelt = <K>(key: K): K | string =>
     typeof key === 'string' ? (this.#store.link.table?.spelt(key) ?? key) : key
 
@@ -113,17 +113,17 @@ export class StoredRegion {
       if (typeof entries !== 'object' || entries === null)
         throw invalidArgument('entries must be an object, or an iterable of [key, value]')
       const outcomes = new Map<string, Version | CacheError>()
-      const addsUp = this.#store.link.table !== undefined
+      const mergesWrites = this.#store.link.table !== undefined
       const one = async ([key, value, own]: readonly [string, unknown, SetOptions?]): Promise<void> => {
         try {
           const checked = this.#calls.core.options.check('an entry of mset', own)
-          // See StoreMutation.
+          // A `set` resolves to a version, or to a SetResult if it has a condition.
           const outcome = (await this.#set('mset', key, value, { ...options, ...checked })) as
             | Version
             | SetResult<unknown>
           if ('ok' in outcome && !outcome.ok)
             throw new CacheError('CONDITION_FAILED', 'the condition did not hold')
-          if (addsUp && outcomes.get(key) instanceof CacheError) return
+          if (mergesWrites && outcomes.get(key) instanceof CacheError) return
           outcomes.set(key, 'ok' in outcome ? outcome.version : outcome)
         } catch (error) {
           outcomes.set(key, this.#calls.failure(error, 'mset', key))
@@ -147,7 +147,7 @@ export class StoredRegion {
         try {
           if (await this.#delete('mdelete', key, options)) done++
         } catch (error) {
-          // An unknown outcome says more than a known one.
+          // Prefer an error with an unknown outcome, because the caller must learn that a delete may have happened.
           if (failure === undefined || toCacheError(error).outcome === 'unknown')
             failure = toCacheError(error)
         }
@@ -174,9 +174,9 @@ export class StoredRegion {
     if (value === undefined) throw invalidArgument('a row cannot hold undefined: use delete, or store null')
     if (table !== undefined && !isRow(value))
       throw invalidArgument('the value of a row must be an object with columns as its members')
-    const options = this.#entry === undefined ? given : { ...this.#entry, ...given }
+    const options = this.#writeDefaults === undefined ? given : { ...this.#writeDefaults, ...given }
     if (table?.opening() === undefined) return this.#setValue(this.#calls, method, key, value, options)
-    // The caller may change the value meanwhile.
+    // Copy the value, because the caller may change it while the write waits for the table's layout.
     const encoded = encodedRow(this.#calls, key, value, options?.encryption)
     const copy = rowValue(this.#store.calls, key, encoded)
     const run = (): Promise<WriteOutcome> => this.#setValue(this.#store.calls, method, key, copy, options)
@@ -184,12 +184,12 @@ export class StoredRegion {
     const entry = {
       region,
       tags: [options?.tags ?? []].flat(),
-      // The spelling is known by the time that an invalidation has to remove the entry.
+      // This is a getter because the spelling depends on the layout, which is known by the time an invalidation asks.
       get key(): string {
         return spelt(key)
       },
     }
-    return this.#named(method, key, this.#afterOpening(run, encoded.bytes.length, entry) ?? run())
+    return this.#withErrorContext(method, key, this.#afterLayout(run, encoded.bytes.length, entry) ?? run())
   }
 
   /** @param encoding the calls whose format encodes the value */
@@ -210,7 +210,9 @@ export class StoredRegion {
     return this.#write({ method, key, mutation, members, options })
   }
 
-  /** The cache cannot tell whether there was a row: for a row, the result is false only if a condition did not hold. */
+  /**
+   * The cache cannot tell whether the database had the row, so deleting a row gives false only if a condition fails.
+   */
   #delete(
     method: 'delete' | 'mdelete' | 'evict',
     given: string,
@@ -218,9 +220,9 @@ export class StoredRegion {
   ): Promise<boolean> {
     const run = async (): Promise<boolean> => {
       const { defaults } = this.#calls
-      const ofCopy = new DeleteMutation(options, defaults)
-      ofCopy.setCondition(options?.when)
-      ofCopy.setMode(options?.mode)
+      const cacheDeletion = new DeleteMutation(options, defaults)
+      cacheDeletion.setCondition(options?.when)
+      cacheDeletion.setMode(options?.mode)
       const key = this.spelt(given)
       const mutation = new StoreMutation(true, options, defaults)
       const outcome = await this.#write({
@@ -229,15 +231,18 @@ export class StoredRegion {
         mutation,
         members: NO_MEMBERS,
         options,
-        ofCopy,
+        cacheDeletion,
       })
       return outcome !== false && !(typeof outcome === 'object' && 'ok' in outcome && !outcome.ok)
     }
-    return this.#afterOpening(run, 0) ?? run()
+    return this.#afterLayout(run, 0) ?? run()
   }
 
-  /** Undefined if the layout of a table need not be awaited. @param entry what the write stores, for invalidations */
-  #afterOpening<T>(run: () => Promise<T>, bytes: number, entry?: StoredEntry): Promise<T> | undefined {
+  /**
+   * Calls `run` once the table's layout has been read. Returns undefined, without calling it, if no wait is needed.
+   * @param entry what the write stores, so that invalidations can find it
+   */
+  #afterLayout<T>(run: () => Promise<T>, bytes: number, entry?: StoredEntry): Promise<T> | undefined {
     const opening = this.#store.link.table?.opening()
     if (opening === undefined) return undefined
     const { order } = this.#calls.core
@@ -265,9 +270,9 @@ export class StoredRegion {
     const { core, region } = this.#calls
     const { method, key, mutation } = write
     core.order.sendReserved(region, key, true)
-    const known = core.router.hasTopology ? { way: this.#wayOf(write) } : undefined
-    if (known !== undefined && this.#isOneStep(known.way) && this.#store.queue.endOf(key) === undefined)
-      return this.#sendStep(write, known.way)
+    const known = core.router.hasTopology ? { route: this.#routeOf(write) } : undefined
+    if (known !== undefined && this.#isOneStep(known.route) && this.#store.queue.endOf(key) === undefined)
+      return this.#sendStep(write, known.route)
     try {
       const [entry] = mutation.entriesOf(region, key)
       return this.#counted(mutation.valueBytes, entry, () => this.#writeInOrder(write, known))
@@ -278,70 +283,74 @@ export class StoredRegion {
   }
 
   /** @throws CacheError if the write cannot be made */
-  #wayOf({ method, key, ofCopy }: Write): Way {
+  #routeOf({ method, key, cacheDeletion }: Write): Route {
     const { core, region } = this.#calls
     const { flusher } = this.#store
     const mode = region.record(core.router.topology).write
-    if (ofCopy !== undefined && (method === 'evict' || ofCopy.isStale || mode === undefined)) return undefined
+    if (cacheDeletion !== undefined && (method === 'evict' || cacheDeletion.isStale || mode === undefined))
+      return undefined
     if (core.status.state === 'closed') throw new CacheError('CLOSED', 'the client is closed')
     if (mode === undefined || flusher === undefined) throw cannotWrite(region.name, mode)
-    // The store could not tell the key from its hash.
+    // Refuse a key that would be hashed, because a flush could not recover the key from its hash.
     if (region.hashesLongKeys) checkKey(this.#store.calls.region, key)
     return { mode, flusher }
   }
 
-  #isOneStep(way: Way): boolean {
-    return way === undefined || (way.mode === 'behind' && this.#store.link.table === undefined)
+  #isOneStep(route: Route): boolean {
+    return route === undefined || (route.mode === 'behind' && this.#store.link.table === undefined)
   }
 
-  #sendStep(write: Write, way: Way): Promise<WriteOutcome> {
-    if (way === undefined) return this.#send(this.#calls, write, write.ofCopy ?? write.mutation)
+  #sendStep(write: Write, route: Route): Promise<WriteOutcome> {
+    if (route === undefined) return this.#send(this.#calls, write, write.cacheDeletion ?? write.mutation)
     this.#requireKey(write.key)
-    way.flusher.written(false)
-    write.mutation.onStored = way.flusher.written
+    route.flusher.written(false)
+    write.mutation.onStored = route.flusher.written
     return this.#send(this.#calls, write, write.mutation)
   }
 
-  /** A write that waits for this client's earlier calls on the key. @param known undefined until the cluster is */
-  async #writeInOrder(write: Write, known: { readonly way: Way } | undefined): Promise<WriteOutcome> {
+  /**
+   * Writes after this client's earlier calls on the key.
+   * @param known the route, or undefined if the topology has not arrived yet
+   */
+  async #writeInOrder(write: Write, known: { readonly route: Route } | undefined): Promise<WriteOutcome> {
     const { core } = this.#calls
     const { link, queue } = this.#store
     const { method, key, mutation, options } = write
-    // The mutation's own copy would end with its first call.
+    // Copy the value, because the mutation's own copy is freed after one send and the write may need several.
     let value = mutation.value && new RawValue(mutation.codec, Buffer.from(mutation.value))
     mutation.copy?.release()
     mutation.value = mutation.copy = undefined
     const begunMs = core.clock.nowMs()
-    const { turn, leave } = queue.join(key)
+    const { earlier, leave } = queue.join(key)
     try {
       if (known === undefined) await this.#calls.locate(method, options)
-      const way = known === undefined ? this.#wayOf(write) : known.way
-      if (way !== undefined) {
-        // The type of the key may have been changed.
+      const route = known === undefined ? this.#routeOf(write) : known.route
+      if (route !== undefined) {
+        // A migration may have changed the key column's type, so read the layout again before refusing the key.
         if (link.faultOfKey(key) !== undefined) await link.table?.refresh()
         this.#requireKey(key)
       }
-      if (turn !== undefined && !(way === undefined && core.ownWaits.isWithinStore))
-        await waitForEarlier(this.#store, key, turn, options)
-      if (way === undefined || this.#isOneStep(way)) {
+      if (earlier !== undefined && !(route === undefined && core.ownWaits.isWithinStore))
+        await waitForEarlier(this.#store, key, earlier, options)
+      if (route === undefined || this.#isOneStep(route)) {
         if (value !== undefined) setRawValue(core, mutation, value)
         // Not awaited: the next call need not wait for the answer.
-        return this.#sendStep(write, way)
+        return this.#sendStep(write, route)
       }
       if (value !== undefined && link.table?.lacks(write.members)) {
-        // The column may be new, and hold local times.
+        // An unknown column may be new and hold local times, so read the layout and encode the row again.
         await link.table.refresh()
         const { calls } = this.#store
         value = encodedRow(calls, key, await rowValue(calls, key, value), options?.encryption)
       }
-      if (way.mode === 'behind') return await this.#writeToTable(write, value, way.flusher)
+      if (route.mode === 'behind') return await this.#writeToTable(write, value, route.flusher)
       const send = (): Promise<WriteOutcome> => this.#send(this.#calls, write, mutation)
       return await writeThrough(this.#store, {
         ...write,
         value,
         begunMs,
         send,
-        blocked: () => way.flusher.flushNow(),
+        blocked: () => route.flusher.flushNow(),
       })
     } catch (error) {
       return rejectWithCallers(this.#calls.failure(error, method, key))
@@ -362,7 +371,7 @@ export class StoredRegion {
       if (sent !== undefined) setRawValue(core, mutation, sent)
       return this.#send(this.#wholeRows, write, mutation).catch(async (error: unknown) => {
         if (options?.when === undefined || toCacheError(error).code !== 'SERIALIZATION') throw error
-        // The condition has failed on a pending write of some members.
+        // The condition failed, and the current value is a pending partial row. A read completes it from the table.
         return { ok: false, current: await this.reads.entry(key, callOptionsOf(options)) }
       })
     }
@@ -377,7 +386,10 @@ export class StoredRegion {
     if (fault !== undefined) throw invalidArgument(`no row can have the key ${quoteKey(key)}: ${fault}`)
   }
 
-  /** While the database is away the write is accepted. @throws CacheError INVALID_ARGUMENT */
+  /**
+   * Refuses a write to a row that does not exist. If the database is unreachable, the write is accepted.
+   * @throws CacheError INVALID_ARGUMENT
+   */
   async #requireRow(key: string, options: SetOptions | undefined): Promise<void> {
     if ((await this.reads.value(key, callOptionsOf(options)).catch(() => true)) !== undefined) return
     throw invalidArgument(
@@ -394,12 +406,12 @@ export class StoredRegion {
     return calls.send(new WriteCall(core, region, key, mutation, core.deadline(options), method), options)
   }
 
-  #named<T>(method: string, key: string, result: Promise<T>): Promise<T> {
+  #withErrorContext<T>(method: string, key: string, result: Promise<T>): Promise<T> {
     return result.catch((error: unknown) => rejectWithCallers(this.#calls.failure(error, method, key)))
   }
 }
 
-/** The `tags` of a write mean something else to a read. */
+/** Picks the options that a write passes on to its reads. Others, such as `tags`, mean something else there. */
 function callOptionsOf(options: SetOptions | undefined): CallOptions | undefined {
   const { timeout, signal } = options ?? {}
   return options && { ...(timeout !== undefined && { timeout }), ...(signal && { signal }) }

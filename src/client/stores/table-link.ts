@@ -1,9 +1,12 @@
-/** Knows the layout of a store's table. Calls wait for the first attempt to read it, and go on without it if that fails. */
+/**
+ * Fetches the layout (the columns) of a store's table. Calls wait for the first attempt, and proceed without the layout
+ * if that fails.
+ */
 
 import type { Clock } from '../../kernel/clock.ts'
 import type { Layout, TableSource } from './table-store.ts'
 
-/** Between two attempts while the database is away. */
+/** The least time between two attempts to read the layout while the database is unreachable. */
 const RETRY_MS = 1000
 
 export class TableLink {
@@ -14,7 +17,7 @@ export class TableLink {
   /** When the last attempt ended. */
   #triedMs: number | undefined
 
-  /** @param describe calls that of the source, with a time limit */
+  /** @param describe calls `source.describe` with a time limit */
   constructor(source: TableSource, clock: Clock, describe: () => Promise<void>) {
     this.#source = source
     this.#clock = clock
@@ -25,7 +28,10 @@ export class TableLink {
     return this.#source.layout
   }
 
-  /** What a call has to wait for, if anything. Calls keep their order. */
+  /**
+   * Returns the first attempt to read the layout while it runs, and undefined if calls need not wait. All calls get the
+   * same promise, so they resume in order.
+   */
   opening(): Promise<unknown> | undefined {
     if (this.#triedMs === undefined)
       return this.#reading ?? (this.layout === undefined ? this.refresh() : undefined)
@@ -34,7 +40,9 @@ export class TableLink {
     return undefined
   }
 
-  /** Never rejects: loads and writes tell what is wrong. @returns whether it has read the layout */
+  /**
+   * Reads the layout, and resolves to whether that worked. It never rejects, because loads and writes report errors.
+   */
   refresh(): Promise<boolean> {
     const ended = (isRead: boolean): boolean => {
       this.#reading = undefined
@@ -54,7 +62,7 @@ export class TableLink {
     return layout !== undefined && members.some((name) => !layout.numbers.has(name))
   }
 
-  /** The key under which the row is cached. */
+  /** Returns the canonical spelling of a key, under which its row is cached. */
   spelt(key: string): string {
     return typeof key === 'string' ? (this.layout?.spelt(key) ?? key) : key
   }

@@ -1,6 +1,6 @@
 /**
- * What a store over a table of the application tells the client beyond `DataStore`. Its values are rows: a write changes
- * only the members that it has, and the database may store something else than was written.
+ * Extends `DataStore` for stores whose values are the rows of an application's table. A write changes only the columns
+ * that its value names, and the stored row may differ from the written one, for example through triggers.
  */
 
 import { CacheError, type ErrorCode } from '../../kernel/errors.ts'
@@ -9,28 +9,31 @@ import { type DataStore, StoreRefusal, type StoreRow } from './data-store.ts'
 export interface Layout {
   /** The members of a loaded row. */
   readonly members: ReadonlySet<string>
-  /** Whether the application has chosen them. Another release of it may have chosen more. */
+  /** Whether the application has selected the columns. Another release of the application may have selected more. */
   readonly isChosen: boolean
   /** The members that a write can change. A value that has them all is whole. */
   readonly writable: readonly string[]
   /** Members whose Date stands for a local time, so that it depends on the time zone of the process. */
   readonly local: readonly string[]
   readonly keyColumns: readonly string[]
-  /** The number of each column in its table, from 1. It includes columns that the store has seen before they were dropped. */
+  /**
+   * The number of each column in its table, from 1. It includes columns that the store has seen before they were
+   * dropped.
+   */
   readonly numbers: ReadonlyMap<string, number>
-  /** False if only the database can give out a new key. */
+  /** Whether a write can insert a row. It cannot if only the database may generate keys. */
   readonly createsRows: boolean
-  /** The one spelling under which the row of this key is cached. */
+  /** Returns the canonical spelling of a key, so that all spellings that name one row share one cache entry. */
   spelt(key: string): string
 }
 
 export interface TableRow<V> extends StoreRow<V> {
-  /** A bit for the number of each column that the value named when it was written. The column may have been dropped since. */
+  /** Bit n is set if the value named column number n when it was written. The column may have been dropped since. */
   readonly columnBits?: bigint
 }
 
 export interface TableSource {
-  /** As the store has last seen it. */
+  /** The layout as the store last read it, or undefined before the first read. */
   readonly layout: Layout | undefined
   /** Reads the layout again. */
   describe(signal: AbortSignal): Promise<void>
@@ -38,16 +41,16 @@ export interface TableSource {
 
 export interface TableStore<V> extends DataStore<V> {
   readonly table?: TableSource | undefined
-  /** Why no row can have this key, as far as the store knows. */
+  /** Returns the reason why the key is invalid for this table, or undefined if none is known. */
   faultOfKey?(key: string): string | undefined
 }
 
-/** The row may be accepted after a change of other rows or of the table, as a child is once it has a parent. */
+/** A refusal that may end when other rows or the table change, such as a foreign key whose parent row is missing. */
 export class TemporaryRefusal extends StoreRefusal {}
 
 /** The database has rolled a write back for a reason other than its data, such as a lock. */
 export class StoreRollback extends CacheError {
-  /** The keys of the rows that are at fault; `table`: any row would be; undefined: not known. */
+  /** The cause: the keys of the offending rows, `'table'` if any row would fail, or undefined if it is unknown. */
   readonly of: readonly string[] | 'table' | undefined
 
   constructor(code: ErrorCode, message: string, of: StoreRollback['of'], cause: unknown) {

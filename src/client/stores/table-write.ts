@@ -1,9 +1,9 @@
 /**
- * One write-behind to a table. A key has one pending record, so the write adds itself to that record (R150).
+ * One write-behind to a table. A key has only one pending record, so the write is merged into that record (R150).
  *
  * - If the key has no record, or one with the same members, that takes one round trip.
- * - Otherwise the writer reads the record, and sends the sum on the condition that the record is still there.
- * - A write replaces a record that the database has refused for good: in the table that write would not have happened.
+ * - Otherwise the writer reads the record, and sends the merged row on the condition that the record is unchanged.
+ * - A permanently refused record is replaced and not merged, because its write would never have reached the table.
  */
 
 import { type Backoff, backoffMs } from '../../kernel/backoff.ts'
@@ -30,27 +30,27 @@ export interface TableWrite {
   send(value: RawValue, amendment: Amendment | undefined): Promise<WriteOutcome>
 }
 
-interface Sum {
+interface MergedWrite {
   readonly value: RawValue
   readonly amendment: Amendment
 }
 
-const CONFLICTS: Backoff = { firstMs: 1, maxMs: 32 }
+const CONFLICT_BACKOFF: Backoff = { firstMs: 1, maxMs: 32 }
 
-/** Resolves as a set does. */
+/** Sends the write, merging again after each conflict. Resolves to the result of a `set`. */
 export async function writeToTable(parts: FlushParts, write: TableWrite): Promise<WriteOutcome> {
   const { core } = parts.calls
   const { key, options } = write
   const limitMs = core.clock.nowMs() + core.timeoutMs(options)
-  let sum = alone(parts, write)
+  let merged = unmerged(parts, write)
   for (let conflicts = 0; ; conflicts++) {
     let outcome: WriteOutcome
     try {
-      outcome = await write.send(sum.value, sum.amendment)
+      outcome = await write.send(merged.value, merged.amendment)
     } catch (error) {
       if (toCacheError(error).code !== 'UNSUPPORTED') throw error
-      // A node of an earlier release replaces any record.
-      return write.send(sum.value, undefined)
+      // An older node does not support AMEND, so send a STORE, which replaces any record.
+      return write.send(merged.value, undefined)
     }
     if (outcome !== false) return outcome
     if (conflicts > 0 && core.clock.nowMs() >= limitMs)
@@ -59,17 +59,17 @@ export async function writeToTable(parts: FlushParts, write: TableWrite): Promis
         `other processes keep writing other members of ${quoteKey(key)}: write whole rows, or raise timeout`,
       )
     if (conflicts > 0)
-      await sleep(core.scheduler, backoffMs(CONFLICTS, conflicts - 1, core.random), options?.signal)
+      await sleep(core.scheduler, backoffMs(CONFLICT_BACKOFF, conflicts - 1, core.random), options?.signal)
     const record = await parts.records.read(key, options)
-    const { replaced } = sum.amendment
-    // A node refuses the sum with the record that it has only if that is from before a loss.
-    const isVoid =
+    const { replaced } = merged.amendment
+    // If the node refused a merge although the record is unchanged, the record predates a loss of data. Ignore it.
+    const hasNothingToMerge =
       record === undefined || (replaced !== undefined && compareVersions(replaced, record.valueVersion) === 0)
-    sum = isVoid ? alone(parts, write) : await addedTo(record, parts, write)
+    merged = hasNothingToMerge ? unmerged(parts, write) : await mergedWith(record, parts, write)
   }
 }
 
-function alone({ link }: FlushParts, { value, members }: TableWrite): Sum {
+function unmerged({ link }: FlushParts, { value, members }: TableWrite): MergedWrite {
   const layout = link.table?.layout
   return {
     value,
@@ -77,7 +77,7 @@ function alone({ link }: FlushParts, { value, members }: TableWrite): Sum {
   }
 }
 
-async function addedTo(record: ReadRecord, parts: FlushParts, write: TableWrite): Promise<Sum> {
+async function mergedWith(record: ReadRecord, parts: FlushParts, write: TableWrite): Promise<MergedWrite> {
   const { calls, link } = parts
   const { key } = write
   const hasFailed = record.reason !== undefined
@@ -91,13 +91,18 @@ async function addedTo(record: ReadRecord, parts: FlushParts, write: TableWrite)
     // A column that is new to this process may hold local times.
     if (!hasFailed && link.table?.lacks(membersOf(earlier).map(([name]) => name))) await link.table.refresh()
     const kept = hasFailed ? await withColumns(membersOf(earlier), parts) : membersOf(earlier)
-    const sum = Object.fromEntries([...kept, ...membersOf(later)])
-    value = encodedRow(calls, key, sum, record.value.codec === Codec.encrypted || write.options?.encryption)
-    members = Object.keys(sum)
+    const merged = Object.fromEntries([...kept, ...membersOf(later)])
+    value = encodedRow(
+      calls,
+      key,
+      merged,
+      record.value.codec === Codec.encrypted || write.options?.encryption,
+    )
+    members = Object.keys(merged)
     earlierBits = earlierNote.columnBits
   }
   const layout = link.table?.layout
-  // The deletion of a failed record is done, or it is what has failed.
+  // A failed record's deletion is not carried over: either it was executed, or it caused the failure.
   const deletion = hasFailed ? undefined : record.isDeletion ? record.valueVersion : earlierNote.deletion
   const note = noteText(
     { columnBits: earlierBits | columnBitsOf(members, layout), deletion },
@@ -107,7 +112,7 @@ async function addedTo(record: ReadRecord, parts: FlushParts, write: TableWrite)
   return { value, amendment: { note, replaced: record.valueVersion } }
 }
 
-/** Leaves out the members for which the table surely has no column. Otherwise no write could mend a misspelt one. */
+/** Leaves out members that surely have no column. Otherwise a misspelt member would make every later merge fail. */
 async function withColumns(
   members: [string, unknown][],
   { link: { table } }: FlushParts,

@@ -1,15 +1,15 @@
-/** `mset` and `mdelete` of a region with a store: each key is a write of its own, and a portion of them is under way. */
+/** Runs `mset` and `mdelete` of a region with a store. Each key is a separate write, and they are sent in portions. */
 
 import { type MemberHandling, Members } from '../calls/members.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
 import { PORTION } from './in-portions.ts'
 
-/** A portion also ends when the client's pending values take so many bytes. */
+/** A portion also ends when the client's pending values exceed this size. */
 const PORTION_BYTES = 64 * 1024 * 1024
 
 /**
- * @param handling its `sendEarly` writes every member, and never rejects
- * @param check throws after a portion if no further one is to be sent
+ * @param handling its `sendEarly` is used to write each member of the list, and must not reject
+ * @param check runs after each portion, and throws to stop the call
  */
 export function writeList<T>(
   calls: RegionCalls,
@@ -35,7 +35,7 @@ export function writeList<T>(
     } catch (error) {
       await members.close()
       await Promise.all([...started, ...members.early])
-      // It counts the members that were sent early, too.
+      // Check again, so that the error also counts members that were sent ahead of their portion.
       check()
       throw error
     }

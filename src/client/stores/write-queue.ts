@@ -1,6 +1,7 @@
 /**
- * Keeps the calls on one key of a region with a store in the order in which this client made them. A write of several steps
- * keeps its place until it has ended. Any other call leaves once its step is submitted, and order/call-order.ts takes over.
+ * Keeps the calls on one key of a region with a store in the order in which this client made them. A write of several
+ * steps keeps its place until it has ended. Any other call leaves once its step is submitted, and order/call-order.ts
+ * takes over.
  */
 
 import { CacheError, quoteKey, throwIfAborted } from '../../kernel/errors.ts'
@@ -9,34 +10,34 @@ import { untilAborted } from '../calls/signals.ts'
 import type { CallOptions } from '../options/client-options.ts'
 import type { FlushParts } from './flush-pass.ts'
 
-export interface Place {
-  /** Resolves when all earlier writes of the key have left. Undefined if there are none. */
-  readonly turn: Promise<unknown> | undefined
+export interface QueuePosition {
+  /** Resolves when all earlier calls on the key have left the queue. Undefined if there are none. */
+  readonly earlier: Promise<unknown> | undefined
   leave(): void
 }
 
 export class WriteQueue {
-  /** By key: resolves when its last write has left, and all before it. */
+  /** Maps each key to a promise that resolves when all its queued calls have left the queue. */
   readonly #ends = new Map<string, Promise<unknown>>()
 
-  /** Resolves when the writes of the key that have begun have left. Undefined if there are none. */
+  /** Resolves when the calls that are queued for the key now have left the queue. Undefined if there are none. */
   endOf(key: string): Promise<unknown> | undefined {
     return this.#ends.get(key)
   }
 
-  /** As `endOf`, for all keys. */
+  /** Resolves when the calls that are queued now, for any key, have left the queue. */
   end(): Promise<unknown> {
     return Promise.all(this.#ends.values())
   }
 
-  join(key: string): Place {
-    const turn = this.endOf(key)
+  join(key: string): QueuePosition {
+    const earlier = this.endOf(key)
     const { left, leave } = leaving()
-    const end: Promise<unknown> = Promise.all([turn, left]).then(() => {
+    const end: Promise<unknown> = Promise.all([earlier, left]).then(() => {
       if (this.#ends.get(key) === end) this.#ends.delete(key)
     })
     this.#ends.set(key, end)
-    return { turn, leave }
+    return { earlier, leave }
   }
 }
 
@@ -48,7 +49,10 @@ function leaving(): { readonly left: Promise<void>; leave(): void } {
   return { left, leave }
 }
 
-/** How long a write waits for others of its key. One whose process has died is finished after `storeTimeout`. */
+/**
+ * How long a write waits for other writes of its key. It includes `storeTimeout`, because only after that time does a
+ * flush finish the write of a dead process.
+ */
 export function waitLimitMs({ calls, link }: FlushParts, options: CallOptions | undefined): number {
   return link.settings.storeTimeoutMs + calls.core.timeoutMs(options)
 }
@@ -57,13 +61,13 @@ export function waitLimitMs({ calls, link }: FlushParts, options: CallOptions | 
 export async function waitForEarlier(
   parts: FlushParts,
   key: string,
-  turn: Promise<unknown>,
+  earlier: Promise<unknown>,
   options: CallOptions | undefined,
 ): Promise<void> {
   const { core } = parts.calls
   const limitMs = waitLimitMs(parts, options)
   throwIfAborted(options?.signal)
-  const waiting = within(core.scheduler, limitMs, turn, () => Promise.reject(queueTimeout(key, limitMs)))
+  const waiting = within(core.scheduler, limitMs, earlier, () => Promise.reject(queueTimeout(key, limitMs)))
   await (options?.signal === undefined ? waiting : untilAborted(waiting, options.signal, core.signals))
 }
 

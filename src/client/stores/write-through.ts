@@ -2,10 +2,11 @@
  * One write-through: leaves a pending record, writes the row, and settles the record, which caches the value (R140).
  *
  * - The call succeeds once the store has the row and a quorum holds the SETTLE.
- * - Writers of a key take turns, those of one process in order. The record of one that has died is finished by a pass of any
- *   process (flush-pass.ts).
- * - A table may store something else than was written. Then the row that it has is cached, or nothing.
- * - A refusal or a rollback is reported only if the writer could drop its own record. Otherwise another process may have stored the row.
+ * - Only one writer of a key proceeds at a time, and the writes of one process keep their order. If a writer dies, a
+ *   flush by any process finishes its record (flush-pass.ts).
+ * - A table may change the row as it stores it. Then the table's row is cached, or nothing is.
+ * - A refusal or a rollback is reported only if the writer could drop its own record. Otherwise another process may
+ *   have stored the row.
  */
 
 import { isDeepStrictEqual } from 'node:util'
@@ -32,21 +33,21 @@ export interface ThroughWrite {
   readonly mutation: StoreMutation
   /** Undefined for a deletion. */
   readonly value: RawValue | undefined
-  /** Of a row of a table. */
+  /** The columns that the write sets. It is empty unless the value is a row of a table. */
   readonly members: readonly string[]
   readonly options: SetOptions | undefined
-  /** When it began to wait for other writes of the key. */
+  /** When this write began to wait for other writes of the key. */
   readonly begunMs: number
   /** Sends the mutation once. */
   send(): Promise<WriteOutcome>
-  /** The writer before has had the key for long: it may be dead. */
+  /** Called when another writer has blocked the key for BLOCKED_MS. That writer may be dead, so a flush should run. */
   blocked(): void
 }
 
-const TURNS: Backoff = { firstMs: 2, maxMs: 50 }
+const BLOCKED_BACKOFF: Backoff = { firstMs: 2, maxMs: 50 }
 const BLOCKED_MS = 250
 
-/** Resolves as a set does. */
+/** Performs the write, and resolves to the result of a `set`. */
 export async function writeThrough(
   parts: FlushParts,
   write: ThroughWrite,
@@ -56,7 +57,7 @@ export async function writeThrough(
   const { owner } = records
   const stampOf = await link.stampsOf(owner)
   mutation.owner = owner
-  const begun = await takeTurn(parts, write)
+  const begun = await createRecord(parts, write)
   if ('ok' in begun && !begun.ok) return begun
   const version = 'ok' in begun ? begun.version : begun
   const settle = (
@@ -90,7 +91,7 @@ export async function writeThrough(
   }
   if (rejection !== undefined)
     throw settled === false ? unknown(key, rejection) : rejectedError(key, rejection)
-  // See SettleMutation. Without a record there is no entry, and any version will do.
+  // `false` means that the record was gone. Nothing was cached then, so any version will do.
   const cached = settled === false ? version : (settled as Version)
   return 'ok' in begun ? { ok: true, version: cached } : cached
 }
@@ -106,15 +107,16 @@ async function settleWith(
     const value = row === undefined ? undefined : encodedRow(calls, key, row, options?.encryption)
     if (value !== undefined && value.bytes.length <= INLINE_SET_BYTES_MAX) return await settle(value)
   } catch (error) {
-    // Nodes of earlier releases can't take it, and a serializer may refuse it.
+    // Older nodes cannot settle with a row, and the row may not be encodable. It is then left uncached.
     if (!['UNSUPPORTED', 'SERIALIZATION', 'VALUE_TOO_LARGE'].includes(toCacheError(error).code)) throw error
   }
-  // Only `stored` ends the entry and the loads of a key whose record is gone (R139).
+  // If the record is already gone, `drop` does nothing. Only `stored` then removes the cached entry and cancels the
+  // loads of the key, which may predate this write (R139).
   return (await settle(SettleMode.drop)) || settle(SettleMode.stored)
 }
 
 /** Sends STORE until no other write of the key is under way. */
-async function takeTurn(
+async function createRecord(
   parts: FlushParts,
   { key, mutation, value, options, begunMs, send, blocked }: ThroughWrite,
 ): Promise<Version | SetResult<unknown>> {
@@ -124,12 +126,12 @@ async function takeTurn(
     throwIfAborted(options?.signal)
     if (value !== undefined) setRawValue(core, mutation, value)
     const outcome = await send()
-    // See StoreMutation.
+    // `false` means that another write's record still blocks the key.
     if (outcome !== false) return outcome as Version | SetResult<unknown>
     const waitedMs = core.clock.nowMs() - begunMs
     if (waitedMs >= limitMs) throw queueTimeout(key, limitMs)
     if (waitedMs >= BLOCKED_MS) blocked()
-    await sleep(core.scheduler, backoffMs(TURNS, retries, core.random), options?.signal)
+    await sleep(core.scheduler, backoffMs(BLOCKED_BACKOFF, retries, core.random), options?.signal)
   }
 }
 
