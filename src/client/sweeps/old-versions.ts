@@ -17,7 +17,7 @@ import { isReadByNodes, type StoredEntry, Sweep, visitInSteps } from './sweep.ts
 
 /** How many entries of older versions `removeOldVersions` has changed. */
 export interface OldVersions {
-  /** Rewritten in the present version. */
+  /** The number of entries that were rewritten in the current version. */
   readonly migrated: number
   readonly deleted: number
 }
@@ -25,8 +25,7 @@ export interface OldVersions {
 /** What becomes of an entry. */
 type Plan = { readonly kind: 'kept' | 'deleted' } | { readonly kind: 'migrated'; readonly value: unknown }
 
-/** Entries that are worked on at the same time. */
-const AT_ONCE = 64
+const CONCURRENT_ENTRIES = 64
 const METHOD = 'removeOldVersions'
 
 export async function removeOldVersions(
@@ -48,12 +47,12 @@ export async function removeOldVersions(
     const plan = await decodePlan(calls, planning, key, entry.value)
     if (plan.kind === 'deleted') return (await sweep.delete(key, entry)) ? 'deleted' : 'raced'
     if (plan.kind !== 'migrated') return 'kept'
-    // What was encrypted stays so, whatever the client's default is.
+    // An encrypted value stays encrypted, whatever the client's default is.
     core.values.encodeFor(region, key, plan.value, entry.value.codec === Codec.encrypted ? true : undefined)
     return (await sweep.rewrite(key, entry)) ? 'migrated' : 'raced'
   }
   const counts = { migrated: 0, deleted: 0 }
-  await visitInSteps(thoroughScan(calls, METHOD, options, 0), AT_ONCE, async (key) => {
+  await visitInSteps(thoroughScan(calls, METHOD, options, 0), CONCURRENT_ENTRIES, async (key) => {
     try {
       const outcome = await sweep.change(key, (entry) => change(key, entry))
       if (outcome === 'migrated' || outcome === 'deleted') counts[outcome]++

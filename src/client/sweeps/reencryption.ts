@@ -1,6 +1,6 @@
 /**
- * `reencrypt`: encrypts the values of a region with the first master key, a few at a time, so that the others can be
- * removed. Values are not decoded, so their serializer does not matter.
+ * `reencrypt`: encrypts the values of a region with the first master key, a few at a time, so that the other master
+ * keys can be removed. Values are not decoded, so their serializer does not matter.
  */
 
 import { type ErrorCode, invalidArgument, serializationError } from '../../kernel/errors.ts'
@@ -16,14 +16,18 @@ import { thoroughScan } from '../searches/thorough-scan.ts'
 import { isReadByNodes, type StoredEntry, Sweep, visitInSteps } from './sweep.ts'
 
 const RATE_DEFAULT = 5000
-/** Entries under way, whose values are in memory. */
-const AT_ONCE = 32
-/** At low rates, fewer go together, so that a signal is noticed soon. */
+/** Limits the number of values that are in memory at the same time. */
+const CONCURRENT_ENTRIES = 32
+/** At low rates the steps are made smaller, so that pauses stay short and an abort is noticed soon. */
 const STEPS_PER_SECOND_MIN = 10
 const PROGRESS_MS = 1000
 const FAILURES_MAX = 10
 /** Errors that concern one entry. All others end the call. */
-const OF_AN_ENTRY: ReadonlySet<ErrorCode> = new Set(['SERIALIZATION', 'VALUE_TOO_LARGE', 'PERMISSION_DENIED'])
+const ENTRY_ERRORS: ReadonlySet<ErrorCode> = new Set([
+  'SERIALIZATION',
+  'VALUE_TOO_LARGE',
+  'PERMISSION_DENIED',
+])
 
 export async function reencrypt(
   calls: RegionCalls,
@@ -60,12 +64,12 @@ class Reencryption {
     checkType(encryptPlain, 'encryptPlain', 'boolean')
     if (onProgress !== undefined) checkType(onProgress, 'onProgress', 'function')
     this.#calls = calls
-    this.#stepSize = Math.min(AT_ONCE, Math.ceil(rate / STEPS_PER_SECOND_MIN))
+    this.#stepSize = Math.min(CONCURRENT_ENTRIES, Math.ceil(rate / STEPS_PER_SECOND_MIN))
     this.#throttle = new Throttle(rate)
     this.#onProgress = onProgress
     this.#codec = codec
     this.#encryptsPlain = encryptPlain
-    // Once the old key is gone, a failover must not bring back what it encrypted.
+    // Write to a quorum, so that a failover cannot bring back a value whose master key has been removed.
     this.#sweep = new Sweep(calls, 'reencrypt', { ...options, durability: 'quorum' })
     this.#scan = thoroughScan(calls, 'reencrypt', options, REWRITE_VERSION)
     this.#done = { cursor: this.#scan.cursor, share: this.#scan.share }
@@ -111,7 +115,7 @@ class Reencryption {
       this.#counts[outcome]++
     } catch (cause) {
       const error = this.#calls.failure(cause, 'reencrypt', key)
-      if (!OF_AN_ENTRY.has(error.code)) throw error
+      if (!ENTRY_ERRORS.has(error.code)) throw error
       if (this.#counts.failed++ < FAILURES_MAX) this.#failures.push({ key, error })
     }
   }

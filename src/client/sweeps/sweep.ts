@@ -1,8 +1,8 @@
 /**
  * Goes through the entries of a region, stale ones included, and changes their stored form while the application runs.
  *
- * - A write is conditional on the entry that was read, so it never undoes a write, a delete or an invalidation. If it loses
- *   the race, the entry is read again.
+ * - A write is conditional on the entry that was read, so it never undoes a write, a delete or an invalidation. If it
+ *   loses the race, the entry is read again.
  * - REWRITE changes the value alone: expiry, tags and roles stay.
  */
 
@@ -42,8 +42,9 @@ export class Sweep {
   }
 
   /**
-   * @param change resolves to `raced` if its write found another entry
-   * @returns `raced` if others kept writing the key
+   * Reads an entry and passes it to `change`, again after each lost race.
+   * @param change resolves to `raced` if the entry was modified between the read and its write
+   * @returns the outcome of `change`, `gone` if there is no entry, or `raced` if every attempt lost
    */
   async change<Outcome>(
     key: string,
@@ -69,7 +70,8 @@ export class Sweep {
   /** @returns false if the entry has changed */
   delete(key: string, { valueVersion, stale }: StoredEntry): Promise<boolean> {
     const mutation = new SweptDeletion(this.#options, this.#calls.defaults)
-    // To a delete, a stale entry is absent. So a value that was both written and outdated since the read goes, too.
+    // A delete's condition treats a stale entry as absent. So a value that was written and became stale since the read
+    // is deleted too.
     mutation.setCondition(stale ? 'absent' : { valueVersion })
     return this.#write(key, mutation)
   }
@@ -77,7 +79,7 @@ export class Sweep {
   #read(key: string): Promise<StoredEntry | undefined> {
     const { core, region } = this.#calls
     const deadline = core.deadline(this.#options)
-    // With `allowStale` alone, a node that is cut off would answer.
+    // Require a majority, because with `allowStale` alone an isolated node would answer.
     const kind = ReadCode.majority
     const call = new ReadCall(
       this.#raw,
@@ -99,7 +101,7 @@ export class Sweep {
   }
 }
 
-/** Its outcome is whether the condition held, because nodes report a deleted stale entry as absent. */
+/** A delete that resolves to whether its condition held. The usual result would be false for a deleted stale entry. */
 class SweptDeletion extends DeleteMutation {
   override readResult(...result: Parameters<DeleteMutation['readResult']>): boolean {
     super.readResult(...result)
@@ -107,7 +109,7 @@ class SweptDeletion extends DeleteMutation {
   }
 }
 
-/** Visits up to `size` keys at a time. Nothing is under way any more when it rejects. */
+/** Visits up to `size` keys at a time. After an error, it waits for the running visits before it rejects. */
 export async function visitInSteps(
   keys: AsyncIterable<string>,
   size: number,
@@ -116,7 +118,7 @@ export async function visitInSteps(
 ): Promise<void> {
   const waiting: string[] = []
   const step = async (): Promise<void> => {
-    // A thorough scan names a key twice while its entry is being loaded again.
+    // Remove duplicates, because the scan can return a key twice while its entry is being reloaded.
     await allAnswers([...new Set(waiting.splice(0))].map(visit))
     await afterStep?.()
   }
@@ -124,7 +126,7 @@ export async function visitInSteps(
   await step()
 }
 
-/** Counters and rate limits, whose form must stay. */
+/** Whether the value is a counter or a rate limit. Nodes interpret those bytes, so a sweep must not change them. */
 export function isReadByNodes({ codec, bytes }: RawValue): boolean {
   if (codec === Codec.counter) return true
   return codec === Codec.bytes && bytes.length >= 4 && new ByteReader(bytes).uint32() === LIMIT_MARK
