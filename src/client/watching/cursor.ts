@@ -6,7 +6,7 @@ import type { LogPosition } from '../../wire/watching.ts'
 
 const FORMAT = 1
 
-/** What the positions are of: other regions and clusters have logs of their own. */
+/** The cluster and region to which a cursor belongs. Its positions mean nothing in any other. */
 export interface CursorScope {
   readonly clusterId: string
   readonly regionId: number
@@ -25,7 +25,10 @@ export function encodeCursor(scope: CursorScope, positions: ReadonlyMap<number, 
   return Buffer.from(w.bytes.buffer, w.bytes.byteOffset, w.length).toString('base64url')
 }
 
-/** @returns nothing for partitions of another cluster or region. @throws CacheError INVALID_ARGUMENT */
+/**
+ * Returns the positions by partition, or an empty map if the cursor belongs to another cluster or region.
+ * @throws CacheError INVALID_ARGUMENT
+ */
 export function decodeCursor(cursor: unknown, scope: CursorScope): Map<number, LogPosition> {
   const positions = new Map<number, LogPosition>()
   try {

@@ -1,16 +1,17 @@
 /**
- * Where a watch has been. Each change can name the positions up to it, in all partitions, without a copy of its own: it
- * refers to a shared list of steps.
+ * Records the log positions that a watch has passed. The cursor of each change needs the positions of all partitions.
+ * To avoid a copy per change, a waypoint refers to a shared base map and a prefix of the shared list of later steps.
  */
 
 import type { LogPosition } from '../../wire/watching.ts'
 import type { CursorScope } from './cursor.ts'
 
+/** After this many steps, the list is folded into a new base map, which bounds its memory. */
 const STEPS_MAX = 1024
 
 export interface Waypoint {
   readonly scope: CursorScope
-  /** The newest position of each partition up to here. */
+  /** Returns the position of each partition at the time when the waypoint was created. */
   positions(): Map<number, LogPosition>
 }
 

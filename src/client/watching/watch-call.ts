@@ -1,4 +1,4 @@
-/** Asks a node for the changes after positions in its partitions. */
+/** The operation WATCH, which asks a node for the changes after given positions in the logs of its partitions. */
 
 import type { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import { NameKind, Opcode, writeOperationStart } from '../../wire/operations.ts'
@@ -15,7 +15,7 @@ import { rawBytesOf, type ValueCodec } from '../codecs/value-codec.ts'
 /** What is watched. */
 export interface WatchedName {
   readonly region: RegionHandle
-  /** Undefined for a pattern. */
+  /** The watched key, or undefined if a pattern is watched. */
   readonly key: string | undefined
   /** The key or pattern as stored, prefix included. */
   readonly name: Uint8Array
@@ -24,14 +24,14 @@ export interface WatchedName {
 /** A change as a node reports it. */
 export interface ReportedChange {
   readonly kind: number
-  /** As stored, prefix included. */
+  /** The key as stored, including the client's prefix. */
   readonly key: string
   readonly value: unknown
-  /** Before compression. */
+  /** The size of the value before compression. */
   readonly valueBytes: number
   /** Whether the value could not be decoded. */
   readonly isUnreadable: boolean
-  /** From where to go on after it. */
+  /** The log position from which a watch resumes after this change. */
   readonly at: LogPosition
 }
 
@@ -50,7 +50,6 @@ interface ReadValue {
 
 export class WatchCall extends PrimaryCall<readonly Section[]> implements Call {
   readonly isWrite = false
-  /** The primary answers. */
   readonly operation = 'watch'
   readonly #watched: WatchedName
   readonly #positions: readonly LogPosition[]

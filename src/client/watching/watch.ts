@@ -1,11 +1,12 @@
 /**
- * The changes of the entries that an application watches (docs/guide/locks-messages-rate-limits.md, "Watching entries").
+ * The changes of the entries that an application watches (docs/guide/locks-messages-rate-limits.md, "Watching
+ * entries").
  *
- * Invariant: every committed change after the position at which the watch began is delivered once and in the order of its
- * partition, or a change of type `missed` stands in its place.
+ * Invariant: every committed change after the position at which the watch began is delivered once and in the order of
+ * its partition, or a change of type `missed` stands in its place.
  *
- * Each partition is asked for by one request at a time. No request is sent while enough changes wait to be read, so
- * a slow reader loses nothing that the nodes still have.
+ * At most one request per partition is in flight. No request is sent while the buffer of unread changes is full, so a
+ * slow reader loses nothing that the nodes still have.
  */
 
 import { type Backoff, backoffMs } from '../../kernel/backoff.ts'
@@ -32,7 +33,7 @@ export type Change<V = unknown> = {
   | {
       readonly type: 'set'
       readonly key: string
-      /** Undefined if it takes more than 64 KiB: read it with `get`. */
+      /** The new value, or undefined if it is larger than 64 KiB. Read it with `get` in that case. */
       readonly value: V | undefined
     }
   | { readonly type: 'delete' | 'expire' | 'evict'; readonly key: string }
@@ -44,15 +45,15 @@ export type Change<V = unknown> = {
 export interface Watch<V = unknown> extends AsyncIterable<Change<V>>, AsyncDisposable {
   /** Pass it as `from` to go on after the last change that was read. */
   readonly cursor: string
-  /** Whether it has ended: by `close`, its signal, or with the client. */
+  /** Whether the watch was ended by `close`, by its signal, or by closing the client. */
   readonly closed: boolean
   close(): Promise<void>
 }
 
-/** Changes that wait to be read, and the size of their values. With more, no further ones are asked for. */
+/** Polling pauses when the unread changes reach this number or this size. */
 const READY_MAX = 1000
 const READY_BYTES_MAX = 16 * 1024 * 1024
-/** So long a node may wait for a change before it answers. */
+/** How long a node may wait for a change before it answers. */
 const WAIT_MS = 1000
 const RETRY: Backoff = { firstMs: 20, maxMs: 1000 }
 
@@ -63,7 +64,7 @@ export interface WatchServices extends CallServices {
   deadline(options: undefined): Deadline
 }
 
-/** The log positions at which a watch begins that starts now, and what they are of. */
+/** The log positions for a watch that starts now, and the cluster and region to which they belong. */
 export interface WatchStart {
   readonly scope: CursorScope
   readonly positions: readonly LogPosition[]
@@ -84,25 +85,27 @@ export class OpenWatch implements Watch {
   readonly #start: () => WatchStart
   #scope: CursorScope
   #trail: Trail
-  /** Where to go on, for partitions that no request is under way for. */
+  /** The position from which to continue, for each partition that has no request in flight. */
   readonly #idle = new Map<number, LogPosition>()
-  /** With what they wake. */
+  /** Maps the timer of each `#sleep` to its resolver, so that `close` can end the sleep early. */
   readonly #timers = new Map<Timer, () => void>()
   #ready: Ready[] = []
   #readyBytes = 0
   readonly #readers: Reader[] = []
-  /** Up to the last change that was read. */
+  /** The positions after the last change that the application has read. */
   #read: Waypoint
   #failures = 0
   #isLive = false
   #closed = false
   #wasRefused = false
-  /** Runs when it ends. */
+  /** Called when the watch ends. */
   ended: (() => void) | undefined
-  /** Runs when a node first refuses it. It keeps asking, so it goes on once it is allowed again. */
+  /**
+   * Called the first time that a node denies permission. Polling continues, so the watch resumes once it is allowed.
+   */
   refused: (error: CacheError) => void = warnOfRefusal
 
-  /** @param from positions of an earlier watch. Where one is missing, changes are */
+  /** @param from the positions of an earlier watch. A partition that has none reports a `missed` change. */
   constructor(
     watched: WatchedName,
     services: WatchServices,
@@ -118,7 +121,7 @@ export class OpenWatch implements Watch {
     for (const position of positions)
       this.#idle.set(
         position.partition,
-        from === undefined ? position : (from.get(position.partition) ?? nowhere(position)),
+        from === undefined ? position : (from.get(position.partition) ?? invalidPosition(position)),
       )
     this.#read = this.#trail.here()
   }
@@ -134,7 +137,7 @@ export class OpenWatch implements Watch {
 
   /** Resolves once each partition has answered. @throws CacheError when that was not possible in time */
   async begin(deadline: Deadline, watch: (call: WatchCall) => void): Promise<void> {
-    // Kept from the start, since a watch may be given up before it has read anything.
+    // Record the starting positions, so that the cursor is valid even if the watch is closed before any change.
     for (const position of this.#idle.values()) if (position.next > 0) this.#trail.step(position)
     this.#read = this.#trail.here()
     let left = new Set(this.#idle.keys())
@@ -142,13 +145,13 @@ export class OpenWatch implements Watch {
       const groups = this.#groups([...left])
       const answers = await Promise.all(groups.map((group) => this.#ask(group, 0, deadline, watch)))
       const sections = answers.flat()
-      for (const section of sections) this.#take(section)
+      for (const section of sections) this.#applySection(section)
       left = new Set(elsewhere(sections))
-      if (left.size > 0) await this.#rest(RETRY.firstMs)
+      if (left.size > 0) await this.#sleep(RETRY.firstMs)
     }
     if (this.#ready.length === 0) this.#read = this.#trail.here()
     this.#isLive = true
-    this.#goOn()
+    this.#pollIdle()
   }
 
   close(): Promise<void> {
@@ -186,19 +189,19 @@ export class OpenWatch implements Watch {
     if (next === undefined) return new Promise((resolve) => this.#readers.push(resolve))
     this.#read = next.after
     this.#readyBytes -= next.bytes
-    this.#goOn()
+    this.#pollIdle()
     return Promise.resolve({ done: false, value: next.change })
   }
 
-  /** Asks for everything that no request is under way for. */
-  #goOn(): void {
+  /** Polls all partitions that have no request in flight, unless the buffer is full. */
+  #pollIdle(): void {
     if (this.#closed || !this.#isLive || this.#idle.size === 0) return
     if (this.#ready.length >= READY_MAX || this.#readyBytes >= READY_BYTES_MAX) return
     this.#followRegion()
     for (const group of this.#groups([...this.#idle.keys()])) void this.#poll(group)
   }
 
-  /** The region or the cluster may have been replaced by another one of its name. */
+  /** Starts over, with a `missed` change, if the region or the cluster has been recreated. */
   #followRegion(): void {
     try {
       const { scope, positions } = this.#start()
@@ -206,9 +209,9 @@ export class OpenWatch implements Watch {
       this.#scope = scope
       this.#trail = new Trail(scope)
       this.#idle.clear()
-      for (const position of positions) this.#idle.set(position.partition, nowhere(position))
+      for (const position of positions) this.#idle.set(position.partition, invalidPosition(position))
     } catch {
-      // It does not exist at present: the requests fail, and are repeated.
+      // The region does not exist at present. The requests will fail and be retried.
     }
   }
 
@@ -217,37 +220,37 @@ export class OpenWatch implements Watch {
     const scope = this.#scope
     for (const { partition } of group) this.#idle.delete(partition)
     const begunMs = clock.nowMs()
-    let away: number[] = []
-    let restMs = 0
+    let toRetry: number[] = []
+    let pauseMs = 0
     try {
       const sections = await this.#ask(group, WAIT_MS, this.#services.deadline(undefined))
-      // The positions meant nothing to the cluster that answered.
+      // If the cluster was recreated, the positions meant nothing to it, so its answer is discarded.
       if (router.topology.clusterId !== scope.clusterId) this.#followRegion()
-      if (this.#closed || scope !== this.#scope) return this.#goOn()
+      if (this.#closed || scope !== this.#scope) return this.#pollIdle()
       this.#failures = 0
-      away = elsewhere(sections)
+      toRetry = elsewhere(sections)
       for (const position of group)
-        if (!away.includes(position.partition)) this.#idle.set(position.partition, position)
-      for (const section of sections) this.#take(section)
-      if (away.length > 0 || (sections.length === 0 && clock.nowMs() - begunMs < RETRY.firstMs))
-        restMs = RETRY.firstMs
+        if (!toRetry.includes(position.partition)) this.#idle.set(position.partition, position)
+      for (const section of sections) this.#applySection(section)
+      if (toRetry.length > 0 || (sections.length === 0 && clock.nowMs() - begunMs < RETRY.firstMs))
+        pauseMs = RETRY.firstMs
     } catch (error) {
       const failure = toCacheError(error)
-      // A client that was closed. It also closes its watches.
+      // CLOSED without a node means that this client was closed, which ends the watch.
       if (failure.code === 'CLOSED' && failure.node === undefined) await this.close()
       if (this.#closed || scope !== this.#scope) return
       if (failure.code === 'PERMISSION_DENIED' && !this.#wasRefused) {
         this.#wasRefused = true
         this.refused(failure)
       }
-      away = group.map(({ partition }) => partition)
-      restMs = backoffMs(RETRY, this.#failures++, this.#services.random)
+      toRetry = group.map(({ partition }) => partition)
+      pauseMs = backoffMs(RETRY, this.#failures++, this.#services.random)
     }
-    if (restMs > 0) await this.#rest(restMs)
+    if (pauseMs > 0) await this.#sleep(pauseMs)
     if (scope === this.#scope)
       for (const position of group)
-        if (away.includes(position.partition)) this.#idle.set(position.partition, position)
-    this.#goOn()
+        if (toRetry.includes(position.partition)) this.#idle.set(position.partition, position)
+    this.#pollIdle()
   }
 
   #ask(
@@ -257,15 +260,15 @@ export class OpenWatch implements Watch {
     watch?: (call: WatchCall) => void,
   ): Promise<readonly Section[]> {
     const { router, values, clock } = this.#services
-    // The answer must come in time even if nothing changes.
-    const mostMs = Math.max(0, Math.min(waitMs, Math.floor((deadlineMs - clock.nowMs()) / 2)))
-    const call = new WatchCall(this.#watched, group, mostMs, values, { deadlineMs, timeoutMs })
+    // The node waits for at most half of the remaining time, so that an empty answer arrives before the deadline.
+    const waitMsMax = Math.max(0, Math.min(waitMs, Math.floor((deadlineMs - clock.nowMs()) / 2)))
+    const call = new WatchCall(this.#watched, group, waitMsMax, values, { deadlineMs, timeoutMs })
     watch?.(call)
     if (!call.settled) router.submit(call, 0)
     return call.promise
   }
 
-  /** The positions, by the node that is to be asked. */
+  /** Groups the positions of these partitions by their primary. */
   #groups(partitions: readonly number[]): LogPosition[][] {
     const groups = new Map<Link | undefined, LogPosition[]>()
     for (const partition of partitions) {
@@ -279,7 +282,7 @@ export class OpenWatch implements Watch {
     return [...groups.values()]
   }
 
-  #take({ state, changes, end }: Section): void {
+  #applySection({ state, changes, end }: Section): void {
     if (state === SectionState.elsewhere) return
     for (const { kind, key, value, valueBytes, isUnreadable, at } of changes) {
       this.#trail.step(at)
@@ -293,7 +296,7 @@ export class OpenWatch implements Watch {
     if (state === SectionState.gap) this.#missed()
   }
 
-  /** Changes are missing here. Once is enough until others follow. */
+  /** Adds a `missed` change. Consecutive unread ones are merged. */
   #missed(): void {
     if (this.#ready.at(-1)?.change.type === 'missed') this.#ready.pop()
     this.#add({ type: 'missed' }, 0)
@@ -316,8 +319,8 @@ export class OpenWatch implements Watch {
     reader({ done: false, value: change })
   }
 
-  /** Ends early with the watch. */
-  #rest(ms: number): Promise<void> {
+  /** Waits for `ms`, or until the watch is closed. */
+  #sleep(ms: number): Promise<void> {
     if (this.#closed) return Promise.resolve()
     return new Promise((resolve) => {
       const timer = this.#services.scheduler.after(ms, () => {
@@ -349,8 +352,8 @@ function warnOfRefusal({ message }: CacheError): void {
   })
 }
 
-/** A position that is in no log. The node says that changes are missing, and where to go on. */
-function nowhere({ partition }: LogPosition): LogPosition {
+/** Returns a position that is in no log. The node answers it with a gap and the position from which to continue. */
+function invalidPosition({ partition }: LogPosition): LogPosition {
   return { partition, epoch: 0xffff_ffff, next: 1, record: 0 }
 }
 

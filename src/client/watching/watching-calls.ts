@@ -13,7 +13,7 @@ import { decodeCursor } from './cursor.ts'
 import { type KeyPattern, OpenWatch, type Watch, type WatchStart } from './watch.ts'
 import type { WatchedName } from './watch-call.ts'
 
-/** The open watches of a client. They never end by themselves. */
+/** Tracks the open watches of a client. They never end by themselves, so a draining client closes them. */
 function openWatches(): FeatureHooks & { readonly all: Set<OpenWatch> } {
   const all = new Set<OpenWatch>()
   const close = (): void => {
@@ -22,7 +22,7 @@ function openWatches(): FeatureHooks & { readonly all: Set<OpenWatch> } {
   return { all, drain: close, close }
 }
 
-/** Resolves once every change from then on is reported. */
+/** Opens a watch. Every change made after the promise resolves is reported. */
 export function watch<T>(
   calls: RegionCalls,
   name: string | KeyPattern,
@@ -79,7 +79,7 @@ function targetOf(router: Router, region: RegionHandle, key: string): Target {
   return target
 }
 
-/** The present end of the log in each partition that may hold what is watched. */
+/** Returns a start position for each partition that may hold a watched key. Zeros stand for the end of the log. */
 function startOf(router: Router, { region, key }: WatchedName): WatchStart {
   const { topology } = router
   const { regionId } = region.record(topology)
