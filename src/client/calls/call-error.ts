@@ -6,7 +6,7 @@
 
 import { CacheError } from '../../kernel/errors.ts'
 
-/** Room in a stack for the client's own functions, which would otherwise push out those of the application. */
+/** Extra stack frames for the client's own functions, which would otherwise push out the application's frames. */
 const OWN_FRAMES = 10
 
 /** What an error says about its call. */
@@ -16,7 +16,7 @@ export interface CallDetails {
   readonly done?: number | undefined
 }
 
-/** A copy of the error that names the call. What the error already names stays. It has no stack yet. */
+/** Copies the error and adds the details of the call, unless it has its own. The copy has no stack trace yet. */
 export function errorOfCall(error: CacheError, { operation, key, done }: CallDetails): CacheError {
   const { code, message, cause, node, failure } = error
   const depth = Error.stackTraceLimit
@@ -35,7 +35,7 @@ export function errorOfCall(error: CacheError, { operation, key, done }: CallDet
   }
 }
 
-/** Gives the error the functions that called `below`, which is running. */
+/** Sets the error's stack trace to the callers of `below`, which must be on the current stack. */
 export function withStackAbove(error: CacheError, below: (...args: never[]) => unknown): CacheError {
   const depth = Error.stackTraceLimit
   if (depth > 0) Error.stackTraceLimit += OWN_FRAMES
@@ -44,16 +44,16 @@ export function withStackAbove(error: CacheError, below: (...args: never[]) => u
   return error
 }
 
-/** Rejects with the error, which gets the functions that await the returned promise as its stack. */
+/** Rejects with the error, after setting its stack trace to the functions that await the returned promise. */
 export async function rejectWithCallers(error: CacheError): Promise<never> {
-  // V8 finds the callers through the promise that follows this one, which takes two turns of the microtask queue.
+  // V8 finds the callers through the promise that is chained to this one. The chaining takes two microtasks.
   await undefined
   await undefined
   Error.captureStackTrace(error, rejectWithCallers)
   throw error
 }
 
-/** Gives errors that a result holds the functions that await the returned promise as their stack. */
+/** Sets the stack traces of errors that are returned in a result to the functions that await the returned promise. */
 export async function addCallers(errors: readonly CacheError[]): Promise<void> {
   await undefined
   const trace = { stack: '' }

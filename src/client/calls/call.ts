@@ -1,4 +1,8 @@
-/** The base of all calls: the services they use, their deadline and their promise. */
+/**
+ * The base of all calls: the services they use, their deadline and their promise.
+ *
+ * A call is what the application awaits. It sends one or more operations, and a `slot` is the index of one of them.
+ */
 
 import type { ByteReader } from '../../kernel/bytes.ts'
 import { CacheError } from '../../kernel/errors.ts'
@@ -25,7 +29,7 @@ export interface CallServices {
 export interface Deadline {
   /** Monotonic milliseconds. */
   readonly deadlineMs: number
-  /** The timeout sent with the operation. 0: none, the one from HELLO applies. */
+  /** The timeout that is sent with the operation. With 0, the node uses the default from the client's HELLO frame. */
   readonly timeoutMs: number
 }
 
@@ -40,11 +44,14 @@ export abstract class OneCall<T> {
   #lost = false
   /** Runs when the call has settled. */
   onSettled: (() => void) | undefined
-  /** Whether a late result is being read. It settles nothing, and ends no operation id. */
+  /**
+   * True while the answer to an attempt that was rerouted to another node is being read. Only the new node's answer
+   * counts, so this one must neither settle the call nor finish its operation id.
+   */
   protected isLate = false
-  /** Whether the application has the promise, so that it may await it. */
+  /** Whether the promise was returned to the application. The stack trace of an error then shows who awaits it. */
   isAwaited = false
-  /** Its place among the calls of its key. */
+  /** The operation as the call order tracks it, which keeps it behind earlier calls on its key. */
   protected pending: PendingOperation | undefined
 
   constructor(deadlineMs: number, link: Link | undefined) {
@@ -68,7 +75,7 @@ export abstract class OneCall<T> {
     return this.pending
   }
 
-  /** Later calls on the key need not wait for the operation any more. */
+  /** Removes the operation from the call order, so that later calls on the key no longer wait for it. */
   leaveOrder(_slot: number, outcome: unknown): void {
     this.pending?.end(outcome)
   }
@@ -131,7 +138,7 @@ export abstract class OneCall<T> {
 
 /** A call that reads one key. */
 export abstract class OneRead<T> extends OneCall<T> {
-  /** Set while it is alone with its key. */
+  /** Stands in for `pending`, which costs more, while the read conflicts with no other operation on its key. */
   protected ticket: ReadTicket | undefined
   protected abstract get order(): CallOrder
 

@@ -3,7 +3,7 @@
 import { CacheError, type ErrorCode } from '../../kernel/errors.ts'
 import type { Call, FailureStage } from './pending.ts'
 
-/** When a node reports one of these, it is the final outcome of the write, regardless of earlier attempts. */
+/** When a node reports one of these codes, it is the final outcome of the write, regardless of earlier attempts. */
 const OUTCOMES: ReadonlySet<ErrorCode> = new Set([
   'INVALID_ARGUMENT',
   'KEY_TOO_LARGE',
@@ -22,7 +22,7 @@ const OUTCOMES: ReadonlySet<ErrorCode> = new Set([
  */
 export function finalError(call: Call, slot: number, last: CacheError, stage: FailureStage): CacheError {
   const { node } = last
-  // The client knows the region, or it would not have sent the operation.
+  // The client found the region in its topology before it sent the operation, so the node's topology must be behind.
   const error =
     last.code === 'UNKNOWN_REGION' && node !== undefined
       ? new CacheError('UNAVAILABLE', `${node} has not heard of this region yet: try again`, {

@@ -1,6 +1,6 @@
 /**
  * Reads of many keys behind one promise. One object serves all keys; values are in the order of the keys. The first
- * failure rejects the call. If an argument is wrong, nothing is sent.
+ * failure rejects the call. If an argument is wrong, nothing is sent. A `slot` is the index of a key.
  */
 
 import type { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
@@ -29,11 +29,13 @@ export class ManyReads extends OneCall<unknown[]> implements Reader {
   readonly #values: unknown[]
   readonly #near: NearCache | undefined
   readonly #stalenessMs: number | undefined
-  /** By slot. */
+  /** For each key that missed the near cache, the object that stores the node's answer there. */
   readonly #nearReads: (NearRead | undefined)[] | undefined
-  /** By slot: the operation, or the ticket of a read that is alone with its key. */
+  /**
+   * Each key's place in the call order: a pending operation, or a cheaper ticket while nothing conflicts with the read.
+   */
   readonly #places: (PendingOperation | ReadTicket | undefined)[]
-  #missing: number
+  #unansweredCount: number
   /** Bytes of all results. */
   bytes = 0
   /** Retries per slot; allocated at the first retry. */
@@ -62,7 +64,7 @@ export class ManyReads extends OneCall<unknown[]> implements Reader {
     // Every hole is filled before the promise resolves.
     this.#values = new Array<unknown>(keys.length)
     this.#places = new Array<PendingOperation | ReadTicket | undefined>(keys.length)
-    this.#missing = keys.length
+    this.#unansweredCount = keys.length
     if (near !== undefined) {
       this.#near = near
       this.#stalenessMs = stalenessMs
@@ -88,22 +90,23 @@ export class ManyReads extends OneCall<unknown[]> implements Reader {
 
   submit(): void {
     const { router } = this.#services
-    // A call that was aborted before joins no queue.
+    // If the signal has already aborted the call, nothing is submitted.
     for (let slot = 0; slot < this.#keys.length && !this.settled; slot++) {
-      if (this.#isNear(slot)) continue
+      if (this.#answerFromNearCache(slot)) continue
       router.submit(this, slot)
       if (!this.settled) continue
-      // A node in this process may have answered them all.
-      if (this.#missing === 0) return
-      // Frames leave at the end of the turn, so the keys before this one are not sent either.
+      // The call has succeeded already if a node in this process answered every key synchronously.
+      if (this.#unansweredCount === 0) return
+      // This key failed the call. Frames leave at the end of the event-loop turn, so earlier keys can still be
+      // withdrawn.
       if (slot > 0) this.abandon()
       return
     }
     if (this.#keys.length === 0) this.resolve(this.#values)
   }
 
-  /** Whether the near cache has the answer. If not, the next one may be kept. */
-  #isNear(slot: number): boolean {
+  /** Answers the key from the near cache. On a miss, returns false and prepares to cache the node's answer. */
+  #answerFromNearCache(slot: number): boolean {
     if (this.#near === undefined || this.#nearReads === undefined) return false
     const key = this.#keys[slot] as string
     const value = this.#near.read(this.#region, key, this.#stalenessMs)
@@ -115,7 +118,7 @@ export class ManyReads extends OneCall<unknown[]> implements Reader {
     return true
   }
 
-  /** Asks for nothing more, and has the nodes drop what they were asked. */
+  /** Withdraws the unsent reads, and cancels the sent ones at their nodes. */
   abandon(): void {
     this.#services.router.abandon(this, new CacheError('ABORTED', 'another key of the same call failed'))
   }
@@ -154,7 +157,7 @@ export class ManyReads extends OneCall<unknown[]> implements Reader {
     target.setKey(this.#region, this.#keys[slot] as string)
   }
 
-  /** For a node in this process. */
+  /** Fills in `op` for a direct read from a node in this process. Returns false if the read has to go in a frame. */
   describe(_slot: number, op: Operation): boolean {
     op.opcode = Opcode.get
     op.flags = this.#flags
@@ -181,7 +184,7 @@ export class ManyReads extends OneCall<unknown[]> implements Reader {
       this.receive(slot, undefined)
     } else if (status === Status.large) {
       r.varint()
-      if (!this.settled) this.#askAgain(slot)
+      if (!this.settled) this.#readOnBulkStream(slot)
     } else {
       expectStatus(status, Status.ok)
       readValue(this, slot, r, Opcode.get, this.#services, this.#region, this.#keys[slot] as string, near)
@@ -192,7 +195,7 @@ export class ManyReads extends OneCall<unknown[]> implements Reader {
     if (this.isLate) return
     this.leaveOrder(slot, undefined)
     this.#values[slot] = value
-    if (--this.#missing === 0) this.resolve(this.#values)
+    if (--this.#unansweredCount === 0) this.resolve(this.#values)
   }
 
   override nextAttempt(slot: number): number {
@@ -201,7 +204,7 @@ export class ManyReads extends OneCall<unknown[]> implements Reader {
     return this.#attempts[slot] as number
   }
 
-  #askAgain(slot: number): void {
+  #readOnBulkStream(slot: number): void {
     const { deadlineMs, readKind, link } = this
     const key = this.#keys[slot] as string
     const call = new LargeRead(this, slot, this.#services, this.#region, key, Opcode.get, this.#flags, {

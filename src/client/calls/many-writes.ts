@@ -19,10 +19,12 @@ export class ManyWritesItem {
   readonly key: string
   readonly mutation: Mutation
   outcome: WriteOutcome | CacheError | undefined
+  /** With the session in `ids`, this forms the operation id that lets a node recognize a retry. */
   counter = 0
   ids: OperationIds | undefined
   pending: PendingOperation | undefined
   attempts = 0
+  /** Whether an attempt was sent and not answered, so that the write may have taken effect. */
   lost = false
 
   constructor(key: string, mutation: Mutation) {
@@ -39,7 +41,7 @@ export class ManyWrites extends OneCall<readonly ManyWritesItem[]> implements Ca
   readonly #region: RegionHandle
   readonly #items: readonly ManyWritesItem[]
   readonly #timeoutMs: number
-  #missing: number
+  #unansweredCount: number
 
   constructor(
     services: CallServices,
@@ -52,10 +54,10 @@ export class ManyWrites extends OneCall<readonly ManyWritesItem[]> implements Ca
     this.#region = region
     this.#items = items
     this.#timeoutMs = deadline.timeoutMs
-    this.#missing = items.length
+    this.#unansweredCount = items.length
   }
 
-  /** Not used: the items have their own errors. */
+  /** The base class needs this name for its errors, but it never shows, because each item carries its own error. */
   get operation(): string {
     return 'mset'
   }
@@ -148,7 +150,7 @@ export class ManyWrites extends OneCall<readonly ManyWritesItem[]> implements Ca
     item.outcome = outcome
     item.pending?.end(outcome)
     item.mutation.copy?.release()
-    if (--this.#missing === 0) this.resolve(this.#items)
+    if (--this.#unansweredCount === 0) this.resolve(this.#items)
   }
 
   #item(slot: number): ManyWritesItem {

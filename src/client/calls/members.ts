@@ -1,4 +1,9 @@
-/** Takes the members of a list that the application passed, some at a time. `R` is what sending one of them returns. */
+/**
+ * Reads the members of the list that the application passed to a call such as `mset`, one portion at a time.
+ *
+ * If a later call uses the key of an unsent member, that member is sent early, ahead of its portion, so that the calls
+ * on the key stay in order. `T` is the type of a member, and `R` is the result of sending a member early.
+ */
 
 import { CacheError } from '../../kernel/errors.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
@@ -9,21 +14,24 @@ import { overloaded } from './pending.ts'
 import { PORTION_MAX } from './portions.ts'
 import type { RegionCalls } from './region-calls.ts'
 
-/** Members checked in one event-loop turn. */
+/** The most members that are validated in one event-loop turn. */
 const CHECKED_MAX = 8192
 
 /** What a call does with the members of its list. */
 export interface MemberHandling<T, R> {
   readonly isWrite: boolean
-  /** Is also called for members that are not checked yet. */
+  /** Returns the member's key. It must tolerate invalid members, because it may be called before `check`. */
   keyOf(member: T): unknown
   /** Throws if a member is invalid. */
   check?(member: T): void
   /** Submits one member ahead of its portion. `take` passes the result on when it comes to that member. */
   sendEarly(member: T): R
-  /** The tags of the entry that the member stores, if an invalidation cannot drop it. Otherwise undefined. */
+  /**
+   * Returns the tags of the entry that the member stores. Returns undefined if the write is droppable, which means that
+   * a later invalidation may replace it with a deletion instead of waiting for it.
+   */
   undroppableTags?(member: T): unknown
-  /** Whether the write of such a member returns no version. */
+  /** Whether the write of an undroppable member returns no version, as with a counter. */
   isVersionless?(member: T): boolean
 }
 
@@ -37,14 +45,14 @@ export class Members<T, R> implements ReservedList {
   /** The members, if they are known in advance. */
   readonly #known: readonly T[]
   readonly #handling: MemberHandling<T, R>
-  /** So many of the known members have passed the check. */
+  /** How many of the known members have passed the check. */
   #checked = 0
   #state: 'open' | 'taken' | 'stopped' = 'open'
   #failure: CacheError | undefined
   #iterator: Iterator<T> | AsyncIterator<T> | undefined
   #reservation: KeyReservation | undefined
   #end: Promise<unknown> | undefined
-  /** By position, until `take` comes to it. */
+  /** The results of `sendEarly` by the member's position, until `take` reaches that member. */
   readonly #early = new Map<number, R>()
   #undroppable: (StoredEntry & { readonly position: number })[] | undefined
 
@@ -53,7 +61,7 @@ export class Members<T, R> implements ReservedList {
     this.#handling = handling
     this.isWrite = handling.isWrite
     this.prefix = calls.region.prefix
-    // Later changes of an array, a set or a map have no effect.
+    // An array, set or map is copied, so that later changes by the application do not affect the call.
     const isKnown = Array.isArray(list) || list instanceof Set || list instanceof Map
     this.#known = isKnown ? [...(list as Iterable<T>)] : []
     this.#list = isKnown ? this.#known : list
@@ -65,21 +73,22 @@ export class Members<T, R> implements ReservedList {
     return this.#early.values()
   }
 
-  /** Whether members that it has yet to submit may store entries. */
+  /** Whether the members that are not submitted yet may store entries. */
   get mayStore(): boolean {
     return this.#handling.undroppableTags !== undefined && this.#failure === undefined
   }
 
   /**
-   * Keeps later calls behind the members that the call could not send at once, until `end` has settled. The keys of other
-   * iterables than arrays, sets and maps are not known in advance: each gets its place when it is taken.
+   * Reserves the keys of the unsent members until `end` has settled, so that later calls on them stay behind this call.
+   * Only arrays, sets and maps show their keys in advance. A member of another iterable enters the order when it is
+   * taken.
    */
   reserve(end: Promise<unknown>): void {
     const { core, region, near } = this.#calls
     if (this.#state !== 'open' || (this.#list === this.#known && this.taken === this.length)) return
     this.#reservation = core.order.reserve(region, this, end)
     this.#end = end.catch(() => {})
-    // Otherwise the near cache would answer later reads with what the call replaces.
+    // The keys leave the near cache now. Otherwise it would answer later reads with the values that this call replaces.
     if (!this.isWrite || near === undefined) return
     if (this.length > CHECKED_MAX) core.near?.wroteMany(region)
     else
@@ -100,7 +109,7 @@ export class Members<T, R> implements ReservedList {
     this.#state = 'stopped'
   }
 
-  /** Has `take` throw the error in place of the next member. */
+  /** Makes `take` throw the error instead of passing on the next member. */
   fail(error: CacheError): void {
     this.#failure = error
     void this.close()
@@ -113,7 +122,7 @@ export class Members<T, R> implements ReservedList {
   sendEarly(position: number): void {
     if (position < this.taken || this.#early.has(position) || !this.#isValid()) return
     const { pending } = this.#calls.core
-    // The later call is refused, instead of this one.
+    // Throwing here refuses the later call that needs the key, instead of failing a member of this list.
     if (pending.count >= pending.max) throw overloaded(pending)
     this.#early.set(
       position,
@@ -122,8 +131,8 @@ export class Members<T, R> implements ReservedList {
   }
 
   /**
-   * Submits the members that an invalidation concerns, and cannot drop.
-   * @returns undefined if they were few enough to be sent early, and otherwise the end of the call
+   * Submits the undroppable members that an invalidation applies to, because it has to wait for their writes.
+   * @returns undefined if they were few enough to be sent early, and otherwise a promise for the end of the whole call
    */
   submitUndroppable(isConcerned: (entry: StoredEntry) => boolean): Promise<unknown> | undefined {
     if (!this.#isValid()) return undefined
@@ -141,8 +150,9 @@ export class Members<T, R> implements ReservedList {
   }
 
   /**
-   * Checks all members that are known. Those of other lists are checked as they are taken.
-   * @returns undefined when that is done, as for every short list: the caller then sends the first portion at once
+   * Validates the members that are known in advance. Members of other iterables are validated as they are taken.
+   * @returns undefined if it finished synchronously, as for every short list, so that the first portion can be sent at
+   * once
    */
   checkAll(scheduler: Scheduler): Promise<void> | undefined {
     this.#checkUpTo(Math.min(this.length, this.#checked + CHECKED_MAX))
@@ -152,8 +162,8 @@ export class Members<T, R> implements ReservedList {
   /**
    * Passes members to `add` until it returns false, or none is left.
    * @param add also gets what `sendEarly` has returned, if the member was sent early
-   * @returns undefined when that is done; a promise only for lists that are read asynchronously
-   * @throws CacheError of the check or the list; INVALID_ARGUMENT with any other error of the list as its cause.
+   * @returns undefined if it finished synchronously; a promise only for lists that are read asynchronously
+   * @throws CacheError from the check or the iterator. Any other error of the iterator is wrapped in INVALID_ARGUMENT.
    */
   take(add: (member: T, early: R | undefined) => boolean): Promise<void> | undefined {
     const list = this.#list
@@ -171,7 +181,7 @@ export class Members<T, R> implements ReservedList {
     }
   }
 
-  /** Tells the list that nothing more is taken. */
+  /** Closes the list's iterator, so that it can release its resources. */
   async close(): Promise<void> {
     this.stop()
     try {

@@ -1,6 +1,7 @@
 /**
- * One write of one key: how it is encoded, again for each retry, and how its result is read. `Mutation` has the part that
- * all writes share, which is all there is to EXPIRE and TOUCH. The other writes extend it in src/client/operations.
+ * One write of one key: how it is encoded, again for each retry, and how its result is read. `Mutation` has the part
+ * that all writes share, which is all there is to EXPIRE and TOUCH. The other writes extend it in
+ * src/client/operations.
  */
 
 import { type ByteReader, ByteWriter } from '../../kernel/bytes.ts'
@@ -54,11 +55,13 @@ export interface WriteDefaults {
 export class Mutation {
   opcode: Opcode
   flags = 0
-  /** Copies that must hold it; 0: the durability in `flags` decides. */
+  /** How many replicas must hold the write before it is acknowledged. With 0, the durability in `flags` decides. */
   replication: number
-  /** −1: none given. */
+  /** The time to live, or −1 if none was given. */
   ttlMs = -1
-  /** SET: `ttlMs` is only for nodes that cannot keep the expiry of the entry. */
+  /**
+   * Whether a SET leaves the entry's expiry unchanged. `ttlMs` is then a fallback for older nodes that cannot do that.
+   */
   keepsExpiry = false
   conditionEpoch = 0
   conditionSequence = 0
@@ -86,20 +89,26 @@ export class Mutation {
     return this.copy?.bytes.length ?? 0
   }
 
-  /** Whether it stores what a loader has returned. Its lease refuses it after any other write, so it needs no place in the order. */
+  /**
+   * Whether the write stores a loader's result. Such a write needs no place in the call order, because any other write
+   * of the key ends its fill lease (the right to store the loaded value), and the node then refuses it.
+   */
   get isLoad(): boolean {
     return false
   }
 
-  /** Whether an invalidation that overtakes it may have it sent as a deletion. */
+  /** Whether the write may be replaced with a deletion if a later invalidation takes effect before it is sent. */
   get isDroppable(): boolean {
     return false
   }
 
-  /** @param _replaced the version of a value that the deletion removes even if it is newer than the invalidation */
+  /**
+   * Turns a droppable write into a deletion.
+   * @param _replaced the version of a value that the deletion removes even if it is newer than the invalidation
+   */
   drop(_replaced?: Version): void {}
 
-  /** The entry that it may create, if any. */
+  /** Returns the entry that the write may create, so that a later invalidation can tell whether it applies to it. */
   entriesOf(region: RegionHandle, key: string): StoredEntry[] {
     return specOf(this.opcode).creates ? [{ region, key, tags: [], isVersionless: true }] : []
   }
@@ -136,7 +145,7 @@ export class Mutation {
 
   /**
    * @param session given if the operation id belongs to another session
-   * @param uploadId the upload that holds the value; −1: none
+   * @param uploadId the upload that holds the value, or −1 if nothing was uploaded
    */
   encode(
     w: ByteWriter,
@@ -180,7 +189,7 @@ export class Mutation {
     return status === Status.ok
   }
 
-  /** The opcode under which it is sent if its value was uploaded. */
+  /** The opcode to use if the value was uploaded separately. */
   protected get uploadedOpcode(): Opcode {
     return this.opcode
   }
@@ -190,8 +199,9 @@ export class Mutation {
 }
 
 /**
- * The epoch of a condition for the node. Nodes of earlier releases report the version of an entry as that of its value, and
- * compare that. A version of another cluster gets epoch 0, which no entry has.
+ * Returns the epoch to send for a version condition. A condition on a value's version has OF_VALUE added to its epoch.
+ * That offset is removed for older nodes, which know only the entry's version. A version from another cluster gets
+ * epoch 0, which no entry has, so the condition fails.
  */
 export function epochFor(
   conditionEpoch: number,
@@ -207,7 +217,7 @@ export function epochFor(
 
 /**
  * Returns undefined for an empty list.
- * @param roles what the entry is reserved for; they count as tags
+ * @param roles the roles that may access the entry, which are stored as tags
  */
 export function encodeTags(
   given: string | readonly string[],

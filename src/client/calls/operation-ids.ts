@@ -6,7 +6,7 @@
 
 import { CacheError } from '../../kernel/errors.ts'
 
-/** Most writes between the oldest unfinished one and the newest. */
+/** The most writes that may lie between the oldest unfinished write and the newest write. */
 const SPAN_MAX = 1 << 22
 
 export class OperationIds {

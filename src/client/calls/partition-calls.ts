@@ -19,7 +19,7 @@ export const SCAN_BUCKETS = 64
 export interface ScanPage {
   /** The next bucket to read; 64 when the partition is finished. */
   readonly nextBucket: number
-  /** As stored, prefix included. */
+  /** The keys as they are stored, including the client's prefix. */
   readonly keys: readonly string[]
 }
 
@@ -110,7 +110,7 @@ abstract class PartitionWrite<T> extends PrimaryCall<T> implements Call {
     this.#timeoutMs = deadline.timeoutMs
   }
 
-  /** @returns opcode and flags */
+  /** The opcode and flags with which the operation starts. */
   protected abstract readonly head: readonly [opcode: Opcode, flags: number]
   protected abstract writeRest(w: ByteWriter): void
   protected abstract readResult(r: ByteReader): T
@@ -196,8 +196,8 @@ export class InvalidateCall extends PartitionWrite<void> {
   readonly #graceMs: number
 
   /**
-   * @param tags encoded
-   * @param graceMs how long the entries stay available as stale ones at most
+   * @param tags the list of tags in its wire encoding
+   * @param graceMs the longest time for which the entries stay available as stale entries
    */
   constructor(
     region: RegionHandle,

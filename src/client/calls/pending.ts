@@ -31,9 +31,12 @@ export interface Link {
   readonly ids: OperationIds
   /** The protocol version of the last stream; 0 before the first WELCOME. */
   readonly protocolVersion: number
-  /** The same, but 0 while no stream of operations is open, because the next one may lead to another release. */
+  /**
+   * Equals `protocolVersion` while the operations stream is open. Otherwise it is 0, because the node may come back
+   * with another release.
+   */
   readonly streamVersion: number
-  /** What the node tells about answers that this client keeps, on the present stream. */
+  /** Receives the node's notifications on the current stream about keys that this client holds in its near cache. */
   readonly near?: NearStream | undefined
   /** @throws CacheError when the operation cannot be sent now. */
   submit(call: Call, slot: number, target: Target): void
@@ -47,7 +50,7 @@ export interface Call {
   readonly isWrite: boolean
   /** `bulk` if the value may be too large for an operations stream. */
   readonly lane: 'operations' | 'bulk'
-  /** Which replicas may answer. */
+  /** A ReadCode that says which replicas may answer. */
   readonly readKind: number
   /** The node to ask regardless of the topology, if any. */
   readonly link: Link | undefined
@@ -55,7 +58,7 @@ export interface Call {
   timed?: ((part: NodePart) => void) | undefined
   /** Fills in the target of the operation. @throws CacheError when it has none. */
   locate(slot: number, target: Target): void
-  /** For a call that only waits until it has a target: called instead of sending it. */
+  /** If a call has this method, the router calls it once the target is known, and sends nothing. */
   located?(): void
   /** Appends the operation. */
   encode(slot: number, w: ByteWriter, target: Target, link: Link): void
@@ -65,7 +68,7 @@ export interface Call {
    */
   result(slot: number, status: number, r: ByteReader, link: Link, requestId: number): void
   /**
-   * Like `result`, but without effect: the operation was sent to another node meanwhile, whose answer counts (R67).
+   * Consumes a result and ignores it, because the operation was rerouted to another node, whose answer counts (R67).
    */
   lateResult(slot: number, status: number, r: ByteReader, link: Link, requestId: number): void
   /** The operation failed and will not be retried. */
@@ -75,8 +78,8 @@ export interface Call {
   /** Whether this slot already has its result. */
   isSettled(slot: number): boolean
   /**
-   * Drops what near caches keep about the keys of a write.
-   * @param by the stream on which it was answered; undefined before it is sent
+   * Removes the keys of a write from the near caches.
+   * @param by the stream on which the write was answered, or undefined before it is sent
    */
   forget?(near: NearCaches, slot: number, by: NearStream | undefined): void
   /** The operation was sent and not answered. It may have taken effect, whatever a retry returns. */
@@ -100,9 +103,9 @@ export interface Moved extends CallSlot {
 export interface PendingBudget {
   count: number
   readonly max: number
-  /** Of the values of pending writes. */
+  /** The total size of the values of pending writes. */
   bytes: number
-  /** Their partitions, if the client reads from a node in its process. */
+  /** Counts the pending operations per partition. It is set only if the client reads from a node in its own process. */
   readonly places?: PendingPlaces | undefined
 }
 
@@ -112,7 +115,7 @@ export function reserve(budget: PendingBudget): void {
   budget.count++
 }
 
-/** The values of pending writes may take so many bytes for each operation of `maxPending`, and no fewer than a gibibyte. */
+/** The values of pending writes are limited to this size times `maxPending`, or to BYTES_MIN if that is more. */
 const BYTES_PER_OPERATION = 16 * 1024
 const BYTES_MIN = 1024 ** 3
 
@@ -147,9 +150,9 @@ export class Frame {
   state: 'open' | 'queued' | 'sent' = 'open'
   /** The encoded frame, from closing until it is sent. */
   message: Uint8Array | undefined
-  /** The buffer of a large message. */
+  /** The pooled buffer that holds `message`, if the frame is large. */
   copy: { readonly bytes: Uint8Array; release(): void } | undefined
-  /** Those of its unanswered operations, and its header. */
+  /** The size of the frame's header and its unanswered operations, which counts against the stream's flow control. */
   bytes = 0
 
   constructor(number: number, firstId: number) {
@@ -158,19 +161,22 @@ export class Frame {
   }
 }
 
-/** An operation in a frame. After one long burst, V8 would allocate an object literal in the old generation, but not a class. */
+/**
+ * An operation in a frame. It is a class because, after one long burst, V8 would allocate an object literal directly in
+ * the old generation of the heap, where it is expensive to collect.
+ */
 export class Request implements CallSlot {
   readonly id: number
   readonly call: Call
   readonly slot: number
   readonly partition: number
   readonly frame: Frame
-  /** Its bytes in the frame. */
+  /** The operation occupies the bytes [start, end) of the frame. */
   readonly start: number
   readonly end: number
   /**
-   * An operation that was sent stays until its answer has been read. `abandoned`: its call has given it up. `rerouted`: it was
-   * sent to another node, so this answer must have no effect.
+   * An operation that was sent stays in the ring until its answer has been read. `abandoned`: its call has given it up.
+   * `rerouted`: it was sent to another node, so this answer must have no effect.
    */
   state: 'awaited' | 'abandoned' | 'rerouted' = 'awaited'
 
@@ -195,14 +201,16 @@ export class Request implements CallSlot {
 
 const SLOTS_MIN = 1024
 const SLOTS_MAX = 1 << 20
-/** Places for operations that wait for long while many others follow, such as those of a lock. */
-const ASIDE_MAX = 1024
+/**
+ * The most operations in the overflow map, which holds long waits (such as for a lock) so that the ring need not grow.
+ */
+const OVERFLOW_MAX = 1024
 
 export class PendingRing {
   #ring = new Array<Request | undefined>(SLOTS_MIN).fill(undefined)
   #mask = SLOTS_MIN - 1
-  /** The operations whose place was needed, by their ids. */
-  readonly #aside = new Map<number, Request>()
+  /** Old operations whose position in the ring was needed for a newer one, by request id. */
+  readonly #overflow = new Map<number, Request>()
   size = 0
 
   /** @throws CacheError OVERLOADED when the ring is at its limit and an old operation still occupies the place. */
@@ -218,31 +226,34 @@ export class PendingRing {
 
   find(id: number): Request | undefined {
     const request = this.#ring[id & this.#mask]
-    return request?.id === id ? request : this.#aside.get(id)
+    return request?.id === id ? request : this.#overflow.get(id)
   }
 
   /** @returns false if it was removed before */
   remove(request: Request): boolean {
     const at = request.id & this.#mask
     if (this.#ring[at] === request) this.#ring[at] = undefined
-    else if (!this.#aside.delete(request.id)) return false
+    else if (!this.#overflow.delete(request.id)) return false
     this.size--
     return true
   }
 
   /** Yields the operations in no particular order. Those that are added or removed meanwhile are left out. */
   *all(): Generator<Request> {
-    for (const request of [...this.#ring, ...this.#aside.values()])
+    for (const request of [...this.#ring, ...this.#overflow.values()])
       if (request !== undefined && this.find(request.id) === request) yield request
   }
 
-  /** Moves the operation aside if most places are free. Otherwise the ring is too small. */
+  /**
+   * Frees the operation's position: moves it to the overflow map if the ring is mostly empty, and otherwise grows the
+   * ring.
+   */
   #displace(request: Request): void {
-    if (4 * this.size > this.#ring.length || this.#aside.size === ASIDE_MAX) {
+    if (4 * this.size > this.#ring.length || this.#overflow.size === OVERFLOW_MAX) {
       this.#grow()
       return
     }
-    this.#aside.set(request.id, request)
+    this.#overflow.set(request.id, request)
     this.#ring[request.id & this.#mask] = undefined
   }
 
@@ -256,7 +267,7 @@ export class PendingRing {
     const requests = [...this.all()]
     this.#ring = new Array<Request | undefined>(2 * this.#ring.length).fill(undefined)
     this.#mask = this.#ring.length - 1
-    this.#aside.clear()
+    this.#overflow.clear()
     this.size = 0
     for (const request of requests) this.put(request)
   }

@@ -12,9 +12,9 @@ import { overloaded, type PendingBudget } from './pending.ts'
 
 /** Most operations in a portion. */
 export const PORTION_MAX = 1024
-/** Portions under way at a time. */
-const AHEAD = 4
-/** Bytes of results that a portion should have. */
+/** The most portions that are under way at a time. */
+const CONCURRENT_MAX = 4
+/** The size of a portion is adjusted so that its results take about this many bytes. */
 const PORTION_BYTES = 512 * 1024
 /** How often to look for room among the pending operations, in milliseconds. */
 const ROOM_CHECK_MS = 5
@@ -36,7 +36,7 @@ export interface Pace {
 }
 
 /**
- * @param next sends at most so many operations; returns undefined when nothing is left
+ * @param next sends at most `countMax` operations; returns undefined when nothing is left
  * @param hasResults whether results may be large: then the first portion is sent alone, to learn their size
  * @throws CacheError OVERLOADED when there is no room, or what `next` or a portion rejects with
  */
@@ -46,10 +46,10 @@ export async function sendInPortions(
   hasResults = true,
 ): Promise<void> {
   const underWay: Portion[] = []
-  let ahead = hasResults ? 1 : AHEAD
+  let ahead = hasResults ? 1 : CONCURRENT_MAX
   let countMax = PORTION_MAX
   let hasNext = true
-  let patienceMs = 0
+  let waitLeftMs = 0
   try {
     while (hasNext || underWay.length > 0) {
       // Portions that are sent ahead leave room for other calls, also when `maxPending` is small.
@@ -60,12 +60,12 @@ export async function sendInPortions(
           hasNext = false
           continue
         }
-        // A failure is reported when the portion's turn comes.
+        // The failure is reported when the portion is awaited below. Until then it must not count as unhandled.
         portion.end.catch(() => {})
         underWay.push(portion)
-        patienceMs = timeoutMs
+        waitLeftMs = timeoutMs
         hasNext = !portion.isLast
-        // Not only when the client has to wait: a node in this process answers within the turn.
+        // A node in this process answers synchronously, so without this pause the call would block the event loop.
         if (hasNext) await nextTurn(scheduler)
         continue
       }
@@ -73,11 +73,11 @@ export async function sendInPortions(
       if (first !== undefined) {
         const bytesPerOperation = Math.max(1, (await first.end) / first.count)
         countMax = Math.min(PORTION_MAX, Math.max(1, Math.floor(PORTION_BYTES / bytesPerOperation)))
-        ahead = AHEAD
+        ahead = CONCURRENT_MAX
         continue
       }
-      if (patienceMs <= 0) throw overloaded(pending)
-      patienceMs -= ROOM_CHECK_MS
+      if (waitLeftMs <= 0) throw overloaded(pending)
+      waitLeftMs -= ROOM_CHECK_MS
       await sleep(scheduler, ROOM_CHECK_MS)
     }
   } finally {

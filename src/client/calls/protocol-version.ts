@@ -1,4 +1,7 @@
-/** What nodes of earlier releases do not know. The versions of whole operations are in wire/operation-specs.ts. */
+/**
+ * The protocol versions that introduced features, so that the client sends an older node nothing that it cannot read.
+ * The versions that introduced whole operations are in wire/operation-specs.ts.
+ */
 
 import { CacheError } from '../../kernel/errors.ts'
 import { specOf } from '../../wire/operation-specs.ts'
@@ -7,20 +10,23 @@ import type { Link } from './pending.ts'
 
 /** From this version on there are leases to load entries, grace periods and invalidated tags. */
 export const LOADING_VERSION: number = 2
-/** From this version on nodes tell clients of changed entries, and pass on messages. */
+/** From this version on nodes notify clients of changed entries, and pass on messages. */
 export const TELLING_VERSION: number = 4
 /** From this version on clients renew their tokens, entries may be reserved for roles, and groups have rate limits. */
 export const SECURITY_VERSION: number = 5
-/** From this version on values can be stored in another form, scans can list all keys, and LEASE takes tags. */
+/**
+ * From this version on a stored value can be rewritten in another encoding, scans can list all keys, and LEASE takes
+ * tags.
+ */
 export const REWRITE_VERSION: number = 6
 /** From this version on a load that found nothing removes the entry. */
 export const NOT_FOUND_VERSION: number = 7
 /** From this version on a node reports its times for an operation that asks for them. */
 export const TIMED_VERSION: number = 7
-/** The first version in which a request may have the frame number 0. */
+/** From this version on a request may have the frame number 0, which spares the node an empty response. */
 export const UNNUMBERED_VERSION = 7
 
-/** As `needVersion`, for the version that introduced the operation. */
+/** Checks that the node supports the operation, and throws the errors of `needVersion` otherwise. */
 export function needOperation(opcode: Opcode, link: Link): void {
   needVersion(specOf(opcode).since, link)
 }

@@ -30,13 +30,15 @@ const NAMES: Readonly<Record<ReadOpcode, string>> = {
   [Opcode.ttl]: 'ttl',
 }
 
-/** Receives a value from either stream. */
+/** Receives the value of a read, from the operations stream or the bulk stream. */
 export interface ValueReceiver {
   receive(slot: number, value: unknown): void
   reject(slot: number, error: CacheError): void
   isSettled(slot: number): boolean
   leaveOrder?(slot: number, outcome: unknown): void
-  /** Receives a value that does not fit its region. Without this method it is a miss. */
+  /**
+   * Reports a value that does not fit the region's schema or version. Without this method, the read counts as a miss.
+   */
   mismatch?(slot: number, error: ValueMismatch, head: EntryHead | undefined): void
 }
 
@@ -48,7 +50,9 @@ export class ReadCall extends OneRead<unknown> implements Reader, ValueReceiver 
   readonly #opcode: ReadOpcode
   readonly #flags: number
   readonly #timeoutMs: number
-  /** Further tags to check, encoded. */
+  /**
+   * The encoded tags that the read names. An entry that is older than an invalidation of one of them counts as absent.
+   */
   readonly #tags: Uint8Array | undefined
   readonly #near: NearRead | undefined
 
@@ -100,7 +104,7 @@ export class ReadCall extends OneRead<unknown> implements Reader, ValueReceiver 
     target.setKey(this.#region, this.#key)
   }
 
-  /** For a node in this process. */
+  /** Fills in `op` for a direct read from a node in this process. Returns false if the read has to go in a frame. */
   describe(_slot: number, op: Operation): boolean {
     op.opcode = this.#opcode
     op.flags = this.#flags
@@ -129,7 +133,7 @@ export class ReadCall extends OneRead<unknown> implements Reader, ValueReceiver 
           this.resolve(undefined)
         } else if (status === Status.large) {
           r.varint()
-          if (!this.settled) this.#askAgain(slot)
+          if (!this.settled) this.#readOnBulkStream(slot)
         } else {
           expectStatus(status, Status.ok)
           readValue(this, slot, r, this.#opcode, this.#services, this.#region, this.#key, this.#near)
@@ -141,7 +145,7 @@ export class ReadCall extends OneRead<unknown> implements Reader, ValueReceiver 
     this.resolve(value)
   }
 
-  #askAgain(slot: number): void {
+  #readOnBulkStream(slot: number): void {
     const { deadlineMs, readKind, link } = this
     const call = new LargeRead(
       this,
@@ -321,7 +325,7 @@ export function writeRead(
   writeTarget(w, target.regionId, target.partitionEpoch, target.key, 0, target.keyEnd)
 }
 
-/** As `writeRead`. An entry written before an invalidation of one of the tags is taken as absent. */
+/** Writes a read that names tags. An entry written before an invalidation of one of the tags is taken as absent. */
 export function writeTaggedRead(
   w: ByteWriter,
   opcode: ReadOpcode,
@@ -381,7 +385,7 @@ function deliver(
   receiver.receive(slot, head === undefined ? value : makeEntry(head, value, services.wallMs()))
 }
 
-/** Passes on what becomes of a value that could not be decoded. */
+/** Handles a decoding error: waits for a missing encryption key, reports a schema mismatch, or rejects the read. */
 function deliverFailure(
   receiver: ValueReceiver,
   slot: number,
@@ -398,7 +402,7 @@ function deliverFailure(
       (value) =>
         receiver.receive(slot, head === undefined ? value : makeEntry(head, value, services.wallMs())),
       (failure: unknown) => {
-        // A value is waited for only once.
+        // Decoding is retried only once, so that the read cannot wait for ever.
         if (failure instanceof LateValue) receiver.reject(slot, failure)
         else deliverFailure(receiver, slot, services, region, key, head, failure)
       },

@@ -1,9 +1,9 @@
 /**
- * The entry for the calls of one region. Every method of `Cache` that returns a promise goes through `enter`, once. It
- * counts the call, shows it to the observer, checks its options, waits for the first topology if the call needs one, and names the
- * call in its errors. The steps of a call reach the router through `send`.
+ * The entry point for the calls of one region. Every method of `Cache` that returns a promise goes through `enter`,
+ * once. It counts the call, shows it to the observer, checks its options, waits for the first topology if the call
+ * needs one, and names the call in its errors. The steps of a call reach the router through `send`.
  *
- * The one exception is a `get` without options while nobody observes: `CacheClient` sends that itself.
+ * The one exception is a `get` without options while no tracer observes calls: `CacheClient` sends that itself.
  */
 
 import { type CacheError, toCacheError } from '../../kernel/errors.ts'
@@ -23,7 +23,7 @@ import type { RegionHandle, Target } from './target.ts'
 /** Carries out a call with its checked options. */
 type Run<T, O> = (options: O | undefined) => Promise<T>
 
-/** A step that can be submitted. */
+/** One request of a call. A call such as `clear` takes several steps. */
 interface Step extends Call {
   readonly slots: number
   /** A step of several operations submits them itself. */
@@ -55,8 +55,8 @@ export class RegionCalls {
   }
 
   /**
-   * Makes a call. What `run` throws at once rejects the promise and names the call. Later errors pass as they are: those
-   * of a step name it already, and those of a loader belong to the application.
+   * Makes a call. A synchronous error of `run` becomes a rejection that names the method and key. Asynchronous errors
+   * pass unchanged, because a step's error names the call already, and a loader's error belongs to the application.
    */
   enter<T, O extends CallOptions>(
     method: Method,
@@ -68,7 +68,9 @@ export class RegionCalls {
     return this.#runWatched(method, key, given, run)
   }
 
-  /** As `enter`, for a call of several steps: every error of `run` becomes a CacheError that names the call. */
+  /**
+   * Makes a call of several steps. Unlike `enter`, it turns every error of `run` into a CacheError that names the call.
+   */
   enterSteps<T, O extends CallOptions>(
     method: Method,
     key: string | undefined,
@@ -95,13 +97,13 @@ export class RegionCalls {
     return step.settled ? core.turns.answer(step.promise, core.clock.exactMs()) : step.promise
   }
 
-  /** Resolves once the region can be located. Rejects like any step that could not be sent in time. */
+  /** Resolves once the client has a topology. Rejects like any step that could not be sent in time. */
   async locate(method: Method, options: CallOptions | undefined): Promise<void> {
     if (this.core.router.hasTopology) return
     await this.send(new LocateCall(method, this.region, this.core.deadline(options).deadlineMs), options)
   }
 
-  /** How a call of many keys is sent. @throws CacheError INVALID_ARGUMENT */
+  /** Returns the limits for sending a call of many keys in portions. @throws CacheError INVALID_ARGUMENT */
   pace(options: CallOptions | undefined): Pace {
     const { pending, scheduler } = this.core
     return { pending, scheduler, timeoutMs: this.core.timeoutMs(options) }
@@ -157,7 +159,7 @@ export class RegionCalls {
   }
 }
 
-/** A step that is complete as soon as it has a target. The router retries and refuses it like any other. */
+/** A step that sends nothing and only waits for a topology. The router retries and refuses it like any other step. */
 class LocateCall extends PrimaryCall<void> implements Call {
   readonly isWrite = false
   readonly operation: string

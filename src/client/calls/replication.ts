@@ -1,9 +1,9 @@
 /**
- * The option `replication: n` of a write: it is acknowledged at n copies or more.
+ * The option `replication: n` of a write: the write is acknowledged once at least n replicas hold it.
  *
  * Copies belong to partitions, so a write cannot have its own number of them. For each attempt, the client picks the
  * lowest durability that reaches n members of the partition's in-sync set. The attempt names the epoch of that set, and
- * the primary refuses it under any other.
+ * the primary refuses it under any other epoch.
  */
 
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
@@ -12,7 +12,7 @@ import { DurabilityCode } from '../../wire/operations.ts'
 import type { WriteOptions } from '../options/client-options.ts'
 import type { Target } from './target.ts'
 
-/** @returns 0 if none is asked for. @throws CacheError INVALID_ARGUMENT */
+/** Returns the validated option, or 0 if it is not set. @throws CacheError INVALID_ARGUMENT */
 export function replicationOf(options: WriteOptions | undefined): number {
   const copies = options?.replication
   if (copies === undefined) return 0
@@ -23,8 +23,9 @@ export function replicationOf(options: WriteOptions | undefined): number {
 }
 
 /**
- * The DurabilityCode of one attempt. With `copies`, it is never below the given one or the region's.
- * @throws CacheError INVALID_ARGUMENT above the factor, NOT_ENOUGH_REPLICAS above the size of the in-sync set
+ * Returns the DurabilityCode for one attempt. `copies` can only raise it above `given` and the region's durability.
+ * @throws CacheError INVALID_ARGUMENT if `copies` exceeds the replication factor, NOT_ENOUGH_REPLICAS if it exceeds the
+ * size of the in-sync set
  */
 export function durabilityFor(
   copies: number,

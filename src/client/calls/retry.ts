@@ -1,9 +1,9 @@
 /**
  * Decides whether and when a failed operation is retried.
  *
- * Retried are operations that certainly had no effect, and those that are safe to repeat: reads, and writes, whose
- * operation id makes a node return the first outcome. This includes OUTCOME_UNKNOWN from a node that is no longer
- * primary.
+ * An operation is retried if it certainly had no effect, or is safe to repeat. Reads are safe, and so are writes,
+ * because their operation id makes a node return the first outcome. So a write is even retried after OUTCOME_UNKNOWN
+ * from a node that is no longer primary.
  *
  * The delay doubles from 10 ms to 500 ms, with jitter between half and all of it. An operation that waits for another
  * primary or for replicas is retried at least every 100 ms, and at once when a newer topology arrives. Retries end at
@@ -46,14 +46,14 @@ const TRANSIENT: ReadonlySet<ErrorCode> = new Set([
 ])
 
 /**
- * Retried only when a node reports them: the node is stopping, lost its primary role before it knew the outcome, or has
- * not heard of a new region yet. From the client itself they are final.
+ * These errors are retried only when a node reports them: the node is stopping, lost its primary role before it knew
+ * the outcome, or has not learned of a new region yet. From the client itself they are final.
  */
-const SAID_BY_NODES: ReadonlySet<ErrorCode> = new Set(['CLOSED', 'OUTCOME_UNKNOWN', 'UNKNOWN_REGION'])
+const TRANSIENT_FROM_NODES: ReadonlySet<ErrorCode> = new Set(['CLOSED', 'OUTCOME_UNKNOWN', 'UNKNOWN_REGION'])
 
 /** Whether the failure may be temporary. */
 export function isTransient(error: CacheError): boolean {
-  return TRANSIENT.has(error.code) || (SAID_BY_NODES.has(error.code) && error.node !== undefined)
+  return TRANSIENT.has(error.code) || (TRANSIENT_FROM_NODES.has(error.code) && error.node !== undefined)
 }
 
 export function defaultRetryPolicy(random: Random): RetryPolicy {
@@ -64,8 +64,8 @@ interface Waiting {
   readonly call: Call
   readonly slot: number
   readonly dueMs: number
-  /** Whether it waits for another primary. */
-  readonly isMoved: boolean
+  /** Whether a newer topology may resolve the error, in which case its arrival triggers the retry. */
+  readonly awaitsTopology: boolean
 }
 
 /** Operations that wait for a retry, under one timer. The client's budget of pending operations bounds its size. */
@@ -83,15 +83,15 @@ export class RetryQueue {
 
   add(call: Call, slot: number, nowMs: number, delayMs: number, error: CacheError): void {
     const dueMs = nowMs + delayMs
-    this.#waiting.push({ call, slot, dueMs, isMoved: MOVED.has(error.code) })
+    this.#waiting.push({ call, slot, dueMs, awaitsTopology: MOVED.has(error.code) })
     if (dueMs < this.#timerMs) this.#arm(nowMs, dueMs)
   }
 
   /** Retries the operations that wait for another primary. */
   topologyChanged(): void {
-    const moved = this.#waiting.filter((entry) => entry.isMoved)
+    const moved = this.#waiting.filter((entry) => entry.awaitsTopology)
     if (moved.length === 0) return
-    this.#waiting = this.#waiting.filter((entry) => !entry.isMoved)
+    this.#waiting = this.#waiting.filter((entry) => !entry.awaitsTopology)
     for (const { call, slot } of moved) this.#submit(call, slot)
   }
 

@@ -15,17 +15,20 @@ export interface SearchOperation {
   readonly method: 'invalidateTags' | 'clear' | 'scan' | 'flush'
   readonly opcode: Opcode
   readonly flags: number
-  /** What follows the list of partitions. */
+  /** The encoded fields of the request that follow the list of partitions. */
   readonly rest: Uint8Array
-  /** For an invalidation: gets the mark that a node gave the tags, as `GivenStamps.add` does. */
+  /**
+   * Receives the invalidation stamp (a Lamport timestamp) that a node gave the tags. The stamp applies to the
+   * partitions in `asked`, except those in `left`, which the node did not cover.
+   */
   readonly onStamp?:
     | ((invalidationStamp: number, asked: readonly number[], left: readonly number[]) => void)
     | undefined
 }
 
-/** The partitions of a request. Requests that share it encode it once for each topology. */
+/** The partitions of a request. The encoding is cached per topology, so that requests can share it. */
 export class PartitionList {
-  /** Ascending, one at least. */
+  /** The list is in ascending order, and never empty. */
   readonly partitions: readonly number[]
   #encoded: { readonly topology: Topology; readonly bytes: Uint8Array } | undefined
 
@@ -33,7 +36,7 @@ export class PartitionList {
     this.partitions = partitions
   }
 
-  /** Names those that have the same primary as the first. */
+  /** Encodes only the partitions that have the same primary as the first, because the request goes to that node. */
   encode(topology: Topology): Uint8Array {
     if (this.#encoded?.topology !== topology) {
       const { partitions } = topology
@@ -47,7 +50,7 @@ export class PartitionList {
   }
 }
 
-/** It goes where its first partition goes, and asks for those of its partitions that this node leads. */
+/** A request to the primary of the list's first partition, for all listed partitions of which that node is primary. */
 export class SearchCall extends PrimaryCall<SearchAnswer> implements Call {
   readonly isWrite: boolean
   readonly operation: string

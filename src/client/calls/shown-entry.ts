@@ -1,4 +1,7 @@
-/** The entry that a result shows beside its status: after a failed condition, or with a fill lease. */
+/**
+ * Decodes the current entry that a node attaches to a result: after a failed condition, or when it grants a fill lease
+ * (the right to load and store a value).
+ */
 
 import type { ByteReader } from '../../kernel/bytes.ts'
 import { CacheError, toCacheError } from '../../kernel/errors.ts'
@@ -19,6 +22,7 @@ export type SetResult<V> =
 
 /** The value of the entry is too large to be part of the result. */
 export const SHOWN_IS_LARGE: unique symbol = Symbol('large')
+/** Recognized by identity: the condition failed, and the current entry has to be read separately. */
 export const CURRENT_IS_LARGE: SetResult<unknown> = { ok: false, current: undefined }
 
 /** Reads the current entry after a failed condition; without `services`, skips it. */
@@ -41,8 +45,9 @@ export function readCurrent(
 }
 
 /**
- * Reads an entry that a result shows beside its status; without `services`, skips it.
- * @throws CacheError PROTOCOL_ERROR if it is malformed, others if its value can't be decoded: then it was read
+ * Reads the entry that is attached to a result. Without `services`, it only skips the entry's bytes.
+ * @throws CacheError PROTOCOL_ERROR if the entry is malformed. Other errors mean that its value cannot be decoded. The
+ * reader has then moved past the entry, so the next result can still be read.
  */
 export function readShownEntry(
   r: ByteReader,
@@ -50,6 +55,7 @@ export function readShownEntry(
   region: RegionHandle,
   key: string,
 ): Entry<unknown> | typeof SHOWN_IS_LARGE | undefined {
+  // 0 means no entry, 1 an entry with its value, and 2 an entry whose large value is left out.
   const presence = r.uint8()
   if (presence === 0) return undefined
   if (presence > 2) throw new CacheError('PROTOCOL_ERROR', `a result shows an entry as ${presence}`)

@@ -1,4 +1,7 @@
-/** The operations for regions with other sites (wire/site-requests.ts). None has an id: each is safe to repeat. */
+/**
+ * The operations that replicate a region between sites, which are separate clusters (wire/site-requests.ts). They need
+ * no operation id, because each is safe to repeat.
+ */
 
 import type { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import { isLinked, isSender } from '../../topology/sites.ts'
@@ -14,14 +17,16 @@ import type { RegionHandle, Target } from './target.ts'
 
 export interface SiteOperation<T> {
   readonly opcode: Opcode
-  /** A stream or a key, whose primary answers; or a node. */
+  /**
+   * Where the operation goes: to the primary of a change stream (a number) or of a key (a string), or to a given node.
+   */
   readonly at: number | string | Link
-  /** Called for each attempt. */
+  /** Encodes the request. It is called again for each attempt, because the topology may have changed. */
   request(topology: Topology, partition: number, link: Link): Uint8Array
   answer(r: ByteReader): T
 }
 
-/** Whether the changes of the region travel to other sites. */
+/** Whether this site sends the region's changes to other sites. */
 export function travels({ core, region }: RegionCalls): boolean {
   const { sites } = region.record(core.router.topology)
   return isLinked(sites) && isSender(sites, sites.site)
@@ -34,18 +39,18 @@ export class SiteCall<T> extends OneCall<T> implements Call {
   readonly readKind: number = ReadCode.primary
   readonly operation = 'synchronize'
   readonly #region: RegionHandle
-  readonly #what: SiteOperation<T>
+  readonly #siteOperation: SiteOperation<T>
   readonly #timeoutMs: number
 
-  constructor(region: RegionHandle, what: SiteOperation<T>, deadline: Deadline) {
-    super(deadline.deadlineMs, typeof what.at === 'object' ? what.at : undefined)
+  constructor(region: RegionHandle, siteOperation: SiteOperation<T>, deadline: Deadline) {
+    super(deadline.deadlineMs, typeof siteOperation.at === 'object' ? siteOperation.at : undefined)
     this.#region = region
-    this.#what = what
+    this.#siteOperation = siteOperation
     this.#timeoutMs = deadline.timeoutMs
   }
 
   locate(_slot: number, target: Target): void {
-    const { at } = this.#what
+    const { at } = this.#siteOperation
     if (typeof at === 'string') {
       target.setKey(this.#region, at)
       return
@@ -55,7 +60,7 @@ export class SiteCall<T> extends OneCall<T> implements Call {
   }
 
   encode(_slot: number, w: ByteWriter, target: Target, link: Link): void {
-    const { opcode, request } = this.#what
+    const { opcode, request } = this.#siteOperation
     needOperation(opcode, link)
     writeOperationStart(w, opcode, 0, this.#timeoutMs)
     w.varint(target.regionId)
@@ -66,6 +71,6 @@ export class SiteCall<T> extends OneCall<T> implements Call {
 
   result(_slot: number, status: number, r: ByteReader): void {
     expectStatus(status, Status.ok)
-    this.resolve(this.#what.answer(r))
+    this.resolve(this.#siteOperation.answer(r))
   }
 }

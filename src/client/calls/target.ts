@@ -17,8 +17,8 @@ import { isWellFormed } from '../codecs/plain-value.ts'
 import type { ValueFormat } from '../codecs/value-format.ts'
 
 /**
- * What a key over KEY_BYTES_MAX keeps of its beginning when it is hashed, in bytes: patterns and hash tags apply to it. "~"
- * and the SHA-256 of the whole key follow.
+ * A key over KEY_BYTES_MAX is stored as this many of its first bytes, then "~" and the SHA-256 of the whole key.
+ * Patterns and hash tags still work on those first bytes.
  */
 const HASHED_HEAD_BYTES = 200
 const DIGEST_BYTES = 43
@@ -30,7 +30,7 @@ export class RegionHandle {
   readonly prefixBytes: Uint8Array
   readonly hashesLongKeys: boolean
   readonly format: ValueFormat | undefined
-  /** Handles of a region may share decoded values only if this is the same. */
+  /** Identifies `format`. Two handles of a region may share decoded values only if their ids are equal. */
   readonly formatId: string
   #topology: Topology | undefined
   #record: RegionRecord | undefined
@@ -58,7 +58,7 @@ export class RegionHandle {
     return this.#unprefixed
   }
 
-  /** Another region, with the same keys. */
+  /** Returns a handle for another region, with the same key prefix and the same treatment of long keys. */
   sibling(name: string, format?: ValueFormat): RegionHandle {
     return new RegionHandle(name, this.prefix, this.hashesLongKeys, format)
   }
@@ -167,7 +167,10 @@ function encodeStoredKey(region: RegionHandle, key: string, target: Uint8Array, 
   return total
 }
 
-/** Writes the short form of a long key behind the prefix. @returns the bytes of both; 0 if the prefix leaves no room */
+/**
+ * Writes the short form of a long key behind the prefix.
+ * @returns the length including the prefix, or 0 if the prefix leaves no room
+ */
 function encodeHashedKey(key: string, target: Uint8Array, prefixEnd: number, prefixBytes: number): number {
   if (prefixBytes + HASHED_HEAD_BYTES + 1 + DIGEST_BYTES > KEY_BYTES_MAX) return 0
   if (!isWellFormed(key))

@@ -102,7 +102,9 @@ export class WriteCall extends OneCall<WriteOutcome> implements Call, ValueRecei
     this.pending ??= order.enterWrite(this, 0, this.#region, this.#key, this.#mutation.valueBytes)
   }
 
-  /** Makes this a further step of a write that has kept its place in the order. Call it before it is submitted. */
+  /**
+   * Makes this call the next step of `write`, whose place in the call order it takes over. Call it before submitting.
+   */
   continues(write: PendingOperation): void {
     this.pending = write
     write.call = this
@@ -187,7 +189,7 @@ export class WriteCall extends OneCall<WriteOutcome> implements Call, ValueRecei
   }
 }
 
-/** Settles a call whose result shows a value that can't be decoded yet. */
+/** Settles a call whose result contains a value that can be decoded only once its encryption key has been fetched. */
 function settleLater(late: LateValue, call: WriteCall): void {
   call.leaveOrder(0, undefined)
   late.later().then(
