@@ -2,13 +2,13 @@
  * Packs operations into request frames.
  *
  * An operation is written into the open frame when it is issued, and the frame is sent at the end of the event-loop
- * turn, whatever is in flight. Only for a node that is near and busy, or overdue, it fills until the next response
- * (kernel/round-trips.ts). So batches grow with the load, and no call waits for the network twice. Results that wait
- * at the node (for a quorum) arrive later, in any order.
+ * turn, whatever is in flight. The frame keeps filling until the next response only if the node is nearby and busy, or
+ * if its answer is overdue (kernel/round-trips.ts). So batches grow with the load, and no call waits for the network
+ * twice. Results that wait at the node (for a quorum) arrive later, in any order.
  *
- * The response to a frame of writes would be empty. Unless the node is near and busy, such a frame has no number
- * and gets only its results. It does not count as in flight. If no result arrives for a while, an empty frame follows, to tell
- * a slow quorum from a node that hangs.
+ * A node responds to each numbered frame at once. For a frame of writes that wait for a quorum, that response would be
+ * empty. Unless the node is near and busy, such a frame has no number and gets only its results. It does not count as
+ * in flight. If no result arrives for a while, an empty frame follows, to tell a slow quorum from a node that hangs.
  *
  * One timer watches all deadlines. An operation abandoned before its frame was sent is overwritten by a no-op; one that
  * was sent is cancelled at the node.
@@ -48,11 +48,15 @@ const FRAME_BODY_BYTES_MAX = 60 * 1024
 const DEADLINE_GRAIN_MS = 10
 /** A frame without an answer for this long, in milliseconds, means that the node hangs. */
 const ANSWER_TIMEOUT: Backoff = { firstMs: 5_000, maxMs: 30_000 }
-/** A limit that has grown holds for this long. Quick answers do not lower it, since only large frames may be slow. */
-const GROWN_MS = 60_000
-/** Results of an unnumbered frame are late after this long, and it is checked as often, in milliseconds. */
+/**
+ * How long a raised answer timeout stays in force. Quick answers do not lower it, since only large frames may be slow.
+ */
+const RAISED_LIMIT_MS = 60_000
+/**
+ * How long an unnumbered frame may go without results before the node is probed. It is also the interval of that check.
+ */
 const UNNUMBERED_CHECK_MS = 10
-/** The results of a more distant node would always be late. */
+/** Above this latency all frames get numbers, because the results of unnumbered frames would always seem late. */
 const UNNUMBERED_LATENCY_MS_MAX = 5
 const FIRST_FRAME_BYTES = 1024
 
@@ -71,7 +75,9 @@ export interface BatcherOptions {
 export class Batcher {
   readonly ring: PendingRing = new PendingRing()
   readonly inFlight: FramesInFlight = new FramesInFlight()
-  /** `owedSinceMs` at the end of the last stream. */
+  /**
+   * The value of `inFlight.unansweredSinceMs` when the last stream ended, so that the node's silence keeps counting.
+   */
   leftUnansweredMs: number = Number.POSITIVE_INFINITY
   readonly #options: BatcherOptions
   readonly #writer = new ByteWriter(FIRST_FRAME_BYTES)
@@ -83,9 +89,10 @@ export class Batcher {
   #framesDone = 0
   readonly #queue: Frame[] = []
   #open: Frame | undefined
-  /** The last frame sent, if it has no number, and since when such frames have waited without any response. */
+  /** The last frame that was sent, if it has no number. */
   #unnumbered: Frame | undefined
-  #unheardSinceMs = 0
+  /** Since when unnumbered frames have waited without any response from the node. */
+  #noResponseSinceMs = 0
   readonly #unnumberedCheck: SleepingTimer
   #sentBytes = 0
   #sentLive = 0
@@ -95,7 +102,7 @@ export class Batcher {
   #timer: Timer | undefined
   #timerMs = Number.POSITIVE_INFINITY
   readonly #answerLimit = new GrowingLimit(ANSWER_TIMEOUT)
-  #grownMs = 0
+  #limitRaisedAtMs = 0
   readonly #flush = (): void => {
     this.#flushScheduled = false
     this.#sendFrames()
@@ -105,9 +112,9 @@ export class Batcher {
     this.#options = options
     this.#unnumberedCheck = onDemand(options.scheduler, UNNUMBERED_CHECK_MS, () => {
       if (this.#unnumbered === undefined || this.#unnumbered.live === 0) return false
-      if (options.clock.nowMs() - this.#unheardSinceMs < UNNUMBERED_CHECK_MS) return true
+      if (options.clock.nowMs() - this.#noResponseSinceMs < UNNUMBERED_CHECK_MS) return true
       this.ask()
-      // A frame in flight stands for the question, until it is answered.
+      // `ask` sends no probe while a numbered frame is in flight. In that case the check has to run again.
       return this.#unnumbered !== undefined
     })
   }
@@ -128,7 +135,7 @@ export class Batcher {
     const pending = call.pendingOf?.(slot)
     try {
       pending?.encode(w, id, link, target.partition)
-      if (call.timed !== undefined && this.#isToTime(call, frame)) w.uint8(TIMED)
+      if (call.timed !== undefined && this.#needsTimings(call, frame)) w.uint8(TIMED)
       call.encode(slot, w, target, link)
       if (w.length - FRAME_HEADROOM > FRAME_BODY_BYTES_MAX && frame.count > 0)
         this.#move(call, slot, target.partition, start)
@@ -182,12 +189,12 @@ export class Batcher {
 
   /** The response to a frame has been read. */
   answered(frameNumber: number): void {
-    this.#unheardSinceMs = this.#options.clock.nowMs()
-    this.inFlight.heard(frameNumber, this.#unheardSinceMs)
+    this.#noResponseSinceMs = this.#options.clock.nowMs()
+    this.inFlight.received(frameNumber, this.#noResponseSinceMs)
     if (this.#stream !== undefined && (this.#queue.length > 0 || this.#open !== undefined)) this.#schedule()
   }
 
-  /** Sends a frame without operations, to learn whether the node answers. Does nothing if a frame waits anyway. */
+  /** Probes the node with an empty frame, to learn whether it answers. Does nothing if a frame is in flight anyway. */
   ask(): void {
     if (this.#stream === undefined || !this.inFlight.isEmpty) return
     const w = new ByteWriter(32)
@@ -206,7 +213,7 @@ export class Batcher {
     const { frame, state } = request
     if (state !== 'rerouted') this.#release(request)
     if (frame.state === 'sent' && state === 'awaited') {
-      // The rest of the frame may wait for hours, such as for a lock.
+      // The operation's credit is returned now, because others in its frame may wait for hours, such as for a lock.
       const bytes = request.end - request.start
       frame.bytes -= bytes
       this.#sentBytes -= bytes
@@ -223,7 +230,7 @@ export class Batcher {
 
   /**
    * Takes back the operations for which another node is responsible. Their answers have no effect any more.
-   * @param isMoved whether the operation is one of them
+   * @param isMoved whether the operation now belongs to another node
    */
   takeMoved(isMoved: (call: Call, slot: number) => boolean): Moved[] {
     const moved: Moved[] = []
@@ -250,9 +257,11 @@ export class Batcher {
     this.hold()
   }
 
-  /** Of the operations of one call that follow each other in a frame, the first stands for all. */
-  #isToTime(call: Call, frame: Frame): boolean {
-    // The next stream may lead to an earlier release.
+  /**
+   * Whether to ask the node for its timings. Among consecutive operations of one call in a frame, only the first asks.
+   */
+  #needsTimings(call: Call, frame: Frame): boolean {
+    // Without a stream the version is unknown, because the node may come back with an earlier release.
     if (this.#stream === undefined || this.#options.link.protocolVersion < TIMED_VERSION) return false
     return frame.count === 0 || this.ring.find((this.#nextId - 1) >>> 0)?.call !== call
   }
@@ -321,8 +330,8 @@ export class Batcher {
     if (this.#flushScheduled) return
     this.#flushScheduled = true
     const { scheduler } = this.#options
-    // Responses of several nodes may be ready to read. Waiting a turn lets the operations they trigger share a frame.
-    // It would cost an application that computes much a whole turn, so it is done only where messages are the limit.
+    // Responses of several nodes may be ready to read. Waiting a turn lets the operations they trigger share a frame. A
+    // turn can be long in a CPU-heavy application, so the frame waits only if the node is the bottleneck.
     if (this.inFlight.isBusyWith(this.#sentLive)) scheduler.nextTurn(this.#flush)
     else scheduler.endOfTurn(this.#flush)
   }
@@ -354,7 +363,7 @@ export class Batcher {
       // All its operations may have been abandoned.
       if (frame.live === 0 || message === undefined) continue
       this.#send(stream, frame, message, nowMs)
-      // Any other stream owns the bytes now.
+      // A stream that does not copy the message still uses the buffer, so it cannot return to the pool.
       if (stream.copies === true) copy?.release()
     }
   }
@@ -366,7 +375,7 @@ export class Batcher {
       this.#unnumbered = undefined
     } else {
       unnumberRequest(message)
-      if ((this.#unnumbered?.live ?? 0) === 0) this.#unheardSinceMs = nowMs
+      if ((this.#unnumbered?.live ?? 0) === 0) this.#noResponseSinceMs = nowMs
       this.#unnumbered = frame
       this.#unnumberedCheck.wake()
     }
@@ -389,12 +398,13 @@ export class Batcher {
     )
   }
 
-  /** Counts one operation less in a frame. */
+  /** Records that one operation of the frame has finished, and releases the frame after its last operation. */
   #retire(frame: Frame): void {
     frame.live--
     if (frame.state === 'sent') this.#sentLive--
     if (frame.live > 0) return
-    // Further operations may be written into an open frame: the timer must not wait for the deadlines of those that left.
+    // Further operations may be written into an open frame: the timer must not wait for the deadlines of those that
+    // left.
     if (frame.state === 'open') frame.deadlineMs = Number.POSITIVE_INFINITY
     if (frame.state === 'sent') this.#sentBytes -= frame.bytes
     if (frame.state !== 'open') frame.message = frame.copy = undefined
@@ -470,11 +480,11 @@ export class Batcher {
       nextMs = Math.min(nextMs, frame.deadlineMs)
     }
     this.cancel(cancelled)
-    if (nowMs - this.#grownMs > GROWN_MS) this.#answerLimit.reset()
+    if (nowMs - this.#limitRaisedAtMs > RAISED_LIMIT_MS) this.#answerLimit.reset()
     const stuckMs = this.inFlight.dueSinceMs + this.#answerLimit.ms
     if (nowMs >= stuckMs) {
       this.#answerLimit.timedOut()
-      this.#grownMs = nowMs
+      this.#limitRaisedAtMs = nowMs
       this.#options.stuck()
     } else nextMs = Math.min(nextMs, stuckMs)
     if (nextMs < this.#timerMs) this.#arm(nextMs)

@@ -66,10 +66,10 @@ export class BulkTransfers {
   readonly #downloads = new Map<number, Transfer>()
   #uploadIds = 0
   /** When the node last answered or sent a part of a value, in monotonic milliseconds. */
-  #heardMs = Number.NEGATIVE_INFINITY
+  #lastReceivedMs = Number.NEGATIVE_INFINITY
   #blocked = false
 
-  /** @param activeMax concurrent transfers */
+  /** @param activeMax the most transfers that run at a time */
   constructor(link: BulkHost, activeMax: number, open: (transfers: BulkTransfers) => Connection) {
     this.#link = link
     this.#activeMax = activeMax
@@ -88,7 +88,7 @@ export class BulkTransfers {
     transfer.timer = this.#link.scheduler.after(Math.max(0, call.deadlineMs - this.#link.clock.nowMs()), () =>
       this.#giveUp(transfer, this.#timeoutOf(transfer)),
     )
-    if (connection.isReady) this.#pump()
+    if (connection.isReady) this.#startQueued()
   }
 
   abandon(call: Call, error: CacheError): void {
@@ -123,7 +123,7 @@ export class BulkTransfers {
     this.#connection?.retryNow()
   }
 
-  /** The client has another token, or none any more. */
+  /** Passes on the client's new authentication token, which is undefined if it no longer has a valid one. */
   renew(token: string | undefined): void {
     this.#connection?.renew(token)
   }
@@ -136,7 +136,7 @@ export class BulkTransfers {
   /** The stream is open. */
   ready(): void {
     this.#blocked = false
-    this.#pump()
+    this.#startQueued()
   }
 
   /** The stream's buffer has room again. */
@@ -157,7 +157,7 @@ export class BulkTransfers {
 
   /** Bytes of a value arrived. Those of an abandoned transfer are dropped. */
   value(requestId: number, bytes: Uint8Array): void {
-    this.#heardMs = this.#link.clock.nowMs()
+    this.#lastReceivedMs = this.#link.clock.nowMs()
     const transfer = this.#downloads.get(requestId)
     if (transfer === undefined) return
     const { buffer } = transfer
@@ -174,7 +174,8 @@ export class BulkTransfers {
   /** An operation of one of these transfers failed. */
   failed(call: Call, error: CacheError, stage: FailureStage): void {
     if (!(call instanceof Transfer)) return
-    // The deadline of the batcher may pass just before that of the transfer.
+    // The batcher's timer may fire just before the transfer's. The transfer's error is better, since it explains the
+    // wait.
     const isOwnTimeout = error.code === 'TIMEOUT' && stage !== 'answered' && call.queuedMs !== undefined
     this.#fail(call, isOwnTimeout ? this.#timeoutOf(call) : error, stage)
   }
@@ -187,7 +188,7 @@ export class BulkTransfers {
     return this.#connection
   }
 
-  #pump(): void {
+  #startQueued(): void {
     while (this.#active.size < this.#activeMax) {
       const transfer = this.#queue.shift()
       if (transfer === undefined) break
@@ -238,17 +239,20 @@ export class BulkTransfers {
     }
   }
 
-  /** A transfer that has waited for others, while the node kept answering, timed out because of the load. */
+  /**
+   * Builds the timeout error. It blames the load instead of the node if the transfer was queued behind others and the
+   * node still answered in the second half of that wait.
+   */
   #timeoutOf({ call, slot, queuedMs }: Transfer): CacheError {
     const node = this.#link.name
-    if (queuedMs === undefined || this.#heardMs < (queuedMs + call.deadlineMs) / 2)
+    if (queuedMs === undefined || this.#lastReceivedMs < (queuedMs + call.deadlineMs) / 2)
       return new CacheError('TIMEOUT', `node ${node} did not answer in time`, { node })
     const text = `the value of ${quoteKey(call.keyOf(slot))} waited behind other large values, of which ${this.#activeMax} travel to or from a node at a time: transfer them less often, make them smaller, or raise timeout`
     return new CacheError('TIMEOUT', text, { node })
   }
 
   #answered(transfer: Transfer, status: number, requestId: number): void {
-    this.#heardMs = this.#link.clock.nowMs()
+    this.#lastReceivedMs = this.#link.clock.nowMs()
     if (status !== Status.chunked) {
       this.#finish(transfer)
       return
@@ -302,7 +306,7 @@ export class BulkTransfers {
     transfer.timer?.cancel()
     this.#link.release(transfer.partition)
     this.uploadBytes -= transfer.uploadBytes
-    if (this.#connection?.isReady === true) this.#pump()
+    if (this.#connection?.isReady === true) this.#startQueued()
     return true
   }
 }
@@ -318,7 +322,7 @@ class Transfer implements Call {
   readonly uploadBytes: number
   stage: 'queued' | 'uploading' | 'asked' | 'downloading' | 'finished' = 'queued'
   timer: Timer | undefined
-  /** When it began to wait for other transfers, if it had to. */
+  /** When the transfer was queued behind others, or undefined if it did not have to wait. */
   queuedMs: number | undefined
   sent = 0
   requestId = -1

@@ -1,13 +1,16 @@
-/** How an operation is taken back: before its frame is sent, and afterwards. */
+/** Cancels operations: an unsent operation is overwritten in its frame, and a sent one is named in a CANCEL frame. */
 
 import { ByteWriter } from '../../kernel/bytes.ts'
 import { beginFrame, FrameType, finishFrame } from '../../wire/frames.ts'
 import { Opcode } from '../../wire/operations.ts'
 
-/** Ids in one CANCEL frame. */
+/** The most request ids in one CANCEL frame. */
 const CANCEL_MAX = 4096
 
-/** Overwrites an operation with a no-op of the same length. */
+/**
+ * Overwrites an operation with a no-op of the same length. A no-op is an opcode, a flags byte, and the number of bytes
+ * to skip as a varint of one or three bytes.
+ */
 export function blank(bytes: Uint8Array, start: number, end: number): void {
   const length = end - start
   bytes[start] = Opcode.none

@@ -4,9 +4,9 @@
  * A node refuses a HELLO that names another cluster. The next HELLO on that link names none, so that the node shows its
  * topology; no operation is sent on such a stream unless it leads to the client's cluster after all.
  *
- * The new cluster is adopted if it has the same name, answers at an address that the client was given, and every node of
- * the old one has failed to answer *since the new one was seen*. So a single node that was set up wrongly never draws
- * clients away from their cluster, even if it is the first to answer after an outage of the network.
+ * The new cluster is adopted if it has the same name, answers at an address that the client was given, and every node
+ * of the old one has failed to answer *since the new one was seen*. So a single node that was set up wrongly never
+ * draws clients away from their cluster, even if it is the first to answer after an outage of the network.
  */
 
 import { CacheError } from '../../kernel/errors.ts'
@@ -22,7 +22,9 @@ export interface ClusterSwitchOptions {
   readonly adoptsNewCluster: boolean
 }
 
-/** After this time, in milliseconds, the nodes of the old cluster are asked again. */
+/**
+ * How long failed connections count as evidence that the old cluster is gone. After that, its nodes are tried again.
+ */
 const EVIDENCE_MS = 10_000
 
 export class ClusterSwitch {
@@ -42,12 +44,15 @@ export class ClusterSwitch {
     return this.#foreign.has(link)
   }
 
-  /** The node has refused the client's cluster. @returns the error of the stream, which is final only if nothing is adopted */
+  /**
+   * Handles a node's refusal of the cluster id in HELLO.
+   * @returns the error for the stream, which is retryable if the client may adopt a new cluster
+   */
   refused(link: NodeLink, error: CacheError): CacheError {
     if (!this.#options.adoptsNewCluster) return error
     if (!this.#foreign.has(link)) this.#options.scheduler.endOfTurn(() => link.operations.tryNow())
     this.#foreign.add(link)
-    return waiting('it has seen the name of that cluster')
+    return notAdoptedUntil('it has seen the name of that cluster')
   }
 
   /** The node belongs to the client's cluster. */
@@ -56,12 +61,18 @@ export class ClusterSwitch {
     this.#askedMs = Number.NEGATIVE_INFINITY
   }
 
-  /** The node has no topology yet. @throws CacheError if it was not told which cluster the client expects */
+  /**
+   * Handles a node that has no topology yet.
+   * @throws CacheError if HELLO named no cluster, because the node might then turn out to belong to any cluster
+   */
   starting(link: NodeLink): void {
     if (this.#foreign.delete(link)) throw new CacheError('UNAVAILABLE', 'is still starting')
   }
 
-  /** The node has shown another cluster than `own`. @throws CacheError unless the client is to adopt it now */
+  /**
+   * Handles a node that belongs to another cluster than `own`.
+   * @throws CacheError unless the client should adopt it now
+   */
   admit(link: NodeLink, other: Topology, own: Topology): void {
     const { adoptsNewCluster, clock, scheduler } = this.#options
     if (!adoptsNewCluster || other.clusterName !== own.clusterName) {
@@ -75,7 +86,8 @@ export class ClusterSwitch {
     }
     this.#foreign.add(link)
     const { all, given, ofNodes } = this.#links
-    if (!given.includes(link.address)) throw waiting('it answers at an address that the client was given')
+    if (!given.includes(link.address))
+      throw notAdoptedUntil('it answers at an address that the client was given')
     const others = all.filter((one) => one !== link)
     if (others.some((one) => one.operations.isReady && ofNodes.includes(one))) {
       this.#askedMs = Number.NEGATIVE_INFINITY
@@ -84,11 +96,11 @@ export class ClusterSwitch {
       for (const one of others) one.retryNow()
       scheduler.endOfTurn(() => link.retryNow())
     } else if (others.every((one) => one.isDown || one.operations.isReady)) return
-    throw waiting('no node of its present cluster answers')
+    throw notAdoptedUntil('no node of its present cluster answers')
   }
 }
 
-function waiting(condition: string): CacheError {
+function notAdoptedUntil(condition: string): CacheError {
   return new CacheError(
     'UNAVAILABLE',
     `belongs to another cluster, which this client may adopt once ${condition}`,

@@ -19,19 +19,22 @@ export interface ConnectionPorts {
   readonly dialer: Dialer
   readonly budget: PendingBudget
   readonly copies: CopyPool
-  /** Time limit of an attempt to connect before it has grown, in milliseconds. */
+  /** The initial time limit of an attempt to connect, in milliseconds. The limit grows after attempts that time out. */
   readonly firstAttemptMs: number
   readonly slowAddresses: SlowAddresses
 }
 
 export interface ConnectionEvents {
-  /** The token for the next stream. Undefined: it is being fetched; `renew` follows. */
+  /**
+   * Returns the authentication token for the next stream, or undefined while it is being fetched. `Connection.renew` is
+   * called when the token arrives.
+   */
   token(): string | CacheError | undefined
-  /** The node did not accept the token. @returns whether another one is there, or on its way */
+  /** The node did not accept the token. @returns whether another token is available or being fetched */
   tokenRefused(token: string): boolean
   /** The HELLO for the next stream. */
   hello(lane: 'operations' | 'bulk', token: string): Uint8Array
-  /** The node has refused the cluster that HELLO named. @returns the error of the stream */
+  /** The node has refused the cluster that HELLO named. @returns the error with which the stream ends */
   wrongCluster(error: CacheError): CacheError
   /** @throws CacheError when the node must not be used (it belongs to another cluster). */
   welcomed(welcome: Welcome): void
@@ -39,16 +42,19 @@ export interface ConnectionEvents {
   ready(): void
   /** A newer topology was pushed. */
   topology(bytes: Uint8Array): void
-  /** What changed since the last topology on this stream. */
+  /** The node pushed the changes since the last topology on this stream. */
   topologyChange(r: ByteReader): void
   /** The node refuses calls from now on, or serves them again. */
   refusing(isRefusing: boolean): void
-  /** Messages of channels arrived. */
+  /** Messages arrived for channels to which the client has subscribed. */
   messages(r: ByteReader): void
   failed(call: Call, slot: number, error: CacheError, stage: FailureStage): void
-  /** An operation was answered that had been given up. */
+  /** The node answered an operation that the client had already abandoned or rerouted. */
   answeredLate(ring: PendingRing, requestId: number): void
-  /** The node reads nothing more from the earlier streams, or the connection is closed for good. */
+  /**
+   * The client need not wait for operations on earlier streams any more: the node has accepted a newer stream, or the
+   * connection is closed for good.
+   */
   replaced(ring: PendingRing): void
   /** A write was answered. */
   wrote(call: Call, slot: number, near: NearStream | undefined): void

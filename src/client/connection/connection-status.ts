@@ -16,7 +16,7 @@ import type { Invalidation } from '../near/near-caches.ts'
  */
 export type ConnectionState = 'connecting' | 'connected' | 'degraded' | 'disconnected' | 'closed'
 
-/** Events of `cache.on` that tell of the connection. */
+/** The events of `cache.on` that report the state of the connection. */
 export type ConnectionEvent = 'connected' | 'degraded' | 'disconnected' | 'closed'
 
 /** A failure of `getOrSet` that no caller gets: a load in the background, or a value that could not be stored. */
@@ -42,7 +42,7 @@ export interface NotStored {
 /** Writes that did not reach the store of a region. They stay in the cluster, unless a write-through was refused. */
 export interface StoreError {
   readonly region: string
-  /** Empty if the flush failed before it had any. */
+  /** The keys of the writes. The list is empty if the flush failed before it had read any keys. */
   readonly keys: readonly string[]
   /** Its `cause` is the store's own error. */
   readonly error: CacheError
@@ -85,15 +85,15 @@ interface Registration {
   removed: boolean
 }
 
-const FAILURES_OF_CLOSE: ReadonlySet<string> = new Set(['storeError', 'notStored', 'loaderError'])
+const EVENTS_AFTER_CLOSE: ReadonlySet<string> = new Set(['storeError', 'notStored', 'loaderError'])
 
 export class ConnectionStatus {
   readonly #listeners = new Map<string, Set<Registration>>()
-  /** By name of the region. */
+  /** How many stored values did not fit their schema or version, by region name. */
   readonly #mismatches = new Map<string, number>()
   readonly #scheduler: Scheduler
-  #warned = false
-  /** Events whose first failure became a warning. */
+  #hasWarnedOfLeak = false
+  /** The failure events that have already caused a process warning, which is emitted only once for each. */
   readonly #warnedOf = new Set<string>()
   #state: ConnectionState = 'connecting'
 
@@ -115,8 +115,8 @@ export class ConnectionStatus {
     this.#listeners.set(event, listeners)
     const registration = { listener: listener as Registration['listener'], removed: false }
     listeners.add(registration)
-    if (listeners.size > LISTENERS_EXPECTED && !this.#warned) {
-      this.#warned = true
+    if (listeners.size > LISTENERS_EXPECTED && !this.#hasWarnedOfLeak) {
+      this.#hasWarnedOfLeak = true
       process.emitWarning(
         `${listeners.size} listeners wait for '${event}' of one ringcache client, probably a leak: call the function that cache.on returns when you no longer need a listener`,
         'MaxListenersExceededWarning',
@@ -133,9 +133,9 @@ export class ConnectionStatus {
     this.#state = state
     this.#emit(state)
     if (state !== 'closed') return
-    // The last flush and the stores of `returnEarly` are still under way, and may fail.
+    // Listeners for failures stay, because the last flush and the background writes of `returnEarly` may still fail.
     for (const event of this.#listeners.keys())
-      if (!FAILURES_OF_CLOSE.has(event)) this.#listeners.delete(event)
+      if (!EVENTS_AFTER_CLOSE.has(event)) this.#listeners.delete(event)
   }
 
   clusterReplaced(): void {
@@ -171,7 +171,9 @@ export class ConnectionStatus {
     this.#emit('mismatch', detail)
   }
 
-  /** How many stored values of the region this client has taken for misses. */
+  /**
+   * How many stored values of the region this client treated as misses, because they did not fit its schema or version.
+   */
   mismatchesOf(region: string): number {
     return this.#mismatches.get(region) ?? 0
   }
@@ -185,14 +187,14 @@ export class ConnectionStatus {
     )
   }
 
-  /** Undefined while nobody listens to changes of the near cache. */
+  /** The function that emits `invalidation` events of the near cache, or undefined while they have no listener. */
   get invalidationListener(): ((event: Invalidation) => void) | undefined {
     return (this.#listeners.get('invalidation')?.size ?? 0) > 0 ? this.#invalidated : undefined
   }
 
   readonly #invalidated = (event: Invalidation): void => this.#emit('invalidation', event)
 
-  /** Without a listener, the first failure becomes a warning of the process. */
+  /** Emits a failure event. If it has no listener, its first occurrence becomes a process warning instead. */
   #failed(
     event: keyof EventDetails,
     detail: unknown,

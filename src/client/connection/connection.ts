@@ -1,12 +1,12 @@
 /**
  * One stream to one node, reopened whenever it is lost.
  *
- * States: idle → connecting → greeting → ready → (draining) → waiting → connecting …, and closed from any state. A node
- * counts as down after two refusals at least 200 ms apart. Operations that wait for it then fail, and new ones are
- * rejected at once, until it answers again. Reconnecting continues in the background, every 50 ms to 2 s with jitter.
+ * States: idle → connecting → ready → (draining) → waiting → connecting …, and closed from any state. A node counts as
+ * down after two refusals at least 200 ms apart. Operations that wait for it then fail, and new ones are rejected at
+ * once, until it answers again. Reconnecting continues in the background, every 50 ms to 2 s with jitter.
  *
- * An attempt has 1 to 8 s until the welcome (connect-limit.ts). Each second of it counts as a refusal, so a higher limit
- * does not make operations wait longer for a node that is silent.
+ * An attempt to connect may wait 1 to 8 s for the node's WELCOME frame (connect-limit.ts). Each second of it counts as
+ * a refusal, so a higher limit does not make operations wait longer for a node that is silent.
  *
  * A malformed frame closes the stream and fails its unanswered operations.
  */
@@ -36,9 +36,9 @@ import { Batcher } from './batcher.ts'
 import type { ConnectionEvents, ConnectionPorts } from './connection-ports.ts'
 
 const RECONNECT: Backoff = { firstMs: 50, maxMs: 2_000 }
-/** A node counts as down after this many refusals … */
+/** A node counts as down after this many failed attempts to connect, once DOWN_AFTER_MS has passed. */
 const DOWN_FAILURES = 2
-/** … over at least this time, in milliseconds. */
+/** The least time from the first failure until a node counts as down. */
 const DOWN_AFTER_MS = 200
 /** A stream that lasted this long, in milliseconds, is reopened without delay. */
 const STABLE_MS = 1_000
@@ -59,7 +59,7 @@ interface Traced {
 
 export class Connection {
   readonly batcher: Batcher
-  /** What the node tells of answers that the client keeps, on the present stream. */
+  /** Receives the node's notifications on the current stream about keys that the client holds in its near cache. */
   near: NearStream | undefined
   readonly #link: Link
   readonly #lane: 'operations' | 'bulk'
@@ -75,7 +75,7 @@ export class Connection {
   #openedAtMs = 0
   #readyAtMs = 0
   #lastError: CacheError | undefined
-  /** The last one that was sent. */
+  /** The authentication token that was last sent to the node. */
   #token = ''
 
   constructor(link: Link, lane: 'operations' | 'bulk', ports: ConnectionPorts, events: ConnectionEvents) {
@@ -130,8 +130,8 @@ export class Connection {
   }
 
   /**
-   * The node is reported to be back: earlier refusals no longer count, and it is connected to at once instead of after
-   * the backoff, or after a long attempt that may have begun while it was away.
+   * Reconnects at once, because the node is reported to be back. Earlier refusals no longer count. This skips the
+   * backoff, and restarts a long attempt that may have begun while the node was down.
    */
   retryNow(): void {
     this.#failures = 0
@@ -153,7 +153,7 @@ export class Connection {
     this.#open()
   }
 
-  /** The client has another token, or none any more. */
+  /** Sends the client's new authentication token, if it has one. Without an open stream, reconnects at once instead. */
   renew(token: string | undefined): void {
     const state = this.#state
     if (state.kind !== 'ready') this.retryNow()
@@ -368,7 +368,7 @@ export class Connection {
     )
   }
 
-  /** The reason why the node ends the stream. What another token may change is not final. */
+  /** Interprets the error with which the node ends the stream. It becomes retryable if a new token may resolve it. */
   #refusal(error: CacheError, kind: State['kind']): CacheError {
     if (error.code === 'WRONG_CLUSTER') return this.#events.wrongCluster(error)
     if (error.code !== 'UNAUTHENTICATED') return error
@@ -426,7 +426,10 @@ export class Connection {
     this.#failed(error)
   }
 
-  /** There is no token to open a stream with. It is not the node's fault, unless the client can't get one. */
+  /**
+   * Fails an attempt to connect for lack of a token. That counts towards the node being down only if fetching the token
+   * has failed, not while it is still under way.
+   */
   #lackToken(error: CacheError | undefined): void {
     if (error !== undefined) this.#countFailure()
     this.#failed(

@@ -11,15 +11,15 @@
 
 import type { Scheduler, Timer } from '../../kernel/scheduler.ts'
 
-/** In bytes: four values of the default size limit, the number sent to a node at a time. */
+/** The limit fits four values of the default maximum size, because four uploads to a node run at a time. */
 const FREE_BYTES_MAX = 64 * 1024 * 1024
-/** Fewer bytes are cut from the slabs of Node.js or of a writer, which costs less. */
+/** Smaller copies bypass the pool, because slicing them from a shared buffer of Node.js or of a writer costs less. */
 export const POOLED_FROM_BYTES: number = 4 * 1024
 const IDLE_MS = 2_000
 
 export class CopyPool {
   readonly #scheduler: Scheduler
-  /** By size, which is a power of two. */
+  /** The unused buffers by their size, which is a power of two. */
   readonly #free = new Map<number, Uint8Array[]>()
   #freeBytes = 0
   #timer: Timer | undefined
@@ -35,12 +35,12 @@ export class CopyPool {
     return this.#freeBytes
   }
 
-  /** Copies the bytes, of which there must be some. The copy has one reference. */
+  /** Copies `bytes`, which must not be empty. The copy starts with one reference. */
   copy(bytes: Uint8Array): PooledCopy {
     const buffer = this.#take(bytes.length)
     const copy = buffer.subarray(0, bytes.length)
     copy.set(bytes)
-    return new PooledCopy(copy, () => this.#give(buffer))
+    return new PooledCopy(copy, () => this.#recycle(buffer))
   }
 
   close(): void {
@@ -57,20 +57,20 @@ export class CopyPool {
     return buffer
   }
 
-  #give(buffer: Uint8Array): void {
+  #recycle(buffer: Uint8Array): void {
     if (this.#closed || this.#freeBytes + buffer.length > FREE_BYTES_MAX) return
     const ofSize = this.#free.get(buffer.length)
     if (ofSize === undefined) this.#free.set(buffer.length, [buffer])
     else ofSize.push(buffer)
     this.#freeBytes += buffer.length
-    if (this.#timer === undefined) this.#watch()
+    if (this.#timer === undefined) this.#clearWhenIdle()
   }
 
-  #watch(): void {
+  #clearWhenIdle(): void {
     this.#isIdle = true
     this.#timer = this.#scheduler.after(IDLE_MS, () => {
       if (this.#isIdle) this.#clear()
-      else this.#watch()
+      else this.#clearWhenIdle()
     })
   }
 

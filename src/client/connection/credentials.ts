@@ -1,7 +1,7 @@
 /**
- * The token that a client shows to nodes. A function may provide it: then it is asked for a new one after 80 % of the
- * life of the last one, and when a node no longer accepts that one. Open streams get the new token, so that what they
- * carry goes on.
+ * The token with which a client authenticates to nodes. If the application provides a function, that is called for a
+ * new token after 80 % of the current token's lifetime, and when a node refuses the token. Open streams get the new
+ * token, so their operations are not interrupted.
  *
  * If the function fails, it is called again after 0.1 to 30 s. The last token stays in use until it expires.
  */
@@ -14,7 +14,9 @@ import { type Random, uniform } from '../../kernel/random.ts'
 import type { Scheduler, Timer } from '../../kernel/scheduler.ts'
 import { TOKEN_BYTES_MAX } from '../../wire/handshake.ts'
 
-/** A token, with the time when it expires if it does not say so itself: a Date, or milliseconds since the Unix epoch. */
+/**
+ * A token, optionally with its expiry if the token does not contain it: a Date, or milliseconds since the Unix epoch.
+ */
 export type GivenToken = string | { readonly token: string; readonly expiresAt?: Date | number }
 
 /** A token, or a function that returns a new one each time. */
@@ -24,48 +26,50 @@ export interface CredentialsPorts {
   readonly clock: Clock
   readonly scheduler: Scheduler
   readonly random: Random
-  /** The function of the application failed. */
+  /** Reports that the application's token function has failed. */
   readonly failed: (error: unknown) => void
 }
 
 interface Token {
   readonly text: string
-  /** Undefined: unknown, or never. */
+  /** When the token expires. It is undefined if the expiry is unknown or there is none. */
   readonly expiresMs: number | undefined
-  /** When the next one is due. */
+  /** When to fetch the next token. */
   readonly renewMs: number | undefined
 }
 
 /** Share of its life after which a token is replaced. */
 const RENEW_AFTER = 0.8
-/** Clients of one issuer do not all ask at once. */
+/** A token is renewed earlier by a random share up to this one, so that clients do not all ask the issuer at once. */
 const RENEW_JITTER = 0.05
 const RENEW_MS_MIN = 1_000
 const RETRY: Backoff = { firstMs: 100, maxMs: 30_000 }
 const FUNCTION_TIMEOUT_MS = 30_000
-/** Without a token, calls wait this long for a function that fails. */
-const PATIENCE_MS = 1_000
-/** Nodes accept a token for so long after its end, because clocks differ. */
-const CLOCKS_DIFFER_MS = 30_000
-/** Longer timers would overflow. */
+/**
+ * Before the first token, calls keep waiting this long after the token function began to fail. Then they get its error.
+ */
+const FIRST_TOKEN_WAIT_MS = 1_000
+/** Nodes accept a token for this long after its expiry, because clocks differ. */
+const CLOCK_SKEW_MS = 30_000
+/** A longer wait is split into several timers, because very long delays overflow a timer. */
 const TIMER_MS_MAX = 3_600_000
 
 export class Credentials {
-  /** A new token is there, or there is none any more. */
+  /** Called after each attempt to fetch a token, whether it succeeded or failed. */
   changed: () => void = () => {}
   readonly #source: TokenSource
   readonly #ports: CredentialsPorts
   #token: Token | undefined
   #isFetching = false
-  /** Number of calls of the function, to know an answer that comes too late. */
+  /** Counts the calls of the token function, so that a late result of an earlier call can be ignored. */
   #fetches = 0
   #timer: Timer | undefined
   #failures = 0
   #failingSinceMs = 0
   #error: CacheError | undefined
   /** A node did not accept a token, and none has been accepted since. */
-  #isDoubted = false
-  #refused: string | undefined
+  #wasRefused = false
+  #refusedToken: string | undefined
   #closed = false
 
   /** @param source '' for a client without credentials */
@@ -75,34 +79,37 @@ export class Credentials {
     if (typeof source === 'string') this.#token = { text: source, expiresMs: undefined, renewMs: undefined }
   }
 
-  /** The token for a new stream. Undefined: it is being fetched, and `changed` follows. */
+  /**
+   * The token for a new stream, or the reason why there is none. While a token is being fetched, this is undefined, and
+   * `changed` is called afterwards.
+   */
   get current(): string | CacheError | undefined {
     const token = this.#token
     if (typeof this.#source === 'string') return this.#source
     const nowMs = this.#ports.clock.wallMs()
-    const isOver = token?.expiresMs !== undefined && token.expiresMs + CLOCKS_DIFFER_MS <= nowMs
-    if (token !== undefined && !isOver && !(this.#isFetching && token.text === this.#refused))
+    const isOver = token?.expiresMs !== undefined && token.expiresMs + CLOCK_SKEW_MS <= nowMs
+    if (token !== undefined && !isOver && !(this.#isFetching && token.text === this.#refusedToken))
       return token.text
-    // Otherwise a timer is set.
+    // After a failure, the retry timer starts the next fetch.
     if (this.#failures === 0) this.#fetch()
-    const isPatient = this.#ports.clock.monotonicMs() - this.#failingSinceMs < PATIENCE_MS
-    return this.#failures === 0 || (isPatient && token === undefined) ? undefined : this.#error
+    const mayWait = this.#ports.clock.monotonicMs() - this.#failingSinceMs < FIRST_TOKEN_WAIT_MS
+    return this.#failures === 0 || (mayWait && token === undefined) ? undefined : this.#error
   }
 
   /** A node accepted the token. */
   accepted(): void {
-    this.#isDoubted = false
-    this.#refused = undefined
+    this.#wasRefused = false
+    this.#refusedToken = undefined
   }
 
-  /** A node did not accept this token. @returns whether another one is there, or on its way */
+  /** A node did not accept this token. @returns whether another token is available or being fetched */
   refused(text: string): boolean {
     if (typeof this.#source === 'string') return false
     if (text !== this.#token?.text) return true
-    this.#refused = text
+    this.#refusedToken = text
     if (this.#isFetching) return true
-    const isFirst = !this.#isDoubted
-    this.#isDoubted = true
+    const isFirst = !this.#wasRefused
+    this.#wasRefused = true
     if (isFirst) this.#fetch()
     else if (this.#failures === 0) this.#retry()
     return isFirst
@@ -142,13 +149,13 @@ export class Credentials {
   }
 
   #received(token: Token): void {
-    const isUseless = this.#isDoubted && token.text === this.#refused
+    const isRefusedToken = this.#wasRefused && token.text === this.#refusedToken
     this.#token = token
     this.#error = undefined
-    if (isUseless) this.#retry()
+    if (isRefusedToken) this.#retry()
     else {
       this.#failures = 0
-      if (token.renewMs !== undefined) this.#plan(token.renewMs)
+      if (token.renewMs !== undefined) this.#scheduleRenewal(token.renewMs)
     }
     this.changed()
   }
@@ -170,9 +177,9 @@ export class Credentials {
     this.#wait(backoffMs(RETRY, this.#failures++, this.#ports.random), () => this.#fetch())
   }
 
-  #plan(renewMs: number): void {
+  #scheduleRenewal(renewMs: number): void {
     const leftMs = renewMs - this.#ports.clock.wallMs()
-    if (leftMs > TIMER_MS_MAX) this.#wait(TIMER_MS_MAX, () => this.#plan(renewMs))
+    if (leftMs > TIMER_MS_MAX) this.#wait(TIMER_MS_MAX, () => this.#scheduleRenewal(renewMs))
     else this.#wait(Math.max(RENEW_MS_MIN, leftMs), () => this.#fetch())
   }
 
@@ -186,23 +193,24 @@ export class Credentials {
 
   #read(given: GivenToken): Token {
     const { token: text, expiresAt } = typeof given === 'string' ? { token: given } : (given ?? {})
-    // A node in this process needs none until it knows its cluster.
+    // An embedded node provides an empty token with an expiry until it knows its cluster, and requires no token till
+    // then.
     if (text !== '' || expiresAt === undefined) checkToken(text, 'the token')
     if (typeof given === 'object') warnOfUnknown(given, ['token', 'expiresAt'], 'auth.token')
     const { iat, exp } = timesOf(text)
     const expiresMs = expiresAt === undefined ? exp : Number(expiresAt)
     if (expiresMs === undefined) return { text, expiresMs, renewMs: undefined }
     if (!Number.isFinite(expiresMs)) throw new TypeError('expiresAt is not a valid time')
-    if (expiresMs + CLOCKS_DIFFER_MS <= this.#ports.clock.wallMs())
+    if (expiresMs + CLOCK_SKEW_MS <= this.#ports.clock.wallMs())
       throw new TypeError('the token that it returned has expired')
-    const bornMs = expiresAt === undefined && iat !== undefined ? iat : this.#ports.clock.wallMs()
-    const lifeMs = Math.max(0, expiresMs - bornMs)
+    const issuedMs = expiresAt === undefined && iat !== undefined ? iat : this.#ports.clock.wallMs()
+    const lifeMs = Math.max(0, expiresMs - issuedMs)
     const after = RENEW_AFTER - RENEW_JITTER * uniform(this.#ports.random)
     return { text, expiresMs, renewMs: expiresMs - lifeMs * (1 - after) }
   }
 }
 
-/** @throws TypeError if it can't be a token. The message does not show it */
+/** @throws TypeError if the value is not a valid token. The message leaves the value out, because it is a secret. */
 export function checkToken(token: unknown, what: string): asserts token is string {
   if (typeof token !== 'string' || token === '') throw new TypeError(`${what} is not a string`)
   if (!/^[\x21-\x7e]+$/.test(token))
@@ -210,7 +218,7 @@ export function checkToken(token: unknown, what: string): asserts token is strin
   if (token.length > TOKEN_BYTES_MAX) throw new TypeError(`${what} is longer than ${TOKEN_BYTES_MAX} bytes`)
 }
 
-/** What a signed token says of its life, in milliseconds since the Unix epoch. */
+/** Reads when a JSON Web Token was issued and when it expires, in milliseconds since the Unix epoch. */
 function timesOf(token: string): { iat?: number | undefined; exp?: number | undefined } {
   const [, payload, signature] = token.split('.')
   if (payload === undefined || signature === undefined) return {}

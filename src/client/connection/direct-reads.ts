@@ -1,11 +1,11 @@
 /**
  * Reads that the node in this process answers at once, while they are issued, instead of through frames.
  *
- * - The node decides by the same rules as for a request. What it can't answer at once is sent as ever.
- * - A read overtakes no operation of this client in the same partition, answered or not: while one is pending, reads queue
- *   behind it.
- * - An application that awaits one answer after the other stays in one turn of the event loop. Once a turn has lasted too
- *   long, reads are sent: the node answers those in the next turn (kernel/loop-scheduler.ts).
+ * - The node decides by the same rules as for a request. A read that it cannot answer at once is sent in a frame.
+ * - A read overtakes no operation of this client in the same partition: while an operation is pending there, reads are
+ *   sent behind it.
+ * - An application that awaits one answer after the other stays in one turn of the event loop. Once a turn has lasted
+ *   too long, reads are sent: the node answers those in the next turn (kernel/loop-scheduler.ts).
  */
 
 import { ByteReader, type ByteWriter } from '../../kernel/bytes.ts'
@@ -24,7 +24,10 @@ import type { LoopTurns } from './loop-turns.ts'
 
 /** A call whose operations only read one entry each. */
 export interface ReadingCall extends Call {
-  /** Fills in the opcode and the flags. @returns false if the operation has further parts, so that it must be sent */
+  /**
+   * Fills in the opcode and the flags.
+   * @returns false if the operation needs more fields, such as tags, and so must be sent in a frame
+   */
   describe(slot: number, op: Operation): boolean
   result(slot: number, status: number, r: ByteReader): void
 }
@@ -41,7 +44,7 @@ export class DirectReads {
   readonly #ports: DirectReadsPorts
   readonly #op = Object.assign(new Operation(), { clientVersion: PROTOCOL_VERSION_MAX })
   readonly #reader = new ByteReader(new Uint8Array(0))
-  /** The memory of the last result as a Buffer: text is read faster from one. */
+  /** A Buffer view of the last result's memory, because text is decoded faster from a Buffer. */
   #buffer: Buffer = Buffer.alloc(0)
   #bytes: Uint8Array | undefined
 
@@ -49,7 +52,7 @@ export class DirectReads {
     this.#ports = ports
   }
 
-  /** @param target of the operation. @returns false if the operation has to be sent; then nothing has happened */
+  /** Tries to answer the operation directly. Returns false, without any effect, if it has to be sent in a frame. */
   answer(call: Call, slot: number, target: Target): boolean {
     if (!isReading(call) || call.link !== undefined || !call.describe(slot, this.#op)) return false
     const r = this.#ask(target)
@@ -58,12 +61,15 @@ export class DirectReads {
     return true
   }
 
-  /** The hottest path, a `get` without options: it creates no call. @param target is overwritten */
+  /**
+   * Answers a `get` without options. This is the hottest path, so it creates no call object. It overwrites `target`.
+   * @returns undefined if the read has to be sent in a frame
+   */
   get(region: RegionHandle, key: string, readKind: number, target: Target): Promise<unknown> | undefined {
     try {
       target.setKey(region, key)
     } catch {
-      // The call that is sent reports it.
+      // The caller falls back to an ordinary call, which reports the error.
       return undefined
     }
     this.#op.opcode = Opcode.get
@@ -86,7 +92,10 @@ export class DirectReads {
     }
   }
 
-  /** Has the node carry out `#op`. @returns its result from the status on; undefined if it has to be sent */
+  /**
+   * Runs `#op` on the node. Returns a reader positioned at the result's status, or undefined if the read has to be
+   * sent.
+   */
   #ask(target: Target): ByteReader | undefined {
     const { node, clock, budget, turns } = this.#ports
     if (budget.places?.isFree(target.partition, budget.count) !== true) return undefined

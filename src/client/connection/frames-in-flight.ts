@@ -1,4 +1,7 @@
-/** The request frames of one stream that wait for their response. A node answers them in the order in which they were sent. */
+/**
+ * The request frames of one stream that wait for their response. A node answers them in the order in which they were
+ * sent.
+ */
 
 import { RoundTrips } from '../../kernel/round-trips.ts'
 
@@ -11,13 +14,16 @@ interface SentFrame {
 export class FramesInFlight {
   /** Moving average of the time from sending a frame to its answer, in milliseconds. */
   latencyMs = 0
-  /** A linked list, because an array that is emptied after each frame allocates for the next. Times are monotonic milliseconds. */
+  /**
+   * The frames form a linked list, because an array that is emptied after each frame would allocate again for the next.
+   */
   #oldest: SentFrame | undefined
   #newest: SentFrame | undefined
   #operations = 0
   #lastSentMs = 0
-  /** When the last response was read, and the last one that answered a frame. */
-  #heardMs = 0
+  /** When the last response of any kind was read. All times here are monotonic milliseconds. */
+  #lastReceivedMs = 0
+  /** When the last response to a numbered frame was read. */
   #answeredMs = 0
   #roundTrips = new RoundTrips()
 
@@ -25,7 +31,7 @@ export class FramesInFlight {
     return this.#oldest === undefined
   }
 
-  /** When the frame was sent to which the next results belong. */
+  /** The send time of the frame that the next response answers, or of the last frame if none is in flight. */
   get askedMs(): number {
     return this.#oldest?.sentMs ?? this.#lastSentMs
   }
@@ -35,27 +41,30 @@ export class FramesInFlight {
     return Math.max(this.#oldest?.sentMs ?? Number.POSITIVE_INFINITY, this.#answeredMs)
   }
 
-  /** As `dueSinceMs`, and nothing else was heard either. */
+  /** Since when a frame has been due without any response from the node. `Infinity` if no frame is in flight. */
   get unansweredSinceMs(): number {
-    return Math.max(this.dueSinceMs, this.#heardMs)
+    return Math.max(this.dueSinceMs, this.#lastReceivedMs)
   }
 
-  /** Whether the node needs longer for so many operations than the network does. */
+  /** Whether the node needs longer for this number of operations than a network round trip takes. */
   isBusyWith(operations: number): boolean {
     return this.#roundTrips.isBusy(operations)
   }
 
-  /** Whether the open frame may as well fill until the next answer. */
+  /** Whether the node is still busy with the frames in flight, so that holding back the next frame delays nothing. */
   get isBusy(): boolean {
     return this.#roundTrips.isBusy(this.#operations)
   }
 
-  /** Whether the node may hang. A write that is not sent to it keeps a known outcome. */
+  /**
+   * Whether the answer is so late that the node may hang. Frames are then held back, because an unsent write can fail
+   * with a known outcome.
+   */
   isOverdue(nowMs: number): boolean {
     return !this.isEmpty && this.#roundTrips.isOverdue(nowMs - this.dueSinceMs)
   }
 
-  /** A stream is ready. Its handshake took so long, which is at least a round trip. */
+  /** Starts measuring a new stream. Its handshake, which took at least a round trip, is the first sample. */
   begin(handshakeMs: number): void {
     this.#roundTrips = new RoundTrips()
     this.#roundTrips.measured(handshakeMs)
@@ -71,13 +80,13 @@ export class FramesInFlight {
     this.#lastSentMs = nowMs
   }
 
-  /** A response was read. @param frameNumber that it answers; 0: none */
-  heard(frameNumber: number, nowMs: number): void {
-    this.#heardMs = nowMs
+  /** Records a response. @param frameNumber the frame that it answers, or 0 if it only carries delayed results */
+  received(frameNumber: number, nowMs: number): void {
+    this.#lastReceivedMs = nowMs
     const frame = this.#oldest
     if (frameNumber === 0 || frame === undefined) return
     const { sentMs, next } = frame
-    // A frame that has reached the old generation would otherwise take all later ones there.
+    // Unlink the frame. In V8's old generation, a dead frame would keep all later frames alive until a full collection.
     frame.next = undefined
     this.#oldest = next
     if (next === undefined) this.#newest = undefined

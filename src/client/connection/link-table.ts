@@ -12,12 +12,12 @@ import { CacheError } from '../../kernel/errors.ts'
 import { isUp, type NodeRecord, type Topology } from '../../topology/topology.ts'
 import type { NodeLink } from './node-link.ts'
 
-const RECOVER = 'run `ringcache cluster recover --accept-loss` to go on without'
+const RECOVERY_ADVICE = 'run `ringcache cluster recover --accept-loss` to go on without'
 
 export class LinkTable {
   /** The addresses that the application named. */
   given: readonly string[] = []
-  /** In the order of the topology's nodes; undefined for removed nodes. */
+  /** The link for each node, in the order of the topology's nodes. It is undefined for a removed node. */
   ofNodes: readonly (NodeLink | undefined)[] = []
   readonly #create: (address: string) => NodeLink
   readonly #byAddress = new Map<string, NodeLink>()
@@ -30,7 +30,9 @@ export class LinkTable {
     return [...this.#byAddress.values()]
   }
 
-  /** Whether the first attempt at an address is under way, which may lead to a node that is not connected. */
+  /**
+   * Whether an unassigned link is still making its first attempt, and so may yet reach a node that is not connected.
+   */
   get isExploring(): boolean {
     const isNew = (link: NodeLink): boolean =>
       link.incarnation === '' && link.operations.lastError === undefined
@@ -43,7 +45,7 @@ export class LinkTable {
     return link
   }
 
-  /** Chooses a link for each node. @returns whether any has another one than before */
+  /** Chooses a link for each node. @returns whether the link of any node has changed */
   assign(nodes: readonly NodeRecord[]): boolean {
     const before = this.ofNodes
     const used = before.filter((link) => link !== undefined)
@@ -74,12 +76,15 @@ export class LinkTable {
     for (const address of wanted) if (!this.#byAddress.has(address)) this.to(address).operations.connect()
   }
 
-  /** Adds advice to an error of a node that partitions wait for, or that has never answered at the address that it advertises. */
+  /**
+   * Adds advice to an error if its node is down and cannot be replaced, or has never answered at its advertised
+   * address.
+   */
   explain(error: CacheError, topology: Topology): CacheError {
     const { code, message, node } = error
     if ((code !== 'UNAVAILABLE' && code !== 'TIMEOUT') || node === undefined) return error
     if (isAwaited(topology, node)) {
-      const advice = `${node} is down, and no other node can serve its partitions: start it again, or ${RECOVER} the entries that only it has`
+      const advice = `${node} is down, and no other node can serve its partitions: start it again, or ${RECOVERY_ADVICE} the entries that only it has`
       return new CacheError(code, `${message}. ${advice}`, { node, cause: error })
     }
     const link = this.ofNodes.find((one) => one?.name === node)
@@ -96,17 +101,18 @@ export class LinkTable {
   }
 }
 
-/** The error of a partition whose primary has left the cluster's record. It may still wait for a node that is down. */
+/** Builds the error for a partition without a primary. It names the failed nodes, which may still hold its replicas. */
 export function noPrimary({ nodes }: Topology, partition: number): CacheError {
   const down = nodes.flatMap(({ nodeId, state }) => (state === 'failed' ? nodeId : []))
-  const advice = down.length === 0 ? '' : `. Start ${down.join(', ')} again, or ${RECOVER} those copies`
+  const advice =
+    down.length === 0 ? '' : `. Start ${down.join(', ')} again, or ${RECOVERY_ADVICE} those copies`
   return new CacheError(
     'NO_ROLE',
     `partition ${partition} has no primary: too many of its copies are lost${advice}`,
   )
 }
 
-/** A failed node stays primary only where no other can take over. */
+/** Whether partitions wait for this failed node. It remains their primary only if no other node can take over. */
 function isAwaited({ nodes, partitions }: Topology, nodeId: string): boolean {
   const index = nodes.findIndex((node) => node.nodeId === nodeId && node.state === 'failed')
   return index >= 0 && partitions.some(({ primary }) => primary === index)

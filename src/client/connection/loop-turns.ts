@@ -1,24 +1,27 @@
-/** Lets timers and sockets run while an application awaits one answer after the other from this process's own memory. */
+/**
+ * Yields to the event loop from time to time. Answers from this process's memory resolve without I/O, so an application
+ * that awaits them in a loop would otherwise starve timers and sockets.
+ */
 
 import type { LoopScheduler } from '../../kernel/loop-scheduler.ts'
 
 /** How often to ask how long the turn has lasted, in milliseconds. */
-const LOOK_MS = 1
+const CHECK_INTERVAL_MS = 1
 
 export class LoopTurns {
   readonly #scheduler: LoopScheduler
-  #lookMs = 0
+  #nextCheckMs = 0
   #next: Promise<void> | undefined
 
   constructor(scheduler: LoopScheduler) {
     this.#scheduler = scheduler
   }
 
-  /** Whether the event loop has not turned for too long. */
+  /** Whether the current event-loop turn has lasted too long. */
   isHeld(nowMs: number): boolean {
-    if (nowMs < this.#lookMs) return false
+    if (nowMs < this.#nextCheckMs) return false
     if (this.#scheduler.isLoopHeld?.() === true) return true
-    this.#lookMs = nowMs + LOOK_MS
+    this.#nextCheckMs = nowMs + CHECK_INTERVAL_MS
     return false
   }
 

@@ -21,7 +21,7 @@ import type { ConnectionEvents, ConnectionPorts } from './connection-ports.ts'
 import type { Credentials } from './credentials.ts'
 import type { TurnClock } from './turn-clock.ts'
 
-/** Refusals further apart than this, in milliseconds, have different causes. */
+/** UNAVAILABLE answers that are further apart than this count as separate outages. */
 const REFUSALS_APART_MS = 60_000
 /** Concurrent transfers on the bulk stream. */
 const BULK_TRANSFERS_MAX = 4
@@ -36,11 +36,11 @@ export interface LinkOptions {
 }
 
 export interface LinkEvents extends Pick<ConnectionEvents, 'answeredLate' | 'replaced'> {
-  /** The cluster that the client expects on the next stream; '': any. */
+  /** The id of the cluster that the client expects on the next stream, or '' to accept any cluster. */
   clusterId(link: NodeLink, lane: 'operations' | 'bulk'): string
-  /** The node belongs to another one. @returns the error of the stream */
+  /** The node belongs to another cluster. @returns the error with which the stream ends */
   wrongCluster(link: NodeLink, error: CacheError): CacheError
-  /** Names the client at all nodes: the session of the first link that asks. */
+  /** Returns the id by which all nodes know this client. It is the session of the first link that calls this method. */
   clientId(session: string): string
   /** @throws CacheError when the node must not be used. */
   welcomed(link: NodeLink, welcome: Welcome): void
@@ -60,26 +60,34 @@ export class NodeLink implements BulkHost {
   readonly bulk: BulkTransfers
   /** The node's configured name; its address until the name is known. */
   name: string
-  /** The node of the client's cluster that answers on the present stream of operations, if any. */
+  /** The id of the node of the client's cluster that answers on the present stream of operations, if any. */
   answersAs: string | undefined
-  /** The incarnation of the process there, from its last WELCOME; '' before that. */
+  /**
+   * Identifies the run of the node's process, as given in its last WELCOME frame. It is '' before the first WELCOME.
+   */
   incarnation = ''
   /**
-   * False while the process there is not the one in the topology. Such a process holds no replicas until a newer
-   * topology includes it.
+   * False while the node's process is not the one that the topology lists, as after a restart. Such a process holds no
+   * replicas until a newer topology includes it.
    */
   hasRole = true
   protocolVersion = 0
   /** Largest value that the node accepts, in bytes; 0 until known. */
   valueBytesMax = 0
-  /** Uploads on the stream of operations, and the largest value that the node takes there. */
+  /**
+   * Uploads of medium-sized values, up to `#mediumBytesMax`, which use the operations stream instead of the bulk
+   * stream.
+   */
   readonly #medium: BulkTransfers
   #mediumBytesMax = 0
   readonly #options: LinkOptions
   readonly #events: LinkEvents
   #streams = 0
   #formerNear: NearStream | undefined
-  /** Since when the client has had no stream to a node there that has a role. Undefined while it has one. */
+  /**
+   * Since when this link has had no stream to a node with a role in the cluster. It is undefined while there is such a
+   * stream.
+   */
   #absentSinceMs: number | undefined
   /** Since when the node has served no calls, if it has said that it refuses them. */
   #refusingSinceMs = Number.POSITIVE_INFINITY
@@ -140,7 +148,7 @@ export class NodeLink implements BulkHost {
       this.operations.submit(call, slot, target)
       return
     }
-    // The other stream may not have noticed yet, or not been opened.
+    // The operations stream decides whether the node is down. The bulk stream may be unopened, or not have noticed yet.
     const down = this.operations.downError
     if (down !== undefined) throw down
     const transfers = this.#isMedium(call as BulkCall) ? this.#medium : this.bulk
@@ -153,7 +161,10 @@ export class NodeLink implements BulkHost {
     this.bulk.abandon(call, error)
   }
 
-  /** Since when the node has owed an answer other than a refusal, in monotonic milliseconds. `Infinity` if it owes none. */
+  /**
+   * Since when the client has waited for an answer other than a refusal, in monotonic milliseconds. It is `Infinity` if
+   * the client waits for nothing.
+   */
   get unansweredSinceMs(): number {
     const unansweredMs = this.#absentSinceMs ?? this.operations.batcher.inFlight.unansweredSinceMs
     return Math.min(unansweredMs, this.#refusingSinceMs)
@@ -193,7 +204,7 @@ export class NodeLink implements BulkHost {
     this.bulk.retryNow()
   }
 
-  /** The client has another token, or none any more. */
+  /** Passes on the client's new authentication token, which is undefined if it no longer has a valid one. */
   renew(token: string | undefined): void {
     this.operations.renew(token)
     this.bulk.renew(token)
@@ -279,14 +290,19 @@ export class NodeLink implements BulkHost {
     })
   }
 
-  /** A node that was silent and now refuses calls has served none since it fell silent. */
+  /**
+   * Records whether the node refuses calls. If it was silent before, its outage counts from the start of the silence.
+   */
   #setRefusing(isRefusing: boolean): void {
     const sinceMs = Math.min(this.clock.nowMs(), this.unansweredSinceMs)
     this.#refusingSinceMs = isRefusing ? sinceMs : Number.POSITIVE_INFINITY
     if (!isRefusing) this.#refusedMs = Number.NEGATIVE_INFINITY
   }
 
-  /** A load balancer may lead each stream to another node. Giving up makes the client try the node's own address. */
+  /**
+   * Checks that the bulk stream reached the same node as the operations stream, which a load balancer may not ensure.
+   * If not, both streams end, so that the client tries the node's own address.
+   */
   #requireSameNode({ nodeId }: Welcome): void {
     if (this.answersAs === undefined || this.answersAs === nodeId) return
     const why = `${this.address} leads to several nodes: give the client an address for each node`

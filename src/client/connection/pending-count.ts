@@ -1,4 +1,7 @@
-/** Counts the pending operations of one client and the calls that wait otherwise. Keeps the process alive while there are any. */
+/**
+ * Counts the pending operations of one client, and the calls that wait for something else, such as a loader. It keeps
+ * the process alive while there are any.
+ */
 
 import type { ProcessHold } from '../../kernel/process-hold.ts'
 import type { PendingBudget } from '../calls/pending.ts'

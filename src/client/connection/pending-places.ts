@@ -1,13 +1,13 @@
 /**
- * Which partitions the pending operations of a client concern, so that a read which does not queue behind them overtakes
- * none of the same partition.
+ * Counts a client's pending operations per partition. A direct read from a node in this process bypasses the stream, so
+ * it is allowed only if there is no operation in its partition that it could overtake.
  *
- * An operation counts from when it is issued until its answer was read, even if its caller has given it up. One that waits
- * for a retry has no known partition, and stands in the way of every read.
+ * An operation counts from when it is issued until its answer was read, even if its caller has given it up. An
+ * operation that waits for a retry has no known partition, and blocks every direct read.
  */
 
 export class PendingPlaces {
-  /** By partition. */
+  /** The number of pending operations, indexed by partition. */
   readonly #counts: number[] = []
   #total = 0
 
@@ -22,7 +22,10 @@ export class PendingPlaces {
     this.#total--
   }
 
-  /** Whether no pending operation concerns the partition. @param pending all pending operations of the client */
+  /**
+   * Whether no pending operation concerns the partition.
+   * @param pending the number of all pending operations of the client
+   */
   isFree(partition: number, pending: number): boolean {
     return pending === 0 || (pending === this.#total && (this.#counts[partition] ?? 0) === 0)
   }

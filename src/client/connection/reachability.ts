@@ -1,17 +1,18 @@
 /**
  * Knows whether the cluster answers, and refuses calls at once while it does not.
  *
- * Once every node has owed an answer for a whole timeout (silence.ts), the cluster is away: further calls fail without
- * being sent, until a node answers an attempt to connect. While only some nodes are silent, calls go on as before: the
- * cluster replaces them.
+ * Once every node has left the client without an answer for a whole timeout (silence.ts), the cluster counts as *away*:
+ * further calls fail without being sent, until a node answers an attempt to connect. While only some nodes are silent,
+ * calls go on as before: the cluster replaces them.
  *
- * A node that says that it refuses calls, as one without a majority does, owes an answer until it serves again. The cluster
- * is also away once no partition has had a primary that serves for longer than a takeover lasts. In both cases some nodes
- * still respond, and may serve a read that accepts stale values or a backup. So calls are sent to those, but not retried.
+ * A node that says that it refuses calls, as one without a majority does, counts as silent until it serves again. The
+ * cluster is also away once no partition has had a primary that serves for longer than a takeover by new primaries
+ * lasts. In both cases some nodes still respond, and may serve a read that accepts stale values or a follower's answer.
+ * So calls are sent to those nodes, but not retried.
  *
- * The cluster is back as soon as one primary serves. Nodes tell that by themselves, so it takes no call.
+ * The cluster is back as soon as one primary serves. Nodes announce that, so no call is needed to find out.
  *
- * Cost: one timer while a node owes an answer, none in an idle client. A call only reads `isAlert`.
+ * Cost: one timer while an answer is outstanding, none in an idle client. A call only reads `isAlert`.
  */
 
 import { CacheError } from '../../kernel/errors.ts'
@@ -32,35 +33,38 @@ export interface ReachabilityOptions {
   readonly status: ConnectionStatus
   /** The nodes of the topology; before the first one, the configured addresses. */
   nodes(): readonly NodeLink[]
-  /** By partition. */
+  /** The link to each partition's primary, indexed by partition. */
   primaries(): readonly (NodeLink | undefined)[]
 }
 
 /**
- * A takeover is over within this time, in milliseconds: a hang is noticed after about 3 s. What has not been served for
- * longer needs nodes that are away.
+ * The longest time that new primaries need to take over, given that a hang is noticed after about 3 s. A partition that
+ * is not served for longer must be waiting for nodes that are down.
  */
 export const TAKEOVER_MS_MAX = 10_000
 
 /** Attempts to connect are at most this far apart, in milliseconds, while calls are refused. */
 const ATTEMPT_MS = 500
-/** Share of the timeout after which a silent node makes the client ask the others. */
-const DOUBTFUL = 1 / 8
-/** More than the clock's rounding errors add up to, in milliseconds. */
+/** Once a node has not answered for this share of the timeout, the client probes the other nodes. */
+const PROBE_AFTER_SHARE = 1 / 8
+/** A tolerance that exceeds the floating-point errors in sums of clock readings. */
 const ROUNDING_MS = 0.01
-/** Nodes named in an error. */
+/** The most nodes that an error message lists. */
 const NAMED_MAX = 5
 
 /**
- * Whether a call may wait longer than the client's timeout, which says that it is worth waiting for. The time that is left
- * comes from a deadline, and a sum of fractions of milliseconds is not exact.
+ * Whether a call has more time left than the client's default timeout, which shows that its caller wants to wait out an
+ * outage. The comparison has a tolerance, because `leftMs` is computed from a floating-point deadline.
  */
 export function exceedsTimeout(leftMs: number, timeoutMs: number): boolean {
   return leftMs > timeoutMs + ROUNDING_MS
 }
 
 export class Reachability {
-  /** Whether the next call has to ask `admit`. */
+  /**
+   * Whether the next call has to go through `admit`: the cluster is away, no check is scheduled, or the client is
+   * closed.
+   */
   isAlert = true
   /** When the cluster last came back, in monotonic milliseconds. */
   returnedMs = 0
@@ -70,9 +74,9 @@ export class Reachability {
   /** Since when the cluster has been away. */
   #awaySinceMs: number | undefined
   /** Since when the primaries of all partitions have been silent or missing. */
-  #unledSinceMs: number | undefined
+  #noPrimarySinceMs: number | undefined
   #triedMs = 0
-  /** Built on demand, and shared by the calls that it refuses. */
+  /** The error for refused calls. It is built on demand and shared by all of them. */
   #error: CacheError | undefined
   #closed: CacheError | undefined
 
@@ -81,7 +85,7 @@ export class Reachability {
     this.#silence = new SilenceMeter(options.timeoutMs)
   }
 
-  /** A call is about to be sent. @returns why it must not be, if the cluster is away. */
+  /** Checks a new call before it is sent. Returns the error to refuse it with, or undefined if it may be sent. */
   admit(deadlineMs: number): CacheError | undefined {
     if (this.#closed !== undefined) return this.#closed
     this.watch()
@@ -90,7 +94,10 @@ export class Reachability {
     return this.#mayWait(deadlineMs, true) || this.#anyResponds() ? undefined : this.error
   }
 
-  /** Like `admit`, for a call that was already waiting. */
+  /**
+   * Checks a retried or held call before it is sent. Returns the error to refuse it with, or undefined if it may be
+   * sent.
+   */
   admitAgain(deadlineMs: number): CacheError | undefined {
     this.watch()
     if (this.#awaySinceMs === undefined) return undefined
@@ -104,7 +111,9 @@ export class Reachability {
     if (!this.#options.nodes().some((one) => one === link && this.#responds(one))) throw this.error
   }
 
-  /** Whether a call that has failed was admitted only because some node responds. */
+  /**
+   * Whether a failed call gets no retry, because the cluster is away and it was admitted only since some node responds.
+   */
   isLastAttempt(deadlineMs: number, isNew: boolean): boolean {
     return !this.#mayWait(deadlineMs, isNew) && this.#anyResponds()
   }
@@ -113,26 +122,26 @@ export class Reachability {
   watch(): void {
     if (this.#timer !== undefined || this.#closed !== undefined) return
     this.#silence.resume(this.#options.clock.nowMs())
-    this.#plan(this.#silence.intervalMs)
+    this.#scheduleCheck(this.#silence.intervalMs)
   }
 
   /** A connection was lost or could not be opened. */
   lost(): void {
     this.#error = undefined
     this.watch()
-    // Nodes that refuse this client for good are not worth a timeout.
-    if (this.#awaySinceMs === undefined && this.#refusal() !== undefined) this.#leave()
+    // If every node refuses this client permanently, calls fail now instead of after a timeout.
+    if (this.#awaySinceMs === undefined && this.#refusal() !== undefined) this.#markAway()
   }
 
   /** A node with a role in the cluster sent a topology, or said whether it refuses calls. */
   answered(): void {
-    // Its stack refers to the call that it refused first.
+    // Drop the cached error, because its stack trace refers to the first call that it refused.
     this.#error = undefined
     const nowMs = this.#options.clock.nowMs()
     const wasAway = this.#awaySinceMs !== undefined
     if (wasAway && this.#isBack()) {
       this.#awaySinceMs = undefined
-      this.#unledSinceMs = undefined
+      this.#noPrimarySinceMs = undefined
       this.returnedMs = nowMs
       this.isAlert = this.#timer === undefined
       this.#silence.reset(nowMs)
@@ -142,7 +151,7 @@ export class Reachability {
     this.#report()
   }
 
-  /** Why the cluster is away, or not known yet. */
+  /** The error that explains why the cluster is away or has not been reached yet. */
   get error(): CacheError {
     this.#error ??= this.#refusal() ?? this.#describe()
     return this.#error
@@ -156,7 +165,9 @@ export class Reachability {
     this.isAlert = true
   }
 
-  /** Whether the cluster is there, or the call is worth waiting for. */
+  /**
+   * Whether the call may wait for an answer: the cluster is not away, or the call's timeout is longer than the default.
+   */
   #mayWait(deadlineMs: number, isNew: boolean): boolean {
     if (this.#awaySinceMs === undefined) return true
     const { clock, timeoutMs } = this.#options
@@ -180,12 +191,13 @@ export class Reachability {
   /** Notes whether any primary may serve. @returns whether none has for longer than a takeover lasts */
   #lacksPrimaries(nowMs: number): boolean {
     const primaries = this.#options.primaries()
-    const isLed = primaries.some((link) => link !== undefined && !this.#silence.isSilent(link))
-    this.#unledSinceMs = isLed || primaries.length === 0 ? undefined : (this.#unledSinceMs ?? nowMs)
-    return nowMs - (this.#unledSinceMs ?? nowMs) >= Math.max(TAKEOVER_MS_MAX, this.#options.timeoutMs)
+    const hasPrimary = primaries.some((link) => link !== undefined && !this.#silence.isSilent(link))
+    this.#noPrimarySinceMs =
+      hasPrimary || primaries.length === 0 ? undefined : (this.#noPrimarySinceMs ?? nowMs)
+    return nowMs - (this.#noPrimarySinceMs ?? nowMs) >= Math.max(TAKEOVER_MS_MAX, this.#options.timeoutMs)
   }
 
-  #plan(delayMs: number): void {
+  #scheduleCheck(delayMs: number): void {
     const { scheduler } = this.#options
     this.#timer = scheduler.after(delayMs, () => {
       // After a stall of the event loop, timers run before pending input is read. Read it first.
@@ -203,27 +215,28 @@ export class Reachability {
     this.#timer = undefined
     this.isAlert = true
     if (this.#awaySinceMs === undefined) {
-      if (this.#lacksPrimaries(clock.nowMs()) || nodes.every((link) => silence.isSilent(link))) this.#leave()
+      if (this.#lacksPrimaries(clock.nowMs()) || nodes.every((link) => silence.isSilent(link)))
+        this.#markAway()
     } else if (this.#isBack()) {
       this.answered()
       return
     }
     this.#report()
-    // Nodes that nobody has asked are asked now, to tell a silent cluster from a silent node.
-    const isDoubtful = nodes.some(
-      (link) => !silence.isSilent(link) && silence.silentMs(link) >= timeoutMs * DOUBTFUL,
+    // Idle nodes are probed too, to tell a silent cluster from a single silent node.
+    const shouldProbe = nodes.some(
+      (link) => !silence.isSilent(link) && silence.silentMs(link) >= timeoutMs * PROBE_AFTER_SHARE,
     )
-    if (isDoubtful) for (const link of nodes) link.operations.batcher.ask()
+    if (shouldProbe) for (const link of nodes) link.operations.batcher.ask()
     // An open stream may still bring an answer. Other silent nodes are noticed when they accept a connection.
     const mayAnswer = nodes.some((link) => link.operations.isReady && silence.isSilent(link))
-    const isUnled = this.#awaySinceMs === undefined && this.#unledSinceMs !== undefined
+    const awaitsPrimary = this.#awaySinceMs === undefined && this.#noPrimarySinceMs !== undefined
     const nextMs =
-      silence.nextCheckMs ?? (mayAnswer || isDoubtful || isUnled ? silence.intervalMs : undefined)
-    if (nextMs !== undefined) this.#plan(nextMs)
+      silence.nextCheckMs ?? (mayAnswer || shouldProbe || awaitsPrimary ? silence.intervalMs : undefined)
+    if (nextMs !== undefined) this.#scheduleCheck(nextMs)
   }
 
   /** The cluster is away from now on. Calls that wait for a silent node are refused, too. */
-  #leave(): void {
+  #markAway(): void {
     this.#awaySinceMs = this.#options.clock.nowMs()
     this.#error = undefined
     this.isAlert = true
@@ -236,7 +249,7 @@ export class Reachability {
     const { status } = this.#options
     const nodes = this.#options.nodes()
     if (this.#awaySinceMs !== undefined) status.change('disconnected')
-    // Not known yet, or not known any more.
+    // No node serves, but the cluster does not count as away yet, so the state stays as it is.
     else if (!nodes.some((link) => link.isPresent && !link.isRefusing)) return
     else if (nodes.some((link) => this.#silence.isSilent(link))) status.change('degraded')
     else status.change('connected')

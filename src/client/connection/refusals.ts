@@ -7,9 +7,11 @@ import type { CacheError } from '../../kernel/errors.ts'
 import type { LoopScheduler } from '../../kernel/loop-scheduler.ts'
 import type { Call } from '../calls/pending.ts'
 
-/** Where time is virtual, one rejection in this many takes 1 ms. */
-const FREE_OF_TIME = 1_000
-/** Most rejections that wait. Further ones happen at once. */
+/**
+ * On virtual time, one rejection in this many waits for 1 ms. Otherwise a loop of calls would never let time advance.
+ */
+const REJECTIONS_PER_PAUSE = 1_000
+/** The most rejections that are deferred at a time. Further calls are rejected at once. */
 const WAITING_MAX = 65_536
 
 interface Refusal {
@@ -46,6 +48,6 @@ export class Refusals {
 
   #isTimeToWait(): boolean {
     if (this.#scheduler.isLoopHeld !== undefined) return this.#scheduler.isLoopHeld()
-    return ++this.#count % FREE_OF_TIME === 0
+    return ++this.#count % REJECTIONS_PER_PAUSE === 0
   }
 }

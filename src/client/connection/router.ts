@@ -1,11 +1,12 @@
 /**
  * Routes each operation to a node by the topology, and retries or rejects those that fail.
  *
- * The topology arrives with the first contact and is pushed when it changes. The first one fixes the cluster's id:
- * nodes of another cluster are refused, until that one replaces it (cluster-switch.ts). Each node has one link (link-table.ts).
+ * The topology arrives with the first contact and is pushed when it changes. The first topology fixes the cluster's id:
+ * nodes of another cluster are refused, unless the client switches to that cluster (cluster-switch.ts). Each node has
+ * one link (link-table.ts).
  *
- * The topology names each node with its incarnation. A restarted node has no role until a topology names its new
- * process. Until then it receives only operations addressed to it by name.
+ * The topology names each node with its incarnation, which identifies one run of its process. A restarted node has no
+ * role until a topology names its new process. Until then it receives only operations addressed to it by name.
  */
 
 import type { ByteReader } from '../../kernel/bytes.ts'
@@ -43,7 +44,7 @@ export interface RouterOptions extends LinkOptions {
   wallMs(): number
   readonly status: ConnectionStatus
   readonly adoptsNewCluster: boolean
-  /** The topology is that of a new cluster. Nothing that is known of the old one holds. */
+  /** The client has switched to a new cluster, so all state that came from the old cluster is invalid. */
   clusterReplaced(): void
   /** An operation has failed for good. */
   countError(code: ErrorCode): void
@@ -86,7 +87,7 @@ export class Router {
   #clientId: string | undefined
   readonly #links = new LinkTable((address) => this.#createLink(address))
   readonly #clusterSwitch: ClusterSwitch
-  /** By partition. */
+  /** The link to each partition's primary, indexed by partition. */
   #primaries: (NodeLink | undefined)[] = []
   readonly #topologyCache = new TopologyCache()
   readonly #reachability: Reachability
@@ -164,7 +165,7 @@ export class Router {
     return this.#links.all.some((link) => link.address === address && link.operations.isReady)
   }
 
-  /** Sends the operation, unless the cluster is away. Errors are reported to the call. */
+  /** Sends the operation, unless the cluster is unreachable. Errors are reported to the call. */
   submit(call: Call, slot: number): void {
     const { near } = this.#options
     if (near !== undefined && call.isWrite) call.forget?.(near, slot, undefined)
@@ -178,7 +179,10 @@ export class Router {
     this.#send(call, slot, true)
   }
 
-  /** What a node in this process answers to a `get` without options. @returns undefined if the call must be submitted */
+  /**
+   * Answers a `get` without options from a node in this process. Returns undefined if the call must be submitted
+   * instead.
+   */
   getNow(region: RegionHandle, key: string, readKind: number): Promise<unknown> | undefined {
     const { direct } = this.#options
     if (direct === undefined || this.#reachability.isAlert || this.order.reservingWrites > 0) return undefined
@@ -201,7 +205,7 @@ export class Router {
       const link = call.link ?? this.#choose(target, readKind)
       if (this.#reachability.isAlert) this.#reachability.require(link, call.deadlineMs, isNew)
       const pending = call.pendingOf?.(slot)
-      // A link that is down refuses the operation.
+      // A link that is down throws at once, which is better than holding the operation behind earlier calls.
       if (
         pending === undefined ||
         link.isDown ||
@@ -218,7 +222,10 @@ export class Router {
     }
   }
 
-  /** Whether the nodes that the call needs have been away for so long that another timeout would pass in vain. */
+  /**
+   * Whether the nodes that the call needs have been unavailable for so long that retrying until its timeout is
+   * pointless.
+   */
   #shouldFailFast(call: Call, { code, node }: CacheError, stage: FailureStage): boolean {
     if (code !== 'UNAVAILABLE' && (code !== 'NO_ROLE' || stage === 'answered')) return false
     const nowMs = this.#options.clock.nowMs()
@@ -227,7 +234,7 @@ export class Router {
     // A cluster that has just returned or changed is about to serve its keys again.
     const changedMs = Math.max(this.#adoptedMs, this.#reachability.returnedMs)
     let awayMs = nowMs - Math.max(changedMs, link?.unansweredSinceMs ?? 0)
-    // A node that is cut off from its cluster refuses everything.
+    // An isolated node does answer, but refuses everything, so its outage counts from its first refusal.
     if (stage === 'answered') awayMs = link?.refused() ?? 0
     return (
       awayMs >= Math.max(TAKEOVER_MS_MAX, timeoutMs) && !exceedsTimeout(call.deadlineMs - nowMs, timeoutMs)
@@ -238,14 +245,14 @@ export class Router {
     if (call.isSettled(slot)) return
     if (stage === 'lost' || error.code === 'OUTCOME_UNKNOWN') call.lost(slot)
     const pending = call.pendingOf?.(slot)
-    if (stage === 'lost') this.#leftUnconfirmed(pending)
+    if (stage === 'lost') this.#recordUnconfirmed(pending)
     if (isTransient(error) && !this.#closed && this.#retryLater(call, slot, error, stage)) return
     const explained =
       error.code === 'TIMEOUT' && pending !== undefined ? this.order.explainTimeout(pending) : undefined
     this.#reject(call, slot, finalError(call, slot, explained ?? error, stage))
   }
 
-  /** The client has another token, or none any more. */
+  /** Tells all links that the client's authentication token has changed, or that it no longer has a valid one. */
   renew(): void {
     const { current } = this.#options.credentials
     const token = typeof current === 'string' ? current : undefined
@@ -269,8 +276,11 @@ export class Router {
     this.#links.clear(error)
   }
 
-  /** The last attempt of the operation gets no answer. */
-  #leftUnconfirmed(operation: PendingOperation | undefined): void {
+  /**
+   * Records a write whose last attempt got no answer. The node may still apply it, so later writes of the key must
+   * wait.
+   */
+  #recordUnconfirmed(operation: PendingOperation | undefined): void {
     if (operation?.access === 'write' && !this.#isRuledOut(operation)) this.order.unconfirmed.add(operation)
   }
 
@@ -319,7 +329,7 @@ export class Router {
     }
   }
 
-  /** @param ended why a write that may have been applied must not be sent again */
+  /** @param ended if given, a write that may have been applied fails with this error instead of being sent again */
   #submitAgain(call: Call, slot: number, ended?: CacheError): void {
     this.#options.ports.budget.count--
     if (call.isSettled(slot)) return
@@ -379,9 +389,9 @@ export class Router {
       },
       wrongCluster: (from, error) => this.#clusterSwitch.refused(from, error),
       welcomed: (from, welcome) => this.#welcomed(from, welcome),
-      topology: (from, bytes) => this.#heard(from, from.name, this.#topologyCache.decode(bytes)),
+      topology: (from, bytes) => this.#onTopology(from, from.name, this.#topologyCache.decode(bytes)),
       topologyChange: (from, r) =>
-        this.#heard(from, from.name, readPartitionChanges(r, this.topology, 'client')),
+        this.#onTopology(from, from.name, readPartitionChanges(r, this.topology, 'client')),
       refusing: (from) => (from.isPresent ? this.#reachability.answered() : undefined),
       failed: (call, slot, error, stage) => this.failed(call, slot, error, stage),
       answeredLate: (ring, requestId) => this.order.unconfirmed.end(ring, requestId, true),
@@ -398,29 +408,29 @@ export class Router {
 
   #welcomed(link: NodeLink, welcome: Welcome): void {
     if (welcome.topology.length > 0) {
-      this.#heard(link, welcome.nodeId, this.#topologyCache.decode(welcome.topology))
+      this.#onTopology(link, welcome.nodeId, this.#topologyCache.decode(welcome.topology))
       return
     }
     this.#clusterSwitch.starting(link)
     // A node without a topology may still receive one that names it. It answers NOT_READY until then.
     link.hasRole = true
-    this.#tellContact()
+    this.#reportContact()
   }
 
   /** Handles the topology that a node sent. */
-  #heard(link: NodeLink, nodeId: string, topology: Topology): void {
+  #onTopology(link: NodeLink, nodeId: string, topology: Topology): void {
     if (this.hasTopology && topology.clusterId !== this.topology.clusterId) {
       this.#clusterSwitch.admit(link, topology, this.topology)
       this.#replaceCluster(topology)
       return
     }
     this.#clusterSwitch.confirmed(link)
-    const isNews = link.answersAs === undefined && link.operations.isOpen
+    const isNewlyIdentified = link.answersAs === undefined && link.operations.isOpen
     link.name = nodeId
-    if (isNews) link.answersAs = nodeId
+    if (isNewlyIdentified) link.answersAs = nodeId
     this.#adopt(topology)
-    if (isNews) this.#relink()
-    this.#judgeRole(link)
+    if (isNewlyIdentified) this.#relink()
+    this.#updateRole(link)
     // A cluster that restarted as a whole has no roles at first, and serves nothing.
     if (!link.hasRole || !this.#links.ofNodes.includes(link)) return
     link.present()
@@ -428,8 +438,9 @@ export class Router {
   }
 
   /**
-   * Starts over with new links, so that nothing that was encoded for the old cluster is sent. A write that the old one may
-   * have applied is not repeated: the new one does not know its id, but may get its effect from a backup.
+   * Starts over with new links, so that nothing that was encoded for the old cluster is sent. A write that the old
+   * cluster may have applied is not repeated: the new cluster does not know its operation id, but may have restored its
+   * result from a backup.
    */
   #replaceCluster(topology: Topology): void {
     const error = new CacheError('UNAVAILABLE', 'the cluster was created anew')
@@ -443,13 +454,16 @@ export class Router {
     this.listener?.topologyChanged()
   }
 
-  /** A link was lost, or has told who answers there: a node may be better reached by another one. */
+  /**
+   * Reassigns links to nodes after a link was lost or has identified its node, since another link may now be the better
+   * one.
+   */
   #relink(): void {
     if (!this.hasTopology || this.#closed) return
     const { topology } = this
     if (this.#links.assign(topology.nodes)) {
       const replaced = new Set<NodeLink>()
-      this.#followLinks(topology, replaced)
+      this.#updatePrimaries(topology, replaced)
       this.order.unconfirmed.endWhere(this.#isRuledOut)
       for (const link of replaced) this.#moveUnanswered(link)
       for (const link of this.nodes) link.operations.connect()
@@ -457,11 +471,11 @@ export class Router {
       this.listener?.topologyChanged()
     }
     this.#links.explore(topology.nodes)
-    this.#tellContact()
+    this.#reportContact()
   }
 
-  /** The first calls should find the links that lead to their nodes. */
-  #tellContact(): void {
+  /** Reports the first contact, but only after every address was tried, so that the first calls find working links. */
+  #reportContact(): void {
     if (this.#onContact === undefined || !this.hasTopology || this.#links.isExploring) return
     this.#onContact(undefined, '')
     this.#onContact = undefined
@@ -471,7 +485,7 @@ export class Router {
    * Checks whether the process behind a link is the one in the topology, which may still list earlier processes of the
    * node.
    */
-  #judgeRole(link: NodeLink): void {
+  #updateRole(link: NodeLink): void {
     const { nodes } = this.topology
     const isNamed = (node: NodeRecord, index: number): boolean =>
       this.#links.ofNodes[index] === link && node.incarnation === link.incarnation
@@ -481,12 +495,14 @@ export class Router {
   #adopt(topology: Topology): void {
     const former = this.topology
     if (topology === former || this.#closed) return
+    // A topology that disproves the current one is adopted even if its epoch is not higher. `mayGoBack` is false only
+    // in tests that break this rule.
     const mayGoBack = keeps(this.#options.brokenRules, 'client-drops-disproved-record')
     if (topology.epoch <= former.epoch && !(mayGoBack && disproves(topology, former))) return
     this.#setTopology(topology, former)
     this.#retries.topologyChanged()
     this.listener?.topologyChanged()
-    this.#tellContact()
+    this.#reportContact()
   }
 
   #setTopology(topology: Topology, former: Topology): void {
@@ -497,7 +513,7 @@ export class Router {
       // Most changes concern a few partitions only; the records of the others are the same objects.
       topology.partitions.forEach((partition, p) => {
         if (partition !== former.partitions[p])
-          this.#lead(p, this.#links.ofNodes[partition.primary], replaced)
+          this.#setPrimary(p, this.#links.ofNodes[partition.primary], replaced)
       })
     } else this.#adoptNodes(topology, former.nodes, replaced)
     this.order.unconfirmed.endWhere(this.#isRuledOut)
@@ -505,27 +521,28 @@ export class Router {
       for (const link of replaced) this.#moveUnanswered(link)
   }
 
-  /** Sets the primary of a partition. @param replaced receives the former one */
-  #lead(partition: number, link: NodeLink | undefined, replaced: Set<NodeLink>): void {
+  /** Sets the primary of a partition. @param replaced receives the link to the former primary */
+  #setPrimary(partition: number, link: NodeLink | undefined, replaced: Set<NodeLink>): void {
     const before = this.#primaries[partition]
     if (before !== undefined && before !== link) replaced.add(before)
     this.#primaries[partition] = link
   }
 
-  #followLinks({ partitions }: Topology, replaced: Set<NodeLink>): void {
-    for (const link of this.nodes) this.#judgeRole(link)
-    for (const [p, { primary }] of partitions.entries()) this.#lead(p, this.#links.ofNodes[primary], replaced)
+  #updatePrimaries({ partitions }: Topology, replaced: Set<NodeLink>): void {
+    for (const link of this.nodes) this.#updateRole(link)
+    for (const [p, { primary }] of partitions.entries())
+      this.#setPrimary(p, this.#links.ofNodes[primary], replaced)
   }
 
   #adoptNodes(topology: Topology, former: readonly NodeRecord[], replaced: Set<NodeLink>): void {
     this.#links.assign(topology.nodes)
-    this.#followLinks(topology, replaced)
+    this.#updatePrimaries(topology, replaced)
     this.#links.explore(topology.nodes)
     topology.nodes.forEach((node, i) => {
       const link = this.#links.ofNodes[i]
       // Unanswered operations move to the nodes that took over.
       if (node.state === 'failed') link?.giveUp(`node ${node.nodeId} was declared dead by the cluster`)
-      // The node may get partitions back before the next scheduled reconnect.
+      // Reconnect now, because the node may get partitions back before the next scheduled attempt.
       else if (!former.some((other) => isSameProcess(other, node) && other.state === node.state))
         link?.retryNow()
       link?.operations.connect()
@@ -533,8 +550,8 @@ export class Router {
   }
 
   /**
-   * Sends what a former primary has not answered to its successors. It may hang, or be cut off from its cluster, and never
-   * answer. Writes keep their operation ids, so they take effect once (R67).
+   * Reroutes the unanswered operations of a former primary to the new primaries. The former primary may hang, or be cut
+   * off from its cluster, and never answer. Writes keep their operation ids, so they take effect once (R67).
    */
   #moveUnanswered(link: NodeLink): void {
     for (const { call, slot, wasSent } of link.takeMoved((...one) => !this.#isResponsible(link, ...one))) {
@@ -550,7 +567,7 @@ export class Router {
     try {
       call.locate(slot, target)
     } catch {
-      // The node refuses it, too: its region was dropped.
+      // The region was dropped. The operation can stay where it is, because the node will refuse it.
       return true
     }
     if (this.#primaries[target.partition] === link) return true
@@ -570,7 +587,7 @@ function isSameProcess(a: NodeRecord, b: NodeRecord): boolean {
 }
 
 /**
- * @throws CacheError NO_ROLE when the process there is not the one in the topology, or the reason why it cannot be
+ * @throws CacheError NO_ROLE when the node's process is not the one in the topology, or the reason why it cannot be
  * reached.
  */
 function withRole(link: NodeLink): NodeLink {

@@ -1,8 +1,9 @@
 /**
- * Lets a burst of calls share readings of the clock, because a reading costs up to a tenth of a call in a batch.
+ * Lets a burst of calls share readings of the clock, because a reading costs up to a tenth of the CPU time of a batched
+ * call.
  *
- * The first readings of each turn are exact: the application may compute for seconds between two calls, and the second
- * must not begin with a deadline that has passed. A burst reads the clock again from time to time.
+ * The first readings of each event-loop turn are exact: the application may compute for seconds between two calls, and
+ * the second must not begin with a deadline that has passed. A burst reads the clock again from time to time.
  */
 
 import type { Clock } from '../../kernel/clock.ts'
@@ -16,7 +17,7 @@ export class TurnClock {
   readonly #scheduler: Scheduler
   #nowMs = 0
   #usesLeft = 0
-  /** In this turn. */
+  /** How often the underlying clock was read in this event-loop turn. */
   #readings = 0
   readonly #expire = (): void => {
     this.#readings = 0
