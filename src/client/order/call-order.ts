@@ -1,9 +1,12 @@
 /**
  * Keeps the calls of one client on one key in the order in which they were made.
  *
- * Each operation on a key joins the queue of that key when it is submitted, and the router asks before every attempt whether
- * it may be sent (pipelining.ts). One that may not is held here. It keeps its deadline and its signal, and counts towards
- * `maxPending`. Held operations are looked at again at the end of the event-loop turn in which their queue has changed.
+ * Each operation on a key joins the queue of that key when it is submitted, and the router asks before every attempt
+ * whether it may be sent (pipelining.ts). An operation that has to wait is *held* here. It keeps its deadline and its
+ * signal, and counts towards `maxPending`. Held operations are looked at again at the end of the event-loop turn in
+ * which their queue has changed.
+ *
+ * A *long call*, such as a large `mset`, sends its keys in portions, and reserves the unsent keys (key-reservation.ts).
  */
 
 import { CacheError, quoteKey } from '../../kernel/errors.ts'
@@ -26,11 +29,14 @@ const DEADLINE_GRAIN_MS = 10
 const NO_EARLIER_CALL = Number.POSITIVE_INFINITY
 
 export interface QueuedCall extends OrderedCall {
-  /** Puts an operation behind the earlier ones of its key. Called once, when it is submitted. @throws CacheError OVERLOADED */
+  /**
+   * Puts an operation behind the earlier ones of its key. Called once, when it is submitted.
+   * @throws CacheError OVERLOADED
+   */
   enqueue?(order: CallOrder, slot: number): void
 }
 
-/** The place of a read that is alone with its key. */
+/** Records a read that conflicts with no other operation on its key. It is cheaper than an entry in a queue. */
 export type ReadTicket = UncontendedRead<Reader>
 
 export interface WriteWatch {
@@ -54,7 +60,7 @@ export class CallOrder implements QueueEvents<PendingOperation> {
   readonly unconfirmed: UnconfirmedWrites = new UnconfirmedWrites((queue, isAnswered) =>
     this.#changed(queue, isAnswered),
   )
-  /** Long calls that write, in all regions. */
+  /** The number of long calls that have reserved keys for writing, in all regions. */
   reservingWrites = 0
   readonly #parts: CallOrderParts
   readonly #regions = new Map<string, RegionQueues<PendingOperation>>()
@@ -62,12 +68,14 @@ export class CallOrder implements QueueEvents<PendingOperation> {
     this.#promote(call, slot, number).readKind = this.#parts.readKindOf(call)
   })
   /**
-   * In any order. Not a `Set`: each table that a busy one outgrows points to the next, so once one has reached the old
-   * generation, all later ones do, with their operations and values.
+   * The held operations, in any order. This is not a `Set`, because V8 links each hash table that a `Set` discards to
+   * the next. Once one table is in the old generation, it keeps all later tables alive, with their operations and
+   * values.
    */
   readonly #held: PendingOperation[] = []
-  /** Queues whose first held operation may be free. */
+  /** The queues that have changed in this event-loop turn, so that their first held operation may be ready to send. */
   #due: KeyQueue<PendingOperation>[] = []
+  /** False only in tests that break the rule. */
   readonly #keepsOrder: boolean
   #lastRegion: RegionQueues<PendingOperation> | undefined
   #count = 0
@@ -90,8 +98,9 @@ export class CallOrder implements QueueEvents<PendingOperation> {
   }
 
   /**
-   * @param bytes of its values
-   * @param otherKeys of an atomic group, without duplicates
+   * Puts a write behind the earlier operations on its keys.
+   * @param bytes the size of the write's values
+   * @param otherKeys the further keys of an atomic group, without duplicates
    * @throws CacheError OVERLOADED
    */
   enterWrite(
@@ -115,7 +124,10 @@ export class CallOrder implements QueueEvents<PendingOperation> {
     return write
   }
 
-  /** Lets invalidations find a write that is not one operation, until it is ended. @param entry undefined for a deletion */
+  /**
+   * Registers a write that takes several requests, so that invalidations find it until it ends.
+   * @param entry the entry that it stores, or undefined for a deletion
+   */
   enterSteps(handle: RegionHandle, entry: StoredEntry | undefined): PendingWrite {
     const region = this.of(handle)
     const write = new StepwiseWrite(region.writes, entry)
@@ -135,12 +147,12 @@ export class CallOrder implements QueueEvents<PendingOperation> {
     return undefined
   }
 
-  /** A read that is still alone with its key has its outcome. */
+  /** Removes a finished read that never had to join a queue. */
   leave(ticket: ReadTicket): void {
     this.#uncontendedReads.remove(ticket)
   }
 
-  /** An operation that is in no queue yet. */
+  /** Creates an operation without adding it to a queue. */
   newOperation(
     call: OrderedCall,
     slot: number,
@@ -171,7 +183,10 @@ export class CallOrder implements QueueEvents<PendingOperation> {
     return reservation
   }
 
-  /** Has earlier long calls submit their members with this key. @throws CacheError OVERLOADED */
+  /**
+   * Makes earlier long calls submit their unsent operations on this key, so that those go first.
+   * @throws CacheError OVERLOADED
+   */
   sendReserved(handle: RegionHandle, key: string, isWrite: boolean): void {
     const { reservations } = this.of(handle)
     for (let i = 0; i < reservations.length; i++) {
@@ -192,7 +207,9 @@ export class CallOrder implements QueueEvents<PendingOperation> {
     return this.#submitter === NO_EARLIER_CALL ? ++this.#count : this.#submitter
   }
 
-  /** Submits operations for an earlier call. They go ahead of the unsent members of the long calls that were made since. */
+  /**
+   * Submits operations for an earlier call. They go ahead of the unsent members of the long calls that were made since.
+   */
   asOf<T>(number: number, submit: () => T): T {
     const before = this.#submitter
     this.#submitter = number
@@ -203,7 +220,7 @@ export class CallOrder implements QueueEvents<PendingOperation> {
     }
   }
 
-  /** @returns false if the operation is held. @throws CacheError OVERLOADED */
+  /** Returns true if the operation may be sent now, and otherwise holds it. @throws CacheError OVERLOADED */
   admits(operation: PendingOperation, readKind: number, link: Link, partitionEpoch: number): boolean {
     operation.readKind = readKind
     if (operation.concernedBy !== undefined) operation.dropIfInvalidated()
@@ -227,7 +244,10 @@ export class CallOrder implements QueueEvents<PendingOperation> {
     return true
   }
 
-  /** The better reason for a timeout, if the operation has spent its time behind others that the node did answer. */
+  /**
+   * Returns a timeout error that blames the busy key, if the operation was held while the node kept answering earlier
+   * ones.
+   */
   explainTimeout(operation: PendingOperation): CacheError | undefined {
     const { heldSinceMs, call } = operation
     for (let entry = operation.entry; entry !== undefined && heldSinceMs >= 0; entry = entry.sibling)
@@ -260,7 +280,7 @@ export class CallOrder implements QueueEvents<PendingOperation> {
     operation.follows = undefined
   }
 
-  /** All operations on the key wait for `end`, which must not reject. */
+  /** Makes all operations on the key wait for `end`, which must not reject. */
   holdUntil(handle: RegionHandle, key: string, end: Promise<unknown>): void {
     const region = this.of(handle)
     const queue = region.queueOf(handle.prefix + key)
@@ -274,7 +294,7 @@ export class CallOrder implements QueueEvents<PendingOperation> {
     })
   }
 
-  /** Tells whether the client has issued a write of the key from now on, until `end`. */
+  /** Starts watching whether this client issues a write of the key. The caller must call `end` on the result. */
   watch(handle: RegionHandle, key: string): WriteWatch {
     const queue = this.of(handle).queueOf(handle.prefix + key)
     const { writesEntered } = queue
@@ -316,7 +336,10 @@ export class CallOrder implements QueueEvents<PendingOperation> {
     return this.#held.toSorted((a, b) => a.number - b.number)
   }
 
-  /** @param isAnswered whether a node has answered one of its operations */
+  /**
+   * Schedules a check of the queue's held operations, or drops the queue if it is idle.
+   * @param isAnswered whether a node has answered one of the queue's operations
+   */
   #changed(queue: KeyQueue<PendingOperation>, isAnswered = false): void {
     if (queue.firstHeld === undefined) {
       queue.region.drop(queue)
@@ -383,7 +406,10 @@ export class CallOrder implements QueueEvents<PendingOperation> {
     })
   }
 
-  /** If the node cannot be reached, routing the operation fails with a better reason than the wait. */
+  /**
+   * Fails a held operation at its deadline. It is routed once more first, since an unreachable node gives a better
+   * error.
+   */
   #expire(operation: PendingOperation): void {
     this.#resume(operation)
     if (!operation.isHeld) return
@@ -394,7 +420,7 @@ export class CallOrder implements QueueEvents<PendingOperation> {
 
 const NO_KEYS: readonly string[] = []
 
-/** The router refuses what is no key. */
+/** Tolerates a key that is not a string, because the router reports that error later. */
 function withPrefix({ prefix }: RegionHandle, key: string | undefined): string {
   return typeof key === 'string' ? prefix + key : ''
 }

@@ -1,6 +1,8 @@
 /**
- * The pending operations of a region, by key and in the order of their calls. An operation has an entry in the queue of each
- * of its keys. Most operations are alone with their key, and need no queue.
+ * The pending operations of a region, by key and in the order of their calls. An operation has an entry in the queue of
+ * each of its keys. Most operations are uncontended (nothing else is pending for their key), and need no queue.
+ *
+ * An operation is *held* while it waits in the client for earlier operations. The *slot* of a key is its hash bucket.
  */
 
 import { KeyTable, SLOTS, slotOf } from '../../kernel/key-table.ts'
@@ -18,7 +20,7 @@ export interface Queued<O extends Queued<O>> {
   isOvertaken: boolean
 }
 
-/** What operations and queues report to the order of their client. */
+/** The events that operations and queues report to the client's `CallOrder`. */
 export interface QueueEvents<O extends Queued<O>> {
   /** Moves the uncontended reads of all keys with this slot into their queues. */
   promoteReads(keySlot: number): void
@@ -30,15 +32,15 @@ export interface QueueEvents<O extends Queued<O>> {
 export class QueueEntry<O extends Queued<O>> {
   readonly operation: O
   readonly queue: KeyQueue<O>
-  /** How many writes entered the queue before it. */
+  /** How many writes entered the queue before this entry. */
   readonly writesBefore: number
-  /** The round of the queue in which it was last sent. */
+  /** The value of `queue.round` when the operation was last sent. */
   round: number
   /** The entry of the operation's next key. */
   sibling: QueueEntry<O> | undefined
   previous: QueueEntry<O> | undefined
   next: QueueEntry<O> | undefined
-  /** The last write before it. */
+  /** The nearest write ahead of this entry in the queue. */
   earlierWrite: QueueEntry<O> | undefined
 
   constructor(operation: O, queue: KeyQueue<O>) {
@@ -51,31 +53,34 @@ export class QueueEntry<O extends Queued<O>> {
 
 export class KeyQueue<O extends Queued<O>> {
   readonly region: RegionQueues<O>
-  /** With its prefix. */
+  /** The key, including the client's prefix. */
   readonly key: string
   readonly slot: number
-  /** The first operation that is held. None behind it is sent. */
+  /** The first held operation. Later operations of the queue wait behind it. */
   firstHeld: QueueEntry<O> | undefined
-  /** Whether that one is about to be looked at again. */
+  /** Whether a check of `firstHeld` is scheduled for the end of this event-loop turn. */
   isDue = false
-  /** Attempts of writes that a node may still receive (unconfirmed-writes.ts). */
+  /** The number of abandoned write attempts that a node may still receive (unconfirmed-writes.ts). */
   unconfirmed = 0
-  /** Calls of `getOrSet` that want to know whether the key is written. */
+  /** The number of `getOrSet` calls that watch whether the key is written. */
   watchers = 0
-  /** Requests of loads whose callers have returned early. */
+  /**
+   * The number of requests that `getOrSet` with `returnEarly` has left running. Operations on the key wait for them.
+   */
   backgroundStores = 0
   writesEntered = 0
   /**
-   * Rises when the node sends an operation back. Those that were sent behind it will come back too, so nothing is sent
-   * behind an attempt of an earlier round. From round 1 on, the answers of writes are recorded.
+   * Rises when the node sends an operation back unexecuted, because it cannot guarantee its order. Operations that were
+   * sent behind it will come back too, so nothing is sent behind an attempt of an earlier round. From round 1 on,
+   * writes ask the node to log their answers, which lets it guarantee the order (pipelining.ts).
    */
   round = 0
   /** When a node last answered an operation while others were held, in monotonic milliseconds. */
   advancedMs = -1
   #last: QueueEntry<O> | undefined
   #heldCount = 0
-  #writesLeft = 0
-  /** How many writes may be under way; 0: any number. */
+  #writesRemoved = 0
+  /** How many writes may be in flight, or 0 for no limit. */
   #window = 0
 
   constructor(region: RegionQueues<O>, key: string, slot: number) {
@@ -90,7 +95,9 @@ export class KeyQueue<O extends Queued<O>> {
 
   /** Whether a new read has anything to wait for. */
   get blocksReads(): boolean {
-    return this.writesEntered > this.#writesLeft || this.backgroundStores > 0 || this.firstHeld !== undefined
+    return (
+      this.writesEntered > this.#writesRemoved || this.backgroundStores > 0 || this.firstHeld !== undefined
+    )
   }
 
   add(operation: O): void {
@@ -114,7 +121,8 @@ export class KeyQueue<O extends Queued<O>> {
 
   remove(entry: QueueEntry<O>): void {
     const { operation, previous, next, earlierWrite } = entry
-    // Otherwise one that has reached the old generation keeps all later entries of a busy key from being collected young.
+    // Unlink the entry. In V8's old generation, a dead entry would keep all later entries alive until a full
+    // collection.
     entry.previous = entry.next = entry.earlierWrite = undefined
     if (previous !== undefined) previous.next = next
     if (next === undefined) this.#last = previous
@@ -122,7 +130,7 @@ export class KeyQueue<O extends Queued<O>> {
     if (operation.access !== 'write') return
     for (let later = next; later?.earlierWrite === entry; later = later.next)
       later.earlierWrite = earlierWrite
-    this.#writesLeft++
+    this.#writesRemoved++
     if (this.#window > 0) this.#window++
   }
 
@@ -141,30 +149,31 @@ export class KeyQueue<O extends Queued<O>> {
   }
 
   /**
-   * The first time, recording usually helps. If it does not, the number of writes under way starts at one and doubles with
-   * each round trip. A thousand writes of which each comes back would otherwise be sent half a million times.
+   * Starts a new round after the node has sent an operation back. The first time, logging the answers usually solves
+   * the problem. From the second time on, the window of writes in flight restarts at one and doubles with each round
+   * trip. Without it, a thousand writes that keep coming back would be sent half a million times.
    */
   sentBack(entry: QueueEntry<O>): void {
     if (entry.round === this.round && this.round++ > 0) this.#window = 1
   }
 
   hasRoomFor({ writesBefore }: QueueEntry<O>): boolean {
-    return this.#window === 0 || writesBefore - this.#writesLeft < this.#window
+    return this.#window === 0 || writesBefore - this.#writesRemoved < this.#window
   }
 }
 
-/** All handles of a region share it, whatever their format or prefix. */
+/** The queues of one region. All handles of the region share them, whatever their format or prefix. */
 export class RegionQueues<O extends Queued<O>> {
   readonly name: string
   readonly events: QueueEvents<O>
   readonly writes: PendingWrites = new PendingWrites()
-  /** In the order of their calls. */
+  /** The unsent keys of calls that send their lists in portions, in the order of those calls. */
   readonly reservations: KeyReservation[] = []
-  /** The ends of the requests of loads whose callers have returned early. */
+  /** A promise for each request that `getOrSet` with `returnEarly` has left running. */
   readonly backgroundStores: Set<Promise<unknown>> = new Set()
-  /** By the slot of its key: a write that is alone with that key. */
+  /** Each slot holds at most one uncontended write, which then needs no queue. */
   readonly #uncontendedWrites = new Array<O | undefined>(SLOTS).fill(undefined)
-  /** By slot: how many keys have such a write, or a queue. Most reads look no further. */
+  /** For each slot, how many keys have an uncontended write or a queue. Most reads find 0 and look no further. */
   readonly #busyKeys = new Int32Array(SLOTS)
   readonly #queues = new KeyTable<KeyQueue<O>>()
 
@@ -197,13 +206,13 @@ export class RegionQueues<O extends Queued<O>> {
     queue.add(write)
   }
 
-  /** The write is no longer alone, or has ended. */
+  /** Removes an uncontended write, because it has ended or moves into a queue. */
   removeUncontended({ keySlot }: O): void {
     this.#uncontendedWrites[keySlot] = undefined
     this.#count(keySlot, -1)
   }
 
-  /** @param key with its prefix */
+  /** Returns the key's queue, and creates it if needed. `key` includes the client's prefix. */
   queueOf(key: string, slot: number = slotOf(key)): KeyQueue<O> {
     const known = this.#queues.get(key, slot)
     if (known !== undefined) return known

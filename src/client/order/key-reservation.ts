@@ -1,19 +1,19 @@
 /**
- * The keys that a long `mget`, `mset`, `mdelete` or batch has not sent yet. When a later call comes for one of them, the
- * long call sends its members with that key at once, ahead of their portion. So the order holds, and the later call does not
- * wait for the other keys.
+ * The keys that a long `mget`, `mset`, `mdelete` or batch has not sent yet. When a later call comes for one of them,
+ * the long call sends its members with that key at once, ahead of their portion. So the order holds, and the later call
+ * does not wait for the other keys.
  *
- * The keys are indexed when another call of the region first asks for one. The index is a chained hash table in two typed
- * arrays, because a `Map` of a million keys would hold the event loop several times as long.
+ * The keys are indexed when another call of the region first asks for one. The index is a chained hash table in two
+ * typed arrays, because a `Map` of a million keys would hold the event loop several times as long.
  */
 
 import type { PendingWrite } from './pending-writes.ts'
 
-/** The list of a long call. Its members are named by their positions. */
+/** The list of a call that is sent in portions. Its members are identified by their positions. */
 export interface ReservedList {
-  /** 0 if the members are not known in advance. */
+  /** The number of members, or 0 if they are not known in advance. */
   readonly length: number
-  /** So many members from its start have been sent in their portions. */
+  /** How many members from the start of the list have been sent in their portions. */
   readonly taken: number
   readonly isWrite: boolean
   readonly prefix: string
@@ -23,14 +23,14 @@ export interface ReservedList {
 }
 
 export class KeyReservation<L extends ReservedList = ReservedList> {
-  /** The number of its call among the operations of the client. */
+  /** The sequence number of the reserving call among the client's operations. */
   readonly number: number
   readonly list: L
-  /** Is told of each write that the call submits. */
+  /** Called with each write that the reserving call submits. */
   submitted: ((write: PendingWrite) => void) | undefined
-  /** By hash: the first position of its chain, plus 1. */
+  /** For each hash bucket, the first list position in its chain. Positions are stored plus 1, so that 0 means none. */
   #heads: Int32Array | undefined
-  /** By position: the next one of its chain, plus 1. Chains ascend. */
+  /** For each list position, the next position in its chain, plus 1. Chains are in ascending order. */
   #next: Int32Array = new Int32Array(0)
 
   constructor(number: number, list: L) {

@@ -1,6 +1,10 @@
 /**
- * What the writes that an invalidation has overtaken have stored, by key. A dropped `set` must replace such an entry of its own
- * client, but spare that of another. Both may be newer than the invalidation, so only the version tells them apart.
+ * Records, by key, the versions stored by overtaken writes: writes that were called before an invalidation, but may
+ * have taken effect after it.
+ *
+ * An overtaken `set` that is still unsent is replaced with a deletion. That deletion must remove an entry from an
+ * earlier write of this client, but spare another client's entry. Both may be newer than the invalidation, so only the
+ * version tells them apart.
  */
 
 import type { PendingWrite, Stored, StoredEntry } from './pending-writes.ts'
@@ -8,13 +12,13 @@ import type { PendingWrite, Stored, StoredEntry } from './pending-writes.ts'
 const KEYS_MAX = 65_536
 
 export class LateEntries {
-  /** Undefined once there were too many. */
+  /** The stored versions. Above KEYS_MAX keys the map is discarded, and every key reads as 'unknown'. */
   #byKey: Map<string, Stored> | undefined = new Map()
   readonly #watched = new WeakSet<PendingWrite>()
 
   /**
-   * Gives a table to the writes that are overtaken for the first time. It watches only the writes of their keys. Otherwise a burst
-   * would hold memory for each pair of a write and an invalidation.
+   * Assigns one shared table to the writes that are overtaken for the first time. The table watches only the writes of
+   * their keys. Otherwise a burst would hold memory for each pair of a write and an invalidation.
    */
   static assign(pending: readonly PendingWrite[]): void {
     const late = new LateEntries()
@@ -28,7 +32,7 @@ export class LateEntries {
     for (const write of pending) if (write.entries.some((entry) => keys.has(keyOf(entry)))) late.watch(write)
   }
 
-  /** Notes what the write stores, unless it takes effect before a request that is sent now. */
+  /** Records what the write stores, unless it is certain to take effect before an invalidation that is sent now. */
   watch(write: PendingWrite): void {
     if (this.#watched.has(write)) return
     this.#watched.add(write)
@@ -43,7 +47,7 @@ export class LateEntries {
     })
   }
 
-  /** @param key with its prefix */
+  /** Returns the version that an overtaken write stored under the key, which must include the client's prefix. */
   get(key: string): Stored | undefined {
     return this.#byKey === undefined ? 'unknown' : this.#byKey.get(key)
   }

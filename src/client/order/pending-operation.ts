@@ -1,4 +1,9 @@
-/** One operation on keys, from when it is submitted until it has its outcome. */
+/**
+ * One operation on keys, from when it is submitted until it has its outcome.
+ *
+ * It holds the state that keeps calls in order (call-order.ts). Ordering constraints reach the node as *prefixes*,
+ * which are fields in front of the encoded operation.
+ */
 
 import type { ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError } from '../../kernel/errors.ts'
@@ -11,59 +16,67 @@ import type { RegionHandle, Target } from '../calls/target.ts'
 import type { QueueEntry, RegionQueues } from './key-queue.ts'
 import { type LaterInvalidation, PendingWrite, type StoredEntry } from './pending-writes.ts'
 
-/** A call as the order sees it. One that has none of these members concerns no key. */
+/** The methods that `CallOrder` needs of a call. A call that concerns no key has none of them. */
 export interface OrderedCall extends Call {
   pendingOf?(slot: number): PendingOperation | undefined
   /** The entries that a write may store. */
   entriesOf?(slot: number): readonly StoredEntry[]
-  /** Of a write of one key. */
+  /** Returns the mutation of a single-key write, so that an invalidation can turn it into a deletion. */
   mutationOf?(slot: number): { readonly isDroppable: boolean; drop(replaced?: Version): void }
 }
 
-/** A call that reads keys. Each of its reads has a ticket while it is alone with its key, and otherwise an operation. */
+/**
+ * A call that reads keys. Each read has a cheap ticket while its key is uncontended, and otherwise a PendingOperation.
+ */
 export interface Reader extends OrderedCall {
   readonly region: RegionHandle
   keyOf(slot: number): string | undefined
-  /** Ends the ticket of the read. @param make creates its operation, unless it has one */
+  /** Replaces the read's ticket with a PendingOperation. @param make creates the operation if the read has none yet */
   promote(slot: number, make: () => PendingOperation): PendingOperation
 }
 
 /** `fetch` is a read that may wait at the node for a loader. */
 export type Access = 'read' | 'fetch' | 'write'
 
-/** Only writes are listed for invalidations. Of its base class, a read uses the outcome and the count of attempts. */
+/**
+ * Reads use this class too. They need only the outcome and attempts of `PendingWrite`, and invalidations never see
+ * them.
+ */
 export class PendingOperation extends PendingWrite {
-  /** A write of several steps passes its operation on to the call of each step. */
+  /** The call that sends the operation. In a write of several steps, it changes with each step. */
   call: OrderedCall
   readonly slot: number
   readonly access: Access
-  /** Rises with each operation of the client. */
+  /** The sequence number among all operations of the client. */
   readonly number: number
   readonly region: RegionQueues<PendingOperation>
-  /** Its first key, with the prefix. */
+  /** The operation's first key, including the client's key prefix. */
   readonly key: string
   readonly keySlot: number
-  /** In the queue of a key. An atomic group has several. Undefined while it is alone with its key. */
+  /**
+   * The operation's entry in its key's queue, or undefined while the key is uncontended. An atomic group has an entry
+   * for each key, linked by `sibling`.
+   */
   entry: QueueEntry<PendingOperation> | undefined
-  /** What it has reserved in the budget. */
+  /** The bytes that the operation's values count against the client's limit for pending writes. */
   bytes = 0
   /** Its index among the held operations, or −1. */
   heldAt = -1
-  /** When it was first held, in monotonic milliseconds; −1: never. */
+  /** When the operation was first held, in monotonic milliseconds, or −1 if it never was. */
   heldSinceMs = -1
-  /** Of a read: a ReadCode, with the default of the region resolved. 0 until the read is routed. */
+  /** The ReadCode that says which replicas may answer, with the region's default resolved. It is 0 until routing. */
   readKind = 0
-  /** Of a read or a fetch: whether the client has issued a later write of its key. */
+  /** Whether the client has issued a write of the key after this read or fetch. */
   isOvertaken = false
-  /** Of a write: whether it goes on after its answer, so that nothing may be sent behind it. */
+  /** Whether this write continues with another request after its answer, so that nothing may be sent behind it. */
   hasSteps = false
   wasSentBack = false
-  /** Whether the node is asked to log its answer, even if it changes nothing. */
+  /** Whether the node is asked to log the answer even if nothing changes, so that a retry gets the same answer. */
   isRecorded = false
-  /** The unanswered operations on the same stream that its next attempt names. */
+  /** The unanswered operations on the same stream that the node must carry out before the next attempt of this one. */
   follows: PendingOperation[] | undefined
 
-  /** Where the last attempt went. */
+  /** This field and the next four say where the last attempt was sent. */
   link: Link | undefined
   ring: PendingRing | undefined
   requestId = 0
@@ -104,7 +117,10 @@ export class PendingOperation extends PendingWrite {
     return this.call.mutationOf?.(this.slot).isDroppable === true && !this.call.wasLost(this.slot)
   }
 
-  /** Has it sent as a deletion if an invalidation has made it pointless, and no node can have received it (R158). */
+  /**
+   * Turns the write into a deletion if a later invalidation has made its value obsolete and no node can have received
+   * it (R158).
+   */
   dropIfInvalidated(): void {
     const invalidation = this.concernedBy?.find(({ hasTakenEffect }) => hasTakenEffect)
     if (invalidation === undefined || !this.isDroppable) return
@@ -112,7 +128,7 @@ export class PendingOperation extends PendingWrite {
     this.call.mutationOf?.(this.slot).drop()
   }
 
-  /** An upload is not ordered with the stream of operations. */
+  /** An uploaded write always counts as late, because requests on the operations stream can overtake it. */
   override isLate(attemptsBefore: number): boolean {
     return this.attempts > attemptsBefore || this.call.lane === 'bulk'
   }
@@ -126,7 +142,8 @@ export class PendingOperation extends PendingWrite {
     for (const earlier of this.follows ?? NO_OPERATIONS) writeFollows(w, requestId, earlier.requestId)
     this.follows = undefined
     if (!this.isRecorded && this.overtakenBy === undefined && this.droppedBy === undefined) return
-    // The version that an earlier attempt has named would be a plain condition without its prefix.
+    // Clear the version that an earlier attempt set. If the prefix is left out now, the node would read it as a
+    // condition.
     if (this.droppedBy !== undefined) this.call.mutationOf?.(this.slot).drop()
     // Without its id, the retry of a recorded read could show a later write.
     if (link.streamVersion === 0 && this.#id !== undefined)
@@ -142,11 +159,11 @@ export class PendingOperation extends PendingWrite {
     }
     const { droppedBy, overtakenBy } = this
     const before =
-      droppedBy === undefined ? overtakenBy?.stampOrTag(partition) : this.#aimDeletion(droppedBy, partition)
+      droppedBy === undefined ? overtakenBy?.stampOrTag(partition) : this.#limitDeletion(droppedBy, partition)
     if (before !== undefined) writeBefore(w, before)
   }
 
-  /** The node has answered it after its call had given up. */
+  /** Records an answer that arrived after the call had given up, so that an invalidation learns what was stored. */
   answeredLate(outcome: unknown): void {
     if (this.hasEnded && !this.hasSteps) this.setOutcome(outcome)
   }
@@ -161,7 +178,9 @@ export class PendingOperation extends PendingWrite {
     this.partitionEpoch = target.partitionEpoch
   }
 
-  /** The node did not carry it out, because of an operation that it follows. */
+  /**
+   * The node returned the operation unexecuted, because it could not guarantee its order behind an earlier operation.
+   */
   sentBack(): void {
     this.wasSentBack = true
     if (!this.hasEnded) this.region.events.sentBack(this)
@@ -176,20 +195,21 @@ export class PendingOperation extends PendingWrite {
   }
 
   /**
-   * The deletion of a dropped `set` removes an entry that is older than the invalidation, or that an earlier write of this client
-   * has stored. If the version of that one is not known, it removes any entry, just as the `set` would have replaced any.
-   * @returns the lowest stamp that it spares
+   * Decides what to remove when a `set` was turned into a deletion. The deletion removes an entry that is older than
+   * the invalidation, or that an earlier write of this client has stored. If the version of that earlier write is not
+   * known, it removes any entry, just as the `set` would have replaced any.
+   * @returns the lowest write stamp (a Lamport timestamp) that the deletion spares
    */
-  #aimDeletion(invalidation: LaterInvalidation, partition: number): number | undefined {
+  #limitDeletion(invalidation: LaterInvalidation, partition: number): number | undefined {
     const unanswered = this.entry?.earlierWrite?.operation
     const own =
       unanswered !== undefined && unanswered.droppedBy === undefined
         ? 'unknown'
         : this.lateEntries?.get(this.key)
     if (own === 'unknown') return BEFORE_ALL
-    const mark = invalidation.sparesFrom(partition)
-    if (mark !== undefined) this.call.mutationOf?.(this.slot).drop(own)
-    return mark
+    const lowestSparedStamp = invalidation.sparesFrom(partition)
+    if (lowestSparedStamp !== undefined) this.call.mutationOf?.(this.slot).drop(own)
+    return lowestSparedStamp
   }
 }
 

@@ -1,4 +1,7 @@
-/** The writes of a region that may still take effect. An invalidation looks through them for those that it concerns. */
+/**
+ * The writes of a region that may still take effect. An invalidation searches them, because it must also apply to
+ * writes that were called before it but reach their node after it. Such writes are *overtaken*.
+ */
 
 import { CacheError } from '../../kernel/errors.ts'
 import type { Version } from '../../kernel/ids.ts'
@@ -9,41 +12,45 @@ export interface StoredEntry {
   readonly region: RegionHandle
   readonly key: string
   readonly tags: readonly string[]
-  /** Its index among the results of an atomic group. */
+  /** The index of the entry's result among the results of an atomic group. */
   readonly member?: number
-  /** Of counters and rate limits, whose writes return no version. */
+  /** True for counters and rate limits, whose writes return no version. */
   readonly isVersionless?: boolean
 }
 
-/** The version that a write has stored. `unknown`: it may have stored one. */
+/** The version that a write has stored, or 'unknown' if it may have stored an entry whose version the client lacks. */
 export type Stored = Version | 'unknown'
 
 /** What an invalidation means for the attempts of earlier writes that are sent after it (R158). */
 export interface LaterInvalidation {
   readonly hasTakenEffect: boolean
   /**
-   * What makes the entry of a write older than it: its mark, or one of its tags while the mark is not known. Undefined if
-   * it names no tags, or has failed.
+   * Returns what a write sends so that the node stores its entry as older than this invalidation: the invalidation
+   * stamp (a Lamport timestamp), or one of the tags while the stamp is not known. Returns undefined if the invalidation
+   * names no tags or has failed.
    */
   stampOrTag(partition: number): number | string | undefined
-  /** Entries with this stamp or a higher one were written after it. Undefined if the nodes have not said. */
+  /**
+   * Returns the lowest write stamp of entries that are newer than this invalidation, or undefined if the nodes reported
+   * none.
+   */
   sparesFrom(partition: number): number | undefined
 }
 
 export abstract class PendingWrite {
-  /** Its index among the pending writes, or −1. */
+  /** The write's index in `PendingWrites.all`, or −1 if it is not listed. */
   index = -1
   attempts = 0
   hasEnded = false
-  /** What the call got, once it has ended. An answer that arrives after that replaces the error. */
+  /** The result or error with which the call ended. An answer that arrives later replaces the error. */
   outcome: unknown
-  /** The first invalidation of tags that the client made after it. */
+  /** The first invalidation of tags that the client made after this write. */
   overtakenBy: LaterInvalidation | undefined
-  /** The later invalidations that concern one of its entries. */
+  /** The later invalidations that apply to one of this write's entries. */
   concernedBy: LaterInvalidation[] | undefined
-  /** Set once it is sent as a deletion instead. */
+  /** The invalidation because of which this write is sent as a deletion. */
   droppedBy: LaterInvalidation | undefined
-  /** What the earlier writes that were overtaken together with it have stored (late-entries.ts). */
+  /** The versions stored by the writes that were overtaken together with this one (late-entries.ts). */
   lateEntries: { get(key: string): Stored | undefined } | undefined
   readonly #writes: PendingWrites
   #unconfirmed = 0
@@ -55,8 +62,12 @@ export abstract class PendingWrite {
     this.#writes = writes
   }
 
+  /** Whether an invalidation may replace the write with a deletion instead of waiting for it. */
   abstract get isDroppable(): boolean
-  /** Whether it may have taken effect after a request that was sent when it had made so many attempts. */
+  /**
+   * Whether the write may have taken effect after an invalidation.
+   * @param attemptsBefore the value of `attempts` when the invalidation was sent
+   */
   abstract isLate(attemptsBefore: number): boolean
   protected abstract findEntries(): readonly StoredEntry[]
 
@@ -65,24 +76,24 @@ export abstract class PendingWrite {
     return this.#entries
   }
 
-  /** Whether it has ended, and no node can still receive an attempt of it. */
+  /** Whether the write has ended, and no node can still receive one of its attempts. */
   get isOver(): boolean {
     return this.hasEnded && this.#unconfirmed === 0
   }
 
-  /** What it has stored, once it has ended. Undefined: nothing. */
+  /** Returns the version that the ended write has stored for the entry, or undefined if it stored nothing. */
   stored({ member }: StoredEntry): Stored | undefined {
     const { outcome } = this
     if (outcome === undefined || outcome === false || this.droppedBy !== undefined) return undefined
     if (outcome instanceof Error)
       return outcome instanceof CacheError && outcome.outcome === 'unknown' ? 'unknown' : undefined
-    const told = outcome as { ok?: boolean; version?: Version; results?: readonly unknown[] }
-    if (told.ok === false) return undefined
-    const result = member === undefined ? (told.version ?? outcome) : told.results?.[member]
+    const answer = outcome as { ok?: boolean; version?: Version; results?: readonly unknown[] }
+    if (answer.ok === false) return undefined
+    const result = member === undefined ? (answer.version ?? outcome) : answer.results?.[member]
     return Object(result).sequence === undefined ? 'unknown' : (result as Version)
   }
 
-  /** Calls the observer whenever it gets an outcome, and at once if it has one. */
+  /** Calls the observer whenever the write gets an outcome, and at once if it has already ended. */
   observe(observer: () => void): void {
     this.#observers ??= []
     this.#observers.push(observer)
@@ -119,7 +130,9 @@ export abstract class PendingWrite {
   }
 }
 
-/** A write to a region with a store that takes several requests, or waits before its first one. */
+/**
+ * A write that takes several requests, or waits before its first request. It occurs in regions backed by a database.
+ */
 export class StepwiseWrite extends PendingWrite {
   readonly #entry: StoredEntry | undefined
 
@@ -142,7 +155,7 @@ export class StepwiseWrite extends PendingWrite {
 }
 
 export class PendingWrites {
-  /** In any order. */
+  /** The order is arbitrary, so that a removal takes constant time. */
   readonly all: PendingWrite[] = []
 
   add(write: PendingWrite): void {

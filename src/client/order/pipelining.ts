@@ -2,11 +2,13 @@
  * Decides whether an operation may be sent while earlier ones of its key are unanswered
  * (docs/internals/decisions/0039-the-order-of-a-clients-calls.md).
  *
- * It may if it goes on the same stream, and names the earlier operations that it conflicts with. The node carries it out
- * only if it has logged their outcomes, so that their retries cannot come out differently. Otherwise it sends the operation back.
+ * It may if it goes on the same stream, and names the earlier operations that it conflicts with. The node carries it
+ * out only if it has logged their outcomes, so that their retries cannot come out differently. Otherwise it sends the
+ * operation back.
  *
- * The outcome of a write that changes something is always logged. Other answers are logged only on request, because that costs
- * as much as a write: a read asks for it if several writes wait behind it, and a write once its queue has had an operation sent back.
+ * The outcome of a write that changes something is always logged. Other answers are logged only on request, because
+ * that costs as much as a write: a read asks for it if several writes wait behind it, and a write once its queue has
+ * had an operation sent back.
  */
 
 import { FOLLOWS_VERSION, isOfPrimary } from '../../wire/operations.ts'
@@ -14,10 +16,13 @@ import type { Link } from '../calls/pending.ts'
 import type { QueueEntry } from './key-queue.ts'
 import type { PendingOperation } from './pending-operation.ts'
 
-/** Most reads that one write names. Each takes up to four bytes of its frame. */
+/** The most earlier reads that one write names. Each takes up to four bytes of the frame. */
 const FOLLOWED_READS_MAX = 2048
 
-/** A single write waits for the reads before it. That delays it by a round trip, but costs less than recording them. */
+/**
+ * A read's answer is logged only if at least this many writes wait behind it. A single write waits for the answer
+ * instead, which delays it by a round trip but costs less.
+ */
 const WAITING_WRITES_MIN = 2
 
 /** Where an operation is about to be sent. */
@@ -27,8 +32,8 @@ export interface Route {
 }
 
 /**
- * Notes in `operation.follows` what it has to name.
- * @param route undefined: wherever the earlier operations are
+ * Returns whether the operation may be sent now, and lists in `operation.follows` the earlier operations to name.
+ * @param route undefined to assume that it goes where the earlier operations went
  */
 export function mayBeSent(operation: PendingOperation, route: Route | undefined): boolean {
   operation.follows = undefined
@@ -37,7 +42,9 @@ export function mayBeSent(operation: PendingOperation, route: Route | undefined)
   return true
 }
 
-/** Whether later operations of its key need the answer in the log, to be sent behind it. */
+/**
+ * Whether the node has to log this operation's answer, so that later operations on the key can be pipelined behind it.
+ */
 export function needsRecord({ operation, queue, writesBefore }: QueueEntry<PendingOperation>): boolean {
   if (operation.access === 'write') return queue.round > 0 && operation.call.lane === 'operations'
   const waitingWrites = queue.writesEntered - writesBefore
@@ -53,13 +60,13 @@ function isFree(entry: QueueEntry<PendingOperation>, route: Route | undefined): 
   if (operation.access === 'write') {
     if (queue.unconfirmed > 0 || (earlierWrite !== undefined && !queue.hasRoomFor(entry))) return false
     for (let read = entry.previous; read !== undefined && read !== earlierWrite; read = read.previous)
-      if (!passes(operation, read, route)) return false
+      if (!mayPassRead(operation, read, route)) return false
   }
   return earlierWrite === undefined || follow(operation, earlierWrite, route)
 }
 
 /** Whether the write may be sent before the read is answered. */
-function passes(
+function mayPassRead(
   write: PendingOperation,
   entry: QueueEntry<PendingOperation>,
   route: Route | undefined,
@@ -68,12 +75,13 @@ function passes(
   if (!isOfPrimary(read.readKind)) return true
   const hasRoom = (write.follows?.length ?? 0) < FOLLOWED_READS_MAX
   if (read.access === 'read') return read.isRecorded && hasRoom && follow(write, entry, route)
-  // No write waits for a loader. It names the fetch only to come back if that has to read a large value first.
+  // A fetch may wait at the node for a loader, and no write should wait that long. The write names the fetch only so
+  // that the node sends the write back if the fetch has yet to read a large value.
   if (hasRoom && !write.wasSentBack) follow(write, entry, route)
   return read.isUnderWay
 }
 
-/** Has the operation name the earlier one, if the node can keep their order. */
+/** Adds the earlier operation to `operation.follows`. Returns false if the node could not keep the two in order. */
 function follow(
   operation: PendingOperation,
   entry: QueueEntry<PendingOperation>,

@@ -1,12 +1,13 @@
 /**
- * Attempts of writes that were sent, and whose answer the client no longer awaits: after a timeout, an abort or the loss of
- * the stream. The node may still receive one, so no further write of its key is sent until that is impossible:
+ * Attempts of writes that were sent, and whose answer the client no longer awaits: after a timeout, an abort or the
+ * loss of the stream. The node may still receive such an attempt, so no further write of its key is sent until that is
+ * impossible:
  *
  * - its answer has arrived after all,
- * - the node has welcomed a newer stream of the same lane, for which it closes the older one, or
+ * - the node has welcomed a newer stream of the same kind (operations or bulk), which makes it close the older one, or
  * - its partition has another epoch, in which the node refuses it.
  *
- * There are at most as many as operations can be pending on the streams.
+ * Their number is bounded by the number of operations that can be pending on the streams.
  */
 
 import type { Link, PendingRing } from '../calls/pending.ts'
@@ -22,22 +23,22 @@ export interface UnconfirmedWrite {
 }
 
 export class UnconfirmedWrites {
-  /** By the ring of the connection, then by request id. */
+  /** The attempts by connection, which its table of pending requests identifies, and then by request id. */
   readonly #all = new Map<PendingRing, Map<number, UnconfirmedWrite>>()
   readonly #ended: (queue: KeyQueue<PendingOperation>, isAnswered: boolean) => void
 
-  /** @param ended the queue has one fewer */
+  /** @param ended called for each of a write's key queues when an unconfirmed attempt has ended */
   constructor(ended: (queue: KeyQueue<PendingOperation>, isAnswered: boolean) => void) {
     this.#ended = ended
   }
 
-  /** The last attempt of the write gets no answer. */
+  /** Records that the client has stopped waiting for the answer to the write's last attempt. */
   add(write: PendingOperation): void {
     const { ring, requestId, link, partition, partitionEpoch } = write
     if (ring === undefined || write.hasEnded) return
     const ofRing = this.#all.get(ring) ?? new Map<number, UnconfirmedWrite>()
     if (ofRing.has(requestId)) return
-    // A write that was alone with its key gets its queue now.
+    // An uncontended write has no queue yet. It needs one now, so that later writes of the key wait.
     write.region.queueOf(write.key)
     const queues: KeyQueue<PendingOperation>[] = []
     for (let entry = write.entry; entry !== undefined; entry = entry.sibling) queues.push(entry.queue)
@@ -59,12 +60,12 @@ export class UnconfirmedWrites {
     }
   }
 
-  /** The earlier streams of the connection are closed. */
+  /** Ends all attempts of a connection, because its earlier streams are closed. */
   endAll(ring: PendingRing): void {
     for (const requestId of this.#all.get(ring)?.keys() ?? []) this.end(ring, requestId, false)
   }
 
-  /** Ends those that the present topology rules out. */
+  /** Ends the attempts for which `isOver` is true, as when a new topology keeps them from taking effect. */
   endWhere(isOver: (attempt: UnconfirmedWrite) => boolean): void {
     for (const [ring, ofRing] of this.#all)
       for (const [requestId, attempt] of ofRing) if (isOver(attempt)) this.end(ring, requestId, false)

@@ -1,6 +1,7 @@
 /**
- * The pending reads of keys for which the client has nothing else pending. Most reads are such. They only have to be found if
- * another operation comes for their key, so they get no queue. The reads of all keys with the same slot form a linked list.
+ * The pending reads of keys for which the client has nothing else pending. That is true of most reads. They only have
+ * to be found if another operation comes for their key, so they get no queue. The reads of all keys with the same hash
+ * bucket (`keySlot`) form a linked list.
  */
 
 import { SLOTS } from '../../kernel/key-table.ts'
@@ -9,7 +10,7 @@ export class UncontendedRead<C> {
   readonly call: C
   /** The position of the read within its call. */
   readonly slot: number
-  /** Rises with each operation of the client. */
+  /** The sequence number among all operations of the client. */
   readonly number: number
   readonly keySlot: number
   older: UncontendedRead<C> | undefined
@@ -25,10 +26,10 @@ export class UncontendedRead<C> {
 
 export class UncontendedReads<C> {
   readonly #receive: (read: UncontendedRead<C>) => void
-  /** The last read of each slot. */
+  /** The newest read in each hash bucket. */
   readonly #newest = new Array<UncontendedRead<C> | undefined>(SLOTS).fill(undefined)
 
-  /** @param receive gets each read that is taken out */
+  /** @param receive is called with each read that `take` removes */
   constructor(receive: (read: UncontendedRead<C>) => void) {
     this.#receive = receive
   }
@@ -42,17 +43,20 @@ export class UncontendedReads<C> {
     return read
   }
 
-  /** Removes a read that was not taken out. */
+  /** Removes a finished read. It must not have been removed by `take` before. */
   remove(read: UncontendedRead<C>): void {
     const { older, newer } = read
     if (older !== undefined) older.newer = newer
     if (newer === undefined) this.#newest[read.keySlot] = older
     else newer.older = older
-    // A read that has reached the old generation would otherwise take all later ones of a busy key there.
+    // Unlink the read. In V8's old generation, a dead read would keep all later reads alive until a full collection.
     read.older = read.newer = undefined
   }
 
-  /** Takes out the reads of all keys with this slot, the oldest first. So no read is looked at twice. */
+  /**
+   * Passes all reads of a hash bucket to `receive`, oldest first. Emptying the whole bucket ensures that no read is
+   * visited twice.
+   */
   take(keySlot: number): void {
     let read = this.#newest[keySlot]
     this.#newest[keySlot] = undefined
