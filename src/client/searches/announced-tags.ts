@@ -1,4 +1,7 @@
-/** Invalidates tags in a region with other sites: one record announces them, and then the nodes search (X11). */
+/**
+ * Invalidates tags in a region that is replicated to other sites (separate clusters). First one log record announces
+ * the invalidation to those sites, and then each local node invalidates the entries in its partitions (X11).
+ */
 
 import { ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError, toCacheError } from '../../kernel/errors.ts'
@@ -16,7 +19,7 @@ import { SiteCall } from '../calls/site-call.ts'
 import type { CallOptions } from '../options/client-options.ts'
 import { search } from './search.ts'
 
-/** @returns false, and does nothing, if the node says that the region's changes do not travel */
+/** @returns false, and does nothing, if the node says that the region's changes are not sent to other sites */
 export async function announceAndInvalidate(
   calls: RegionCalls,
   names: readonly string[],
@@ -38,7 +41,10 @@ export async function announceAndInvalidate(
   return true
 }
 
-/** @param tags as many as fit into one request. None: the region is cleared */
+/**
+ * Carries out an announced invalidation on all nodes.
+ * @param tags must fit into one request. An empty list clears the region.
+ */
 export async function invalidateAnnounced(
   calls: RegionCalls,
   announcement: Announcement,

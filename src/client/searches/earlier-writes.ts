@@ -1,15 +1,18 @@
 /**
- * Makes an invalidation or a `clear` apply to the writes that its client made before it, even if nobody has awaited them (R158).
+ * Makes an invalidation or a `clear` apply to the writes that its client made before it, even if nobody has awaited
+ * them (R158).
  *
- * The invalidation runs once. It first waits for the counters and rate limits that it concerns, because their writes return no
- * version. The order on the streams puts it behind most other writes. One that is held, retried or uploaded, or that belongs to a
- * long list, may be overtaken:
+ * The invalidation runs once. It first waits for the counters and rate limits that it concerns, because their writes
+ * return no version. The order on the streams puts it behind most other writes. But it may overtake a write that waits
+ * in the client, is retried or uploaded, or belongs to a long call (a list that is sent in portions):
  *
- * - If the invalidation does not concern it, nothing waits. It is stored as older than the invalidation, for reads that name tags.
- * - If it is a plain `set` that is still unsent when the invalidation has taken effect, it is dropped. A deletion is sent in
- *   its place, which removes the value that the `set` would have replaced, and spares a newer one of another client.
- * - Otherwise the invalidation waits for it, and then removes its entry by its version. If the answer is lost, and the key has
- *   an entry that may as well be another client's, the invalidation fails.
+ * - If the invalidation does not apply to the write, nothing waits. The entry is stored as older than the invalidation,
+ *   which matters to reads that name tags.
+ * - If the write is a plain `set` that is still unsent when the invalidation has taken effect, it is dropped. A
+ *   deletion is sent in its place, which removes the value that the `set` would have replaced, and spares a newer one
+ *   of another client.
+ * - Otherwise the invalidation waits for the write, and then removes its entry by its version. If the answer is lost,
+ *   and the key has an entry that could also be another client's, the invalidation fails.
  */
 
 import { CacheError, quoteKey, throwIfAborted, toCacheError } from '../../kernel/errors.ts'
@@ -34,14 +37,19 @@ import { LateEntries } from '../order/late-entries.ts'
 import type { LaterInvalidation, PendingWrite, StoredEntry } from '../order/pending-writes.ts'
 import type { GivenStamps } from './given-stamps.ts'
 
-/** What is invalidated: entries with one of the tags, those whose stored key matches the pattern, or those with the prefix. */
+/**
+ * What is invalidated: entries with one of the tags, those whose stored key matches the pattern, or those with the
+ * prefix.
+ */
 export type Scope =
   | { readonly tags: ReadonlySet<string>; readonly leavesStale: boolean }
   | { readonly pattern: Uint8Array }
   | { readonly prefix: string }
 
-/** Most tags and patterns that are kept for an `mset` from an iterator, which may never end. */
-const KEPT_MAX = 16_384
+/**
+ * The most invalidated tags and patterns that are remembered during an `mset` from an iterator, which may never end.
+ */
+const REMEMBERED_MAX = 16_384
 
 type List = Members<unknown, unknown>
 
@@ -71,12 +79,12 @@ export async function invalidateAfterWrites(
   const { writes, reservations } = core.order.of(calls.region)
   const isAlone = writes.all.length === 0 && reservations.length === 0
   const invalidation = isAlone ? undefined : new Invalidation(calls, scope)
-  // The earlier writes may wait for the function of a store that is making this call.
+  // A store's write function must not wait for earlier writes, because they may be waiting for that function.
   const mayWait = !core.ownWaits.mayBeWithinStore
   const lists = invalidation?.begin(core.features.get(invalidationsOfLists)) ?? []
   try {
-    const counting = mayWait ? invalidation?.awaitVersionless(lists, options) : undefined
-    if (counting !== undefined) await counting
+    const versionlessWrites = mayWait ? invalidation?.awaitVersionless(lists, options) : undefined
+    if (versionlessWrites !== undefined) await versionlessWrites
     const invalidationStamps = await invalidate()
     invalidation?.tookEffect(invalidationStamps)
     return invalidation === undefined || !mayWait ? 0 : await invalidation.removeOvertaken(lists, options)
@@ -89,11 +97,11 @@ class Invalidation implements LaterInvalidation {
   readonly scope: Scope
   hasTakenEffect = false
   readonly #calls: RegionCalls
-  /** One of its tags. All get the same mark. */
+  /** Any one of the invalidated tags. It can stand for all, because they get the same invalidation stamp. */
   readonly #tag: string | undefined
   #hasWarned = false
   #invalidationStamps: GivenStamps | undefined
-  /** Undefined once the invalidation waits for no further write. */
+  /** The earlier writes to wait for. It is undefined once the invalidation accepts no further writes. */
   #concerned: Concerned[] | undefined = []
   #matcher: { readonly glob: Glob; readonly key: Uint8Array } | undefined
 
@@ -130,7 +138,7 @@ class Invalidation implements LaterInvalidation {
     })
   }
 
-  /** The write was made before this invalidation. */
+  /** Registers a write that was called before this invalidation and may take effect after it. */
   overtakes(write: PendingWrite): void {
     if (write.entries.length === 0) return
     if ('tags' in this.scope) write.overtakenBy ??= this
@@ -138,16 +146,19 @@ class Invalidation implements LaterInvalidation {
     if (entries.length === 0) return
     write.concernedBy ??= []
     write.concernedBy.push(this)
-    // A member of a list that is dropped need not be waited for.
+    // The write will be sent as a deletion, so there is nothing to wait for.
     if (this.hasTakenEffect && write.isDroppable) return
     const concerned = { write, entries, attemptsBefore: write.attempts }
     if (this.#concerned !== undefined) this.#concerned.push(concerned)
     else if (this.hasTakenEffect) this.#removeAll([concerned]).catch((error) => this.#warn(entries, error))
   }
 
-  /** @returns undefined if there is no such write, so that the invalidation keeps its place among the calls of this turn */
+  /**
+   * Waits for the affected counters and rate limits, whose entries could not be removed by version afterwards.
+   * @returns undefined if there are none, so that the invalidation is sent synchronously and stays ahead of later calls
+   */
   awaitVersionless(lists: readonly List[], options: CallOptions | undefined): Promise<void> | undefined {
-    // They carry no tags.
+    // Counters and rate limits carry no tags.
     if ('tags' in this.scope) return undefined
     const isAwaited = (entry: StoredEntry): boolean => entry.isVersionless === true && this.#concerns(entry)
     const ends = lists.flatMap((list) => list.submitUndroppable(isAwaited) ?? [])
@@ -172,7 +183,7 @@ class Invalidation implements LaterInvalidation {
     return this.#removeAll(concerned, options)
   }
 
-  /** Whether it waits for the answers of the nodes. */
+  /** Whether the invalidation still waits for the answers of the nodes. */
   get isUnanswered(): boolean {
     return !this.hasTakenEffect && this.#concerned !== undefined
   }
@@ -196,7 +207,7 @@ class Invalidation implements LaterInvalidation {
 
   #wait<T>(end: Promise<T>, options: CallOptions | undefined): Promise<T> {
     const signal = options?.signal
-    // The work has begun, and fails with the same signal when nobody waits for it any more.
+    // The signal also rejects `end`. Nobody will await it, so it must not become an unhandled rejection.
     if (signal?.aborted === true) end.catch(() => {})
     throwIfAborted(signal)
     return signal === undefined ? end : untilAborted(end, signal, this.#calls.core.signals)
@@ -272,7 +283,10 @@ class Invalidation implements LaterInvalidation {
     throw new CacheError('OUTCOME_UNKNOWN', text, { key })
   }
 
-  /** An iterator has yielded the entries after the invalidation had resolved, so no call can report the failure. */
+  /**
+   * Warns that entries could not be removed. An iterator yielded them after the invalidation had resolved, so no call
+   * can report the failure.
+   */
   #warn(entries: readonly StoredEntry[], error: unknown): void {
     if (this.#hasWarned) return
     this.#hasWarned = true
@@ -295,9 +309,9 @@ class ListInvalidations {
   readonly #unanswered: Invalidation[] = []
   readonly #late = new LateEntries()
   readonly #list: List
-  /** Of an iterator: for each scope, the first invalidation that has not failed. */
+  /** For each scope, the first invalidation that has not failed. It is used only if the list is an iterator. */
   readonly #byScope = new Map<string, Invalidation>()
-  #kept = 0
+  #rememberedCount = 0
 
   constructor(list: List) {
     this.#list = list
@@ -305,7 +319,7 @@ class ListInvalidations {
 
   add(invalidation: Invalidation, pending: readonly PendingWrite[]): void {
     const { scope } = invalidation
-    if (this.#list.length === 0 && !this.#keeps(invalidation)) return
+    if (this.#list.length === 0 && !this.#remember(invalidation)) return
     this.#unanswered.push(invalidation)
     for (const write of pending) this.#late.watch(write)
     if (!('tags' in scope)) {
@@ -320,7 +334,10 @@ class ListInvalidations {
     }
   }
 
-  /** The call has submitted this write, which was made before all of them. */
+  /**
+   * Applies the invalidations to a write that the long call has just submitted, since that call came before all of
+   * them.
+   */
   overtake(write: PendingWrite): void {
     write.lateEntries = this.#late
     while (this.#unanswered.at(-1)?.isUnanswered === false) this.#unanswered.pop()
@@ -335,22 +352,28 @@ class ListInvalidations {
       }
   }
 
-  /** A repeated invalidation adds nothing for what the iterator yields later. Too many others make the call fail. */
-  #keeps(invalidation: Invalidation): boolean {
+  /**
+   * Returns false for a repeated invalidation, which changes nothing for the entries that the iterator yields later.
+   * Counts any other invalidation, and fails the long call if there are too many.
+   */
+  #remember(invalidation: Invalidation): boolean {
     const { scope } = invalidation
     const name = JSON.stringify('tags' in scope ? [scope.leavesStale, ...scope.tags] : scope)
     if (this.#byScope.get(name)?.hasTakenEffect === true) return false
     if (this.#byScope.get(name)?.isUnanswered !== true) this.#byScope.set(name, invalidation)
-    this.#kept += 'tags' in scope ? scope.tags.size : 1
-    if (this.#kept > KEPT_MAX) {
-      const text = `this client has invalidated over ${KEPT_MAX} tags or patterns during one mset from an iterator: split the entries over several calls`
+    this.#rememberedCount += 'tags' in scope ? scope.tags.size : 1
+    if (this.#rememberedCount > REMEMBERED_MAX) {
+      const text = `this client has invalidated over ${REMEMBERED_MAX} tags or patterns during one mset from an iterator: split the entries over several calls`
       this.#list.fail(new CacheError('OVERLOADED', text))
     }
     return true
   }
 }
 
-/** Removes the entry of an overtaken write. With its prefix, it needs no other permission than that write did. */
+/**
+ * Removes the entry of an overtaken write. The BEFORE prefix (`writeBefore`) lets the node accept this deletion with no
+ * other permission than the write needed.
+ */
 class Removal extends DeleteMutation {
   readonly #valueVersion: Version
   readonly #mayRead: boolean
@@ -365,7 +388,8 @@ class Removal extends DeleteMutation {
     const [w, , , , , , link] = parts
     const hasPrefix = link.streamVersion >= RECORD_VERSION
     if (hasPrefix) writeBefore(w, 0)
-    // With the prefix, only the condition removes anything. Without it, a node accepts a condition only from callers that may read.
+    // The prefix with stamp 0 spares every entry except the version in the condition. Without the prefix, a node
+    // accepts a condition only from callers that may read.
     if (hasPrefix || this.#mayRead) this.setCondition({ valueVersion: this.#valueVersion })
     else this.flags &= ~Flag.condition
     super.encode(...parts)

@@ -1,6 +1,9 @@
-/** The marks that the primaries gave the tags of one invalidation. They differ between nodes, so each counts only for its partitions. */
+/**
+ * The invalidation stamps (Lamport timestamps) that the primaries gave the tags of one invalidation. Each node chooses
+ * its own stamp, which applies only to the partitions that the node covered.
+ */
 
-/** A partition has several if the tags were sent in portions. */
+/** The range of a partition's stamps. There are several stamps if the tags were sent in several requests. */
 export interface StampRange {
   readonly lowest: number
   readonly highest: number
@@ -10,20 +13,23 @@ export class GivenStamps {
   readonly #answers: { invalidationStamp: number; asked: readonly number[]; left: readonly number[] }[] = []
   #byPartition: Map<number, StampRange> | undefined
 
-  /** Whether every node has said its mark. */
+  /** Whether every node has reported its stamp. Nodes of earlier releases do not report it. */
   get areKnown(): boolean {
     return this.#answers.every(({ invalidationStamp }) => invalidationStamp > 0)
   }
 
   /**
-   * @param invalidationStamp 0 if the node does not say
+   * @param invalidationStamp 0 if the node did not report a stamp
    * @param left the partitions that the node was asked for, but has not covered
    */
   readonly add = (invalidationStamp: number, asked: readonly number[], left: readonly number[]): void => {
     this.#answers.push({ invalidationStamp, asked, left })
   }
 
-  /** To be called once all answers are in. Most invalidations overtake no write, so the index is built only here. */
+  /**
+   * Returns the stamps of a partition. Call it only after all nodes have answered. Most invalidations never need the
+   * stamps, so the index is built only here.
+   */
   of(partition: number): StampRange | undefined {
     this.#byPartition ??= this.#index()
     return this.#byPartition.get(partition)

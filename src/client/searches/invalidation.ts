@@ -17,7 +17,7 @@ import { keysToDelete } from './thorough-scan.ts'
 /** Receives the arguments that follow the strategy's name. */
 export type InvalidationStrategy = (...args: readonly never[]) => unknown
 
-/** Deletes an entry and all whose key begins with its key and a colon. */
+/** Deletes the entry of `key`, and all entries whose keys begin with `key:`. */
 async function cascade(calls: RegionCalls, [key]: readonly unknown[]): Promise<void> {
   const name = nonEmpty(key, "the key: invalidate('cascade', 'user:1')")
   const { core, region, defaults } = calls
@@ -40,7 +40,8 @@ async function byPattern(calls: RegionCalls, [pattern]: readonly unknown[]): Pro
 }
 
 /**
- * The keys include stale entries and keys that are being loaded: a delete ends their loads (R49).
+ * Deletes the keys that match the pattern. That includes stale entries and keys that are being loaded, so that a
+ * running load cannot store an outdated value (R49).
  * @returns how many entries were deleted
  */
 export async function deleteMatching(
@@ -50,7 +51,8 @@ export async function deleteMatching(
 ): Promise<number> {
   let deleted = 0
   if (travels(calls)) {
-    // A scan misses the keys that only other sites hold. These remove all that begin as the pattern does (X1).
+    // A scan misses keys that only other sites (linked clusters) hold. So those sites remove every key that begins with
+    // the literal start of the pattern (X1).
     const { prefix, isWhole } = literalStart(glob)
     if (isWhole) deleted = await deleteMany(calls, [prefix], options)
     else await clearElsewhere(calls, prefix, options)
@@ -82,7 +84,7 @@ function ownStrategies(): Map<string, InvalidationStrategy> {
 export function invalidate(calls: RegionCalls, strategy: string, args: readonly unknown[]): Promise<void> {
   const own = calls.core.features.get(ownStrategies)
   const named = own.get(strategy)
-  // Its errors belong to the application.
+  // Unlike `enterSteps`, `enter` passes on the errors of the application's strategy unchanged.
   if (named !== undefined)
     return calls.enter(
       'invalidate',

@@ -1,6 +1,6 @@
 /**
  * Iterates over the keys of a region. Partitions are read in order, with a few requests in flight. A page holds whole
- * buckets, so a cursor is (partition, bucket), and any replica can continue from it.
+ * hash buckets of a partition, so a cursor is (partition, bucket), and any replica can continue from it.
  *
  * An uninterrupted scan returns every key that exists throughout it exactly once. A scan resumed from a cursor repeats
  * the keys of the page in which the cursor was taken.
@@ -17,7 +17,7 @@ import type { RegionHandle } from '../calls/target.ts'
 import type { ScanOptions } from '../options/client-options.ts'
 
 /** Pages requested concurrently. */
-const AHEAD = 8
+const CONCURRENT_PAGES = 8
 const BATCH_DEFAULT = 500
 /** Assumed length of a key in bytes, to convert `batchSize` into a page size. */
 const KEY_BYTES_GUESS = 32
@@ -36,7 +36,10 @@ interface Request {
   readonly page: Promise<ScanPage>
 }
 
-/** `scan` has no promise of its own, so each of its pages is a call. @throws CacheError INVALID_ARGUMENT */
+/**
+ * Starts a scan. It returns no promise, so metrics and traces count each page as a call.
+ * @throws CacheError INVALID_ARGUMENT
+ */
 export function scan(calls: RegionCalls, pattern: string, given: ScanOptions | undefined): Scan {
   try {
     const options = calls.core.options.check('scan', given)
@@ -62,7 +65,10 @@ export async function allKeys(
   return keys
 }
 
-/** @param thorough lists stale entries and keys that are being loaded, too */
+/**
+ * Returns the function that requests pages.
+ * @param thorough if given, pages also list stale entries and keys that are being loaded
+ */
 export function pages(
   calls: RegionCalls,
   method: string,
@@ -78,7 +84,8 @@ export function pages(
       options,
     )
   }
-  // The keys of earlier loads with `returnEarly` belong to the result. A thorough scan finds them by their leases.
+  // Wait for values that `getOrSet` with `returnEarly` is still storing, because their keys belong in the result. A
+  // thorough scan need not wait, since it lists keys that are being loaded.
   const { backgroundStores: stores } = core.order.of(region)
   if (thorough !== undefined || stores.size === 0) return fetch
   const stored = Promise.all(stores)
@@ -129,13 +136,13 @@ export class Scan implements AsyncIterable<string> {
     let next = this.#partition
     let bucket = this.#bucket
     for (;;) {
-      while (requests.length < AHEAD && next < group.partitionCount) {
+      while (requests.length < CONCURRENT_PAGES && next < group.partitionCount) {
         requests.push(this.#ask(group, next++, bucket))
         bucket = 0
       }
       const request = requests.shift()
       if (request === undefined) return
-      // The request may have failed before anything awaited it.
+      // The request may have failed before anything awaited it, so the error gets the caller's stack trace here.
       const page = await request.page.catch((error: unknown) => toCacheError(error))
       if (page instanceof CacheError) return await rejectWithCallers(page)
       for (const stored of page.keys) yield stored.slice(this.#region.prefix.length)

@@ -1,6 +1,7 @@
 /**
- * Goes through a region node by node. Each node says which partitions it has covered, and the client asks again for the
- * rest: a partition may move from a node that was not asked yet to one that was (R58).
+ * A search runs one operation on all partitions of a region, with one request for each node. Each node says which
+ * partitions it has covered, and the client asks again for the rest: a partition may move from a node that was not
+ * asked yet to one that was (R58).
  */
 
 import { ByteWriter } from '../../kernel/bytes.ts'
@@ -14,10 +15,10 @@ import { PartitionList, SearchCall, type SearchOperation } from '../calls/search
 import type { CallOptions } from '../options/client-options.ts'
 
 /**
- * Each request has the time limit of the call.
- * @param failed is told of the errors of nodes instead; their partitions are left out
- * @returns the partitions that have what was looked for; undefined if a node does not know the operation yet
- * @throws the error of one node; then others may have carried it out
+ * Runs the operation until every partition is covered. Each request gets the whole timeout of the call.
+ * @param failed if given, receives the errors of nodes, whose partitions are then skipped instead of failing the search
+ * @returns the partitions with a match, or undefined if a node is too old for the operation
+ * @throws the error of one node. Other nodes may have carried out the operation.
  */
 export async function search(
   calls: RegionCalls,
@@ -59,8 +60,9 @@ export async function search(
 }
 
 /**
- * The partitions that have keys with a prefix (`clear`) or keys that match a pattern (`scan`); all, if a node can't tell.
- * @param durability a DurabilityCode: how many replicas must agree that the others have none
+ * The partitions that have keys with a prefix (`clear`) or keys that match a pattern (`scan`). If a node cannot search,
+ * all partitions are returned.
+ * @param durability a DurabilityCode: how many replicas must agree that the other partitions have no such keys
  */
 export async function partitionsWithKeys(
   calls: RegionCalls,
@@ -71,7 +73,7 @@ export async function partitionsWithKeys(
 ): Promise<number[]> {
   const { router, settings } = calls.core
   const all = partitionsOf(calls)
-  // A search waits for the first answer of a node by retries, which the application may have switched off.
+  // A search relies on retries until it knows a node's protocol version, and a custom retry policy may not allow them.
   if (
     settings.retry !== undefined &&
     all.some((partition) => router.primaryOf(partition)?.protocolVersion === 0)
@@ -90,7 +92,11 @@ export function partitionsOf({ core, region }: RegionCalls): number[] {
   return partitions
 }
 
-/** Waits for all, also if one fails. @throws one of the errors; an unknown outcome says more than a known one */
+/**
+ * Waits for all requests, even if one fails.
+ * @throws one of the errors, preferring an unknown outcome, because the caller must learn that something may have
+ * changed
+ */
 export async function allAnswers<T>(requests: readonly Promise<T>[]): Promise<T[]> {
   const values: T[] = []
   const failures: unknown[] = []
@@ -102,12 +108,14 @@ export async function allAnswers<T>(requests: readonly Promise<T>[]): Promise<T[
   throw failures.find((failure) => toCacheError(failure).outcome === 'unknown') ?? failures[0]
 }
 
-/** The lists of each group, by its first partition. */
+/**
+ * Caches the results of `wholeRegion` by topology and placement group. A group is identified by its first partition.
+ */
 function knownLists(): WeakMap<Topology, Map<number, readonly PartitionList[]>> {
   return new WeakMap()
 }
 
-/** The partitions of the region by primary. They are sorted once for each topology. */
+/** Returns the region's partitions, grouped by primary. The grouping is computed once for each topology. */
 function wholeRegion(calls: RegionCalls): readonly PartitionList[] {
   const { topology } = calls.core.router
   const { firstPartition } = calls.region.group(topology)
@@ -122,7 +130,7 @@ function wholeRegion(calls: RegionCalls): readonly PartitionList[] {
 }
 
 function byPrimary({ partitions, nodes }: Topology, wanted: readonly number[]): PartitionList[] {
-  // The first is for partitions without a primary.
+  // Index 0 collects the partitions without a primary.
   const groups = Array.from({ length: nodes.length + 1 }, (): number[] => [])
   for (const partition of wanted) groups[(partitions[partition]?.primary ?? -1) + 1]?.push(partition)
   return groups.filter((group) => group.length > 0).map((group) => new PartitionList(group))

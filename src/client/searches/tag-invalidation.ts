@@ -19,10 +19,13 @@ import { partitionsOf, search } from './search.ts'
 
 /** A request with more bytes of tags would not fit into one frame. */
 const PORTION_BYTES = 32 * 1024
-/** For INVALIDATE. Each partition logs a small record. More of them at once keep a node busy for so long that others wait. */
+/**
+ * Paces the fallback that sends INVALIDATE to each partition. Each request logs a small record, and more requests at
+ * once would keep a node so busy that other calls wait.
+ */
 const INVALIDATION_STEPS: Steps = { partitions: 8, isGrouped: true, restMsMax: 2, aimMs: 700 }
 
-/** Once it has resolved, no read sees an older entry that carries one of the tags. */
+/** Invalidates the tags. Once the promise has resolved, no read sees an older entry that carries one of them. */
 export async function invalidateTags(
   calls: RegionCalls,
   tags: string | readonly string[],
@@ -34,7 +37,7 @@ export async function invalidateTags(
   if (list.length === 0) return
   for (const tag of list) checkTag(tag)
   const staleMs = staleMsOf(options)
-  // With few partitions sharing saves little, and would send the call after the later writes of this turn.
+  // With few partitions, sharing a request saves little, and would put this call behind later writes of this turn.
   const isAlone =
     options?.signal !== undefined ||
     list.length > TAGS_MAX ||
@@ -52,7 +55,9 @@ export async function invalidateTags(
   )
 }
 
-/** The calls that are sent at the end of this event-loop turn: the tags of those that differ in nothing else. */
+/**
+ * The invalidations to send at the end of this event-loop turn. Calls that differ only in their tags share an entry.
+ */
 function sharedCalls(): Map<
   string,
   { readonly tags: Set<string>; readonly done: Promise<GivenStamps | undefined> }
@@ -60,7 +65,10 @@ function sharedCalls(): Map<
   return new Map()
 }
 
-/** As `send`, together with the like calls of this turn. */
+/**
+ * Sends the tags at the end of this event-loop turn, together with those of other calls with the same region and
+ * options.
+ */
 async function share(
   calls: RegionCalls,
   tags: readonly string[],
@@ -84,13 +92,16 @@ async function share(
   try {
     return await shared.done
   } catch (error) {
-    // The tag that was refused may be that of another call.
+    // The refused tag may belong to another call, so this call tries again with only its own tags.
     if (toCacheError(error).code !== 'PERMISSION_DENIED' || shared.tags.size === tags.length) throw error
     return send(calls, tags, staleMs, options)
   }
 }
 
-/** @returns undefined unless every node has said which mark it gave the tags */
+/**
+ * Sends the invalidation now. Returns the nodes' invalidation stamps (Lamport timestamps), or undefined if any is
+ * missing.
+ */
 async function send(
   calls: RegionCalls,
   tags: readonly string[],
@@ -118,7 +129,10 @@ async function send(
   return invalidationStamps.areKnown ? invalidationStamps : undefined
 }
 
-/** For clusters before feature level 7, and for a region whose other sites this client has not heard of yet. */
+/**
+ * The fallback if nodes refuse the request for many partitions. That happens below feature level 7, and if the region
+ * is replicated to other sites and this client does not know that yet.
+ */
 async function sendToEachPartition(
   calls: RegionCalls,
   tags: readonly string[],
@@ -149,7 +163,7 @@ function writeTags(w: ByteWriter, tags: readonly string[]): void {
   for (const tag of tags) w.text(tag)
 }
 
-/** How long invalidated entries stay at most. 0: not at all. */
+/** The longest time for which invalidated entries stay available as stale entries. With 0 they are removed at once. */
 function staleMsOf(options: InvalidateTagsOptions | undefined): number {
   const mode: unknown = options?.mode ?? 'delete'
   const expireAfter = options?.expireAfter

@@ -7,7 +7,10 @@ import type { ScanOptions } from '../options/client-options.ts'
 import { encodePattern, type FetchPage, pages, Scan } from './scan.ts'
 import { partitionsWithKeys } from './search.ts'
 
-/** All keys that match, for a sweep. @param versionMin nodes of an older protocol version fail the scan */
+/**
+ * Scans all matching keys, for a pass over the region such as `reencrypt`.
+ * @param versionMin nodes of an older protocol version fail the scan
+ */
 export function thoroughScan(
   calls: RegionCalls,
   method: string,
@@ -19,8 +22,9 @@ export function thoroughScan(
 }
 
 /**
- * The keys that match, for a caller who deletes them and relies on the absence of all others (R124). Only partitions that
- * have some are read. Nodes before protocol version 6 list fresh entries only.
+ * Yields the matching keys for a deletion. A missed key would survive, so the reads are linearizable unless the
+ * durability is 'one' (R124). Only partitions with matching keys are read. Nodes before protocol version 6 list fresh
+ * entries only.
  */
 export async function* keysToDelete(calls: RegionCalls, pattern: string): AsyncGenerator<string> {
   const { core, region, defaults } = calls
