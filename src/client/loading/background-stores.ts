@@ -1,7 +1,7 @@
 /**
- * The requests with which loads end after their callers have returned (`returnEarly`): mostly stores, else a removal or
- * the release of the lease. Later calls for the key wait for them (order/call-order.ts), and so does `close`. Each ends
- * within its `cacheTimeout`.
+ * Tracks the requests that finish a load after `getOrSet` has returned (`returnEarly`). Most store the loaded value.
+ * Others remove the entry, or release the lease to load it. Later calls for the key wait for them
+ * (order/call-order.ts), and so does `close`. Each request ends within its `cacheTimeout`.
  *
  * Their number and their bytes are bounded. A load that finds no room keeps its caller waiting, which slows it to the
  * pace of the cluster.
@@ -26,11 +26,11 @@ export class BackgroundStores implements FeatureHooks {
 
   constructor(core: LoadCore) {
     this.#core = core
-    // Calls that somebody awaits need room, too.
+    // Half of `maxPending` is left for the calls that the application awaits.
     this.#countMax = Math.min(BACKGROUND_STORES_MAX, Math.floor(core.pending.max / 2))
   }
 
-  /** @param request has been submitted. @returns false if the caller has to wait for it */
+  /** Lets a submitted request finish in the background. Returns false if the caller has to wait for it instead. */
   admit(region: RegionHandle, key: string, request: Promise<unknown>, bytes: number): boolean {
     const { status, router } = this.#core
     if (this.#ends.size >= this.#countMax || this.#bytes + bytes > BACKGROUND_BYTES_MAX) return false

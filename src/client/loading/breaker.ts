@@ -1,13 +1,13 @@
 /**
- * Spares a database that is down: after a number of failed loads in a row, loaders are not called for a while. Then one
- * of them tries, and its success lets all run again.
+ * A circuit breaker that protects a database that is down. After several consecutive failed loads it opens, and no
+ * loader is called for a while. Then one trial load runs, and its success closes the breaker.
  */
 
 import type { Clock } from '../../kernel/clock.ts'
 import { CacheError } from '../../kernel/errors.ts'
 
 export interface BreakerSettings {
-  /** Failed loads in a row. */
+  /** The number of consecutive failed loads that opens the breaker. */
   readonly failures: number
   readonly retryAfterMs: number
 }
@@ -17,10 +17,10 @@ export class Breaker {
   readonly #settings: BreakerSettings | undefined
   #failures = 0
   #openUntilMs = 0
-  /** Kept only while it is open. */
+  /** The error of the last load while the breaker is open. Refused loads report it as their cause. */
   #lastError: unknown
 
-  /** @param settings without them it never opens */
+  /** @param settings undefined for a breaker that never opens */
   constructor(clock: Pick<Clock, 'monotonicMs'>, settings: BreakerSettings | undefined) {
     this.#clock = clock
     this.#settings = settings
@@ -40,7 +40,7 @@ export class Breaker {
         `the last ${this.#failures} loads failed, so loaders are not called for ${Math.ceil(this.#openUntilMs - nowMs)} ms (circuitBreaker)`,
         { cause: this.#lastError },
       )
-    // This load tries; the others wait for another period.
+    // This load is the trial. Other loads are refused for another period, unless it succeeds.
     this.#openUntilMs = nowMs + retryAfterMs
   }
 

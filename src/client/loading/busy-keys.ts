@@ -1,7 +1,9 @@
 /**
- * The keys for which a call or a load of this process is under way. What is known of a key ends with the last of them.
+ * The keys for which a `getOrSet` call or a load of this process is under way. A key's record is reference-counted, and
+ * removed when its last user leaves.
  *
- * Each hit that asks a node passes here, so a key is looked up as it is, without its region.
+ * Every `getOrSet` that asks a node comes here, so the table uses the bare key, to avoid building a string with the
+ * region.
  */
 
 import { type Keyed, KeyTable, slotOf } from '../../kernel/key-table.ts'
@@ -9,11 +11,14 @@ import type { KeyMap } from './load-services.ts'
 
 export interface BusyKey<T> extends Keyed {
   users: number
-  /** Its loads, by region. */
+  /** The latest load of this key in each region. */
   runs: KeyMap<T> | undefined
 }
 
-/** Loaders that never settle would keep their keys for ever. A key that is forgotten only shares no outcome. */
+/**
+ * The table starts afresh at this size, because loaders that never settle would hold their keys for ever. The only cost
+ * is that calls cannot share the loads of forgotten keys.
+ */
 const KEYS_MAX = 100_000
 
 export class BusyKeys<T> {
@@ -23,9 +28,9 @@ export class BusyKeys<T> {
     return this.#keys.get(key, slotOf(key))?.runs
   }
 
-  /** Call `leave` once with the result. */
+  /** Adds a user of the key. Pass the result to `leave` exactly once. */
   enter(given: string): BusyKey<T> {
-    // The router refuses what is no key.
+    // A key that is not a string is tolerated here, because the router reports that error.
     const key = typeof given === 'string' ? given : ''
     const slot = slotOf(key)
     let busy = this.#keys.get(key, slot)

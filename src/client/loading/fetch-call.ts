@@ -32,21 +32,30 @@ import type { Reader } from '../order/pending-operation.ts'
 
 export interface Fetched {
   /**
-   * - `again`: whoever loaded the entry has finished or given up, or still loads it.
+   * - `fresh`: nothing has to be loaded.
+   * - `granted`: this client has the lease, and has to load the entry.
+   * - `stale`: another caller loads the entry, and the stale one may be used meanwhile.
+   * - `again`: the client has to ask again, because another caller's load has ended or is still running.
    * - `passed`: another process has loaded a value that is new enough for this call, but may not have stored it.
    */
   readonly kind: 'fresh' | 'granted' | 'stale' | 'again' | 'passed'
-  /** With `passed`. */
+  /** The value that the other process loaded, if `kind` is 'passed'. */
   readonly value?: unknown
-  /** With `again`: what to ask with next. 0: nothing. */
+  /**
+   * If `kind` is 'again', identifies the lease that the call waited for, or is 0. The next FETCH sends it back, so that
+   * the node can tell which loaded values are new enough for the call.
+   */
   readonly ticket?: number
-  /** With `again`: whether the node has said that it let the call wait. */
+  /** If `kind` is 'again', whether the node reported that it held the request before answering. */
   readonly hasWaited?: boolean
   /** The fresh entry, or a stale one that may be used meanwhile. */
   readonly entry: Entry<unknown> | undefined
-  /** The lease to load the entry. 0: none. */
+  /** Identifies the lease to load the entry, or is 0 if no lease was granted. */
   readonly token: number
-  /** Whether a later write of this client may have come first, so that it does not end a lease of this call. */
+  /**
+   * Whether a later write of this client may have reached the node first. That write then cannot end this call's lease,
+   * so the client itself must keep the loaded value from overwriting it.
+   */
   readonly isSuperseded?: boolean
 }
 
@@ -57,15 +66,17 @@ export interface FetchRequest {
   readonly acceptsStale: boolean
   /** Longest time that the load may take. */
   readonly loadMs: number
-  /** From the last `again` of the call; 0: none. */
+  /** The ticket from the call's last 'again' answer, or 0 if there is none. */
   readonly ticket: number
-  /** Encoded. An entry that is older than an invalidation of one of them counts as missing. */
+  /**
+   * The encoded tags that the read names. An entry that is older than an invalidation of one of them counts as missing.
+   */
   readonly tags: Uint8Array | undefined
   readonly deadlineMs: number
   readonly timeoutMs: number
 }
 
-/** The deletion of the key waits for its flush. */
+/** The key was deleted in a write-behind region, and the database still has the old row, so it must not be loaded. */
 const DELETED: Fetched = { kind: 'fresh', entry: undefined, token: 0 }
 
 export class FetchCall extends OneRead<Fetched> implements Reader, ValueReceiver {
@@ -75,7 +86,7 @@ export class FetchCall extends OneRead<Fetched> implements Reader, ValueReceiver
   readonly #region: RegionHandle
   readonly #request: FetchRequest
   readonly #near: NearRead | undefined
-  /** What was found, while its large value is being read. */
+  /** Remembers the node's answer while a large value is read separately. */
   #found: Pick<Fetched, 'kind' | 'token'> = { kind: 'fresh', token: 0 }
 
   constructor(services: CallServices, region: RegionHandle, request: FetchRequest, near?: NearRead) {
@@ -99,9 +110,9 @@ export class FetchCall extends OneRead<Fetched> implements Reader, ValueReceiver
   }
 
   enqueue(order: CallOrder): void {
-    // Before the operation gets its number: the members of long calls that this sends are earlier ones.
+    // Unsent writes of this key from earlier calls such as `mset` go first, so that they get lower sequence numbers.
     if (order.reservingWrites > 0) order.sendReserved(this.#region, this.#request.key, false)
-    // A write that passes it has to know its attempt, so it has an operation even while it is alone.
+    // Unlike other reads, a fetch always has a pending operation, because a later write needs to know its request id.
     this.pending = order.newOperation(this, 0, 'fetch', this.#region, this.#request.key)
     this.ticket = order.enterRead(this, 0, this.#region, this.#request.key)
   }
@@ -151,10 +162,10 @@ export class FetchCall extends OneRead<Fetched> implements Reader, ValueReceiver
         this.#readLarge(0)
         return
       case Status.granted:
-        this.#shown('granted', r.varint(), r)
+        this.#readAttachedEntry('granted', r.varint(), r)
         return
       case Status.stale:
-        this.#shown('stale', 0, r)
+        this.#readAttachedEntry('stale', 0, r)
         return
       default:
         expectStatus(status, Status.ok)
@@ -167,21 +178,24 @@ export class FetchCall extends OneRead<Fetched> implements Reader, ValueReceiver
     const { kind, token } = this.#found
     const isSuperseded = this.pending?.isOvertaken === true && this.pending.attempts > 1
     if (kind === 'passed') this.resolve({ kind, token, entry: undefined, value: entry })
-    // What was fresh may have been deleted in between.
+    // The entry may have been deleted before its large value was read.
     else if (entry === undefined && kind !== 'granted') this.#again(this.#request.ticket)
     else this.resolve({ kind, token, entry: entry as Entry<unknown> | undefined, isSuperseded })
   }
 
-  /** Unlike a miss, the entry is there: the caller has to ask for the lease to replace it. */
+  /**
+   * Rejects if the value does not fit the schema. The entry exists, so the caller has to ask for a lease to replace it.
+   */
   mismatch(slot: number, error: CacheError): void {
     this.reject(slot, error)
   }
 
   override reject(slot: number, error: CacheError): void {
-    // The lease to load is worth more than the stale entry.
+    // If only reading the stale entry failed, the call goes on without it, so that the granted lease is not wasted.
     const { kind, token } = this.#found
     if (kind === 'granted') this.resolve({ kind, token, entry: undefined })
-    // A passed value that this client cannot decode is of no use. Without a ticket it gets the lease instead.
+    // This client cannot decode the other process's value. Asking without a ticket gets it the lease instead of that
+    // value.
     else if (kind === 'passed' && error.code === 'SERIALIZATION') this.#again(0)
     else super.reject(slot, error)
   }
@@ -197,13 +211,13 @@ export class FetchCall extends OneRead<Fetched> implements Reader, ValueReceiver
     })
   }
 
-  #shown(kind: 'granted' | 'stale', token: number, r: ByteReader): void {
+  #readAttachedEntry(kind: 'granted' | 'stale', token: number, r: ByteReader): void {
     if (!this.isLate) this.#found = { kind, token }
     let entry: ReturnType<typeof readShownEntry>
     try {
       entry = readShownEntry(r, this.#services, this.#region, this.#request.key)
     } catch (error) {
-      // A stale value of another serializer is of no use. The next one will be.
+      // A stale value that cannot be decoded is ignored, because the load will replace it.
       if (toCacheError(error).code === 'PROTOCOL_ERROR') throw error
     }
     if (entry === SHOWN_IS_LARGE) this.#readLarge(Flag.allowStale)

@@ -2,14 +2,14 @@
  * `getOrSet` of one key. The key's primary gives one client of the whole cluster the lease to load a missing entry; the
  * others wait for its value, or get the stale one (docs/internals/replication.md, "Loading").
  *
- * - A load is *new enough* for the calls that began before its lease was requested. They take its outcome, whether or not it
- *   can be stored, so no caller waits for more than two loads of its process (R159).
- * - A later call must ask the primary, because the entry may have been deleted since that load began. It takes the outcome
- *   only if the load stored nothing, and the primary has confirmed that nothing changed meanwhile.
- * - Each caller gets a copy. An abort is never shared.
+ * - A load is *new enough* for the calls that began before its lease was requested. They take its outcome, whether or
+ *   not it can be stored, so no caller waits for more than two loads of its process (R159).
+ * - A later call must ask the primary, because the entry may have been deleted since that load began. It takes the
+ *   outcome only if the load stored nothing, and the primary has confirmed that nothing changed meanwhile.
+ * - Each caller gets its own copy of the value. One caller's abort never fails another caller.
  * - A call takes at most `timeout` plus `hardTimeout`, also if it waited for others before it may load itself.
- * - While the cluster is away, each process loads once per key for all who ask at the same time, and stores nothing. In a
- *   write-behind region it fails instead.
+ * - While the cluster is unreachable, each process loads once per key for all concurrent callers, and stores nothing.
+ *   In a write-behind region it fails instead.
  */
 
 import { CacheError, type ErrorCode, quoteKey, toCacheError } from '../../kernel/errors.ts'
@@ -49,8 +49,9 @@ const REFRESH_PAUSE_MS = 100
 /** A load of this process that others may wait for. */
 interface Joinable {
   readonly end: Promise<LoadEnd>
-  /** From then on nobody waits for it. */
+  /** The time after which other calls stop waiting for this load. */
   readonly untilMs: number
+  /** When the load answered its own caller. It is `Infinity` until then. */
   endMs: number
 }
 
@@ -60,13 +61,13 @@ interface LeasedLoad extends Joinable {
   readonly request: number
 }
 
-/** A call that needs more than one answer. */
+/** The state of a call that was not a plain hit. */
 interface Miss {
   readonly call: LoadCall
   readonly startMs: number
-  /** The number of its first request. */
+  /** The sequence number of the call's first request (see `#requests`). */
   readonly firstRequest: number
-  /** Entered for the call. */
+  /** The key's record in `#busy`, which the call has to leave when it ends. */
   readonly busy: BusyKey<LeasedLoad>
 }
 
@@ -74,14 +75,14 @@ export class GetOrSet {
   readonly #services: LoadServices
   /** The last load with a lease of each key, while a call may wait for it. */
   readonly #busy = new BusyKeys<LeasedLoad>()
-  /** Loads without the cluster. */
-  readonly #alone = new KeyMap<Joinable>()
+  /** The loads that run without a lease, because the cluster is unreachable. */
+  readonly #offlineLoads = new KeyMap<Joinable>()
   /** Until when the stale entry is used after a failed load. */
   readonly #backoffMs = new KeyMap<number>()
   /** Until when the lease to refresh an entry is not asked for again. */
   readonly #refreshMs = new KeyMap<number>()
 
-  /** Requests so far. Their numbers tell which came first, also within one millisecond. */
+  /** Numbers the FETCH requests. Unlike the clock, the numbers also order requests within one millisecond. */
   #requests = 0
 
   constructor(services: LoadServices) {
@@ -99,7 +100,7 @@ export class GetOrSet {
     const { near } = this.#services.core
     if (near !== undefined && fresh !== true) {
       const cache = near.of(call.region)
-      const value = this.#near(cache, call, isRefreshed)
+      const value = this.#readNearCache(cache, call, isRefreshed)
       if (value !== MISS) return this.#services.core.turns.answer(value, cache.hitMs)
     }
     const asked = this.#fetch(call, modeOf(call), settings.cacheMs)
@@ -108,16 +109,16 @@ export class GetOrSet {
     return asked.then(
       (fetched) => {
         if (fetched.kind !== 'fresh' || isRefreshed)
-          return this.#goOn({ call, startMs, firstRequest, busy }, fetched)
+          return this.#finishMiss({ call, startMs, firstRequest, busy }, fetched)
         this.#busy.leave(busy)
         return fetched.entry?.value
       },
-      (error: unknown) => this.#goOn({ call, startMs, firstRequest, busy }, toCacheError(error)),
+      (error: unknown) => this.#finishMiss({ call, startMs, firstRequest, busy }, toCacheError(error)),
     )
   }
 
-  /** The value from the near cache, if that may answer. */
-  #near(near: NearCache, call: LoadCall, isRefreshed: boolean): unknown {
+  /** Returns the value from the near cache, or MISS if the node has to be asked. */
+  #readNearCache(near: NearCache, call: LoadCall, isRefreshed: boolean): unknown {
     const entry = near.entry(call.region, call.key)
     if (entry === undefined || entry.isAbsent || (isRefreshed && entry.head === undefined)) return MISS
     const value = near.valueOf(entry)
@@ -126,7 +127,10 @@ export class GetOrSet {
     return value
   }
 
-  /** The last load failed: uses what there is, and leaves the lease to load to others. */
+  /**
+   * Handles a call soon after a failed load. If there is a stale entry, returns it and releases the lease without
+   * loading.
+   */
   async #inBackoff(call: LoadCall, startMs: number): Promise<unknown> {
     const { region, key, settings } = call
     const { core } = this.#services
@@ -134,16 +138,16 @@ export class GetOrSet {
     const miss = { call, startMs, firstRequest: this.#requests, busy: this.#busy.enter(key) }
     const answer = await asked
     if (answer instanceof CacheError || answer.kind !== 'granted' || answer.entry === undefined)
-      return this.#goOn(miss, answer)
+      return this.#finishMiss(miss, answer)
     this.#busy.leave(miss.busy)
     const release = new LeaseCall(region, key, answer.token, 'end', core.clock.nowMs() + settings.cacheMs)
     core.router.submit(release, 0)
-    // Without it the lease ends by itself.
+    // If the release fails, the lease expires by itself.
     release.promise.catch(() => {})
     return this.#stale(call, answer.entry)
   }
 
-  async #goOn(miss: Miss, first: Fetched | CacheError): Promise<unknown> {
+  async #finishMiss(miss: Miss, first: Fetched | CacheError): Promise<unknown> {
     const { call, busy } = miss
     const { processHold, core } = this.#services
     processHold.hold()
@@ -174,11 +178,11 @@ export class GetOrSet {
       if (answer instanceof CacheError) {
         if (CALLERS_FAULT.has(answer.code)) throw answer
         if (answer.code !== 'SERIALIZATION' || mode === FetchMode.reload)
-          return this.#loadAlone(call, limitMs, waitLimitMs, answer)
-        // The value is of another serializer, schema or version: a new one replaces it.
+          return this.#loadOffline(call, limitMs, waitLimitMs, answer)
+        // The stored value has another serializer, schema or version, so it is loaded again and replaced.
         mode = FetchMode.reload
       } else if (answer.kind === 'granted') {
-        // From here on, a write ends the lease by itself.
+        // The watch is no longer needed, because from now on the node ends the lease when the key is written.
         writes.end()
         return this.#loadWithLease(
           miss,
@@ -194,20 +198,20 @@ export class GetOrSet {
           this.#refreshIfDue(call, answer.entry)
           return answer.entry.value
         }
-        // Its own load would store the stale value as a new one.
-        this.#refuseOwn(call)
+        // A loader that asks for its own key must not get the stale value, because it would store that as a fresh one.
+        this.#refuseDeadlock(call)
         return this.#stale(call, answer.entry)
       } else if (answer.kind === 'fresh') {
         return undefined
       } else {
-        this.#refuseOwn(call)
-        // Another caller may have replaced a value that could not be read.
+        this.#refuseDeadlock(call)
+        // Stop forcing a reload, because another caller may have replaced the value that could not be decoded.
         mode = modeOf(call)
         ticket = answer.ticket ?? 0
         const end = await this.#join(miss, waitLimitMs, limitMs)
         if (end !== undefined) return this.#answer(call, end, undefined)
         const nowMs = clock.monotonicMs()
-        // Another wait would take too long.
+        // The node may hold the next request for half of `cacheMs`, which would exceed the call's limit.
         if (waitLimitMs - nowMs < settings.cacheMs / 2) return this.#answer(call, tooLate(key), undefined)
         if (answer.hasWaited !== true && nowMs - askedMs < PAUSE_MS && nowMs - startMs > PAUSE_MS)
           await sleep(scheduler, PAUSE_MS * (1 + uniform(random)))
@@ -221,7 +225,10 @@ export class GetOrSet {
     }
   }
 
-  /** Waits for the loads of this process. @returns the outcome of one that serves the call, if there is one */
+  /**
+   * Waits for this process's loads of the key. Returns an outcome that the call may use, or undefined if it must ask
+   * again.
+   */
   async #join(miss: Miss, waitLimitMs: number, limitMs: number): Promise<LoadEnd | undefined> {
     const { call, startMs, firstRequest } = miss
     const { region, key } = call
@@ -237,8 +244,8 @@ export class GetOrSet {
     }
   }
 
-  /** @throws CacheError INVALID_ARGUMENT if the load that the call would wait for waits for the call */
-  #refuseOwn({ region, key }: LoadCall): void {
+  /** @throws CacheError INVALID_ARGUMENT on a deadlock, in which the key's running loader itself waits for this call */
+  #refuseDeadlock({ region, key }: LoadCall): void {
     if (!this.#services.core.ownWaits.isOwn('load', region, key)) return
     throw new CacheError(
       'INVALID_ARGUMENT',
@@ -275,9 +282,9 @@ export class GetOrSet {
       deadlineMs: core.clock.nowMs() + timeoutMs,
       timeoutMs,
     }
-    // A refresh brings no answer: the present one stays in the near cache.
-    const isKept = core.near !== undefined && mode !== FetchMode.refresh
-    const near = isKept ? new NearRead(core.near.of(region), region, key) : undefined
+    // A refresh only asks for the lease, so it leaves the value in the near cache as it is.
+    const fillsNearCache = core.near !== undefined && mode !== FetchMode.refresh
+    const near = fillsNearCache ? new NearRead(core.near.of(region), region, key) : undefined
     const call = new FetchCall(core, region, request, near)
     core.meter.sends(call)
     core.router.submit(call, 0)
@@ -293,7 +300,7 @@ export class GetOrSet {
     isSuperseded: boolean,
   ): Promise<unknown> {
     const { settings } = call
-    // The loader gets the entry, too.
+    // The stale value is copied, because the loader gets the entry too, and may change it.
     const stale =
       settings.acceptsStale && entry !== undefined
         ? { value: (copierOf(this.#services.core.values, call.region, entry.value) ?? (() => entry.value))() }
@@ -309,14 +316,14 @@ export class GetOrSet {
     const softLimitMs = this.#services.clock.monotonicMs() + softMs
     const end = await this.#endBefore(run.answer, Math.min(limitMs, softLimitMs))
     if (end !== undefined) return this.#answer(call, end, stale)
-    // The loader goes on after that, and stores its value.
+    // The time is up, but the load goes on in the background. If only storing is left, the caller still gets the value.
     const loaded = run.take()
     if (loaded !== undefined) return loaded.value
-    void run.end.then((late) => this.#failedBehind(call, late))
+    void run.end.then((late) => this.#reportBackgroundFailure(call, late))
     return stale === undefined ? this.#answer(call, tooLate(call.key), undefined) : this.#stale(call, stale)
   }
 
-  /** What the load comes to, or undefined at the limit. */
+  /** Resolves to the load's outcome, or to undefined if the time `limitMs` comes first. */
   #endBefore(end: Promise<LoadEnd>, limitMs: number): Promise<LoadEnd | undefined> {
     if (limitMs === Number.POSITIVE_INFINITY) return end
     const { clock, scheduler } = this.#services
@@ -335,7 +342,8 @@ export class GetOrSet {
     const busy = this.#busy.enter(key)
     busy.runs ??= new KeyMap()
     busy.runs.set(region, key, load)
-    // A call that begins after an early return does not share the outcome: the node may have confirmed it before.
+    // A call that begins after an early return must not share the outcome, since the node's confirmation may predate
+    // it.
     void run.answer.then(() => {
       load.endMs = this.#services.clock.monotonicMs()
     })
@@ -344,40 +352,45 @@ export class GetOrSet {
   }
 
   #joinable({ settings }: LoadCall, { end }: LoadRun): Joinable {
-    // A load that ends with its `hardTimeout` still has to give up its lease.
+    // The margin gives a load that reaches its `hardTimeout` the time to release its lease.
     const untilMs = this.#services.clock.monotonicMs() + settings.leaseMs + settings.cacheMs / 2
     return { end, untilMs, endMs: Number.POSITIVE_INFINITY }
   }
 
-  /** The value for the caller. After a failure: the stale one, the fallback, or the loader's own error. */
+  /**
+   * Returns the loaded value. After a failure, returns the stale value or the fallback, or else throws the loader's
+   * error.
+   */
   #answer(call: LoadCall, end: LoadEnd, stale: { readonly value: unknown } | undefined): unknown {
     if (!end.isFailed) return end.value
     const { fallback } = call.settings.options
     if (fallback === FailedLoad) return new FailedLoad(end.error)
     if (stale !== undefined) {
-      this.#failedBehind(call, end)
+      this.#reportBackgroundFailure(call, end)
       return this.#stale(call, stale)
     }
     if (fallback === undefined) throw end.error
     return typeof fallback === 'function' ? (fallback as () => unknown)() : fallback
   }
 
-  /** The caller gets a stale value. */
+  /** Returns the stale value, and counts it in the metrics. */
   #stale({ region }: LoadCall, { value }: { readonly value: unknown }): unknown {
     this.#services.core.meter.of(region.name).staleAnswers++
     return value
   }
 
-  /** A load failed whose caller got another value. */
-  #failedBehind({ region, key, settings }: LoadCall, end: LoadEnd): void {
+  /** If a load failed without its caller seeing the error, reports it and starts the backoff. */
+  #reportBackgroundFailure({ region, key, settings }: LoadCall, end: LoadEnd): void {
     if (!isReported(end, settings)) return
     const { clock, report } = this.#services
     if (settings.acceptsStale) this.#backoffMs.set(region, key, clock.monotonicMs() + settings.backoffMs)
     report(key, end.error)
   }
 
-  /** The cluster can't be reached. Only a near cache may have a stale value. */
-  async #loadAlone(
+  /**
+   * Loads without a lease, because the cluster cannot be reached. A stale value can then come only from the near cache.
+   */
+  async #loadOffline(
     call: LoadCall,
     limitMs: number,
     waitLimitMs: number,
@@ -386,20 +399,21 @@ export class GetOrSet {
     const { region, key, settings } = call
     const { clock } = this.#services
     const softLimitMs = clock.monotonicMs() + settings.softMs
-    const stale = this.#staleNearby(call)
-    // The row may be older than a write that the cluster holds (R135).
-    if (this.#isBehind(call)) return this.#answer(call, failed(cause), stale)
+    const stale = this.#staleFromNearCache(call)
+    // In a write-behind region the call must not load: the database row may be older than a write in the cluster
+    // (R135).
+    if (this.#isWriteBehind(call)) return this.#answer(call, failed(cause), stale)
     if (stale !== undefined && (this.#backoffMs.get(region, key) ?? 0) > clock.monotonicMs())
       return this.#stale(call, stale)
     for (;;) {
-      const running = this.#alone.get(region, key)
+      const running = this.#offlineLoads.get(region, key)
       const isJoined = running !== undefined && clock.monotonicMs() < running.untilMs
-      if (isJoined) this.#refuseOwn(call)
-      const { end, untilMs } = isJoined ? running : this.#startAlone(call, cause)
+      if (isJoined) this.#refuseDeadlock(call)
+      const { end, untilMs } = isJoined ? running : this.#startOffline(call, cause)
       if (stale !== undefined && !(await this.#endBefore(end, Math.min(limitMs, softLimitMs)))) {
-        const still = this.#staleNearby(call)
+        const still = this.#staleFromNearCache(call)
         if (still !== undefined) {
-          void end.then((late) => this.#failedBehind(call, late))
+          void end.then((late) => this.#reportBackgroundFailure(call, late))
           return this.#stale(call, still)
         }
       }
@@ -410,36 +424,36 @@ export class GetOrSet {
       }
       if (isJoined && outcome !== undefined)
         outcome = forOther(outcome) ?? (await this.#loadOwn(call, limitMs))
-      return this.#answer(call, outcome ?? tooLate(key), this.#staleNearby(call))
+      return this.#answer(call, outcome ?? tooLate(key), this.#staleFromNearCache(call))
     }
   }
 
-  #isBehind({ region, isBehind = false }: LoadCall): boolean {
+  #isWriteBehind({ region, isBehind = false }: LoadCall): boolean {
     const { router, brokenRules } = this.#services.core
     if (!keeps(brokenRules, 'behind-needs-cluster')) return false
     if (!router.hasTopology) return isBehind
     return router.topology.regions.some(({ name, write }) => name === region.name && write === 'behind')
   }
 
-  #startAlone(call: LoadCall, error: CacheError): Joinable {
+  #startOffline(call: LoadCall, error: CacheError): Joinable {
     const { region, key } = call
     const own = this.#joinable(call, new LoadRun(this.#services, { ...call, previous: undefined, token: 0 }))
-    this.#alone.set(region, key, own)
+    this.#offlineLoads.set(region, key, own)
     void own.end.then(({ value }) => {
-      this.#alone.delete(region, key, own)
+      this.#offlineLoads.delete(region, key, own)
       if (value !== undefined)
         this.#services.notStored({ region: region.name, key, reason: 'unavailable', error })
     })
     return own
   }
 
-  #staleNearby({ region, key, settings }: LoadCall): { readonly value: unknown } | undefined {
+  #staleFromNearCache({ region, key, settings }: LoadCall): { readonly value: unknown } | undefined {
     const { grace } = settings.options
     if (!settings.acceptsStale || grace === undefined) return undefined
     return this.#services.core.near?.of(region).stale(region, key, parseGraceMs(grace))
   }
 
-  /** Loads a fresh entry again, in the background. */
+  /** Reloads a fresh entry in the background, if `refreshAhead` or `earlyExpiration` says that it is due. */
   #refreshIfDue(call: LoadCall, entry: Entry<unknown>): void {
     const { random, durations, report } = this.#services
     const { region, key, settings } = call
@@ -449,7 +463,7 @@ export class GetOrSet {
     const nowMs = this.#services.clock.monotonicMs()
     const running = this.#busy.runsOf(key)?.get(region, key)
     if (running?.endMs === Number.POSITIVE_INFINITY && nowMs < running.untilMs) return
-    // Hits of a near cache are many, and their node need not hear of each.
+    // Refresh requests are throttled, because otherwise every hit in the near cache would send one.
     if ((this.#refreshMs.get(region, key) ?? 0) > nowMs) return
     this.#refreshMs.set(region, key, nowMs + REFRESH_PAUSE_MS)
     const asked = this.#fetch(call, FetchMode.refresh, settings.cacheMs)
@@ -462,22 +476,28 @@ export class GetOrSet {
         this.#refreshMs.set(region, key, this.#services.clock.monotonicMs() + settings.backoffMs)
         report(key, end.error)
       })
-      // The entry is fresh: the next call tries again.
+      // A failure is harmless, because the entry is still fresh and a later call tries again.
       .catch(() => {})
   }
 }
 
-/** After a miss, an entry that has been stored since is as good as a new load. */
+/**
+ * Returns the FetchMode. `fresh` forces a reload, unless a read has just missed: an entry stored since then is new
+ * enough.
+ */
 function modeOf({ settings, missed }: LoadCall): number {
   return settings.options.fresh === true && missed === undefined ? FetchMode.reload : FetchMode.load
 }
 
-/** Whether a load in the background counts as failed. An `AbortError` alone may come from a time limit of the loader. */
+/**
+ * Whether a background load's failure is reported. An abort is exempt only if the caller's signal has fired, because an
+ * `AbortError` may also come from the loader's own time limit.
+ */
 function isReported({ isFailed, isAborted }: LoadEnd, { options }: LoadSettings): boolean {
   return isFailed && !(isAborted && options.signal?.aborted === true)
 }
 
-/** The end of a call that waited for other loads, so that its own would take too long. */
+/** The outcome of a call that ran out of time because it waited for other loads. */
 function tooLate(key: string): LoadEnd {
   const text = `loading ${quoteKey(key)} takes longer than timeout and hardTimeout together, because other loads of it took long or failed`
   return failed(new CacheError('TIMEOUT', text, { key }))

@@ -1,4 +1,7 @@
-/** LEASE: renews the lease to load an entry, or ends it. Resolves to whether the client had it. */
+/**
+ * The LEASE operation renews or ends a fill lease, which is one client's right to load and store a missing entry. The
+ * call resolves to whether the client still held the lease.
+ */
 
 import type { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import { Flag, Opcode, RECORD_VERSION, writeOperationStart, writeTarget } from '../../wire/operations.ts'
@@ -21,7 +24,10 @@ export class LeaseCall extends PrimaryCall<boolean> implements Call {
   readonly #step: LeaseStep
   readonly #tags: Uint8Array | undefined
 
-  /** @param tags of a value that is not stored, encoded. If one was invalidated since the grant, the answer is false */
+  /**
+   * @param tags the encoded tags of a loaded value that is not stored. If one of them was invalidated since the lease
+   * was granted, the call resolves to false.
+   */
   constructor(
     region: RegionHandle,
     key: string,

@@ -1,6 +1,6 @@
 /**
- * Makes one call of a loader for many keys out of the loads of single ones. It is called once it is known of each key
- * whether it is missing, or after a short time: a key that another caller loads may take long.
+ * Combines the single-key loads of `getOrSetMany` into one call of its loader. The loader runs once every key is known
+ * to be a hit or a miss, or after WAIT_MS, because a key that another caller is loading may take long.
  */
 
 import { type CacheError, invalidArgument, quoteKey } from '../../kernel/errors.ts'
@@ -22,11 +22,11 @@ export class LoadBatch {
   readonly #load: LoaderOfMany<unknown>
   readonly #calls: RegionCalls
   readonly #breaker: Breaker
-  /** Of the caller. */
+  /** The abort signal that was passed to `getOrSetMany`. */
   readonly #signal: AbortSignal | undefined
   #waiting: Waiting[] = []
   #timer: Timer | undefined
-  /** Keys of which nothing is known yet. */
+  /** The keys that are not yet known to be a hit or a miss. */
   readonly #unknown: Set<string>
 
   constructor(
@@ -43,7 +43,7 @@ export class LoadBatch {
     this.#signal = signal
   }
 
-  /** The key was found, or failed. */
+  /** Records that the lookup of a key has ended, and runs the loader if it was the last one. */
   settled(key: string): void {
     this.#unknown.delete(key)
     if (this.#unknown.size === 0 && this.#waiting.length > 0) void this.#run()
@@ -56,7 +56,7 @@ export class LoadBatch {
       this.settled(context.key)
     })
 
-  /** Through a promise, so that the loader runs in its caller's async context. */
+  /** Runs the loader after WAIT_MS. Awaiting the timer keeps the loader in its caller's async context. */
   async #runLater(): Promise<void> {
     await new Promise<void>((resolve) => {
       this.#timer = this.#calls.core.scheduler.after(WAIT_MS, resolve)
@@ -84,7 +84,7 @@ export class LoadBatch {
     }
   }
 
-  /** To the breaker this is one load, however many keys it has. */
+  /** Calls the loader. The circuit breaker counts that as one load, however many keys it has. */
   async #call(keys: readonly string[], signal: AbortSignal): Promise<unknown> {
     const breaker = this.#breaker
     breaker.admit()
@@ -113,8 +113,8 @@ function mapReader(loaded: ReadonlyMap<unknown, unknown>, keys: readonly string[
   const [first] = loaded.keys()
   const text = `a Map with none of its keys: it got ${quoteKey(keys[0] as string)}, and the Map has`
   if (typeof first !== 'string')
-    throw wrong(`${text} keys of type ${typeof first}. Use the keys that it gets`)
-  // It may be a whole table, which lacks these rows.
+    throw invalidResult(`${text} keys of type ${typeof first}. Use the keys that it gets`)
+  // This is only a warning, because the Map may be a whole table that really lacks these rows.
   if (!isMapReported)
     process.emitWarning(`the loader of getOrSetMany returned ${text} ${quoteKey(first)}`, 'CacheWarning')
   isMapReported = true
@@ -125,17 +125,17 @@ function mapReader(loaded: ReadonlyMap<unknown, unknown>, keys: readonly string[
 function arrayReader(loaded: unknown, keys: readonly string[], given: readonly string[]): Reader {
   if (!Array.isArray(loaded) || loaded.length !== keys.length) {
     const what = Array.isArray(loaded) ? `${loaded.length} values` : typeof loaded
-    throw wrong(
+    throw invalidResult(
       `${what} for ${keys.length} keys: return an array with one value for each key, in their order, or a Map`,
     )
   }
   if (given.length === keys.length && given.some((key, i) => key !== keys[i] && keys.includes(key)))
-    throw wrong(
+    throw invalidResult(
       'an array after it had changed the order of its keys: leave them as they are, or return a Map',
     )
   return (_, index) => loaded[index]
 }
 
-function wrong(what: string): CacheError {
+function invalidResult(what: string): CacheError {
   return invalidArgument(`the loader of getOrSetMany returned ${what}`)
 }

@@ -1,4 +1,7 @@
-/** What became of a load, and what other callers get of it. No two callers get the same object. */
+/**
+ * The outcome of a load, and its copies for other callers. No two callers get the same object, since they may change
+ * it.
+ */
 
 import type { RegionHandle } from '../calls/target.ts'
 import type { ValueCodec } from '../codecs/value-codec.ts'
@@ -11,7 +14,7 @@ export interface LoadEnd {
   readonly isFailed: boolean
   /** The loader ended because its own caller gave up. That says nothing about the database. */
   readonly isAborted: boolean
-  /** Whether others may take the outcome as theirs: it was not stored, and nobody changed the entry meanwhile. */
+  /** Whether other waiting callers may use the outcome: it was not stored, and nobody changed the entry meanwhile. */
   readonly isShared: boolean
   /** Makes the value for another caller. Undefined if it can't be copied. */
   readonly copy: (() => unknown) | undefined
@@ -25,13 +28,16 @@ export function failed(error: unknown): LoadEnd {
   return { ...loaded(undefined), error, isFailed: true }
 }
 
-/** The outcome for a caller that waited. Undefined: it has to load for itself. */
+/** Returns the outcome for another caller that waited, or undefined if that caller has to run its own load. */
 export function forOther(end: LoadEnd): LoadEnd | undefined {
   if (end.isFailed) return end.isAborted ? undefined : end
   return end.copy && loaded(end.copy())
 }
 
-/** Makes copies of the value as it is now, in the form that a hit has. Undefined if there is no way to copy it. */
+/**
+ * Returns a function that makes copies of the value's current state, decoded as a cache hit would be. Returns undefined
+ * if the value cannot be copied.
+ */
 export function copierOf(
   values: ValueCodec,
   region: RegionHandle,
@@ -39,8 +45,8 @@ export function copierOf(
 ): (() => unknown) | undefined {
   if (isImmutable(value)) return () => value
   if (region.format !== undefined) {
-    const kept = values.snapshot(value)
-    return kept && (() => values.decode(kept.codec, kept.bytes, kept.start, kept.end))
+    const snapshot = values.snapshot(value)
+    return snapshot && (() => values.decode(snapshot.codec, snapshot.bytes, snapshot.start, snapshot.end))
   }
   try {
     values.encode(value)
@@ -49,11 +55,13 @@ export function copierOf(
   }
   const { codec } = values
   const bytes = Buffer.from(values.bytes.subarray(values.start, values.end))
-  // A serializer of the application may keep the bytes.
+  // Each copy gets its own bytes, because a custom serializer may hold on to them.
   return () => values.decode(codec, Buffer.from(bytes), 0, bytes.length, true)
 }
 
-/** As `copierOf`, from the bytes of a write: the caller has the value itself, and may have changed it. */
+/**
+ * Returns a function that makes copies from the bytes of a write, since the first caller may have changed the original.
+ */
 export function copierOfStored(
   values: ValueCodec,
   region: RegionHandle,
@@ -68,7 +76,7 @@ export function copierOfStored(
   }
 }
 
-/** For what can't be stored, such as an object with a function. */
+/** Copies plain objects and arrays that cannot be serialized, such as an object that contains a function. */
 function plainCopier(value: unknown): (() => unknown) | undefined {
   const copy = (part: unknown): unknown => {
     if (isImmutable(part)) return part
@@ -88,6 +96,6 @@ function plainCopier(value: unknown): (() => unknown) | undefined {
 export function isCallersAbort(error: unknown, signal: AbortSignal | undefined): boolean {
   if (signal?.aborted === true) return true
   const { name, cause } = (error ?? {}) as Partial<Error>
-  // A query that runs into a time limit of its own has failed.
+  // An abort caused by the query's own time limit is a real failure.
   return name === 'AbortError' && (cause as Partial<Error> | undefined)?.name !== 'TimeoutError'
 }

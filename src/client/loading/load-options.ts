@@ -12,8 +12,8 @@ export interface GetOrSetOptions<V = unknown> extends Omit<SetOptions, 'when'> {
   /** Reloads in the background once less than this share of the time to live is left, 0 to 1. */
   readonly refreshAhead?: number
   /**
-   * Reloads in the background at a random time before the expiry, the earlier the longer a load takes. 1 is a good
-   * value; a larger one reloads earlier.
+   * Reloads in the background at a random time before the expiry. Slower loads start earlier. 1 is a good value; a
+   * larger one reloads earlier.
    */
   readonly earlyExpiration?: number
   /** Returns the stale entry if the load takes longer. Needs `grace`. Default 500 ms. */
@@ -24,13 +24,13 @@ export interface GetOrSetOptions<V = unknown> extends Omit<SetOptions, 'when'> {
   readonly cacheTimeout?: Duration
   /** How long this process uses the stale entry after a failed load, before it tries again. Default 10 s. */
   readonly graceBackoff?: Duration
-  /** Stores for this long that the loader returned `undefined`. Default: not at all. */
+  /** How long to cache the fact that the loader returned `undefined`. By default it is not cached. */
   readonly negativeTtl?: Duration
   /** Loads even if there is an entry. Default false. */
   readonly fresh?: boolean
   /**
-   * Returns as soon as the loader has, and stores the value in the background. Later calls of this client see it; other
-   * clients may not yet. Default false.
+   * Returns as soon as the loader has returned, and stores the value in the background. Later calls of this client see
+   * it; other clients may not yet. Default false.
    */
   readonly returnEarly?: boolean
   /** A value, or a function that returns one, for when the load fails and there is no stale entry. Never stored. */
@@ -47,8 +47,8 @@ export interface LoaderContext<V = unknown> {
   /** Stores nothing, and leaves a stale entry as it is: `return context.skip()`. */
   skip(): undefined
   /**
-   * Changes how this value is stored. `tags` are added to those of the call. Only calls that have the option `grace` are
-   * served a stale value.
+   * Changes how this value is stored. `tags` are added to those of the call. Only calls that have the option `grace`
+   * are served a stale value.
    */
   set(options: LoadedOptions): void
 }
@@ -57,7 +57,7 @@ export type LoadedOptions = Pick<SetOptions, 'ttl' | 'grace' | 'tags' | 'accessC
 
 export type Loader<V> = (context: LoaderContext<V>) => V | Promise<V>
 
-/** Loads the values of several keys: in the order of the keys, or as a Map. A missing one is `undefined`. */
+/** Loads the values of several keys: in the order of the keys, or as a Map. A missing value is `undefined`. */
 export type LoaderOfMany<V> = (
   keys: readonly string[],
   context: Pick<LoaderContext, 'signal'>,
@@ -70,7 +70,10 @@ export interface WrapOptions<A extends readonly unknown[], T> extends GetOrSetOp
   readonly key: string | ((...args: A) => string)
 }
 
-/** For warming. With this class as `fallback`, a load that fails results in an instance, and so fails no other key of its call. */
+/**
+ * Cache warming passes this class as `fallback`. A failed load then returns an instance instead of throwing, so that it
+ * does not fail the other keys of the call.
+ */
 export class FailedLoad {
   readonly error: unknown
 
@@ -79,7 +82,10 @@ export class FailedLoad {
   }
 }
 
-/** For warming. Under this key, the options of a read have a function that changes those of the loads from a store. */
+/**
+ * Cache warming puts a function under this key in a read's options, to change the options of loads from the region's
+ * store.
+ */
 export const ADJUST_LOAD: unique symbol = Symbol('adjust load')
 
 export interface AdjustedRead {
@@ -95,7 +101,7 @@ export interface LoadSettings {
   readonly options: GetOrSetOptions
   readonly timeoutMs: number
   readonly softMs: number
-  /** Infinity: no limit. */
+  /** The option `hardTimeout`, or `Infinity` if there is no limit. */
   readonly hardMs: number
   /** How long the lease to load lasts at most. */
   readonly leaseMs: number
@@ -105,14 +111,14 @@ export interface LoadSettings {
   readonly acceptsStale: boolean
 }
 
-/** Of calls without options, which are many. */
-let usual: LoadSettings | undefined
+/** The settings of calls without options are cached, because such calls are common. */
+let defaultSettings: LoadSettings | undefined
 
 /** @throws CacheError INVALID_ARGUMENT that names the option. */
 export function loadSettings(options: GetOrSetOptions | undefined, timeoutMs: number): LoadSettings {
   if (options !== undefined) return settingsOf(options, timeoutMs)
-  if (usual?.timeoutMs !== timeoutMs) usual = settingsOf({}, timeoutMs)
-  return usual
+  if (defaultSettings?.timeoutMs !== timeoutMs) defaultSettings = settingsOf({}, timeoutMs)
+  return defaultSettings
 }
 
 function settingsOf(given: GetOrSetOptions, timeoutMs: number): LoadSettings {
@@ -138,7 +144,7 @@ function settingsOf(given: GetOrSetOptions, timeoutMs: number): LoadSettings {
   }
 }
 
-/** Whether the entry is to be refreshed, though it is fresh. @param loadMs how long a load takes, about */
+/** Whether the entry is to be refreshed, though it is fresh. @param loadMs the estimated duration of a load */
 export function isRefreshDue(
   { createdAt, expiresAt, ttlRemaining }: Entry<unknown>,
   { refreshAhead = 0, earlyExpiration = 0 }: GetOrSetOptions,

@@ -1,9 +1,9 @@
 /**
- * One run of a loader: gives it its context, ends it after `hardTimeout`, and stores
- * what it returns if this client has the lease to do so.
+ * One run of a loader: gives it its context, ends it after `hardTimeout`, and stores what it returns if this client has
+ * the lease to do so.
  *
- * A caller that returns early changes nothing of these steps. It leaves once the first request after the loader is
- * submitted, so the value is encoded before the application can modify it.
+ * The steps are the same with `returnEarly`. The caller then gets the value as soon as the request that stores it or
+ * releases the lease is submitted, so the value is encoded before the application can modify it.
  */
 
 import { CacheError, quoteKey, toCacheError } from '../../kernel/errors.ts'
@@ -29,11 +29,11 @@ import {
 } from './load-options.ts'
 import type { LoadServices } from './load-services.ts'
 
-/** Others may take the lease of a holder that is silent for 2 s. */
+/** How often the lease is renewed. The node may give it to another client after 2 s without a renewal. */
 const RENEW_MS = 500
 /** Returned by a loader that wants nothing stored. */
 const SKIPPED = Symbol('skipped')
-/** No entry has this version. */
+/** A condition that always fails, because no entry has this version. */
 const NEVER: SetOptions['when'] = { version: { partitionEpoch: 0, sequence: 0 } }
 
 /** One call of `getOrSet`. */
@@ -42,7 +42,7 @@ export interface LoadCall {
   readonly key: string
   readonly load: Loader<unknown>
   readonly settings: LoadSettings
-  /** Undefined: the loader asks it itself. */
+  /** The circuit breaker, or undefined if `load` checks a breaker itself. */
   readonly breaker: Breaker | undefined
   /** Whether the region is write-behind, for a client that may not know the cluster yet. */
   readonly isBehind?: boolean
@@ -54,38 +54,43 @@ export interface LoadCall {
 
 export interface LoadRequest extends LoadCall {
   readonly previous: Entry<unknown> | undefined
-  /** The lease to store the value; 0: none. */
+  /** Identifies the lease to store the value, or is 0 if the load has no lease. */
   readonly token: number
-  /** Whether a caller waits that has the option `returnEarly`. */
+  /** Whether the waiting caller has set the option `returnEarly`. */
   readonly returnsEarly?: boolean
-  /** Whether the client has written the key since the call began. Then the value is passed on, but not stored. */
+  /**
+   * Whether the client has written the key since the call began. Then the value goes to the waiting callers, but not
+   * stored.
+   */
   readonly isSuperseded?: boolean
-  /** Whether other calls of this process may take its outcome even if it is stored or superseded. */
+  /** Whether other calls of this process may take the load's outcome even if it is stored or superseded. */
   readonly hasOtherCallers?: boolean
 }
 
 export class LoadRun {
-  /** Never rejects. */
+  /** Resolves to the outcome once the value is stored or the lease is released. It never rejects. */
   readonly end: Promise<LoadEnd>
-  /** For the caller: as `end`, or the loader's outcome as soon as the caller may return early. */
+  /**
+   * The promise that the caller awaits. With `returnEarly` it may resolve before `end`, and otherwise it equals `end`.
+   */
   readonly answer: Promise<LoadEnd>
   readonly #services: LoadServices
   readonly #request: LoadRequest
-  /** The cluster that gave the lease. Another one may give the same token to another load. */
+  /** The cluster that granted the lease. A cluster that replaces it may use the same token for a different load. */
   readonly #clusterId: string
   readonly #abort = new AbortController()
-  /** What the loader asked for. */
-  readonly #stored: LoadedOptions = {}
+  /** The options that the loader has set with `context.set`. */
+  readonly #loaderOptions: LoadedOptions = {}
   readonly #addedTags: string[] = []
   #isSkipped = false
   /** The outcome, while it is being stored. */
   #loaded: LoadEnd | undefined
   /** Whether the caller has the value already, and may have changed it. */
   #isTaken = false
-  /** Set while a caller waits that would leave before the end. */
+  /** Resolves `answer` ahead of `end`. It is set while a caller with `returnEarly` waits. */
   #returnEarly: ((end: LoadEnd) => void) | undefined
-  /** The write that the caller left behind. Its bytes are kept until the end. */
-  #left: SetMutation | undefined
+  /** The write that continues after an early return. Its bytes are retained to make copies for other callers. */
+  #backgroundWrite: SetMutation | undefined
   #hasLease: boolean
   #renewal: Timer | undefined
 
@@ -104,7 +109,7 @@ export class LoadRun {
         : this.end
   }
 
-  /** The outcome before the end, for a caller that can't wait until it is stored. Undefined while the loader runs. */
+  /** Returns the outcome to a caller that cannot wait until it is stored, or undefined while the loader still runs. */
   take(): LoadEnd | undefined {
     this.#returnEarly = undefined
     this.#isTaken = this.#loaded !== undefined
@@ -116,19 +121,19 @@ export class LoadRun {
     const { region, key, settings, breaker, previous, token, isSuperseded, hasOtherCallers } = this.#request
     if (this.#hasLease) this.#renewLater()
     const startMs = clock.monotonicMs()
-    let isAsked = false
+    let isAdmitted = false
     try {
       breaker?.admit()
-      isAsked = true
+      isAdmitted = true
       const value = await core.ownWaits.run('load', region, [key], () =>
-        // Batches and stores count their queries themselves, as they ask the breaker.
+        // Batch and store loaders come without a breaker. They record their own metrics, once per query.
         breaker === undefined ? this.#load() : core.meter.of(region.name).load([key], () => this.#load()),
       )
       breaker?.succeeded()
       const loadMs = clock.monotonicMs() - startMs
       durations.add(region, key, loadMs)
       const found = value === SKIPPED ? undefined : value
-      // The caller gets what a hit would return.
+      // The value passes through the region's schema, so that the caller gets what a hit would return.
       const checked = found === undefined || region.format === undefined ? found : region.format.check(found)
       const end = {
         ...loaded(checked),
@@ -149,25 +154,25 @@ export class LoadRun {
           return { ...end, copy: () => undefined, isShared: true }
       }
       const copy = end.copy ?? this.#copier(end.value)
-      // What is absent for some roles may be there for others.
-      const isAbsent = value === undefined && !this.#isSkipped && !this.#isReserved()
+      // With `accessControl`, an empty result is not passed to other processes, because their roles may see a value.
+      const isAbsent = value === undefined && !this.#isSkipped && !this.#hasAccessControl()
       const released = this.#release(this.#tags(), isAbsent ? 'found-nothing' : 'end')
-      this.#leave(released, 0)
-      // Otherwise each caller that waits would load in turn, and store nothing either.
+      this.#tryReturnEarly(released, 0)
+      // The outcome is shared. Otherwise the waiting callers would load one after another, and store nothing either.
       return { ...end, copy, isShared: await released }
     } catch (error) {
       const isAborted = !this.#abort.signal.aborted && isCallersAbort(error, settings.options.signal)
-      if (isAsked && !isAborted) breaker?.failed(error)
+      if (isAdmitted && !isAborted) breaker?.failed(error)
       return { ...failed(error), isAborted, isShared: (await this.#release()) && !isAborted }
     } finally {
       this.#hasLease = false
       this.#renewal?.cancel()
-      this.#left?.copy?.release()
+      this.#backgroundWrite?.copy?.release()
     }
   }
 
   /** Gives the outcome to a caller that returns early, while the request is under way. @returns whether it did */
-  #leave(request: Promise<unknown>, bytes: number): boolean {
+  #tryReturnEarly(request: Promise<unknown>, bytes: number): boolean {
     const { region, key } = this.#request
     const returnEarly = this.#returnEarly
     this.#returnEarly = undefined
@@ -182,7 +187,7 @@ export class LoadRun {
     const { values } = this.#services.core
     const { region, key } = this.#request
     if (!this.#isTaken || value === undefined) return copierOf(values, region, value)
-    return this.#left && copierOfStored(values, region, key, this.#left)
+    return this.#backgroundWrite && copierOfStored(values, region, key, this.#backgroundWrite)
   }
 
   /** Calls the loader. Rejects if it does, and after `hardTimeout`. */
@@ -196,12 +201,12 @@ export class LoadRun {
       previous,
       skip: () => {
         this.#isSkipped = true
-        // To the loader's type it is `undefined`, which alone may stand for a value.
+        // `skip` is typed as returning `undefined`, so that the symbol does not become part of the loader's value type.
         return SKIPPED as unknown as undefined
       },
       set: (options) => {
         const checked = this.#request.check(options)
-        Object.assign(this.#stored, checked)
+        Object.assign(this.#loaderOptions, checked)
         if (checked?.tags !== undefined) this.#addedTags.push(...listOfTags(checked.tags))
       },
     }
@@ -226,37 +231,40 @@ export class LoadRun {
     })
   }
 
-  /** Stores the value. The caller gets it in any case. @returns why it is not stored, if so */
+  /** Stores the value, and returns the reason if that fails. The caller of `getOrSet` gets the value in any case. */
   async #store(value: unknown, loadMs: number): Promise<Omit<NotStored, 'region' | 'key'> | undefined> {
     const { report } = this.#services
     const { key, settings } = this.#request
     try {
-      if (await this.#write(this.#fill(value))) return undefined
+      if (await this.#write(this.#buildWrite(value))) return undefined
       return { reason: loadMs >= settings.leaseMs ? 'late' : 'superseded' }
     } catch (error) {
-      // While the cluster is away nothing can be stored, which is no fault of the value.
+      // An outage is not reported as a `loaderError`, because nothing is wrong with the value.
       if (isOutage(toCacheError(error))) return { reason: 'unavailable', error }
       report(key, error)
       return { reason: 'refused', error }
     }
   }
 
-  /** Shows the value to the primary, which passes it on to the callers of other processes. The condition keeps it from being stored. */
+  /**
+   * Sends the value to the primary, which passes it on to the callers of other processes. The failing condition keeps
+   * it from being stored.
+   */
   #passOn(value: unknown): void {
     try {
-      this.#submit(this.#fill(value, NEVER))?.promise.catch(() => {})
+      this.#submit(this.#buildWrite(value, NEVER))?.promise.catch(() => {})
     } catch {
-      // Those callers load the value themselves.
+      // If the value cannot be sent, the callers in other processes load it themselves.
     }
   }
 
-  /** @throws CacheError if the value or an option is invalid */
-  #fill(value: unknown, when?: SetOptions['when']): SetMutation {
+  /** Builds the write that stores the loaded value. @throws CacheError if the value or an option is invalid */
+  #buildWrite(value: unknown, when?: SetOptions['when']): SetMutation {
     const { core, defaults, random } = this.#services
     const { region, key, settings, token } = this.#request
     const { options } = settings
-    const { ttl = options.ttl, grace = options.grace } = this.#stored
-    const { accessControl = options.accessControl, encryption = options.encryption } = this.#stored
+    const { ttl = options.ttl, grace = options.grace } = this.#loaderOptions
+    const { accessControl = options.accessControl, encryption = options.encryption } = this.#loaderOptions
     const givenTtl = value === undefined ? options.negativeTtl : ttl
     const ttlMs = givenTtl === undefined ? this.#defaultTtlMs() : parseTtlMs(givenTtl)
     const shortened = ttlMs * (1 - (options.ttlJitter ?? 0) * uniform(random))
@@ -273,7 +281,10 @@ export class LoadRun {
     return setMutation(core.values, region, key, value, own, defaults, core.valueBytesMax, core.copies, token)
   }
 
-  /** Removes the entry, since the loader found nothing. Nodes of earlier releases can't. @returns whether it is done */
+  /**
+   * Removes the entry, since the loader found nothing. Returns false on failure, as with nodes that are too old for
+   * this.
+   */
   async #remove(): Promise<boolean> {
     const { token, settings } = this.#request
     try {
@@ -289,9 +300,9 @@ export class LoadRun {
   async #write(mutation: SetMutation): Promise<boolean> {
     const call = this.#submit(mutation)
     if (call === undefined) return false
-    if (!call.settled && this.#leave(call.promise, mutation.value?.length ?? 0)) {
+    if (!call.settled && this.#tryReturnEarly(call.promise, mutation.value?.length ?? 0)) {
       mutation.copy?.retain()
-      this.#left = mutation
+      this.#backgroundWrite = mutation
     }
     return (await call.promise) !== false
   }
@@ -311,11 +322,11 @@ export class LoadRun {
     return call
   }
 
-  #isReserved(): boolean {
-    return (this.#stored.accessControl ?? this.#request.settings.options.accessControl) !== undefined
+  #hasAccessControl(): boolean {
+    return (this.#loaderOptions.accessControl ?? this.#request.settings.options.accessControl) !== undefined
   }
 
-  /** Those of the call, and all that the loader has added. */
+  /** Returns the tags of the call, and the tags that the loader has added. */
   #allTags(): readonly string[] {
     return [...listOfTags(this.#request.settings.options.tags ?? []), ...this.#addedTags]
   }
@@ -324,12 +335,12 @@ export class LoadRun {
     try {
       return encodeTags(this.#allTags())
     } catch {
-      // Nobody can invalidate tags that are not valid.
+      // Malformed tags cannot have been invalidated, so the node need not check them.
       return undefined
     }
   }
 
-  /** Of the client, else of the region, else 30 s. 0: no expiry. */
+  /** Returns the client's default time to live, or else the region's, or else 30 s. A result of 0 means no expiry. */
   #defaultTtlMs(): number {
     const { core, defaults } = this.#services
     if (defaults.ttlMs >= 0) return defaults.ttlMs
@@ -339,7 +350,7 @@ export class LoadRun {
   #renewLater(): void {
     const { scheduler } = this.#services
     this.#renewal = scheduler.after(RENEW_MS, () => {
-      // Without an answer the lease may last.
+      // After a failed request the lease may still be valid, so renewing goes on.
       void this.#lease('renew')
         .catch(() => true)
         .then((isHeld) => {
@@ -349,7 +360,10 @@ export class LoadRun {
     })
   }
 
-  /** Lets others load. Resolves to whether this client had the lease until now, also for a value with these tags. */
+  /**
+   * Releases the lease. Resolves to true if this client held it until now and none of the tags was invalidated
+   * meanwhile.
+   */
   #release(tags?: Uint8Array, step: LeaseStep = 'end'): Promise<boolean> {
     if (!this.#hasLease) return Promise.resolve(false)
     this.#hasLease = false

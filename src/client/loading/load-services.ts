@@ -1,4 +1,4 @@
-/** What loads of all regions of a client share. */
+/** The services and tables that the loads of `getOrSet` share across all regions of a client. */
 
 import { createHash } from 'node:crypto'
 import type { Clock } from '../../kernel/clock.ts'
@@ -39,21 +39,21 @@ export interface LoadServices {
   readonly random: Random
   readonly defaults: WriteDefaults
   readonly durations: LoadDurations
-  /** Tells of an error that no caller gets. */
+  /** Reports an error that no caller receives, as a `loaderError` event. */
   readonly report: (key: string, error: unknown) => void
   readonly notStored: (what: NotStored) => void
-  /** Lets a request go on without its caller, if there is room (background-stores.ts). @returns whether it does */
+  /** Lets a request finish in the background (background-stores.ts). Returns false if the caller has to wait for it. */
   readonly leave: (region: RegionHandle, key: string, request: Promise<unknown>, bytes: number) => boolean
 }
 
-/** Most keys of which something is remembered. */
+/** The most entries in a KeyMap. */
 const KEYS_MAX = 10_000
-/** Of a longer name only a digest is kept: with `longKeys`, a key has any length. */
+/** A longer id is replaced by its hash to bound memory, because with `longKeys` a key can have any length. */
 const ID_LENGTH_MAX = 1024
-/** Share of the newest load in the average. */
+/** The weight of the newest load in the moving average. */
 const NEWEST_SHARE = 0.1
 
-/** How long loads take: the last one of a key, or else the average. */
+/** Estimates how long a load takes: as long as the key's last load, or else the average of all loads. */
 export class LoadDurations {
   readonly #last = new KeyMap<number>()
   #average = 0
@@ -81,14 +81,14 @@ export class KeyMap<T> {
     this.#values.delete(id)
     this.#values.set(id, value)
     if (this.#values.size <= KEYS_MAX) return
-    // Many at once: each new iterator of a Map walks over the places of the keys that were deleted before.
+    // A tenth is evicted at once, because each new iterator of a Map has to skip the slots of earlier deleted keys.
     for (const oldest of this.#values.keys()) {
       if (this.#values.size <= KEYS_MAX * 0.9) return
       this.#values.delete(oldest)
     }
   }
 
-  /** @param value only if it is still this one */
+  /** Deletes the entry only if it still holds `value`. */
   delete(region: RegionHandle, key: string, value: T): void {
     const id = idOf(region, key)
     if (this.#values.get(id) === value) this.#values.delete(id)

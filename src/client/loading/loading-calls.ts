@@ -20,10 +20,13 @@ import {
 import type { LoadCall } from './load-run.ts'
 import { LoadDurations } from './load-services.ts'
 
-/** Keys that are looked up at the same time. */
+/** The most keys that `getOrSetMany` looks up at a time. */
 const PORTION = 1024
 
-/** What the loads of all regions share. Each load is given its breaker, so a source may have one of its own. */
+/**
+ * Builds the state that all regions share for loading. The circuit breaker is passed to each load separately, so that a
+ * region's store can use its own.
+ */
 function loading(core: ClientCore): { loads: GetOrSet; breaker: Breaker; check: LoadCall['check'] } {
   const { clock, scheduler, random } = core.ports
   const { ttlMs, durability, breaker } = core.settings
@@ -81,14 +84,14 @@ export function getOrSetMany(
       }
       return values
     } catch (error) {
-      // Errors of the loader are the application's own.
+      // Errors of the loader belong to the application, so they pass unchanged.
       if (!(error instanceof CacheError)) throw error
       return rejectWithCallers(errorOfCall(error, { operation: 'getOrSetMany', done: values.length }))
     }
   })
 }
 
-/** @param isBatched whether the loader asks the breaker itself */
+/** @param isBatched whether `load` belongs to a LoadBatch, which checks the circuit breaker once for all its keys */
 function getOrLoad(
   { core, region }: RegionCalls,
   key: string,
@@ -106,7 +109,7 @@ function getOrLoad(
   return signal === undefined ? value : untilAborted(value, signal, core.signals)
 }
 
-/** `getOrSet` for the reads of a region that has a store, which has a breaker of its own. */
+/** Runs `getOrSet` for a read of a region that is backed by a store. The store uses its own circuit breaker. */
 export function loadFromStore(
   { core, region }: RegionCalls,
   key: string,

@@ -1,10 +1,13 @@
-/** `wrap`: a function that answers from the cache. It refuses calls whose key would stand for other arguments, too. */
+/**
+ * `wrap` returns a function that answers from the cache. It refuses calls in which different arguments would share a
+ * key, because they would get each other's results.
+ */
 
 import { CacheError, invalidArgument, quoteKey } from '../../kernel/errors.ts'
 import { isImmutable } from '../near/shared-values.ts'
 import type { GetOrSetOptions, Loader, WrapOptions } from './load-options.ts'
 
-const KEY_FUNCTION = "give a function, such as { key: (id) => 'user:' + id }"
+const KEY_FUNCTION_ADVICE = "give a function, such as { key: (id) => 'user:' + id }"
 
 export function wrap<A extends readonly unknown[], T>(
   cache: { getOrSet<V>(key: string, load: Loader<V>, options?: GetOrSetOptions<V>): Promise<V> },
@@ -18,27 +21,31 @@ export function wrap<A extends readonly unknown[], T>(
   return function (this: unknown, ...args: A): Promise<T> {
     try {
       // Both casts are safe: the copy of `args` has the parameters of the key function.
-      const made = checked(keyOf.apply(this, [...args] as never))
+      const callKey = checked(keyOf.apply(this, [...args] as never))
       const loadLater = (): T | Promise<T> => {
-        // The caller may have changed an argument since.
-        if (typeof key === 'function' && hasObjects(args) && key.apply(this, [...args] as never) !== made)
+        // The loader runs later. If an argument has changed by then, the result would be stored under the wrong key.
+        if (typeof key === 'function' && hasObjects(args) && key.apply(this, [...args] as never) !== callKey)
           throw new CacheError(
             'INVALID_ARGUMENT',
-            `an argument of a wrapped function was changed after the call, and its key is no longer ${quoteKey(made)}: pass a copy`,
-            { key: made },
+            `an argument of a wrapped function was changed after the call, and its key is no longer ${quoteKey(callKey)}: pass a copy`,
+            { key: callKey },
           )
         return Reflect.apply(load, this, args)
       }
-      return cache.getOrSet<T>(made, loadLater, own as GetOrSetOptions<T>)
+      return cache.getOrSet<T>(callKey, loadLater, own as GetOrSetOptions<T>)
     } catch (error) {
       return Promise.reject(error)
     }
   }
 }
 
-/** One key for all calls. That is right only while they are alike. */
+/**
+ * Returns a key function for a constant key. It throws or warns if the arguments differ from those of the first call.
+ */
 function fixedKey<A extends readonly unknown[]>(key: string, parameters: number): (...args: A) => string {
-  /** Each object is in a set of its own, which recognises it without keeping it. */
+  /**
+   * `this` and the arguments of the first call. Each object is in its own WeakSet, so that it can be garbage-collected.
+   */
   let first: readonly unknown[] | undefined
   let isReported = false
   return function (this: unknown, ...args: A): string {
@@ -48,10 +55,10 @@ function fixedKey<A extends readonly unknown[]>(key: string, parameters: number)
       const known = first[i]
       const part: unknown = call[i]
       if (known instanceof WeakSet ? isObject(part) && known.has(part) : Object.is(part, known)) continue
-      const text = `a wrapped function with the fixed key ${quoteKey(key)} was called with ${i === 0 ? 'another `this`' : 'other arguments'} than before: ${KEY_FUNCTION}`
+      const text = `a wrapped function with the fixed key ${quoteKey(key)} was called with ${i === 0 ? 'another `this`' : 'other arguments'} than before: ${KEY_FUNCTION_ADVICE}`
       if (i >= 1 && i <= parameters && isImmutable(call[i]))
         throw new CacheError('INVALID_ARGUMENT', text, { key })
-      // Objects may be connections, and a function without parameters may be passed events.
+      // This only warns, because the argument may not affect the result: it may be a connection, or an ignored event.
       if (!isReported) process.emitWarning(text, { type: 'CacheWarning', code: 'RINGCACHE_IGNORED_ARGUMENT' })
       isReported = true
     }
