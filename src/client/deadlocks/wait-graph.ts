@@ -1,24 +1,24 @@
 /**
- * Finds calls that would wait for themselves: a loader that asks for its own key, `withLock` inside itself, and two of them
- * that need each other. It knows the loaders and locks of one process.
+ * Finds calls that would wait for themselves: a loader that asks for its own key, `withLock` inside itself, and two
+ * such functions that wait for each other. It knows the loaders and locks of one process.
  */
 
 import type { ContextSlot } from '../../kernel/context-slot.ts'
 
 /** A function of the application that runs while others wait for its end. */
 export interface Work {
-  /** What it holds. */
+  /** The names of the resources that the function holds, such as locks and keys that it loads. */
   readonly names: readonly string[]
-  /** The work that called it. */
+  /** The enclosing function, from which this one was called. */
   outer: Work | undefined
-  /** What calls from within it wait for, once for each call. */
+  /** The names of the resources that calls inside the function wait for, with one element for each call. */
   readonly awaited: string[]
   isOver: boolean
 }
 
 export class WaitGraph {
   readonly #slot: ContextSlot<Work>
-  /** By the name of what it holds. */
+  /** The function that holds each resource, by the resource's name. */
   readonly #holders = new Map<string, Work>()
   #running = 0
 
@@ -41,7 +41,7 @@ export class WaitGraph {
     }
   }
 
-  /** Notes that the caller waits for the name. @returns what ends the wait */
+  /** Records that the caller waits for the named resource. Returns a function that ends the wait. */
   wait(name: string): () => void {
     const works = this.#callers()
     for (const { awaited } of works) awaited.push(name)
@@ -50,7 +50,10 @@ export class WaitGraph {
     }
   }
 
-  /** Whether the holder of the name is the caller, or waits for it. */
+  /**
+   * Whether waiting for the resource would deadlock: its holder is the caller, or waits directly or indirectly for the
+   * caller.
+   */
   isOwn(name: string): boolean {
     const callers = this.#callers()
     if (callers.length === 0) return false
