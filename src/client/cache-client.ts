@@ -1,4 +1,6 @@
-/** Implements Cache: each method names the module that carries it out. Calls enter through calls/region-calls.ts. */
+/**
+ * Implements Cache: each method delegates to the module that carries it out. Calls enter through calls/region-calls.ts.
+ */
 
 import { type CacheError, invalidArgument } from '../kernel/errors.ts'
 import type { Version } from '../kernel/ids.ts'
@@ -97,10 +99,10 @@ import { watch } from './watching/watching-calls.ts'
 export class CacheClient<V = unknown> implements StoredCache<V> {
   readonly #core: ClientCore
   readonly #calls: RegionCalls
-  /** Takes the reads and writes of rows, if the region has a store. */
+  /** Handles reads and writes if the region is backed by a store (a database). */
   readonly #stored: StoredRegion | undefined
 
-  /** Use `openClient`. */
+  /** Clients are created by `openClient` or `openLazyClient`, which also connect the core. */
   constructor(core: ClientCore, region: RegionHandle, stored?: StoredRegion) {
     this.#core = core
     this.#calls = new RegionCalls(core, region)
@@ -152,7 +154,7 @@ export class CacheClient<V = unknown> implements StoredCache<V> {
 
   set(key: string, value: V, options?: SetOptions & { readonly when?: never }): Promise<Version>
   set(key: string, value: V, options: SetOptions): Promise<SetResult<V>>
-  // The arguments after the options are those of other clients: set(key, value, 'EX', 60, 'NX').
+  // The extra parameters catch Redis-style calls such as set(key, value, 'EX', 60, 'NX'), to refuse them with advice.
   set(
     key: string,
     value: V,
@@ -409,17 +411,17 @@ export class CacheClient<V = unknown> implements StoredCache<V> {
     return this.close()
   }
 
-  /** For `synchronizer`. */
+  /** The region's handle, exposed for `synchronizer`. */
   get handle(): RegionHandle {
     return this.#calls.region
   }
 
-  /** For `partitioner`, `synchronizer` and the proxy. */
+  /** The state that all regions share, exposed for `partitioner`, `synchronizer` and the proxy. */
   get core(): ClientCore {
     return this.#core
   }
 
-  /** For `clientMetrics`. */
+  /** The client's current metrics, which applications read through `clientMetrics`. */
   get metrics(): ClientMetrics {
     return this.#core.meter.read(this.#core.near)
   }
@@ -469,7 +471,10 @@ export interface NodeInspector<V> {
   getEntry(key: string, options?: ReadOptions): Promise<Entry<V> | undefined>
 }
 
-/** Opens a connected client over the given ports. @throws CacheError UNAVAILABLE, NOT_READY, UNKNOWN_REGION, CONFIGURATION. */
+/**
+ * Opens a connected client over the given ports.
+ * @throws CacheError UNAVAILABLE, NOT_READY, UNKNOWN_REGION, CONFIGURATION.
+ */
 export async function openClient<V>(
   ports: ClientPorts,
   settings: ClientSettings,
@@ -491,7 +496,7 @@ export async function openClient<V>(
 
 /**
  * Opens a client that connects in the background, until it succeeds or is closed. Its calls wait for the cluster.
- * @param keys for `settings.encryption`
+ * @param keys the encryption keys, if `settings.encryption` is set
  */
 export function openLazyClient<V>(
   ports: ClientPorts,

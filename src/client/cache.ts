@@ -69,14 +69,14 @@ export interface Cache<V = unknown> extends AsyncDisposable {
   get<T = V, F = T>(key: string, options: FallbackOptions<F>): Promise<T | F>
   /** Returns the value, or `undefined` if there is no entry. */
   get(key: string, options?: GetOptions<V>): Promise<V | undefined>
-  /** As above, with the type of this value: `cache.get<User>('user:1')`. */
+  /** Returns the value with the given type, or `undefined`: `cache.get<User>('user:1')`. */
   get<T>(key: string, options?: GetOptions<T>): Promise<T | undefined>
   /** Returns the value with its version, times and tags, or `undefined` if there is no entry. */
   getEntry(key: string, options?: ReadOptions): Promise<Entry<V> | undefined>
   getEntry<T>(key: string, options?: ReadOptions): Promise<Entry<T> | undefined>
   /**
-   * Returns the value from the near cache, at once; `undefined` if it is not there, whether or not there is an entry. Asks no
-   * node. Needs the option `nearCache` of `connect`.
+   * Returns the value from the near cache, at once; `undefined` if it is not there, whether or not there is an entry.
+   * Asks no node. Needs the option `nearCache` of `connect`.
    */
   peek(key: string): V | undefined
   peek<T>(key: string): T | undefined
@@ -89,11 +89,15 @@ export interface Cache<V = unknown> extends AsyncDisposable {
   ttl(key: string, options?: ReadOptions): Promise<number | undefined>
 
   /**
-   * Returns the value, or loads and stores it. One process of all that use the cluster loads a missing entry; the others
-   * wait for its value. Rejects with the loader's own error if there is neither a stale value nor a fallback.
+   * Returns the value, or loads and stores it. Only one of the processes that use the cluster loads a missing entry;
+   * the others wait for its value. Rejects with the loader's own error if there is neither a stale value nor a
+   * fallback.
    */
   getOrSet<T = V>(key: string, load: Loader<T>, options?: GetOrSetOptions<T>): Promise<T>
-  /** As `getOrSet` for many keys, with one call of the loader for those that are missing. Values are in the order of the keys. */
+  /**
+   * Returns the values of many keys, and loads the missing ones with one call of the loader. Values are in the order of
+   * the keys.
+   */
   getOrSetMany<T = V>(
     keys: Iterable<string>,
     load: LoaderOfMany<T>,
@@ -134,14 +138,14 @@ export interface Cache<V = unknown> extends AsyncDisposable {
   /** Subtracts `by` (default 1) from a counter, like `increment` with a negative step. */
   decrement(key: string, by?: number, options?: IncrementOptions): Promise<number>
   /**
-   * Adds `by` (default 1) to a counter and returns its value, its remaining time to live, and whether it is new. The options
-   * can require an existing counter, or stop a negative step at a minimum.
+   * Adds `by` (default 1) to a counter and returns its value, its remaining time to live, and whether it is new. The
+   * options can require an existing counter, or stop a negative step at a minimum.
    */
   count(key: string, by?: number, options?: CountOptions & { readonly when?: never }): Promise<Count>
   count(key: string, by: number | undefined, options: CountOptions): Promise<Count | undefined>
   /**
-   * Decides whether a call passes a limit that all processes share: `rateLimit('login:ada', { limit: 5, window: '1m' })`. A
-   * refused call consumes nothing.
+   * Decides whether a call passes a limit that all processes share:
+   * `rateLimit('login:ada', { limit: 5, window: '1m' })`. A refused call consumes nothing.
    */
   rateLimit(key: string, options: RateLimitOptions): Promise<RateLimitResult>
 
@@ -182,8 +186,8 @@ export interface Cache<V = unknown> extends AsyncDisposable {
    */
   invalidateTags(tags: string | readonly string[], options?: InvalidateTagsOptions): Promise<void>
   /**
-   * Deletes entries by a strategy: `'cascade'` a key and all below it (`user:1`, `user:1:…`), `'pattern'` those that match
-   * a glob pattern, `'tag'` those with a tag, or one of your own.
+   * Deletes entries by a strategy. `'cascade'` deletes a key and all keys below it (`user:1`, `user:1:…`), `'pattern'`
+   * the keys that match a glob pattern, and `'tag'` the entries with a tag. You can also register your own strategy.
    */
   invalidate(strategy: 'cascade' | 'pattern', target: string): Promise<void>
   invalidate(strategy: string, ...args: readonly unknown[]): Promise<void>
@@ -192,13 +196,15 @@ export interface Cache<V = unknown> extends AsyncDisposable {
   /** Deletes every entry of this region, or those under the client's `keyPrefix`. Returns how many; not atomic. */
   clear(options?: WriteOptions): Promise<number>
   /**
-   * Encrypts the stored values of this region with the first of `encryption.keys`, while the application keeps running. Expiry, tags
-   * and `valueVersion` stay. If the result has no `failed` entries, those that this client can see need no other key.
+   * Encrypts the stored values of this region with the first of `encryption.keys`, while the application keeps running.
+   * Expiry, tags and `valueVersion` do not change. If the result has no `failed` entries, no entry that this client can
+   * see needs an older key any more.
    */
   reencrypt(options?: ReencryptOptions): Promise<ReencryptProgress>
   /**
-   * Rewrites the entries of older versions that `migrate` converts, and deletes the other older ones, while the application keeps
-   * running. Stale entries are included. Expiry and tags stay. Entries without a version are never deleted. Needs a region with a `version`.
+   * Rewrites the entries of older versions that `migrate` converts, and deletes the older entries that it does not
+   * convert, while the application keeps running. Stale entries are included. Expiry and tags stay. Entries without a
+   * version are never deleted. Needs a region with a `version`.
    */
   removeOldVersions(options?: RemoveOldVersionsOptions): Promise<OldVersions>
 
@@ -208,8 +214,8 @@ export interface Cache<V = unknown> extends AsyncDisposable {
    */
   generateKey<Name extends string>(name: Name, ...args: KeyArguments<Name>): string
   /**
-   * Registers a pattern for `generateKey`, in all regions of this client, and returns a function that builds its keys. `pattern`
-   * receives the encoded arguments, and should put `:` between them.
+   * Registers a pattern for `generateKey`, in all regions of this client, and returns a function that builds its keys.
+   * `pattern` receives the encoded arguments, and should put `:` between them.
    */
   registerKeyPattern<Parts extends string[]>(
     name: string,
@@ -223,8 +229,8 @@ export interface Cache<V = unknown> extends AsyncDisposable {
    */
   publish(channel: string, message: unknown, options?: PublishOptions): Promise<number>
   /**
-   * Subscribes to a channel, or to all that match `{ pattern }`. Resolves once it is live: what is published from then on
-   * arrives. Without a handler, read the messages with `for await`.
+   * Subscribes to a channel, or to all that match `{ pattern }`. Resolves once it is live: what is published from then
+   * on arrives. Without a handler, read the messages with `for await`.
    */
   subscribe<T = unknown>(
     name: string | ChannelPattern,
@@ -239,9 +245,9 @@ export interface Cache<V = unknown> extends AsyncDisposable {
   watch<T = V>(name: string | KeyPattern, options?: WatchOptions): Promise<Watch<T>>
 
   /**
-   * Waits for the lock of this name, which only one client can hold. Rejects with LOCK_TIMEOUT after `waitTimeout`. Locks are
-   * separate from entries: a lock and an entry may have the same key. `await using lock = await cache.lock('report')`
-   * releases it at the end of the block.
+   * Waits for the lock of this name, which only one client can hold. Rejects with LOCK_TIMEOUT after `waitTimeout`.
+   * Locks are separate from entries: a lock and an entry may have the same key.
+   * `await using lock = await cache.lock('report')` releases it at the end of the block.
    */
   lock(key: string, options?: LockOptions): Promise<Lock>
   /** Returns the lock, or `undefined` if another client holds it. */
@@ -252,11 +258,11 @@ export interface Cache<V = unknown> extends AsyncDisposable {
    */
   withLock<T>(key: string, run: (lock: Lock) => T | Promise<T>, options?: WithLockOptions): Promise<T>
 
-  /** As below, with a database behind the region: reads load what is missing, and writes reach the `store`. */
+  /** Returns another region with a database behind it: reads load what is missing, and writes reach the `store`. */
   region<T = V>(name: string, options: RegionOptions<T> & StoreOptions<T>): StoredCache<T>
   /**
-   * Returns another region that uses the same connections and `keyPrefix`. With a `schema`, the type of its values follows from
-   * that. The options apply to the returned object only.
+   * Returns another region that uses the same connections and `keyPrefix`. With a `schema`, the type of its values
+   * follows from that. The options apply to the returned object only.
    */
   region<T = V>(name: string, options?: RegionOptions<T>): Cache<T>
   /** Returns the entries, bytes, hits and misses of this region, summed over the nodes that answer. */
@@ -289,13 +295,13 @@ export interface Cache<V = unknown> extends AsyncDisposable {
 }
 
 /**
- * A region with a database behind it. `get`, `getEntry`, `has` and `mget` load missing rows. In a region with `write`, `set`,
- * `mset`, `delete` and `mdelete` change rows; `evict`, `clear` and invalidations drop only cached copies.
+ * A region with a database behind it. `get`, `getEntry`, `has` and `mget` load missing rows. In a region with `write`,
+ * `set`, `mset`, `delete` and `mdelete` change rows; `evict`, `clear` and invalidations drop only cached copies.
  */
 export interface StoredCache<V = unknown> extends Cache<V> {
   /**
-   * Resolves once the store has every write that was acknowledged before, whichever process made it. Rejects if the store
-   * fails, or has refused a row that is still there.
+   * Resolves once the store has every write that was acknowledged before this call, whichever process made it. Rejects
+   * if the store fails, or has refused a row that is still pending.
    */
   flush(): Promise<void>
   /**

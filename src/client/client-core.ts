@@ -38,12 +38,12 @@ import type { CallOrder } from './order/call-order.ts'
 
 /** Largest decompressed value that is accepted, in bytes. */
 const RAW_BYTES_MAX = 256 * 1024 * 1024
-/** Applies until a node reports its limit. */
+/** The largest value that the client accepts until a node reports its own limit. */
 const VALUE_BYTES_MAX_DEFAULT = 16 * 1024 * 1024
 const DRAIN_MS = 10_000
-/** So often in a row nothing is under way before a client counts as drained. */
-const DRAIN_LOOKS = 3
-/** The longest delay of a timer. */
+/** The client counts as drained after this many consecutive checks have found it idle. */
+const DRAIN_IDLE_CHECKS = 3
+/** The interval for refreshing encryption keys is capped at the longest delay that a timer supports. */
 const KEY_REFRESH_MS_MAX = 2 ** 31 - 1
 
 export interface ClientPorts {
@@ -51,15 +51,17 @@ export interface ClientPorts {
   readonly scheduler: Scheduler
   readonly random: Random
   readonly dialer: Dialer
-  /** A node in this process, with the same clock. It answers the reads that it can without frames. */
+  /** A node in this process, with the same clock. Where possible, it answers reads directly, without frames. */
   readonly localNode?: LocalNode
-  /** For a client without sockets, whose timers do not keep the process alive. */
+  /** Keeps the process alive while calls are pending. A client needs it if it has no sockets that would do so. */
   readonly processHold?: ProcessHold
   /** Reads encryption keys from files and the environment. */
   readonly keysFrom?: KeysFrom
   /** Finds calls that would wait for themselves. */
   readonly waitGraph?: WaitGraph
-  /** For a client on virtual time, which has no `waitGraph`. */
+  /**
+   * Observes when loaders and other application functions run. A client on virtual time has it instead of `waitGraph`.
+   */
   readonly workWatcher?: WorkWatcher
   /** Shows calls, loads and stores to tracers. */
   readonly callObserver?: CallObserver
@@ -90,10 +92,10 @@ export class ClientCore implements CallServices {
   readonly #keyRefresh: Timer | undefined
   readonly #onClose: () => Promise<void>
   #closed: Promise<void> | undefined
-  /** Reused for each call, which copies it. */
+  /** The object that `deadline` returns. It is reused to save an allocation, so each call copies its fields. */
   readonly #deadline = { deadlineMs: 0, timeoutMs: 0 }
 
-  /** @param keys for `settings.encryption` */
+  /** @param keys the encryption keys, if `settings.encryption` is set */
   constructor(
     ports: ClientPorts,
     settings: ClientSettings,
@@ -112,7 +114,7 @@ export class ClientCore implements CallServices {
     const places = localNode && new PendingPlaces()
     this.pending = new PendingCount(settings.maxPending, ports.processHold, places)
     const { scheduler, random, dialer } = ports
-    const form: ValueCodecOptions = {
+    const codecOptions: ValueCodecOptions = {
       serializer: settings.serializer,
       compressFromBytes: settings.compressFromBytes,
       rawBytesMax: RAW_BYTES_MAX,
@@ -120,9 +122,14 @@ export class ClientCore implements CallServices {
     }
     this.values =
       settings.encryption === undefined || keys === undefined
-        ? (ports.newCodec?.(form) ?? new ValueCodec(form))
-        : new EncryptingCodec(form, settings.encryption, { keys, random, nowMs: () => this.clock.nowMs() })
-    // Otherwise the first write after a quiet time could use a key that the other processes have dropped.
+        ? (ports.newCodec?.(codecOptions) ?? new ValueCodec(codecOptions))
+        : new EncryptingCodec(codecOptions, settings.encryption, {
+            keys,
+            random,
+            nowMs: () => this.clock.nowMs(),
+          })
+    // Encryption keys are refreshed on a timer. Otherwise the first write after a quiet time could use a key that the
+    // other processes have dropped.
     if (settings.encryption !== undefined)
       this.#keyRefresh = every(
         scheduler,
@@ -244,7 +251,7 @@ export class ClientCore implements CallServices {
         reject(error)
       }
       timer = this.ports.scheduler.after(connectTimeoutMs, () => {
-        // Only some of the addresses have not answered yet.
+        // One node has answered, which is enough, even though other addresses are still being tried.
         if (this.router.hasTopology) return resolve()
         const greeted = nodes.filter((address) => this.router.isGreeted(address))
         const reasons = nodes.map((address) => {
@@ -269,12 +276,12 @@ export class ClientCore implements CallServices {
     })
   }
 
-  /** Connects for as long as it takes. Calls report what is wrong. */
+  /** Keeps trying to connect without a time limit. Connection errors are reported by the calls that they fail. */
   contactInBackground(): void {
     this.router.start(this.settings.nodes, () => {})
   }
 
-  /** Closes once no call is under way. Calls that these make on their way still work, and so do new ones. */
+  /** Closes the client once no call is under way, or after `timeout`. Until then it still accepts new calls. */
   async drain(timeout: Duration = DRAIN_MS): Promise<void> {
     const { clock, scheduler, processHold } = this.ports
     const untilMs = clock.monotonicMs() + parseDurationMs(timeout, 'timeout')
@@ -284,8 +291,12 @@ export class ClientCore implements CallServices {
       )
     this.features.drain()
     processHold?.hold()
-    // A call of several steps is idle for a turn between two of them.
-    for (let idle = 0; idle < DRAIN_LOOKS && this.#closed === undefined && clock.monotonicMs() < untilMs; ) {
+    // One idle check is not enough, because a call of several steps looks idle for an event-loop turn between its
+    // steps.
+    for (
+      let idle = 0;
+      idle < DRAIN_IDLE_CHECKS && this.#closed === undefined && clock.monotonicMs() < untilMs;
+    ) {
       await sleep(scheduler, 1)
       idle = this.pending.isIdle && this.ownWaits.isIdle ? idle + 1 : 0
     }

@@ -43,10 +43,12 @@ import { openKeys } from './options/encryption.ts'
 import { resolveTls, type TlsSources } from './options/tls-options.ts'
 
 const EMBEDDED_ADDRESS = 'embedded:0'
-/** One for all clients: two of them may wait for each other. */
+/**
+ * All clients of the process share one graph, because a deadlock can involve the loaders or locks of several clients.
+ */
 const waitGraph = new WaitGraph(newContextSlot())
 
-/** Where `connect` finds the data, in addition to the options of every client. */
+/** The options of `connect` that choose between an embedded node and a remote cluster, and say when to connect. */
 export interface PlaceOptions {
   /** Starts a node inside this process instead of connecting to `nodes`. */
   readonly embedded?: boolean | EmbeddedOptions
@@ -59,16 +61,17 @@ export interface PlaceOptions {
 
 /**
  * Connects to a cluster, or starts a node inside this process.
- * @throws CacheError INVALID_ARGUMENT for an invalid option, CONFIGURATION for a wrong certificate file or missing encryption keys,
- * UNAVAILABLE when no node answers within `connectTimeout`, NOT_READY when the cluster is still starting, UNKNOWN_REGION when the
- * region does not exist.
+ * @throws CacheError INVALID_ARGUMENT for an invalid option, CONFIGURATION for a wrong certificate file or missing
+ * encryption keys, UNAVAILABLE when no node answers within `connectTimeout`, NOT_READY when the cluster is still
+ * starting, UNKNOWN_REGION when the region does not exist.
  */
 export async function connect<V = unknown>(options: ConnectOptions & PlaceOptions): Promise<Cache<V>> {
   return await connectWith(options, process.env)
 }
 
 /**
- * As `connect`, for the proxy, whose clients pass on stored bytes and must not take the credentials of its process.
+ * Connects with the given environment variables and codec. The proxy needs this, because its clients pass on stored
+ * bytes unchanged, and must not use the credentials in the proxy's own environment.
  * @internal
  */
 export async function connectWith<V>(
@@ -91,7 +94,7 @@ export async function connectWith<V>(
     }
     const sources = resolveTls(rest.tls, variables)
     const tls = sources && (await openTls(sources))
-    const ports = { ...machine(), dialer: new GrpcDialer(tls), newCodec }
+    const ports = { ...systemPorts(), dialer: new GrpcDialer(tls), newCodec }
     if (!lazy) return openClient<V>(ports, settings)
     return openLazyClient<V>(ports, settings, undefined, await keysOf(settings))
   }
@@ -126,7 +129,7 @@ async function startEmbedded<V>(
   const memoryLimitBytes = resolveMemoryBytes(embedded)
   // Nobody else can use this node, so it must not keep the process alive: only pending calls do.
   const processHold = new SystemProcessHold()
-  const ports = { ...machine(), scheduler: backgroundScheduler }
+  const ports = { ...systemPorts(), scheduler: backgroundScheduler }
   const network = new LoopbackNetwork(ports.scheduler)
   const node = new NodeCore(
     {
@@ -163,7 +166,10 @@ async function startEmbedded<V>(
   }
 }
 
-/** `process.emitWarning` would print too late, in a turn that never comes. */
+/**
+ * Warns at exit of writes that never reached the database. It writes to stderr directly, because `process.emitWarning`
+ * is asynchronous and would never print.
+ */
 function warnOfUnflushed(metrics: readonly MetricFamily[]): void {
   const samples = metrics.find(({ name }) => name === 'ringcache_region_unflushed_writes')?.samples ?? []
   const count = samples.reduce((sum, { value }) => sum + value, 0)
@@ -186,9 +192,9 @@ async function joinCluster<V>(
   const { CacheNode } = await import('../node/cache-node.ts')
   const node = await CacheNode.start({ config, nodeId, join, log: silentLog, isEmbedded: true })
   const close = (): Promise<void> => node.close()
-  // The node vouches for its own process.
+  // Without `auth`, the embedded node issues the tokens for the client in its own process.
   const settings = options.auth === undefined ? { ...checked, token: node.tokens } : checked
-  const ports = { ...machine(), dialer: node.localDialer(), localNode: node.local }
+  const ports = { ...systemPorts(), dialer: node.localDialer(), localNode: node.local }
   if (lazy) return openLazyClient<V>(ports, settings, close, keys)
   try {
     await node.whenServing(settings.connectTimeoutMs)
@@ -199,12 +205,12 @@ async function joinCluster<V>(
   }
 }
 
-/** The keys of a client that connects in the background: wrong ones are reported at once. */
+/** Loads the encryption keys for a lazy client up front, so that `connect` itself reports invalid keys. */
 async function keysOf({ encryption }: ClientSettings): Promise<KeyRing | undefined> {
-  return encryption && openKeys(encryption, machine())
+  return encryption && openKeys(encryption, systemPorts())
 }
 
-function machine(): Omit<ClientPorts, 'dialer'> {
+function systemPorts(): Omit<ClientPorts, 'dialer'> {
   return {
     clock: systemClock,
     scheduler: systemScheduler,

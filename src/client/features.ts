@@ -7,7 +7,7 @@
 export interface FeatureHooks {
   /** The client has adopted a cluster that was created anew. */
   clusterReplaced?(): void
-  /** `close({ drain: true })` was called: ends what would never end by itself. */
+  /** Called by `close({ drain: true })` to stop work that would never end by itself. */
   drain?(): void
   /**
    * Finishes work that must not be lost, within a deadline of its own. The client waits for all of these hooks before
@@ -26,7 +26,10 @@ export class Features<Core> {
     this.#core = core
   }
 
-  /** The state of a feature. `open` is also its name, so it must be the same function each time. */
+  /**
+   * Returns a feature's state, which is built on first use. `open` is the lookup key, so pass the same function each
+   * time.
+   */
   get<T extends object>(open: (core: Core) => T): T {
     let state = this.#open.get(open)
     if (state === undefined) {
@@ -44,7 +47,10 @@ export class Features<Core> {
     for (const state of this.#open.values()) state.drain?.()
   }
 
-  /** Closes every feature, then runs `last`; at once if no feature has work to finish. @throws what a `beforeClose` threw */
+  /**
+   * Closes every feature, then runs `last`. Both happen synchronously if no feature has a `beforeClose` hook.
+   * @throws what a `beforeClose` threw
+   */
   async close(last: () => Promise<void>): Promise<void> {
     const finishing = [...this.#open.values()].filter((state) => state.beforeClose !== undefined)
     const ends =

@@ -1,6 +1,6 @@
 /**
- * The packages that only some values and options need. Each is loaded when it is first used, because together they would
- * add a quarter to the start of a client. They are loaded synchronously, so that calls keep their order.
+ * The packages that only some values and options need. Each is loaded when it is first used, because together they
+ * would add a quarter to the startup time of a client. They are loaded synchronously, so that calls keep their order.
  */
 
 import { CacheError } from '../kernel/errors.ts'
@@ -19,7 +19,7 @@ function once<T>(name: string, load: () => T): () => T {
       loaded ??= load()
       return loaded
     } catch (cause) {
-      // Not SERIALIZATION: callers take that for a damaged value, and replace it.
+      // The code must not be SERIALIZATION, because callers would take that for a damaged value and replace it.
       const message = `the package ${name} could not be loaded: install ringcache and its optional dependencies on this platform`
       throw new CacheError('CONFIGURATION', message, { cause })
     }

@@ -1,6 +1,7 @@
 /**
  * The `require` calls of late-packages.ts. Bundlers do not follow `createRequire`, so the build turns this module into
- * dist/lib/package-loaders.cjs, where `require` is the ordinary one. It imports nothing of src, which would be copied.
+ * dist/lib/package-loaders.cjs, where `require` is the ordinary one. It must import nothing from src, because that code
+ * would be duplicated in the file.
  */
 
 import { createRequire } from 'node:module'

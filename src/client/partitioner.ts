@@ -11,7 +11,7 @@ import { CacheClient } from './cache-client.ts'
 import type { ClientCore } from './client-core.ts'
 import type { ReadOptions, SetOptions, WriteOptions } from './options/client-options.ts'
 
-const KEYED = [
+const SINGLE_KEY_METHODS = [
   'get',
   'getEntry',
   'has',
@@ -32,7 +32,7 @@ const KEYED = [
   'withLock',
 ] as const
 
-type Keyed = (typeof KEYED)[number]
+type Keyed = (typeof SINGLE_KEY_METHODS)[number]
 
 /** The calls of `Cache` that name keys, each sent to the region of its key. */
 export interface Partitioner<V = unknown> extends Pick<Cache<V>, Keyed | 'mget' | 'mset'> {
@@ -52,12 +52,15 @@ export interface PlacedRegion {
   readonly name: string
   /** The ids of the nodes that hold it. */
   readonly nodes: readonly string[]
-  /** Copies of each entry. Default: that of the group `default`, or the number of `nodes` if that is less. */
+  /**
+   * The number of copies of each entry. It defaults to the factor of the group `default`, capped at the number of
+   * `nodes`.
+   */
   readonly factor?: number
 }
 
 export interface PlacingOptions extends PartitionerOptions {
-  /** Those that the cluster lacks are created. Existing groups and regions stay as they are. */
+  /** The regions to create if the cluster lacks them. Existing groups and regions stay as they are. */
   readonly partitions: readonly PlacedRegion[]
   /** What `connectAdmin` of `ringcache/admin` resolves to. */
   readonly admin: {
@@ -72,7 +75,7 @@ export interface PlacingOptions extends PartitionerOptions {
   }
 }
 
-/** More are a sign that `partitionKey` returns a part of the key. */
+/** More regions than this suggest that `partitionKey` mistakenly returns a part of the key. */
 const REGIONS_MAX = 1000
 const POLL_MS = 20
 
@@ -117,7 +120,7 @@ function route<V>(cache: Cache<V>, partitionKey: (key: string) => string): Parti
     regions.set(name, region)
     return region
   }
-  /** Calls `run` once for each region with its items, and waits for all before it fails. */
+  /** Calls `run` once for each region with that region's items. A failure is thrown only after all calls have ended. */
   const split = async <Item, Result>(
     items: readonly Item[],
     keyOf: (item: Item) => string,
@@ -132,7 +135,7 @@ function route<V>(cache: Cache<V>, partitionKey: (key: string) => string): Parti
     await Promise.allSettled(results)
     return Promise.all(results)
   }
-  const keyed = KEYED.map((method) => [
+  const keyed = SINGLE_KEY_METHODS.map((method) => [
     method,
     async (key: string, ...rest: unknown[]) => {
       const region = regionOf(key)
@@ -153,7 +156,7 @@ function route<V>(cache: Cache<V>, partitionKey: (key: string) => string): Parti
     },
     async mset(entries: Parameters<Cache<V>['mset']>[0], options?: SetOptions & { readonly when?: never }) {
       const isMap = typeof entries === 'object' && entries !== null && !(Symbol.iterator in entries)
-      // Each region checks the entries.
+      // The cast is safe, because each region's `mset` validates its entries.
       const all = listOf((isMap ? Object.entries(entries) : entries) as Iterable<readonly [string, V]>)
       const results = await split(
         all,
@@ -184,7 +187,7 @@ async function place<V>(
   { groups, regions }: PlacingOptions['admin'],
 ): Promise<void> {
   for (const { name, ...placing } of partitions) {
-    // `groups.create` checks them only for a new group.
+    // The options are checked here, because `groups.create` sees them only if the group is new.
     warnOfUnknown(placing, ['nodes', 'factor', 'partitions'], 'a region of partitioner')
     const hasRegion = async (): Promise<boolean> => {
       const { group } = (await regions.get(name)) ?? {}
@@ -203,7 +206,10 @@ async function place<V>(
   }
 }
 
-/** Another process may be first. */
+/**
+ * Awaits the creation of a group or region. A failure is ignored if it exists, since another process may have created
+ * it.
+ */
 async function create(creating: Promise<unknown>, exists: () => Promise<boolean>): Promise<void> {
   try {
     await creating
@@ -212,7 +218,10 @@ async function create(creating: Promise<unknown>, exists: () => Promise<boolean>
   }
 }
 
-/** Nodes tell their clients of a new region a moment after it is created. Waits for that at most as long as a call. */
+/**
+ * Waits, for at most the client's timeout, until the client knows the region. Nodes announce it shortly after its
+ * creation.
+ */
 async function whenKnown(core: ClientCore, region: string): Promise<void> {
   const { deadlineMs } = core.deadline(undefined)
   const isKnown = (): boolean => core.router.topology.regions.some(({ name }) => name === region)
