@@ -55,7 +55,7 @@ const ALL_PARTITIONS = 0xffff_ffff
 export class NearFeed implements TrackingClient {
   takesValues = false
   /** The number of changes that were written to the stream. */
-  told: number
+  noticeCount: number
   readonly #ports: NearFeedPorts
   /** Changes that happen while a result is being written. */
   readonly #held = new ByteWriter(64)
@@ -79,7 +79,7 @@ export class NearFeed implements TrackingClient {
   constructor(ports: NearFeedPorts, former?: NearFeed) {
     this.#ports = ports
     this.#former = former
-    this.told = former?.told ?? 0
+    this.noticeCount = former?.noticeCount ?? 0
     // The client counts its lease from earlier responses of the stream too, so assume that a lease is running.
     this.renewLease()
   }
@@ -115,7 +115,7 @@ export class NearFeed implements TrackingClient {
   }
 
   release(): void {
-    if (!this.#ports.tracker.tellsInOrder) return
+    if (!this.#ports.tracker.notifiesInOrder) return
     this.#isHeld = false
     const held = this.#held
     if (held.length === 0) return
@@ -160,7 +160,9 @@ export class NearFeed implements TrackingClient {
 
   get leaseUntilMs(): number {
     // A client that has acknowledged the end of the feed caches nothing, so its lease no longer matters.
-    return this.#isOver && this.#acknowledged >= this.told ? Number.NEGATIVE_INFINITY : this.#leaseUntilMs
+    return this.#isOver && this.#acknowledged >= this.noticeCount
+      ? Number.NEGATIVE_INFINITY
+      : this.#leaseUntilMs
   }
 
   hasLease(regionId: number | undefined): boolean {
@@ -176,10 +178,10 @@ export class NearFeed implements TrackingClient {
     const known = item === KEEPS_NOTHING ? Number.POSITIVE_INFINITY : item
     if (this.#former !== undefined) {
       this.#former.acknowledged(item)
-      if (known >= this.#former.told) this.#former = undefined
+      if (known >= this.#former.noticeCount) this.#former = undefined
     }
     this.#acknowledged = known
-    this.#ports.unacknowledged.told(this, known)
+    this.#ports.unacknowledged.acknowledge(this, known)
     if (item !== KEEPS_NOTHING || this.#isOver) return
     this.#isOver = true
     this.#leaseUntilMs = Number.NEGATIVE_INFINITY
@@ -289,7 +291,7 @@ export class NearFeed implements TrackingClient {
   /** Begins to write a change. @returns undefined if none are written any more */
   #begin(status: number, id: number): ByteWriter | undefined {
     if (this.#isOver) return undefined
-    this.told++
+    this.noticeCount++
     const w = this.#isHeld ? this.#held : this.#ports.results
     this.#begunAt = w.length
     writeResult(w, id, status)

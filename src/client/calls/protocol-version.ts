@@ -11,7 +11,7 @@ import type { Link } from './pending.ts'
 /** From this version on there are leases to load entries, grace periods and invalidated tags. */
 export const LOADING_VERSION: number = 2
 /** From this version on nodes notify clients of changed entries, and pass on messages. */
-export const TELLING_VERSION: number = 4
+export const NOTICES_VERSION: number = 4
 /** From this version on clients renew their tokens, entries may be reserved for roles, and groups have rate limits. */
 export const SECURITY_VERSION: number = 5
 /**

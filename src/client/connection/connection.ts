@@ -287,7 +287,7 @@ export class Connection {
         continue
       }
       if (near !== undefined && status >= Status.tracked && status < Status.early) {
-        near.told(status, requestId, r)
+        near.applyNotice(status, requestId, r)
         continue
       }
       const request = ring.find(requestId)

@@ -11,7 +11,7 @@ import { MEDIUM_UNDER_WAY_BYTES_MAX, PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN 
 import { encodeHello, type Welcome } from '../../wire/handshake.ts'
 import { OperationIds } from '../calls/operation-ids.ts'
 import { type Call, type FailureStage, type Moved, reserve } from '../calls/pending.ts'
-import { TELLING_VERSION } from '../calls/protocol-version.ts'
+import { NOTICES_VERSION } from '../calls/protocol-version.ts'
 import type { Target } from '../calls/target.ts'
 import type { NearCaches } from '../near/near-caches.ts'
 import type { NearStream } from '../near/near-stream.ts'
@@ -312,7 +312,7 @@ export class NodeLink implements BulkHost {
 
   #openNear(): void {
     const { near } = this.#options
-    if (near === undefined || this.protocolVersion < TELLING_VERSION) return
+    if (near === undefined || this.protocolVersion < NOTICES_VERSION) return
     const { operations } = this
     this.operations.near = near.opened(
       {

@@ -106,7 +106,7 @@ export class NearStream implements AnswerSource {
   }
 
   /** Handles a notice that the node wrote between its results. @throws CacheError PROTOCOL_ERROR */
-  told(status: number, id: number, r: ByteReader): void {
+  applyNotice(status: number, id: number, r: ByteReader): void {
     const start = r.at
     this.#apply(status, id, r)
     if (status === Status.tracked) return

@@ -95,7 +95,7 @@ function clientSamples(notices: readonly Sample[]): Sample[] {
     const r = new ByteReader(bytes, 5)
     const [id, status] = [r.uint32(), r.uint8()]
     if (status === Status.tracked) readTracked(new ByteReader(bytes, r.at))
-    stream.told(status, id, r)
+    stream.applyNotice(status, id, r)
   }
   const fence = stream.fence(1, 5)
   const store = { drop: () => {} }

@@ -11,7 +11,7 @@ import type { ReplicaTable } from '../../../src/replication/state/replicas/repli
 function trackingClient(forgotten: number[]): TrackingClient {
   return {
     leaseUntilMs: 0,
-    told: 0,
+    noticeCount: 0,
     isOver: false,
     takesValues: false,
     hasLease: () => false,

@@ -21,7 +21,7 @@ export interface TrackingClient extends NotifiedClient {
   /** The monotonic time after which the client may no longer use answers of coherent regions. */
   readonly leaseUntilMs: number
   /** The number of notifications that were written to the client's stream. */
-  readonly told: number
+  readonly noticeCount: number
   /** Whether the client gets no more notifications. It may still use its near cache until its lease ends. */
   readonly isOver: boolean
   /** Whether it wants new values instead of dropping the old ones. */
@@ -94,7 +94,7 @@ export class NearCacheTracker {
   // The next four fields are false only in tests that break a safety rule (kernel/rule-switch.ts).
   readonly #notesReaders: boolean
   /** Whether notifications are written to the client's stream, in order with its results. */
-  readonly tellsInOrder: boolean
+  readonly notifiesInOrder: boolean
   readonly leasesOutlastStreams: boolean
   readonly dropsBeforeMove: boolean
   /** True only in tests that break a safety rule: new values are then pushed in coherent regions too. */
@@ -106,7 +106,7 @@ export class NearCacheTracker {
   constructor(unacknowledged?: UnacknowledgedChanges, brokenRules?: BrokenRules) {
     this.#unacknowledged = unacknowledged
     this.#notesReaders = keeps(brokenRules, 'near-notes-readers')
-    this.tellsInOrder = keeps(brokenRules, 'near-told-in-order')
+    this.notifiesInOrder = keeps(brokenRules, 'near-told-in-order')
     this.leasesOutlastStreams = keeps(brokenRules, 'coherent-lease-outlasts-stream')
     this.dropsBeforeMove = keeps(brokenRules, 'coherent-move-drops')
     this.#updatesLeased = !keeps(brokenRules, 'coherent-no-update')
@@ -315,14 +315,17 @@ export class NearCacheTracker {
     notify: (trackingClient: TrackingClient) => void,
   ): void {
     for (const trackingClient of this.#numbers.keys()) {
-      const before = trackingClient.told
+      const before = trackingClient.noticeCount
       notify(trackingClient)
-      if (trackingClient.hasLease(regionId) && (trackingClient.told !== before || trackingClient.isOver))
+      if (
+        trackingClient.hasLease(regionId) &&
+        (trackingClient.noticeCount !== before || trackingClient.isOver)
+      )
         this.#unacknowledged?.wait(
           partition,
           undefined,
           trackingClient,
-          trackingClient.told,
+          trackingClient.noticeCount,
           trackingClient.leaseUntilMs,
         )
     }
@@ -346,7 +349,7 @@ export class NearCacheTracker {
       partition,
       t.hashes[record],
       trackingClient,
-      trackingClient.told,
+      trackingClient.noticeCount,
       trackingClient.leaseUntilMs,
     )
   }

@@ -94,7 +94,7 @@ export class UnacknowledgedChanges {
   }
 
   /** The client has acknowledged the changes on its stream up to number `item`. */
-  told(client: NotifiedClient, item: number): void {
+  acknowledge(client: NotifiedClient, item: number): void {
     const notices = this.#byClient.get(client)
     if (notices === undefined) return
     let count = 0
