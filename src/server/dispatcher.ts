@@ -427,7 +427,7 @@ export class Dispatcher {
       if (expiresAtMs !== 0) freshMs = Math.floor(expiresAtMs - engine.graceMs(entry) - nowMs)
       if (expiresAtMs !== 0 && freshMs < 1) return
     }
-    near.keep(replica, hash, requestId, entry, freshMs, isCoherent ? op.regionId : undefined)
+    near.track(replica, hash, requestId, entry, freshMs, isCoherent ? op.regionId : undefined)
   }
 
   /**

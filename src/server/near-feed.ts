@@ -24,7 +24,7 @@ import type { HitCurves } from '../replication/state/curves/hit-curves.ts'
 import type { Replica } from '../replication/state/replicas/replica.ts'
 import { May } from '../security/access.ts'
 import { HITS_FOLLOW } from '../wire/near-hits.ts'
-import { KEEPS_NOTHING, Status, writeResult, writeTracked } from '../wire/results.ts'
+import { Status, TRACKS_NOTHING, writeResult, writeTracked } from '../wire/results.ts'
 import type { CallerAccess } from './caller-access.ts'
 
 export interface NearFeedPorts {
@@ -90,7 +90,7 @@ export class NearFeed implements TrackingClient {
    * @param freshMs how long the entry stays fresh, or 0 if it does not expire
    * @param coherentRegion the id of the region, if it is coherent
    */
-  keep(
+  track(
     replica: Replica,
     hash: number,
     requestId: number,
@@ -101,7 +101,7 @@ export class NearFeed implements TrackingClient {
     const { clock, engine, tracker, results } = this.#ports
     const isCoherent = coherentRegion !== undefined
     if (this.#isOver || (isCoherent && clock.monotonicMs() < this.#lateUntilMs)) return
-    const record = tracker.keep(replica.partition, hash, this, entry >= 0, isCoherent)
+    const record = tracker.track(replica.partition, hash, this, entry >= 0, isCoherent)
     if (record === 0) return
     if (isCoherent) this.#leasedRegions.add(coherentRegion)
     writeResult(results, requestId, Status.tracked)
@@ -175,14 +175,14 @@ export class NearFeed implements TrackingClient {
 
   /** Notes that the client has applied the first `item` changes. KEEPS_NOTHING means that it has emptied its cache. */
   acknowledged(item: number): void {
-    const known = item === KEEPS_NOTHING ? Number.POSITIVE_INFINITY : item
+    const known = item === TRACKS_NOTHING ? Number.POSITIVE_INFINITY : item
     if (this.#former !== undefined) {
       this.#former.acknowledged(item)
       if (known >= this.#former.noticeCount) this.#former = undefined
     }
     this.#acknowledged = known
     this.#ports.unacknowledged.acknowledge(this, known)
-    if (item !== KEEPS_NOTHING || this.#isOver) return
+    if (item !== TRACKS_NOTHING || this.#isOver) return
     this.#isOver = true
     this.#leaseUntilMs = Number.NEGATIVE_INFINITY
     this.#leaveTracker()

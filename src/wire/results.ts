@@ -38,7 +38,7 @@ import { TAG_BYTES_MAX, TAGS_MAX } from './operations.ts'
  * In place of the number of changes in NOTICES_ACK: the client has dropped all cached answers, and needs no more
  * changes.
  */
-export const KEEPS_NOTHING = 0xffff_ffff
+export const TRACKS_NOTHING = 0xffff_ffff
 
 export const Status = {
   /** Success; the payload is that of the operation. */

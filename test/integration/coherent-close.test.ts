@@ -3,7 +3,7 @@
 import { expect, it, onTestFinished, vi } from 'vitest'
 import { connect } from '../../src/index.ts'
 import { NearFeed } from '../../src/server/near-feed.ts'
-import { KEEPS_NOTHING } from '../../src/wire/results.ts'
+import { TRACKS_NOTHING } from '../../src/wire/results.ts'
 import { startNodeCluster } from '../support/node-cluster.ts'
 import { PATIENT, until } from '../support/patience.ts'
 
@@ -19,5 +19,5 @@ it('tells the node that writes need not wait for it', async () => {
   expect(await cache.get('theme')).toBe('light')
   await cache.close()
   await until(() => ended.mock.calls.length > 0)
-  expect(acknowledged).toHaveBeenCalledWith(KEEPS_NOTHING)
+  expect(acknowledged).toHaveBeenCalledWith(TRACKS_NOTHING)
 })

@@ -180,7 +180,7 @@ export class ManyReads extends OneCall<unknown[]> implements Reader {
   #read(slot: number, status: number, r: ByteReader): void {
     const near = this.#nearReads?.[slot]
     if (status === Status.absent) {
-      if (!this.settled) near?.keep(undefined)
+      if (!this.settled) near?.store(undefined)
       this.receive(slot, undefined)
     } else if (status === Status.large) {
       r.varint()

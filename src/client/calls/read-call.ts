@@ -129,7 +129,7 @@ export class ReadCall extends OneRead<unknown> implements Reader, ValueReceiver 
         return
       default:
         if (status === Status.absent) {
-          if (!this.settled) this.#near?.keep(undefined)
+          if (!this.settled) this.#near?.store(undefined)
           this.resolve(undefined)
         } else if (status === Status.large) {
           r.varint()
@@ -377,7 +377,7 @@ function deliver(
   let value: unknown
   try {
     value = values.decode(codec, bytes, start, end, owned, region, key)
-    near?.keep(value, values.plainOf(codec, bytes, start, end), head)
+    near?.store(value, values.plainOf(codec, bytes, start, end), head)
   } catch (error) {
     deliverFailure(receiver, slot, services, region, key, head, error)
     return

@@ -187,7 +187,7 @@ export class NearCache implements NearStore {
   }
 
   /** Caches an answer. The reader may modify `value`, so objects are cached in encoded form. */
-  keep(
+  store(
     entry: NearEntry,
     writeCount: number,
     value: unknown,

@@ -78,7 +78,7 @@ export class NearRead {
   }
 
   /** Caches the value, or the absence of the key, provided that the node tracks the key. */
-  keep(value: unknown, encoded?: EncodedValue, head?: EntryHead): void {
+  store(value: unknown, encoded?: EncodedValue, head?: EntryHead): void {
     const stream = this.#stream
     const tracked = this.#tracked
     if (stream === undefined || tracked === undefined) return
@@ -98,6 +98,6 @@ export class NearRead {
       limitMs,
       tags,
     )
-    this.#cache.keep(entry, this.#writeCount, value, encoded, head)
+    this.#cache.store(entry, this.#writeCount, value, encoded, head)
   }
 }

@@ -13,7 +13,7 @@ import { ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import { beginFrame, FrameType, finishFrame } from '../../wire/frames.ts'
 import { type NearHits, writeNearHits } from '../../wire/near-hits.ts'
-import { KEEPS_NOTHING, readTagList, readTracked, Status, type Tracked } from '../../wire/results.ts'
+import { readTagList, readTracked, Status, TRACKS_NOTHING, type Tracked } from '../../wire/results.ts'
 import { HitCounts } from './hit-counts.ts'
 import type { AnswerSource, Fence, NearEntry } from './near-entry.ts'
 import type { TaggedEntries } from './tagged-entries.ts'
@@ -102,7 +102,7 @@ export class NearStream implements AnswerSource {
 
   /** The frame that tells the node to stop waiting for this client, or undefined if there is no lease to release. */
   get leaseRelease(): Uint8Array | undefined {
-    return this.#hasLeases ? acknowledgementFrame(KEEPS_NOTHING) : undefined
+    return this.#hasLeases ? acknowledgementFrame(TRACKS_NOTHING) : undefined
   }
 
   /** Handles a notice that the node wrote between its results. @throws CacheError PROTOCOL_ERROR */

@@ -259,7 +259,7 @@ export class ReplicationLog {
       pinned,
       start,
     )
-    replica.kept(record, this.backlog.first)
+    replica.addedToBacklog(record, this.backlog.first)
     return record
   }
 

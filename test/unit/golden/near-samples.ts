@@ -69,13 +69,13 @@ export function nearSamples(): readonly Sample[] {
   }
   const replica = new Replica(5, 1, 0, 0, [0])
   const samples = [
-    response('kept', () => feed.keep(replica, draft.hash, REQUEST_ID, entry, 60_000, undefined)),
+    response('kept', () => feed.track(replica, draft.hash, REQUEST_ID, entry, 60_000, undefined)),
     response('replaced', () => feed.replaced(1, entry)),
     response('changed', () => feed.changed(1)),
     response('forgotten', () => feed.forgotten(5, undefined)),
     response('forgotten region', () => feed.forgotten(5, 1)),
     response('invalidated', () => feed.invalidated(5, 1, text('vip'))),
-    response('kept in a coherent region', () => feed.keep(replica, draft.hash, REQUEST_ID, entry, 0, 1)),
+    response('kept in a coherent region', () => feed.track(replica, draft.hash, REQUEST_ID, entry, 0, 1)),
   ]
   unacknowledged.close()
   // Like these notices, it follows a result.

@@ -44,11 +44,11 @@ describe('before a response, a primary', () => {
     })
     const forgotten: number[] = []
     const client = trackingClient(forgotten)
-    tracker.keep(1, 7, client, true, false)
+    tracker.track(1, 7, client, true, false)
     watch.look()
     // Partition 1 moves to another node. Then the client reads from partition 2.
     tracker.left(1)
-    tracker.keep(2, 7, client, true, false)
+    tracker.track(2, 7, client, true, false)
     watch.look()
     nowMs.value = 200
     watch.look()
@@ -56,7 +56,7 @@ describe('before a response, a primary', () => {
     // Another client comes when nobody keeps anything.
     tracker.gone(client)
     const next = trackingClient(forgotten)
-    tracker.keep(3, 7, next, true, false)
+    tracker.track(3, 7, next, true, false)
     watch.look()
     expect(forgotten).toEqual([1, 2, 3])
   })

@@ -39,7 +39,7 @@ function bench(): {
 
 /** The client keeps that there is no such entry in a coherent region. */
 function keep(feed: NearFeed): void {
-  feed.keep({ partition: PARTITION } as Replica, HASH, 1, -1, 0, 1)
+  feed.track({ partition: PARTITION } as Replica, HASH, 1, -1, 0, 1)
 }
 
 describe('a client that keeps answers of a coherent region', () => {

@@ -122,7 +122,7 @@ export class NearCacheTracker {
    * @param isLeased whether the region is coherent
    * @returns the record; 0 if there is no room for the client
    */
-  keep(
+  track(
     partition: number,
     hash: number,
     trackingClient: TrackingClient,

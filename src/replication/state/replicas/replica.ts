@@ -326,7 +326,7 @@ export class Replica {
    * Notes the number of the newest record in the backlog.
    * @param oldest the oldest record that the backlog still has
    */
-  kept(record: number, oldest: number): void {
+  addedToBacklog(record: number, oldest: number): void {
     if (this.firstRecord < oldest) {
       this.firstRecord = record
       this.epochBeforeFirst = this.#epochBeforeLast
