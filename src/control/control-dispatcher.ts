@@ -68,7 +68,7 @@ export class ControlDispatcher {
       case 'contacted': {
         const { contacted } = message
         if (!votes.isVoter(peer, contacted.voter)) return
-        voterRounds.heard(contacted)
+        voterRounds.recordAnswer(contacted)
         claims.reported(peer, contacted.epoch)
         claims.decide()
         if (contacted.epoch > topologyLog.epoch) feed.fetch(link)
@@ -120,7 +120,7 @@ export class ControlDispatcher {
         return
       case 'loadedPositions': {
         const { nodeId, incarnation } = session.peer
-        copyPositions.heard(nodeId, incarnation, message.partitions)
+        copyPositions.recordReport(nodeId, incarnation, message.partitions)
         return
       }
       case 'call':

@@ -240,7 +240,7 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
   }
 
   /** Fetches the missing changes if another node reports a later epoch. */
-  heardOf(nodeId: string, epoch: number): void {
+  observeEpoch(nodeId: string, epoch: number): void {
     const link = this.#links.to(nodeId)
     if (epoch > this.epoch && link !== undefined) this.#feed.fetch(link)
   }
@@ -377,7 +377,7 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
   /** This process has loaded these partitions from its snapshots. Notifies all nodes. */
   announceLoaded(partitions: readonly LoadedPosition[]): void {
     this.#loadedPositions = partitions
-    this.copyPositions.heard(this.#options.nodeId, this.#incarnation, partitions)
+    this.copyPositions.recordReport(this.#options.nodeId, this.#incarnation, partitions)
     this.#links.sendToAll({ kind: 'loadedPositions', partitions })
     this.#ticker.beatSoon()
   }
@@ -398,8 +398,8 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
   }
 
   /** Called when the node at the address opens any stream to this node, which shows that it can be dialled now. */
-  listens(address: string): void {
-    this.#links.listens(address)
+  peerIsReachable(address: string): void {
+    this.#links.peerIsReachable(address)
   }
 
   /** Accepts a control stream of another node, after its PEER_HELLO was validated. */

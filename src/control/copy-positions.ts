@@ -75,7 +75,7 @@ export class CopyPositions {
     this.#calls = calls
   }
 
-  heard(nodeId: string, incarnation: string, loaded: readonly LoadedPosition[]): void {
+  recordReport(nodeId: string, incarnation: string, loaded: readonly LoadedPosition[]): void {
     this.#announced.set(nodeId, { incarnation, ends: new Map(loaded.map((end) => [end.partition, end])) })
   }
 

@@ -88,7 +88,7 @@ export class VoterRounds {
     send({ kind: 'contact', round, epoch: topology.epoch })
     const own = consensus()
     if (own?.isSound === true)
-      this.heard({ round, voter: own.voter, epoch: topology.epoch, accepted: own.highestAccepted })
+      this.recordAnswer({ round, voter: own.voter, epoch: topology.epoch, accepted: own.highestAccepted })
   }
 
   /**
@@ -109,7 +109,7 @@ export class VoterRounds {
   }
 
   /** Processes the answer of a voter. */
-  heard(answer: Contacted): void {
+  recordAnswer(answer: Contacted): void {
     this.#contact.heard(answer)
     this.review()
   }

@@ -55,7 +55,7 @@ export class PartitionClock {
   }
 
   /** The primary reported that it is `timeMs` or later. */
-  heard(timeMs: number, monotonicMs: number): void {
+  observeTime(timeMs: number, monotonicMs: number): void {
     const offsetMs = timeMs - monotonicMs
     const driftMs = (monotonicMs - this.#leaseMs) * DRIFT
     this.#offsetMs = Number.isNaN(driftMs) ? offsetMs : Math.max(offsetMs, this.#offsetMs - driftMs)

@@ -364,7 +364,7 @@ export class NodeCore implements NodeContext {
           this.#liveness.changed(member)
           control.livenessChanged()
         },
-        topologyDiffers: (nodeId, epoch) => control.heardOf(nodeId, epoch),
+        topologyDiffers: (nodeId, epoch) => control.observeEpoch(nodeId, epoch),
         declaredDead: () => this.#declaredDead(),
       },
       { probeIntervalMs, probeTimeoutMs, ...options.membership },

@@ -123,7 +123,7 @@ export class SearchRequests {
     if (mark > this.#engine.invalidationStamps.highest + STAMP_LEAD_MAX)
       throw invalidArgument(`no tag has the mark ${mark}`)
     this.#engine.invalidationStamps.stamped(mark)
-    link?.heard(site, position)
+    link?.advanceTagsSeen(site, position)
     return isImported
   }
 

@@ -51,7 +51,7 @@ export class ControlLink {
   }
 
   /** Called when the node at this address opens a stream to this node, which shows that it can be dialled now. */
-  listens(): void {
+  peerIsReachable(): void {
     this.#stream.listens()
   }
 

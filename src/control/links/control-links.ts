@@ -60,8 +60,8 @@ export class ControlLinks {
   }
 
   /** Called when the node at the address opens a stream to this node, which shows that it can be dialled now. */
-  listens(address: string): void {
-    this.#links.get(address)?.listens()
+  peerIsReachable(address: string): void {
+    this.#links.get(address)?.peerIsReachable()
   }
 
   /** The stream to the address, open or not. */

@@ -94,7 +94,7 @@ export class PeerLink {
   /**
    * Called when the peer has opened a stream to this node. That shows that it is up, so connecting is worth a retry.
    */
-  listens(): void {
+  peerIsReachable(): void {
     this.#operations.listens()
     this.#bulk.listens()
   }

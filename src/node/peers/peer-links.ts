@@ -34,8 +34,8 @@ export class PeerLinks implements PeerLinkHandler {
   }
 
   /** Called when the process has opened any stream to this node, which shows that it is up and can be dialled. */
-  listens(process: ProcessName): void {
-    this.#links.get(processName(process))?.listens()
+  peerIsReachable(process: ProcessName): void {
+    this.#links.get(processName(process))?.peerIsReachable()
   }
 
   /**

@@ -29,9 +29,9 @@ export class PeerSessions {
       unproven: () => ports.observer.count('ringcache_node_streams_refused_total'),
       admitted: (session, hello) => {
         if (hello.lane === 'control') node.conditions.processes.greeted(hello)
-        control.listens(hello.address)
+        control.peerIsReachable(hello.address)
         gossip.listens(hello.nodeId)
-        links.listens(hello)
+        links.peerIsReachable(hello)
         for (const other of this.all())
           if (other !== session && other.hello?.nodeId === hello.nodeId && other.hello.lane === hello.lane)
             other.close()

@@ -103,7 +103,7 @@ export class LogReceiver {
       session.lastWriteMs = this.#parts.clock.monotonicMs() + SESSION_GRACE_MS
       session.advance(r.varint())
     }
-    if (r.remaining === 0) this.#parts.follower.heard(this.node, senderWallMs)
+    if (r.remaining === 0) this.#parts.follower.observeTime(this.node, senderWallMs)
     while (r.remaining > 0) {
       const partition = r.varint()
       const partitionEpoch = r.varint()

@@ -363,7 +363,7 @@ export class LogSender {
   acked(ack: Ack): ReadonlySet<Replica> {
     this.#available = this.#isLinked
     this.#ackMs = this.#parts.clock.monotonicMs()
-    this.#parts.peerActivity.heard(this.node, this.#ackMs)
+    this.#parts.peerActivity.received(this.node, this.#ackMs)
     const { rejected } = ack
     const touched = new Set<Replica>()
     let done = 0

@@ -61,14 +61,14 @@ export class LogFollower {
    * whose sync session has just begun take this time. Later the sender may no longer be their primary, and its time may
    * then say nothing about their partitions.
    */
-  heard(node: NodeIndex, timeMs: number): void {
+  observeTime(node: NodeIndex, timeMs: number): void {
     const { lateClocks } = this.#parts.replicas
     if (lateClocks.size === 0 || this.#delayOf(node).isLate) return
     const nowMs = this.#parts.clock.monotonicMs()
     for (const replica of lateClocks) {
       if (replica.primary !== node) continue
       lateClocks.delete(replica)
-      replica.clock.heard(timeMs, nowMs)
+      replica.clock.observeTime(timeMs, nowMs)
     }
   }
 
@@ -122,7 +122,7 @@ export class LogFollower {
     // Records that are fetched for a takeover may be old, so their times are only a lower bound for the clock.
     if (role === 'taking-over') replica.clock.reach(Math.max(clockMs, latestMs), nowMs)
     else if (orderedMs > 0) this.#delayOf(from).setClock(replica, Math.max(clockMs, orderedMs), nowMs)
-    else replica.clock.heard(Math.max(clockMs, latestMs), nowMs)
+    else replica.clock.observeTime(Math.max(clockMs, latestMs), nowMs)
     this.#parts.log.followed(replica, bytes, start, end, versionEpoch, large)
     if (stageId >= 0) largeValues.take(from, stageId)
     return 'applied'

@@ -81,7 +81,7 @@ export class Feeds {
     const streams = new Set(request.places.map(({ place }) => place.stream))
     if (streams.size < request.places.length || [...streams].some((stream) => stream > link.tagStream))
       throw invalidArgument('a stream does not exist, or has two places')
-    for (const cursor of request.tagsSeen) link.heard(cursor.site, cursor)
+    for (const cursor of request.tagsSeen) link.advanceTagsSeen(cursor.site, cursor)
     for (const { place, delivered } of request.places) {
       const replica = replicator.replica(link.partitionOf(place.stream))
       if (replica?.role !== 'primary') continue

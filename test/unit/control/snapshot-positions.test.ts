@@ -19,13 +19,13 @@ describe('memories of snapshots', () => {
   it('name those whose log ends last: by epoch, then by sequence', () => {
     const memories = new CopyPositions({ call: async () => ({}) })
     const topology = topologyOf('active', 'active', 'active')
-    memories.heard('node-0', 'process-0', [{ partition: 7, epoch: 2, sequence: 900 }])
-    memories.heard('node-1', 'process-1', [{ partition: 7, epoch: 3, sequence: 5 }])
-    memories.heard('node-2', 'process-2', [{ partition: 7, epoch: 3, sequence: 4 }])
+    memories.recordReport('node-0', 'process-0', [{ partition: 7, epoch: 2, sequence: 900 }])
+    memories.recordReport('node-1', 'process-1', [{ partition: 7, epoch: 3, sequence: 5 }])
+    memories.recordReport('node-2', 'process-2', [{ partition: 7, epoch: 3, sequence: 4 }])
     expect(memories.newest(topology, 7, all)).toEqual([1])
     expect(memories.newest(topology, 7, [0, 2])).toEqual([2])
     expect(memories.newest(topology, 8, all)).toEqual([])
-    memories.heard('node-2', 'process-2', [{ partition: 7, epoch: 3, sequence: 5 }])
+    memories.recordReport('node-2', 'process-2', [{ partition: 7, epoch: 3, sequence: 5 }])
     expect(memories.newest(topology, 7, all)).toEqual([1, 2])
   })
 
@@ -38,13 +38,13 @@ describe('memories of snapshots', () => {
     })
     const topology = { ...topologyOf('active'), partitions: makeTopology({ nodes: 3 }).partitions }
     expect(await memories.survey(topology)).toEqual(['node-0'])
-    memories.heard('node-0', 'process-0', [{ partition: 7, epoch: 2, sequence: 900 }])
+    memories.recordReport('node-0', 'process-0', [{ partition: 7, epoch: 2, sequence: 900 }])
     expect(await memories.survey(topology)).toEqual([])
   })
 
   it('count only of the process that the topology names', () => {
     const memories = new CopyPositions({ call: async () => ({}) })
-    memories.heard('node-0', 'an earlier process', [{ partition: 7, epoch: 9, sequence: 9 }])
+    memories.recordReport('node-0', 'an earlier process', [{ partition: 7, epoch: 9, sequence: 9 }])
     expect(memories.newest(topologyOf('active'), 7, [0])).toEqual([])
   })
 
@@ -53,9 +53,9 @@ describe('memories of snapshots', () => {
     const topology = topologyOf('active', 'active')
     expect(memories.waitMs(topology, away)).toBe(10_000)
     expect(memories.waitMs(topology, linked)).toBe(30_000)
-    memories.heard('node-0', 'process-0', [])
+    memories.recordReport('node-0', 'process-0', [])
     expect(memories.waitMs(topology, linked)).toBe(30_000)
-    memories.heard('node-1', 'process-1', [])
+    memories.recordReport('node-1', 'process-1', [])
     expect(memories.waitMs(topology, linked)).toBe(0)
     expect(memories.waitMs(topologyOf('active', 'active', 'gone'), linked)).toBe(0)
   })
@@ -63,14 +63,14 @@ describe('memories of snapshots', () => {
   it('of the latest 100 nodes that have yet to join are kept', () => {
     const memories = new CopyPositions({ call: async () => ({}) })
     for (let i = 0; i <= 100; i++)
-      memories.heard(`node-${i}`, `process-${i}`, [{ partition: 7, epoch: 1, sequence: 1 }])
+      memories.recordReport(`node-${i}`, `process-${i}`, [{ partition: 7, epoch: 1, sequence: 1 }])
     memories.keep(topologyOf())
     expect(memories.newest(topologyOf('active', 'active'), 7, [0, 1])).toEqual([1])
   })
 
   it('of nodes that are gone are forgotten', () => {
     const memories = new CopyPositions({ call: async () => ({}) })
-    memories.heard('node-0', 'process-0', [{ partition: 7, epoch: 1, sequence: 1 }])
+    memories.recordReport('node-0', 'process-0', [{ partition: 7, epoch: 1, sequence: 1 }])
     memories.keep(topologyOf('gone'))
     expect(memories.newest(topologyOf('active'), 7, [0])).toEqual([])
   })

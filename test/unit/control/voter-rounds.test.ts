@@ -30,7 +30,8 @@ function setUp() {
     /** Rounds that were begun. */
     sent,
     tick: () => rounds.tick(topology, time.monotonicMs()),
-    answer: (round: number) => rounds.heard({ round, voter: names[1] ?? '', epoch: epoch, accepted: epoch }),
+    answer: (round: number) =>
+      rounds.recordAnswer({ round, voter: names[1] ?? '', epoch: epoch, accepted: epoch }),
   }
 }
 

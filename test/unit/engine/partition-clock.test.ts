@@ -29,7 +29,7 @@ describe('the clock of a partition', () => {
   it('falls back towards an earlier time by no more than clocks drift', () => {
     const clock = new PartitionClock()
     clock.follow(2 * HOUR_MS, 0)
-    clock.heard(HOUR_MS, 10_000)
+    clock.observeTime(HOUR_MS, 10_000)
     expect(clock.nowMs(10_000)).toBe(2 * HOUR_MS + 10_000 - 10)
   })
 

@@ -63,7 +63,7 @@ export class PeerActivity {
   }
 
   /** Records that an acknowledgement or a log frame arrived from the peer. */
-  heard(node: NodeIndex, nowMs: number): void {
+  received(node: NodeIndex, nowMs: number): void {
     const activity = this.#peers[node]
     if (activity === undefined) return
     // After a stall, sockets may be read before timers run, so `tick` may not have noticed it yet.
@@ -79,7 +79,7 @@ export class PeerActivity {
 
   /** Records that a log frame arrived from the peer. */
   receivedLog(node: NodeIndex, nowMs: number): void {
-    this.heard(node, nowMs)
+    this.received(node, nowMs)
     const activity = this.#peers[node]
     if (activity !== undefined) activity.logMs = nowMs
   }

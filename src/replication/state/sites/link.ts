@@ -120,7 +120,7 @@ export class Link {
   }
 
   /** Advances `tagsSeen` to a tag invalidation of the site. */
-  heard(site: number, position: Position): void {
+  advanceTagsSeen(site: number, position: Position): void {
     if (this.sender(site) === undefined) return
     this.tagsSeen = advanced(this.tagsSeen, site, position)
   }
