@@ -28,7 +28,7 @@ export class DirectReads implements LocalNode {
     const { pace, selfFencing } = plane.replicator
     pace.sawSmall(nowMs)
     // The process may have been paused since the last request, so check whether the node is isolated by now.
-    selfFencing.look(nowMs)
+    selfFencing.refresh(nowMs)
     const w = this.#result
     w.clear()
     if (!plane.dispatcher.readAtOnce(op, body, nowMs, w)) return undefined

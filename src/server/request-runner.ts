@@ -396,7 +396,7 @@ export class RequestRunner implements SessionParts {
   #carryOut(): void {
     const requests = this.#requests
     const { op } = requests
-    this.#ports.dataPlane()?.replicator.selfFencing.look()
+    this.#ports.dataPlane()?.replicator.selfFencing.refresh()
     while (requests.hasNext && !this.#slice.isOver) {
       const isOperation = requests.next()
       this.#slice.counts()
@@ -434,7 +434,7 @@ export class RequestRunner implements SessionParts {
       // The response assures the client that it was notified of every change, and renews the lease of its near cache.
       // So check first that this node can still promise that.
       if (this.near.feed !== undefined) {
-        this.#ports.dataPlane()?.replicator.trackingGuard.look()
+        this.#ports.dataPlane()?.replicator.trackingGuard.checkLeases()
         this.near.feed.renewLease()
       }
       this.#messages.flush()

@@ -185,7 +185,7 @@ describe('a single node', () => {
     const { selfFencing } = (cluster.core(0).dataPlane as DataPlane).replicator
     cluster.node(0).host.pause()
     await cluster.time.advance(5000)
-    selfFencing.look()
+    selfFencing.refresh()
     expect(selfFencing.isIsolated).toBe(false)
   })
 })

@@ -191,7 +191,7 @@ export class BackupControl implements ClusterBackups {
    * Returns the progress of a run, and cancels the run if asked to.
    * @throws CacheError INVALID_ARGUMENT if this node does not know the run
    */
-  look({ runId, cancel }: api.GetBackupRunRequest): api.BackupRunMessage {
+  getRun({ runId, cancel }: api.GetBackupRunRequest): api.BackupRunMessage {
     const run = this.#runs.get(runId)
     if (run === undefined) throw invalidArgument(`unknown backup run ${runId}: this node may have restarted`)
     if (cancel) run.abort.abort()

@@ -61,7 +61,7 @@ export function backupModule(node: NodeContext, host: ProcessContext): NodeModul
       node.jobs.register(backupJob(control, bytesPerSecond, ports.audit))
       host.admin.register({
         startBackupRun: async (request) => control.start(request),
-        getBackupRun: async (request) => control.look(request),
+        getBackupRun: async (request) => control.getRun(request),
         writeParts: async (request) => agent.ask(request),
       })
       // Forking blocks a large process, so the worker starts while the node is small. A failure is ignored here,

@@ -402,7 +402,7 @@ export class Locks {
   /** Whether the node may write to the log of the partition now. */
   #mayLog(replica: Replica): boolean {
     const { selfFencing } = this.#parts
-    selfFencing.look()
+    selfFencing.refresh()
     return replica.role === 'primary' && !replica.frozen && !selfFencing.isIsolated
   }
 

@@ -124,7 +124,7 @@ export class Searches {
   #runSlice(): void {
     const { clock, scheduler, selfFencing } = this.#parts
     const slice: Slice = { beganMs: clock.monotonicMs(), steps: 0, isOver: false }
-    selfFencing.look(slice.beganMs)
+    selfFencing.refresh(slice.beganMs)
     const ends: (() => void)[] = []
     while (this.#queue.length > 0 && !slice.isOver) {
       const end = this.#advance(this.#queue[0] as Search, slice)

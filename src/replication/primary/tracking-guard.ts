@@ -38,7 +38,7 @@ export class TrackingGuard {
   }
 
   /** Gives up the partitions without a lease. Call it before each response to a client with a near cache. */
-  look(): void {
+  checkLeases(): void {
     const { clock, tracker, replicas, reads } = this.#parts
     if (tracker.partitions.size === 0 || !this.#requiresLease) return
     const nowMs = clock.monotonicMs()

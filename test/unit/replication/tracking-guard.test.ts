@@ -45,19 +45,19 @@ describe('before a response, a primary', () => {
     const forgotten: number[] = []
     const client = trackingClient(forgotten)
     tracker.track(1, 7, client, true, false)
-    watch.look()
+    watch.checkLeases()
     // Partition 1 moves to another node. Then the client reads from partition 2.
     tracker.left(1)
     tracker.track(2, 7, client, true, false)
-    watch.look()
+    watch.checkLeases()
     nowMs.value = 200
-    watch.look()
+    watch.checkLeases()
     expect(forgotten).toEqual([1, 2])
     // Another client comes when nobody keeps anything.
     tracker.gone(client)
     const next = trackingClient(forgotten)
     tracker.track(3, 7, next, true, false)
-    watch.look()
+    watch.checkLeases()
     expect(forgotten).toEqual([1, 2, 3])
   })
 })

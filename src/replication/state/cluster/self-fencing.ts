@@ -64,7 +64,7 @@ export class SelfFencing {
    * Updates the state from the clock. Call it for each frame of requests.
    * @returns the time since the last contact, which may be overestimated while it is within both limits
    */
-  look(nowMs: number = this.#ports.clock.monotonicMs()): number {
+  refresh(nowMs: number = this.#ports.clock.monotonicMs()): number {
     // The port may read the clock again, so it is asked only if a later contact would change something.
     if (nowMs - this.#contactMs > Math.min(this.#afterMs, this.#doubtedAfterMs))
       this.#contactMs = this.#ports.voterContactMs()
@@ -80,7 +80,7 @@ export class SelfFencing {
 
   #check(): void {
     this.#contactMs = this.#ports.voterContactMs()
-    const silentMs = this.look()
+    const silentMs = this.refresh()
     this.#timer = this.#checkIn(this.#isIsolated ? CHECK_MS : this.#afterMs - silentMs + 1)
   }
 
