@@ -285,7 +285,7 @@ export class CacheClient<V = unknown> implements StoredCache<V> {
   }
 
   batch(): Batch<V> {
-    return new Batch<V>(this, { calls: this.#calls, spelt: this.#stored?.spelt })
+    return new Batch<V>(this, { calls: this.#calls, canonicalKey: this.#stored?.canonicalKey })
   }
 
   atomic(): Atomic<V> {

@@ -48,7 +48,7 @@ export class WatchedTable extends WatchedStore<Row> {
           keyColumns: ['id'],
           numbers: new Map(['id', ...names].map((name, i) => [name, i + 1])),
           createsRows: this.createsRows,
-          spelt: (key) => key.toLowerCase(),
+          canonicalKey: (key) => key.toLowerCase(),
         }
       },
     }

@@ -60,7 +60,7 @@ interface Step<V> {
 export interface BatchRegion {
   readonly calls: RegionCalls
   /** Returns the canonical spelling of a key, under which its row is cached. Only regions with a store have this. */
-  readonly spelt: ((key: unknown) => unknown) | undefined
+  readonly canonicalKey: ((key: unknown) => unknown) | undefined
 }
 
 const READS: ReadonlySet<Method> = new Set(['get', 'has'])
@@ -166,18 +166,18 @@ export class Batch<V = unknown, R = never> {
 
 /** Sends the steps in portions, so that other calls do not wait behind all of them. @param send never rejects */
 async function sendLong<V, T>(
-  { calls, spelt }: BatchRegion,
+  { calls, canonicalKey }: BatchRegion,
   steps: readonly Step<V>[],
   send: (step: Step<V>) => Promise<T>,
 ): Promise<T[]> {
   const members = new Members(calls, steps, {
     isWrite: steps.some(({ method }) => !READS.has(method)),
-    keyOf: ({ key }) => spelt?.(key) ?? key,
+    keyOf: ({ key }) => canonicalKey?.(key) ?? key,
     sendEarly: send,
     isVersionless: ({ method }) => COUNTS.has(method),
     undroppableTags: ({ method, options }) => {
       if (method !== 'set') return COUNTS.has(method) ? [] : undefined
-      return options?.when === undefined && spelt === undefined ? undefined : (options?.tags ?? [])
+      return options?.when === undefined && canonicalKey === undefined ? undefined : (options?.tags ?? [])
     },
   })
   const results: Promise<T>[] = []

@@ -139,7 +139,7 @@ export class StoredReads {
       const value = opening.then(() => order.asOf(number, () => this.#inOrder(given, options, read)))
       return options?.signal === undefined ? value : untilAborted(value, options.signal, calls.core.signals)
     }
-    const key = table?.spelt(given) ?? given
+    const key = table?.canonicalKey(given) ?? given
     if (order.reservingWrites > 0) order.sendReserved(calls.region, key, false)
     if (store.queue.endOf(key) === undefined || calls.core.ownWaits.isWithinStore)
       return read.call(this, key, options)

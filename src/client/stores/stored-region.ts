@@ -93,8 +93,8 @@ export class StoredRegion {
   }
 
   /** Returns the canonical spelling of a key, under which its row is cached. */
-  readonly spelt = <K>(key: K): K | string =>
-    typeof key === 'string' ? (this.#store.link.table?.spelt(key) ?? key) : key
+  readonly canonicalKey = <K>(key: K): K | string =>
+    typeof key === 'string' ? (this.#store.link.table?.canonicalKey(key) ?? key) : key
 
   set(key: string, value: unknown, given: SetOptions | undefined): Promise<WriteOutcome> {
     return this.#calls.enter('set', key, given, (options) => this.#set('set', key, value, options))
@@ -131,7 +131,7 @@ export class StoredRegion {
       }
       await writeList(this.#calls, Symbol.iterator in entries ? entries : Object.entries(entries), {
         isWrite: true,
-        keyOf: (pair) => this.spelt(keyOfPair(pair)),
+        keyOf: (pair) => this.canonicalKey(keyOfPair(pair)),
         sendEarly: one,
         undroppableTags: (pair) => pair?.[2]?.tags ?? options?.tags ?? [],
       })
@@ -152,7 +152,7 @@ export class StoredRegion {
             failure = toCacheError(error)
         }
       }
-      const handling = { isWrite: true, keyOf: this.spelt, sendEarly: one }
+      const handling = { isWrite: true, keyOf: this.canonicalKey, sendEarly: one }
       await writeList(this.#calls, listOf(keys, 'mdelete'), handling, () => {
         if (failure !== undefined) throw errorOfCall(failure, { operation: 'mdelete', done })
       })
@@ -180,13 +180,13 @@ export class StoredRegion {
     const encoded = encodedRow(this.#calls, key, value, options?.encryption)
     const copy = rowValue(this.#store.calls, key, encoded)
     const run = (): Promise<WriteOutcome> => this.#setValue(this.#store.calls, method, key, copy, options)
-    const { spelt, handle: region } = this
+    const { canonicalKey, handle: region } = this
     const entry = {
       region,
       tags: [options?.tags ?? []].flat(),
       // This is a getter because the spelling depends on the layout, which is known by the time an invalidation asks.
       get key(): string {
-        return spelt(key)
+        return canonicalKey(key)
       },
     }
     return this.#withErrorContext(method, key, this.#afterLayout(run, encoded.bytes.length, entry) ?? run())
@@ -202,7 +202,7 @@ export class StoredRegion {
   ): Promise<WriteOutcome> {
     const { core, defaults } = this.#calls
     const { table } = this.#store.link
-    const key = this.spelt(given)
+    const key = this.canonicalKey(given)
     const mutation = new StoreMutation(false, options, defaults)
     core.values.encodeFor(encoding.region, key, toCached(encoding, value), options?.encryption)
     mutation.setValue(core.values, core.valueBytesMax, core.copies)
@@ -223,7 +223,7 @@ export class StoredRegion {
       const cacheDeletion = new DeleteMutation(options, defaults)
       cacheDeletion.setCondition(options?.when)
       cacheDeletion.setMode(options?.mode)
-      const key = this.spelt(given)
+      const key = this.canonicalKey(given)
       const mutation = new StoreMutation(true, options, defaults)
       const outcome = await this.#write({
         method,

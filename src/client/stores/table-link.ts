@@ -63,7 +63,7 @@ export class TableLink {
   }
 
   /** Returns the canonical spelling of a key, under which its row is cached. */
-  spelt(key: string): string {
-    return typeof key === 'string' ? (this.layout?.spelt(key) ?? key) : key
+  canonicalKey(key: string): string {
+    return typeof key === 'string' ? (this.layout?.canonicalKey(key) ?? key) : key
   }
 }

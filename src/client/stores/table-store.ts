@@ -24,7 +24,7 @@ export interface Layout {
   /** Whether a write can insert a row. It cannot if only the database may generate keys. */
   readonly createsRows: boolean
   /** Returns the canonical spelling of a key, so that all spellings that name one row share one cache entry. */
-  spelt(key: string): string
+  canonicalKey(key: string): string
 }
 
 export interface TableRow<V> extends StoreRow<V> {

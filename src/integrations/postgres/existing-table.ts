@@ -83,7 +83,7 @@ export class ExistingTable<V> implements Table<V> {
       keyColumns: key.names,
       numbers: new Map([...dropped, ...relation.columns.map(({ name, number }) => [name, number] as const)]),
       createsRows: !keys.columns.some((one) => one.isGenerated),
-      spelt: (given) => keys.spelt(given),
+      canonicalKey: (given) => keys.canonicalKey(given),
     }
   }
 

@@ -25,7 +25,7 @@ interface KeyType {
   /** Whether the column can have this value, and `spelt` leaves it as it is. */
   accepts(part: string): boolean
   /** The usual spelling of a value for which PostgreSQL takes several. */
-  spelt?(part: string): string
+  canonicalKey?(part: string): string
 }
 
 interface Part extends KeyType {
@@ -85,7 +85,7 @@ export class RowKeys {
       .slice(1)
       .map((text, i) => (i === columns.length - 1 ? '(.*)' : `((?:(?!${escaped(text)}).)*)`) + escaped(text))
     this.#shape = new RegExp(`^${escaped(texts[0] ?? '')}${parts.join('')}$`, 's')
-    this.#hasSpellings = this.#parts.some(({ spelt }) => spelt !== undefined)
+    this.#hasSpellings = this.#parts.some(({ canonicalKey }) => canonicalKey !== undefined)
   }
 
   /** The value of each column. Undefined if no row can have the key. */
@@ -99,11 +99,11 @@ export class RowKeys {
     return this.partsOf(key)?.every((part, i) => this.columns[i]?.labels?.includes(part) ?? true) ?? false
   }
 
-  spelt(key: string): string {
+  canonicalKey(key: string): string {
     const parts = this.#hasSpellings ? this.#shape.exec(key)?.slice(1) : undefined
     return parts === undefined
       ? key
-      : this.#joined(parts.map((part, i) => this.#parts[i]?.spelt?.(part) ?? part))
+      : this.#joined(parts.map((part, i) => this.#parts[i]?.canonicalKey?.(part) ?? part))
   }
 
   /** What a key looks like, for the message about one that does not. */
@@ -118,7 +118,7 @@ export class RowKeys {
     const isDate = types.isDate(member) && !Number.isNaN(member.getTime())
     if (typeof member === 'object' && !isDate) return undefined
     const text = isDate ? localTime(member).slice(0, 10) : String(member)
-    return (this.#parts[index]?.spelt?.(text) ?? text) === part ? text : undefined
+    return (this.#parts[index]?.canonicalKey?.(text) ?? text) === part ? text : undefined
   }
 
   /** The parameters from $1 on for `list` and `among`. @param keys that a row can have */
@@ -173,7 +173,7 @@ function keyTypeOf({ baseType, labels }: Column): KeyType | undefined {
     return {
       sql: baseType,
       accepts: (part) => UUID.test(part),
-      spelt: (part) => ANY_UUID.exec(part)?.slice(1).join('-').toLowerCase() ?? part,
+      canonicalKey: (part) => ANY_UUID.exec(part)?.slice(1).join('-').toLowerCase() ?? part,
     }
   if (baseType === 'date')
     return {
@@ -187,12 +187,12 @@ function keyTypeOf({ baseType, labels }: Column): KeyType | undefined {
   const fits = (part: string): boolean =>
     !part.includes('\0') && (part.length <= Number(length) || [...part].length <= Number(length))
   if (kind === 'text' || kind === 'character varying') return { sql: 'text', asText: 'too', accepts: fits }
-  const spelt = kind === 'character' ? withoutPadding : (part: string): string => part.toLowerCase()
+  const canonicalKey = kind === 'character' ? withoutPadding : (part: string): string => part.toLowerCase()
   return {
     sql: kind === 'character' ? 'bpchar' : kind,
     equals: kind === 'character' ? '=' : `operator(${kind.replace(/citext$/, '=')})`,
-    spelt,
-    accepts: (part) => fits(part) && spelt(part) === part,
+    canonicalKey,
+    accepts: (part) => fits(part) && canonicalKey(part) === part,
   }
 }
 
