@@ -76,7 +76,7 @@ export interface EngineOptions {
   /** A power of two, 128 KiB at least. Default 1 MiB. */
   readonly segmentBytes?: number
   /** `link` has work to do. */
-  readonly linkSoon?: () => void
+  readonly buildIndexesSoon?: () => void
   readonly brokenRules?: BrokenRules | undefined
 }
 
@@ -105,7 +105,7 @@ export class Engine extends EntryReader {
   readonly #pool: SegmentPool
   readonly #indexBuilder: IndexBuilder
   readonly #writer: EntryWriter
-  readonly #linkSoon: (() => void) | undefined
+  readonly #buildIndexesSoon: (() => void) | undefined
   /** Partitions that are no longer held, and still have entries. */
   readonly #discarded: Set<Partition> = new Set()
   readonly #regionParts: RegionParts
@@ -148,7 +148,7 @@ export class Engine extends EntryReader {
     this.#hashKey = hashKey
     this.#pool = pool
     this.#indexBuilder = indexBuilder
-    this.#linkSoon = options.linkSoon
+    this.#buildIndexesSoon = options.buildIndexesSoon
     this.#regionParts = {
       table,
       memory,
@@ -253,11 +253,11 @@ export class Engine extends EntryReader {
     p.tags?.close()
     p.tags = undefined
     this.#indexBuilder.begin(p)
-    if (!this.#indexBuilder.isIdle) this.#linkSoon?.()
+    if (!this.#indexBuilder.isIdle) this.#buildIndexesSoon?.()
   }
 
   /** Does one slice of adding entries to the indexes, or removing them. @returns whether there is more to do */
-  link(): boolean {
+  buildIndexes(): boolean {
     return this.#indexBuilder.proceed()
   }
 

@@ -102,7 +102,12 @@ export class InvalidationStamps {
    * @param staleMs how long older entries stay as stale ones; 0: not at all
    * @param scopes undefined: all keys
    */
-  mark(tagHashes: readonly number[], staleMs: number, nowMs: number, scopes?: readonly StampScope[]): void {
+  stampTags(
+    tagHashes: readonly number[],
+    staleMs: number,
+    nowMs: number,
+    scopes?: readonly StampScope[],
+  ): void {
     const stamp = this.#highest + 1
     const scopeHashes = scopes?.map(({ bytes, isPrefix }) => {
       // One byte more than the key has: longer keys differ there.

@@ -102,7 +102,7 @@ export class DataPlane {
     this.engine = new Engine({
       hashKey: topology.hashKey,
       memory,
-      linkSoon: () => this.#buildIndexesSoon(),
+      buildIndexesSoon: () => this.#buildIndexesSoon(),
       brokenRules: ports.brokenRules,
     })
     this.#maintenance = onDemand(scheduler, MAINTENANCE_MS, () => this.maintain())
@@ -323,7 +323,7 @@ export class DataPlane {
     this.#ports.scheduler.nextTurn(() => {
       this.#isBuildingIndexes = false
       if (this.#closed) return
-      if (this.engine.link()) this.#buildIndexesSoon()
+      if (this.engine.buildIndexes()) this.#buildIndexesSoon()
       else this.#maintenance.wake()
     })
   }

@@ -112,7 +112,11 @@ export class SearchRequests {
    * Adopts the invalidation stamp and the position with which an invalidation was announced to the sites (X11).
    * @returns whether the invalidation comes from another site
    */
-  #announced(op: Operation, { site, position, mark }: Announcement, access: CallerAccess): boolean {
+  #announced(
+    op: Operation,
+    { site, position, invalidationStamp }: Announcement,
+    access: CallerAccess,
+  ): boolean {
     const link = this.#replicator.sites.get(op.regionId)
     // If the announcing site has left the region's sites since, the invalidation is treated as a local one.
     const isImported = link?.sender(site) !== undefined && site !== link.self.id
@@ -120,9 +124,9 @@ export class SearchRequests {
       const why = 'invalidating tags for another site needs `write` on the whole region'
       throw access.refused(new CacheError('PERMISSION_DENIED', why))
     }
-    if (mark > this.#engine.invalidationStamps.highest + STAMP_LEAD_MAX)
-      throw invalidArgument(`no tag has the mark ${mark}`)
-    this.#engine.invalidationStamps.stamped(mark)
+    if (invalidationStamp > this.#engine.invalidationStamps.highest + STAMP_LEAD_MAX)
+      throw invalidArgument(`no tag has the mark ${invalidationStamp}`)
+    this.#engine.invalidationStamps.stamped(invalidationStamp)
     link?.advanceTagsSeen(site, position)
     return isImported
   }

@@ -17,7 +17,7 @@ const TAGS_MAX = 16_384
 interface Announced {
   readonly tag: string
   readonly position: Position
-  readonly mark: number
+  readonly invalidationStamp: number
 }
 
 interface OfSite {
@@ -49,10 +49,10 @@ export class Announcements {
     if (!isSame || place.record > this.place.record) this.place = place
     for (const position of lost)
       if (!hasSeen(this.cursors, position.site, position))
-        this.#add(position.site, { tag: ANY, position, mark: 0 })
+        this.#add(position.site, { tag: ANY, position, invalidationStamp: 0 })
     for (const { announcement, tag } of announced) {
-      const { site, position, mark } = announcement
-      this.#add(site, { tag: nameOf(tag), position, mark })
+      const { site, position, invalidationStamp } = announcement
+      this.#add(site, { tag: nameOf(tag), position, invalidationStamp })
     }
     if (highest !== undefined) this.#highest = Math.max(highest, this.#highest ?? 0)
     return highest !== undefined
@@ -65,7 +65,7 @@ export class Announcements {
     let isConcerned = false
     for (const [site, { all, lastOfTag }] of this.#sites) {
       const cursor = cursorOf(seen, site) ?? START
-      ofOthers = Math.min(ofOthers, firstAfter(all, cursor)?.mark ?? ofOthers)
+      ofOthers = Math.min(ofOthers, firstAfter(all, cursor)?.invalidationStamp ?? ofOthers)
       const isUnseen = (tag: string): boolean => isAfter(lastOfTag.get(tag)?.position ?? START, cursor)
       isConcerned ||= isUnseen(ANY) || tags.some(isUnseen)
     }
@@ -82,7 +82,11 @@ export class Announcements {
     if (all.push(one) <= TAGS_MAX) return
     const older = all.splice(0, TAGS_MAX / 2)
     for (const old of older) if (lastOfTag.get(old.tag) === old) lastOfTag.delete(old.tag)
-    const rest = { tag: ANY, position: older.at(-1)?.position ?? START, mark: older[0]?.mark ?? 0 }
+    const rest = {
+      tag: ANY,
+      position: older.at(-1)?.position ?? START,
+      invalidationStamp: older[0]?.invalidationStamp ?? 0,
+    }
     all.unshift(rest)
     if (!lastOfTag.has(ANY)) lastOfTag.set(ANY, rest)
   }

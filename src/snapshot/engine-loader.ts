@@ -9,7 +9,11 @@
 import { type Engine, EntryDraft, INLINE_VALUE_BYTES_MAX } from '../engine/engine.ts'
 import { CacheError, throwIfAborted } from '../kernel/errors.ts'
 import { fillDraft } from '../replication/log/effect-draft.ts'
-import { isCursorRegion, isLockRegion, MARKS_REGION } from '../replication/state/regions/hidden-regions.ts'
+import {
+  isCursorRegion,
+  isLockRegion,
+  LOCK_MARKERS_REGION,
+} from '../replication/state/regions/hidden-regions.ts'
 import type { StoredEntry } from './entry-record.ts'
 import type { EntrySink } from './partition-reader.ts'
 
@@ -60,7 +64,7 @@ export class EngineLoader implements EntrySink {
   #prepare(entry: StoredEntry): boolean {
     throwIfAborted(this.#signal)
     const { bytes, set } = entry
-    if (isLockRegion(set.regionId) || set.regionId === MARKS_REGION) return false
+    if (isLockRegion(set.regionId) || set.regionId === LOCK_MARKERS_REGION) return false
     // The stored topology may be older than the link of the region.
     if (isCursorRegion(set.regionId) && !this.#engine.hasRegion(set.regionId))
       this.#engine.addRegion(set.regionId, { policy: 'lru', isPinned: true })

@@ -165,7 +165,7 @@ export interface TagImportRequest {
 export interface Announcement {
   readonly site: number
   readonly position: Position
-  readonly mark: number
+  readonly invalidationStamp: number
 }
 
 export interface TagImportAnswer {
@@ -278,7 +278,7 @@ export const TAG_IMPORT_REQUEST: Layout<TagImportRequest> = struct<TagImportRequ
 export const ANNOUNCEMENT: Layout<Announcement> = struct<Announcement>({
   site: varint,
   position: POSITION,
-  mark: varint,
+  invalidationStamp: varint,
 })
 
 export const TAG_IMPORT_ANSWER: Layout<TagImportAnswer> = struct<TagImportAnswer>({

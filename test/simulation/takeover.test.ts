@@ -21,7 +21,7 @@ async function open(region: Partial<BootstrapRegion> = {}, options: TestClusterO
   /** Kills the primary, and waits for the next one. */
   const takeOver = async (): Promise<void> => {
     const [former, ...followers] = cluster.replicas()
-    for (const node of followers) engineOf(node).link = () => false
+    for (const node of followers) engineOf(node).buildIndexes = () => false
     cluster.killNode(former)
     await cluster.waitFor(() => cluster.replicas()[0] !== former && primary().isPrimary(0))
   }

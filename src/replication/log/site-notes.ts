@@ -42,7 +42,7 @@ export interface Note {
   /** For a value written in this site, the tag invalidations that were known when it was written or began to load. */
   readonly tagsSeen: readonly Cursor[]
   /** For an announced tag invalidation, a lower bound of the invalidation stamps that its tags will get. */
-  readonly mark: number
+  readonly invalidationStamp: number
   /** For an announced tag invalidation, the longest time for which its entries remain readable as stale. */
   readonly staleMs: number
 }
@@ -67,7 +67,7 @@ export const EMPTY_NOTE: Omit<Note, 'site' | 'kind'> = {
   timeMs: 0,
   seen: NONE,
   tagsSeen: NONE,
-  mark: 0,
+  invalidationStamp: 0,
   staleMs: 0,
 }
 const CURSOR_FIELDS = {
@@ -119,7 +119,7 @@ export class SiteNotes {
       timeMs: Math.floor(clock.wallMs()),
       seen: addressed(links.cursors(partition, regionId, false), sites),
       tagsSeen: hasValue(kind) ? (tagsSeen ?? link.tagsSeen) : NONE,
-      mark: 0,
+      invalidationStamp: 0,
       staleMs: 0,
     })
   }
@@ -200,7 +200,7 @@ export function writeNote(w: ByteWriter, note: Note): void {
   w.varint(note.timeMs)
   CURSORS.write(w, note.seen)
   CURSORS.write(w, note.tagsSeen)
-  w.varint(note.mark)
+  w.varint(note.invalidationStamp)
   w.varint(note.staleMs)
   const bytes = w.length - at - 2
   w.bytes[at] = (bytes & 0x7f) | 0x80
@@ -258,7 +258,7 @@ function readNote(r: ByteReader, site: number, kind: ChangeKind, backlog: Backlo
     timeMs: r.varint(),
     seen: CURSORS.read(r),
     tagsSeen: CURSORS.read(r),
-    mark: r.varint(),
+    invalidationStamp: r.varint(),
     staleMs: r.varint(),
   }
 }

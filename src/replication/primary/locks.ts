@@ -37,7 +37,7 @@ import { NO_NUMBER, type ReplicationLog } from '../log/replication-log.ts'
 import type { Outcome } from '../state/clients/outcome.ts'
 import type { SelfFencing } from '../state/cluster/self-fencing.ts'
 import type { NodeState } from '../state/node-state.ts'
-import { isLockRegion, lockRegionOf, MARKS_REGION, ownerOf } from '../state/regions/hidden-regions.ts'
+import { isLockRegion, LOCK_MARKERS_REGION, lockRegionOf, ownerOf } from '../state/regions/hidden-regions.ts'
 import type { Replica } from '../state/replicas/replica.ts'
 import type { LinearizableReads } from './linearizable-reads.ts'
 import { type LockName, LockQueue, type Waiter } from './lock-queue.ts'
@@ -425,15 +425,15 @@ export class Locks {
     const { partition } = replica
     const lostAt = this.#lostAt(partition)
     if (lostAt === 0 || !this.#waitsAfterLoss) return true
-    if (engine.hasRegion(MARKS_REGION)) {
-      const hash = engine.hashKey(MARKS_REGION, WAIT_OVER_KEY, 0, WAIT_OVER_KEY.length)
-      const mark = engine.find(partition, MARKS_REGION, hash, WAIT_OVER_KEY, 0, WAIT_OVER_KEY.length)
+    if (engine.hasRegion(LOCK_MARKERS_REGION)) {
+      const hash = engine.hashKey(LOCK_MARKERS_REGION, WAIT_OVER_KEY, 0, WAIT_OVER_KEY.length)
+      const mark = engine.find(partition, LOCK_MARKERS_REGION, hash, WAIT_OVER_KEY, 0, WAIT_OVER_KEY.length)
       if (mark !== NO_ENTRY && engine.versionEpoch(mark) >= lostAt) return true
     }
     if (!this.#marksEndOfWait && lostAt < replica.termEpoch) return true
     if (nowMs < replica.servesSinceMs + LOCK_TTL_MS_MAX) return false
     this.#value.clear()
-    this.#store(replica, MARKS_REGION, WAIT_OVER_KEY, undefined)
+    this.#store(replica, LOCK_MARKERS_REGION, WAIT_OVER_KEY, undefined)
     return true
   }
 

@@ -75,7 +75,7 @@ export class TagInvalidator {
     { all, numbers }: ServedPartitions,
   ): readonly ServedPartition[] {
     const { engine, clock, curves } = this.#parts
-    engine.invalidationStamps.mark(hashes, request.staleMs, clock.monotonicMs(), request.scopes)
+    engine.invalidationStamps.stampTags(hashes, request.staleMs, clock.monotonicMs(), request.scopes)
     for (const hash of hashes) curves.invalidated(request.region.regionId, hash)
     request.outcome.applied = true
     if (request.outcome.invalidationStamp !== undefined)

@@ -76,7 +76,7 @@ class Run {
   }
   setPrimary(partition: number, primary: boolean): void {
     this.engine.setPrimary(partition, primary)
-    while (this.engine.link());
+    while (this.engine.buildIndexes());
     this.model.setPrimary(partition, primary)
     assert.equal(this.engine.isPrimary(partition), primary)
   }

@@ -127,7 +127,7 @@ describe('eviction order', () => {
       }
       put(engine, 'own', '', { createdAtMs: 5 })
       for (const partition of [1, 2]) engine.setPrimary(partition, true)
-      engine.link()
+      engine.buildIndexes()
       engine.touch(engine.find(1, REGION, draftOf(engine, 'a2', '').hash, Buffer.from('a2'), 0, 2))
       put(engine, 'later', '', { createdAtMs: 6 })
       expect(evictionOrder(engine)).toEqual(order)
@@ -155,7 +155,7 @@ describe('eviction order', () => {
         })
       }
       for (const partition of [1, 2]) engine.setPrimary(partition, true)
-      engine.link()
+      engine.buildIndexes()
       expect(evictionOrder(engine, new Set(partitions))).toEqual(order)
     },
   )

@@ -94,7 +94,7 @@ describe.each(EVICTION_POLICIES)('with %s, while roles change', (policy) => {
           if (!engine.isPrimary(partition)) engine.clock(partition).guess(below(200), 0)
           engine.setPrimary(partition, !engine.isPrimary(partition))
           assert.equal(engine.regionStats(REGION).entries, world.led(REGION).length)
-        } else if (draw < 20) engine.link()
+        } else if (draw < 20) engine.buildIndexes()
         else if (draw < 30) engine.maintain(1000)
         else if (draw < 32) engine.setPolicy(REGION, EVICTION_POLICIES[below(4)] ?? policy)
         else if (draw < 36) world.checkTag(partition, PINNED, below(3), engine.isPrimary(partition))
@@ -125,7 +125,7 @@ describe.each(EVICTION_POLICIES)('with %s, while roles change', (policy) => {
         } else if (draw < 600) world.remove(put(below(KEYS)))
         else put(below(KEYS))
       }
-      while (engine.link() || engine.maintain(1000));
+      while (engine.buildIndexes() || engine.maintain(1000));
       const linked = [...engine.linkedEntries(REGION)].sort((a, b) => a - b)
       assert.deepEqual(
         linked,
@@ -154,7 +154,7 @@ describe('a large partition', () => {
       engine.setPrimary(0, isPrimary)
       expect(engine.stats.scheduled).toBe(before)
       for (let hasMore = true; hasMore; before = engine.stats.scheduled) {
-        hasMore = engine.link()
+        hasMore = engine.buildIndexes()
         expect(Math.abs(engine.stats.scheduled - before)).toBeLessThan(1.1 * LINKED_PER_SLICE)
       }
       expect(before).toBe(isPrimary ? KEYS : 0)
@@ -195,7 +195,7 @@ describe('a large partition', () => {
     const world = filled()
     const { engine } = world
     engine.setPrimary(0, true)
-    engine.link()
+    engine.buildIndexes()
     engine.discardPartition(0)
     engine.addPartition(0)
     engine.setPrimary(0, true)

@@ -39,7 +39,7 @@ describe('tables that stamp tags and exchange their changes', () => {
       const node = pick(nodes)
       if (integerBetween(random, 0, 2) > 0) {
         const [hash, staleMs] = [pick(hashes), pick([0, 0, 20, 10_000])]
-        node.table.mark([hash], staleMs, nowMs)
+        node.table.stampTags([hash], staleMs, nowMs)
         node.known.add({ hash, mark: node.table.highest, endMs: nowMs + staleMs })
       } else {
         const to = pick(nodes.filter((other) => other !== node))
@@ -68,7 +68,7 @@ it('a table stays within 7.2 MiB, and hides 1 % for no reason after 140,000 othe
   const [table, far] = [newTable(memory), newTable()]
   const random = new SeededRandom(1)
   const hashes = Array.from({ length: 140_000 }, () => random.uint32())
-  for (const hash of hashes) table.mark([hash], 0, 0)
+  for (const hash of hashes) table.stampTags([hash], 0, 0)
   expect(memory.totalBytes).toBe(table.bytes)
   expect(table.bytes).toBeLessThan(7.2 * 2 ** 20)
   // It is further behind than the table remembers its changes.
@@ -86,7 +86,7 @@ it('an invalidation stamp with scopes concerns their keys only, in each table', 
     { bytes: Buffer.from('product:'), isPrefix: true },
     { bytes: Buffer.from('menu'), isPrefix: false },
   ]
-  table.mark([7], 0, 0, scopes)
+  table.stampTags([7], 0, 0, scopes)
   copy(table, other, 0)
   const keys = ['product:1', 'product:', 'menu', 'product', 'menu:1', 'men', 'page:1']
   expect(keys.filter((key) => freshness(other, 7, 0, 0, Buffer.from(key)) === Freshness.gone)).toEqual(
@@ -96,7 +96,7 @@ it('an invalidation stamp with scopes concerns their keys only, in each table', 
 
 it('the time since a section was written counts towards the end of stale entries', () => {
   const [table, restarted] = [newTable(), newTable()]
-  table.mark([7], 1000, 5000)
+  table.stampTags([7], 1000, 5000)
   for (const section of table.sections(WHOLE_TABLE, () => 5100))
     restarted.merge(new ByteReader(section), 0, 600)
   expect([299, 300].map((nowMs) => freshness(restarted, 7, 0, nowMs))).toEqual([

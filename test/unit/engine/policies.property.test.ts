@@ -138,7 +138,7 @@ describe.each(SEEDS)('seed %i', (seed) => {
       else if (draw < 0.01) engine.maintain(1000)
       else if (draw < 0.015) {
         engine.setPrimary(integerBetween(random, 0, PARTITIONS - 1), uniform(random) < 0.7)
-        while (engine.link());
+        while (engine.buildIndexes());
       } else if (draw < 0.016)
         engine.setBudget(REGION, key % 2 === 0 ? 20_000 + 50 * key : 0, key % 3 === 0 ? 300 : 0)
       else if (draw < 0.03) audit()
@@ -244,7 +244,7 @@ describe.each(ADMITTING)('%s', (policy) => {
     const [inherited, changed] = [warmed(policy), warmed('lru')]
     for (const isPrimary of [false, true]) {
       for (const partition of range(0, PARTITIONS)) inherited.engine.setPrimary(partition, isPrimary)
-      while (inherited.engine.link());
+      while (inherited.engine.buildIndexes());
     }
     changed.engine.setPolicy(REGION, policy)
     while (changed.engine.maintain(1000));

@@ -42,8 +42,10 @@ function prefixSample(): Sample {
 function markSamples(): Sample[] {
   const clock = { monotonicMs: () => 1000, wallMs: () => 0 }
   const engine = newEngine()
-  engine.invalidationStamps.mark([0x0102_0304], 0, 0)
-  engine.invalidationStamps.mark([0x8000_0001], 5000, 0, [{ bytes: Buffer.from('user:'), isPrefix: true }])
+  engine.invalidationStamps.stampTags([0x0102_0304], 0, 0)
+  engine.invalidationStamps.stampTags([0x8000_0001], 5000, 0, [
+    { bytes: Buffer.from('user:'), isPrefix: true },
+  ])
   const key = Buffer.from('user:1')
   const read = (body: Uint8Array): number[] => {
     const other = newEngine()

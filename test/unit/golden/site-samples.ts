@@ -166,7 +166,16 @@ function requests(): Sample[] {
 
 function notedEffect(): Sample {
   const w = new ByteWriter(64)
-  writeNote(w, { site: 1, kind: 'regionTag', position, timeMs, seen, tagsSeen: seen, mark: 9, staleMs: 500 })
+  writeNote(w, {
+    site: 1,
+    kind: 'regionTag',
+    position,
+    timeMs,
+    seen,
+    tagsSeen: seen,
+    invalidationStamp: 9,
+    staleMs: 500,
+  })
   writeNamed(w, EffectKind.unchanged, 4, bytes('news'))
   const read = (written: Uint8Array): number[] => {
     const effect = new Effect()

@@ -115,7 +115,7 @@ function filledEngine(format: 1 | 2 | 5 | 6 = 1): Engine {
     large?.release()
   }
   const tags = Buffer.from('\x04news\x05sport')
-  if (format === 5) engine.invalidationStamps.mark([PAGE_HASH], 0, 0)
+  if (format === 5) engine.invalidationStamps.stampTags([PAGE_HASH], 0, 0)
   put(
     'plain',
     { codec: 3, versionSequence: 300, stamp: engine.invalidationStamps.highest },

@@ -188,7 +188,7 @@ describe('a library', () => {
     const { world, library } = await newWorld()
     const { engine, host, time } = world
     const [tagHash, key] = [7, Buffer.from('key')]
-    engine.invalidationStamps.mark([tagHash], 60_000, host.monotonicMs())
+    engine.invalidationStamps.stampTags([tagHash], 60_000, host.monotonicMs())
     const { id } = await world.create(library, {
       source: { ...world.source, invalidationStamps: engine.invalidationStamps },
     })

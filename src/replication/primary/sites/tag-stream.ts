@@ -57,15 +57,15 @@ export class TagStream {
   announce(replica: Replica, link: Link, { tags, staleMs }: AnnounceRequest): Announcement {
     const { clock } = this.#parts
     const site = link.self.id
-    const mark = this.#nextInvalidationStamp()
+    const invalidationStamp = this.#nextInvalidationStamp()
     const timeMs = Math.floor(clock.wallMs())
     this.#effects.clear()
     for (const tag of tags) {
-      writeNote(this.#effects, { ...EMPTY_NOTE, site, kind: 'regionTag', timeMs, mark, staleMs })
+      writeNote(this.#effects, { ...EMPTY_NOTE, site, kind: 'regionTag', timeMs, invalidationStamp, staleMs })
       writeNamed(this.#effects, EffectKind.unchanged, link.region.regionId, tag)
     }
     this.#append(replica, tags.length)
-    return { site, position: { epoch: replica.lastEpoch, sequence: replica.lastSequence }, mark }
+    return { site, position: { epoch: replica.lastEpoch, sequence: replica.lastSequence }, invalidationStamp }
   }
 
   /** Announces the invalidations of another site (step `begin`), or records that they have been carried out. */
@@ -83,15 +83,15 @@ export class TagStream {
     const clears = isGap && link.sites.onGap === 'clear' && keeps(brokenRules, 'site-gap-clears')
     this.#effects.clear()
     if (step === 'begin' && isNew && (clears || request.changes > 0)) {
-      const mark = this.#nextInvalidationStamp()
+      const invalidationStamp = this.#nextInvalidationStamp()
       const fresh = request.tags.filter(({ position }) => isAfter(position, cursor))
       const tags = clears || fresh.length === 0 ? [{ tag: ANY_TAG, position: to }] : fresh
       for (const { tag, position } of tags) {
-        writeNote(this.#effects, { ...EMPTY_NOTE, site, kind: 'regionTag', position, mark })
+        writeNote(this.#effects, { ...EMPTY_NOTE, site, kind: 'regionTag', position, invalidationStamp })
         writeNamed(this.#effects, EffectKind.unchanged, regionId, tag)
       }
       this.#append(replica, tags.length)
-      return { cursor, announcement: { site, position: to, mark }, clears }
+      return { cursor, announcement: { site, position: to, invalidationStamp }, clears }
     }
     if (isNew || known === undefined) {
       log.notes.moveCursor(this.#effects, replica.partition, link, true, { ...to, site }, log.timeMs(replica))
@@ -154,7 +154,7 @@ export class TagStream {
     let hasInvalidationStamp = false
     return (replica) => {
       if (!hasInvalidationStamp)
-        engine.invalidationStamps.mark([engine.hashTag(regionId, ANY_TAG, 0, 0)], 0, clock.monotonicMs())
+        engine.invalidationStamps.stampTags([engine.hashTag(regionId, ANY_TAG, 0, 0)], 0, clock.monotonicMs())
       hasInvalidationStamp = true
       links.emptying(link, replica.partition, 'tag-gap')
       log.effect.clear()
@@ -166,7 +166,7 @@ export class TagStream {
 
   #nextInvalidationStamp(): number {
     const { engine, clock } = this.#parts
-    engine.invalidationStamps.mark(ANNOUNCED, 0, clock.monotonicMs())
+    engine.invalidationStamps.stampTags(ANNOUNCED, 0, clock.monotonicMs())
     return engine.invalidationStamps.highest
   }
 

@@ -10,10 +10,10 @@
  * Holds a marker entry per partition. After a partition has lost all replicas, it grants no locks for a while (R89),
  * and the marker records that this wait is over.
  */
-export const MARKS_REGION: number = 2 ** 30
-const FIRST_OF_LOCKS = MARKS_REGION + 1
-const FIRST_OF_CURSORS = MARKS_REGION + 2 ** 28
-const FIRST_OF_PENDING = MARKS_REGION + 2 ** 29
+export const LOCK_MARKERS_REGION: number = 2 ** 30
+const FIRST_OF_LOCKS = LOCK_MARKERS_REGION + 1
+const FIRST_OF_CURSORS = LOCK_MARKERS_REGION + 2 ** 28
+const FIRST_OF_PENDING = LOCK_MARKERS_REGION + 2 ** 29
 
 /** The hidden region with the locks of a region. It requires the cluster feature `locks`. */
 export function lockRegionOf(regionId: number): number {
@@ -41,7 +41,7 @@ export function ownerOf(hiddenRegionId: number): number {
 }
 
 export function isHiddenRegion(regionId: number): boolean {
-  return regionId >= MARKS_REGION
+  return regionId >= LOCK_MARKERS_REGION
 }
 
 export function isLockRegion(regionId: number): boolean {

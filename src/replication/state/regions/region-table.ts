@@ -16,7 +16,7 @@ import {
   type Topology,
 } from '../../../topology/topology.ts'
 import type { Replica } from '../replicas/replica.ts'
-import { isHiddenRegion, MARKS_REGION, ownerOf, pendingRegionOf } from './hidden-regions.ts'
+import { isHiddenRegion, LOCK_MARKERS_REGION, ownerOf, pendingRegionOf } from './hidden-regions.ts'
 
 export class RegionTable {
   readonly #engine: Engine
@@ -103,7 +103,7 @@ export class RegionTable {
 
   /** Locks and pending records are dropped with their region. */
   #isDropped(regionId: number): boolean {
-    if (regionId === MARKS_REGION) return false
+    if (regionId === LOCK_MARKERS_REGION) return false
     return this.#regions[isHiddenRegion(regionId) ? ownerOf(regionId) : regionId] === undefined
   }
 
