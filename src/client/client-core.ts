@@ -208,7 +208,7 @@ export class ClientCore implements CallServices {
   }
 
   /** Waits between two steps of a call. Like the steps, it keeps the process alive. */
-  async rest(ms: number): Promise<void> {
+  async pause(ms: number): Promise<void> {
     this.pending.hold()
     await sleep(this.scheduler, ms)
     this.pending.release()

@@ -225,5 +225,5 @@ async function create(creating: Promise<unknown>, exists: () => Promise<boolean>
 async function whenKnown(core: ClientCore, region: string): Promise<void> {
   const { deadlineMs } = core.deadline(undefined)
   const isKnown = (): boolean => core.router.topology.regions.some(({ name }) => name === region)
-  while (core.router.hasTopology && !isKnown() && core.clock.nowMs() < deadlineMs) await core.rest(POLL_MS)
+  while (core.router.hasTopology && !isKnown() && core.clock.nowMs() < deadlineMs) await core.pause(POLL_MS)
 }

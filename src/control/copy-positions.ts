@@ -1,7 +1,7 @@
 /**
  * Log positions of the complete copies that nodes hold. They decide where a partition without a surviving in-sync
  * member starts over (docs/internals/replication.md, "Loss of a majority"): at the node whose log ends last, as in a
- * takeover. Before the choice, each node is informed which of its copies lack no write (whole-logs.ts).
+ * takeover. Before the choice, each node is informed which of its copies lack no write (complete-logs.ts).
  *
  * Each node announces what it has loaded from its snapshots, which shows that its loading has ended. Copies change
  * afterwards, so all nodes are surveyed before the choice. The announcement stands in for a node that does not answer.
@@ -16,14 +16,14 @@ import type { StoppedBy } from '../replication/state/replicas/spare-copies.ts'
 import { isAbandoned } from '../topology/abandoned-ranges.ts'
 import { isUp, type NodeIndex, type NodeRecord, type Topology } from '../topology/topology.ts'
 import type { LoadedPosition } from '../wire/control-frames.ts'
+import { isLogComplete } from './complete-logs.ts'
 import type { NodeCalls } from './node-calls.ts'
-import { isLogWhole } from './whole-logs.ts'
 
 /** The call between nodes that asks for the copies of the partitions `from` to `to`, exclusive. */
 export const COPIES: string = 'copies'
 
 /** The call that tells a node which of its copies lack no write. */
-export const WHOLE_COPIES: string = 'copies.whole'
+export const COMPLETE_COPIES: string = 'copies.whole'
 
 export interface CopiesRequest {
   readonly from: number
@@ -36,7 +36,7 @@ interface Copy extends LoadedPosition {
   readonly stoppedBy?: StoppedBy
 }
 
-export interface WholeCopies {
+export interface CompleteCopies {
   readonly copies: readonly (LoadedPosition & { readonly partitionEpoch: number })[]
 }
 
@@ -190,7 +190,7 @@ export class CopyPositions {
         // partition.
         return copy?.stoppedBy !== undefined && copy.epoch >= recoveredAt ? copy.stoppedBy : []
       })
-      return isLogWhole(topology, partition, stops, stopped)
+      return isLogComplete(topology, partition, stops, stopped)
         ? this.newest(topology, partition, everyNode)
         : []
     })
@@ -204,9 +204,9 @@ export class CopyPositions {
       })
       try {
         for (let from = 0; from < copies.length; from += PAGE)
-          await this.#call(nodeId, WHOLE_COPIES, {
+          await this.#call(nodeId, COMPLETE_COPIES, {
             copies: copies.slice(from, from + PAGE),
-          } satisfies WholeCopies)
+          } satisfies CompleteCopies)
       } catch {
         missing.push(nodeId)
       }

@@ -5,7 +5,7 @@ import type { Identity } from './identity.ts'
 
 export interface Authenticator {
   /** Whether callers have to prove at present who they are. Default: they have to. */
-  readonly areProven?: boolean
+  readonly requiresAuthentication?: boolean
   /**
    * @param token as the client sent it; '' if it sent none. It wins over the certificate in `remote`.
    * @throws CacheError UNAUTHENTICATED, here or in the promise, with what the caller can do about it. It never names the

@@ -57,9 +57,9 @@ export class Callers {
   }
 
   /** Whether anybody has to prove who it is. */
-  get areProven(): boolean {
+  get requiresAuthentication(): boolean {
     const { authenticator } = this.#ports
-    return authenticator !== undefined && (authenticator.areProven ?? true)
+    return authenticator !== undefined && (authenticator.requiresAuthentication ?? true)
   }
 
   adopted(topology: Topology): void {

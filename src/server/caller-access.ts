@@ -21,7 +21,7 @@ export interface CallerAccessPorts {
   readonly audit: Audit
   readonly address: string
   /** Whether callers have to prove who they are. */
-  readonly areProven: boolean
+  readonly requiresAuthentication: boolean
   identity(): Identity
   /** Undefined until a topology is committed. */
   table(): AccessTable | undefined
@@ -83,7 +83,7 @@ export class CallerAccess {
 
   /** An entry can be reserved for roles only where callers have proved theirs, and every node respects it. */
   #checkReservation(op: Operation, body: Uint8Array): void {
-    if (!this.#ports.areProven || this.#identity?.proof === 'open')
+    if (!this.#ports.requiresAuthentication || this.#identity?.proof === 'open')
       throw invalidArgument(
         'accessControl has no effect, because this cluster does not authenticate its callers: configure `auth` first',
       )

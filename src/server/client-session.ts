@@ -85,7 +85,7 @@ export class ClientSession implements FrameHandler {
       clock: ports.clock,
       audit: ports.audit,
       address: remote.address,
-      areProven: ports.callers.areProven,
+      requiresAuthentication: ports.callers.requiresAuthentication,
       identity: () => this.identity,
       table: () => ports.dataPlane()?.access,
       // The near cache may hold entries that the caller may no longer read, so the client has to empty it.

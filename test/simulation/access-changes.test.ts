@@ -19,7 +19,7 @@ function adminOf(node: number): AccessAdmin {
   return new AccessAdmin({
     control: core.admin,
     table: () => core.dataPlane?.access,
-    areCallersProven: () => core.callers.areProven,
+    areCallersProven: () => core.callers.requiresAuthentication,
   })
 }
 
@@ -175,7 +175,7 @@ describe('while a node runs an earlier release', () => {
       const admin = new AccessAdmin({
         control: core.admin,
         table: () => core.dataPlane?.access,
-        areCallersProven: () => core.callers.areProven,
+        areCallersProven: () => core.callers.requiresAuthentication,
       })
       const given = { pattern: '*', regions: [], channels: [], permissions: ['read'], roles: ['web'] }
       const changed = cluster.run(admin.changeAccess({ action: 'ALLOW', rule: given, open: false }))
@@ -193,7 +193,7 @@ it('the first rule is refused where nobody could prove a role, because it would 
   const admin = new AccessAdmin({
     control: core.admin,
     table: () => core.dataPlane?.access,
-    areCallersProven: () => core.callers.areProven,
+    areCallersProven: () => core.callers.requiresAuthentication,
   })
   const rule = { pattern: 'a*', regions: [], channels: [], permissions: ['read'], roles: ['web'] }
   await expect(admin.changeAccess({ action: 'ALLOW', rule, open: false })).rejects.toMatchObject({

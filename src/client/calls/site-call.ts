@@ -27,7 +27,7 @@ export interface SiteOperation<T> {
 }
 
 /** Whether this site sends the region's changes to other sites. */
-export function travels({ core, region }: RegionCalls): boolean {
+export function sendsToOtherSites({ core, region }: RegionCalls): boolean {
   const { sites } = region.record(core.router.topology)
   return isLinked(sites) && isSender(sites, sites.site)
 }

@@ -111,7 +111,7 @@ export async function onPartitions(
     await allAnswers(partitions.map(change))
     from += count
     const restMs = Math.min(steps.restMsMax, core.clock.nowMs() - startMs)
-    if (restMs > 0 && from < end) await core.rest(restMs)
+    if (restMs > 0 && from < end) await core.pause(restMs)
     const nowMs = core.clock.nowMs()
     // Estimate from the faster of the last two steps, so that one outlier does not enlarge the steps.
     const needed =

@@ -2,7 +2,7 @@
 
 import { invalidArgument } from '../../kernel/errors.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
-import { travels } from '../calls/site-call.ts'
+import { sendsToOtherSites } from '../calls/site-call.ts'
 import { WriteCall } from '../calls/write-call.ts'
 import { DeleteMutation } from '../operations/delete.ts'
 import { deleteMany } from '../operations/many-keys.ts'
@@ -50,7 +50,7 @@ export async function deleteMatching(
   options: CallOptions | undefined,
 ): Promise<number> {
   let deleted = 0
-  if (travels(calls)) {
+  if (sendsToOtherSites(calls)) {
     // A scan misses keys that only other sites (linked clusters) hold. So those sites remove every key that begins with
     // the literal start of the pattern (X1).
     const { prefix, isWhole } = literalStart(glob)

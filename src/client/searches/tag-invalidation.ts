@@ -8,7 +8,7 @@ import { Flag, INVALIDATED_TAGS_MAX, Opcode, TAGS_MAX, TTL_MS_MAX } from '../../
 import { checkTag, listOfTags } from '../calls/mutation.ts'
 import { InvalidateCall } from '../calls/partition-calls.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
-import { travels } from '../calls/site-call.ts'
+import { sendsToOtherSites } from '../calls/site-call.ts'
 import { onPartitions, type Steps } from '../operations/whole-region.ts'
 import { type CallOptions, parseTtlMs } from '../options/client-options.ts'
 import type { InvalidateTagsOptions } from '../options/methods.ts'
@@ -117,7 +117,8 @@ async function send(
     onStamp,
   } as const
   for (const portion of portionsOf(tags, INVALIDATED_TAGS_MAX)) {
-    if (travels(calls) && (await announceAndInvalidate(calls, portion, staleMs, options, onStamp))) continue
+    if (sendsToOtherSites(calls) && (await announceAndInvalidate(calls, portion, staleMs, options, onStamp)))
+      continue
     const w = new ByteWriter(64)
     w.varint(staleMs)
     writeTags(w, portion)

@@ -101,7 +101,7 @@ class Reencryption {
       this.#onProgress?.(this.#progress())
     }
     const waitMs = this.#throttle.waitMs(nowMs)
-    if (waitMs > 0) await core.rest(waitMs)
+    if (waitMs > 0) await core.pause(waitMs)
   }
 
   async #visit(key: string): Promise<void> {

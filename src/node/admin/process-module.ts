@@ -37,7 +37,9 @@ export function adminModule(node: NodeContext, host: ProcessContext): NodeModule
       admin.register(inspection)
       admin.register(new JobsAdmin(node.jobs, ports.clock))
       admin.register(new ObservabilityAdmin(node))
-      admin.register(new AccessAdmin({ control, table, areCallersProven: () => node.callers.areProven }))
+      admin.register(
+        new AccessAdmin({ control, table, areCallersProven: () => node.callers.requiresAuthentication }),
+      )
       admin.register(new CredentialsAdmin(control, ports.clock))
       cluster.start()
     },

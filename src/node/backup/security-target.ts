@@ -28,7 +28,9 @@ export class ClusterSecurity implements SecurityTarget {
     const topology = this.#node.admin.topology()
     if (topology !== undefined && !isSupported(topology, 'security'))
       return 'the upgrade of this cluster is not finished'
-    return this.#node.callers.areProven ? undefined : 'this cluster does not authenticate callers'
+    return this.#node.callers.requiresAuthentication
+      ? undefined
+      : 'this cluster does not authenticate callers'
   }
 
   async secure({ rules, revoked }: SavedSecurity): Promise<void> {

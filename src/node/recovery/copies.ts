@@ -1,11 +1,11 @@
 /** Reports a node's copies of partitions, and chooses the copies with which a forced recovery continues. */
 
 import {
+  COMPLETE_COPIES,
   COPIES,
+  type CompleteCopies,
   type CopiesReply,
   type CopiesRequest,
-  WHOLE_COPIES,
-  type WholeCopies,
 } from '../../control/copy-positions.ts'
 import type { SpareCopies } from '../../replication/state/replicas/spare-copies.ts'
 import type { ForceRecoveryReply } from '../../wire/admin.ts'
@@ -38,14 +38,14 @@ export function copiesModule(node: NodeContext): NodeModule {
     return { incarnation, copies: copies ?? [] }
   }
   const confirm = async (request: object): Promise<object> => {
-    for (const copy of (request as WholeCopies).copies)
+    for (const copy of (request as CompleteCopies).copies)
       node.dataPlane?.replicator.spares.confirm(copy.partition, copy, copy.partitionEpoch)
     return {}
   }
   return {
     start() {
       node.control.calls.serve(COPIES, answer)
-      node.control.calls.serve(WHOLE_COPIES, confirm)
+      node.control.calls.serve(COMPLETE_COPIES, confirm)
     },
   }
 }

@@ -59,7 +59,7 @@ export class ClusterAuthenticator implements Authenticator {
     this.#ports = ports
   }
 
-  get areProven(): boolean {
+  get requiresAuthentication(): boolean {
     const { own, topology } = this.#ports
     return own !== undefined || topology()?.security?.callerKey !== undefined
   }

@@ -35,7 +35,7 @@ function missingChange(
   topology: Topology,
 ): TopologyChange | undefined {
   // Without authenticated callers, rules would lock everybody out.
-  if (!callers.areProven || !isSupported(topology, 'security')) return undefined
+  if (!callers.requiresAuthentication || !isSupported(topology, 'security')) return undefined
   if (topology.security?.callerKey === undefined)
     return { kind: 'CallerKeyMade', key: randomHex(ports.random, KEY_DIGITS) }
   const { access: rules = [] } = options

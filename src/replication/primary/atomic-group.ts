@@ -25,7 +25,7 @@ import { freshUntilMs, stampOf } from './admitted-write.ts'
 import { conditionHolds } from './entry-condition.ts'
 import { decideLimitedCall } from './limited-call.ts'
 import { notWithStore } from './write-admission.ts'
-import { checkKey, checkSum, checkWrite, type WriteLimits } from './write-limits.ts'
+import { checkCounterRange, checkKey, checkWrite, type WriteLimits } from './write-limits.ts'
 
 /** Decompresses a stored value. @throws CacheError SERIALIZATION */
 export type Uncompress = (stored: Uint8Array) => Uint8Array
@@ -317,7 +317,7 @@ export class AtomicGroup {
       counter = base + op.by
       // A decrement stops at the floor. A counter that is already below the floor stays unchanged.
       if (isCount && op.by < 0) counter = Math.max(counter, Math.min(base, op.floor))
-      checkSum(counter)
+      checkCounterRange(counter)
     }
     const updatesCounter = !isSet && before.exists
     const counterExpiryMs = restarts ? this.#restartedMs(op, before, region.ttlMs, nowMs) : before.expiresAtMs

@@ -52,7 +52,7 @@ import { rewrittenFields } from './rewritten-entry.ts'
 import type { Imports } from './sites/imports.ts'
 import type { TagSweeps } from './tag-sweeps.ts'
 import { requireStore } from './write-admission.ts'
-import { checkSum } from './write-limits.ts'
+import { checkCounterRange } from './write-limits.ts'
 
 export interface WriteDeciderParts extends NodeState {
   readonly applier: Applier
@@ -415,7 +415,7 @@ export class WriteDecider {
       fields.expiresAtMs = engine.expiresAtMs(entry)
       fields.graceMs = engine.graceMs(entry)
     }
-    checkSum(sum)
+    checkCounterRange(sum)
     const w = this.#beginEffect(write, 'set')
     writeSetStart(w, id, sum, op.regionId, body, op.keyStart, op.keyEnd, fields, false)
     w.varint(8)

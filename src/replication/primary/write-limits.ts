@@ -25,7 +25,7 @@ export function checkKey(op: Operation, keyBytesMax: number): void {
  * Checks the new value of a counter.
  * @throws CacheError INVALID_ARGUMENT when it is not finite, or an integer that a double may not hold exactly.
  */
-export function checkSum(sum: number): void {
+export function checkCounterRange(sum: number): void {
   if (Number.isSafeInteger(sum) || (Number.isFinite(sum) && !Number.isInteger(sum))) return
   throw invalidArgument(
     `the sum is beyond ±${Number.MAX_SAFE_INTEGER}, where a counter is not exact; the counter was left as it was`,

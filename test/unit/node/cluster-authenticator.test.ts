@@ -57,7 +57,7 @@ describe('a node that asks the others who its callers are', () => {
     expect(await authenticator.identify(REMOTE, 'right')).toEqual(ADA)
     expect(await codeOf('wrong')).toBe('UNAUTHENTICATED')
     expect(await codeOf('')).toBe('UNAUTHENTICATED')
-    expect(authenticator.areProven).toBe(true)
+    expect(authenticator.requiresAuthentication).toBe(true)
   })
 
   it('is closed if one node asks for credentials, though others ask nobody or do not answer', async () => {
@@ -80,7 +80,7 @@ describe('a node that asks the others who its callers are', () => {
     const { authenticator, asked, codeOf } = authenticatorAmong({ others: [undefined], hasKey: false })
     expect(await codeOf('')).toBe(ANYONE.name)
     expect(asked).toEqual([])
-    expect(authenticator.areProven).toBe(false)
+    expect(authenticator.requiresAuthentication).toBe(false)
   })
 
   it('asks once for calls with the same token, and again after ten seconds', async () => {

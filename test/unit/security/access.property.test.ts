@@ -72,7 +72,7 @@ function accessOf(rules: readonly AccessRule[], roles: readonly string[]): Calle
     clock: new VirtualTime(),
     audit: NO_AUDIT,
     address: '',
-    areProven: true,
+    requiresAuthentication: true,
     identity: () => identity,
     table: () => table,
     changed: () => {},

@@ -17,7 +17,7 @@ import { setsToHold } from '../topology/validity.ts'
  * @param stops for each loaded copy of the partition, the process that saved it when stopping, and its in-sync set
  * @param stopped the incarnations of all processes that saved a copy of any partition when stopping
  */
-export function isLogWhole(
+export function isLogComplete(
   { nodes, partitions }: Topology,
   partition: number,
   stops: readonly StoppedBy[],
