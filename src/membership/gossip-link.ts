@@ -62,8 +62,8 @@ export class GossipLink {
   }
 
   /** The node has opened a stream to this one. */
-  listens(): void {
-    this.#stream.listens()
+  peerIsReachable(): void {
+    this.#stream.peerIsReachable()
   }
 
   /** Closes the stream in any state and opens another, because the wrong process is at its end. */

@@ -151,8 +151,8 @@ export class Gossip implements GossipLinkHandler {
   }
 
   /** The node has opened a stream to this one, of any lane. */
-  listens(nodeId: string): void {
-    this.#links.get(nodeId)?.listens()
+  peerIsReachable(nodeId: string): void {
+    this.#links.get(nodeId)?.peerIsReachable()
   }
 
   /**

@@ -199,7 +199,7 @@ export class PeerStream {
    * for it. After any other failure the backoff stands: two nodes that refuse each other must not call each other back
    * without end. A long attempt that may have begun while the node was away is replaced.
    */
-  listens(): void {
+  peerIsReachable(): void {
     const state = this.#state
     if (state.is === 'dialling' && this.#limit.peerReturned(this.#ports.clock.monotonicMs())) {
       state.timer.cancel()

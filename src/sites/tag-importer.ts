@@ -128,7 +128,7 @@ export class TagImporter {
   #invalidateEarly({ to, changes }: Section): Promise<boolean> | false {
     const cursor = this.#cursor
     if (cursor === undefined || changes.length === 0 || this.#waiting.length >= EARLY_MAX) return false
-    const announcement = { site: this.#origin.site, position: to, mark: 0 }
+    const announcement = { site: this.#origin.site, position: to, invalidationStamp: 0 }
     // The second search makes up for a failure, and reports one that lasts.
     return this.#invalidate(announcement, portionsOf(changes, cursor)).then(
       () => this.#client.membership?.sites.mode === 'invalidate',

@@ -161,7 +161,7 @@ export interface TagImportRequest {
   readonly tags: readonly { readonly tag: Uint8Array; readonly position: Position }[]
 }
 
-/** An invalidation that the stream of tags has recorded. The invalidation stamps of its tags must exceed `mark`. */
+/** An invalidation that the stream of tags has recorded. The invalidation stamps of its tags must exceed `invalidationStamp`. */
 export interface Announcement {
   readonly site: number
   readonly position: Position

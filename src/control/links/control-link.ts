@@ -52,7 +52,7 @@ export class ControlLink {
 
   /** Called when the node at this address opens a stream to this node, which shows that it can be dialled now. */
   peerIsReachable(): void {
-    this.#stream.listens()
+    this.#stream.peerIsReachable()
   }
 
   /** @returns false if the stream is not open or the remote node cannot read the message. */

@@ -95,8 +95,8 @@ export class PeerLink {
    * Called when the peer has opened a stream to this node. That shows that it is up, so connecting is worth a retry.
    */
   peerIsReachable(): void {
-    this.#operations.listens()
-    this.#bulk.listens()
+    this.#operations.peerIsReachable()
+    this.#bulk.peerIsReachable()
   }
 
   /** Closes both streams; new ones are opened after the backoff. */

@@ -30,7 +30,7 @@ export class PeerSessions {
       admitted: (session, hello) => {
         if (hello.lane === 'control') node.conditions.processes.greeted(hello)
         control.peerIsReachable(hello.address)
-        gossip.listens(hello.nodeId)
+        gossip.peerIsReachable(hello.nodeId)
         links.peerIsReachable(hello)
         for (const other of this.all())
           if (other !== session && other.hello?.nodeId === hello.nodeId && other.hello.lane === hello.lane)

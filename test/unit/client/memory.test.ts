@@ -231,7 +231,7 @@ describe('a near cache', () => {
   it('keeps the bytes of a small value outside the pool of Buffer', async () => {
     const { cache, run } = await openOwnCluster({ nearCache: true }, ONE)
     await run(cache.set('k', { n: 1 }))
-    const keep = vi.spyOn(NearCache.prototype, 'keep')
+    const keep = vi.spyOn(NearCache.prototype, 'store')
     await run(cache.get('k'))
     const bytes = keep.mock.calls[0]?.[0].bytes
     keep.mockRestore()

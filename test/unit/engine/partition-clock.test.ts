@@ -19,7 +19,7 @@ describe('the clock of a partition', () => {
     expect(clock.reachedMs).toBe(7000)
   })
 
-  it.each(['follow', 'heard', 'reach'] as const)('gives up a guess that was ahead (%s)', (how) => {
+  it.each(['follow', 'observeTime', 'reach'] as const)('gives up a guess that was ahead (%s)', (how) => {
     const clock = new PartitionClock()
     clock.guess(2 * HOUR_MS, 100)
     clock[how](HOUR_MS, 200)

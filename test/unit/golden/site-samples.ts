@@ -61,7 +61,7 @@ const section: Section = {
 }
 const place = { stream: 7, read: position, record: 12, partitionEpoch: 3 }
 const rival = { site: 'eu', timeMs, codec: 3, bytes: bytes('a') }
-const announcement = { site: 1, position, mark: 9 }
+const announcement = { site: 1, position, invalidationStamp: 9 }
 const counts = { lagMs: 600, silentMs: 500, imported: 4, gaps: 3, conflicts: 2, dropped: 1 }
 
 export interface LayoutSample {

@@ -145,11 +145,11 @@ describe('a stream to another node', () => {
     await bench.refuse(6)
     bench.last.handler?.closed(REFUSED)
     expect(bench.dialled).toHaveLength(7)
-    bench.stream.listens()
-    bench.stream.listens()
+    bench.stream.peerIsReachable()
+    bench.stream.peerIsReachable()
     expect(bench.dialled).toHaveLength(8)
     bench.welcome()
-    bench.stream.listens()
+    bench.stream.peerIsReachable()
     expect(bench.dialled).toHaveLength(8)
   })
 
@@ -160,7 +160,7 @@ describe('a stream to another node', () => {
     ]) {
       const bench = new Bench()
       bench.last.handler?.closed(reason)
-      bench.stream.listens()
+      bench.stream.peerIsReachable()
       expect(bench.dialled).toHaveLength(1)
     }
   })
@@ -194,11 +194,11 @@ describe('a stream to another node', () => {
     bench.welcome()
     await bench.refuse(1)
     await bench.time.advance(3000 + 100 + 500)
-    bench.stream.listens()
+    bench.stream.peerIsReachable()
     expect(bench.dialled).toHaveLength(3)
     for (let i = 0; i < 2; i++) {
       await bench.time.advance(1500)
-      bench.stream.listens()
+      bench.stream.peerIsReachable()
     }
     expect(bench.dialled.map(({ stream }) => stream.closed).slice(2)).toEqual([true, false])
   })

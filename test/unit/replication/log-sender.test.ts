@@ -67,7 +67,7 @@ class Bench {
         contradicts: (_: Replica, what: string) => this.contradictions.push(what),
       },
       stamps: new FrameStamps(),
-      peerActivity: { heard: () => {} },
+      peerActivity: { received: () => {} },
       brokenRules: undefined,
     }
     this.log = new LogSender(1, parts as unknown as LogSenderParts, windowBytes)

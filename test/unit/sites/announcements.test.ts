@@ -9,7 +9,7 @@ const NOTHING = { generation: 0, record: 0 }
 /** The announcement with the index n has the sequence and the invalidation stamp n + 1. */
 function pageOf(log: readonly (readonly [site: number, tag: string])[], from = 0): AnnouncementsAnswer {
   const announced = log.map(([site, tag], n) => ({
-    announcement: { site, position: at(site, n + 1), mark: n + 1 },
+    announcement: { site, position: at(site, n + 1), invalidationStamp: n + 1 },
     tag: Buffer.from(tag),
   }))
   const place = { generation: 1, record: log.length }
