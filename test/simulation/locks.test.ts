@@ -4,6 +4,7 @@ import { afterEach, beforeEach, expect, it, vi } from 'vitest'
 import type { Cache } from '../../src/client/cache.ts'
 import type { Lock } from '../../src/client/locks/lock.ts'
 import { createTestCluster, type TestCluster, type TestNode } from '../../src/testing/test-cluster.ts'
+import { isFull } from '../support/test-size.ts'
 
 let cluster: TestCluster
 let [a, b]: Cache[] = []
@@ -316,3 +317,15 @@ it.each([7000, 12_000])(
     expect(order).toEqual(['early', 'late'])
   },
 )
+
+it.runIf(isFull)('a node takes over all locks of a failed one, even beyond its limit of 65,536', async () => {
+  await cluster.close()
+  cluster = await createTestCluster({ nodes: 3, seed: 5, node: { partitionCount: 3 } })
+  const cache = await cluster.connect({ timeout: 20_000 })
+  const keys = Array.from({ length: 102_000 }, (_, i) => `k${i}`)
+  const tryAll = (some: string[]) =>
+    cluster.run(Promise.all(some.map((key) => cache.tryLock(key, { ttl: '10m' }))))
+  for (let at = 0; at < keys.length; at += 2000) await tryAll(keys.slice(at, at + 2000))
+  cluster.killNode(primary())
+  expect(new Set(await tryAll(keys.filter((_, i) => i % 50 === 0)))).toEqual(new Set([undefined]))
+})

@@ -10,7 +10,8 @@
  * - Clients get the lock in the order in which they asked (R91).
  *
  * Cost: a grant and a release each log one write. Passing a lock to a waiting client logs one write for both.
- * Bounds: a node has at most `LOCKS_MAX` locks and `WAITING_MAX` waiting clients.
+ * Bounds: a node grants no new lock while it has `LOCKS_MAX`, and has at most `WAITING_MAX` waiting clients. It takes
+ * over the locks of another node in any case, because their holders rely on them.
  */
 
 import { NO_ENTRY } from '../../engine/engine.ts'
@@ -131,6 +132,8 @@ export class Locks {
         'OVERLOADED',
         `${WAITING_MAX} clients wait for locks of this node: try again later`,
       )
+    if (known === undefined && this.#size >= LOCKS_MAX)
+      throw new CacheError('OVERLOADED', `this node has ${LOCKS_MAX} locks: release some, or add nodes`)
     const lock = known ?? this.#add(new LockQueue(replica, name))
     const waiter = { attempt, ttlMs, outcome, client, clientName, arrivedMs: nowMs, untilMs: nowMs + waitMs }
     const former = this.#update(lock, () => lock.join(waiter, this.#keepsPlaces))
@@ -297,8 +300,6 @@ export class Locks {
 
   /** @throws CacheError OVERLOADED */
   #add(lock: LockQueue): LockQueue {
-    if (this.#size >= LOCKS_MAX)
-      throw new CacheError('OVERLOADED', `this node has ${LOCKS_MAX} locks: release some, or add nodes`)
     const { partition } = lock.replica
     const locks = this.#locks.get(partition)
     if (locks === undefined) this.#locks.set(partition, new Map([[idOf(lock.name), lock]]))
