@@ -324,7 +324,7 @@ it.runIf(isFull)('a node takes over all locks of a failed one, even beyond its l
   const cache = await cluster.connect({ timeout: 20_000 })
   const keys = Array.from({ length: 102_000 }, (_, i) => `k${i}`)
   const tryAll = (some: string[]) =>
-    cluster.run(Promise.all(some.map((key) => cache.tryLock(key, { ttl: '10m' }))))
+    cluster.run(Promise.all(some.map((key) => cache.tryLock(key, { ttl: '30s' }))))
   for (let at = 0; at < keys.length; at += 2000) await tryAll(keys.slice(at, at + 2000))
   cluster.killNode(primary())
   expect(new Set(await tryAll(keys.filter((_, i) => i % 50 === 0)))).toEqual(new Set([undefined]))
