@@ -7,7 +7,7 @@
  *   JavaScript object per entry, so a million entries cost the garbage collector nothing.
  * - An entry is a number. It is valid until the entry is removed; a new value for its key keeps it.
  * - Entries of partitions of which this node is primary are *linked*: in their region's eviction order and budget, and
- *   in the timing wheel. Those of followers are only stored. `link` follows a change of the role, in slices (linker).
+ *   in the timing wheel. Those of followers are only stored. `buildIndexes` follows a change of the role, in slices (index-builder.ts).
  * - This file has regions, partitions, budgets and maintenance. entry-reader.ts reads an entry and entry-writer.ts changes
  *   it. `tags` finds and invalidates by tag, and `clears` removes by prefix.
  * - Each call does work bounded by its arguments. `put` and `maintain` compact in slices.
@@ -75,7 +75,7 @@ export interface EngineOptions {
   readonly memory: MemoryAccount
   /** A power of two, 128 KiB at least. Default 1 MiB. */
   readonly segmentBytes?: number
-  /** `link` has work to do. */
+  /** `buildIndexes` has work to do. */
   readonly buildIndexesSoon?: () => void
   readonly brokenRules?: BrokenRules | undefined
 }
@@ -239,7 +239,7 @@ export class Engine extends EntryReader {
     return this.catalog.partition(partition).primary
   }
 
-  /** The partition's entries count towards the budgets at once, or no longer. `link` does the rest. */
+  /** The partition's entries count towards the budgets at once, or no longer. `buildIndexes` does the rest. */
   setPrimary(partition: number, primary: boolean): void {
     const p = this.catalog.partition(partition)
     if (p.primary === primary) return

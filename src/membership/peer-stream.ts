@@ -4,7 +4,7 @@
  *
  * Connecting may take 1 to 8 s (connect-limit.ts), the welcome 2 s more. The n-th attempt after a loss waits for a random
  * time between half of min(1 s, 50 ms · 2^(n−1)) and all of it, so that nodes do not reconnect at the same moment. A node
- * that starts ends this wait for its peers by its own first stream (`listens`): a cluster forms as soon as its last node
+ * that starts ends this wait for its peers by its own first stream (`peerIsReachable`): a cluster forms as soon as its last node
  * is there.
  *
  * All lanes share this class. The handler decides what a loss says about the other node.

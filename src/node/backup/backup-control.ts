@@ -144,7 +144,7 @@ export class BackupControl implements ClusterBackups {
     return this.#withStore(place, signal, (store) => pruneBackups(store, clusterId, retention, clock, signal))
   }
 
-  /** Starts a run; `look` returns its progress. @throws CacheError OVERLOADED, INVALID_ARGUMENT */
+  /** Starts a run; `getRun` returns its progress. @throws CacheError OVERLOADED, INVALID_ARGUMENT */
   start(request: api.StartBackupRunRequest): api.BackupRunMessage {
     let running = 0
     for (const { state } of this.#runs.values()) if (state === 'running') running++

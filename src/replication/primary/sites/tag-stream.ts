@@ -3,7 +3,7 @@
  *
  * Every invalidation, whether local or imported, is first *announced* by one log record in the region's first
  * partition. It is then carried out in all partitions as usual. The announcement has an invalidation stamp (a Lamport
- * timestamp, `mark`), and the tags get a higher one.
+ * timestamp, `invalidationStamp`), and the tags get a higher one.
  *
  * A value from another site says which announcements it had seen, and the importer turns that into write stamps
  * (sites/announcements.ts). The value is then treated like a load that began at that time: if one of its tags has a

@@ -5,7 +5,7 @@
  * - After a second, a primary without a lease may have been replaced because it was silent. Then it refuses what no
  *   quorum confirms: default reads, and writes of the durability `one` (R65).
  *
- * Each operation checks this state, and reading the clock costs as much as a lookup. So `look` updates the state once
+ * Each operation checks this state, and reading the clock costs as much as a lookup. So `refresh` updates the state once
  * for all requests that arrive together. A timer alone would not do, because after a stall requests may be read before
  * timers run. The timer fires when the last contact becomes too old, and every CHECK_MS after that.
  */
