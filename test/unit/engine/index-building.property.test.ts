@@ -175,8 +175,8 @@ describe('a large partition', () => {
     const passed = Array.from({ length: 10_000 }, (_, i) => tagOf(-1 - i)).filter((tag) =>
       engine.tags.mayHave(0, engine.hashTag(REGION, tag, 0, tag.length)),
     )
-    expect(passed.length).toBeLessThan(300)
-    expect((memory.held('engine') - before) / KEYS).toBeLessThan(2.6)
+    expect(passed.length).toBeLessThan(60)
+    expect((memory.held('engine') - before) / KEYS).toBeLessThan(5.1)
   })
 
   it('leaves the filter of its successor alone when it is discarded while it renews its own', () => {
