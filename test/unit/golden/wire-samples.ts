@@ -436,7 +436,7 @@ function replication(): Sample[] {
     frame('SYNC_END with content', finishFrame(ended), (r) => readSyncName(r) && decodeSyncEnd(r), end),
     frame('SILENCE', encodeSilence(FrameType.silence, silence), decodeSilence, silence),
     frame('SILENT', encodeSilence(FrameType.silent, silence), decodeSilence, silence),
-    frame('ALLOWANCE', encodeMemoryQuota(quota), decodeMemoryQuota, quota),
+    frame('MEMORY_QUOTA', encodeMemoryQuota(quota), decodeMemoryQuota, quota),
     frame('SYNC_HELD', finishFrame(held), listed, [
       sync,
       { hash: 0x8000_0001, versionEpoch: 3, sequence: SEQUENCE },
