@@ -2,7 +2,7 @@
  * One project per kind of test. `npm test` runs a part of them (test/support/test-size.ts), and never `services`, which needs
  * servers of other makes. The tests of the benchmarks are in bench/test, in folders of the same names.
  *
- * Tests that only compute (unit, simulation) run first. Those that need the machine to answer in real time follow (contract,
+ * Tests that only compute (unit, cluster, simulation) run first. Those that need the machine to answer in real time follow (contract,
  * integration, acceptance). Their files run side by side, so each has ports of its own.
  */
 
@@ -10,7 +10,15 @@ import { availableParallelism } from 'node:os'
 import { posix } from 'node:path'
 import { defineConfig, type ViteUserConfig } from 'vitest/config'
 import { WAIT_MS_MAX } from './test/support/patience.ts'
-import { FULL_ONLY_FILES, isFull, QUICK_FILES } from './test/support/test-size.ts'
+import { SummaryReporter } from './test/support/summary-reporter.ts'
+import {
+  FAST_FILES,
+  FULL_ONLY_FILES,
+  isFull,
+  QUICK_FILES,
+  SLOW_FILES,
+  selection,
+} from './test/support/test-size.ts'
 
 interface Kind {
   readonly name: string
@@ -27,6 +35,7 @@ const cores = availableParallelism()
 
 const kinds: readonly Kind[] = [
   { name: 'unit', groupOrder: 0, maxWorkers: cores, isolate: false },
+  { name: 'cluster', groupOrder: 0, maxWorkers: cores, isolate: false },
   { name: 'simulation', groupOrder: 0, maxWorkers: cores, isolate: false },
   // They wait more than they compute.
   { name: 'contract', groupOrder: 1, maxWorkers: cores + 1, isolate: true },
@@ -43,19 +52,29 @@ const THRIFTY_GC = ['--single-threaded-gc', '--min-semi-space-size=32', '--max-s
 
 const SETUP = ['property-seed', 'byte-equality', 'event-loop-delay', 'coverage']
 
-function filesOf(kind: string): string[] {
-  if (isFull || (kind !== 'contract' && kind !== 'integration'))
-    return [`test/${kind}/**/*.test.ts`, `bench/test/${kind}/**/*.test.ts`]
-  return QUICK_FILES.filter((file) => file.startsWith(kind)).map((file) => posix.join('test', file))
+function filesOf(kind: string): { include: string[]; exclude: string[] } {
+  const listed = (files: readonly string[]): string[] =>
+    files.filter((file) => file.startsWith(kind)).map((file) => posix.join('test', file))
+  const all = [`test/${kind}/**/*.test.ts`, `bench/test/${kind}/**/*.test.ts`]
+  if (isFull) return { include: all, exclude: [] }
+  const include = kind === 'contract' || kind === 'integration' ? listed(QUICK_FILES) : all
+  const exclude = listed(FULL_ONLY_FILES)
+  if (selection === 'quick') return { include, exclude }
+  // Each kind lists its exceptions, so every file is either fast or slow.
+  const isMostlySlow = kind === 'simulation' || kind === 'integration'
+  const exceptions = listed(isMostlySlow ? FAST_FILES : SLOW_FILES)
+  return isMostlySlow === (selection === 'fast')
+    ? { include: exceptions, exclude }
+    : { include, exclude: [...exclude, ...exceptions] }
 }
 
 const config: ViteUserConfig = defineConfig({
   test: {
+    ...(selection === 'fast' && { reporters: [new SummaryReporter()] }),
     projects: kinds.map(({ name, groupOrder, maxWorkers, isolate }) => ({
       test: {
         name,
-        include: filesOf(name),
-        exclude: isFull ? [] : FULL_ONLY_FILES.map((file) => posix.join('test', file)),
+        ...filesOf(name),
         environment: 'node',
         // Also between tests, when a look-up of the AWS SDK may still be running.
         env: { AWS_EC2_METADATA_DISABLED: 'true' },

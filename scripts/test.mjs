@@ -7,7 +7,7 @@ import { spawnSync } from 'node:child_process'
 import path from 'node:path'
 import { prepare, root, runScript } from './prepare.mjs'
 
-const PROJECTS = ['unit', 'contract', 'simulation', 'integration', 'acceptance']
+const PROJECTS = ['unit', 'cluster', 'contract', 'simulation', 'integration', 'acceptance']
 
 /** Runs vitest once and returns its exit code. */
 function runTests(projects, args) {
@@ -25,6 +25,8 @@ export function prepareAndTest() {
   prepare()
   const args = process.argv.slice(2)
   const chosen = args.some((arg) => arg === '--project' || arg.startsWith('--project='))
+  // Whoever names files or projects wants them, also if they are slow.
+  if (!chosen && args.every((arg) => arg.startsWith('-'))) process.env.RINGCACHE_TESTS ??= 'fast'
   process.exitCode = runTests(chosen ? [] : PROJECTS, args)
 }
 

@@ -65,7 +65,7 @@ jobs:
           - npm run simulate -- --sites --seeds 200
           - npm run simulate -- --steady --seeds 1000
           - npm run fuzz -- --minutes 30
-          - PROPERTY_SEED=random npm run test:full -- --project unit
+          - PROPERTY_SEED=random npm run test:full -- --project unit --project cluster
     steps:
       - uses: actions/checkout@v5
       - uses: actions/setup-node@v5

@@ -53,7 +53,10 @@ async function prepareSuites(steps: Steps, suites: readonly Suite[]): Promise<vo
 async function runSuite(steps: Steps, suite: Suite): Promise<void> {
   if (suite === CORE) {
     const folder = await steps.command(`Node.js ${OLDEST_NODE}`, ['scripts/install-node.sh', OLDEST_NODE])
-    if (folder !== undefined) await steps.quickTests(`npm test on Node.js ${OLDEST_NODE}`, folder.trim())
+    if (folder !== undefined) {
+      await steps.quickTests(`npm test on Node.js ${OLDEST_NODE}`, 'fast', folder.trim())
+      await steps.quickTests(`slow tests on Node.js ${OLDEST_NODE}`, 'slow', folder.trim())
+    }
   }
   const files = findTests(root).files.filter((file) => suitesOf(file, KNOWN).includes(suite))
   if (files.length > 0) await steps.fullTests(`${suite.name}: tests`, files)

@@ -5,7 +5,7 @@ import { join, sep } from 'node:path'
 import type { Suite } from './suites.ts'
 
 /** The folders of the projects of vitest.config.ts. A file elsewhere would never run. */
-const RUNNABLE = /^(bench\/)?test\/(unit|simulation|contract|integration|acceptance|services)\//
+const RUNNABLE = /^(bench\/)?test\/(unit|cluster|simulation|contract|integration|acceptance|services)\//
 const TABLE = 'scripts/ci/suites.ts'
 
 export interface Tests {

@@ -28,9 +28,12 @@ export class Steps {
     return isPassed ? output : undefined
   }
 
-  /** `npm test`, on the release of Node.js in this folder. */
-  quickTests(name: string, nodeFolder: string): Promise<void> {
-    return this.#tests(name, 'quick', [], { PATH: `${nodeFolder}:${process.env['PATH']}` })
+  /** `npm test`, or the slow tests that it leaves out, on the release of Node.js in this folder. */
+  quickTests(name: string, selection: 'fast' | 'slow', nodeFolder: string): Promise<void> {
+    return this.#tests(name, 'quick', [], {
+      RINGCACHE_TESTS: selection,
+      PATH: `${nodeFolder}:${process.env['PATH']}`,
+    })
   }
 
   fullTests(name: string, files: readonly string[]): Promise<void> {

@@ -29,12 +29,12 @@ const below = (folder: string, names: string): string[] => words(names).map((nam
 const testsIn = (folder: string, names: string): string[] =>
   below(folder, names).map((path) => `${path}.test.ts`)
 
-/** Runs on every commit, after `npm run check` and `npm test`, whose time its minutes include. */
+/** Runs on every commit, after `npm run check`, `npm test` and the slow tests, whose time its minutes include. */
 export const CORE: Suite = {
   name: 'core',
   minutes: 19,
   files: [
-    ...below('test', 'contract/ acceptance/ unit/adapters/ unit/house/'),
+    ...below('test', 'contract/ acceptance/ unit/adapters/ unit/house/ cluster/house/'),
     ...testsIn('test/simulation', 'broken-rules'),
     ...testsIn(
       'test/integration',
@@ -140,7 +140,7 @@ export const SUITES: readonly Suite[] = [
     name: 'redis',
     minutes: 3,
     files: [
-      'test/unit/proxy/',
+      ...below('test', 'unit/proxy/ cluster/proxy/'),
       'test/integration/proxy-memory.test.ts',
       'test/services/redis-replays.test.ts',
       ...below('test', 'simulation/redis-proxy integration/redis-proxy services/redis-proxy'),
@@ -175,7 +175,7 @@ export const SUITES: readonly Suite[] = [
   {
     name: 'bench',
     minutes: 6,
-    files: below('bench/test', 'services/ unit/'),
+    files: below('bench/test', 'cluster/ services/'),
     servers: ['redis', 'memcached'],
     covers: ['bench/'],
   },
@@ -188,16 +188,22 @@ export const SUITES: readonly Suite[] = [
   {
     name: 'soak-client',
     minutes: 3,
-    files: below('test/unit', 'admin/ chaos/ cli/ client/ config/ harness/ integrations/ testing/ warming/'),
+    files: [
+      ...below('test/unit', 'admin/ chaos/ cli/ client/ config/ harness/ integrations/ testing/'),
+      ...below('test/cluster', 'admin/ client/ config/ integrations/ testing/ warming/'),
+    ],
     covers: below('src', 'admin/ client/ integrations/ testing/ warming/'),
   },
   {
     name: 'soak-node',
     minutes: 5,
-    files: below(
-      'test/unit',
-      'consensus/ control/ jobs/ membership/ node/ observability/ replication/ security/ server/ sites/ topology/',
-    ),
+    files: [
+      ...below('test/cluster', 'node/ replication/ security/ server/'),
+      ...below(
+        'test/unit',
+        'consensus/ control/ jobs/ membership/ node/ observability/ replication/ security/ server/ sites/ topology/',
+      ),
+    ],
     covers: below(
       'src',
       'consensus/ control/ jobs/ membership/ node/ replication/ security/ server/ topology/',

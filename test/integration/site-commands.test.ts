@@ -12,10 +12,10 @@ import { connect } from '../../src/client/connect.ts'
 import { hashOfToken, newToken } from '../../src/security/tokens.ts'
 import { type Synchronizer, synchronizer } from '../../src/sites/index.ts'
 import { Warmer } from '../../src/warming/index.ts'
+import { type Example, examples, run } from '../cluster/house/guide-examples.ts'
 import { runCommand } from '../support/commands.ts'
 import { startNodeCluster } from '../support/node-cluster.ts'
 import { PATIENT, PATIENT_COMMAND } from '../support/patience.ts'
-import { type Example, examples, run } from '../unit/house/guide-examples.ts'
 
 const PORTS = { eu: 23_100, us: 23_110 }
 const TOKENS = { eu: newToken(systemRandom), us: newToken(systemRandom) }

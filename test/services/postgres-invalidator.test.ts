@@ -21,10 +21,10 @@ import {
 import type { CacheError } from '../../src/kernel/errors.ts'
 import { SeededRandom } from '../../src/kernel/random.ts'
 import { hashOfToken, newToken } from '../../src/security/tokens.ts'
+import { examples, run } from '../cluster/house/guide-examples.ts'
 import { startNodeCluster } from '../support/node-cluster.ts'
 import { PATIENT, until } from '../support/patience.ts'
 import { PRINT_SETTINGS, sharePostgres } from '../support/shared-postgres.ts'
-import { examples, run } from '../unit/house/guide-examples.ts'
 
 const PORT = 21430
 const url = postgresUrl(PORT)

@@ -14,9 +14,9 @@ import { systemRandom } from '../../src/adapters/system/random.ts'
 import type { Cache } from '../../src/client/cache.ts'
 import { connect } from '../../src/client/connect.ts'
 import { hashOfToken, newToken } from '../../src/security/tokens.ts'
+import { examples } from '../cluster/house/guide-examples.ts'
 import { type NodeCluster, startNodeCluster } from '../support/node-cluster.ts'
 import { PATIENT } from '../support/patience.ts'
-import { examples } from '../unit/house/guide-examples.ts'
 
 const FIRST_PORT = 25_410
 const ROOT = resolve(import.meta.dirname, '../..')

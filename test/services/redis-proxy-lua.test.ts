@@ -40,7 +40,7 @@ const JSON_TEXTS =
 const REFUSED_NAMES =
   /^(bit|struct|cmsgpack|load|collectgarbage|gcinfo|__redis|string.dump|cjson.(new|..code_)|redis.(set_repl|acl_check_cmd|breakpoint|debug))/
 const REFUSED_CALLS = /^(getmetatable,'|redis.setresp,3$|cjson.decode,('nan'|0\/0)$|redis.p?call,)/
-/** A position beyond 32 bits is refused only at the time limit, so test/unit/proxy/embedded.test.ts tries just one. */
+/** A position beyond 32 bits is refused only at the time limit, so test/cluster/proxy/embedded.test.ts tries just one. */
 const STOPPED_CALLS = /^table.insert,.*,(-?2\^[^,]*|1e300|-?[01]\/0|'4294967297'),([^,]*|\{.*\})$/
 /** C libraries differ in the last bit of these. */
 const ROUNDED = /^math.(a?(sin|cos|tan)|exp|log|pow)/

@@ -5,6 +5,7 @@ import path from 'node:path'
 import { describe, expect, it } from 'vitest'
 import { isFull } from '../support/test-size.ts'
 import { addCoverage, missingCoverage, noCoverage } from './harness/coverage.ts'
+import { ANY_SIZE } from './harness/scenario.ts'
 import { simulate } from './harness/simulation.ts'
 import { simulateStore } from './harness/store-simulation.ts'
 
@@ -24,6 +25,12 @@ function traceElsewhere(seed: number): string | undefined {
   })
   return /trace ([0-9a-f]{16})/.exec(output)?.[1]
 }
+
+it.for([1, 2, 3])('three nodes hold every invariant under the faults of seed %i', async (seed) => {
+  const { violations, coverage } = await simulate(seed, { limits: { ...ANY_SIZE, nodesMax: 3 } })
+  expect(violations).toEqual([])
+  expect(coverage.faults).toBeGreaterThan(0)
+})
 
 describe.runIf(isFull)('a cluster on virtual time, under faults', () => {
   it('holds every invariant, under everything it is there for', async () => {

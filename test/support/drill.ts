@@ -11,7 +11,7 @@ import { parse, stringify } from 'yaml'
 import { MAIN, mainOf, type Printed } from '../../scripts/harness/launch.ts'
 import { Recorded } from '../../scripts/harness/processes.ts'
 import { launchShop, urlOfShop } from '../../scripts/harness/shop-process.ts'
-import { examples } from '../unit/house/guide-examples.ts'
+import { examples } from '../cluster/house/guide-examples.ts'
 import { Customers } from './customers.ts'
 import { PATIENT_COMMAND, until, WAIT_MS_MAX } from './patience.ts'
 

@@ -1,19 +1,24 @@
 /**
- * How much the tests try. `npm test` runs what a developer waits for. `npm run test:full` (RINGCACHE_TESTS=full) runs all tests, in
- * their full size.
+ * Which tests run, and how much they try. RINGCACHE_TESTS chooses:
+ *
+ * - `fast`: what a developer waits for. This is `npm test`.
+ * - `slow`: the files that `npm test` leaves to the core of `.ci/run`.
+ * - `quick`: both together, so that `npm test -- FILE` finds any of them. All three have the quick size.
+ * - `full`: all tests, in their full size. This is `npm run test:full`.
  */
 
-const asked = process.env['RINGCACHE_TESTS'] ?? 'quick'
-if (asked !== 'quick' && asked !== 'full') throw new Error(`RINGCACHE_TESTS is ${asked}; give quick or full`)
+export const selection: string = process.env['RINGCACHE_TESTS'] ?? 'quick'
+if (!['fast', 'slow', 'quick', 'full'].includes(selection))
+  throw new Error(`RINGCACHE_TESTS is ${selection}; give fast, slow, quick or full`)
 
 /** `it.runIf(isFull)` leaves one test to the full size. */
-export const isFull: boolean = asked === 'full'
+export const isFull: boolean = selection === 'full'
 
 export function sized<T>(quick: T, full: T): T {
   return isFull ? full : quick
 }
 
-/** The integration tests that `npm test` runs, relative to the folder `test`. The others, and contract tests, run in full size only. */
+/** The integration tests that have a quick size, relative to the folder `test`. The others, and contract tests, run in full size only. */
 export const QUICK_FILES: readonly string[] = [
   'integration/cluster-backup.test.ts',
   'integration/key-commands.test.ts',
@@ -21,7 +26,7 @@ export const QUICK_FILES: readonly string[] = [
   'integration/tls.test.ts',
 ]
 
-/** The unit tests and simulations that `npm test` does not load. */
+/** The unit tests and simulations that run in full size only. */
 export const FULL_ONLY_FILES: readonly string[] = [
   // It mounts a disk.
   'unit/adapters/level/level-reopening.test.ts',
@@ -33,4 +38,32 @@ export const FULL_ONLY_FILES: readonly string[] = [
   'unit/house/layers.test.ts',
   'unit/house/lint.test.ts',
   'unit/house/prepare.test.ts',
+]
+
+const testsIn = (folder: string, names: string): string[] =>
+  names.split(/\s+/).map((name) => `${folder}/${name}.test.ts`)
+
+/** The simulations and integration tests that `npm test` runs. The others are slow. */
+export const FAST_FILES: readonly string[] = [
+  'integration/kill.test.ts',
+  ...testsIn(
+    'simulation',
+    `access client guarantees locks membership messages random-runs sites/imports stop-in-order
+    tags takeover`,
+  ),
+]
+
+/** The unit and cluster tests that `npm test` leaves out, because each takes seconds or starts processes. */
+export const SLOW_FILES: readonly string[] = [
+  ...testsIn(
+    'unit',
+    `adapters/process-memory adapters/v8-tuning backup/backup-run cli/cert cli/help engine/index-building.property
+    engine/tag-index fuzz/parsers house/docs integrations/kafka-trail replication/hit-curves snapshot/snapshot-crash`,
+  ),
+  ...testsIn(
+    'cluster',
+    `admin/export/export-import client/many-keys client/memory client/own-process client/stores/rejected-rows
+    client/stores/tables client/stores/write-behind house/guide integrations/next integrations/next-build proxy/embedded
+    replication/learners.simulated server/hostile-clients server/hostile-client-frames testing/test-cluster warming/across-sites`,
+  ),
 ]

@@ -3,13 +3,15 @@
 import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { expect, it } from 'vitest'
-import { FULL_ONLY_FILES, QUICK_FILES } from '../../support/test-size.ts'
+import { FAST_FILES, FULL_ONLY_FILES, QUICK_FILES, SLOW_FILES } from '../../support/test-size.ts'
 
 const ROOT = join(import.meta.dirname, '../../..')
 
 it('the files that are listed for a size exist', () => {
   expect(
-    [...FULL_ONLY_FILES, ...QUICK_FILES].filter((file) => !existsSync(join(ROOT, 'test', file))),
+    [...FULL_ONLY_FILES, ...QUICK_FILES, ...FAST_FILES, ...SLOW_FILES].filter(
+      (file) => !existsSync(join(ROOT, 'test', file)),
+    ),
   ).toEqual([])
 })
 

@@ -244,7 +244,10 @@ it('the sections and rules that the code cites exist', () => {
       const document = page === 'replication' ? REPLICATION : WIRE_FORMAT
       for (const [what, heading] of (cited ?? '').matchAll(/"([^"]+)"|R\d+/g)) {
         citations++
-        const exists = heading === undefined ? RULES.includes(what) : document.includes(`# ${heading}\n`)
+        const exists =
+          heading === undefined
+            ? RULES.includes(what)
+            : document.includes(`# ${heading.replace(/\s+/g, ' ')}\n`)
         if (!exists) missing.push(`${file}: docs/internals/${page}.md has no ${what}`)
       }
     }

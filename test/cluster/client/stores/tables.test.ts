@@ -7,7 +7,7 @@ import type { Row } from '../../../../src/client/stores/local-times.ts'
 import { PendingRecords } from '../../../../src/client/stores/pending-records.ts'
 import { SeededRandom } from '../../../../src/kernel/random.ts'
 import { sleep } from '../../../../src/kernel/sleep.ts'
-import { Ear } from '../../golden/conversation.ts'
+import { Ear } from '../../../unit/golden/conversation.ts'
 import { ADA, openTable, type StoredTable } from './stored-table.ts'
 
 const GUEST = { name: null, city: null, role: 'guest' }

@@ -26,7 +26,7 @@ interface Account {
   write(token: bigint, cents: number): void
 }
 
-/** test/packages runs the examples of the integrations, with the libraries that they need; test/unit/warming its own. */
+/** test/packages runs the examples of the integrations, with the libraries that they need; test/cluster/warming its own. */
 const EXAMPLES = examples('ts').filter(
   ({ name, code }) =>
     !/(from|driver:) 'ringcache\/(?!testing|avro)/.test(code) && !name.startsWith('warming: '),
