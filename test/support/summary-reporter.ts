@@ -17,9 +17,7 @@ export class SummaryReporter implements Reporter {
 
   onTestRunStart(specifications: readonly TestSpecification[]): void {
     this.#fileCount = specifications.length
-    console.log(
-      specifications.length > 0 ? `Running ${this.#fileCount} test files …` : 'No test file matches.',
-    )
+    print(specifications.length > 0 ? `Running ${this.#fileCount} test files …` : 'No test file matches.')
   }
 
   onTestModuleEnd(module: TestModule): void {
@@ -69,5 +67,5 @@ function describe({ message, stacks = [], cause, diff }: SerializedError): strin
 }
 
 function print(text: string): void {
-  console.log(process.stdout.isTTY ? CLEAR_LINE + text : text)
+  process.stdout.write(`${process.stdout.isTTY ? CLEAR_LINE : ''}${text}\n`)
 }
