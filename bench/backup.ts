@@ -91,17 +91,17 @@ async function measure(options: Options): Promise<number> {
       await using from = await start(options, firstPort, nodes, partitions)
       await time('fill it', () => fill(from, entries, bytes))
       made = await time('create', () =>
-        resultOf<BackupManifest>(from.addresses, 'snapshot', 'create', 'bench', ...to),
+        resultOf<BackupManifest>(from.addresses, 'backup', 'create', 'bench', ...to),
       )
       const { isGood } = await time('verify', () =>
-        resultOf<Verification>(from.addresses, 'snapshot', 'verify', 'bench', ...to),
+        resultOf<Verification>(from.addresses, 'backup', 'verify', 'bench', ...to),
       )
       if (!isGood || made.entries !== entries)
         throw new Error(`the backup has ${made.entries} entries of ${entries}`)
     }
     await using other = await start(options, firstPort + 20, into, Math.ceil((partitions * 3) / 4))
     const { written } = await time('restore', () =>
-      resultOf<RestoreReport>(other.addresses, 'snapshot', 'restore', 'bench', ...to),
+      resultOf<RestoreReport>(other.addresses, 'backup', 'restore', 'bench', ...to),
     )
     if (written !== entries) throw new Error(`${written} entries were restored of ${entries}`)
     console.log(

@@ -52,7 +52,7 @@ const SECTIONS: Readonly<Record<string, string>> = {
     '[warm restart](../guide/operation.md#warm-restart). Without this section there are no snapshots. `snapshots: {}` uses the defaults.',
   backup:
     '## `backup`\n\nLocation and schedule of backups of the whole cluster; see [backups](../guide/backups.md). Without this section ' +
-    '`ringcache snapshot` needs `--to`.',
+    '`ringcache backup` needs `--to`.',
   maintenance:
     '## `maintenance`\n\nScheduled maintenance; see [jobs](jobs.md). The cluster takes a job from this file if it has none of that ' +
     'name. Apply later changes with `ringcache jobs apply`.',

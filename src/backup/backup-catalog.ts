@@ -71,7 +71,7 @@ export async function deleteBackup(store: BackupStore, name: string, signal?: Ab
     if (isOurs(object.slice(name.length + 1))) objects.push(object)
   if (objects.length === 0)
     throw invalidArgument(
-      `there is no backup ${name} in ${store.where}: \`snapshot list\` shows the existing ones`,
+      `there is no backup ${name} in ${store.where}: \`backup list\` shows the existing ones`,
     )
   const manifest = manifestName(name)
   if (objects.includes(manifest)) await store.delete([manifest], callOptions(signal))

@@ -166,8 +166,8 @@ export async function readManifest(
   throw new CacheError(
     'INVALID_ARGUMENT',
     isBegun
-      ? `the backup ${name} in ${store.where} was never finished: continue it with \`snapshot create --resume\`, or delete it`
-      : `there is no backup ${name} in ${store.where}: \`snapshot list\` shows the existing ones`,
+      ? `the backup ${name} in ${store.where} was never finished: continue it with \`backup create --resume\`, or delete it`
+      : `there is no backup ${name} in ${store.where}: \`backup list\` shows the existing ones`,
   )
 }
 

@@ -39,7 +39,7 @@ const COMMANDS: Readonly<Record<string, () => Promise<Command>>> = {
   lock: async () => (await dataCommands()).lockCommand(),
   message: async () => (await dataCommands()).messageCommand(),
   store: async () => (await dataCommands()).storeCommand(),
-  snapshot: async () => (await import('./commands/snapshot/snapshot.ts')).snapshotCommand(),
+  backup: async () => (await import('./commands/backup/backup.ts')).backupCommand(),
   jobs: async () => (await adminCommands()).jobsCommand(),
   events: async () => (await adminCommands()).eventsCommand(),
   alert: async () => (await adminCommands()).alertCommand(),
@@ -67,8 +67,11 @@ export async function createProgram(name = ''): Promise<Command> {
   return program
 }
 
-/** Runs a command. @param args what follows `ringcache` */
-export async function run(args: readonly string[]): Promise<void> {
+/** Runs a command. @param given what follows `ringcache` */
+export async function run(given: readonly string[]): Promise<void> {
+  // `snapshot` is the deprecated name of `backup`.
+  const nameAt = given[0] === 'help' ? 1 : 0
+  const args = given[nameAt] === 'snapshot' ? given.with(nameAt, 'backup') : given
   const [name = '', ...options] = args
   const program = await createProgram(name)
   try {

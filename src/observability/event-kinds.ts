@@ -207,11 +207,11 @@ export const EVENT_KINDS: Readonly<Record<EventKind, EventKindFacts>> = {
     severity: 'error',
     meaning: 'a backup of the cluster could not be made, verified, restored or removed',
     advice:
-      'follow the message and repeat the command. `snapshot create --resume` continues with the complete parts',
+      'follow the message and repeat the command. `backup create --resume` continues with the complete parts',
   },
   'backup.damaged': {
     severity: 'error',
-    meaning: '`ringcache snapshot verify` found damage in a backup',
+    meaning: '`ringcache backup verify` found damage in a backup',
     advice: 'make another backup now, and check the storage of the backups',
   },
   'job.failed': {

@@ -46,28 +46,28 @@ it(
       const name = `kill-${kill}`
       const order = [...addresses.slice(kill % 3), ...addresses.slice(0, kill % 3)]
       if (kill % 2 === 0) {
-        const create = startCommand(order, 'snapshot', 'create', name, '--rate', '2mb', ...to)
+        const create = startCommand(order, 'backup', 'create', name, '--rate', '2mb', ...to)
         const id = await shaken()
-        const found = await resultOf<BackupListing[]>(addresses, 'snapshot', 'list', ...to)
+        const found = await resultOf<BackupListing[]>(addresses, 'backup', 'list', ...to)
         for (const { name: one, state } of found) {
           expect(state).not.toBe('unusable')
           if (state === 'complete')
-            expect(await resultOf<Verification>(addresses, 'snapshot', 'verify', one, ...to)).toMatchObject({
+            expect(await resultOf<Verification>(addresses, 'backup', 'verify', one, ...to)).toMatchObject({
               isGood: true,
             })
         }
         nodes.start(id)
         expect(await create.ended).toMatchObject({ code: 0 })
-        const verified = await resultOf<Verification>(addresses, 'snapshot', 'verify', name, ...to)
+        const verified = await resultOf<Verification>(addresses, 'backup', 'verify', name, ...to)
         expect(verified.isGood).toBe(true)
         expect(verified.entries).toBeGreaterThanOrEqual(known.length)
       } else {
         for (const region of ['default', 'sessions', 'products']) await cache.region(region).clear()
-        const restore = startCommand(order, 'snapshot', 'restore', `kill-${kill - 1}`, '--rate', '2mb', ...to)
+        const restore = startCommand(order, 'backup', 'restore', `kill-${kill - 1}`, '--rate', '2mb', ...to)
         nodes.start(await shaken())
         expect(await restore.ended).toMatchObject({ code: 0 })
         await expectVaried(cache, known, 60_000)
-        await resultOf(addresses, 'snapshot', 'delete', `kill-${kill - 1}`, ...to)
+        await resultOf(addresses, 'backup', 'delete', `kill-${kill - 1}`, ...to)
       }
     }
   },

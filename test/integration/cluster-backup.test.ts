@@ -44,9 +44,9 @@ it('a backup of three nodes comes back into another number of nodes and partitio
   /** With an entry that outlives the making of the backup, but not by much. */
   const create = async (ttl: number): Promise<BackupManifest> => {
     await from.set('gone', 'soon', { ttl })
-    const manifest = await resultOf<BackupManifest>(three.addresses, 'snapshot', 'create', 'monday', ...to)
+    const manifest = await resultOf<BackupManifest>(three.addresses, 'backup', 'create', 'monday', ...to)
     if (await from.has('gone')) return manifest
-    await resultOf(three.addresses, 'snapshot', 'delete', 'monday', ...to)
+    await resultOf(three.addresses, 'backup', 'delete', 'monday', ...to)
     return create(3 * ttl)
   }
   const made = await create(5000)
@@ -57,12 +57,12 @@ it('a backup of three nodes comes back into another number of nodes and partitio
   expect(made.entries).toBeGreaterThanOrEqual(known.length)
   // Any node knows it.
   const others = three.addresses.slice(1)
-  const [listed] = await resultOf<BackupListing[]>(others, 'snapshot', 'list', ...to)
+  const [listed] = await resultOf<BackupListing[]>(others, 'backup', 'list', ...to)
   expect(listed).toMatchObject({ name: 'monday', state: 'complete', entries: made.entries })
-  expect(await resultOf(others, 'snapshot', 'show', 'monday', ...to)).toEqual(made)
-  const verified = await resultOf<Verification>(others, 'snapshot', 'verify', 'monday', ...to)
+  expect(await resultOf(others, 'backup', 'show', 'monday', ...to)).toEqual(made)
+  const verified = await resultOf<Verification>(others, 'backup', 'verify', 'monday', ...to)
   expect(verified).toMatchObject({ isGood: true, partitions: 24, entries: made.entries })
-  await expect(resultOf(others, 'snapshot', 'create', 'monday', ...to)).rejects.toThrow('already')
+  await expect(resultOf(others, 'backup', 'create', 'monday', ...to)).rejects.toThrow('already')
 
   const more = {
     ...FAST,
@@ -74,13 +74,13 @@ it('a backup of three nodes comes back into another number of nodes and partitio
   await expect.poll(() => from.has('gone')).toBe(false)
   const planned = await resultOf<RestoreReport>(
     target.addresses,
-    'snapshot',
+    'backup',
     'restore',
     'monday',
     '--dry-run',
     ...to,
   )
-  const report = await resultOf<RestoreReport>(target.addresses, 'snapshot', 'restore', 'monday', ...to)
+  const report = await resultOf<RestoreReport>(target.addresses, 'backup', 'restore', 'monday', ...to)
   expect(planned).toMatchObject({ written: report.written, kept: 0, expired: report.expired })
   expect(report.written + report.expired).toBe(made.entries)
   expect(report.expired).toBeGreaterThanOrEqual(1)
@@ -94,12 +94,12 @@ it('a backup of three nodes comes back into another number of nodes and partitio
   // Counters count on.
   expect(await into.increment('count:3', 1)).toBe(9)
   // Nobody who writes there is set back.
-  const again = await resultOf<RestoreReport>(target.addresses, 'snapshot', 'restore', 'monday', ...to)
+  const again = await resultOf<RestoreReport>(target.addresses, 'backup', 'restore', 'monday', ...to)
   expect(again).toMatchObject({ written: 0 })
   expect(await into.get('count:3')).toBe(9)
 
-  await resultOf(target.addresses, 'snapshot', 'delete', 'monday', ...to)
-  expect(await resultOf(target.addresses, 'snapshot', 'list', ...to)).toEqual([])
+  await resultOf(target.addresses, 'backup', 'delete', 'monday', ...to)
+  expect(await resultOf(target.addresses, 'backup', 'list', ...to)).toEqual([])
 })
 
 it.runIf(isFull)('a restore writes what it is told to, and no more', async () => {
@@ -110,13 +110,13 @@ it.runIf(isFull)('a restore writes what it is told to, and no more', async () =>
   const other = cache.region('other')
   for (const region of [cache, other])
     for (let n = 0; n < 50; n++) await region.set(`${n % 2 === 0 ? 'a' : 'b'}:${n}`, `old ${n}`)
-  await resultOf(addresses, 'snapshot', 'create', 'x', ...to)
+  await resultOf(addresses, 'backup', 'create', 'x', ...to)
   await cache.set('a:0', 'new')
   await cache.delete('a:2')
   await cache.delete('b:3')
   await other.clear()
   const restore = (...args: string[]): Promise<RestoreReport> =>
-    resultOf<RestoreReport>(addresses, 'snapshot', 'restore', 'x', ...args, ...to)
+    resultOf<RestoreReport>(addresses, 'backup', 'restore', 'x', ...args, ...to)
 
   expect(await restore('--region', 'default', '--prefix', 'a:')).toMatchObject({ written: 1, kept: 24 })
   expect([await cache.get('a:0'), await cache.get('a:2'), await cache.has('b:3')]).toEqual([
@@ -141,11 +141,11 @@ it.runIf(isFull)('a restore writes what it is told to, and no more', async () =>
   bytes[1000] = (bytes[1000] as number) ^ 1
   writeFileSync(data, bytes)
   await Promise.all([cache.clear(), other.clear()])
-  const verify = await ask(addresses, 'snapshot', 'verify', 'x', ...to)
+  const verify = await ask(addresses, 'backup', 'verify', 'x', ...to)
   expect([verify.code, verify.stdout]).toEqual([3, expect.stringContaining('x is damaged')])
-  const failed = await ask(addresses, 'snapshot', 'restore', 'x', ...to)
+  const failed = await ask(addresses, 'backup', 'restore', 'x', ...to)
   expect([failed.code, failed.stderr]).toEqual([3, expect.stringMatching(/partition \d+: .*--skip-damaged/)])
-  const rest = await ask(addresses, 'snapshot', 'restore', 'x', '--skip-damaged', '-o', 'json', ...to)
+  const rest = await ask(addresses, 'backup', 'restore', 'x', '--skip-damaged', '-o', 'json', ...to)
   const report = JSON.parse(rest.stdout) as RestoreReport
   expect([rest.code, report.damaged.length]).toEqual([3, 1])
   expect(report.written).toBeGreaterThan(80)
@@ -162,10 +162,10 @@ it.runIf(isFull)(
     const known = await writeVaried(cache, 600)
     const [first = '', second = '', third = ''] = addresses
     // Slow, so that it is under way when its node ends; the command asks the next one.
-    const create = startCommand([first, second, third], 'snapshot', 'create', 'x', '--rate', '800kb', ...to)
+    const create = startCommand([first, second, third], 'backup', 'create', 'x', '--rate', '800kb', ...to)
     await until(() => existsSync(join(folder, 'third', 'x', 'parts')))
     await nodes.kill('node1')
-    const list = (): Promise<BackupListing[]> => resultOf([second], 'snapshot', 'list', ...to)
+    const list = (): Promise<BackupListing[]> => resultOf([second], 'backup', 'list', ...to)
     const [listed] = await list()
     expect(listed).toMatchObject({ name: 'x', state: 'incomplete' })
     nodes.start('node1')
@@ -174,7 +174,7 @@ it.runIf(isFull)(
     await nodes.kill('node3')
     nodes.start('node3')
     expect(await create.ended).toMatchObject({ code: 0 })
-    const verified = await resultOf<Verification>([second], 'snapshot', 'verify', 'x', ...to)
+    const verified = await resultOf<Verification>([second], 'backup', 'verify', 'x', ...to)
     expect(verified.isGood).toBe(true)
     await expectVaried(cache, known)
     expect(verified.entries).toBeGreaterThanOrEqual(known.length)

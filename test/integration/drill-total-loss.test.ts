@@ -10,7 +10,7 @@ it('the shop outlives the loss of all disks, and has the carts of the backup aga
   await using drill = await Drill.start(PORT, { nodes: 3, replication: { partitions: 16, network: 'wan' } })
   const { customers } = drill
   const saved = [...customers.carts]
-  await drill.succeed('ringcache snapshot create before-upgrade --to ./backups --timeout 30s')
+  await drill.succeed('ringcache backup create before-upgrade --to ./backups --timeout 30s')
   const backedUp = customers.carts.length
   await customers.served(20)
   // Those that were under way at the end of the backup may be in it.

@@ -1,4 +1,4 @@
-/** `ringcache snapshot export` and `import` against real nodes. */
+/** `ringcache backup export` and `import` against real nodes. */
 
 import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -24,8 +24,8 @@ const settings = {
 }
 
 const ADDRESSES = [`127.0.0.1:${PORT}`]
-const start = (...args: string[]) => startCommand(ADDRESSES, 'snapshot', ...args)
-const snapshot = (...args: string[]) => ask(ADDRESSES, 'snapshot', ...args)
+const start = (...args: string[]) => startCommand(ADDRESSES, 'backup', ...args)
+const snapshot = (...args: string[]) => ask(ADDRESSES, 'backup', ...args)
 
 /** All of them are there afterwards, or it throws. */
 async function fill(cache: Cache, count: number, make: (i: number) => unknown): Promise<void> {

@@ -22,7 +22,7 @@ export function Backups({ overview: { nowMs, nodes } }: { overview: Overview }):
         <Table
           label="backups"
           rows={typeof stored === 'string' ? [] : stored}
-          empty={typeof stored === 'string' ? stored : <Command text="ringcache snapshot create" />}
+          empty={typeof stored === 'string' ? stored : <Command text="ringcache backup create" />}
           columns={[
             ['Name', ({ name }) => <b>{name}</b>],
             ['State', (backup) => state(backup.state)],
@@ -49,7 +49,7 @@ export function Backups({ overview: { nowMs, nodes } }: { overview: Overview }):
         <Table
           label="jobs"
           rows={data?.jobs}
-          empty={<Command text="ringcache snapshot schedule '0 3 * * *'" />}
+          empty={<Command text="ringcache backup schedule '0 3 * * *'" />}
           columns={[
             ['Job', ({ definition }) => <b>{definition.name}</b>],
             ['Schedule', ({ definition }) => <code>{definition.schedule}</code>],

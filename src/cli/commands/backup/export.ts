@@ -1,4 +1,4 @@
-/** `ringcache snapshot export`: writes all live entries as lines of JSON (docs/reference/export.md). */
+/** `ringcache backup export`: writes all live entries as lines of JSON (docs/reference/export.md). */
 
 import { encryptedWriter } from '../../../admin/export/encrypted-export.ts'
 import { Exporter } from '../../../admin/export/exporter.ts'
@@ -28,7 +28,7 @@ interface ExportCommandOptions extends SharedOptions {
 
 export function exportCommand(): Command {
   return new ClusterCommand('export')
-    .description('Export all live entries as JSON Lines. `ringcache snapshot import` reads this format.')
+    .description('Export all live entries as JSON Lines. `ringcache backup import` reads this format.')
     .example('--file shop.jsonl', '--region sessions --prefix user:')
     .option('-r, --region <name,...>', 'export only these regions', listed)
     .option('--prefix <text>', 'export only keys with this prefix', '')

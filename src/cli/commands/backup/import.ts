@@ -1,4 +1,4 @@
-/** `ringcache snapshot import`: stores the entries of a file written by `snapshot export` or by hand. */
+/** `ringcache backup import`: stores the entries of a file written by `backup export` or by hand. */
 
 import { Option } from 'commander'
 import { systemRandom } from '../../../adapters/system/random.ts'

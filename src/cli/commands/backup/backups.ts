@@ -1,4 +1,4 @@
-/** `ringcache snapshot create|list|show|verify|restore|delete`: backups of the whole cluster (docs/guide/backups.md). */
+/** `ringcache backup create|list|show|verify|restore|delete`: backups of the whole cluster (docs/guide/backups.md). */
 
 import { type BackupManifest, lossOf } from '../../../backup/backup-manifest.ts'
 import type { BackupListing } from '../../../backup/cluster-backups.ts'
