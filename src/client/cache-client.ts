@@ -1,5 +1,6 @@
 /**
- * Implements Cache: each method delegates to the module that carries it out. Calls enter through calls/region-calls.ts.
+ * Implements the Cache interface by delegating each method to its own module. RegionCalls does what all methods have in
+ * common, such as checking options and recording metrics.
  */
 
 import { type CacheError, invalidArgument } from '../kernel/errors.ts'
@@ -100,24 +101,24 @@ export class CacheClient<V = unknown> implements StoredCache<V> {
   readonly #core: ClientCore
   readonly #calls: RegionCalls
   /** Handles reads and writes if the region is backed by a store (a database). */
-  readonly #stored: StoredRegion | undefined
+  readonly #storedRegion: StoredRegion | undefined
 
   /** Clients are created by `openClient` or `openLazyClient`, which also connect the core. */
-  constructor(core: ClientCore, region: RegionHandle, stored?: StoredRegion) {
+  constructor(core: ClientCore, region: RegionHandle, storedRegion?: StoredRegion) {
     this.#core = core
     this.#calls = new RegionCalls(core, region)
-    this.#stored = stored
+    this.#storedRegion = storedRegion
   }
 
   get<T = V, F = T>(key: string, options: FallbackOptions<F>): Promise<T | F>
   get(key: string, options?: GetOptions<V>): Promise<V | undefined>
   get<T>(key: string, options?: GetOptions<T>): Promise<T | undefined>
   get(key: string, options?: GetOptions<unknown>): Promise<unknown> {
-    const stored = this.#stored
+    const storedRegion = this.#storedRegion
     const calls = this.#calls
-    if ((options === undefined || options === null) && stored === undefined && !calls.isObserved)
+    if ((options === undefined || options === null) && storedRegion === undefined && !calls.isObserved)
       return calls.meter.skips() ? getAtOnce(calls, key) : getTimed(calls, key)
-    const value = stored?.reads.get(key, options) ?? read(calls, 'get', key, options)
+    const value = storedRegion?.reads.get(key, options) ?? read(calls, 'get', key, options)
     return options?.fallback === undefined ? value : withFallback(value, options.fallback)
   }
 
@@ -125,7 +126,7 @@ export class CacheClient<V = unknown> implements StoredCache<V> {
   getEntry<T>(key: string, options?: ReadOptions): Promise<Entry<T> | undefined>
   getEntry(key: string, options?: ReadOptions): Promise<Entry<unknown> | undefined> {
     return (
-      this.#stored?.reads.getEntry(key, options) ??
+      this.#storedRegion?.reads.getEntry(key, options) ??
       (read(this.#calls, 'getEntry', key, options) as Promise<Entry<unknown> | undefined>)
     )
   }
@@ -133,7 +134,7 @@ export class CacheClient<V = unknown> implements StoredCache<V> {
   peek(key: string): V | undefined
   peek<T>(key: string): T | undefined
   peek(key: string): unknown {
-    const { near, region } = this.#stored?.reads.calls ?? this.#calls
+    const { near, region } = this.#storedRegion?.reads.calls ?? this.#calls
     if (near === undefined) {
       warnWithoutNearCache()
       return undefined
@@ -144,7 +145,8 @@ export class CacheClient<V = unknown> implements StoredCache<V> {
 
   has(key: string, options?: ReadOptions): Promise<boolean> {
     return (
-      this.#stored?.reads.has(key, options) ?? (read(this.#calls, 'has', key, options) as Promise<boolean>)
+      this.#storedRegion?.reads.has(key, options) ??
+      (read(this.#calls, 'has', key, options) as Promise<boolean>)
     )
   }
 
@@ -163,28 +165,37 @@ export class CacheClient<V = unknown> implements StoredCache<V> {
     fifth?: unknown,
     sixth?: unknown,
   ): Promise<Version | SetResult<V>> {
-    if (this.#stored !== undefined && fourth === undefined)
-      return this.#stored.set(key, value, options) as Promise<Version | SetResult<V>>
-    return write(this.#calls, 'set', key, fourth === undefined ? options : undefined, (own) => {
+    if (this.#storedRegion !== undefined && fourth === undefined)
+      return this.#storedRegion.set(key, value, options) as Promise<Version | SetResult<V>>
+    return write(this.#calls, 'set', key, fourth === undefined ? options : undefined, (checkedOptions) => {
       if (fourth !== undefined) refuseArguments('set', [options, fourth, fifth, sixth])
       const { core, region, defaults } = this.#calls
-      return setMutation(core.values, region, key, value, own, defaults, core.valueBytesMax, core.copies)
+      return setMutation(
+        core.values,
+        region,
+        key,
+        value,
+        checkedOptions,
+        defaults,
+        core.valueBytesMax,
+        core.copies,
+      )
     }) as Promise<Version | SetResult<V>>
   }
 
   delete(key: string, options?: DeleteOptions): Promise<boolean> {
-    if (this.#stored !== undefined) return this.#stored.delete(key, options)
-    return write(this.#calls, 'delete', key, options, (own) => {
-      const mutation = new DeleteMutation(own, this.#calls.defaults)
-      mutation.setCondition(own?.when)
-      mutation.setMode(own?.mode)
+    if (this.#storedRegion !== undefined) return this.#storedRegion.delete(key, options)
+    return write(this.#calls, 'delete', key, options, (checkedOptions) => {
+      const mutation = new DeleteMutation(checkedOptions, this.#calls.defaults)
+      mutation.setCondition(checkedOptions?.when)
+      mutation.setMode(checkedOptions?.mode)
       return mutation
     }) as Promise<boolean>
   }
 
   expire(key: string, ttl: Duration, options?: WriteOptions): Promise<boolean> {
-    return write(this.#calls, 'expire', key, options, (own) => {
-      const mutation = new Mutation(Opcode.expire, own, this.#calls.defaults)
+    return write(this.#calls, 'expire', key, options, (checkedOptions) => {
+      const mutation = new Mutation(Opcode.expire, checkedOptions, this.#calls.defaults)
       mutation.setTtl(parseTtlMs(ttl))
       return mutation
     }) as Promise<boolean>
@@ -197,7 +208,7 @@ export class CacheClient<V = unknown> implements StoredCache<V> {
       'touch',
       key,
       options,
-      (own) => new Mutation(Opcode.touch, own, calls.defaults),
+      (checkedOptions) => new Mutation(Opcode.touch, checkedOptions, calls.defaults),
     ) as Promise<boolean>
   }
 
@@ -214,11 +225,11 @@ export class CacheClient<V = unknown> implements StoredCache<V> {
   }
 
   increment(key: string, by = 1, options?: IncrementOptions): Promise<number> {
-    return this.#add('increment', key, by, options)
+    return this.#addToCounter('increment', key, by, options)
   }
 
   decrement(key: string, by = 1, options?: IncrementOptions): Promise<number> {
-    return this.#add('decrement', key, by, options)
+    return this.#addToCounter('decrement', key, by, options)
   }
 
   count(key: string, by?: number, options?: CountOptions & { readonly when?: never }): Promise<Count>
@@ -229,7 +240,7 @@ export class CacheClient<V = unknown> implements StoredCache<V> {
       'count',
       key,
       options,
-      (own) => new CountMutation(by, own, this.#calls.defaults),
+      (checkedOptions) => new CountMutation(by, checkedOptions, this.#calls.defaults),
     )
     return (answer as Answer).value as Count | undefined
   }
@@ -260,32 +271,36 @@ export class CacheClient<V = unknown> implements StoredCache<V> {
   mget(keys: Iterable<string>, options?: ReadOptions): Promise<(V | undefined)[]>
   mget<T>(keys: Iterable<string>, options?: ReadOptions): Promise<(T | undefined)[]>
   mget(keys: Iterable<string>, options?: ReadOptions): Promise<unknown[]> {
-    return this.#stored?.reads.mget(keys, options) ?? getMany(this.#calls, keys, options)
+    return this.#storedRegion?.reads.mget(keys, options) ?? getMany(this.#calls, keys, options)
   }
 
   mset(
     entries: Readonly<Record<string, V>> | Iterable<readonly [string, V, SetOptions?]>,
     options?: SetOptions & { readonly when?: never },
   ): Promise<Map<string, Version | CacheError>> {
-    if (this.#stored !== undefined) return this.#stored.mset(entries, options)
-    return this.#calls.enterSteps('mset', undefined, options, (own) => setMany(this.#calls, entries, own))
+    if (this.#storedRegion !== undefined) return this.#storedRegion.mset(entries, options)
+    return this.#calls.enterSteps('mset', undefined, options, (checkedOptions) =>
+      setMany(this.#calls, entries, checkedOptions),
+    )
   }
 
   mdelete(keys: Iterable<string> | AsyncIterable<string>, options?: WriteOptions): Promise<number> {
-    if (this.#stored !== undefined) return this.#stored.mdelete(keys, options)
-    return this.#calls.enterSteps('mdelete', undefined, options, (own) => deleteMany(this.#calls, keys, own))
+    if (this.#storedRegion !== undefined) return this.#storedRegion.mdelete(keys, options)
+    return this.#calls.enterSteps('mdelete', undefined, options, (checkedOptions) =>
+      deleteMany(this.#calls, keys, checkedOptions),
+    )
   }
 
   evict(key: string, options?: WriteOptions): Promise<boolean> {
-    return this.#stored?.evict(key, options) ?? this.delete(key, options)
+    return this.#storedRegion?.evict(key, options) ?? this.delete(key, options)
   }
 
   flush(): Promise<void> {
-    return this.#calls.enterSteps('flush', undefined, undefined, async () => this.#stored?.flush())
+    return this.#calls.enterSteps('flush', undefined, undefined, async () => this.#storedRegion?.flush())
   }
 
   batch(): Batch<V> {
-    return new Batch<V>(this, { calls: this.#calls, canonicalKey: this.#stored?.canonicalKey })
+    return new Batch<V>(this, { calls: this.#calls, canonicalKey: this.#storedRegion?.canonicalKey })
   }
 
   atomic(): Atomic<V> {
@@ -297,12 +312,14 @@ export class CacheClient<V = unknown> implements StoredCache<V> {
   }
 
   keys(pattern = '*', options?: ScanOptions): Promise<string[]> {
-    return this.#calls.enterSteps('keys', undefined, options, (own) => allKeys(this.#calls, pattern, own))
+    return this.#calls.enterSteps('keys', undefined, options, (checkedOptions) =>
+      allKeys(this.#calls, pattern, checkedOptions),
+    )
   }
 
   invalidateTags(tags: string | readonly string[], options?: InvalidateTagsOptions): Promise<void> {
-    return this.#calls.enterSteps('invalidateTags', undefined, options, (own) =>
-      invalidateTags(this.#calls, tags, own),
+    return this.#calls.enterSteps('invalidateTags', undefined, options, (checkedOptions) =>
+      invalidateTags(this.#calls, tags, checkedOptions),
     )
   }
 
@@ -315,16 +332,20 @@ export class CacheClient<V = unknown> implements StoredCache<V> {
   }
 
   clear(options?: WriteOptions): Promise<number> {
-    return this.#calls.enterSteps('clear', undefined, options, (own) => clearRegion(this.#calls, own))
+    return this.#calls.enterSteps('clear', undefined, options, (checkedOptions) =>
+      clearRegion(this.#calls, checkedOptions),
+    )
   }
 
   reencrypt(options?: ReencryptOptions): Promise<ReencryptProgress> {
-    return this.#calls.enterSteps('reencrypt', undefined, options, (own) => reencrypt(this.#calls, own))
+    return this.#calls.enterSteps('reencrypt', undefined, options, (checkedOptions) =>
+      reencrypt(this.#calls, checkedOptions),
+    )
   }
 
   removeOldVersions(options?: RemoveOldVersionsOptions): Promise<OldVersions> {
-    return this.#calls.enterSteps('removeOldVersions', undefined, options, (own) =>
-      removeOldVersions(this.#calls, own),
+    return this.#calls.enterSteps('removeOldVersions', undefined, options, (checkedOptions) =>
+      removeOldVersions(this.#calls, checkedOptions),
     )
   }
 
@@ -373,12 +394,14 @@ export class CacheClient<V = unknown> implements StoredCache<V> {
     const region = this.#calls.region.sibling(name, formatOf(core, options))
     const settings = storeSettings(options)
     if (settings === undefined) return new CacheClient<T>(core, region)
-    const stored = new StoredRegion(core, region, options, settings)
-    return new CacheClient<T>(core, stored.handle, stored)
+    const storedRegion = new StoredRegion(core, region, options, settings)
+    return new CacheClient<T>(core, storedRegion.handle, storedRegion)
   }
 
   stats(options?: CallOptions): Promise<Stats> {
-    return this.#calls.enterSteps('stats', undefined, options, (own) => regionStats(this.#calls, own))
+    return this.#calls.enterSteps('stats', undefined, options, (checkedOptions) =>
+      regionStats(this.#calls, checkedOptions),
+    )
   }
 
   get regionName(): string {
@@ -436,19 +459,19 @@ export class CacheClient<V = unknown> implements StoredCache<V> {
     return new StoreInspector(this.#calls)
   }
 
-  /** For tests and tools: reads from one node by name, whether or not it is the primary. */
+  /** Returns a reader for the node with this id, whether or not that node is the primary. Tests and tools use it. */
   inspect(nodeId: string): NodeInspector<V> {
     const link = this.#core.router.link(nodeId)
     if (link === undefined) throw invalidArgument(`there is no node ${JSON.stringify(nodeId)}`)
-    const readThere = (method: 'get' | 'getEntry', key: string, options?: ReadOptions): Promise<unknown> =>
+    const readFromNode = (method: 'get' | 'getEntry', key: string, options?: ReadOptions): Promise<unknown> =>
       read(this.#calls, method, key, { read: 'replica', ...options }, link)
     return {
-      get: (key, options) => readThere('get', key, options) as Promise<V | undefined>,
-      getEntry: (key, options) => readThere('getEntry', key, options) as Promise<Entry<V> | undefined>,
+      get: (key, options) => readFromNode('get', key, options) as Promise<V | undefined>,
+      getEntry: (key, options) => readFromNode('getEntry', key, options) as Promise<Entry<V> | undefined>,
     }
   }
 
-  #add(
+  #addToCounter(
     method: 'increment' | 'decrement',
     key: string,
     by: number,
@@ -459,8 +482,12 @@ export class CacheClient<V = unknown> implements StoredCache<V> {
       method,
       key,
       options,
-      (own) =>
-        new IncrementMutation(method === 'increment' ? by : -checkCounterStep(by), own, this.#calls.defaults),
+      (checkedOptions) =>
+        new IncrementMutation(
+          method === 'increment' ? by : -checkCounterStep(by),
+          checkedOptions,
+          this.#calls.defaults,
+        ),
     ) as Promise<number>
   }
 }

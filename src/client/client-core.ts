@@ -37,10 +37,10 @@ import { type CallOptions, type ClientSettings, parseTimeoutMs } from './options
 import type { CallOrder } from './order/call-order.ts'
 
 /** Largest decompressed value that is accepted, in bytes. */
-const RAW_BYTES_MAX = 256 * 1024 * 1024
+const DECOMPRESSED_BYTES_MAX = 256 * 1024 * 1024
 /** The largest value that the client accepts until a node reports its own limit. */
 const VALUE_BYTES_MAX_DEFAULT = 16 * 1024 * 1024
-const DRAIN_MS = 10_000
+const DRAIN_TIMEOUT_MS_DEFAULT = 10_000
 /** The client counts as drained after this many consecutive checks have found it idle. */
 const DRAIN_IDLE_CHECKS = 3
 /** The interval for refreshing encryption keys is capped at the longest delay that a timer supports. */
@@ -57,17 +57,18 @@ export interface ClientPorts {
   readonly processHold?: ProcessHold
   /** Reads encryption keys from files and the environment. */
   readonly keysFrom?: KeysFrom
-  /** Finds calls that would wait for themselves. */
+  /** Detects deadlocks among loaders and locks. */
   readonly waitGraph?: WaitGraph
   /**
-   * Observes when loaders and other application functions run. A client on virtual time has it instead of `waitGraph`.
+   * Observes when loaders and other application functions run. Test clients with a simulated clock use it instead of
+   * `waitGraph`.
    */
   readonly workWatcher?: WorkWatcher
-  /** Shows calls, loads and stores to tracers. */
+  /** Reports calls, loader runs and backing-store calls for tracing. */
   readonly callObserver?: CallObserver
   /** Replaces the codec of a client without encryption. */
   readonly newCodec?: ((options: ValueCodecOptions) => ValueCodec) | undefined
-  /** Rules that a test breaks. */
+  /** The safety rules that a test switches off, to show that their violation is detected. */
   readonly brokenRules?: BrokenRules | undefined
 }
 
@@ -89,9 +90,9 @@ export class ClientCore implements CallServices {
   /** Set if the client has near caches. */
   readonly near: NearCaches | undefined
   readonly #credentials: Credentials
-  readonly #keyRefresh: Timer | undefined
+  readonly #keyRefreshTimer: Timer | undefined
   readonly #onClose: () => Promise<void>
-  #closed: Promise<void> | undefined
+  #closePromise: Promise<void> | undefined
   /** The object that `deadline` returns. It is reused to save an allocation, so each call copies its fields. */
   readonly #deadline = { deadlineMs: 0, timeoutMs: 0 }
 
@@ -117,7 +118,7 @@ export class ClientCore implements CallServices {
     const codecOptions: ValueCodecOptions = {
       serializer: settings.serializer,
       compressFromBytes: settings.compressFromBytes,
-      rawBytesMax: RAW_BYTES_MAX,
+      rawBytesMax: DECOMPRESSED_BYTES_MAX,
       onMismatch: (mismatch) => this.status.mismatched(mismatch),
     }
     this.values =
@@ -131,7 +132,7 @@ export class ClientCore implements CallServices {
     // Encryption keys are refreshed on a timer. Otherwise the first write after a quiet time could use a key that the
     // other processes have dropped.
     if (settings.encryption !== undefined)
-      this.#keyRefresh = every(
+      this.#keyRefreshTimer = every(
         scheduler,
         Math.min(settings.encryption.refreshMs, KEY_REFRESH_MS_MAX),
         () => void keys?.refresh(),
@@ -151,8 +152,8 @@ export class ClientCore implements CallServices {
     }
     this.copies = new CopyPool(scheduler)
     const { clock } = ports
-    const failed = (error: unknown): void => this.status.tokenFailed(error)
-    this.#credentials = new Credentials(settings.token, { clock, scheduler, random, failed })
+    const onTokenError = (error: unknown): void => this.status.tokenFailed(error)
+    this.#credentials = new Credentials(settings.token, { clock, scheduler, random, failed: onTokenError })
     this.#credentials.changed = () => this.router.renew()
     this.router = new Router({
       clock: this.clock,
@@ -207,7 +208,7 @@ export class ClientCore implements CallServices {
     return this.ports.clock.wallMs()
   }
 
-  /** Waits between two steps of a call. Like the steps, it keeps the process alive. */
+  /** Sleeps between two requests of one call, and keeps the process alive during the sleep. */
   async pause(ms: number): Promise<void> {
     this.pending.hold()
     await sleep(this.scheduler, ms)
@@ -226,12 +227,15 @@ export class ClientCore implements CallServices {
     return this.router.nodes.find((link) => link.valueBytesMax > 0)?.valueBytesMax ?? VALUE_BYTES_MAX_DEFAULT
   }
 
-  /** The time limit of a call. Valid until the next call of this method. */
+  /**
+   * Returns the deadline of a call, with a `timeoutMs` of 0 if the client's default applies. The returned object is
+   * reused, so copy its fields before calling this method again.
+   */
   deadline(options: CallOptions | undefined): Deadline {
     const deadline = this.#deadline
-    const own = this.timeoutMs(options)
-    deadline.deadlineMs = this.clock.nowMs() + own
-    deadline.timeoutMs = own === this.settings.timeoutMs ? 0 : own
+    const timeoutMs = this.timeoutMs(options)
+    deadline.deadlineMs = this.clock.nowMs() + timeoutMs
+    deadline.timeoutMs = timeoutMs === this.settings.timeoutMs ? 0 : timeoutMs
     return deadline
   }
 
@@ -253,12 +257,12 @@ export class ClientCore implements CallServices {
       timer = this.ports.scheduler.after(connectTimeoutMs, () => {
         // One node has answered, which is enough, even though other addresses are still being tried.
         if (this.router.hasTopology) return resolve()
-        const greeted = nodes.filter((address) => this.router.isGreeted(address))
+        const answeringAddresses = nodes.filter((address) => this.router.isGreeted(address))
         const reasons = nodes.map((address) => {
-          if (greeted.includes(address)) return `${address}: the cluster is still starting`
+          if (answeringAddresses.includes(address)) return `${address}: the cluster is still starting`
           return `${address}: ${errors.get(address)?.message ?? 'no answer'}`
         })
-        const code = greeted.length > 0 ? 'NOT_READY' : 'UNAVAILABLE'
+        const code = answeringAddresses.length > 0 ? 'NOT_READY' : 'UNAVAILABLE'
         fail(
           new CacheError(code, `no node could be used within ${connectTimeoutMs} ms (${reasons.join('; ')})`),
         )
@@ -276,13 +280,13 @@ export class ClientCore implements CallServices {
     })
   }
 
-  /** Keeps trying to connect without a time limit. Connection errors are reported by the calls that they fail. */
+  /** Keeps trying to connect without a time limit. The application sees connection errors only when its calls fail. */
   contactInBackground(): void {
     this.router.start(this.settings.nodes, () => {})
   }
 
   /** Closes the client once no call is under way, or after `timeout`. Until then it still accepts new calls. */
-  async drain(timeout: Duration = DRAIN_MS): Promise<void> {
+  async drain(timeout: Duration = DRAIN_TIMEOUT_MS_DEFAULT): Promise<void> {
     const { clock, scheduler, processHold } = this.ports
     const untilMs = clock.monotonicMs() + parseDurationMs(timeout, 'timeout')
     if (this.ownWaits.isWithinCall)
@@ -294,27 +298,27 @@ export class ClientCore implements CallServices {
     // One idle check is not enough, because a call of several steps looks idle for an event-loop turn between its
     // steps.
     for (
-      let idle = 0;
-      idle < DRAIN_IDLE_CHECKS && this.#closed === undefined && clock.monotonicMs() < untilMs;
+      let idleChecks = 0;
+      idleChecks < DRAIN_IDLE_CHECKS && this.#closePromise === undefined && clock.monotonicMs() < untilMs;
     ) {
       await sleep(scheduler, 1)
-      idle = this.pending.isIdle && this.ownWaits.isIdle ? idle + 1 : 0
+      idleChecks = this.pending.isIdle && this.ownWaits.isIdle ? idleChecks + 1 : 0
     }
     processHold?.release()
     return this.close()
   }
 
   close(): Promise<void> {
-    this.#closed ??= this.features.close(() => this.#shutDown())
+    this.#closePromise ??= this.features.close(() => this.#shutDown())
     this.status.change('closed')
-    return this.#closed
+    return this.#closePromise
   }
 
   async #shutDown(): Promise<void> {
     // Close near caches before the router: they must release their leases.
     const releasesLeases = this.near?.close() === true
     this.#credentials.close()
-    this.#keyRefresh?.cancel()
+    this.#keyRefreshTimer?.cancel()
     this.router.close()
     this.copies.close()
     const { dialer } = this.ports

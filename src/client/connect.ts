@@ -1,7 +1,7 @@
 /**
- * The entry point: connects a client to the machine's clock, randomness and network. With `embedded: true`, a whole
- * node runs in this process and is reached without a socket. It has the same engine and semantics, and its data is lost
- * when the process ends. With `embedded: { join }`, that node is a member of a cluster.
+ * `connect` creates a client with the real clock, random source and network. With `embedded: true`, it also starts a
+ * node in this process, which the client reaches without a socket. That node behaves like any other, but its data is
+ * lost when the process ends. With `embedded: { join }`, the node becomes a member of a cluster.
  */
 
 import { GrpcDialer } from '../adapters/grpc/dialer.ts'
@@ -76,7 +76,7 @@ export async function connect<V = unknown>(options: ConnectOptions & PlaceOption
  */
 export async function connectWith<V>(
   options: ConnectOptions & PlaceOptions,
-  variables: NodeJS.ProcessEnv,
+  environment: NodeJS.ProcessEnv,
   newCodec?: ClientPorts['newCodec'],
 ): Promise<CacheClient<V>> {
   if (typeof options !== 'object' || options === null)
@@ -85,35 +85,40 @@ export async function connectWith<V>(
   const { embedded, lazy = false, ...rest } = options
   if (typeof lazy !== 'boolean') throw invalidArgument('lazy must be true or false')
   if (embedded === undefined || embedded === false) {
-    const token = environmentToken(variables)
+    const token = environmentToken(environment)
     const settings = resolveSettings({ ...(token === undefined ? {} : { auth: { token } }), ...rest })
     if (settings.nodes.length === 0) {
       throw invalidArgument(
         "connect needs the address of a node, such as { nodes: ['127.0.0.1:7401'] }, or { embedded: true }",
       )
     }
-    const sources = resolveTls(rest.tls, variables)
-    const tls = sources && (await openTls(sources))
+    const tlsSources = resolveTls(rest.tls, environment)
+    const tls = tlsSources && (await openTls(tlsSources))
     const ports = { ...systemPorts(), dialer: new GrpcDialer(tls), newCodec }
     if (!lazy) return openClient<V>(ports, settings)
-    return openLazyClient<V>(ports, settings, undefined, await keysOf(settings))
+    return openLazyClient<V>(ports, settings, undefined, await loadEncryptionKeys(settings))
   }
   if (rest.nodes !== undefined) {
     throw invalidArgument('give either nodes or embedded, not both')
   }
   if (embedded !== true && (typeof embedded !== 'object' || embedded === null))
     throw invalidArgument("embedded must be true or an object of options, such as { memory: '256mb' }")
-  const details = embedded === true ? {} : embedded
-  const member = resolveMember(details, details.join && resolveTls(rest.tls, variables))
-  if (member === undefined && rest.tls !== undefined && rest.tls !== false)
+  const embeddedOptions = embedded === true ? {} : embedded
+  const memberSettings = resolveMember(
+    embeddedOptions,
+    embeddedOptions.join && resolveTls(rest.tls, environment),
+  )
+  if (memberSettings === undefined && rest.tls !== undefined && rest.tls !== false)
     throw invalidArgument('tls is for connections to nodes: leave it out, or give embedded.join')
-  return member === undefined ? startEmbedded<V>(rest, details, newCodec) : joinCluster<V>(rest, member, lazy)
+  return memberSettings === undefined
+    ? startEmbedded<V>(rest, embeddedOptions, newCodec)
+    : joinCluster<V>(rest, memberSettings, lazy)
 }
 
-async function openTls(sources: TlsSources): Promise<TlsConnector> {
+async function openTls(tlsSources: TlsSources): Promise<TlsConnector> {
   const { CertificateFiles } = await import('../adapters/tls/certificate-files.ts')
   const { TlsConnector } = await import('../adapters/tls/tls-connector.ts')
-  return new TlsConnector(await CertificateFiles.open(sources))
+  return new TlsConnector(await CertificateFiles.open(tlsSources))
 }
 
 async function startEmbedded<V>(
@@ -183,17 +188,17 @@ function warnOfUnflushed(metrics: readonly MetricFamily[]): void {
 /** Starts a member of a cluster, and a client that reaches it without a socket. */
 async function joinCluster<V>(
   options: ConnectOptions,
-  member: MemberSettings,
+  memberSettings: MemberSettings,
   lazy: boolean,
 ): Promise<CacheClient<V>> {
-  const { address, config, nodeId, join } = member
-  const checked = resolveSettings({ ...options, nodes: [address] })
-  const keys = lazy ? await keysOf(checked) : undefined
+  const { address, config, nodeId, join } = memberSettings
+  const baseSettings = resolveSettings({ ...options, nodes: [address] })
+  const keys = lazy ? await loadEncryptionKeys(baseSettings) : undefined
   const { CacheNode } = await import('../node/cache-node.ts')
   const node = await CacheNode.start({ config, nodeId, join, log: silentLog, isEmbedded: true })
   const close = (): Promise<void> => node.close()
   // Without `auth`, the embedded node issues the tokens for the client in its own process.
-  const settings = options.auth === undefined ? { ...checked, token: node.tokens } : checked
+  const settings = options.auth === undefined ? { ...baseSettings, token: node.tokens } : baseSettings
   const ports = { ...systemPorts(), dialer: node.localDialer(), localNode: node.local }
   if (lazy) return openLazyClient<V>(ports, settings, close, keys)
   try {
@@ -206,7 +211,7 @@ async function joinCluster<V>(
 }
 
 /** Loads the encryption keys for a lazy client up front, so that `connect` itself reports invalid keys. */
-async function keysOf({ encryption }: ClientSettings): Promise<KeyRing | undefined> {
+async function loadEncryptionKeys({ encryption }: ClientSettings): Promise<KeyRing | undefined> {
   return encryption && openKeys(encryption, systemPorts())
 }
 

@@ -3,7 +3,7 @@
  * when the feature is first used, so the core knows none of them and an unused one costs nothing.
  */
 
-/** What the state of a feature may do when its client or its cluster ends. */
+/** Optional methods of a feature's state, which are called when the client closes or switches to a new cluster. */
 export interface FeatureHooks {
   /** The client has adopted a cluster that was created anew. */
   clusterReplaced?(): void
@@ -20,45 +20,45 @@ export interface FeatureHooks {
 
 export class Features<Core> {
   readonly #core: Core
-  readonly #open = new Map<unknown, FeatureHooks>()
+  readonly #states = new Map<unknown, FeatureHooks>()
 
   constructor(core: Core) {
     this.#core = core
   }
 
   /**
-   * Returns a feature's state, which is built on first use. `open` is the lookup key, so pass the same function each
-   * time.
+   * Returns a feature's state, which is built on first use. `createState` is also the lookup key, so always pass the
+   * same function.
    */
-  get<T extends object>(open: (core: Core) => T): T {
-    let state = this.#open.get(open)
+  get<T extends object>(createState: (core: Core) => T): T {
+    let state = this.#states.get(createState)
     if (state === undefined) {
-      state = open(this.#core)
-      this.#open.set(open, state)
+      state = createState(this.#core)
+      this.#states.set(createState, state)
     }
     return state as T
   }
 
   clusterReplaced(): void {
-    for (const state of this.#open.values()) state.clusterReplaced?.()
+    for (const state of this.#states.values()) state.clusterReplaced?.()
   }
 
   drain(): void {
-    for (const state of this.#open.values()) state.drain?.()
+    for (const state of this.#states.values()) state.drain?.()
   }
 
   /**
-   * Closes every feature, then runs `last`. Both happen synchronously if no feature has a `beforeClose` hook.
+   * Closes every feature, then runs `closeClient`. Both happen synchronously if no feature has a `beforeClose` hook.
    * @throws what a `beforeClose` threw
    */
-  async close(last: () => Promise<void>): Promise<void> {
-    const finishing = [...this.#open.values()].filter((state) => state.beforeClose !== undefined)
-    const ends =
-      finishing.length === 0
+  async close(closeClient: () => Promise<void>): Promise<void> {
+    const statesWithHook = [...this.#states.values()].filter((state) => state.beforeClose !== undefined)
+    const results =
+      statesWithHook.length === 0
         ? []
-        : await Promise.allSettled(finishing.map(async (state) => state.beforeClose?.()))
-    for (const state of this.#open.values()) state.close?.()
-    await last()
-    for (const end of ends) if (end.status === 'rejected') throw end.reason
+        : await Promise.allSettled(statesWithHook.map(async (state) => state.beforeClose?.()))
+    for (const state of this.#states.values()) state.close?.()
+    await closeClient()
+    for (const result of results) if (result.status === 'rejected') throw result.reason
   }
 }

@@ -8,16 +8,16 @@ import { loadLruCache, loadLz4, loadMsgpackr } from './package-loaders.ts'
 
 const DATE_AT_IMPORT = Date
 
-export const lz4: typeof loadLz4 = once('lz4-napi', loadLz4)
-export const msgpackr: typeof loadMsgpackr = once('msgpackr', () => withOriginalDate(loadMsgpackr))
-export const lruCache: typeof loadLruCache = once('lru-cache', loadLruCache)
+export const lz4: typeof loadLz4 = lazyLoader('lz4-napi', loadLz4)
+export const msgpackr: typeof loadMsgpackr = lazyLoader('msgpackr', () => withOriginalDate(loadMsgpackr))
+export const lruCache: typeof loadLruCache = lazyLoader('lru-cache', loadLruCache)
 
-function once<T>(name: string, load: () => T): () => T {
-  let loaded: T | undefined
+function lazyLoader<T>(name: string, load: () => T): () => T {
+  let loadedPackage: T | undefined
   return () => {
     try {
-      loaded ??= load()
-      return loaded
+      loadedPackage ??= load()
+      return loadedPackage
     } catch (cause) {
       // The code must not be SERIALIZATION, because callers would take that for a damaged value and replace it.
       const message = `the package ${name} could not be loaded: install ringcache and its optional dependencies on this platform`
@@ -31,14 +31,14 @@ function once<T>(name: string, load: () => T): () => T {
  * would be written as empty objects from then on.
  */
 function withOriginalDate<T>(load: () => T): T {
-  const current = Date
-  if (current === DATE_AT_IMPORT) return load()
+  const currentDateClass = Date
+  if (currentDateClass === DATE_AT_IMPORT) return load()
   // biome-ignore-start lint/style/noRestrictedGlobals: it replaces the class, and reads no time
   globalThis.Date = DATE_AT_IMPORT
   try {
     return load()
   } finally {
-    globalThis.Date = current
+    globalThis.Date = currentDateClass
   }
   // biome-ignore-end lint/style/noRestrictedGlobals: see above
 }

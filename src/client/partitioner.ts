@@ -1,6 +1,7 @@
 /**
- * Sends each key to the region that a function of the application names. With a placement group for each region, that
- * decides which nodes hold a key. The partitioner has no state in the cluster: all processes need the same function.
+ * Lets the application decide which nodes hold a key. Its function `partitionKey` maps the key to a region, and each
+ * region can be confined to a set of nodes (a placement group). The mapping is not stored in the cluster, so all
+ * processes must use the same function.
  */
 
 import { type CacheError, invalidArgument, quoteKey } from '../kernel/errors.ts'
@@ -32,10 +33,10 @@ const SINGLE_KEY_METHODS = [
   'withLock',
 ] as const
 
-type Keyed = (typeof SINGLE_KEY_METHODS)[number]
+type SingleKeyMethod = (typeof SINGLE_KEY_METHODS)[number]
 
 /** The calls of `Cache` that name keys, each sent to the region of its key. */
-export interface Partitioner<V = unknown> extends Pick<Cache<V>, Keyed | 'mget' | 'mset'> {
+export interface Partitioner<V = unknown> extends Pick<Cache<V>, SingleKeyMethod | 'mget' | 'mset'> {
   /** Deletes any number of keys and returns how many existed; not atomic. */
   mdelete(keys: Iterable<string>, options?: WriteOptions): Promise<number>
   /** Returns the region of a key, for all other calls. */
@@ -96,22 +97,22 @@ export function partitioner<V>(
     )
   refuseUnknown(options, ['partitionKey', 'partitions', 'admin'], 'partitioner')
   const { partitionKey, partitions, admin } = options
-  const routed = route<V>(cache, partitionKey)
-  if (partitions === undefined && admin === undefined) return routed
+  const router = createPartitioner<V>(cache, partitionKey)
+  if (partitions === undefined && admin === undefined) return router
   if (!Array.isArray(partitions) || admin?.groups === undefined)
     throw invalidArgument(
       'to create groups, partitioner needs both partitions: [{ name, nodes }] and admin, a client of ringcache/admin',
     )
-  return place(cache, partitions, admin).then(() => routed)
+  return createMissingRegions(cache, partitions, admin).then(() => router)
 }
 
-function route<V>(cache: Cache<V>, partitionKey: (key: string) => string): Partitioner<V> {
+function createPartitioner<V>(cache: Cache<V>, partitionKey: (key: string) => string): Partitioner<V> {
   const regions = new Map<string, Cache<V>>()
   const regionOf = (key: string): Cache<V> => {
     if (typeof key !== 'string') throw invalidArgument(`a key must be a string, not of type ${typeof key}`)
     const name = partitionKey(key)
-    const known = regions.get(name)
-    if (known !== undefined) return known
+    const cachedRegion = regions.get(name)
+    if (cachedRegion !== undefined) return cachedRegion
     if (typeof name !== 'string' || name === '' || regions.size >= REGIONS_MAX)
       throw invalidArgument(
         `partitionKey must return the name of one of at most ${REGIONS_MAX} regions, and did not for ${quoteKey(key)}`,
@@ -121,21 +122,21 @@ function route<V>(cache: Cache<V>, partitionKey: (key: string) => string): Parti
     return region
   }
   /** Calls `run` once for each region with that region's items. A failure is thrown only after all calls have ended. */
-  const split = async <Item, Result>(
+  const runPerRegion = async <Item, Result>(
     items: readonly Item[],
     keyOf: (item: Item) => string,
     run: (region: Cache<V>, items: Item[]) => Promise<Result>,
   ): Promise<Result[]> => {
-    const parts = new Map<Cache<V>, Item[]>()
+    const itemsByRegion = new Map<Cache<V>, Item[]>()
     for (const item of items) {
       const region = regionOf(keyOf(item))
-      if (parts.get(region)?.push(item) === undefined) parts.set(region, [item])
+      if (itemsByRegion.get(region)?.push(item) === undefined) itemsByRegion.set(region, [item])
     }
-    const results = [...parts].map(([region, part]) => run(region, part))
+    const results = [...itemsByRegion].map(([region, part]) => run(region, part))
     await Promise.allSettled(results)
     return Promise.all(results)
   }
-  const keyed = SINGLE_KEY_METHODS.map((method) => [
+  const singleKeyMethods = SINGLE_KEY_METHODS.map((method) => [
     method,
     async (key: string, ...rest: unknown[]) => {
       const region = regionOf(key)
@@ -143,22 +144,24 @@ function route<V>(cache: Cache<V>, partitionKey: (key: string) => string): Parti
     },
   ])
   return {
-    ...Object.fromEntries(keyed),
+    ...Object.fromEntries(singleKeyMethods),
     regionOf,
     async mget(keys: Iterable<string>, options?: ReadOptions) {
       const all = listOf(keys)
       const values = new Map<string, V | undefined>()
-      await split(all, itself, async (region, part) => {
+      await runPerRegion(all, identity, async (region, part) => {
         const found = await region.mget(part, options)
         for (const [i, key] of part.entries()) values.set(key, found[i])
       })
       return all.map((key) => values.get(key))
     },
     async mset(entries: Parameters<Cache<V>['mset']>[0], options?: SetOptions & { readonly when?: never }) {
-      const isMap = typeof entries === 'object' && entries !== null && !(Symbol.iterator in entries)
+      const isPlainObject = typeof entries === 'object' && entries !== null && !(Symbol.iterator in entries)
       // The cast is safe, because each region's `mset` validates its entries.
-      const all = listOf((isMap ? Object.entries(entries) : entries) as Iterable<readonly [string, V]>)
-      const results = await split(
+      const all = listOf(
+        (isPlainObject ? Object.entries(entries) : entries) as Iterable<readonly [string, V]>,
+      )
+      const results = await runPerRegion(
         all,
         (entry) => entry?.[0],
         (region, part) => region.mset(part, options),
@@ -166,13 +169,15 @@ function route<V>(cache: Cache<V>, partitionKey: (key: string) => string): Parti
       return new Map<string, Version | CacheError>(results.flatMap((result) => [...result]))
     },
     async mdelete(keys: Iterable<string>, options?: WriteOptions) {
-      const counts = await split(listOf(keys), itself, (region, part) => region.mdelete(part, options))
+      const counts = await runPerRegion(listOf(keys), identity, (region, part) =>
+        region.mdelete(part, options),
+      )
       return counts.reduce((sum, count) => sum + count, 0)
     },
   }
 }
 
-function itself(key: string): string {
+function identity(key: string): string {
   return key
 }
 
@@ -181,7 +186,7 @@ function listOf<T>(items: Iterable<T>): T[] {
   throw invalidArgument('a call of many keys takes a list, such as an array')
 }
 
-async function place<V>(
+async function createMissingRegions<V>(
   cache: CacheClient<V>,
   partitions: readonly PlacedRegion[],
   { groups, regions }: PlacingOptions['admin'],
@@ -199,20 +204,20 @@ async function place<V>(
     if (!(await hasRegion())) {
       const hasGroup = async (): Promise<boolean> =>
         (await groups.list()).some((group) => group.name === name)
-      if (!(await hasGroup())) await create(groups.create(name, placing), hasGroup)
-      await create(regions.create(name, { group: name }), hasRegion)
+      if (!(await hasGroup())) await awaitCreation(groups.create(name, placing), hasGroup)
+      await awaitCreation(regions.create(name, { group: name }), hasRegion)
     }
-    await whenKnown(cache.core, name)
+    await waitForRegion(cache.core, name)
   }
 }
 
 /**
- * Awaits the creation of a group or region. A failure is ignored if it exists, since another process may have created
- * it.
+ * Awaits the creation of a group or region. A failure is ignored if `exists` is true, because another process was
+ * faster.
  */
-async function create(creating: Promise<unknown>, exists: () => Promise<boolean>): Promise<void> {
+async function awaitCreation(creation: Promise<unknown>, exists: () => Promise<boolean>): Promise<void> {
   try {
-    await creating
+    await creation
   } catch (error) {
     if (!(await exists())) throw error
   }
@@ -222,7 +227,7 @@ async function create(creating: Promise<unknown>, exists: () => Promise<boolean>
  * Waits, for at most the client's timeout, until the client knows the region. Nodes announce it shortly after its
  * creation.
  */
-async function whenKnown(core: ClientCore, region: string): Promise<void> {
+async function waitForRegion(core: ClientCore, region: string): Promise<void> {
   const { deadlineMs } = core.deadline(undefined)
   const isKnown = (): boolean => core.router.topology.regions.some(({ name }) => name === region)
   while (core.router.hasTopology && !isKnown() && core.clock.nowMs() < deadlineMs) await core.pause(POLL_MS)

@@ -3,25 +3,25 @@
 import type { RegionHandle } from '../calls/target.ts'
 import type { WaitGraph } from './wait-graph.ts'
 
-type Held = 'load' | 'lock'
+type ResourceKind = 'load' | 'lock'
 
-/** Runs the loaders, stores and functions of `withLock` of a client, to learn when they begin and end. */
+/** Wraps a client's loaders, backing-store writes and `withLock` callbacks, to observe when they begin and end. */
 export interface WorkWatcher {
   watch<T>(task: () => Promise<T>): Promise<T>
 }
 
-let clients = 0
+let clientCount = 0
 
 export class OwnWaits {
   readonly #graph: WaitGraph | undefined
   readonly #watcher: WorkWatcher | undefined
   readonly #clusterId: () => string
-  /** Identifies this client in the graph. It also replaces the cluster id in names until that id is known. */
-  readonly #clientNumber = ++clients
-  #running = 0
+  /** Identifies this client in the graph. Resource names use this number until the cluster id is known. */
+  readonly #clientNumber = ++clientCount
+  #runningCount = 0
   /** The number of store write functions that are running while there is no graph, as in a test cluster. */
-  #untrackedStores = 0
-  readonly #ended = (): void => void this.#running--
+  #untrackedStoreWrites = 0
+  readonly #onTaskEnd = (): void => void this.#runningCount--
 
   /** @param graph undefined turns deadlock detection off */
   constructor(graph: WaitGraph | undefined, clusterId: () => string, watcher?: WorkWatcher) {
@@ -31,44 +31,49 @@ export class OwnWaits {
   }
 
   /** Runs a loader or a function of `withLock` as the holder of these keys. */
-  run<T>(held: Held, region: RegionHandle, keys: readonly string[], task: () => Promise<T>): Promise<T> {
-    const names = [String(this.#clientNumber), ...keys.map((key) => this.#nameOf(held, region, key))]
-    const end = this.#graph?.run(names, task) ?? this.#watcher?.watch(task) ?? task()
-    this.#running++
-    end.then(this.#ended, this.#ended)
-    return end
+  run<T>(
+    kind: ResourceKind,
+    region: RegionHandle,
+    keys: readonly string[],
+    task: () => Promise<T>,
+  ): Promise<T> {
+    const names = [String(this.#clientNumber), ...keys.map((key) => this.#nameOf(kind, region, key))]
+    const result = this.#graph?.run(names, task) ?? this.#watcher?.watch(task) ?? task()
+    this.#runningCount++
+    result.then(this.#onTaskEnd, this.#onTaskEnd)
+    return result
   }
 
   /** Whether every function passed to `run` has ended, including those whose call has already returned. */
   get isIdle(): boolean {
-    return this.#running === 0
+    return this.#runningCount === 0
   }
 
   /** Records that the caller waits for the load or lock of the key. Returns a function that ends the wait. */
-  wait(held: Held, region: RegionHandle, key: string): (() => void) | undefined {
-    return this.#graph?.wait(this.#nameOf(held, region, key))
+  wait(kind: ResourceKind, region: RegionHandle, key: string): (() => void) | undefined {
+    return this.#graph?.wait(this.#nameOf(kind, region, key))
   }
 
-  /** Whether the caller would wait for itself. */
-  isOwn(held: Held, region: RegionHandle, key: string): boolean {
-    return this.#graph?.isOwn(this.#nameOf(held, region, key)) === true
+  /** Whether waiting for the key's load or lock would deadlock. */
+  isOwn(kind: ResourceKind, region: RegionHandle, key: string): boolean {
+    return this.#graph?.isOwn(this.#nameOf(kind, region, key)) === true
   }
 
-  /** Whether the caller is a loader of this client, or a function of `withLock`. */
+  /** Whether the calling code runs inside a loader or a `withLock` callback of this client. */
   get isWithinCall(): boolean {
     return this.#graph?.isWithin(String(this.#clientNumber)) === true
   }
 
-  /** Runs the function with which a store writes. */
+  /** Runs the application's function that writes to a region's backing store. */
   runStore<T>(task: () => Promise<T>): Promise<T> {
     if (this.#graph !== undefined) return this.#graph.run([`store ${this.#clientNumber}`], task)
-    this.#untrackedStores++
-    return (this.#watcher?.watch(task) ?? task()).finally(() => this.#untrackedStores--)
+    this.#untrackedStoreWrites++
+    return (this.#watcher?.watch(task) ?? task()).finally(() => this.#untrackedStoreWrites--)
   }
 
   /**
-   * Whether the caller runs inside a store's write function. Writes wait for that function, so it must not wait for
-   * them.
+   * Whether the calling code runs inside a backing store's write function. Cache writes wait for that function, so it
+   * would deadlock if it waited for a cache write.
    */
   get isWithinStore(): boolean {
     return this.#graph?.isWithin(`store ${this.#clientNumber}`) === true
@@ -78,10 +83,10 @@ export class OwnWaits {
    * Whether the caller may be inside a store's write function. Without a graph, this is true whenever one is running.
    */
   get mayBeWithinStore(): boolean {
-    return this.#untrackedStores > 0 || this.isWithinStore
+    return this.#untrackedStoreWrites > 0 || this.isWithinStore
   }
 
-  #nameOf(held: Held, region: RegionHandle, key: string): string {
-    return `${held} ${this.#clusterId() || this.#clientNumber}\0${region.name}\0${region.prefix}${key}`
+  #nameOf(kind: ResourceKind, region: RegionHandle, key: string): string {
+    return `${kind} ${this.#clusterId() || this.#clientNumber}\0${region.name}\0${region.prefix}${key}`
   }
 }

@@ -1,11 +1,11 @@
 /**
- * Finds calls that would wait for themselves: a loader that asks for its own key, `withLock` inside itself, and two
- * such functions that wait for each other. It knows the loaders and locks of one process.
+ * Detects deadlocks among the loaders and locks of one process. Examples are a loader that asks for its own key, nested
+ * `withLock` calls for one key, and two loaders that ask for each other's keys.
  */
 
 import type { ContextSlot } from '../../kernel/context-slot.ts'
 
-/** A function of the application that runs while others wait for its end. */
+/** A running application function, such as a loader or a `withLock` callback, that other calls may wait for. */
 export interface Work {
   /** The names of the resources that the function holds, such as locks and keys that it loads. */
   readonly names: readonly string[]
@@ -17,36 +17,36 @@ export interface Work {
 }
 
 export class WaitGraph {
-  readonly #slot: ContextSlot<Work>
+  readonly #asyncContext: ContextSlot<Work>
   /** The function that holds each resource, by the resource's name. */
   readonly #holders = new Map<string, Work>()
-  #running = 0
+  #runningCount = 0
 
   constructor(slot: ContextSlot<Work>) {
-    this.#slot = slot
+    this.#asyncContext = slot
   }
 
   /** Runs `task` as the holder of these names. */
   async run<T>(names: readonly string[], task: () => T | Promise<T>): Promise<T> {
-    const work: Work = { names, outer: this.#slot.getStore(), awaited: [], isOver: false }
+    const work: Work = { names, outer: this.#asyncContext.getStore(), awaited: [], isOver: false }
     for (const name of names) this.#holders.set(name, work)
-    this.#running++
+    this.#runningCount++
     try {
-      return await this.#slot.run(work, task)
+      return await this.#asyncContext.run(work, task)
     } finally {
       work.isOver = true
       work.outer = undefined
       for (const name of names) if (this.#holders.get(name) === work) this.#holders.delete(name)
-      if (--this.#running === 0) this.#slot.disable()
+      if (--this.#runningCount === 0) this.#asyncContext.disable()
     }
   }
 
   /** Records that the caller waits for the named resource. Returns a function that ends the wait. */
   wait(name: string): () => void {
-    const works = this.#callers()
-    for (const { awaited } of works) awaited.push(name)
+    const tasks = this.#enclosingTasks()
+    for (const { awaited } of tasks) awaited.push(name)
     return () => {
-      for (const { awaited } of works) awaited.splice(awaited.indexOf(name), 1)
+      for (const { awaited } of tasks) awaited.splice(awaited.indexOf(name), 1)
     }
   }
 
@@ -55,7 +55,7 @@ export class WaitGraph {
    * caller.
    */
   isOwn(name: string): boolean {
-    const callers = this.#callers()
+    const callers = this.#enclosingTasks()
     if (callers.length === 0) return false
     const names = new Set([name])
     for (const next of names) {
@@ -67,14 +67,14 @@ export class WaitGraph {
     return false
   }
 
-  /** Whether the caller runs within a holder of the name. */
+  /** Whether the calling code runs inside a function that holds the named resource. */
   isWithin(name: string): boolean {
-    return this.#callers().some(({ names }) => names.includes(name))
+    return this.#enclosingTasks().some(({ names }) => names.includes(name))
   }
 
-  #callers(): Work[] {
-    const works: Work[] = []
-    for (let work = this.#slot.getStore(); work?.isOver === false; work = work.outer) works.push(work)
-    return works
+  #enclosingTasks(): Work[] {
+    const tasks: Work[] = []
+    for (let work = this.#asyncContext.getStore(); work?.isOver === false; work = work.outer) tasks.push(work)
+    return tasks
   }
 }

@@ -1,12 +1,10 @@
 /**
- * The schema, serializer and version of a region, as its options give them.
+ * Validates and migrates values according to a region's options `schema`, `serializer`, `version` and `migrate`.
  *
- * 1. A key has one entry, whatever its version: the version is stored with the value, not in the key. So each write,
- *    delete, invalidation, expiry and eviction ends all versions of the key, also for processes that use another one.
- * 2. A read changes nothing. It migrates the value in memory, so it can undo no write or delete, expiry and tags stay
- *    as they are, and processes of the older version can still read the entry.
- * 3. A read returns only values of its own version, or older ones that `migrate` has converted.
- * 4. A value is stored as it was given, and each read returns the schema's output. So a transformation is applied once.
+ * 1. The version is stored with the value, not in the key. So a write or delete affects readers of every version.
+ * 2. A read migrates the value only in memory. So it cannot undo a write, and older processes can still read the entry.
+ * 3. A read returns only values of its own version, or older values that `migrate` has converted.
+ * 4. The schema's input is stored, and reads return its output. So a schema's transformation is never applied twice.
  */
 
 import type { ClientCore } from '../client-core.ts'
@@ -23,12 +21,12 @@ export function formatOf(core: ClientCore, options: RegionOptions): ValueFormat 
 
 /**
  * Returns an id that is equal for options which read values in the same way.
- * @param more further objects on which the decoded values depend
+ * @param dependencies further objects on which the decoded values depend
  */
-export function formatIdOf(core: ClientCore, options: RegionOptions, ...more: object[]): string {
+export function formatIdOf(core: ClientCore, options: RegionOptions, ...dependencies: object[]): string {
   const { schema, serializer, version, migrate } = options
   const ids = core.features.get(objectIds)
-  return [schema, serializer, version, migrate, ...more]
+  return [schema, serializer, version, migrate, ...dependencies]
     .map((part) => (part === undefined || typeof part === 'string' ? part : ids.of(part)))
     .join()
 }
@@ -38,7 +36,7 @@ export class RegionFormat implements ValueFormat {
   readonly serializer: ValueFormat['serializer']
   readonly version: number
   readonly #schema: StandardSchema | undefined
-  readonly #migrations: ReadonlyMap<number, (old: never) => unknown>
+  readonly #migrations: ReadonlyMap<number, (oldValue: never) => unknown>
 
   constructor(id: string, { schema, serializer, version = 'v0', migrate = {} }: RegionOptions) {
     this.id = id
@@ -62,12 +60,12 @@ export class RegionFormat implements ValueFormat {
   migrate(version: number, decode: () => unknown): unknown {
     const convert = this.#migrations.get(version)
     if (convert === undefined) throw otherVersion(version, this.version)
-    const old = decode()
-    if (old === undefined) return undefined
+    const oldValue = decode()
+    if (oldValue === undefined) return undefined
     let value: unknown
     try {
       // Only the application knows the type of its older values.
-      value = convert(old as never)
+      value = convert(oldValue as never)
     } catch (cause) {
       throw new ValueMismatch(`migrate.v${version} threw: ${String(cause)}`, cause)
     }

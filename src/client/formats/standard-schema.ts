@@ -20,28 +20,30 @@ interface Issue {
 }
 
 /** The most issues that an error message lists. The error's `cause` has all of them. */
-const ISSUES_SHOWN = 3
+const LISTED_ISSUES_MAX = 3
 
-export function isStandardSchema(given: unknown): given is StandardSchema {
-  const standard = (given as Partial<StandardSchema> | null)?.['~standard']
+export function isStandardSchema(candidate: unknown): candidate is StandardSchema {
+  const standard = (candidate as Partial<StandardSchema> | null)?.['~standard']
   return standard?.version === 1 && typeof standard.validate === 'function'
 }
 
 /** Returns the validator's output. @throws ValueMismatch that names the paths; CacheError INVALID_ARGUMENT */
 export function validate(schema: StandardSchema, value: unknown): unknown {
-  let answer: Validated<unknown> | Promise<Validated<unknown>>
+  let resultOrPromise: Validated<unknown> | Promise<Validated<unknown>>
   try {
-    answer = schema['~standard'].validate(value)
+    resultOrPromise = schema['~standard'].validate(value)
   } catch (cause) {
     throw new ValueMismatch(`the schema threw on the value: ${String(cause)}`, cause)
   }
   // Zod also returns a promise when a function of a synchronous schema throws, so the message names both causes.
-  const result = requireSync(answer, 'the schema is asynchronous, or one of its functions threw')
+  const result = requireSync(resultOrPromise, 'the schema is asynchronous, or one of its functions threw')
   if (result.issues === undefined) return result.value
   const { issues } = result
-  const shown = issues.slice(0, ISSUES_SHOWN).map(({ path, message }) => `${pathText(path)}: ${message}`)
-  if (issues.length > ISSUES_SHOWN) shown.push(`and ${issues.length - ISSUES_SHOWN} more`)
-  throw new ValueMismatch(`the value does not fit the schema (${shown.join('; ')})`, issues)
+  const issueTexts = issues
+    .slice(0, LISTED_ISSUES_MAX)
+    .map(({ path, message }) => `${pathText(path)}: ${message}`)
+  if (issues.length > LISTED_ISSUES_MAX) issueTexts.push(`and ${issues.length - LISTED_ISSUES_MAX} more`)
+  throw new ValueMismatch(`the value does not fit the schema (${issueTexts.join('; ')})`, issues)
 }
 
 /** Refuses a promise, because values are encoded and decoded synchronously. @throws CacheError INVALID_ARGUMENT */

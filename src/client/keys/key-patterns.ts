@@ -38,27 +38,27 @@ export type KeyBuilder<Parts extends readonly string[]> = (...args: { [I in keyo
 type Pattern = (...parts: never) => string
 
 /** Maps each built-in pattern to its number of arguments. */
-const BUILT_IN: ReadonlyMap<string, number> = new Map(
+const BUILT_IN_ARITIES: ReadonlyMap<string, number> = new Map(
   Object.entries({ user: 1, inventory: 1, order: 1, session: 1, analytics: 2, forecast: 2, channel: 2 }),
 )
-const SPECIAL = /[%:*?[\]\\{}]/g
+const RESERVED_CHARACTERS = /[%:*?[\]\\{}]/g
 
 /** Creates a client's table of the patterns that the application registers, by name. */
-function ownPatterns(): Map<string, Pattern> {
+function registeredPatterns(): Map<string, Pattern> {
   return new Map()
 }
 
 /** @throws CacheError INVALID_ARGUMENT */
 export function generateKey(core: ClientCore, name: string, args: readonly unknown[]): string {
-  const count = BUILT_IN.get(name)
+  const count = BUILT_IN_ARITIES.get(name)
   if (count !== undefined) {
-    if (args.length !== count) throw wrongCount(name, count, args)
-    return `${name}:${partsOf(name, args).join(':')}`
+    if (args.length !== count) throw argumentCountError(name, count, args)
+    return `${name}:${encodeArguments(name, args).join(':')}`
   }
-  const own = core.features.get(ownPatterns)
-  const pattern = own.get(name)
+  const patterns = core.features.get(registeredPatterns)
+  const pattern = patterns.get(name)
   if (pattern !== undefined) return keyOf(name, pattern, args)
-  const names = [...BUILT_IN.keys(), ...own.keys()].join(', ')
+  const names = [...BUILT_IN_ARITIES.keys(), ...patterns.keys()].join(', ')
   throw invalidArgument(`there is no key pattern ${JSON.stringify(name)}; there are: ${names}`)
 }
 
@@ -72,35 +72,39 @@ export function registerKeyPattern(
     throw invalidArgument(
       "a key pattern has a name and a function: registerKeyPattern('cart', (id) => 'cart:' + id)",
     )
-  if (BUILT_IN.has(name)) throw invalidArgument(`the key pattern ${name} is built in: choose another name`)
-  core.features.get(ownPatterns).set(name, pattern)
+  if (BUILT_IN_ARITIES.has(name))
+    throw invalidArgument(`the key pattern ${name} is built in: choose another name`)
+  core.features.get(registeredPatterns).set(name, pattern)
   return (...args) => keyOf(name, pattern, args)
 }
 
 function keyOf(name: string, pattern: Pattern, args: readonly unknown[]): string {
   // `length` leaves out optional and rest parameters, so more arguments are no mistake.
-  if (args.length < pattern.length) throw wrongCount(name, pattern.length, args)
-  const key: unknown = Reflect.apply(pattern, undefined, partsOf(name, args))
+  if (args.length < pattern.length) throw argumentCountError(name, pattern.length, args)
+  const key: unknown = Reflect.apply(pattern, undefined, encodeArguments(name, args))
   if (typeof key === 'string' && key !== '') return key
   throw invalidArgument(
     `the key pattern ${JSON.stringify(name)} must return a string of at least one character`,
   )
 }
 
-function partsOf(name: string, args: readonly unknown[]): string[] {
+function encodeArguments(name: string, args: readonly unknown[]): string[] {
   return args.map((part, index) => {
     if (typeof part === 'string')
-      return part.replace(SPECIAL, (one) => `%${one.charCodeAt(0).toString(16).toUpperCase()}`)
+      return part.replace(
+        RESERVED_CHARACTERS,
+        (character) => `%${character.charCodeAt(0).toString(16).toUpperCase()}`,
+      )
     if (typeof part === 'bigint' || Number.isFinite(part)) return String(part)
-    const what =
+    const description =
       part === undefined || part === null || typeof part === 'number' ? part : `of type ${typeof part}`
     throw invalidArgument(
-      `argument ${index + 1} of the key pattern ${JSON.stringify(name)} is ${what}; give a string, a finite number or a bigint`,
+      `argument ${index + 1} of the key pattern ${JSON.stringify(name)} is ${description}; give a string, a finite number or a bigint`,
     )
   })
 }
 
-function wrongCount(name: string, count: number, args: readonly unknown[]): Error {
-  const wanted = count === 1 ? '1 argument' : `${count} arguments`
-  return invalidArgument(`the key pattern ${JSON.stringify(name)} takes ${wanted}, not ${args.length}`)
+function argumentCountError(name: string, count: number, args: readonly unknown[]): Error {
+  const expectedText = count === 1 ? '1 argument' : `${count} arguments`
+  return invalidArgument(`the key pattern ${JSON.stringify(name)} takes ${expectedText}, not ${args.length}`)
 }

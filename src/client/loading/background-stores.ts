@@ -3,8 +3,8 @@
  * Others remove the entry, or release the lease to load it. Later calls for the key wait for them
  * (order/call-order.ts), and so does `close`. Each request ends within its `cacheTimeout`.
  *
- * Their number and their bytes are bounded. A load that finds no room keeps its caller waiting, which slows it to the
- * pace of the cluster.
+ * The number and size of these requests are bounded. At the limit, `getOrSet` waits for its request, so the application
+ * cannot produce values faster than the cluster stores them.
  */
 
 import type { RegionHandle } from '../calls/target.ts'
@@ -21,7 +21,7 @@ export function backgroundStores(core: LoadCore): BackgroundStores {
 export class BackgroundStores implements FeatureHooks {
   readonly #core: LoadCore
   readonly #countMax: number
-  readonly #ends = new Set<Promise<void>>()
+  readonly #completions = new Set<Promise<void>>()
   #bytes = 0
 
   constructor(core: LoadCore) {
@@ -33,20 +33,20 @@ export class BackgroundStores implements FeatureHooks {
   /** Lets a submitted request finish in the background. Returns false if the caller has to wait for it instead. */
   admit(region: RegionHandle, key: string, request: Promise<unknown>, bytes: number): boolean {
     const { status, router } = this.#core
-    if (this.#ends.size >= this.#countMax || this.#bytes + bytes > BACKGROUND_BYTES_MAX) return false
+    if (this.#completions.size >= this.#countMax || this.#bytes + bytes > BACKGROUND_BYTES_MAX) return false
     if (status.state === 'closed') return false
-    const ended = (): void => {
-      this.#ends.delete(end)
+    const onSettled = (): void => {
+      this.#completions.delete(completion)
       this.#bytes -= bytes
     }
-    const end = request.then(ended, ended)
-    this.#ends.add(end)
+    const completion = request.then(onSettled, onSettled)
+    this.#completions.add(completion)
     this.#bytes += bytes
-    router.order.holdUntil(region, key, end)
+    router.order.holdUntil(region, key, completion)
     return true
   }
 
   async beforeClose(): Promise<void> {
-    await Promise.all(this.#ends)
+    await Promise.all(this.#completions)
   }
 }

@@ -15,7 +15,7 @@ export interface BreakerSettings {
 export class Breaker {
   readonly #clock: Pick<Clock, 'monotonicMs'>
   readonly #settings: BreakerSettings | undefined
-  #failures = 0
+  #consecutiveFailures = 0
   #openUntilMs = 0
   /** The error of the last load while the breaker is open. Refused loads report it as their cause. */
   #lastError: unknown
@@ -26,18 +26,18 @@ export class Breaker {
     this.#settings = settings
   }
 
-  /** Call it before each load. @throws CacheError UNAVAILABLE while loaders are not called. */
+  /** Must be called before each load. @throws CacheError UNAVAILABLE while the breaker is open */
   admit(): void {
     const { failures, retryAfterMs } = this.#settings ?? {
       failures: Number.POSITIVE_INFINITY,
       retryAfterMs: 0,
     }
-    if (this.#failures < failures) return
+    if (this.#consecutiveFailures < failures) return
     const nowMs = this.#clock.monotonicMs()
     if (nowMs < this.#openUntilMs)
       throw new CacheError(
         'UNAVAILABLE',
-        `the last ${this.#failures} loads failed, so loaders are not called for ${Math.ceil(this.#openUntilMs - nowMs)} ms (circuitBreaker)`,
+        `the last ${this.#consecutiveFailures} loads failed, so loaders are not called for ${Math.ceil(this.#openUntilMs - nowMs)} ms (circuitBreaker)`,
         { cause: this.#lastError },
       )
     // This load is the trial. Other loads are refused for another period, unless it succeeds.
@@ -45,13 +45,13 @@ export class Breaker {
   }
 
   succeeded(): void {
-    this.#failures = 0
+    this.#consecutiveFailures = 0
     this.#lastError = undefined
   }
 
   failed(error: unknown): void {
-    this.#failures++
-    if (this.#settings === undefined || this.#failures < this.#settings.failures) return
+    this.#consecutiveFailures++
+    if (this.#settings === undefined || this.#consecutiveFailures < this.#settings.failures) return
     this.#lastError = error
     this.#openUntilMs = this.#clock.monotonicMs() + this.#settings.retryAfterMs
   }

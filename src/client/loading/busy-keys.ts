@@ -2,8 +2,8 @@
  * The keys for which a `getOrSet` call or a load of this process is under way. A key's record is reference-counted, and
  * removed when its last user leaves.
  *
- * Every `getOrSet` that asks a node comes here, so the table uses the bare key, to avoid building a string with the
- * region.
+ * The table is indexed by the key without its region. It is on the hot path of `getOrSet`, where joining the two into
+ * one string would be too costly.
  */
 
 import { type Keyed, KeyTable, slotOf } from '../../kernel/key-table.ts'
@@ -29,9 +29,9 @@ export class BusyKeys<T> {
   }
 
   /** Adds a user of the key. Pass the result to `leave` exactly once. */
-  enter(given: string): BusyKey<T> {
+  enter(rawKey: string): BusyKey<T> {
     // A key that is not a string is tolerated here, because the router reports that error.
-    const key = typeof given === 'string' ? given : ''
+    const key = typeof rawKey === 'string' ? rawKey : ''
     const slot = slotOf(key)
     let busy = this.#keys.get(key, slot)
     if (busy === undefined) {

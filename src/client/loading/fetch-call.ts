@@ -1,8 +1,9 @@
 /**
- * FETCH: returns an entry, or grants this client the lease to load it.
+ * The FETCH operation of `getOrSet` returns an entry. If the entry is missing, the node grants one client a lease,
+ * which is the exclusive right to load and store the entry.
  *
- * While another client loads the entry, the node answers when that ends, or when half of the call's time is over. So a
- * call without any answer means that the node can't be reached, however long the load takes.
+ * If another client has the lease, the node delays its answer until that load ends, but for at most half of the call's
+ * timeout. A timeout therefore means that the node is unreachable, and never that a load is slow.
  */
 
 import type { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
@@ -34,7 +35,7 @@ export interface Fetched {
   /**
    * - `fresh`: nothing has to be loaded.
    * - `granted`: this client has the lease, and has to load the entry.
-   * - `stale`: another caller loads the entry, and the stale one may be used meanwhile.
+   * - `stale`: another caller is loading the entry, and this call may return the stale entry.
    * - `again`: the client has to ask again, because another caller's load has ended or is still running.
    * - `passed`: another process has loaded a value that is new enough for this call, but may not have stored it.
    */
@@ -48,13 +49,13 @@ export interface Fetched {
   readonly ticket?: number
   /** If `kind` is 'again', whether the node reported that it held the request before answering. */
   readonly hasWaited?: boolean
-  /** The fresh entry, or a stale one that may be used meanwhile. */
+  /** The fresh entry, or a stale entry that may be used until the load ends. */
   readonly entry: Entry<unknown> | undefined
   /** Identifies the lease to load the entry, or is 0 if no lease was granted. */
   readonly token: number
   /**
-   * Whether a later write of this client may have reached the node first. That write then cannot end this call's lease,
-   * so the client itself must keep the loaded value from overwriting it.
+   * Whether a later write of this client may have reached the node before this FETCH. A write normally revokes the
+   * lease, but cannot revoke a lease granted after it. The client must then not store the loaded value.
    */
   readonly isSuperseded?: boolean
 }
@@ -77,7 +78,7 @@ export interface FetchRequest {
 }
 
 /** The key was deleted in a write-behind region, and the database still has the old row, so it must not be loaded. */
-const DELETED: Fetched = { kind: 'fresh', entry: undefined, token: 0 }
+const DELETED_RESULT: Fetched = { kind: 'fresh', entry: undefined, token: 0 }
 
 export class FetchCall extends OneRead<Fetched> implements Reader, ValueReceiver {
   readonly readKind: number = ReadCode.primary
@@ -85,16 +86,16 @@ export class FetchCall extends OneRead<Fetched> implements Reader, ValueReceiver
   readonly #services: CallServices
   readonly #region: RegionHandle
   readonly #request: FetchRequest
-  readonly #near: NearRead | undefined
+  readonly #nearRead: NearRead | undefined
   /** Remembers the node's answer while a large value is read separately. */
-  #found: Pick<Fetched, 'kind' | 'token'> = { kind: 'fresh', token: 0 }
+  #partialResult: Pick<Fetched, 'kind' | 'token'> = { kind: 'fresh', token: 0 }
 
   constructor(services: CallServices, region: RegionHandle, request: FetchRequest, near?: NearRead) {
     super(request.deadlineMs, undefined)
     this.#services = services
     this.#region = region
     this.#request = request
-    this.#near = near
+    this.#nearRead = near
   }
 
   get region(): RegionHandle {
@@ -112,7 +113,8 @@ export class FetchCall extends OneRead<Fetched> implements Reader, ValueReceiver
   enqueue(order: CallOrder): void {
     // Unsent writes of this key from earlier calls such as `mset` go first, so that they get lower sequence numbers.
     if (order.reservingWrites > 0) order.sendReserved(this.#region, this.#request.key, false)
-    // Unlike other reads, a fetch always has a pending operation, because a later write needs to know its request id.
+    // Unlike other reads, a fetch is always registered as pending, because a later write of the key needs the fetch's
+    // request id.
     this.pending = order.newOperation(this, 0, 'fetch', this.#region, this.#request.key)
     this.ticket = order.enterRead(this, 0, this.#region, this.#request.key)
   }
@@ -132,7 +134,7 @@ export class FetchCall extends OneRead<Fetched> implements Reader, ValueReceiver
       (this.readKind << 2) |
       (acceptsStale ? Flag.allowStale : 0) |
       (tags === undefined ? 0 : Flag.tags) |
-      (this.#near?.flags(link, target.regionId) ?? 0)
+      (this.#nearRead?.flags(link, target.regionId) ?? 0)
     writeOperationStart(w, Opcode.fetch, flags, timeoutMs / 2)
     writeTarget(w, target.regionId, target.partitionEpoch, target.key, 0, target.keyEnd)
     if (tags !== undefined) w.raw(tags)
@@ -141,21 +143,21 @@ export class FetchCall extends OneRead<Fetched> implements Reader, ValueReceiver
   }
 
   result(slot: number, status: number, r: ByteReader, link: Link, requestId: number): void {
-    this.#near?.answered(link, requestId)
+    this.#nearRead?.answered(link, requestId)
     switch (status) {
       case Status.again:
-        if (link.protocolVersion >= RECORD_VERSION) this.#again(r.varint(), r.uint8() === 1)
-        else this.#again(0)
+        if (link.protocolVersion >= RECORD_VERSION) this.#resolveAskAgain(r.varint(), r.uint8() === 1)
+        else this.#resolveAskAgain(0)
         return
       case Status.passed:
-        if (!this.isLate) this.#found = { kind: 'passed', token: 0 }
+        if (!this.isLate) this.#partialResult = { kind: 'passed', token: 0 }
         if (r.bytes[r.at] === Codec.none) {
           r.skip(2)
           this.receive(slot, undefined)
         } else readValue(this, slot, r, Opcode.get, this.#services, this.#region, this.#request.key)
         return
       case Status.absent:
-        this.resolve(DELETED)
+        this.resolve(DELETED_RESULT)
         return
       case Status.large:
         r.varint()
@@ -169,17 +171,26 @@ export class FetchCall extends OneRead<Fetched> implements Reader, ValueReceiver
         return
       default:
         expectStatus(status, Status.ok)
-        readValue(this, slot, r, Opcode.getEntry, this.#services, this.#region, this.#request.key, this.#near)
+        readValue(
+          this,
+          slot,
+          r,
+          Opcode.getEntry,
+          this.#services,
+          this.#region,
+          this.#request.key,
+          this.#nearRead,
+        )
     }
   }
 
   /** Receives the entry, whose value was perhaps read separately. */
   receive(_slot: number, entry: unknown): void {
-    const { kind, token } = this.#found
+    const { kind, token } = this.#partialResult
     const isSuperseded = this.pending?.isOvertaken === true && this.pending.attempts > 1
     if (kind === 'passed') this.resolve({ kind, token, entry: undefined, value: entry })
     // The entry may have been deleted before its large value was read.
-    else if (entry === undefined && kind !== 'granted') this.#again(this.#request.ticket)
+    else if (entry === undefined && kind !== 'granted') this.#resolveAskAgain(this.#request.ticket)
     else this.resolve({ kind, token, entry: entry as Entry<unknown> | undefined, isSuperseded })
   }
 
@@ -192,15 +203,15 @@ export class FetchCall extends OneRead<Fetched> implements Reader, ValueReceiver
 
   override reject(slot: number, error: CacheError): void {
     // If only reading the stale entry failed, the call goes on without it, so that the granted lease is not wasted.
-    const { kind, token } = this.#found
+    const { kind, token } = this.#partialResult
     if (kind === 'granted') this.resolve({ kind, token, entry: undefined })
-    // This client cannot decode the other process's value. Asking without a ticket gets it the lease instead of that
-    // value.
-    else if (kind === 'passed' && error.code === 'SERIALIZATION') this.#again(0)
+    // This client cannot decode the value that another process loaded. Asking again without a ticket lets this client
+    // get the lease and load the value itself.
+    else if (kind === 'passed' && error.code === 'SERIALIZATION') this.#resolveAskAgain(0)
     else super.reject(slot, error)
   }
 
-  #again(ticket: number, hasWaited = false): void {
+  #resolveAskAgain(ticket: number, hasWaited = false): void {
     this.resolve({
       kind: 'again',
       entry: undefined,
@@ -212,7 +223,7 @@ export class FetchCall extends OneRead<Fetched> implements Reader, ValueReceiver
   }
 
   #readAttachedEntry(kind: 'granted' | 'stale', token: number, r: ByteReader): void {
-    if (!this.isLate) this.#found = { kind, token }
+    if (!this.isLate) this.#partialResult = { kind, token }
     let entry: ReturnType<typeof readShownEntry>
     try {
       entry = readShownEntry(r, this.#services, this.#region, this.#request.key)

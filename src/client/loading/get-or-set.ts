@@ -30,8 +30,8 @@ import { FailedLoad, isRefreshDue, type LoadSettings } from './load-options.ts'
 import { type LoadCall, type LoadRequest, LoadRun } from './load-run.ts'
 import { KeyMap, type LoadServices } from './load-services.ts'
 
-/** Errors of the call itself: loading without the cluster would hide them. */
-const CALLERS_FAULT: ReadonlySet<ErrorCode> = new Set([
+/** These errors are not caused by an outage. They are thrown, because loading without the cluster would hide them. */
+const CALLER_ERROR_CODES: ReadonlySet<ErrorCode> = new Set([
   'INVALID_ARGUMENT',
   'KEY_TOO_LARGE',
   'UNKNOWN_REGION',
@@ -41,13 +41,13 @@ const CALLERS_FAULT: ReadonlySet<ErrorCode> = new Set([
   'UNAUTHENTICATED',
   'PERMISSION_DENIED',
 ] as const)
-/** Pause before asking again when a node had no room to let the call wait. */
-const PAUSE_MS = 25
+/** The pause before the next FETCH if the node answered at once, because it could not queue another waiting call. */
+const RETRY_PAUSE_MS = 25
 /** Pause before asking again for the lease to refresh an entry. */
 const REFRESH_PAUSE_MS = 100
 
 /** A load of this process that others may wait for. */
-interface Joinable {
+interface JoinableLoad {
   readonly end: Promise<LoadEnd>
   /** The time after which other calls stop waiting for this load. */
   readonly untilMs: number
@@ -56,8 +56,8 @@ interface Joinable {
 }
 
 /** A load of this process that has the lease. */
-interface LeasedLoad extends Joinable {
-  /** The number of the request that got the lease. */
+interface LeasedLoad extends JoinableLoad {
+  /** The sequence number of the FETCH that was granted the lease. */
   readonly request: number
 }
 
@@ -65,25 +65,25 @@ interface LeasedLoad extends Joinable {
 interface Miss {
   readonly call: LoadCall
   readonly startMs: number
-  /** The sequence number of the call's first request (see `#requests`). */
-  readonly firstRequest: number
-  /** The key's record in `#busy`, which the call has to leave when it ends. */
+  /** The sequence number of the call's first request (see `#requestCount`). */
+  readonly firstRequestNumber: number
+  /** The key's record in `#busyKeys`, which the call has to leave when it ends. */
   readonly busy: BusyKey<LeasedLoad>
 }
 
 export class GetOrSet {
   readonly #services: LoadServices
-  /** The last load with a lease of each key, while a call may wait for it. */
-  readonly #busy = new BusyKeys<LeasedLoad>()
+  /** Holds each key's latest leased load for as long as a call may wait for that load. */
+  readonly #busyKeys = new BusyKeys<LeasedLoad>()
   /** The loads that run without a lease, because the cluster is unreachable. */
-  readonly #offlineLoads = new KeyMap<Joinable>()
+  readonly #offlineLoads = new KeyMap<JoinableLoad>()
   /** Until when the stale entry is used after a failed load. */
-  readonly #backoffMs = new KeyMap<number>()
+  readonly #backoffUntilMs = new KeyMap<number>()
   /** Until when the lease to refresh an entry is not asked for again. */
-  readonly #refreshMs = new KeyMap<number>()
+  readonly #nextRefreshMs = new KeyMap<number>()
 
   /** Numbers the FETCH requests. Unlike the clock, the numbers also order requests within one millisecond. */
-  #requests = 0
+  #requestCount = 0
 
   constructor(services: LoadServices) {
     this.#services = services
@@ -93,36 +93,36 @@ export class GetOrSet {
   run(call: LoadCall): Promise<unknown> {
     const { settings } = call
     const startMs = this.#services.core.clock.nowMs()
-    if (settings.acceptsStale && (this.#backoffMs.get(call.region, call.key) ?? 0) > startMs)
-      return this.#inBackoff(call, startMs)
+    if (settings.acceptsStale && (this.#backoffUntilMs.get(call.region, call.key) ?? 0) > startMs)
+      return this.#runDuringBackoff(call, startMs)
     const { fresh, refreshAhead, earlyExpiration } = settings.options
-    const isRefreshed = refreshAhead !== undefined || earlyExpiration !== undefined
+    const hasRefreshOption = refreshAhead !== undefined || earlyExpiration !== undefined
     const { near } = this.#services.core
     if (near !== undefined && fresh !== true) {
       const cache = near.of(call.region)
-      const value = this.#readNearCache(cache, call, isRefreshed)
+      const value = this.#readNearCache(cache, call, hasRefreshOption)
       if (value !== MISS) return this.#services.core.turns.answer(value, cache.hitMs)
     }
-    const asked = this.#fetch(call, modeOf(call), settings.cacheMs)
-    const firstRequest = this.#requests
-    const busy = this.#busy.enter(call.key)
-    return asked.then(
+    const pendingFetch = this.#fetch(call, modeOf(call), settings.cacheMs)
+    const firstRequestNumber = this.#requestCount
+    const busy = this.#busyKeys.enter(call.key)
+    return pendingFetch.then(
       (fetched) => {
-        if (fetched.kind !== 'fresh' || isRefreshed)
-          return this.#finishMiss({ call, startMs, firstRequest, busy }, fetched)
-        this.#busy.leave(busy)
+        if (fetched.kind !== 'fresh' || hasRefreshOption)
+          return this.#finishMiss({ call, startMs, firstRequestNumber, busy }, fetched)
+        this.#busyKeys.leave(busy)
         return fetched.entry?.value
       },
-      (error: unknown) => this.#finishMiss({ call, startMs, firstRequest, busy }, toCacheError(error)),
+      (error: unknown) => this.#finishMiss({ call, startMs, firstRequestNumber, busy }, toCacheError(error)),
     )
   }
 
   /** Returns the value from the near cache, or MISS if the node has to be asked. */
-  #readNearCache(near: NearCache, call: LoadCall, isRefreshed: boolean): unknown {
+  #readNearCache(near: NearCache, call: LoadCall, hasRefreshOption: boolean): unknown {
     const entry = near.entry(call.region, call.key)
-    if (entry === undefined || entry.isAbsent || (isRefreshed && entry.head === undefined)) return MISS
+    if (entry === undefined || entry.isAbsent || (hasRefreshOption && entry.head === undefined)) return MISS
     const value = near.valueOf(entry)
-    if (isRefreshed && entry.head !== undefined)
+    if (hasRefreshOption && entry.head !== undefined)
       this.#refreshIfDue(call, makeEntry(entry.head, value, this.#services.core.wallMs()))
     return value
   }
@@ -131,64 +131,68 @@ export class GetOrSet {
    * Handles a call soon after a failed load. If there is a stale entry, returns it and releases the lease without
    * loading.
    */
-  async #inBackoff(call: LoadCall, startMs: number): Promise<unknown> {
+  async #runDuringBackoff(call: LoadCall, startMs: number): Promise<unknown> {
     const { region, key, settings } = call
     const { core } = this.#services
-    const asked = this.#ask(call, FetchMode.load, settings.cacheMs)
-    const miss = { call, startMs, firstRequest: this.#requests, busy: this.#busy.enter(key) }
-    const answer = await asked
+    const pendingFetch = this.#fetchOrError(call, FetchMode.load, settings.cacheMs)
+    const miss = { call, startMs, firstRequestNumber: this.#requestCount, busy: this.#busyKeys.enter(key) }
+    const answer = await pendingFetch
     if (answer instanceof CacheError || answer.kind !== 'granted' || answer.entry === undefined)
       return this.#finishMiss(miss, answer)
-    this.#busy.leave(miss.busy)
+    this.#busyKeys.leave(miss.busy)
     const release = new LeaseCall(region, key, answer.token, 'end', core.clock.nowMs() + settings.cacheMs)
     core.router.submit(release, 0)
     // If the release fails, the lease expires by itself.
     release.promise.catch(() => {})
-    return this.#stale(call, answer.entry)
+    return this.#serveStale(call, answer.entry)
   }
 
-  async #finishMiss(miss: Miss, first: Fetched | CacheError): Promise<unknown> {
+  async #finishMiss(miss: Miss, firstAnswer: Fetched | CacheError): Promise<unknown> {
     const { call, busy } = miss
     const { processHold, core } = this.#services
     processHold.hold()
-    const waited = core.ownWaits.wait('load', call.region, call.key)
-    const writes = core.router.order.watch(call.region, call.key)
+    const endWait = core.ownWaits.wait('load', call.region, call.key)
+    const writeWatch = core.router.order.watch(call.region, call.key)
     try {
-      return await this.#find(miss, first, writes)
+      return await this.#fetchOrLoad(miss, firstAnswer, writeWatch)
     } finally {
-      writes.end()
-      this.#busy.leave(busy)
-      waited?.()
+      writeWatch.end()
+      this.#busyKeys.leave(busy)
+      endWait?.()
       processHold.release()
     }
   }
 
-  async #find(miss: Miss, first: Fetched | CacheError, writes: WriteWatch): Promise<unknown> {
+  async #fetchOrLoad(
+    miss: Miss,
+    firstAnswer: Fetched | CacheError,
+    writeWatch: WriteWatch,
+  ): Promise<unknown> {
     const { call, startMs } = miss
     const { key, settings } = call
     const { clock, scheduler, random } = this.#services
-    const limitMs = startMs + settings.timeoutMs + settings.hardMs
-    const waitLimitMs = startMs + settings.timeoutMs + settings.leaseMs
+    const callDeadlineMs = startMs + settings.timeoutMs + settings.hardMs
+    const waitDeadlineMs = startMs + settings.timeoutMs + settings.leaseMs
     let mode = modeOf(call)
-    let answer = first
+    let answer = firstAnswer
     let isSuperseded = false
-    let request = miss.firstRequest
+    let request = miss.firstRequestNumber
     let ticket = 0
-    for (let askedMs = startMs; ; ) {
+    for (let sentMs = startMs; ; ) {
       if (answer instanceof CacheError) {
-        if (CALLERS_FAULT.has(answer.code)) throw answer
+        if (CALLER_ERROR_CODES.has(answer.code)) throw answer
         if (answer.code !== 'SERIALIZATION' || mode === FetchMode.reload)
-          return this.#loadOffline(call, limitMs, waitLimitMs, answer)
+          return this.#loadOffline(call, callDeadlineMs, waitDeadlineMs, answer)
         // The stored value has another serializer, schema or version, so it is loaded again and replaced.
         mode = FetchMode.reload
       } else if (answer.kind === 'granted') {
         // The watch is no longer needed, because from now on the node ends the lease when the key is written.
-        writes.end()
+        writeWatch.end()
         return this.#loadWithLease(
           miss,
           answer,
           request,
-          limitMs,
+          callDeadlineMs,
           isSuperseded || answer.isSuperseded === true,
         )
       } else if (answer.kind === 'passed') {
@@ -200,7 +204,7 @@ export class GetOrSet {
         }
         // A loader that asks for its own key must not get the stale value, because it would store that as a fresh one.
         this.#refuseDeadlock(call)
-        return this.#stale(call, answer.entry)
+        return this.#serveStale(call, answer.entry)
       } else if (answer.kind === 'fresh') {
         return undefined
       } else {
@@ -208,20 +212,26 @@ export class GetOrSet {
         // Stop forcing a reload, because another caller may have replaced the value that could not be decoded.
         mode = modeOf(call)
         ticket = answer.ticket ?? 0
-        const end = await this.#join(miss, waitLimitMs, limitMs)
-        if (end !== undefined) return this.#answer(call, end, undefined)
+        const end = await this.#joinLocalLoad(miss, waitDeadlineMs, callDeadlineMs)
+        if (end !== undefined) return this.#resultForCaller(call, end, undefined)
         const nowMs = clock.monotonicMs()
         // The node may hold the next request for half of `cacheMs`, which would exceed the call's limit.
-        if (waitLimitMs - nowMs < settings.cacheMs / 2) return this.#answer(call, tooLate(key), undefined)
-        if (answer.hasWaited !== true && nowMs - askedMs < PAUSE_MS && nowMs - startMs > PAUSE_MS)
-          await sleep(scheduler, PAUSE_MS * (1 + uniform(random)))
+        if (waitDeadlineMs - nowMs < settings.cacheMs / 2)
+          return this.#resultForCaller(call, timeoutOutcome(key), undefined)
+        if (answer.hasWaited !== true && nowMs - sentMs < RETRY_PAUSE_MS && nowMs - startMs > RETRY_PAUSE_MS)
+          await sleep(scheduler, RETRY_PAUSE_MS * (1 + uniform(random)))
       }
-      askedMs = clock.monotonicMs()
+      sentMs = clock.monotonicMs()
       isSuperseded ||=
-        writes.wasWritten() || (!(answer instanceof CacheError) && answer.isSuperseded === true)
-      const asked = this.#ask(call, mode, Math.min(settings.cacheMs, waitLimitMs - askedMs), ticket)
-      request = this.#requests
-      answer = await asked
+        writeWatch.wasWritten() || (!(answer instanceof CacheError) && answer.isSuperseded === true)
+      const pendingFetch = this.#fetchOrError(
+        call,
+        mode,
+        Math.min(settings.cacheMs, waitDeadlineMs - sentMs),
+        ticket,
+      )
+      request = this.#requestCount
+      answer = await pendingFetch
     }
   }
 
@@ -229,18 +239,22 @@ export class GetOrSet {
    * Waits for this process's loads of the key. Returns an outcome that the call may use, or undefined if it must ask
    * again.
    */
-  async #join(miss: Miss, waitLimitMs: number, limitMs: number): Promise<LoadEnd | undefined> {
-    const { call, startMs, firstRequest } = miss
+  async #joinLocalLoad(
+    miss: Miss,
+    waitDeadlineMs: number,
+    callDeadlineMs: number,
+  ): Promise<LoadEnd | undefined> {
+    const { call, startMs, firstRequestNumber } = miss
     const { region, key } = call
-    for (let awaited: LeasedLoad | undefined; ; ) {
-      const load = this.#busy.runsOf(key)?.get(region, key)
-      if (load === undefined || load === awaited || load.endMs < startMs) return undefined
-      const end = await this.#endBefore(load.end, Math.min(waitLimitMs, load.untilMs))
+    for (let previousLoad: LeasedLoad | undefined; ; ) {
+      const load = this.#busyKeys.runsOf(key)?.get(region, key)
+      if (load === undefined || load === previousLoad || load.endMs < startMs) return undefined
+      const end = await this.#awaitOutcome(load.end, Math.min(waitDeadlineMs, load.untilMs))
       if (end === undefined) return undefined
-      if (end.isShared) return forOther(end) ?? (await this.#loadOwn(call, limitMs))
-      const own = load.request > firstRequest ? forOther(end) : undefined
+      if (end.isShared) return forOther(end) ?? (await this.#loadUnshared(call, callDeadlineMs))
+      const own = load.request > firstRequestNumber ? forOther(end) : undefined
       if (own !== undefined) return own
-      awaited = load
+      previousLoad = load
     }
   }
 
@@ -255,12 +269,12 @@ export class GetOrSet {
   }
 
   /** Loads for this caller only, and stores nothing. */
-  async #loadOwn(call: LoadCall, limitMs: number): Promise<LoadEnd> {
+  async #loadUnshared(call: LoadCall, callDeadlineMs: number): Promise<LoadEnd> {
     const { end } = new LoadRun(this.#services, { ...call, previous: undefined, token: 0 })
-    return (await this.#endBefore(end, limitMs)) ?? tooLate(call.key)
+    return (await this.#awaitOutcome(end, callDeadlineMs)) ?? timeoutOutcome(call.key)
   }
 
-  #ask(call: LoadCall, mode: number, timeoutMs: number, ticket = 0): Promise<Fetched | CacheError> {
+  #fetchOrError(call: LoadCall, mode: number, timeoutMs: number, ticket = 0): Promise<Fetched | CacheError> {
     return this.#fetch(call, mode, timeoutMs, ticket).catch(toCacheError)
   }
 
@@ -288,7 +302,7 @@ export class GetOrSet {
     const call = new FetchCall(core, region, request, near)
     core.meter.sends(call)
     core.router.submit(call, 0)
-    this.#requests++
+    this.#requestCount++
     return call.promise
   }
 
@@ -296,7 +310,7 @@ export class GetOrSet {
     { call, busy }: Miss,
     { token, entry }: Fetched,
     request: number,
-    limitMs: number,
+    callDeadlineMs: number,
     isSuperseded: boolean,
   ): Promise<unknown> {
     const { settings } = call
@@ -305,7 +319,7 @@ export class GetOrSet {
       settings.acceptsStale && entry !== undefined
         ? { value: (copierOf(this.#services.core.values, call.region, entry.value) ?? (() => entry.value))() }
         : undefined
-    const run = this.#start(call, request, {
+    const run = this.#startLeasedLoad(call, request, {
       token,
       hasOtherCallers: busy.users > 1,
       previous: entry,
@@ -313,45 +327,47 @@ export class GetOrSet {
       isSuperseded,
     })
     const softMs = stale === undefined ? Number.POSITIVE_INFINITY : settings.softMs
-    const softLimitMs = this.#services.clock.monotonicMs() + softMs
-    const end = await this.#endBefore(run.answer, Math.min(limitMs, softLimitMs))
-    if (end !== undefined) return this.#answer(call, end, stale)
+    const softDeadlineMs = this.#services.clock.monotonicMs() + softMs
+    const end = await this.#awaitOutcome(run.answer, Math.min(callDeadlineMs, softDeadlineMs))
+    if (end !== undefined) return this.#resultForCaller(call, end, stale)
     // The time is up, but the load goes on in the background. If only storing is left, the caller still gets the value.
     const loaded = run.take()
     if (loaded !== undefined) return loaded.value
-    void run.end.then((late) => this.#reportBackgroundFailure(call, late))
-    return stale === undefined ? this.#answer(call, tooLate(call.key), undefined) : this.#stale(call, stale)
+    void run.end.then((lateOutcome) => this.#reportBackgroundFailure(call, lateOutcome))
+    return stale === undefined
+      ? this.#resultForCaller(call, timeoutOutcome(call.key), undefined)
+      : this.#serveStale(call, stale)
   }
 
-  /** Resolves to the load's outcome, or to undefined if the time `limitMs` comes first. */
-  #endBefore(end: Promise<LoadEnd>, limitMs: number): Promise<LoadEnd | undefined> {
-    if (limitMs === Number.POSITIVE_INFINITY) return end
+  /** Resolves to the load's outcome, or to undefined if the deadline passes first. */
+  #awaitOutcome(end: Promise<LoadEnd>, callDeadlineMs: number): Promise<LoadEnd | undefined> {
+    if (callDeadlineMs === Number.POSITIVE_INFINITY) return end
     const { clock, scheduler } = this.#services
     return within(
       scheduler,
-      Math.max(0, limitMs - clock.monotonicMs()),
+      Math.max(0, callDeadlineMs - clock.monotonicMs()),
       end,
       (): LoadEnd | undefined => undefined,
     )
   }
 
-  #start(call: LoadCall, request: number, lease: Omit<LoadRequest, keyof LoadCall>): LoadRun {
+  #startLeasedLoad(call: LoadCall, request: number, lease: Omit<LoadRequest, keyof LoadCall>): LoadRun {
     const { region, key } = call
     const run = new LoadRun(this.#services, { ...call, ...lease })
-    const load = { ...this.#joinable(call, run), request }
-    const busy = this.#busy.enter(key)
+    const load = { ...this.#toJoinableLoad(call, run), request }
+    const busy = this.#busyKeys.enter(key)
     busy.runs ??= new KeyMap()
     busy.runs.set(region, key, load)
-    // A call that begins after an early return must not share the outcome, since the node's confirmation may predate
-    // it.
+    // A call that begins after the loader's caller has returned must not share the outcome. The entry may have changed
+    // between the node's confirmation and the start of that call.
     void run.answer.then(() => {
       load.endMs = this.#services.clock.monotonicMs()
     })
-    void run.end.then(() => this.#busy.leave(busy))
+    void run.end.then(() => this.#busyKeys.leave(busy))
     return run
   }
 
-  #joinable({ settings }: LoadCall, { end }: LoadRun): Joinable {
+  #toJoinableLoad({ settings }: LoadCall, { end }: LoadRun): JoinableLoad {
     // The margin gives a load that reaches its `hardTimeout` the time to release its lease.
     const untilMs = this.#services.clock.monotonicMs() + settings.leaseMs + settings.cacheMs / 2
     return { end, untilMs, endMs: Number.POSITIVE_INFINITY }
@@ -361,29 +377,29 @@ export class GetOrSet {
    * Returns the loaded value. After a failure, returns the stale value or the fallback, or else throws the loader's
    * error.
    */
-  #answer(call: LoadCall, end: LoadEnd, stale: { readonly value: unknown } | undefined): unknown {
+  #resultForCaller(call: LoadCall, end: LoadEnd, stale: { readonly value: unknown } | undefined): unknown {
     if (!end.isFailed) return end.value
     const { fallback } = call.settings.options
     if (fallback === FailedLoad) return new FailedLoad(end.error)
     if (stale !== undefined) {
       this.#reportBackgroundFailure(call, end)
-      return this.#stale(call, stale)
+      return this.#serveStale(call, stale)
     }
     if (fallback === undefined) throw end.error
     return typeof fallback === 'function' ? (fallback as () => unknown)() : fallback
   }
 
   /** Returns the stale value, and counts it in the metrics. */
-  #stale({ region }: LoadCall, { value }: { readonly value: unknown }): unknown {
+  #serveStale({ region }: LoadCall, { value }: { readonly value: unknown }): unknown {
     this.#services.core.meter.of(region.name).staleAnswers++
     return value
   }
 
   /** If a load failed without its caller seeing the error, reports it and starts the backoff. */
   #reportBackgroundFailure({ region, key, settings }: LoadCall, end: LoadEnd): void {
-    if (!isReported(end, settings)) return
+    if (!shouldReportFailure(end, settings)) return
     const { clock, report } = this.#services
-    if (settings.acceptsStale) this.#backoffMs.set(region, key, clock.monotonicMs() + settings.backoffMs)
+    if (settings.acceptsStale) this.#backoffUntilMs.set(region, key, clock.monotonicMs() + settings.backoffMs)
     report(key, end.error)
   }
 
@@ -392,39 +408,42 @@ export class GetOrSet {
    */
   async #loadOffline(
     call: LoadCall,
-    limitMs: number,
-    waitLimitMs: number,
+    callDeadlineMs: number,
+    waitDeadlineMs: number,
     cause: CacheError,
   ): Promise<unknown> {
     const { region, key, settings } = call
     const { clock } = this.#services
-    const softLimitMs = clock.monotonicMs() + settings.softMs
+    const softDeadlineMs = clock.monotonicMs() + settings.softMs
     const stale = this.#staleFromNearCache(call)
     // In a write-behind region the call must not load: the database row may be older than a write in the cluster
     // (R135).
-    if (this.#isWriteBehind(call)) return this.#answer(call, failed(cause), stale)
-    if (stale !== undefined && (this.#backoffMs.get(region, key) ?? 0) > clock.monotonicMs())
-      return this.#stale(call, stale)
+    if (this.#isWriteBehind(call)) return this.#resultForCaller(call, failed(cause), stale)
+    if (stale !== undefined && (this.#backoffUntilMs.get(region, key) ?? 0) > clock.monotonicMs())
+      return this.#serveStale(call, stale)
     for (;;) {
       const running = this.#offlineLoads.get(region, key)
       const isJoined = running !== undefined && clock.monotonicMs() < running.untilMs
       if (isJoined) this.#refuseDeadlock(call)
       const { end, untilMs } = isJoined ? running : this.#startOffline(call, cause)
-      if (stale !== undefined && !(await this.#endBefore(end, Math.min(limitMs, softLimitMs)))) {
-        const still = this.#staleFromNearCache(call)
-        if (still !== undefined) {
-          void end.then((late) => this.#reportBackgroundFailure(call, late))
-          return this.#stale(call, still)
+      if (stale !== undefined && !(await this.#awaitOutcome(end, Math.min(callDeadlineMs, softDeadlineMs)))) {
+        const currentStale = this.#staleFromNearCache(call)
+        if (currentStale !== undefined) {
+          void end.then((lateOutcome) => this.#reportBackgroundFailure(call, lateOutcome))
+          return this.#serveStale(call, currentStale)
         }
       }
-      let outcome = await this.#endBefore(end, isJoined ? Math.min(waitLimitMs, untilMs) : limitMs)
+      let outcome = await this.#awaitOutcome(
+        end,
+        isJoined ? Math.min(waitDeadlineMs, untilMs) : callDeadlineMs,
+      )
       if (isJoined && (outcome === undefined || outcome.isAborted)) {
-        if (clock.monotonicMs() < waitLimitMs) continue
+        if (clock.monotonicMs() < waitDeadlineMs) continue
         outcome = undefined
       }
       if (isJoined && outcome !== undefined)
-        outcome = forOther(outcome) ?? (await this.#loadOwn(call, limitMs))
-      return this.#answer(call, outcome ?? tooLate(key), this.#staleFromNearCache(call))
+        outcome = forOther(outcome) ?? (await this.#loadUnshared(call, callDeadlineMs))
+      return this.#resultForCaller(call, outcome ?? timeoutOutcome(key), this.#staleFromNearCache(call))
     }
   }
 
@@ -435,9 +454,12 @@ export class GetOrSet {
     return router.topology.regions.some(({ name, write }) => name === region.name && write === 'behind')
   }
 
-  #startOffline(call: LoadCall, error: CacheError): Joinable {
+  #startOffline(call: LoadCall, error: CacheError): JoinableLoad {
     const { region, key } = call
-    const own = this.#joinable(call, new LoadRun(this.#services, { ...call, previous: undefined, token: 0 }))
+    const own = this.#toJoinableLoad(
+      call,
+      new LoadRun(this.#services, { ...call, previous: undefined, token: 0 }),
+    )
     this.#offlineLoads.set(region, key, own)
     void own.end.then(({ value }) => {
       this.#offlineLoads.delete(region, key, own)
@@ -461,19 +483,19 @@ export class GetOrSet {
     if (refreshAhead === undefined && earlyExpiration === undefined) return
     if (!isRefreshDue(entry, settings.options, durations.of(region, key), uniform(random))) return
     const nowMs = this.#services.clock.monotonicMs()
-    const running = this.#busy.runsOf(key)?.get(region, key)
+    const running = this.#busyKeys.runsOf(key)?.get(region, key)
     if (running?.endMs === Number.POSITIVE_INFINITY && nowMs < running.untilMs) return
     // Refresh requests are throttled, because otherwise every hit in the near cache would send one.
-    if ((this.#refreshMs.get(region, key) ?? 0) > nowMs) return
-    this.#refreshMs.set(region, key, nowMs + REFRESH_PAUSE_MS)
-    const asked = this.#fetch(call, FetchMode.refresh, settings.cacheMs)
-    const request = this.#requests
-    void asked
+    if ((this.#nextRefreshMs.get(region, key) ?? 0) > nowMs) return
+    this.#nextRefreshMs.set(region, key, nowMs + REFRESH_PAUSE_MS)
+    const pendingFetch = this.#fetch(call, FetchMode.refresh, settings.cacheMs)
+    const request = this.#requestCount
+    void pendingFetch
       .then(async ({ kind, token, entry: previous }) => {
         if (kind !== 'granted') return
-        const end = await this.#start(call, request, { token, previous, hasOtherCallers: true }).end
-        if (!isReported(end, settings)) return
-        this.#refreshMs.set(region, key, this.#services.clock.monotonicMs() + settings.backoffMs)
+        const end = await this.#startLeasedLoad(call, request, { token, previous, hasOtherCallers: true }).end
+        if (!shouldReportFailure(end, settings)) return
+        this.#nextRefreshMs.set(region, key, this.#services.clock.monotonicMs() + settings.backoffMs)
         report(key, end.error)
       })
       // A failure is harmless, because the entry is still fresh and a later call tries again.
@@ -482,8 +504,8 @@ export class GetOrSet {
 }
 
 /**
- * Returns the FetchMode. `fresh` forces a reload, unless a read has just missed: an entry stored since then is new
- * enough.
+ * Returns the FetchMode. The option `fresh` forces a reload, except right after a read that missed: any entry found
+ * then was stored during this call.
  */
 function modeOf({ settings, missed }: LoadCall): number {
   return settings.options.fresh === true && missed === undefined ? FetchMode.reload : FetchMode.load
@@ -493,12 +515,12 @@ function modeOf({ settings, missed }: LoadCall): number {
  * Whether a background load's failure is reported. An abort is exempt only if the caller's signal has fired, because an
  * `AbortError` may also come from the loader's own time limit.
  */
-function isReported({ isFailed, isAborted }: LoadEnd, { options }: LoadSettings): boolean {
+function shouldReportFailure({ isFailed, isAborted }: LoadEnd, { options }: LoadSettings): boolean {
   return isFailed && !(isAborted && options.signal?.aborted === true)
 }
 
 /** The outcome of a call that ran out of time because it waited for other loads. */
-function tooLate(key: string): LoadEnd {
+function timeoutOutcome(key: string): LoadEnd {
   const text = `loading ${quoteKey(key)} takes longer than timeout and hardTimeout together, because other loads of it took long or failed`
   return failed(new CacheError('TIMEOUT', text, { key }))
 }

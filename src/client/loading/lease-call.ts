@@ -12,7 +12,7 @@ import { needOperation, REWRITE_VERSION } from '../calls/protocol-version.ts'
 import { expectStatus } from '../calls/read-call.ts'
 import type { RegionHandle, Target } from '../calls/target.ts'
 
-/** `found-nothing` ends the lease too, and the callers that wait in other processes get that result (R159). */
+/** `found-nothing` ends the lease, and tells the calls waiting in other processes that no value exists (R159). */
 export type LeaseStep = 'renew' | 'end' | 'found-nothing'
 
 export class LeaseCall extends PrimaryCall<boolean> implements Call {
@@ -51,9 +51,9 @@ export class LeaseCall extends PrimaryCall<boolean> implements Call {
   encode(_slot: number, w: ByteWriter, target: Target, link: Link): void {
     needOperation(Opcode.lease, link)
     const tags = link.protocolVersion >= REWRITE_VERSION ? this.#tags : undefined
-    const found =
+    const foundNothingFlag =
       this.#step === 'found-nothing' && link.streamVersion >= RECORD_VERSION ? Flag.foundNothing : 0
-    writeOperationStart(w, Opcode.lease, found | (tags === undefined ? 0 : Flag.tags), 0)
+    writeOperationStart(w, Opcode.lease, foundNothingFlag | (tags === undefined ? 0 : Flag.tags), 0)
     writeTarget(w, target.regionId, target.partitionEpoch, target.key, 0, target.keyEnd)
     w.varint(this.#token)
     w.varint(this.#step === 'renew' ? 1 : 0)

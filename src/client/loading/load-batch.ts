@@ -1,6 +1,6 @@
 /**
  * Combines the single-key loads of `getOrSetMany` into one call of its loader. The loader runs once every key is known
- * to be a hit or a miss, or after WAIT_MS, because a key that another caller is loading may take long.
+ * to be a hit or a miss. That can take long if another caller is loading a key, so BATCH_DELAY_MS limits the wait.
  */
 
 import { type CacheError, invalidArgument, quoteKey } from '../../kernel/errors.ts'
@@ -10,9 +10,9 @@ import type { Breaker } from './breaker.ts'
 import { isCallersAbort } from './load-end.ts'
 import type { Loader, LoaderContext, LoaderOfMany } from './load-options.ts'
 
-const WAIT_MS = 20
+const BATCH_DELAY_MS = 20
 
-interface Waiting {
+interface WaitingLoad {
   readonly context: LoaderContext
   readonly resolve: (value: unknown) => void
   readonly reject: (error: unknown) => void
@@ -24,10 +24,10 @@ export class LoadBatch {
   readonly #breaker: Breaker
   /** The abort signal that was passed to `getOrSetMany`. */
   readonly #signal: AbortSignal | undefined
-  #waiting: Waiting[] = []
+  #waiting: WaitingLoad[] = []
   #timer: Timer | undefined
   /** The keys that are not yet known to be a hit or a miss. */
-  readonly #unknown: Set<string>
+  readonly #undecidedKeys: Set<string>
 
   constructor(
     load: LoaderOfMany<unknown>,
@@ -37,7 +37,7 @@ export class LoadBatch {
     signal: AbortSignal | undefined,
   ) {
     this.#load = load
-    this.#unknown = new Set(keys)
+    this.#undecidedKeys = new Set(keys)
     this.#calls = calls
     this.#breaker = breaker
     this.#signal = signal
@@ -45,8 +45,8 @@ export class LoadBatch {
 
   /** Records that the lookup of a key has ended, and runs the loader if it was the last one. */
   settled(key: string): void {
-    this.#unknown.delete(key)
-    if (this.#unknown.size === 0 && this.#waiting.length > 0) void this.#run()
+    this.#undecidedKeys.delete(key)
+    if (this.#undecidedKeys.size === 0 && this.#waiting.length > 0) void this.#run()
   }
 
   readonly load: Loader<unknown> = (context) =>
@@ -56,10 +56,10 @@ export class LoadBatch {
       this.settled(context.key)
     })
 
-  /** Runs the loader after WAIT_MS. Awaiting the timer keeps the loader in its caller's async context. */
+  /** Runs the loader after BATCH_DELAY_MS. Awaiting the timer keeps the loader in its caller's async context. */
   async #runLater(): Promise<void> {
     await new Promise<void>((resolve) => {
-      this.#timer = this.#calls.core.scheduler.after(WAIT_MS, resolve)
+      this.#timer = this.#calls.core.scheduler.after(BATCH_DELAY_MS, resolve)
     })
     await this.#run()
   }
@@ -72,12 +72,15 @@ export class LoadBatch {
     if (first === undefined) return
     try {
       const keys = waiting.map(({ context }) => context.key)
-      const given = [...keys]
+      const loaderKeys = [...keys]
       const { core, region } = this.#calls
-      const loaded = await core.ownWaits.run('load', region, keys, () =>
-        this.#call(given, first.context.signal),
+      const loaderResult = await core.ownWaits.run('load', region, keys, () =>
+        this.#callLoader(loaderKeys, first.context.signal),
       )
-      const valueFor = loaded instanceof Map ? mapReader(loaded, keys) : arrayReader(loaded, keys, given)
+      const valueFor =
+        loaderResult instanceof Map
+          ? mapReader(loaderResult, keys)
+          : arrayReader(loaderResult, keys, loaderKeys)
       for (const [i, { context, resolve }] of waiting.entries()) resolve(valueFor(context.key, i))
     } catch (error) {
       for (const { reject } of waiting) reject(error)
@@ -85,55 +88,59 @@ export class LoadBatch {
   }
 
   /** Calls the loader. The circuit breaker counts that as one load, however many keys it has. */
-  async #call(keys: readonly string[], signal: AbortSignal): Promise<unknown> {
+  async #callLoader(keys: readonly string[], signal: AbortSignal): Promise<unknown> {
     const breaker = this.#breaker
     breaker.admit()
-    const timedOut = (): void => breaker.failed(signal.reason)
-    signal.addEventListener('abort', timedOut, { once: true })
+    const onTimeout = (): void => breaker.failed(signal.reason)
+    signal.addEventListener('abort', onTimeout, { once: true })
     try {
-      const loaded = await this.#calls.meter.load(keys, async () => this.#load(keys, { signal }))
+      const loaderResult = await this.#calls.meter.load(keys, async () => this.#load(keys, { signal }))
       if (!signal.aborted) breaker.succeeded()
-      return loaded
+      return loaderResult
     } catch (error) {
       if (!signal.aborted && !isCallersAbort(error, this.#signal)) breaker.failed(error)
       throw error
     } finally {
-      signal.removeEventListener('abort', timedOut)
+      signal.removeEventListener('abort', onTimeout)
     }
   }
 }
 
-type Reader = (key: string, index: number) => unknown
+type ValueLookup = (key: string, index: number) => unknown
 
-let isMapReported = false
+let hasWarnedOfMapKeys = false
 
-function mapReader(loaded: ReadonlyMap<unknown, unknown>, keys: readonly string[]): Reader {
-  const read: Reader = (key) => loaded.get(key)
-  if (loaded.size === 0 || keys.some((key) => loaded.has(key))) return read
-  const [first] = loaded.keys()
+function mapReader(loaderResult: ReadonlyMap<unknown, unknown>, keys: readonly string[]): ValueLookup {
+  const read: ValueLookup = (key) => loaderResult.get(key)
+  if (loaderResult.size === 0 || keys.some((key) => loaderResult.has(key))) return read
+  const [first] = loaderResult.keys()
   const text = `a Map with none of its keys: it got ${quoteKey(keys[0] as string)}, and the Map has`
   if (typeof first !== 'string')
     throw invalidResult(`${text} keys of type ${typeof first}. Use the keys that it gets`)
   // This is only a warning, because the Map may be a whole table that really lacks these rows.
-  if (!isMapReported)
+  if (!hasWarnedOfMapKeys)
     process.emitWarning(`the loader of getOrSetMany returned ${text} ${quoteKey(first)}`, 'CacheWarning')
-  isMapReported = true
+  hasWarnedOfMapKeys = true
   return read
 }
 
-/** @param given the array that the loader got */
-function arrayReader(loaded: unknown, keys: readonly string[], given: readonly string[]): Reader {
-  if (!Array.isArray(loaded) || loaded.length !== keys.length) {
-    const what = Array.isArray(loaded) ? `${loaded.length} values` : typeof loaded
+/** @param loaderKeys the array that the loader got */
+function arrayReader(
+  loaderResult: unknown,
+  keys: readonly string[],
+  loaderKeys: readonly string[],
+): ValueLookup {
+  if (!Array.isArray(loaderResult) || loaderResult.length !== keys.length) {
+    const what = Array.isArray(loaderResult) ? `${loaderResult.length} values` : typeof loaderResult
     throw invalidResult(
       `${what} for ${keys.length} keys: return an array with one value for each key, in their order, or a Map`,
     )
   }
-  if (given.length === keys.length && given.some((key, i) => key !== keys[i] && keys.includes(key)))
+  if (loaderKeys.length === keys.length && loaderKeys.some((key, i) => key !== keys[i] && keys.includes(key)))
     throw invalidResult(
       'an array after it had changed the order of its keys: leave them as they are, or return a Map',
     )
-  return (_, index) => loaded[index]
+  return (_, index) => loaderResult[index]
 }
 
 function invalidResult(what: string): CacheError {

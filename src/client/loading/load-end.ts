@@ -1,6 +1,6 @@
 /**
- * The outcome of a load, and its copies for other callers. No two callers get the same object, since they may change
- * it.
+ * Describes the outcome of a `getOrSet` loader. Several concurrent calls may share one load. Each gets its own copy of
+ * the value, because callers may modify what they receive.
  */
 
 import type { RegionHandle } from '../calls/target.ts'
@@ -12,9 +12,11 @@ export interface LoadEnd {
   readonly value: unknown
   readonly error: unknown
   readonly isFailed: boolean
-  /** The loader ended because its own caller gave up. That says nothing about the database. */
+  /** Whether the loader failed because its caller aborted. Such a failure is not counted against the database. */
   readonly isAborted: boolean
-  /** Whether other waiting callers may use the outcome: it was not stored, and nobody changed the entry meanwhile. */
+  /**
+   * Whether every waiting call may use the outcome: nothing was stored, and the entry did not change during the load.
+   */
   readonly isShared: boolean
   /** Makes the value for another caller. Undefined if it can't be copied. */
   readonly copy: (() => unknown) | undefined

@@ -83,8 +83,8 @@ export class FailedLoad {
 }
 
 /**
- * Cache warming puts a function under this key in a read's options, to change the options of loads from the region's
- * store.
+ * The key of an internal read option. Cache warming sets it to a function that adjusts the options with which a missing
+ * entry is loaded from the region's backing store.
  */
 export const ADJUST_LOAD: unique symbol = Symbol('adjust load')
 
@@ -93,8 +93,8 @@ export interface AdjustedRead {
 }
 
 /** How long one client may have the lease to load an entry, unless it has a `hardTimeout`. */
-const LOAD_MAX_MS = 30_000
-/** The time to live where neither call, client nor region names one. */
+const DEFAULT_LEASE_MS = 30_000
+/** The time to live of a loaded value if the call, the client and the region all leave it unset. */
 export const LOADED_TTL_MS = 30_000
 
 export interface LoadSettings {
@@ -121,26 +121,26 @@ export function loadSettings(options: GetOrSetOptions | undefined, timeoutMs: nu
   return defaultSettings
 }
 
-function settingsOf(given: GetOrSetOptions, timeoutMs: number): LoadSettings {
-  checkShare(given.ttlJitter, 'ttlJitter')
-  checkShare(given.refreshAhead, 'refreshAhead')
-  const beta: unknown = given.earlyExpiration
+function settingsOf(options: GetOrSetOptions, timeoutMs: number): LoadSettings {
+  checkFraction(options.ttlJitter, 'ttlJitter')
+  checkFraction(options.refreshAhead, 'refreshAhead')
+  const beta: unknown = options.earlyExpiration
   if (beta !== undefined && !(typeof beta === 'number' && beta >= 0 && beta < Number.POSITIVE_INFINITY))
     throw invalidArgument(`earlyExpiration is ${String(beta)}; give a number of at least 0, such as 1`)
   // Wrong options are reported at once, not after the load.
-  replicationOf(given)
-  if (given.ttl !== undefined) parseTtlMs(given.ttl)
-  if (given.negativeTtl !== undefined) parseTtlMs(given.negativeTtl)
-  const hardMs = positiveMs(given.hardTimeout, 'hardTimeout', Number.POSITIVE_INFINITY)
+  replicationOf(options)
+  if (options.ttl !== undefined) parseTtlMs(options.ttl)
+  if (options.negativeTtl !== undefined) parseTtlMs(options.negativeTtl)
+  const hardMs = positiveMs(options.hardTimeout, 'hardTimeout', Number.POSITIVE_INFINITY)
   return {
-    options: given,
+    options,
     timeoutMs,
-    softMs: positiveMs(given.softTimeout, 'softTimeout', 500),
+    softMs: positiveMs(options.softTimeout, 'softTimeout', 500),
     hardMs,
-    leaseMs: Number.isFinite(hardMs) ? Math.ceil(hardMs) : LOAD_MAX_MS,
-    cacheMs: Math.min(timeoutMs, positiveMs(given.cacheTimeout, 'cacheTimeout', 1000)),
-    backoffMs: positiveMs(given.graceBackoff, 'graceBackoff', 10_000),
-    acceptsStale: given.fresh !== true && given.grace !== undefined && parseGraceMs(given.grace) > 0,
+    leaseMs: Number.isFinite(hardMs) ? Math.ceil(hardMs) : DEFAULT_LEASE_MS,
+    cacheMs: Math.min(timeoutMs, positiveMs(options.cacheTimeout, 'cacheTimeout', 1000)),
+    backoffMs: positiveMs(options.graceBackoff, 'graceBackoff', 10_000),
+    acceptsStale: options.fresh !== true && options.grace !== undefined && parseGraceMs(options.grace) > 0,
   }
 }
 
@@ -157,13 +157,13 @@ export function isRefreshDue(
   return earlyExpiration > 0 && -earlyExpiration * loadMs * Math.log(1 - random) >= ttlRemaining
 }
 
-function checkShare(value: unknown, name: string): void {
+function checkFraction(value: unknown, name: string): void {
   if (value !== undefined && !(typeof value === 'number' && value >= 0 && value <= 1))
     throw invalidArgument(`${name} is ${String(value)}; give a fraction from 0 to 1`)
 }
 
-function positiveMs(value: Duration | undefined, name: string, otherwise: number): number {
-  if (value === undefined || value === Number.POSITIVE_INFINITY) return value ?? otherwise
+function positiveMs(value: Duration | undefined, name: string, defaultMs: number): number {
+  if (value === undefined || value === Number.POSITIVE_INFINITY) return value ?? defaultMs
   const ms = parseDurationMs(value, name)
   if (!(ms >= 1)) throw invalidArgument(`${name} is ${JSON.stringify(value)}; give at least 1 millisecond`)
   return ms

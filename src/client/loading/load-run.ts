@@ -1,9 +1,9 @@
 /**
- * One run of a loader: gives it its context, ends it after `hardTimeout`, and stores what it returns if this client has
- * the lease to do so.
+ * Runs the loader of a `getOrSet` call once, and aborts it after `hardTimeout`. The result is stored only if this
+ * client has the lease, which is the exclusive right to fill the entry, granted by the key's primary.
  *
- * The steps are the same with `returnEarly`. The caller then gets the value as soon as the request that stores it or
- * releases the lease is submitted, so the value is encoded before the application can modify it.
+ * With `returnEarly`, the caller does not wait for the node's confirmation. The caller still waits until the request is
+ * submitted, so that the value is encoded before the application can modify it.
  */
 
 import { CacheError, quoteKey, toCacheError } from '../../kernel/errors.ts'
@@ -30,11 +30,11 @@ import {
 import type { LoadServices } from './load-services.ts'
 
 /** How often the lease is renewed. The node may give it to another client after 2 s without a renewal. */
-const RENEW_MS = 500
+const RENEW_INTERVAL_MS = 500
 /** Returned by a loader that wants nothing stored. */
 const SKIPPED = Symbol('skipped')
 /** A condition that always fails, because no entry has this version. */
-const NEVER: SetOptions['when'] = { version: { partitionEpoch: 0, sequence: 0 } }
+const FAILING_CONDITION: SetOptions['when'] = { version: { partitionEpoch: 0, sequence: 0 } }
 
 /** One call of `getOrSet`. */
 export interface LoadCall {
@@ -46,7 +46,7 @@ export interface LoadCall {
   readonly breaker: Breaker | undefined
   /** Whether the region is write-behind, for a client that may not know the cluster yet. */
   readonly isBehind?: boolean
-  /** Set if a read of the key has just missed: the tags that it named, encoded. */
+  /** Set if this call follows a read that missed the key. It holds the encoded tags of that read. */
   readonly missed?: { readonly tags: Uint8Array | undefined } | undefined
   /** Checks what the loader gives to `context.set`. @throws CacheError INVALID_ARGUMENT */
   readonly check: (options: LoadedOptions) => LoadedOptions | undefined
@@ -58,12 +58,9 @@ export interface LoadRequest extends LoadCall {
   readonly token: number
   /** Whether the waiting caller has set the option `returnEarly`. */
   readonly returnsEarly?: boolean
-  /**
-   * Whether the client has written the key since the call began. Then the value goes to the waiting callers, but not
-   * stored.
-   */
+  /** Whether the client has written the key since the call began. The loaded value is then returned but not stored. */
   readonly isSuperseded?: boolean
-  /** Whether other calls of this process may take the load's outcome even if it is stored or superseded. */
+  /** Whether other calls of this process may be waiting for this load, and so need their own copies of the value. */
   readonly hasOtherCallers?: boolean
 }
 
@@ -84,15 +81,15 @@ export class LoadRun {
   readonly #addedTags: string[] = []
   #isSkipped = false
   /** The outcome, while it is being stored. */
-  #loaded: LoadEnd | undefined
+  #outcome: LoadEnd | undefined
   /** Whether the caller has the value already, and may have changed it. */
-  #isTaken = false
+  #callerHasValue = false
   /** Resolves `answer` ahead of `end`. It is set while a caller with `returnEarly` waits. */
   #returnEarly: ((end: LoadEnd) => void) | undefined
   /** The write that continues after an early return. Its bytes are retained to make copies for other callers. */
   #backgroundWrite: SetMutation | undefined
   #hasLease: boolean
-  #renewal: Timer | undefined
+  #renewalTimer: Timer | undefined
 
   constructor(services: LoadServices, request: LoadRequest) {
     this.#services = services
@@ -112,8 +109,8 @@ export class LoadRun {
   /** Returns the outcome to a caller that cannot wait until it is stored, or undefined while the loader still runs. */
   take(): LoadEnd | undefined {
     this.#returnEarly = undefined
-    this.#isTaken = this.#loaded !== undefined
-    return this.#loaded
+    this.#callerHasValue = this.#outcome !== undefined
+    return this.#outcome
   }
 
   async #run(): Promise<LoadEnd> {
@@ -132,18 +129,21 @@ export class LoadRun {
       breaker?.succeeded()
       const loadMs = clock.monotonicMs() - startMs
       durations.add(region, key, loadMs)
-      const found = value === SKIPPED ? undefined : value
+      const loadedValue = value === SKIPPED ? undefined : value
       // The value passes through the region's schema, so that the caller gets what a hit would return.
-      const checked = found === undefined || region.format === undefined ? found : region.format.check(found)
+      const validated =
+        loadedValue === undefined || region.format === undefined
+          ? loadedValue
+          : region.format.check(loadedValue)
       const end = {
-        ...loaded(checked),
-        copy: hasOtherCallers === true ? copierOf(core.values, region, checked) : undefined,
+        ...loaded(validated),
+        copy: hasOtherCallers === true ? copierOf(core.values, region, validated) : undefined,
       }
-      this.#loaded = end
+      this.#outcome = end
       const isStorable =
         !this.#isSkipped && (value !== undefined || settings.options.negativeTtl !== undefined)
       if (isSuperseded === true) {
-        if (isStorable) this.#passOn(value)
+        if (isStorable) this.#shareWithoutStoring(value)
       } else if (isStorable && token > 0) {
         const reason = await this.#store(value, loadMs)
         if (reason === undefined) return end
@@ -153,12 +153,12 @@ export class LoadRun {
         if (previous !== undefined && token > 0 && (await this.#remove()))
           return { ...end, copy: () => undefined, isShared: true }
       }
-      const copy = end.copy ?? this.#copier(end.value)
+      const copy = end.copy ?? this.#makeCopier(end.value)
       // With `accessControl`, an empty result is not passed to other processes, because their roles may see a value.
       const isAbsent = value === undefined && !this.#isSkipped && !this.#hasAccessControl()
-      const released = this.#release(this.#tags(), isAbsent ? 'found-nothing' : 'end')
+      const released = this.#release(this.#encodedTags(), isAbsent ? 'found-nothing' : 'end')
       this.#tryReturnEarly(released, 0)
-      // The outcome is shared. Otherwise the waiting callers would load one after another, and store nothing either.
+      // Waiting callers get this outcome too. Otherwise each would run the loader again, since nothing was stored.
       return { ...end, copy, isShared: await released }
     } catch (error) {
       const isAborted = !this.#abort.signal.aborted && isCallersAbort(error, settings.options.signal)
@@ -166,27 +166,27 @@ export class LoadRun {
       return { ...failed(error), isAborted, isShared: (await this.#release()) && !isAborted }
     } finally {
       this.#hasLease = false
-      this.#renewal?.cancel()
+      this.#renewalTimer?.cancel()
       this.#backgroundWrite?.copy?.release()
     }
   }
 
-  /** Gives the outcome to a caller that returns early, while the request is under way. @returns whether it did */
+  /** Resolves `answer` without waiting for `request`, if the caller has set `returnEarly`. Returns whether it did. */
   #tryReturnEarly(request: Promise<unknown>, bytes: number): boolean {
     const { region, key } = this.#request
     const returnEarly = this.#returnEarly
     this.#returnEarly = undefined
     if (returnEarly === undefined || !this.#services.leave(region, key, request, bytes)) return false
-    this.#isTaken = true
-    returnEarly(this.#loaded as LoadEnd)
+    this.#callerHasValue = true
+    returnEarly(this.#outcome as LoadEnd)
     return true
   }
 
   /** Makes copies of a value that was not stored, for the callers that wait. */
-  #copier(value: unknown): LoadEnd['copy'] {
+  #makeCopier(value: unknown): LoadEnd['copy'] {
     const { values } = this.#services.core
     const { region, key } = this.#request
-    if (!this.#isTaken || value === undefined) return copierOf(values, region, value)
+    if (!this.#callerHasValue || value === undefined) return copierOf(values, region, value)
     return this.#backgroundWrite && copierOfStored(values, region, key, this.#backgroundWrite)
   }
 
@@ -205,23 +205,23 @@ export class LoadRun {
         return SKIPPED as unknown as undefined
       },
       set: (options) => {
-        const checked = this.#request.check(options)
-        Object.assign(this.#loaderOptions, checked)
-        if (checked?.tags !== undefined) this.#addedTags.push(...listOfTags(checked.tags))
+        const validated = this.#request.check(options)
+        Object.assign(this.#loaderOptions, validated)
+        if (validated?.tags !== undefined) this.#addedTags.push(...listOfTags(validated.tags))
       },
     }
     return new Promise((resolve, reject) => {
-      const aborted = (): void => reject(signal.reason)
-      signal.addEventListener('abort', aborted, { once: true })
-      const limit = Number.isFinite(settings.hardMs)
+      const onAbort = (): void => reject(signal.reason)
+      signal.addEventListener('abort', onAbort, { once: true })
+      const timeoutTimer = Number.isFinite(settings.hardMs)
         ? scheduler.after(settings.hardMs, () => {
             const text = `the loader of ${quoteKey(key)} took longer than ${settings.hardMs} ms (hardTimeout)`
             this.#abort.abort(new CacheError('TIMEOUT', text, { key }))
           })
         : undefined
       const end = (): void => {
-        limit?.cancel()
-        signal.removeEventListener('abort', aborted)
+        timeoutTimer?.cancel()
+        signal.removeEventListener('abort', onAbort)
       }
       // The loader may throw before it returns a promise.
       Promise.resolve()
@@ -247,12 +247,12 @@ export class LoadRun {
   }
 
   /**
-   * Sends the value to the primary, which passes it on to the callers of other processes. The failing condition keeps
-   * it from being stored.
+   * Sends the value to the primary, which forwards it to the calls that wait in other processes. The write has a
+   * condition that always fails, so the value is not stored.
    */
-  #passOn(value: unknown): void {
+  #shareWithoutStoring(value: unknown): void {
     try {
-      this.#submit(this.#buildWrite(value, NEVER))?.promise.catch(() => {})
+      this.#submit(this.#buildWrite(value, FAILING_CONDITION))?.promise.catch(() => {})
     } catch {
       // If the value cannot be sent, the callers in other processes load it themselves.
     }
@@ -267,9 +267,9 @@ export class LoadRun {
     const { accessControl = options.accessControl, encryption = options.encryption } = this.#loaderOptions
     const givenTtl = value === undefined ? options.negativeTtl : ttl
     const ttlMs = givenTtl === undefined ? this.#defaultTtlMs() : parseTtlMs(givenTtl)
-    const shortened = ttlMs * (1 - (options.ttlJitter ?? 0) * uniform(random))
-    const own: SetOptions = {
-      ttl: ttlMs === 0 ? 'never' : Math.max(1, Math.round(shortened)),
+    const jitteredTtlMs = ttlMs * (1 - (options.ttlJitter ?? 0) * uniform(random))
+    const setOptions: SetOptions = {
+      ttl: ttlMs === 0 ? 'never' : Math.max(1, Math.round(jitteredTtlMs)),
       ...(grace === undefined ? {} : { grace }),
       tags: this.#allTags(),
       accessControl,
@@ -278,18 +278,25 @@ export class LoadRun {
       ...(encryption === undefined ? {} : { encryption }),
       ...(when === undefined ? {} : { when }),
     }
-    return setMutation(core.values, region, key, value, own, defaults, core.valueBytesMax, core.copies, token)
+    return setMutation(
+      core.values,
+      region,
+      key,
+      value,
+      setOptions,
+      defaults,
+      core.valueBytesMax,
+      core.copies,
+      token,
+    )
   }
 
-  /**
-   * Removes the entry, since the loader found nothing. Returns false on failure, as with nodes that are too old for
-   * this.
-   */
+  /** Removes the old entry after the loader found nothing. Returns false on failure, for example on an older node. */
   async #remove(): Promise<boolean> {
     const { token, settings } = this.#request
     try {
       return await this.#write(
-        notFoundMutation(token, this.#tags(), settings.options, this.#services.defaults),
+        notFoundMutation(token, this.#encodedTags(), settings.options, this.#services.defaults),
       )
     } catch {
       return false
@@ -315,8 +322,8 @@ export class LoadRun {
       mutation.copy?.release()
       return undefined
     }
-    const budget = { deadlineMs: clock.monotonicMs() + settings.cacheMs, timeoutMs: settings.cacheMs }
-    const call = new WriteCall(core, region, key, mutation, budget, 'getOrSet', false)
+    const deadline = { deadlineMs: clock.monotonicMs() + settings.cacheMs, timeoutMs: settings.cacheMs }
+    const call = new WriteCall(core, region, key, mutation, deadline, 'getOrSet', false)
     core.meter.sends(call)
     core.router.submit(call, 0)
     return call
@@ -331,7 +338,7 @@ export class LoadRun {
     return [...listOfTags(this.#request.settings.options.tags ?? []), ...this.#addedTags]
   }
 
-  #tags(): Uint8Array | undefined {
+  #encodedTags(): Uint8Array | undefined {
     try {
       return encodeTags(this.#allTags())
     } catch {
@@ -349,12 +356,12 @@ export class LoadRun {
 
   #renewLater(): void {
     const { scheduler } = this.#services
-    this.#renewal = scheduler.after(RENEW_MS, () => {
+    this.#renewalTimer = scheduler.after(RENEW_INTERVAL_MS, () => {
       // After a failed request the lease may still be valid, so renewing goes on.
-      void this.#lease('renew')
+      void this.#sendLeaseStep('renew')
         .catch(() => true)
         .then((isHeld) => {
-          if (!isHeld) this.#renewal = undefined
+          if (!isHeld) this.#renewalTimer = undefined
           else if (this.#hasLease) this.#renewLater()
         })
     })
@@ -367,10 +374,10 @@ export class LoadRun {
   #release(tags?: Uint8Array, step: LeaseStep = 'end'): Promise<boolean> {
     if (!this.#hasLease) return Promise.resolve(false)
     this.#hasLease = false
-    return this.#lease(step, tags).catch(() => false)
+    return this.#sendLeaseStep(step, tags).catch(() => false)
   }
 
-  #lease(step: LeaseStep, tags?: Uint8Array): Promise<boolean> {
+  #sendLeaseStep(step: LeaseStep, tags?: Uint8Array): Promise<boolean> {
     const { core, clock } = this.#services
     const { region, key, token, settings } = this.#request
     if (core.router.topology.clusterId !== this.#clusterId) return Promise.resolve(false)

@@ -34,7 +34,7 @@ export interface LoadServices {
   readonly core: LoadCore
   readonly clock: Clock
   readonly scheduler: Scheduler
-  /** Counts a call as under way, also while it has no pending operation. */
+  /** Keeps the process alive during a call, even while the call has no request in flight. */
   readonly processHold: ProcessHold
   readonly random: Random
   readonly defaults: WriteDefaults
@@ -51,20 +51,20 @@ const KEYS_MAX = 10_000
 /** A longer id is replaced by its hash to bound memory, because with `longKeys` a key can have any length. */
 const ID_LENGTH_MAX = 1024
 /** The weight of the newest load in the moving average. */
-const NEWEST_SHARE = 0.1
+const NEWEST_WEIGHT = 0.1
 
 /** Estimates how long a load takes: as long as the key's last load, or else the average of all loads. */
 export class LoadDurations {
-  readonly #last = new KeyMap<number>()
-  #average = 0
+  readonly #lastMsByKey = new KeyMap<number>()
+  #averageMs = 0
 
   add(region: RegionHandle, key: string, ms: number): void {
-    this.#last.set(region, key, ms)
-    this.#average += (ms - this.#average) * (this.#average === 0 ? 1 : NEWEST_SHARE)
+    this.#lastMsByKey.set(region, key, ms)
+    this.#averageMs += (ms - this.#averageMs) * (this.#averageMs === 0 ? 1 : NEWEST_WEIGHT)
   }
 
   of(region: RegionHandle, key: string): number {
-    return this.#last.get(region, key) ?? this.#average
+    return this.#lastMsByKey.get(region, key) ?? this.#averageMs
   }
 }
 

@@ -21,13 +21,13 @@ import type { LoadCall } from './load-run.ts'
 import { LoadDurations } from './load-services.ts'
 
 /** The most keys that `getOrSetMany` looks up at a time. */
-const PORTION = 1024
+const BATCH_KEYS_MAX = 1024
 
 /**
  * Builds the state that all regions share for loading. The circuit breaker is passed to each load separately, so that a
  * region's store can use its own.
  */
-function loading(core: ClientCore): { loads: GetOrSet; breaker: Breaker; check: LoadCall['check'] } {
+function loadingFeature(core: ClientCore): { loads: GetOrSet; breaker: Breaker; check: LoadCall['check'] } {
   const { clock, scheduler, random } = core.ports
   const { ttlMs, durability, breaker } = core.settings
   const loads = new GetOrSet({
@@ -45,7 +45,7 @@ function loading(core: ClientCore): { loads: GetOrSet; breaker: Breaker; check: 
   return {
     loads,
     breaker: new Breaker(clock, breaker),
-    check: (given) => core.options.check('context.set', given),
+    check: (rawOptions) => core.options.check('context.set', rawOptions),
   }
 }
 
@@ -53,9 +53,9 @@ export function getOrSet(
   calls: RegionCalls,
   key: string,
   load: Loader<unknown>,
-  given: GetOrSetOptions | undefined,
+  rawOptions: GetOrSetOptions | undefined,
 ): Promise<unknown> {
-  return calls.enter('getOrSet', key, given, (options) => {
+  return calls.enter('getOrSet', key, rawOptions, (options) => {
     if (typeof load !== 'function')
       throw invalidArgument('getOrSet needs a function that loads the value: getOrSet(key, load)')
     return getOrLoad(calls, key, load, options, false)
@@ -66,21 +66,21 @@ export function getOrSetMany(
   calls: RegionCalls,
   keys: Iterable<string>,
   load: LoaderOfMany<unknown>,
-  given: GetOrSetOptions | undefined,
+  rawOptions: GetOrSetOptions | undefined,
 ): Promise<unknown[]> {
-  return calls.enter('getOrSetMany', undefined, given, async (options) => {
+  return calls.enter('getOrSetMany', undefined, rawOptions, async (options) => {
     const values: unknown[] = []
     try {
       if (typeof load !== 'function')
         throw invalidArgument('getOrSetMany needs a function that loads values: (keys) => values')
-      const all = [...listOf(keys, 'getOrSetMany')]
-      const { breaker } = calls.core.features.get(loading)
-      for (let from = 0; from < all.length; from += PORTION) {
-        const portion = all.slice(from, from + PORTION)
-        const batch = new LoadBatch(load, portion, calls, breaker, options?.signal)
-        const one = (key: string): Promise<unknown> =>
+      const allKeys = [...listOf(keys, 'getOrSetMany')]
+      const { breaker } = calls.core.features.get(loadingFeature)
+      for (let from = 0; from < allKeys.length; from += BATCH_KEYS_MAX) {
+        const batchKeys = allKeys.slice(from, from + BATCH_KEYS_MAX)
+        const batch = new LoadBatch(load, batchKeys, calls, breaker, options?.signal)
+        const loadKey = (key: string): Promise<unknown> =>
           getOrLoad(calls, key, batch.load, options, true).finally(() => batch.settled(key))
-        values.push(...(await Promise.all(portion.map(one))))
+        values.push(...(await Promise.all(batchKeys.map(loadKey))))
       }
       return values
     } catch (error) {
@@ -104,7 +104,7 @@ function getOrLoad(
   if (options?.encryption !== undefined) core.values.encrypts(options.encryption)
   const signal = options?.signal
   throwIfAborted(signal)
-  const { loads, breaker, check } = core.features.get(loading)
+  const { loads, breaker, check } = core.features.get(loadingFeature)
   const value = loads.run({ region, key, load, settings, breaker: isBatched ? undefined : breaker, check })
   return signal === undefined ? value : untilAborted(value, signal, core.signals)
 }
@@ -120,7 +120,7 @@ export function loadFromStore(
 ): Promise<unknown> {
   const { signal } = settings.options
   throwIfAborted(signal)
-  const { loads, check } = core.features.get(loading)
+  const { loads, check } = core.features.get(loadingFeature)
   const value = loads.run({ region, key, load, settings, breaker: undefined, check, isBehind, missed })
   return signal === undefined ? value : untilAborted(value, signal, core.signals)
 }

@@ -21,7 +21,7 @@ export function wrap<A extends readonly unknown[], T>(
   return function (this: unknown, ...args: A): Promise<T> {
     try {
       // Both casts are safe: the copy of `args` has the parameters of the key function.
-      const callKey = checked(keyOf.apply(this, [...args] as never))
+      const callKey = checkGeneratedKey(keyOf.apply(this, [...args] as never))
       const loadLater = (): T | Promise<T> => {
         // The loader runs later. If an argument has changed by then, the result would be stored under the wrong key.
         if (typeof key === 'function' && hasObjects(args) && key.apply(this, [...args] as never) !== callKey)
@@ -42,25 +42,30 @@ export function wrap<A extends readonly unknown[], T>(
 /**
  * Returns a key function for a constant key. It throws or warns if the arguments differ from those of the first call.
  */
-function fixedKey<A extends readonly unknown[]>(key: string, parameters: number): (...args: A) => string {
+function fixedKey<A extends readonly unknown[]>(key: string, parameterCount: number): (...args: A) => string {
   /**
    * `this` and the arguments of the first call. Each object is in its own WeakSet, so that it can be garbage-collected.
    */
-  let first: readonly unknown[] | undefined
-  let isReported = false
+  let firstInputs: readonly unknown[] | undefined
+  let hasWarned = false
   return function (this: unknown, ...args: A): string {
-    const call = [this, ...args]
-    first ??= call.map((part) => (isObject(part) ? new WeakSet([part]) : part))
-    for (let i = 0; i < Math.max(first.length, call.length); i++) {
-      const known = first[i]
-      const part: unknown = call[i]
-      if (known instanceof WeakSet ? isObject(part) && known.has(part) : Object.is(part, known)) continue
+    const inputs = [this, ...args]
+    firstInputs ??= inputs.map((input) => (isObject(input) ? new WeakSet([input]) : input))
+    for (let i = 0; i < Math.max(firstInputs.length, inputs.length); i++) {
+      const firstInput = firstInputs[i]
+      const input: unknown = inputs[i]
+      if (
+        firstInput instanceof WeakSet
+          ? isObject(input) && firstInput.has(input)
+          : Object.is(input, firstInput)
+      )
+        continue
       const text = `a wrapped function with the fixed key ${quoteKey(key)} was called with ${i === 0 ? 'another `this`' : 'other arguments'} than before: ${KEY_FUNCTION_ADVICE}`
-      if (i >= 1 && i <= parameters && isImmutable(call[i]))
+      if (i >= 1 && i <= parameterCount && isImmutable(inputs[i]))
         throw new CacheError('INVALID_ARGUMENT', text, { key })
       // This only warns, because the argument may not affect the result: it may be a connection, or an ignored event.
-      if (!isReported) process.emitWarning(text, { type: 'CacheWarning', code: 'RINGCACHE_IGNORED_ARGUMENT' })
-      isReported = true
+      if (!hasWarned) process.emitWarning(text, { type: 'CacheWarning', code: 'RINGCACHE_IGNORED_ARGUMENT' })
+      hasWarned = true
     }
     return key
   }
@@ -74,7 +79,7 @@ function hasObjects(args: readonly unknown[]): boolean {
   return !args.every(isImmutable)
 }
 
-function checked(key: string): string {
+function checkGeneratedKey(key: string): string {
   if (typeof key !== 'string' || !/\[object (Object|Map|Set|Promise)\]/.test(key)) return key
   throw new CacheError(
     'INVALID_ARGUMENT',

@@ -28,19 +28,19 @@ export class DetachedLocks {
     this.#calls = new RegionCalls(core, region)
   }
 
-  /**
-   * Resolves to undefined if others have the lock for all of `waitTimeout`. `leftMs` is how long it can be relied on.
-   */
+  /** Resolves to the lock and its remaining safe time, or to undefined if it stayed taken for all of `waitTimeout`. */
   async acquire(
     key: string,
     options: LockOptions,
   ): Promise<{ lock: DetachedLock; leftMs: number } | undefined> {
     const { core, region } = this.#calls
     checkKey(region, key)
-    const held = await core.features.get(locking).acquire('lock', { region, key }, settingsOf(core, options))
-    if (held === undefined) return undefined
-    const { attempt, token, ttlMs, leftMs } = held
-    held.lose('it was handed on')
+    const heldLock = await core.features
+      .get(locking)
+      .acquire('lock', { region, key }, settingsOf(core, options))
+    if (heldLock === undefined) return undefined
+    const { attempt, token, ttlMs, leftMs } = heldLock
+    heldLock.lose('it was handed on')
     return { lock: { key, attempt, token, ttlMs }, leftMs: Math.max(0, Math.floor(leftMs)) }
   }
 
@@ -48,10 +48,10 @@ export class DetachedLocks {
   async extend({ key, token, ttlMs }: DetachedLock, options: CallOptions): Promise<number | undefined> {
     const { core, region } = this.#calls
     const { clock } = core.ports
-    const begunMs = clock.monotonicMs()
-    const call = new ExtendCall('extend', { region, key }, clock, begunMs + core.timeoutMs(options), token)
+    const startMs = clock.monotonicMs()
+    const call = new ExtendCall('extend', { region, key }, clock, startMs + core.timeoutMs(options), token)
     if (!(await this.#calls.send(call, options))) return undefined
-    const sentMs = call.sent?.ms ?? begunMs
+    const sentMs = call.sent?.ms ?? startMs
     return Math.max(0, Math.floor(sentMs + ttlMs * HELD_SHARE - clock.monotonicMs()))
   }
 

@@ -1,6 +1,6 @@
 /**
- * The lock operations LOCK, UNLOCK, EXTEND_LOCK and LOCKS. They are safe to retry, because each change names its
- * attempt (a client's try to get the lock) or the token of its grant.
+ * The lock operations LOCK, UNLOCK, EXTEND_LOCK and LOCKS. Each try to get a lock has an id (`Attempt`), and each grant
+ * has a token. Requests that change a lock carry the id or the token, which makes them safe to retry.
  */
 
 import type { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
@@ -210,13 +210,13 @@ export class ListLocksCall extends PrimaryCall<LockPage> implements Call {
   readonly operation = 'locks'
   readonly #region: RegionHandle
   readonly #partition: number
-  readonly #from: number
+  readonly #cursor: number
 
-  constructor(region: RegionHandle, partition: number, from: number, deadlineMs: number) {
+  constructor(region: RegionHandle, partition: number, cursor: number, deadlineMs: number) {
     super(deadlineMs, undefined)
     this.#region = region
     this.#partition = partition
-    this.#from = from
+    this.#cursor = cursor
   }
 
   locate(_slot: number, target: Target): void {
@@ -229,7 +229,7 @@ export class ListLocksCall extends PrimaryCall<LockPage> implements Call {
     w.varint(target.regionId)
     w.varint(target.partitionEpoch)
     w.varint(this.#partition)
-    w.varint(this.#from)
+    w.varint(this.#cursor)
   }
 
   result(_slot: number, status: number, r: ByteReader, link: Link): void {

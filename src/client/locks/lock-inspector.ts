@@ -6,8 +6,10 @@ import { Target } from '../calls/target.ts'
 import { ListLocksCall, UnlockCall } from './lock-calls.ts'
 
 const CONCURRENT_PARTITIONS = 64
-/** An attempt that belongs to no client. An UNLOCK with it counts as breaking the lock. */
-const NOBODY = { client: '0000000000000000', number: 0 }
+/**
+ * UNLOCK carries the id of the attempt that took the lock. This id matches no client, and so marks a forced release.
+ */
+const OPERATOR_ATTEMPT = { client: '0000000000000000', number: 0 }
 
 export class LockInspector {
   readonly #calls: RegionCalls
@@ -44,11 +46,18 @@ export class LockInspector {
     return found === undefined ? undefined : { ...found, key }
   }
 
-  /** Takes the lock from its holder, provided that it still has this token. Returns whether it did. */
+  /** Releases the lock by force if its current grant has this token. Returns whether the lock was released. */
   async break({ key, token }: Pick<ListedLock, 'key' | 'token'>): Promise<boolean> {
     const { core, region } = this.#calls
     const { deadlineMs } = core.deadline(undefined)
-    const call = new UnlockCall('break', { region, key }, core.ports.clock, deadlineMs, NOBODY, token)
+    const call = new UnlockCall(
+      'break',
+      { region, key },
+      core.ports.clock,
+      deadlineMs,
+      OPERATOR_ATTEMPT,
+      token,
+    )
     core.router.submit(call, 0)
     return call.promise
   }
@@ -56,13 +65,13 @@ export class LockInspector {
   async #listPartition(partition: number): Promise<ListedLock[]> {
     const { core, region } = this.#calls
     const found: ListedLock[] = []
-    for (let next = 0; ; ) {
-      const call = new ListLocksCall(region, partition, next, core.deadline(undefined).deadlineMs)
+    for (let cursor = 0; ; ) {
+      const call = new ListLocksCall(region, partition, cursor, core.deadline(undefined).deadlineMs)
       core.router.submit(call, 0)
       const page = await call.promise
       found.push(...page.locks)
-      next = page.next
-      if (next === 0) return found
+      cursor = page.next
+      if (cursor === 0) return found
     }
   }
 }

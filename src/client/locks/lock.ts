@@ -1,6 +1,6 @@
 /**
- * A lock that this client holds. It counts the time of the lock from when it sent the request, and ends a tenth early,
- * so that it always stops before the node gives the lock to another client (R93).
+ * A lock that this client holds. The client must stop using the lock before the node gives it to another client (R93).
+ * So the client counts the ttl from when it sent the request, and treats the lock as lost after 90 % of the ttl.
  *
  * After a pause of the process, application code runs before overdue timers. So the clock is read at each use, and the
  * timer serves only to notify the listeners of the signal (R94).
@@ -35,8 +35,11 @@ export interface Lock extends AsyncDisposable {
 
 /** The client relies on only this fraction of the ttl, because its clock and the node's may each be off by 5 %. */
 export const HELD_SHARE: number = 0.9
-/** The monotonic clock stops while a machine is suspended, so the wall clock counts too, less this tolerance. */
-const SUSPENDED_MS = 500
+/**
+ * The monotonic clock stops while a machine is suspended, so elapsed time is also measured by the wall clock. This
+ * tolerance is subtracted from that measurement, because the wall clock may be adjusted.
+ */
+const WALL_CLOCK_TOLERANCE_MS = 500
 
 /** A moment by both clocks of this machine. */
 export interface Moment {
@@ -61,10 +64,10 @@ export class HeldLock implements Lock {
   readonly #services: HeldLockServices
   readonly #abort = new AbortController()
   /** The earliest moment at which the node can have started the current ttl. */
-  #since: Moment
+  #ttlStart: Moment
   #timer: Timer | undefined
   #state: 'held' | 'lost' | 'released' = 'held'
-  #released: Promise<void> | undefined
+  #releasePromise: Promise<void> | undefined
 
   constructor(
     services: HeldLockServices,
@@ -72,14 +75,14 @@ export class HeldLock implements Lock {
     attempt: Attempt,
     token: LockToken,
     ttlMs: number,
-    since: Moment,
+    ttlStart: Moment,
   ) {
     this.#services = services
     this.key = key
     this.attempt = attempt
     this.token = token
     this.ttlMs = ttlMs
-    this.#since = since
+    this.#ttlStart = ttlStart
     const { signal } = this.#abort
     // A caller may hold only the signal, so its `aborted` and `throwIfAborted` must check the clock too.
     const { get } = Object.getOwnPropertyDescriptor(AbortSignal.prototype, 'aborted') ?? {}
@@ -115,30 +118,30 @@ export class HeldLock implements Lock {
   /** Milliseconds until the lock is lost, unless it is extended. */
   get leftMs(): number {
     const { clock } = this.#services
-    const spentMs = clock.monotonicMs() - this.#since.ms
-    const wallMs = clock.wallMs() - this.#since.wallMs
-    return this.ttlMs * HELD_SHARE - Math.max(spentMs, wallMs - SUSPENDED_MS)
+    const spentMs = clock.monotonicMs() - this.#ttlStart.ms
+    const wallMs = clock.wallMs() - this.#ttlStart.wallMs
+    return this.ttlMs * HELD_SHARE - Math.max(spentMs, wallMs - WALL_CLOCK_TOLERANCE_MS)
   }
 
   async extend(options?: CallOptions): Promise<void> {
     warnOfUnknown(options, ['timeout', 'signal'], 'extend')
     if (!this.isHeld) throw this.#lostError()
-    const since = await this.#services.extend(this, options)
-    if (since === undefined) this.lose('another client may have it')
+    const ttlStart = await this.#services.extend(this, options)
+    if (ttlStart === undefined) this.lose('another client may have it')
     // A lock that expired before the answer arrived stays lost, because its signal is already aborted.
-    if (!this.isHeld || since === undefined) throw this.#lostError()
-    if (since.ms > this.#since.ms) this.#since = since
+    if (!this.isHeld || ttlStart === undefined) throw this.#lostError()
+    if (ttlStart.ms > this.#ttlStart.ms) this.#ttlStart = ttlStart
     this.#armTimer()
   }
 
   release(options?: CallOptions): Promise<void> {
     warnOfUnknown(options, ['timeout', 'signal'], 'release')
-    if (this.#released !== undefined) return this.#released
+    if (this.#releasePromise !== undefined) return this.#releasePromise
     const released = this.#release(options)
-    this.#released = released
+    this.#releasePromise = released
     released.catch(() => {
       // Forget the failed release, so that the caller can try again.
-      this.#released = undefined
+      this.#releasePromise = undefined
     })
     return released
   }
@@ -149,12 +152,12 @@ export class HeldLock implements Lock {
   }
 
   /** Marks the lock as lost and aborts its signal. Nothing is sent to the node. */
-  lose(why: string): void {
+  lose(reason: string): void {
     if (this.#state !== 'held') return
     this.#state = 'lost'
     this.#timer?.cancel()
     this.#abort.abort(
-      new CacheError('LOCK_LOST', `the lock ${quoteKey(this.key)} is lost: ${why}`, { key: this.key }),
+      new CacheError('LOCK_LOST', `the lock ${quoteKey(this.key)} is lost: ${reason}`, { key: this.key }),
     )
   }
 

@@ -12,34 +12,34 @@ import type { LockOptions, TryLockOptions, WithLockOptions } from '../options/me
 import type { HeldLock, Lock } from './lock.ts'
 import { Locking, type LockSettings } from './locking.ts'
 
-const TTL_MS = 10_000
-const WAIT_MS = 10_000
+const DEFAULT_TTL_MS = 10_000
+const DEFAULT_WAIT_MS = 10_000
 /**
- * How long a call waits for a lock that its own enclosing `withLock` holds. It is not refused at once, because the
- * holder may not await the call, and may release the lock meanwhile.
+ * How long a call waits for a lock that an enclosing `withLock` holds. This is not always a deadlock: a callback that
+ * does not await the inner call goes on and releases the lock.
  */
-const OWN_WAIT_MS = 1_000
+const DEADLOCK_WAIT_MS = 1_000
 /** `withLock` extends the lock after this fraction of its ttl. */
-const EXTEND_AFTER = 1 / 3
+const EXTEND_TTL_FRACTION = 1 / 3
 /** A failed extension is retried after this fraction of the ttl. */
-const EXTEND_AGAIN = 1 / 20
+const RETRY_TTL_FRACTION = 1 / 20
 
 export function locking(core: ClientCore): Locking {
   const { clock, scheduler, random, brokenRules } = core.ports
   return new Locking({ core, clock, scheduler, random, timeoutMs: core.settings.timeoutMs, brokenRules })
 }
 
-export function lock(calls: RegionCalls, key: string, given: LockOptions | undefined): Promise<Lock> {
-  return calls.enter('lock', key, given, (options) => acquire(calls, 'lock', key, options))
+export function lock(calls: RegionCalls, key: string, rawOptions: LockOptions | undefined): Promise<Lock> {
+  return calls.enter('lock', key, rawOptions, (options) => acquire(calls, 'lock', key, options))
 }
 
 export function tryLock(
   calls: RegionCalls,
   key: string,
-  given: TryLockOptions | undefined,
+  rawOptions: TryLockOptions | undefined,
 ): Promise<Lock | undefined> {
   const { core, region } = calls
-  return calls.enterSteps('tryLock', key, given, (options) => {
+  return calls.enterSteps('tryLock', key, rawOptions, (options) => {
     checkKey(region, key)
     return core.features
       .get(locking)
@@ -54,9 +54,9 @@ export function withLock<T>(
   calls: RegionCalls,
   key: string,
   run: (lock: Lock) => T | Promise<T>,
-  given: WithLockOptions | undefined,
+  rawOptions: WithLockOptions | undefined,
 ): Promise<T> {
-  return calls.enter('withLock', key, given, (options) => {
+  return calls.enter('withLock', key, rawOptions, (options) => {
     if (typeof run !== 'function')
       throw invalidArgument('withLock needs a function: withLock(key, (lock) => …)')
     return holdLock(calls, key, run, options)
@@ -69,42 +69,42 @@ export async function takeLock({ core, region }: RegionCalls, key: string, ttl: 
   return (await core.features.get(locking).acquire('tryLock', { region, key }, settings)) !== undefined
 }
 
-/** Does the work of `withLock`. Other calls use it directly, so that it is not counted as a call of its own. */
+/** Implements `withLock` without recording a call in the metrics, so that other methods can use it internally. */
 export async function holdLock<T>(
   calls: RegionCalls,
   key: string,
   run: (lock: Lock) => T | Promise<T>,
   options: WithLockOptions | undefined,
 ): Promise<T> {
-  const held = await acquire(calls, 'withLock', key, options)
+  const heldLock = await acquire(calls, 'withLock', key, options)
   const { core } = calls
   const maxMs =
     options?.maxHold === undefined ? Number.POSITIVE_INFINITY : parseDurationMs(options.maxHold, 'maxHold')
-  let leftMs = maxMs
+  let holdLeftMs = maxMs
   let timer: Timer | undefined
-  const extendIn = (delayMs: number): void => {
-    leftMs -= delayMs
-    if (leftMs < 0) return
+  const scheduleExtension = (delayMs: number): void => {
+    holdLeftMs -= delayMs
+    if (holdLeftMs < 0) return
     timer = core.scheduler.after(delayMs, () => {
-      held.extend().then(
-        () => extendIn(held.ttlMs * EXTEND_AFTER),
+      heldLock.extend().then(
+        () => scheduleExtension(heldLock.ttlMs * EXTEND_TTL_FRACTION),
         () => {
-          if (held.isHeld) extendIn(held.ttlMs * EXTEND_AGAIN)
+          if (heldLock.isHeld) scheduleExtension(heldLock.ttlMs * RETRY_TTL_FRACTION)
         },
       )
     })
   }
-  extendIn(held.ttlMs * EXTEND_AFTER)
+  scheduleExtension(heldLock.ttlMs * EXTEND_TTL_FRACTION)
   core.pending.hold()
   try {
-    const result = await core.ownWaits.run('lock', calls.region, [key], async () => run(held))
-    if (!held.signal.aborted) return result
-    return await rejectWithCallers(calls.failure(held.signal.reason, 'withLock', key))
+    const result = await core.ownWaits.run('lock', calls.region, [key], async () => run(heldLock))
+    if (!heldLock.signal.aborted) return result
+    return await rejectWithCallers(calls.failure(heldLock.signal.reason, 'withLock', key))
   } finally {
-    leftMs = -1
+    holdLeftMs = -1
     timer?.cancel()
     core.pending.release()
-    await held[Symbol.asyncDispose]()
+    await heldLock[Symbol.asyncDispose]()
   }
 }
 
@@ -122,17 +122,17 @@ async function acquire(
     checkKey(region, key)
     if (options?.maxHold !== undefined) parseDurationMs(options.maxHold, 'maxHold')
     const settings = settingsOf(core, options)
-    const place = { region, key }
-    const isOwn = (): boolean => ownWaits.isOwn('lock', region, key)
+    const address = { region, key }
+    const wouldDeadlock = (): boolean => ownWaits.isOwn('lock', region, key)
     endWait = ownWaits.wait('lock', region, key)
-    const firstMs = isOwn() ? Math.min(OWN_WAIT_MS, settings.waitMs) : settings.waitMs
-    let held = await locks.acquire(method, place, { ...settings, waitMs: firstMs })
-    if (held === undefined && firstMs < settings.waitMs && !isOwn())
-      held = await locks.acquire(method, place, { ...settings, waitMs: settings.waitMs - firstMs })
-    if (held !== undefined) return held
-    const text = isOwn()
+    const firstWaitMs = wouldDeadlock() ? Math.min(DEADLOCK_WAIT_MS, settings.waitMs) : settings.waitMs
+    let heldLock = await locks.acquire(method, address, { ...settings, waitMs: firstWaitMs })
+    if (heldLock === undefined && firstWaitMs < settings.waitMs && !wouldDeadlock())
+      heldLock = await locks.acquire(method, address, { ...settings, waitMs: settings.waitMs - firstWaitMs })
+    if (heldLock !== undefined) return heldLock
+    const text = wouldDeadlock()
       ? `${method} of ${quoteKey(key)} would wait for itself: it is called inside withLock of this key, or of one that its holder waits for. Locks are not reentrant: pass the lock on, and take several in one order`
-      : `${locks.holds(place) ? 'this client itself had' : 'others had'} the lock ${quoteKey(key)} for ${settings.waitMs} ms (waitTimeout): hold it for a shorter time, split it into several locks, or raise waitTimeout`
+      : `${locks.holds(address) ? 'this client itself had' : 'others had'} the lock ${quoteKey(key)} for ${settings.waitMs} ms (waitTimeout): hold it for a shorter time, split it into several locks, or raise waitTimeout`
     throw new CacheError('LOCK_TIMEOUT', text)
   } catch (error) {
     return rejectWithCallers(calls.failure(error, method, key))
@@ -142,7 +142,7 @@ async function acquire(
 }
 
 export function settingsOf(core: ClientCore, options: LockOptions | undefined): LockSettings {
-  const ttlMs = options?.ttl === undefined ? TTL_MS : Math.round(parseDurationMs(options.ttl, 'ttl'))
+  const ttlMs = options?.ttl === undefined ? DEFAULT_TTL_MS : Math.round(parseDurationMs(options.ttl, 'ttl'))
   if (ttlMs < 1 || ttlMs > LOCK_TTL_MS_MAX)
     throw invalidArgument(
       `the ttl of a lock is 1 ms to ${LOCK_TTL_MS_MAX / 1000} s, not ${ttlMs} ms: extend() holds it for longer, and withLock does so by itself`,
@@ -151,7 +151,9 @@ export function settingsOf(core: ClientCore, options: LockOptions | undefined): 
   return {
     ttlMs,
     waitMs:
-      options?.waitTimeout === undefined ? WAIT_MS : parseDurationMs(options.waitTimeout, 'waitTimeout'),
+      options?.waitTimeout === undefined
+        ? DEFAULT_WAIT_MS
+        : parseDurationMs(options.waitTimeout, 'waitTimeout'),
     timeoutMs: core.timeoutMs(options),
     signal: options?.signal,
   }

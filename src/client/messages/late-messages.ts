@@ -8,18 +8,18 @@ import { BUFFERED_BYTES_MAX, BUFFERED_MAX, type Inbox } from './subscription.ts'
 export class LateMessages {
   readonly #inbox: Inbox<unknown>
   /** The tail of the queue, which settles when all queued tasks have run. Undefined while the queue is empty. */
-  #end: Promise<void> | undefined
+  #tail: Promise<void> | undefined
   #count = 0
   #bytes = 0
   /** Set while the last queued task reports dropped messages. Further drops add to its count and take no memory. */
-  #lost: { count: number } | undefined
+  #pendingDrops: { count: number } | undefined
 
   constructor(inbox: Inbox<unknown>) {
     this.#inbox = inbox
   }
 
   get isEmpty(): boolean {
-    return this.#end === undefined
+    return this.#tail === undefined
   }
 
   /** Delivers a message after the earlier ones, or drops it if too many wait. @param deliver must not reject */
@@ -39,14 +39,14 @@ export class LateMessages {
 
   drop(count: number): void {
     if (this.isEmpty) this.#inbox.drop(count)
-    else if (this.#lost !== undefined) this.#lost.count += count
+    else if (this.#pendingDrops !== undefined) this.#pendingDrops.count += count
     else {
-      const lost = { count }
+      const drops = { count }
       this.#append(() => {
-        if (this.#lost === lost) this.#lost = undefined
-        this.#inbox.drop(lost.count)
+        if (this.#pendingDrops === drops) this.#pendingDrops = undefined
+        this.#inbox.drop(drops.count)
       })
-      this.#lost = lost
+      this.#pendingDrops = drops
     }
   }
 
@@ -56,12 +56,12 @@ export class LateMessages {
   }
 
   #append(task: () => void | Promise<void>): void {
-    const end: Promise<void> = Promise.resolve(this.#end)
+    const tail: Promise<void> = Promise.resolve(this.#tail)
       .then(task)
       .finally(() => {
-        if (this.#end === end) this.#end = undefined
+        if (this.#tail === tail) this.#tail = undefined
       })
-    this.#end = end
-    this.#lost = undefined
+    this.#tail = tail
+    this.#pendingDrops = undefined
   }
 }

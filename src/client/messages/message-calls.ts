@@ -26,7 +26,7 @@ export interface EncodedMessage {
 }
 
 /**
- * Publishes messages to one channel, in one step. Once it may have been carried out it is never sent again, because
+ * Publishes a batch of messages to one channel. If a node may have executed the request, it is not retried, because
  * subscribers would get the messages twice (R83).
  */
 export class PublishCall extends MessageCall<number> implements Call {
@@ -140,7 +140,7 @@ export interface Subscribing {
   readonly channel: string | undefined
   /** The encoded pattern, including the client's key prefix. */
   readonly pattern: Uint8Array
-  /** The number of subscribers that this subscription counts as. */
+  /** How much this subscription adds to the receiver count that `publish` returns. */
   readonly weight: number
   /** Rises whenever the weight is set. */
   readonly revision: number
@@ -149,10 +149,10 @@ export interface Subscribing {
   /**
    * Called when the node confirms that it forwards the messages of the partitions in `terms`. A term identifies an
    * uninterrupted period in which the node is a partition's primary.
-   * @param known the topology when the node was asked
+   * @param topologyAtSend the topology when the node was asked
    * @param revision the revision of the weight that was sent to the node
    */
-  covered(link: Link, terms: ReadonlyMap<number, number>, known: Topology, revision: number): void
+  covered(link: Link, terms: ReadonlyMap<number, number>, topologyAtSend: Topology, revision: number): void
 }
 
 /** Subscribes at the primary of one partition, which answers for all partitions that it serves. */
@@ -161,12 +161,12 @@ export class SubscribeCall extends MessageCall<void> implements Call {
   readonly #subscription: Subscribing
   readonly #partition: number
   readonly #timeoutMs: number
-  #known: Topology | undefined
+  #topologyAtSend: Topology | undefined
   #revision = 0
 
-  constructor(subscribing: Subscribing, partition: number, deadline: Deadline) {
+  constructor(subscription: Subscribing, partition: number, deadline: Deadline) {
     super(deadline.deadlineMs, undefined)
-    this.#subscription = subscribing
+    this.#subscription = subscription
     this.#partition = partition
     this.#timeoutMs = deadline.timeoutMs
   }
@@ -184,7 +184,7 @@ export class SubscribeCall extends MessageCall<void> implements Call {
     const hasWeight = weight !== 1 && link.protocolVersion >= WEIGHTS_VERSION
     this.#revision = revision
     this.#subscription.asking(link)
-    this.#known = target.topology
+    this.#topologyAtSend = target.topology
     writeOperationStart(w, Opcode.subscribe, hasWeight ? Flag.weight : 0, this.#timeoutMs)
     w.varint(target.regionId)
     w.varint(target.partitionEpoch)
@@ -206,8 +206,8 @@ export class SubscribeCall extends MessageCall<void> implements Call {
     const terms = new Map<number, number>()
     for (let left = r.varint(); left > 0; left--) terms.set(r.varint(), r.varint())
     // Record this synchronously, because the stream may end before the promise's callbacks run.
-    if (!this.settled && this.#known !== undefined)
-      this.#subscription.covered(link, terms, this.#known, this.#revision)
+    if (!this.settled && this.#topologyAtSend !== undefined)
+      this.#subscription.covered(link, terms, this.#topologyAtSend, this.#revision)
     this.resolve()
   }
 }

@@ -25,10 +25,10 @@ export function publish(
   calls: RegionCalls,
   channel: string,
   message: unknown,
-  given: PublishOptions | undefined,
+  rawOptions: PublishOptions | undefined,
 ): Promise<number> {
   const { core, region } = calls
-  return calls.enter('publish', channel, given, (options) => {
+  return calls.enter('publish', channel, rawOptions, (options) => {
     checkChannel(channel)
     return core.features
       .get(messaging)
@@ -36,22 +36,25 @@ export function publish(
   })
 }
 
-/** Resolves once every node that may publish to the name knows of the subscription. */
+/** Resolves once the subscription is registered at every node that serves a matching channel. */
 export function subscribe<T>(
   calls: RegionCalls,
   name: string | ChannelPattern,
   handler: MessageHandler<T> | undefined,
-  given: SubscribeOptions | undefined,
+  rawOptions: SubscribeOptions | undefined,
 ): Promise<Subscription<T>> {
   return calls.enterSteps(
     'subscribe',
     typeof name === 'string' ? name : name?.pattern,
-    given,
+    rawOptions,
     async (options) => (await openSubscription(calls, name, handler, options, 1)).inbox as Subscription<T>,
   )
 }
 
-/** Opens and registers a subscription. @param weight the number of subscribers that it counts as */
+/**
+ * Opens and registers a subscription.
+ * @param weight how much the subscription adds to the receiver count that `publish` returns
+ */
 export async function openSubscription<T>(
   { core, region }: RegionCalls,
   name: string | ChannelPattern,
@@ -64,9 +67,11 @@ export async function openSubscription<T>(
   if (onMissed !== undefined) checkType(onMissed, 'onMissed', 'function')
   throwIfAborted(signal)
   const deadline = { ...core.deadline(options) }
-  const subscribed = { region, ...nameOf(region.prefix, name) }
-  const open = core.features.get(messaging).open(subscribed, handler as MessageHandler | undefined, onMissed)
-  const { registration, inbox } = open
+  const subscribedName = { region, ...parseChannelOrPattern(region.prefix, name) }
+  const subscription = core.features
+    .get(messaging)
+    .open(subscribedName, handler as MessageHandler | undefined, onMissed)
+  const { registration, inbox } = subscription
   registration.weight = weight
   inbox.hold()
   try {
@@ -81,7 +86,7 @@ export async function openSubscription<T>(
   }
   if (signal !== undefined) inbox.ended = core.signals.watch(signal, () => void inbox.close())
   inbox.release()
-  return open
+  return subscription
 }
 
 /** Counts the subscribers of a channel, without the subscribers of patterns. */
@@ -92,7 +97,7 @@ export function countSubscribers(calls: RegionCalls, channel: string): Promise<n
   )
 }
 
-function nameOf(
+function parseChannelOrPattern(
   prefix: string,
   name: string | ChannelPattern,
 ): { channel: string | undefined; pattern: Uint8Array } {

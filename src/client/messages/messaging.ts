@@ -23,7 +23,7 @@ export interface OpenSubscription {
 export class Messaging implements RouterListener {
   readonly publisher: Publisher
   readonly #services: MessagingServices
-  readonly #open = new Map<number, OpenSubscription>()
+  readonly #subscriptions = new Map<number, OpenSubscription>()
   #nextId = 1
   /** Reused for each message. */
   readonly #message: ReceivedMessage = {
@@ -54,33 +54,33 @@ export class Messaging implements RouterListener {
     const late = new LateMessages(inbox)
     const registration = new Registration(id, name, this.#services, () => late.gap())
     const subscription: OpenSubscription = { registration, inbox, late }
-    this.#open.set(id, subscription)
+    this.#subscriptions.set(id, subscription)
     router.listener = this
     return subscription
   }
 
   async end(id: number): Promise<void> {
-    const subscription = this.#open.get(id)
+    const subscription = this.#subscriptions.get(id)
     if (subscription === undefined) return
-    this.#open.delete(id)
+    this.#subscriptions.delete(id)
     subscription.inbox.end(subscription.registration.isInterrupted)
     await subscription.registration.end()
   }
 
   topologyChanged(): void {
-    for (const { registration } of this.#open.values()) registration.check()
+    for (const { registration } of this.#subscriptions.values()) registration.check()
   }
 
   streamLost(link: Link): void {
-    for (const { registration } of this.#open.values()) registration.streamLost(link)
+    for (const { registration } of this.#subscriptions.values()) registration.streamLost(link)
   }
 
   messages(r: ByteReader): void {
     while (r.remaining > 0) {
-      const subscription = this.#open.get(r.varint())
-      const lost = r.varint()
-      if (lost > 0) {
-        subscription?.late.drop(lost)
+      const subscription = this.#subscriptions.get(r.varint())
+      const droppedCount = r.varint()
+      if (droppedCount > 0) {
+        subscription?.late.drop(droppedCount)
         continue
       }
       readMessage(r, this.#message)
@@ -91,7 +91,7 @@ export class Messaging implements RouterListener {
 
   close(): void {
     this.publisher.close(new CacheError('CLOSED', 'the client was closed'))
-    for (const id of [...this.#open.keys()]) void this.end(id)
+    for (const id of [...this.#subscriptions.keys()]) void this.end(id)
   }
 
   #deliver(subscription: OpenSubscription, bytes: Uint8Array): void {
@@ -111,7 +111,7 @@ export class Messaging implements RouterListener {
       else late.add(size, () => inbox.deliver(message, name, size))
     } catch (error) {
       if (error instanceof LateValue)
-        this.#deliverLate(
+        this.#deliverAfterKeyFetch(
           subscription,
           name,
           codec,
@@ -125,8 +125,11 @@ export class Messaging implements RouterListener {
     }
   }
 
-  /** Delivers a message once its encryption key is fetched. It is queued undecoded, because only that size is known. */
-  #deliverLate(
+  /**
+   * Delivers a message once its encryption key is fetched. Until then, its encoded size counts against the queue's
+   * limit.
+   */
+  #deliverAfterKeyFetch(
     { registration, inbox, late }: OpenSubscription,
     name: string,
     codec: number,

@@ -1,9 +1,8 @@
 /**
- * Sends messages, in order for each channel: one request of a channel is under way at a time, and the messages
- * published meanwhile form the next. So no later message overtakes one that has to be sent again, and batches grow with
- * the load.
+ * Publishes messages in order. Each channel has at most one request in flight, so no message can overtake an earlier
+ * message that is being retried. Messages published during a request are batched into the next request.
  *
- * A message that waits here counts as a pending operation of the client. It holds its bytes until it is settled.
+ * Until its `publish` call settles, a message counts against the client's limits on pending operations and bytes.
  */
 
 import { CacheError, toCacheError } from '../../kernel/errors.ts'
@@ -18,8 +17,8 @@ import { type EncodedMessage, PublishCall, unconfirmed } from './message-calls.t
 
 /** The most bytes of messages in one request. A larger message is sent alone. */
 const REQUEST_BYTES_TARGET = 40 * 1024
-/** Deadlines closer together than this, in milliseconds, are handled together. */
-const DEADLINE_GRAIN_MS = 10
+/** The timer fires this much late, so that one run handles several deadlines that are close together. */
+const TIMER_SLACK_MS = 10
 const PENDING_BYTES_MAX = 1024 * 1024 * 1024
 const NO_BYTES = new Uint8Array(0)
 
@@ -34,7 +33,7 @@ class Publication implements EncodedMessage {
   readonly deadlineMs: number
   readonly channel: string
   readonly promise: Promise<number>
-  #resolve: ((receivers: number | Promise<never>) => void) | undefined
+  #resolve: ((receiverCount: number | Promise<never>) => void) | undefined
   readonly #pending: PendingBudget
   readonly #freeSpace: { bytes: number }
   /** Stops watching the caller's signal. */
@@ -65,7 +64,7 @@ class Publication implements EncodedMessage {
     return this.#resolve === undefined
   }
 
-  resolve(receivers: number | Promise<never>): void {
+  resolve(receiverCount: number | Promise<never>): void {
     const resolve = this.#resolve
     if (resolve === undefined) return
     this.#resolve = undefined
@@ -73,7 +72,7 @@ class Publication implements EncodedMessage {
     this.#freeSpace.bytes += this.value.length
     this.value = NO_BYTES
     this.unwatch?.()
-    resolve(receivers)
+    resolve(receiverCount)
   }
 
   fail(error: CacheError): void {
@@ -89,7 +88,7 @@ interface ChannelQueue {
   readonly channel: string
   readonly waiting: Set<Publication>
   /** The messages of the request that is in flight. */
-  sent: readonly Publication[]
+  inFlight: readonly Publication[]
   call: PublishCall | undefined
 }
 
@@ -99,7 +98,7 @@ export class Publisher {
   /** How many more bytes pending messages may take. */
   readonly #freeSpace: { bytes: number }
   #timer: Timer | undefined
-  #timerMs = Number.POSITIVE_INFINITY
+  #timerDeadlineMs = Number.POSITIVE_INFINITY
 
   constructor(services: PublisherServices, bytesMax: number = PENDING_BYTES_MAX) {
     this.#freeSpace = { bytes: bytesMax }
@@ -122,7 +121,7 @@ export class Publisher {
         'VALUE_TOO_LARGE',
         `the message has ${bytes} bytes encoded; at most ${MESSAGE_BYTES_MAX} are allowed: store the value under a key and publish the key`,
       )
-    if (signal?.aborted === true) throw aborted(signal.reason)
+    if (signal?.aborted === true) throw abortError(signal.reason)
     if (bytes > this.#freeSpace.bytes)
       throw new CacheError(
         'OVERLOADED',
@@ -142,9 +141,9 @@ export class Publisher {
     queue.waiting.add(publication)
     if (signal !== undefined)
       publication.unwatch = signals.watch(signal, (reason) =>
-        this.#giveUp(queue, publication, aborted(reason)),
+        this.#failMessage(queue, publication, abortError(reason)),
       )
-    if (deadline.deadlineMs < this.#timerMs) this.#arm(deadline.deadlineMs)
+    if (deadline.deadlineMs < this.#timerDeadlineMs) this.#armTimer(deadline.deadlineMs)
     return publication.promise
   }
 
@@ -159,9 +158,9 @@ export class Publisher {
 
   #queueOf(region: RegionHandle, channel: string): ChannelQueue {
     const key = `${region.name}\n${region.prefix}${channel}`
-    const known = this.#queues.get(key)
-    if (known !== undefined) return known
-    const queue: ChannelQueue = { key, region, channel, waiting: new Set(), sent: [], call: undefined }
+    const existingQueue = this.#queues.get(key)
+    if (existingQueue !== undefined) return existingQueue
+    const queue: ChannelQueue = { key, region, channel, waiting: new Set(), inFlight: [], call: undefined }
     this.#queues.set(key, queue)
     // Messages published in the same event-loop turn share a request.
     this.#services.scheduler.endOfTurn(() => this.#send(queue))
@@ -179,17 +178,17 @@ export class Publisher {
       batch.push(publication)
       queue.waiting.delete(publication)
     }
-    queue.sent = batch
+    queue.inFlight = batch
     if (batch.length === 0) {
       this.#queues.delete(queue.key)
       return
     }
-    const deadlineMs = batch.reduce((latest, one) => Math.max(latest, one.deadlineMs), 0)
+    const deadlineMs = batch.reduce((latest, message) => Math.max(latest, message.deadlineMs), 0)
     const call = new PublishCall(queue.region, queue.channel, batch, deadlineMs)
     queue.call = call
     call.promise.then(
-      (receivers) => {
-        for (const publication of batch) publication.resolve(receivers)
+      (receiverCount) => {
+        for (const publication of batch) publication.resolve(receiverCount)
         this.#send(queue)
       },
       (error: unknown) => {
@@ -200,45 +199,47 @@ export class Publisher {
     this.#services.router.submit(call, 0)
   }
 
-  /** Fails one message. The others of its request go on. */
-  #giveUp(queue: ChannelQueue, publication: Publication, error: CacheError): void {
-    const { call, sent, waiting } = queue
+  /** Fails one message. Its request is abandoned only if no other message in it is still pending. */
+  #failMessage(queue: ChannelQueue, publication: Publication, error: CacheError): void {
+    const { call, inFlight, waiting } = queue
     waiting.delete(publication)
-    const isUnderWay = call?.isUnderWay === true && sent.includes(publication)
+    const isUnderWay = call?.isUnderWay === true && inFlight.includes(publication)
     publication.fail(isUnderWay ? unconfirmed(error) : error)
-    if (call === undefined || !sent.every((one) => one.settled)) return
+    if (call === undefined || !inFlight.every((message) => message.settled)) return
     const { router } = this.#services
     router.abandon(call, error)
     // `abandon` finds only calls that a connection holds, so a call that waits for a retry must be failed here.
     router.failed(call, 0, error, 'unsent')
   }
 
-  #arm(deadlineMs: number): void {
+  #armTimer(deadlineMs: number): void {
     const { clock, scheduler } = this.#services
     this.#timer?.cancel()
-    this.#timerMs = deadlineMs
-    const delayMs = Math.max(0, deadlineMs - clock.nowMs()) + DEADLINE_GRAIN_MS
-    this.#timer = scheduler.after(delayMs, () => this.#expire())
+    this.#timerDeadlineMs = deadlineMs
+    const delayMs = Math.max(0, deadlineMs - clock.nowMs()) + TIMER_SLACK_MS
+    this.#timer = scheduler.after(delayMs, () => this.#failOverdueMessages())
   }
 
-  #expire(): void {
+  #failOverdueMessages(): void {
     const nowMs = this.#services.clock.nowMs()
     let nextMs = Number.POSITIVE_INFINITY
     for (const queue of [...this.#queues.values()]) {
       const callDeadlineMs = queue.call?.deadlineMs
-      for (const publication of [...queue.sent, ...queue.waiting]) {
-        // Messages with the call's own deadline are left to the call, whose error names the cause.
+      for (const publication of [...queue.inFlight, ...queue.waiting]) {
+        // A message with the same deadline as the request in flight is skipped, because the request's own timeout gives
+        // a more precise error.
         if (publication.settled || publication.deadlineMs === callDeadlineMs) continue
         if (publication.deadlineMs > nowMs) nextMs = Math.min(nextMs, publication.deadlineMs)
-        else this.#giveUp(queue, publication, new CacheError('TIMEOUT', 'no node took the message in time'))
+        else
+          this.#failMessage(queue, publication, new CacheError('TIMEOUT', 'no node took the message in time'))
       }
     }
     this.#timer = undefined
-    this.#timerMs = Number.POSITIVE_INFINITY
-    if (nextMs < Number.POSITIVE_INFINITY) this.#arm(nextMs)
+    this.#timerDeadlineMs = Number.POSITIVE_INFINITY
+    if (nextMs < Number.POSITIVE_INFINITY) this.#armTimer(nextMs)
   }
 }
 
-function aborted(reason: unknown): CacheError {
+function abortError(reason: unknown): CacheError {
   return new CacheError('ABORTED', 'the call was aborted by its signal', { cause: reason })
 }

@@ -2,9 +2,9 @@
  * Keeps one subscription registered at the primaries of its partitions. A channel has one partition, and a pattern
  * needs all partitions of the region. The subscription is live once its first registration is complete.
  *
- * A term is an uninterrupted period in which a node is a partition's primary. While the term and the stream last, the
- * node forwards every message. When either ends, the client registers again and then reports a gap, so that every
- * message after the report arrives (R82). An unreachable partition delays that report by one timeout.
+ * A term is an uninterrupted period in which a node is a partition's primary. When the term or the stream to the node
+ * ends, messages may be lost, which is called a gap. The client registers again before it reports the gap, so that
+ * every message after the report arrives (R82). An unreachable partition delays the report by one timeout.
  *
  * A message that arrives late from an earlier term is dropped, so that each channel stays in order (R81).
  */
@@ -20,9 +20,9 @@ import type { RegionHandle } from '../calls/target.ts'
 import { SubscribeCall, type Subscribing, UnsubscribeCall } from './message-calls.ts'
 
 /** Stands for a channel's partition until the first answer names it. */
-const UNKNOWN = -1
+const UNKNOWN_PARTITION = -1
 /** A value in `#earlyTerms` that matches no real term, and so forces a gap to be reported. */
-const INTERRUPTED = -1
+const INTERRUPTED_TERM = -1
 const RETRY: Backoff = { firstMs: 20, maxMs: 1000 }
 
 export interface RegistrationServices extends CallServices {
@@ -42,11 +42,11 @@ export interface SubscribedName {
 }
 
 /** A node's confirmation that it covers a partition, which means that it forwards the partition's messages. */
-interface Cover {
+interface Coverage {
   readonly link: Link
   readonly term: number
   readonly revision: number
-  /** The newest epoch of the partition in which the node is known to forward them. */
+  /** The newest partition epoch in which the node is known to forward the messages. */
   epoch: number
 }
 
@@ -57,11 +57,11 @@ export class Registration implements Subscribing {
   readonly pattern: Uint8Array
   readonly #services: RegistrationServices
   readonly #onGap: () => void
-  readonly #covers = new Map<number, Cover>()
+  readonly #coverageByPartition = new Map<number, Coverage>()
   /** Nodes that may have the subscription. */
-  readonly #asked = new Set<Link>()
+  readonly #contactedLinks = new Set<Link>()
   /** Maps each partition to the newest term from which a message was accepted. */
-  readonly #terms = new Map<number, number>()
+  readonly #newestTerms = new Map<number, number>()
   /** Maps each partition to the term of its first message, if that arrived before the subscription was live. */
   readonly #earlyTerms = new Map<number, number>()
   /** Whether the first registration has completed. */
@@ -76,23 +76,24 @@ export class Registration implements Subscribing {
   #regionId = -1
   #timer: Timer | undefined
 
-  /** @param gap called when messages arrive again after some may have been lost */
-  constructor(id: number, name: SubscribedName, services: RegistrationServices, gap: () => void) {
+  /** @param onGap called when messages arrive again after some may have been lost */
+  constructor(id: number, name: SubscribedName, services: RegistrationServices, onGap: () => void) {
     this.id = id
     this.region = name.region
     this.channel = name.channel
     this.pattern = name.pattern
     this.#services = services
-    this.#onGap = gap
+    this.#onGap = onGap
   }
 
   /** Registers the subscription for the first time. @throws CacheError if that was not possible in time */
-  async begin(deadline: Deadline, watch: (call: SubscribeCall) => void): Promise<void> {
-    await this.#cover(deadline, watch)
+  async begin(deadline: Deadline, onCall: (call: SubscribeCall) => void): Promise<void> {
+    await this.#coverAllPartitions(deadline, onCall)
     this.#isLive = true
-    // A gap during the first registration matters only if a message preceded it, which could be taken for the newest.
+    // A gap during the first registration is reported only if a message arrived before the gap. The application would
+    // otherwise mistake that message for the newest.
     this.#hasGap = [...this.#earlyTerms].some(
-      ([partition, term]) => this.#covers.get(partition)?.term !== term,
+      ([partition, term]) => this.#coverageByPartition.get(partition)?.term !== term,
     )
     this.#earlyTerms.clear()
     this.#reportGap()
@@ -106,13 +107,13 @@ export class Registration implements Subscribing {
     this.weight = weight
     this.revision++
     try {
-      await this.#cover({ ...this.#services.deadline(undefined) })
+      await this.#coverAllPartitions({ ...this.#services.deadline(undefined) })
     } finally {
       this.check()
     }
   }
 
-  /** Whether messages may be missing at present, or some were and the application was not told. */
+  /** Whether delivery is interrupted now, or an earlier gap has not been reported yet. */
   get isInterrupted(): boolean {
     return this.#isLive && (this.#hasGap || !this.#isComplete())
   }
@@ -124,29 +125,30 @@ export class Registration implements Subscribing {
   }
 
   streamLost(link: Link): void {
-    if (this.#asked.delete(link)) this.#interruptEarly()
-    for (const [partition, cover] of this.#covers) if (cover.link === link) this.#covers.delete(partition)
+    if (this.#contactedLinks.delete(link)) this.#markEarlyGaps()
+    for (const [partition, cover] of this.#coverageByPartition)
+      if (cover.link === link) this.#coverageByPartition.delete(partition)
     this.check()
   }
 
   asking(link: Link): void {
-    this.#asked.add(link)
+    this.#contactedLinks.add(link)
   }
 
   covered(link: Link, terms: ReadonlyMap<number, number>, { partitions }: Topology, revision: number): void {
     for (const [partition, term] of terms) {
-      const before = this.#covers.get(partition)
+      const before = this.#coverageByPartition.get(partition)
       if (before?.link !== link || before.term !== term) this.#hasGap = true
       const epoch: number = partitions[partition]?.partitionEpoch ?? 0
-      this.#covers.set(partition, { link, term, epoch, revision })
+      this.#coverageByPartition.set(partition, { link, term, epoch, revision })
     }
   }
 
   /** Whether to deliver a message. A message of an earlier term is refused, because it would be out of order. */
   accepts(partition: number, term: number): boolean {
-    const newest = this.#terms.get(partition) ?? 0
+    const newest = this.#newestTerms.get(partition) ?? 0
     if (term < newest) return false
-    if (term > newest) this.#terms.set(partition, term)
+    if (term > newest) this.#newestTerms.set(partition, term)
     if (!this.#isLive && !this.#earlyTerms.has(partition)) this.#earlyTerms.set(partition, term)
     return true
   }
@@ -155,19 +157,19 @@ export class Registration implements Subscribing {
   async end(): Promise<void> {
     this.isClosed = true
     this.#timer?.cancel()
-    await this.#unsubscribe([...this.#asked])
+    await this.#unsubscribe([...this.#contactedLinks])
   }
 
   /** Sends SUBSCRIBE until every partition is covered by its current primary. */
-  async #cover(deadline: Deadline, watch?: (call: SubscribeCall) => void): Promise<void> {
+  async #coverAllPartitions(deadline: Deadline, onCall?: (call: SubscribeCall) => void): Promise<void> {
     const { router } = this.#services
     for (;;) {
-      const missing = this.#missing()
+      const missing = this.#uncoveredPartitions()
       if (missing.length === 0 || this.isClosed) return
       const results = await Promise.allSettled(
         missing.map((partition) => {
           const call = new SubscribeCall(this, partition, deadline)
-          watch?.(call)
+          onCall?.(call)
           if (!call.settled) router.submit(call, 0)
           return call.promise
         }),
@@ -179,7 +181,7 @@ export class Registration implements Subscribing {
 
   #isComplete(): boolean {
     try {
-      return this.#missing().length === 0
+      return this.#uncoveredPartitions().length === 0
     } catch {
       // The region does not exist at present.
       return false
@@ -190,17 +192,17 @@ export class Registration implements Subscribing {
    * Returns one uncovered partition per primary, because a node answers for all its partitions at once.
    * @throws CacheError UNKNOWN_REGION
    */
-  #missing(): number[] {
+  #uncoveredPartitions(): number[] {
     const { router } = this.#services
     const { topology } = router
     const byPrimary = new Map<Link | undefined, number>()
     for (const partition of this.#partitions()) {
       const primary = router.primaryOf(partition)
-      const cover = this.#covers.get(partition)
+      const coverage = this.#coverageByPartition.get(partition)
       const epoch: number = topology.partitions[partition]?.partitionEpoch ?? 0
       // If this client skipped an epoch, another node may have been primary in between, so the node is asked again.
-      if (cover?.revision === this.revision && cover.link === primary && epoch <= cover.epoch + 1) {
-        cover.epoch = Math.max(cover.epoch, epoch)
+      if (coverage?.revision === this.revision && coverage.link === primary && epoch <= coverage.epoch + 1) {
+        coverage.epoch = Math.max(coverage.epoch, epoch)
         continue
       }
       if (!byPrimary.has(primary)) byPrimary.set(primary, partition)
@@ -216,11 +218,14 @@ export class Registration implements Subscribing {
       // The region or the cluster was replaced by another one of its name.
       this.#clusterId = topology.clusterId
       this.#regionId = regionId
-      this.#covers.clear()
-      this.#terms.clear()
-      this.#interruptEarly()
+      this.#coverageByPartition.clear()
+      this.#newestTerms.clear()
+      this.#markEarlyGaps()
     }
-    if (this.channel !== undefined) return this.#covers.size === 0 ? [UNKNOWN] : [...this.#covers.keys()]
+    if (this.channel !== undefined)
+      return this.#coverageByPartition.size === 0
+        ? [UNKNOWN_PARTITION]
+        : [...this.#coverageByPartition.keys()]
     const { firstPartition, partitionCount } = this.region.group(topology)
     return Array.from({ length: partitionCount }, (_, i) => firstPartition + i)
   }
@@ -230,7 +235,7 @@ export class Registration implements Subscribing {
     for (let attempt = 0; !this.isClosed; attempt++) {
       try {
         const { deadlineMs, timeoutMs } = this.#services.deadline(undefined)
-        await this.#cover({ deadlineMs, timeoutMs })
+        await this.#coverAllPartitions({ deadlineMs, timeoutMs })
         break
       } catch (error) {
         const { code, node } = toCacheError(error)
@@ -244,13 +249,13 @@ export class Registration implements Subscribing {
     this.#isRenewing = false
     if (this.isClosed) return
     this.#reportGap()
-    const inUse = new Set([...this.#covers.values()].map((cover) => cover.link))
-    void this.#unsubscribe([...this.#asked].filter((link) => !inUse.has(link)))
+    const inUse = new Set([...this.#coverageByPartition.values()].map((coverage) => coverage.link))
+    void this.#unsubscribe([...this.#contactedLinks].filter((link) => !inUse.has(link)))
   }
 
   /** Notes a possible gap in each partition that delivered a message before the subscription was live. */
-  #interruptEarly(): void {
-    for (const partition of this.#earlyTerms.keys()) this.#earlyTerms.set(partition, INTERRUPTED)
+  #markEarlyGaps(): void {
+    for (const partition of this.#earlyTerms.keys()) this.#earlyTerms.set(partition, INTERRUPTED_TERM)
   }
 
   #reportGap(): void {
@@ -270,7 +275,7 @@ export class Registration implements Subscribing {
     const { router } = this.#services
     await Promise.allSettled(
       links.map((link) => {
-        this.#asked.delete(link)
+        this.#contactedLinks.delete(link)
         if (link.isDown) return undefined
         const { deadlineMs, timeoutMs } = this.#services.deadline(undefined)
         const call = new UnsubscribeCall(link, this.id, { deadlineMs, timeoutMs })

@@ -44,25 +44,25 @@ export interface InboxOptions<T> {
   close(): Promise<void>
 }
 
-interface Buffered<T> extends Message<T> {
+interface BufferedMessage<T> extends Message<T> {
   readonly bytes: number
 }
 
 /** Marks the place in a queue where messages are missing. */
-const MISSING = Symbol('missing')
+const LOSS_MARKER = Symbol('missing')
 
-type Queue<T> = (Buffered<T> | typeof MISSING)[]
+type Queue<T> = (BufferedMessage<T> | typeof LOSS_MARKER)[]
 
 export class Inbox<T> implements Subscription<T> {
   readonly #options: InboxOptions<T>
   #buffer: Queue<T> = []
   /** Position of the oldest message in the buffer. */
-  #first = 0
+  #headIndex = 0
   /** What has arrived between `hold` and `release`. */
-  #held: Queue<T> | undefined
-  /** The number of messages in `#buffer` or `#held`. */
-  #waiting = 0
-  #bytes = 0
+  #earlyMessages: Queue<T> | undefined
+  /** The number of messages in `#buffer` or `#earlyMessages`. */
+  #queuedCount = 0
+  #queuedBytes = 0
   #readers: ((result: IteratorResult<Message<T>, undefined>) => void)[] = []
   #dropped = 0
   #gaps = 0
@@ -70,7 +70,7 @@ export class Inbox<T> implements Subscription<T> {
   /** Called when the subscription ends. */
   ended: (() => void) | undefined
   /** Whether `onMissed` was called in this event-loop turn, and no message has reached the handler since. */
-  #isNotified = false
+  #hasReportedLoss = false
 
   constructor(options: InboxOptions<T>) {
     this.#options = options
@@ -111,25 +111,25 @@ export class Inbox<T> implements Subscription<T> {
    * may refer to the subscription, which the application does not have yet.
    */
   hold(): void {
-    this.#held = []
+    this.#earlyMessages = []
   }
 
-  /** Passes on what was held, after the code that awaits `subscribe` has run. */
+  /** Delivers the messages that were held back, after the code that awaits `subscribe` has run. */
   release(): void {
-    this.#options.scheduler.endOfTurn(() => this.#passOnHeld())
+    this.#options.scheduler.endOfTurn(() => this.#deliverEarlyMessages())
   }
 
   /** @param bytes the size of the message before compression */
   deliver(message: T, channel: string, bytes: number): void {
     if (this.#closed) return
-    if (this.#held !== undefined) {
-      this.#enqueue(this.#held, { channel, message, bytes })
+    if (this.#earlyMessages !== undefined) {
+      this.#enqueue(this.#earlyMessages, { channel, message, bytes })
       return
     }
     const { handler } = this.#options
     if (handler !== undefined) {
-      this.#isNotified = false
-      this.#call(() => handler(message, channel))
+      this.#hasReportedLoss = false
+      this.#runCallback(() => handler(message, channel))
       return
     }
     const reader = this.#readers.shift()
@@ -141,45 +141,45 @@ export class Inbox<T> implements Subscription<T> {
   drop(count: number): void {
     if (this.#closed) return
     this.#dropped += count
-    this.#missed()
+    this.#reportLoss()
   }
 
   /** Records that messages may have been lost, and that delivery has now resumed. */
   gap(): void {
     if (this.#closed) return
     this.#gaps++
-    this.#missed()
+    this.#reportLoss()
   }
 
-  /** @param hasGap whether there is a possible loss that `gap` has not recorded yet */
+  /** @param hasGap whether there is a possible loss that `recordGap` has not recorded yet */
   end(hasGap: boolean): void {
     if (this.#closed) return
     if (hasGap) this.#gaps++
     this.#closed = true
     this.#buffer = []
-    this.#held = undefined
+    this.#earlyMessages = undefined
     this.ended?.()
     for (const reader of this.#readers.splice(0)) reader({ done: true, value: undefined })
   }
 
-  #enqueue(queue: Queue<T>, item: Buffered<T>): void {
-    if (this.#waiting >= BUFFERED_MAX || this.#bytes + item.bytes > BUFFERED_BYTES_MAX) {
+  #enqueue(queue: Queue<T>, item: BufferedMessage<T>): void {
+    if (this.#queuedCount >= BUFFERED_MAX || this.#queuedBytes + item.bytes > BUFFERED_BYTES_MAX) {
       this.drop(1)
       return
     }
     queue.push(item)
-    this.#waiting++
-    this.#bytes += item.bytes
+    this.#queuedCount++
+    this.#queuedBytes += item.bytes
   }
 
-  #passOnHeld(): void {
-    const held = this.#held ?? []
-    this.#held = undefined
-    this.#waiting = 0
-    this.#bytes = 0
+  #deliverEarlyMessages(): void {
+    const held = this.#earlyMessages ?? []
+    this.#earlyMessages = undefined
+    this.#queuedCount = 0
+    this.#queuedBytes = 0
     for (const item of held) {
       if (this.#closed) return
-      if (item === MISSING) this.#missed()
+      if (item === LOSS_MARKER) this.#reportLoss()
       else this.deliver(item.message, item.channel, item.bytes)
     }
   }
@@ -188,30 +188,31 @@ export class Inbox<T> implements Subscription<T> {
    * Calls `onMissed` at once, so that the application can reload its state. A `for await` loop gets a second call when
    * it reaches the gap, because the older buffered messages may have overwritten the reloaded state.
    */
-  #missed(): void {
+  #reportLoss(): void {
     const { handler, onMissed, scheduler } = this.#options
     if (onMissed === undefined) return
-    if (this.#held !== undefined) {
-      if (this.#held.at(-1) !== MISSING) this.#held.push(MISSING)
+    if (this.#earlyMessages !== undefined) {
+      if (this.#earlyMessages.at(-1) !== LOSS_MARKER) this.#earlyMessages.push(LOSS_MARKER)
       return
     }
     if (handler === undefined && this.#readers.length === 0) {
-      if (this.#buffer.at(-1) === MISSING) return
-      this.#buffer.push(MISSING)
-      this.#call(onMissed)
+      if (this.#buffer.at(-1) === LOSS_MARKER) return
+      this.#buffer.push(LOSS_MARKER)
+      this.#runCallback(onMissed)
       return
     }
-    // Only losses of one event-loop turn share a call. A later loss may be newer than the application's reload.
-    if (this.#isNotified) return
-    this.#isNotified = true
+    // Losses share one `onMissed` call only within an event-loop turn. A later loss needs another call, because the
+    // application may have reloaded its state already.
+    if (this.#hasReportedLoss) return
+    this.#hasReportedLoss = true
     scheduler.endOfTurn(() => {
-      this.#isNotified = false
+      this.#hasReportedLoss = false
     })
-    this.#call(onMissed)
+    this.#runCallback(onMissed)
   }
 
   /** Runs a callback. Its exception is rethrown later as uncaught, so that it interrupts no other subscription. */
-  #call(task: () => unknown): void {
+  #runCallback(task: () => unknown): void {
     try {
       task()
     } catch (error) {
@@ -224,21 +225,21 @@ export class Inbox<T> implements Subscription<T> {
   #next(): Promise<IteratorResult<Message<T>, undefined>> {
     for (;;) {
       if (this.#closed) return Promise.resolve({ done: true, value: undefined })
-      const next = this.#buffer[this.#first]
+      const next = this.#buffer[this.#headIndex]
       if (next === undefined) return new Promise((resolve) => this.#readers.push(resolve))
-      // Frees the message. Nothing before `#first` is read again.
-      this.#buffer[this.#first++] = MISSING
-      if (this.#first * 2 >= this.#buffer.length) {
-        this.#buffer = this.#buffer.slice(this.#first)
-        this.#first = 0
+      // Frees the message. Nothing before `#headIndex` is read again.
+      this.#buffer[this.#headIndex++] = LOSS_MARKER
+      if (this.#headIndex * 2 >= this.#buffer.length) {
+        this.#buffer = this.#buffer.slice(this.#headIndex)
+        this.#headIndex = 0
       }
-      if (next === MISSING) {
+      if (next === LOSS_MARKER) {
         const { onMissed } = this.#options
-        if (onMissed !== undefined) this.#call(onMissed)
+        if (onMissed !== undefined) this.#runCallback(onMissed)
         continue
       }
-      this.#waiting--
-      this.#bytes -= next.bytes
+      this.#queuedCount--
+      this.#queuedBytes -= next.bytes
       const { channel, message } = next
       return Promise.resolve({ done: false, value: { channel, message } })
     }

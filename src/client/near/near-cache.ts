@@ -1,6 +1,7 @@
 /**
- * The near cache of one region. It holds the decrypted answers of nodes in this process. Each entry refers, through its
- * `fence`, to the stream on which its node reports changes.
+ * The near cache of one region, which holds recently read values, decrypted, in this process. A node reports changes of
+ * a key on the stream over which the key was read. Each entry refers to that stream through its `fence`, a validity
+ * flag that closes when the node stops reporting.
  *
  * All handles of the region share the near cache. An entry is validated once, so it serves only handles with the same
  * format (schema, serializer and version) as the handle that read it.
@@ -28,13 +29,13 @@ import { templateOf } from './value-template.ts'
 export const MISS: unique symbol = Symbol('miss')
 
 /** `maxStaleness` is shortened by this fraction, because the clock of this process may run slow. */
-const DRIFT = 0.05
+const CLOCK_DRIFT_FRACTION = 0.05
 /** The number of write counters. A key's hash selects its counter. */
-const WRITE_COUNTERS = 4096
+const WRITE_COUNTER_COUNT = 4096
 /** The estimated memory of an entry, without its key and value. */
-const ENTRY_BYTES = 300
+const ENTRY_OVERHEAD_BYTES = 300
 /** The estimated memory of each tag of an entry, without the tag's name. */
-const TAG_BYTES = 100
+const TAG_OVERHEAD_BYTES = 100
 
 export interface NearCacheParts {
   readonly clock: Clock
@@ -60,14 +61,14 @@ export class NearCache implements NearStore {
   readonly #entries: LRUCache<string, NearEntry>
   readonly #stalenessMs: number
   /** Counts this client's writes per key hash, so that a read can detect a write made while it was in flight. */
-  readonly #writeCounts = new Uint32Array(WRITE_COUNTERS)
+  readonly #writeCounts = new Uint32Array(WRITE_COUNTER_COUNT)
   /** This is added to every write count, so incrementing it counts as a write to all keys. */
-  #generation = 0
+  #bulkWriteCount = 0
 
   constructor(parts: NearCacheParts) {
     const { bytesMax, stalenessMs } = parts.settings
     this.#parts = parts
-    this.#stalenessMs = stalenessMs * (1 - DRIFT)
+    this.#stalenessMs = stalenessMs * (1 - CLOCK_DRIFT_FRACTION)
     const { LRUCache } = lruCache()
     // `#put` limits the number of entries, because with `max` the LRUCache would allocate all slots at once.
     this.#entries = new LRUCache({
@@ -93,7 +94,7 @@ export class NearCache implements NearStore {
     return read === 'replica' || read === 'nearest' ? ReadCode.primary : readKind
   }
 
-  /** Whether nodes send new values instead of dropping the old ones. */
+  /** Whether the mode is `'update'`, in which nodes send the new value of a changed key. */
   get takesValues(): boolean {
     return this.#parts.settings.takesValues
   }
@@ -160,7 +161,8 @@ export class NearCache implements NearStore {
     const trustedUntilMs = fence.stream.trustedMs + Math.min(stalenessMs, this.#stalenessMs, entry.leaseMs)
     if (!fence.isOpen || nowMs >= entry.freshUntilMs + graceMs || nowMs >= trustedUntilMs) {
       this.misses++
-      // While the node tracks the entry, it stays: a heartbeat may renew the trust, or `stale` may return it.
+      // The entry is retained while the node tracks it. A heartbeat may make it usable again, or `readStale` may return
+      // it.
       if (!fence.isOpen) this.drop(entry)
       return undefined
     }
@@ -183,7 +185,7 @@ export class NearCache implements NearStore {
 
   /** A read notes this count before it is sent. Its answer is cached only if the count has not changed since. */
   writeCountOf(key: string): number {
-    return (this.#writeCounts[counterIndex(key)] as number) + this.#generation
+    return (this.#writeCounts[counterIndex(key)] as number) + this.#bulkWriteCount
   }
 
   /** Caches an answer. The reader may modify `value`, so objects are cached in encoded form. */
@@ -191,13 +193,13 @@ export class NearCache implements NearStore {
     entry: NearEntry,
     writeCount: number,
     value: unknown,
-    stored: EncodedValue | undefined,
+    storedForm: EncodedValue | undefined,
     head?: EntryHead,
   ): void {
     if (this.writeCountOf(entry.key) !== writeCount || this.#parts.isReserved(entry.region, entry.key)) return
-    const encoded = stored && this.#sourceOfHits(entry, value, stored)
-    if (stored !== undefined && encoded === undefined) return
-    this.#fill(entry, value, encoded)
+    const encoded = storedForm && this.#encodedForCaching(entry, value, storedForm)
+    if (storedForm !== undefined && encoded === undefined) return
+    this.#setValue(entry, value, encoded)
     entry.head = head
     this.#put(entry, encoded)
   }
@@ -214,13 +216,15 @@ export class NearCache implements NearStore {
   /**
    * Called when this client issues a write of the key, and again when the write is answered. A value that was read
    * before the write must not be returned after it.
-   * @param by the stream that answered the write. Its entry stays, because that stream reports the change itself.
+   * @param answeringStream the stream that answered the write. An entry read over that stream is not dropped here,
+   * because the node sends a change notice for it.
    */
-  wrote(key: string, by: NearStream | undefined): void {
-    const at = counterIndex(key)
-    this.#writeCounts[at] = (this.#writeCounts[at] as number) + 1
+  wrote(key: string, answeringStream: NearStream | undefined): void {
+    const index = counterIndex(key)
+    this.#writeCounts[index] = (this.#writeCounts[index] as number) + 1
     const entry = this.#entries.peek(key)
-    if (entry !== undefined && (by === undefined || entry.fence.stream !== by)) this.#entries.delete(key)
+    if (entry !== undefined && (answeringStream === undefined || entry.fence.stream !== answeringStream))
+      this.#entries.delete(key)
   }
 
   /** Drops all entries. Called before and after this client changes many keys at once. */
@@ -231,7 +235,7 @@ export class NearCache implements NearStore {
 
   /** Prevents all reads in flight from being cached. Called when this client changes keys that it cannot list. */
   wroteSome(): void {
-    this.#generation++
+    this.#bulkWriteCount++
   }
 
   /** Gives an entry the new value that its node sent. */
@@ -240,15 +244,15 @@ export class NearCache implements NearStore {
     let encoded: EncodedValue | undefined
     try {
       const decoded = values.decode(codec, value, 0, value.length, false, entry.region, entry.key)
-      encoded = this.#sourceOfHits(entry, decoded, values.plainOf(codec, value, 0, value.length))
+      encoded = this.#encodedForCaching(entry, decoded, values.plainOf(codec, value, 0, value.length))
       if (encoded === undefined) return false
-      this.#fill(entry, decoded, encoded)
+      this.#setValue(entry, decoded, encoded)
     } catch {
       return false
     }
     entry.head = undefined
     entry.tags = tags
-    // The message may have waited in a socket, so count from `trustedMs`, which is surely before the node sent it.
+    // The notice may have waited in a socket, so its lifetime counts from `trustedMs`, which precedes its sending.
     entry.freshUntilMs = freshMs === 0 ? Number.POSITIVE_INFINITY : entry.fence.stream.trustedMs + freshMs
     this.#put(entry, encoded)
     return true
@@ -259,8 +263,12 @@ export class NearCache implements NearStore {
   }
 
   /** Returns the bytes that hits will decode, or undefined if the value cannot be cached. */
-  #sourceOfHits({ region }: NearEntry, value: unknown, stored: EncodedValue): EncodedValue | undefined {
-    return region.format === undefined || isImmutable(value) ? stored : this.#parts.values.snapshot(value)
+  #encodedForCaching(
+    { region }: NearEntry,
+    value: unknown,
+    storedForm: EncodedValue,
+  ): EncodedValue | undefined {
+    return region.format === undefined || isImmutable(value) ? storedForm : this.#parts.values.snapshot(value)
   }
 
   #put(entry: NearEntry, encoded: EncodedValue | undefined): void {
@@ -268,15 +276,16 @@ export class NearCache implements NearStore {
     // The cache calls `dispose` for the entry that it replaces, even if that is the same one.
     this.#entries.delete(key)
     entry.fence.stream.add(entry)
-    let size = ENTRY_BYTES + 2 * key.length + (encoded === undefined ? 0 : memoryOf(entry.value, encoded))
-    for (const tag of entry.tags) size += TAG_BYTES + 2 * tag.length
+    let size =
+      ENTRY_OVERHEAD_BYTES + 2 * key.length + (encoded === undefined ? 0 : memoryOf(entry.value, encoded))
+    for (const tag of entry.tags) size += TAG_OVERHEAD_BYTES + 2 * tag.length
     this.#entries.set(key, entry, { size })
     if (this.#entries.size > this.#parts.settings.entriesMax) this.#entries.pop()
     // The LRUCache silently refuses an entry that is larger than its whole capacity.
     if (this.#entries.peek(key) !== entry) entry.fence.stream.remove(entry)
   }
 
-  #fill(entry: NearEntry, value: unknown, encoded: EncodedValue | undefined): void {
+  #setValue(entry: NearEntry, value: unknown, encoded: EncodedValue | undefined): void {
     entry.isAbsent = encoded === undefined
     entry.isPrepared = false
     entry.template = undefined
@@ -306,5 +315,5 @@ function counterIndex(key: string): number {
   // Only the end of the key is hashed, because keys tend to share their beginning.
   for (let i = Math.max(0, key.length - 12); i < key.length; i++)
     hash = (Math.imul(hash, 31) + key.charCodeAt(i)) | 0
-  return (hash ^ (hash >>> 12)) & (WRITE_COUNTERS - 1)
+  return (hash ^ (hash >>> 12)) & (WRITE_COUNTER_COUNT - 1)
 }

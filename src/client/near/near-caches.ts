@@ -56,19 +56,19 @@ export interface NearCachesPorts {
   readonly brokenRules: BrokenRules | undefined
 }
 
-const BEAT_MAX_MS = 1_000
+const HEARTBEAT_MAX_MS = 1_000
 /** The heartbeat interval in coherent regions. Their entries are held under leases that last one second. */
-const LEASE_BEAT_MS = 200
+const LEASE_HEARTBEAT_MS = 200
 
 export class NearCaches {
   readonly #ports: NearCachesPorts
   /** The near caches by region name. */
   readonly #caches = new Map<string, NearCache>()
   readonly #streams = new Map<NearStream, NearConnection>()
-  readonly #tagged = new TaggedEntries()
+  readonly #tagIndex = new TaggedEntries()
   readonly #sampler: Sampler
   /** The events other than `key` that were emitted in this event-loop turn, to suppress duplicates. */
-  readonly #notifiedInTurn = new Set<string>()
+  readonly #eventsInTurn = new Set<string>()
   readonly #heartbeat: SleepingTimer
   readonly #heartbeatMs: number
   /** The heartbeat that renews the leases of entries in coherent regions. */
@@ -77,7 +77,7 @@ export class NearCaches {
   /** Emits `flush` when the entries of ended streams have exceeded `maxStaleness`. */
   readonly #expiryTimer: SleepingTimer
   /** When a stream with entries last ended, in monotonic milliseconds. */
-  #endedMs = Number.NEGATIVE_INFINITY
+  #lastStreamEndMs = Number.NEGATIVE_INFINITY
 
   /** These three flags are false only in tests that break their rules. */
   readonly #isPerStream: boolean
@@ -90,15 +90,17 @@ export class NearCaches {
     this.#trustsFromSend = keeps(ports.brokenRules, 'near-from-send')
     this.#ports = ports
     this.#sampler = new Sampler(ports.clock.monotonicMs() * 1000)
-    this.#heartbeatMs = Math.min(BEAT_MAX_MS, ports.settings.stalenessMs / 4)
+    this.#heartbeatMs = Math.min(HEARTBEAT_MAX_MS, ports.settings.stalenessMs / 4)
     this.#heartbeat = onDemand(ports.scheduler, this.#heartbeatMs, () =>
       this.#sendHeartbeats(this.#heartbeatMs),
     )
-    this.#leaseHeartbeat = onDemand(ports.scheduler, LEASE_BEAT_MS, () => this.#sendHeartbeats(LEASE_BEAT_MS))
+    this.#leaseHeartbeat = onDemand(ports.scheduler, LEASE_HEARTBEAT_MS, () =>
+      this.#sendHeartbeats(LEASE_HEARTBEAT_MS),
+    )
     const { stalenessMs } = ports.settings
     this.#expiryTimer = onDemand(ports.scheduler, stalenessMs, () => {
       this.#emit('flush', undefined, {})
-      return ports.clock.monotonicMs() - this.#endedMs < stalenessMs
+      return ports.clock.monotonicMs() - this.#lastStreamEndMs < stalenessMs
     })
   }
 
@@ -127,15 +129,15 @@ export class NearCaches {
 
   /**
    * Registers a newly opened stream to a node.
-   * @param former the previous stream to that node, which is reused only in tests that break a rule
+   * @param previousStream the previous stream to that node, which is reused only in tests that break a rule
    */
-  opened(connection: NearConnection, former?: NearStream): NearStream {
+  opened(connection: NearConnection, previousStream?: NearStream): NearStream {
     const { clock } = this.#ports
-    const reused = this.#isPerStream ? undefined : former
+    const reused = this.#isPerStream ? undefined : previousStream
     const stream =
       reused ??
       new NearStream({
-        tagged: this.#tagged,
+        tagged: this.#tagIndex,
         sentMs: (atMs) => (this.#trustsFromSend ? atMs : clock.monotonicMs()),
         events: {
           changed: (entry) => this.#emit('key', entry.fence.regionId, { key: entry.key }),
@@ -151,21 +153,21 @@ export class NearCaches {
   /** Handles the end of a stream. Its entries stay usable for `maxStaleness`, and then a `flush` event is emitted. */
   closed(stream: NearStream): void {
     if (!this.#streams.delete(stream) || !stream.hasEntries) return
-    this.#endedMs = this.#ports.clock.monotonicMs()
+    this.#lastStreamEndMs = this.#ports.clock.monotonicMs()
     this.#expiryTimer.wake()
   }
 
   /**
    * Called when this client issues a write of the key, and again when the write is answered.
-   * @param by the stream that answered the write
+   * @param answeringStream the stream that answered the write
    */
-  wrote(region: RegionHandle, key: string, by?: NearStream): void {
+  wrote(region: RegionHandle, key: string, answeringStream?: NearStream): void {
     if (!this.#dropsOwnWrites) return
     const cache = this.#caches.get(region.name)
     if (cache === undefined) return
-    const before = cache.size
-    cache.wrote(key, by)
-    if (cache.size < before)
+    const sizeBefore = cache.size
+    cache.wrote(key, answeringStream)
+    if (cache.size < sizeBefore)
       this.#ports.listener()?.({ kind: 'key', region: region.name, key, source: 'client' })
   }
 
@@ -173,9 +175,9 @@ export class NearCaches {
   wroteMany(region: RegionHandle): void {
     const cache = this.#caches.get(region.name)
     if (cache === undefined) return
-    const before = cache.size
+    const sizeBefore = cache.size
     cache.wroteMany()
-    if (before > 0) this.#ports.listener()?.({ kind: 'clear', region: region.name, source: 'client' })
+    if (sizeBefore > 0) this.#ports.listener()?.({ kind: 'clear', region: region.name, source: 'client' })
   }
 
   /**
@@ -188,15 +190,16 @@ export class NearCaches {
     cache.wroteSome()
     const isOfRegion = (entry: NearEntry): boolean => entry.store === cache
     // An entry may have several of the tags, so find all tags to report before dropping any entry.
-    const found = tags.filter((tag) => this.#tagged.find(tag, isOfRegion).length > 0)
-    for (const tag of found) for (const entry of this.#tagged.find(tag, isOfRegion)) cache.drop(entry)
+    const cachedTags = tags.filter((tag) => this.#tagIndex.find(tag, isOfRegion).length > 0)
+    for (const tag of cachedTags) for (const entry of this.#tagIndex.find(tag, isOfRegion)) cache.drop(entry)
     const listener = this.#ports.listener()
-    for (const tag of found) listener?.({ kind: 'tag', region: region.name, tag, source: 'client' })
+    for (const tag of cachedTags) listener?.({ kind: 'tag', region: region.name, tag, source: 'client' })
   }
 
   /** Tells the nodes of the latest hits without waiting for the next heartbeat. */
   reportHits(): void {
-    for (const [stream, connection] of this.#streams) if (connection.isReady) this.#report(stream, connection)
+    for (const [stream, connection] of this.#streams)
+      if (connection.isReady) this.#sendHitReport(stream, connection)
   }
 
   /** Empties all near caches and emits a `flush` event. */
@@ -205,7 +208,7 @@ export class NearCaches {
     this.#emit('flush', undefined, {})
   }
 
-  /** @returns whether it has queued a frame that releases leases */
+  /** Stops the timers and empties the caches. Returns whether a frame that releases leases was queued for sending. */
   close(): boolean {
     this.#heartbeat.cancel()
     this.#leaseHeartbeat.cancel()
@@ -226,7 +229,7 @@ export class NearCaches {
   #replace(entry: NearEntry, replacement: Parameters<NearCache['replace']>[1]): boolean {
     const { regionId, key } = replacement
     if (entry.fence.regionId !== regionId || key !== this.#ports.keyPrefix + entry.key) return false
-    const name = this.#nameOf(regionId)
+    const name = this.#regionNameOf(regionId)
     return name !== undefined && this.#caches.get(name)?.replace(entry, replacement) === true
   }
 
@@ -234,7 +237,7 @@ export class NearCaches {
    * Sends a heartbeat and a hit report to each node whose entries were hit since the last run.
    * @returns whether there was such a node, in which case the timer keeps running
    */
-  #sendHeartbeats(everyMs: number): boolean {
+  #sendHeartbeats(intervalMs: number): boolean {
     const nowMs = this.#ports.clock.monotonicMs()
     this.#sampler.adjust(nowMs)
     let isUsed = false
@@ -243,13 +246,13 @@ export class NearCaches {
       stream.isUsed = false
       isUsed = true
       if (!connection.isReady) continue
-      this.#report(stream, connection)
-      if (nowMs - stream.trustedMs >= everyMs / 2) connection.ask()
+      this.#sendHitReport(stream, connection)
+      if (nowMs - stream.trustedMs >= intervalMs / 2) connection.ask()
     }
     return isUsed
   }
 
-  #report(stream: NearStream, connection: NearConnection): void {
+  #sendHitReport(stream: NearStream, connection: NearConnection): void {
     const report = stream.takeReport(stream.hits.take(this.#ports.topology()), connection.protocolVersion)
     if (report !== undefined) connection.send(report)
   }
@@ -257,23 +260,23 @@ export class NearCaches {
   #emit(
     kind: Invalidation['kind'],
     regionId: number | undefined,
-    what: { readonly key?: string; readonly tag?: string },
+    details: { readonly key?: string; readonly tag?: string },
   ): void {
     const listener = this.#ports.listener()
     if (listener === undefined) return
-    const region = regionId === undefined ? undefined : this.#nameOf(regionId)
-    const event: Invalidation = { kind, region, ...what, source: 'cluster' }
+    const region = regionId === undefined ? undefined : this.#regionNameOf(regionId)
+    const event: Invalidation = { kind, region, ...details, source: 'cluster' }
     if (kind !== 'key') {
       // Each partition sends its own notice, but the application needs only one event.
       const text = JSON.stringify(event)
-      if (this.#notifiedInTurn.has(text)) return
-      if (this.#notifiedInTurn.size === 0) this.#ports.scheduler.endOfTurn(() => this.#notifiedInTurn.clear())
-      this.#notifiedInTurn.add(text)
+      if (this.#eventsInTurn.has(text)) return
+      if (this.#eventsInTurn.size === 0) this.#ports.scheduler.endOfTurn(() => this.#eventsInTurn.clear())
+      this.#eventsInTurn.add(text)
     }
     listener(event)
   }
 
-  #nameOf(regionId: number): string | undefined {
+  #regionNameOf(regionId: number): string | undefined {
     return this.#ports.topology().regions.find((region) => region.regionId === regionId)?.name
   }
 }

@@ -11,6 +11,7 @@ export interface AnswerSource {
   /** Whether any entry of the stream was hit since the last heartbeat. */
   isUsed: boolean
   readonly hits: { add(entry: NearEntry, weight: number): void }
+  /** Adds an entry that was hit to the next usage report, which stops the node from evicting it as unused. */
   used(entry: NearEntry): void
   remove(entry: NearEntry): void
   add(entry: NearEntry): void
@@ -44,7 +45,10 @@ export class NearEntry {
   readonly record: number
   /** Monotonic time at which the entry is no longer fresh. */
   freshUntilMs: number
-  /** How long after its stream's `trustedMs` the entry may be used. `Infinity` if only `maxStaleness` applies. */
+  /**
+   * How long after its stream's `trustedMs` the entry may be used. It is finite only in coherent regions, where a write
+   * waits until each client has acknowledged the change or its lease has expired.
+   */
   readonly leaseMs: number
   tags: readonly string[]
   /** Whether the answer is that there is no entry. */
@@ -60,7 +64,7 @@ export class NearEntry {
   isPrepared = false
   /** The entry's metadata, which is known only if `getOrSet` read the entry. */
   head: EntryHead | undefined
-  /** Whether the entry is already listed in the next usage report to its node. */
+  /** Whether the entry is already listed in the next report that tells its node which entries were hit. */
   isUsed = false
   /** The next entry in the linked list of entries that have the same `record`. */
   next: NearEntry | undefined

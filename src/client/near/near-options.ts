@@ -37,11 +37,12 @@ export interface NearSettings {
   readonly entriesMax: number
   readonly bytesMax: number
   readonly stalenessMs: number
+  /** Whether the mode is `'update'`, in which nodes send the new value of a changed key. */
   readonly takesValues: boolean
   readonly values: 'copy' | 'frozen' | 'shared'
 }
 
-const OPTIONS: readonly (keyof NearCacheOptions)[] = [
+const OPTION_NAMES: readonly (keyof NearCacheOptions)[] = [
   'keys',
   'maxEntries',
   'maxBytes',
@@ -54,15 +55,15 @@ const BYTES_DEFAULT = 64 * 1024 * 1024
 
 /** @throws CacheError INVALID_ARGUMENT naming the option. */
 export function resolveNearCache(
-  given: boolean | 'hot' | NearCacheOptions | undefined,
+  option: boolean | 'hot' | NearCacheOptions | undefined,
 ): NearSettings | undefined {
-  if (given === undefined || given === false) return undefined
-  const options: unknown = given === true ? {} : given === 'hot' ? { keys: given } : given
+  if (option === undefined || option === false) return undefined
+  const options: unknown = option === true ? {} : option === 'hot' ? { keys: option } : option
   if (typeof options !== 'object' || options === null || Array.isArray(options))
     throw invalidArgument(
       "nearCache must be true, false or options, such as { maxStaleness: '1s' }, or 'hot'",
     )
-  refuseUnknown(options, OPTIONS, 'nearCache')
+  refuseUnknown(options, OPTION_NAMES, 'nearCache')
   const {
     keys = 'all',
     maxEntries = ENTRIES_DEFAULT,
@@ -90,12 +91,12 @@ export function resolveNearCache(
   }
 }
 
-let isWarned = false
+let hasWarned = false
 
 /** Warns once that `peek` has no near cache to look in. Otherwise the mistake would look like a cold cache. */
 export function warnWithoutNearCache(): void {
-  if (isWarned) return
-  isWarned = true
+  if (hasWarned) return
+  hasWarned = true
   process.emitWarning(
     'peek finds nothing, because this client has no near cache: connect with { nearCache: true }',
     { type: 'CacheWarning', code: 'RINGCACHE_NO_NEAR_CACHE' },

@@ -1,4 +1,7 @@
-/** One read from a node that asks it to track the key, and puts the answer into the near cache if it does. */
+/**
+ * Fills the near cache from one read. The read asks the node to track the key, that is, to report its changes. The
+ * answer is cached only if the node agrees.
+ */
 
 import { invalidArgument } from '../../kernel/errors.ts'
 import { parseDurationMs } from '../../kernel/units.ts'
@@ -30,9 +33,9 @@ export function usesNear(options: ReadOptions | undefined): boolean {
  * @throws CacheError INVALID_ARGUMENT
  */
 export function stalenessOf(options: ReadOptions | undefined): number | undefined {
-  const given = options?.maxStaleness
-  if (given === undefined) return undefined
-  const ms = parseDurationMs(given, 'maxStaleness')
+  const maxStaleness = options?.maxStaleness
+  if (maxStaleness === undefined) return undefined
+  const ms = parseDurationMs(maxStaleness, 'maxStaleness')
   if (options?.read === 'replica' || options?.read === 'nearest')
     throw invalidArgument(
       `maxStaleness is for near caches, and read: '${options.read}' may return older values: leave one of them out`,
@@ -40,25 +43,28 @@ export function stalenessOf(options: ReadOptions | undefined): number | undefine
   return ms
 }
 
-/** The share of a lease that the client uses: its clock may be slower than that of the node. */
-const LEASE_SHARE = 0.9
+/**
+ * In coherent regions, a node limits how long an entry may be used (a lease). The client uses only this fraction of
+ * that time, because its clock may be slower than the node's.
+ */
+const SAFE_LEASE_FRACTION = 0.9
 /** With `keys: 'hot'`, a key is read again after this time, so that it leaves the near cache once it has cooled. */
-const HOT_HOLD_MS = 10_000
+const HOT_KEY_TTL_MS = 10_000
 
 export class NearRead {
   readonly #cache: NearCache
   readonly #region: RegionHandle
   readonly #key: string
-  readonly #writeCount: number
+  readonly #writeCountAtStart: number
   #regionId = 0
   #stream: NearStream | undefined
-  #tracked: Tracked | undefined
+  #tracking: Tracked | undefined
 
   constructor(cache: NearCache, region: RegionHandle, key: string) {
     this.#region = region
     this.#cache = cache
     this.#key = key
-    this.#writeCount = cache.writeCountOf(key)
+    this.#writeCountAtStart = cache.writeCountOf(key)
   }
 
   /** Called when the read is sent. Returns the operation flags that ask the node to track the key. */
@@ -73,21 +79,21 @@ export class NearRead {
   /** Called when the answer arrives. If the node does not track the key, any cached entry is dropped as outdated. */
   answered(link: Link, requestId: number): void {
     this.#stream = link.near
-    this.#tracked = this.#stream?.take(requestId)
-    if (this.#tracked === undefined) this.#cache.forget(this.#key)
+    this.#tracking = this.#stream?.take(requestId)
+    if (this.#tracking === undefined) this.#cache.forget(this.#key)
   }
 
   /** Caches the value, or the absence of the key, provided that the node tracks the key. */
   store(value: unknown, encoded?: EncodedValue, head?: EntryHead): void {
     const stream = this.#stream
-    const tracked = this.#tracked
-    if (stream === undefined || tracked === undefined) return
-    this.#tracked = undefined
-    const { partition, record, freshMs, leaseMs, tags } = tracked
-    const holdMs = this.#cache.isHotOnly ? HOT_HOLD_MS : Number.POSITIVE_INFINITY
-    const freshUntilMs = stream.askedMs + (freshMs === 0 ? holdMs : Math.min(freshMs, holdMs))
+    const tracking = this.#tracking
+    if (stream === undefined || tracking === undefined) return
+    this.#tracking = undefined
+    const { partition, record, freshMs, leaseMs, tags } = tracking
+    const maxAgeMs = this.#cache.isHotOnly ? HOT_KEY_TTL_MS : Number.POSITIVE_INFINITY
+    const freshUntilMs = stream.askedMs + (freshMs === 0 ? maxAgeMs : Math.min(freshMs, maxAgeMs))
     const fence = stream.fence(this.#regionId, partition)
-    const limitMs = leaseMs === 0 ? Number.POSITIVE_INFINITY : leaseMs * LEASE_SHARE
+    const safeLeaseMs = leaseMs === 0 ? Number.POSITIVE_INFINITY : leaseMs * SAFE_LEASE_FRACTION
     const entry = new NearEntry(
       this.#cache,
       this.#region,
@@ -95,9 +101,9 @@ export class NearRead {
       fence,
       record,
       freshUntilMs,
-      limitMs,
+      safeLeaseMs,
       tags,
     )
-    this.#cache.store(entry, this.#writeCount, value, encoded, head)
+    this.#cache.store(entry, this.#writeCountAtStart, value, encoded, head)
   }
 }

@@ -1,7 +1,7 @@
 /**
- * Applies the change notices of one stream to the near-cache entries that arrived on it
- * (docs/guide/loading-and-invalidating.md). A notice names a key by its `record`, the number under which the node
- * tracks it.
+ * A node tracks the keys that a client holds in its near cache, and sends a notice when one changes. This class applies
+ * the notices of one stream to the entries read over that stream (docs/guide/loading-and-invalidating.md). A notice
+ * identifies a key by its `record`, a number that the node assigns.
  *
  * The node writes notices between its results, in the order of events. So once a request is answered, the client knows
  * of every change made before that request was *sent*. Entries are trusted for `maxStaleness` from that moment (R73). A
@@ -47,11 +47,11 @@ export interface NearStreamOptions {
 
 const ALL_PARTITIONS = 0xffff_ffff
 /** The most records in one usage report. */
-const USED_MAX = 1024
+const REPORT_RECORDS_MAX = 1024
 /** Notices are acknowledged after this many bytes, because a node stops tracking for a client that is 64 KiB behind. */
-const UNCONFIRMED_BYTES_MAX = 16 * 1024
+const UNACKNOWLEDGED_BYTES_MAX = 16 * 1024
 /** The size of the id and status with which each notice begins. */
-const RESULT_BYTES = 5
+const NOTICE_HEADER_BYTES = 5
 
 export class NearStream implements AnswerSource {
   /** When the newest answered request was sent, in monotonic milliseconds. */
@@ -63,18 +63,18 @@ export class NearStream implements AnswerSource {
   readonly hits: HitCounts = new HitCounts()
   readonly #options: NearStreamOptions
   readonly #entries = new Map<number, NearEntry>()
-  /** The open fences by region id and partition. Closing a fence invalidates all entries that share it. */
+  /** The open fences by region id and partition. A fence is a validity flag that all entries of a partition share. */
   readonly #fences = new Map<number, Map<number, Fence>>()
   /** The records for the next usage report. Holding the entries instead would keep dropped values in memory. */
-  readonly #used: number[] = []
+  readonly #hitRecords: number[] = []
   /** How many notices have arrived, and how many of them this client has acknowledged. */
   #noticeCount = 0
-  #acknowledged = 0
+  #acknowledgedCount = 0
   /** Bytes of the changes since the last acknowledgement. */
-  #unconfirmedBytes = 0
+  #unacknowledgedBytes = 0
   /** Whether the node has granted a lease. Writes in coherent regions then wait for this client's acknowledgements. */
   #hasLeases = false
-  #tracked: Tracked | undefined
+  #trackingDetails: Tracked | undefined
   #trackedRequestId = -1
 
   constructor(options: NearStreamOptions) {
@@ -86,17 +86,17 @@ export class NearStream implements AnswerSource {
     this.askedMs = this.#options.sentMs(sentMs)
   }
 
-  /** The request is answered: the client knows of every change before it was sent. */
+  /** Records that the request was answered. Every change made before the request was sent has now been reported. */
   answered(): void {
     this.trustedMs = this.askedMs
   }
 
   /** The frame that tells the node which changes were applied; undefined if it need not know yet. */
   takeAcknowledgement(): Uint8Array | undefined {
-    const isAwaited = this.#hasLeases && this.#noticeCount !== this.#acknowledged
-    if (!isAwaited && this.#unconfirmedBytes < UNCONFIRMED_BYTES_MAX) return undefined
-    this.#acknowledged = this.#noticeCount
-    this.#unconfirmedBytes = 0
+    const mayWritersWait = this.#hasLeases && this.#noticeCount !== this.#acknowledgedCount
+    if (!mayWritersWait && this.#unacknowledgedBytes < UNACKNOWLEDGED_BYTES_MAX) return undefined
+    this.#acknowledgedCount = this.#noticeCount
+    this.#unacknowledgedBytes = 0
     return acknowledgementFrame(this.#noticeCount)
   }
 
@@ -111,21 +111,21 @@ export class NearStream implements AnswerSource {
     this.#apply(status, id, r)
     if (status === Status.tracked) return
     this.#noticeCount++
-    this.#unconfirmedBytes += RESULT_BYTES + r.at - start
+    this.#unacknowledgedBytes += NOTICE_HEADER_BYTES + r.at - start
   }
 
   #apply(status: number, id: number, r: ByteReader): void {
     switch (status) {
       case Status.tracked:
-        this.#tracked = readTracked(r)
+        this.#trackingDetails = readTracked(r)
         this.#trackedRequestId = id
-        this.#hasLeases ||= this.#tracked.leaseMs > 0
+        this.#hasLeases ||= this.#trackingDetails.leaseMs > 0
         return
       case Status.changed:
-        this.#changed(id)
+        this.#onKeyChanged(id)
         return
       case Status.replaced:
-        this.#replaced(id, {
+        this.#onValueReplaced(id, {
           regionId: r.varint(),
           key: r.text(),
           freshMs: r.varint(),
@@ -136,11 +136,11 @@ export class NearStream implements AnswerSource {
         return
       case Status.forgotten: {
         const region = r.varint()
-        this.#forgotten(id, region === 0 ? undefined : region - 1)
+        this.#onTrackingEnded(id, region === 0 ? undefined : region - 1)
         return
       }
       case Status.invalidated:
-        this.#invalidated(id, r.varint(), r.text())
+        this.#onTagInvalidated(id, r.varint(), r.text())
         return
       default:
         throw new CacheError('PROTOCOL_ERROR', `a result has the unknown status ${status}`)
@@ -149,19 +149,19 @@ export class NearStream implements AnswerSource {
 
   /** Returns the tracking details that preceded this request's result, or undefined if the key is not tracked. */
   take(requestId: number): Tracked | undefined {
-    const tracked = this.#trackedRequestId === requestId ? this.#tracked : undefined
-    this.#tracked = undefined
+    const tracked = this.#trackedRequestId === requestId ? this.#trackingDetails : undefined
+    this.#trackingDetails = undefined
     this.#trackedRequestId = -1
     return tracked
   }
 
   fence(regionId: number, partition: number): Fence {
-    const ofRegion = this.#fences.get(regionId) ?? new Map<number, Fence>()
-    this.#fences.set(regionId, ofRegion)
-    let fence = ofRegion.get(partition)
+    const regionFences = this.#fences.get(regionId) ?? new Map<number, Fence>()
+    this.#fences.set(regionId, regionFences)
+    let fence = regionFences.get(partition)
     if (fence === undefined) {
       fence = { stream: this, regionId, partition, isOpen: true, entries: 0 }
-      ofRegion.set(partition, fence)
+      regionFences.set(partition, fence)
     }
     return fence
   }
@@ -194,14 +194,14 @@ export class NearStream implements AnswerSource {
 
   /** Adds an entry that was hit to the next usage report. If the report is full, a later hit tries again. */
   used(entry: NearEntry): void {
-    if (this.#used.length === USED_MAX) return
+    if (this.#hitRecords.length === REPORT_RECORDS_MAX) return
     entry.isUsed = true
-    this.#used.push(entry.record)
+    this.#hitRecords.push(entry.record)
   }
 
   /** Builds the usage report: the entries that were hit, so that the node does not evict them, and the hottest keys. */
   takeReport(hits: NearHits, protocolVersion: number): Uint8Array | undefined {
-    const used = this.#used.splice(0)
+    const used = this.#hitRecords.splice(0)
     if (used.length === 0) return undefined
     const w = new ByteWriter(16 + 4 * used.length)
     beginFrame(w, FrameType.used)
@@ -214,7 +214,7 @@ export class NearStream implements AnswerSource {
     return finishFrame(w)
   }
 
-  #changed(record: number): void {
+  #onKeyChanged(record: number): void {
     for (let entry = this.#entries.get(record); entry !== undefined; ) {
       const { next } = entry
       this.#options.events.changed(entry)
@@ -223,44 +223,49 @@ export class NearStream implements AnswerSource {
     }
   }
 
-  #replaced(record: number, replacement: Replacement): void {
+  #onValueReplaced(record: number, replacement: Replacement): void {
     for (let entry = this.#entries.get(record); entry !== undefined; ) {
       const { next } = entry
       this.#options.events.changed(entry)
       this.#options.tagged.remove(entry)
-      // Two keys may share a record. The key to which the value does not belong is dropped.
+      // Two keys may share a record number. If the new value is for the other key, this entry is dropped.
       if (!this.#options.replace(entry, replacement)) entry.store.drop(entry)
       entry = next
     }
   }
 
-  #forgotten(partition: number, regionId: number | undefined): void {
-    let entries = 0
+  #onTrackingEnded(partition: number, regionId: number | undefined): void {
+    let entryCount = 0
     for (const [id, ofRegion] of this.#fences) {
       if (regionId !== undefined && id !== regionId) continue
-      const only = ofRegion.get(partition)
-      const fences = partition === ALL_PARTITIONS ? [...ofRegion.values()] : only === undefined ? [] : [only]
+      const partitionFence = ofRegion.get(partition)
+      const fences =
+        partition === ALL_PARTITIONS
+          ? [...ofRegion.values()]
+          : partitionFence === undefined
+            ? []
+            : [partitionFence]
       for (const fence of fences) {
         fence.isOpen = false
-        entries += fence.entries
+        entryCount += fence.entries
         ofRegion.delete(fence.partition)
       }
     }
-    if (entries > 0) this.#options.events.forgotten(regionId)
+    if (entryCount > 0) this.#options.events.forgotten(regionId)
   }
 
-  #invalidated(partition: number, regionId: number, tag: string): void {
-    const isConcerned = ({ fence }: NearEntry): boolean =>
+  #onTagInvalidated(partition: number, regionId: number, tag: string): void {
+    const isInPartition = ({ fence }: NearEntry): boolean =>
       fence.partition === partition && fence.regionId === regionId && fence.stream === this
-    const dropped = this.#options.tagged.find(tag, isConcerned)
+    const dropped = this.#options.tagged.find(tag, isInPartition)
     for (const entry of dropped) entry.store.drop(entry)
     if (dropped.length > 0) this.#options.events.invalidated(regionId, tag)
   }
 }
 
-function acknowledgementFrame(changes: number): Uint8Array {
+function acknowledgementFrame(noticeCount: number): Uint8Array {
   const w = new ByteWriter(16)
   beginFrame(w, FrameType.noticesAck)
-  w.varint(changes)
+  w.varint(noticeCount)
   return finishFrame(w)
 }

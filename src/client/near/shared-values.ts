@@ -11,16 +11,16 @@ export function isImmutable(value: unknown): boolean {
  *   was changed.
  */
 export function freezeWhole(value: unknown): boolean {
-  const found = new Set<object>()
-  const waiting: unknown[] = [value]
-  while (waiting.length > 0) {
-    const part = waiting.pop()
-    if (isImmutable(part) || found.has(part as object)) continue
+  const objects = new Set<object>()
+  const stack: unknown[] = [value]
+  while (stack.length > 0) {
+    const part = stack.pop()
+    if (isImmutable(part) || objects.has(part as object)) continue
     const prototype = Object.getPrototypeOf(part)
     if (prototype !== Object.prototype && prototype !== null && prototype !== Array.prototype) return false
-    found.add(part as object)
-    for (const member of Object.values(part as object)) waiting.push(member)
+    objects.add(part as object)
+    for (const member of Object.values(part as object)) stack.push(member)
   }
-  for (const part of found) Object.freeze(part)
+  for (const part of objects) Object.freeze(part)
   return true
 }

@@ -1,5 +1,6 @@
 /**
- * Makes copies of a value of plain objects and arrays, ten times as fast as decoding it.
+ * A near cache gives each caller its own copy of a value. For plain objects and arrays, copying from a template is ten
+ * times as fast as decoding the value again.
  *
  * A template holds a shallow copy of one object or array, and a nested template for each member that is an object.
  */
@@ -10,22 +11,26 @@ import { isImmutable } from './shared-values.ts'
 const DEPTH_MAX = 32
 
 export class ValueTemplate {
-  readonly #source: object
-  readonly #names: readonly (string | number)[]
-  readonly #members: readonly ValueTemplate[]
+  readonly #shallowCopy: object
+  readonly #nestedKeys: readonly (string | number)[]
+  readonly #nestedTemplates: readonly ValueTemplate[]
 
-  constructor(source: object, names: readonly (string | number)[], members: readonly ValueTemplate[]) {
-    this.#source = source
-    this.#names = names
-    this.#members = members
+  constructor(
+    source: object,
+    nestedKeys: readonly (string | number)[],
+    nestedTemplates: readonly ValueTemplate[],
+  ) {
+    this.#shallowCopy = source
+    this.#nestedKeys = nestedKeys
+    this.#nestedTemplates = nestedTemplates
   }
 
   copy(): object {
-    const source = this.#source
+    const source = this.#shallowCopy
     const copy = (Array.isArray(source) ? source.slice() : { ...source }) as Record<string | number, unknown>
-    const names = this.#names
-    for (let i = 0; i < names.length; i++)
-      copy[names[i] as string | number] = (this.#members[i] as ValueTemplate).copy()
+    const nestedKeys = this.#nestedKeys
+    for (let i = 0; i < nestedKeys.length; i++)
+      copy[nestedKeys[i] as string | number] = (this.#nestedTemplates[i] as ValueTemplate).copy()
     return copy
   }
 }
@@ -43,16 +48,16 @@ export function templateOf(
   const entries = Object.entries(value)
   if (isArray && entries.length !== value.length) return undefined
   const source = (isArray ? value.slice() : { ...value }) as Record<string | number, unknown>
-  const names: (string | number)[] = []
-  const members: ValueTemplate[] = []
+  const nestedKeys: (string | number)[] = []
+  const nestedTemplates: ValueTemplate[] = []
   for (const [name, member] of entries) {
     if (isImmutable(member)) continue
     const template = name === '__proto__' ? undefined : templateOf(member as object, seen, depth + 1)
     if (template === undefined) return undefined
     // The placeholder preserves the order of members without retaining an object that the application owns.
     source[name] = undefined
-    names.push(isArray ? Number(name) : name)
-    members.push(template)
+    nestedKeys.push(isArray ? Number(name) : name)
+    nestedTemplates.push(template)
   }
-  return new ValueTemplate(source, names, members)
+  return new ValueTemplate(source, nestedKeys, nestedTemplates)
 }

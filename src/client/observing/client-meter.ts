@@ -30,9 +30,9 @@ export interface ClientMetrics {
   readonly errors: Readonly<Partial<Record<ErrorCode, number>>>
 }
 
-/** Regions beyond this number are counted together under the name OTHER, which bounds the memory. */
+/** Regions beyond this number are counted together under the name OVERFLOW_REGION, which bounds the memory. */
 const REGIONS_MAX = 256
-const OTHER = '(other)'
+const OVERFLOW_REGION = '(other)'
 /** A request of these operations serves several calls, so it cannot be attributed to one trace. */
 const SHARED_OPERATIONS: ReadonlySet<string> = new Set(['invalidateTags', 'flush'])
 
@@ -48,9 +48,9 @@ export class ClientMeter {
   }
 
   of(name: string): RegionMeter {
-    const known = this.#regions.get(name)
-    if (known !== undefined) return known
-    if (this.#regions.size >= REGIONS_MAX && name !== OTHER) return this.of(OTHER)
+    const existingMeter = this.#regions.get(name)
+    if (existingMeter !== undefined) return existingMeter
+    if (this.#regions.size >= REGIONS_MAX && name !== OVERFLOW_REGION) return this.of(OVERFLOW_REGION)
     const meter = new RegionMeter(name, this.#clock, this.#observer)
     this.#regions.set(name, meter)
     return meter
@@ -61,12 +61,12 @@ export class ClientMeter {
   }
 
   /**
-   * Asks the nodes to time a step (one request of a call) if the call is traced. Use it in the async context of that
-   * call, before the step is sent.
+   * Asks the node to time a request if the application's call is traced. It must run in the async context of that call,
+   * before the request is sent.
    */
-  sends(step: Call & { readonly operation: string }): void {
-    const timed = this.#observer?.send()
-    if (timed !== undefined && !SHARED_OPERATIONS.has(step.operation)) step.timed = timed
+  sends(request: Call & { readonly operation: string }): void {
+    const onNodeTiming = this.#observer?.send()
+    if (onNodeTiming !== undefined && !SHARED_OPERATIONS.has(request.operation)) request.timed = onNodeTiming
   }
 
   read(near: NearCaches | undefined): ClientMetrics {

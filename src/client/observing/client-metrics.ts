@@ -32,59 +32,61 @@ export function clientMetrics<V>(cache: Cache<V>): ClientMetrics {
 export function prometheusText<V>(cache: Cache<V>): string {
   const metrics = clientMetrics(cache)
   const regions = Object.entries(metrics.regions)
-  const counter = (name: string, help: string, samples: readonly [Labels, number][]): string =>
-    family(
+  const formatCounter = (name: string, help: string, samples: readonly [Labels, number][]): string =>
+    formatFamily(
       `${name}_total`,
       'counter',
       help,
-      samples.map(([labels, value]) => sample('', labels, value)),
+      samples.map(([labels, value]) => formatSample('', labels, value)),
     )
   return [
     ...COUNTERS.map(([name, help, of]) =>
-      counter(
+      formatCounter(
         name,
         help,
         regions.map(([region, counts]) => [{ region }, of(counts)]),
       ),
     ),
-    counter(
+    formatCounter(
       'errors',
       'Wrong arguments, and operations that failed after their last retry.',
       Object.entries(metrics.errors).map(([code, count]) => [{ code }, count]),
     ),
-    family(
+    formatFamily(
       'load_duration_seconds',
       'histogram',
       'Runs of loaders and of store.load.',
-      regions.flatMap(([region, { loads }]) => histogram({ region }, loads)),
+      regions.flatMap(([region, { loads }]) => formatHistogram({ region }, loads)),
     ),
-    family(
+    formatFamily(
       'call_duration_seconds',
       'histogram',
       'Calls of the application, estimated from a sample under load.',
       regions.flatMap(([region, { latency }]) =>
-        Object.entries(latency).flatMap(([method, times]) => histogram({ region, method }, times)),
+        Object.entries(latency).flatMap(([method, times]) => formatHistogram({ region, method }, times)),
       ),
     ),
   ].join('')
 }
 
 /** Formats one metric family. @param samples its lines, each without the leading metric name */
-function family(name: string, type: string, help: string, samples: readonly string[]): string {
-  const full = `ringcache_client_${name}`
-  return `# HELP ${full} ${help}\n# TYPE ${full} ${type}\n${samples.map((rest) => full + rest).join('')}`
+function formatFamily(name: string, type: string, help: string, samples: readonly string[]): string {
+  const fullName = `ringcache_client_${name}`
+  return `# HELP ${fullName} ${help}\n# TYPE ${fullName} ${type}\n${samples.map((rest) => fullName + rest).join('')}`
 }
 
-function histogram(labels: Labels, { buckets, sumMs, count }: DurationHistogram): string[] {
-  const le = (ms: number): string => (Number.isFinite(ms) ? String(ms / 1000) : '+Inf')
+function formatHistogram(labels: Labels, { buckets, sumMs, count }: DurationHistogram): string[] {
+  const upperBoundLabel = (ms: number): string => (Number.isFinite(ms) ? String(ms / 1000) : '+Inf')
   return [
-    ...buckets.map((bucket) => sample('_bucket', { ...labels, le: le(bucket.upToMs) }, bucket.count)),
-    sample('_sum', labels, sumMs / 1000),
-    sample('_count', labels, count),
+    ...buckets.map((bucket) =>
+      formatSample('_bucket', { ...labels, le: upperBoundLabel(bucket.upToMs) }, bucket.count),
+    ),
+    formatSample('_sum', labels, sumMs / 1000),
+    formatSample('_count', labels, count),
   ]
 }
 
-function sample(suffix: string, labels: Labels, value: number): string {
+function formatSample(suffix: string, labels: Labels, value: number): string {
   const pairs = Object.entries(labels).map(
     ([name, text]) => `${name}="${text.replace(/[\\"]/g, '\\$&').replaceAll('\n', '\\n')}"`,
   )

@@ -1,4 +1,4 @@
-/** A histogram of durations, with fixed buckets from a hit of the near cache to a slow loader. */
+/** A histogram of durations. Its fixed buckets range from 0.01 ms (a near-cache hit) to 5 s (a slow loader). */
 
 export interface DurationHistogram {
   readonly count: number
@@ -29,16 +29,17 @@ export class Durations {
   readonly #counts = BOUNDS_MS.map(() => 0)
   #sumMs = 0
 
+  /** Records one sampled duration, which stands for `weight` calls. */
   add(ms: number, weight: number): void {
-    const at = BOUNDS_MS.findIndex((bound) => ms <= bound)
-    this.#counts[at] = (this.#counts[at] ?? 0) + weight
+    const index = BOUNDS_MS.findIndex((bound) => ms <= bound)
+    this.#counts[index] = (this.#counts[index] ?? 0) + weight
     this.#sumMs += ms * weight
   }
 
   read(): DurationHistogram {
     let count = 0
-    const buckets = BOUNDS_MS.map((upToMs, at) => {
-      count += this.#counts[at] ?? 0
+    const buckets = BOUNDS_MS.map((upToMs, index) => {
+      count += this.#counts[index] ?? 0
       return { upToMs, count }
     })
     return { count, sumMs: this.#sumMs, buckets }

@@ -1,6 +1,6 @@
 /**
- * `removeOldVersions`: rewrites the entries that `migrate` converts, and deletes the other older ones.
- * Entries without a version may belong to other code, so they are never deleted.
+ * Implements `removeOldVersions`. An entry with an older schema version is rewritten if the region's `migrate` option
+ * can convert it, and deleted otherwise. Entries without a version may belong to other code, and are never deleted.
  */
 
 import { invalidArgument } from '../../kernel/errors.ts'
@@ -23,7 +23,9 @@ export interface OldVersions {
 }
 
 /** What becomes of an entry. */
-type Plan = { readonly kind: 'kept' | 'deleted' } | { readonly kind: 'migrated'; readonly value: unknown }
+type EntryPlan =
+  | { readonly kind: 'kept' | 'deleted' }
+  | { readonly kind: 'migrated'; readonly value: unknown }
 
 const CONCURRENT_ENTRIES = 64
 const METHOD = 'removeOldVersions'
@@ -36,15 +38,15 @@ export async function removeOldVersions(
   const { format } = region
   if (!(format instanceof RegionFormat) || format.version === 0)
     throw invalidArgument(`${METHOD} needs a region with a version: region('users', { version: 'v2' })`)
-  const planning = region.sibling(region.name, {
+  const planDecodingRegion = region.sibling(region.name, {
     ...format,
     check: (value) => value,
     read: (version, decode) => planOf(format, version, decode),
   })
   const sweep = new Sweep(calls, METHOD, options)
-  const change = async (key: string, entry: StoredEntry): Promise<Plan['kind'] | 'raced'> => {
+  const migrateOrDelete = async (key: string, entry: StoredEntry): Promise<EntryPlan['kind'] | 'raced'> => {
     if (isReadByNodes(entry.value)) return 'kept'
-    const plan = await decodePlan(calls, planning, key, entry.value)
+    const plan = await decodePlan(calls, planDecodingRegion, key, entry.value)
     if (plan.kind === 'deleted') return (await sweep.delete(key, entry)) ? 'deleted' : 'raced'
     if (plan.kind !== 'migrated') return 'kept'
     // An encrypted value stays encrypted, whatever the client's default is.
@@ -54,7 +56,7 @@ export async function removeOldVersions(
   const counts = { migrated: 0, deleted: 0 }
   await visitInSteps(thoroughScan(calls, METHOD, options, 0), CONCURRENT_ENTRIES, async (key) => {
     try {
-      const outcome = await sweep.change(key, (entry) => change(key, entry))
+      const outcome = await sweep.change(key, (entry) => migrateOrDelete(key, entry))
       if (outcome === 'migrated' || outcome === 'deleted') counts[outcome]++
     } catch (error) {
       throw calls.failure(error, METHOD, key)
@@ -63,22 +65,25 @@ export async function removeOldVersions(
   return counts
 }
 
-/** @param planning a region whose format decodes a value to its plan */
+/**
+ * Decides what to do with a stored value, after fetching its encryption key if necessary.
+ * @param planDecodingRegion a handle of the region whose format returns an EntryPlan instead of the decoded value
+ */
 async function decodePlan(
   { core }: RegionCalls,
-  planning: RegionHandle,
+  planDecodingRegion: RegionHandle,
   key: string,
   { codec, bytes }: RawValue,
-): Promise<Plan> {
+): Promise<EntryPlan> {
   try {
-    return core.values.decode(codec, bytes, 0, bytes.length, true, planning, key) as Plan
+    return core.values.decode(codec, bytes, 0, bytes.length, true, planDecodingRegion, key) as EntryPlan
   } catch (error) {
-    if (error instanceof LateValue) return (error as LateValue<Plan>).later()
+    if (error instanceof LateValue) return (error as LateValue<EntryPlan>).later()
     throw error
   }
 }
 
-function planOf(format: RegionFormat, version: number, decode: () => unknown): Plan {
+function planOf(format: RegionFormat, version: number, decode: () => unknown): EntryPlan {
   if (version >= format.version) return { kind: 'kept' }
   try {
     const value = format.migrate(version, decode)

@@ -1,6 +1,6 @@
 /**
- * `reencrypt`: encrypts the values of a region with the first master key, a few at a time, so that the other master
- * keys can be removed. Values are not decoded, so their serializer does not matter.
+ * Implements `reencrypt`, for key rotation. It encrypts every value of a region with the first master key in
+ * `encryption.keys`, so that the older keys can be removed. Values are not deserialized, so any serializer works.
  */
 
 import { type ErrorCode, invalidArgument, serializationError } from '../../kernel/errors.ts'
@@ -15,13 +15,13 @@ import type { Scan } from '../searches/scan.ts'
 import { thoroughScan } from '../searches/thorough-scan.ts'
 import { isReadByNodes, type StoredEntry, Sweep, visitInSteps } from './sweep.ts'
 
-const RATE_DEFAULT = 5000
+const ENTRIES_PER_SECOND_DEFAULT = 5000
 /** Limits the number of values that are in memory at the same time. */
 const CONCURRENT_ENTRIES = 32
-/** At low rates the steps are made smaller, so that pauses stay short and an abort is noticed soon. */
-const STEPS_PER_SECOND_MIN = 10
-const PROGRESS_MS = 1000
-const FAILURES_MAX = 10
+/** At low rates the batches are made smaller, so that pauses stay short and an abort is noticed soon. */
+const BATCHES_PER_SECOND_MIN = 10
+const PROGRESS_INTERVAL_MS = 1000
+const LISTED_FAILURES_MAX = 10
 /** Errors that concern one entry. All others end the call. */
 const ENTRY_ERRORS: ReadonlySet<ErrorCode> = new Set([
   'SERIALIZATION',
@@ -36,9 +36,9 @@ export async function reencrypt(
   const { values } = calls.core
   if (!(values instanceof EncryptingCodec))
     throw invalidArgument('this client has no keys: connect with the option `encryption`')
-  const run = new Reencryption(calls, values, options)
+  const reencryption = new Reencryption(calls, values, options)
   await values.readKeys()
-  return await run.finish()
+  return await reencryption.run()
 }
 
 class Reencryption {
@@ -47,24 +47,24 @@ class Reencryption {
   readonly #encryptsPlain: boolean
   readonly #sweep: Sweep
   readonly #scan: Scan
-  readonly #stepSize: number
+  readonly #batchSize: number
   readonly #throttle: Throttle
   readonly #onProgress: ReencryptOptions['onProgress']
   readonly #counts = { reencrypted: 0, current: 0, gone: 0, plain: 0, failed: 0 }
   readonly #failures: ReencryptProgress['failures'][number][] = []
   readonly #startMs: number
-  readonly #startShare: number
-  /** All entries before this position are done. */
-  #done: Pick<Scan, 'cursor' | 'share'>
-  #reportedMs: number
+  readonly #fractionDoneAtStart: number
+  /** The scan position before which all entries are done. `share` is the completed fraction of the scan. */
+  #checkpoint: Pick<Scan, 'cursor' | 'share'>
+  #lastReportMs: number
 
   constructor(calls: RegionCalls, codec: EncryptingCodec, options: ReencryptOptions) {
-    const { encryptPlain = false, rate = RATE_DEFAULT, onProgress } = options
+    const { encryptPlain = false, rate = ENTRIES_PER_SECOND_DEFAULT, onProgress } = options
     numberIn(rate, 'rate', 1)
     checkType(encryptPlain, 'encryptPlain', 'boolean')
     if (onProgress !== undefined) checkType(onProgress, 'onProgress', 'function')
     this.#calls = calls
-    this.#stepSize = Math.min(CONCURRENT_ENTRIES, Math.ceil(rate / STEPS_PER_SECOND_MIN))
+    this.#batchSize = Math.min(CONCURRENT_ENTRIES, Math.ceil(rate / BATCHES_PER_SECOND_MIN))
     this.#throttle = new Throttle(rate)
     this.#onProgress = onProgress
     this.#codec = codec
@@ -72,19 +72,19 @@ class Reencryption {
     // Write to a quorum, so that a failover cannot bring back a value whose master key has been removed.
     this.#sweep = new Sweep(calls, 'reencrypt', { ...options, durability: 'quorum' })
     this.#scan = thoroughScan(calls, 'reencrypt', options, REWRITE_VERSION)
-    this.#done = { cursor: this.#scan.cursor, share: this.#scan.share }
-    this.#startShare = this.#done.share
+    this.#checkpoint = { cursor: this.#scan.cursor, share: this.#scan.share }
+    this.#fractionDoneAtStart = this.#checkpoint.share
     this.#startMs = calls.core.clock.nowMs()
-    this.#reportedMs = this.#startMs
+    this.#lastReportMs = this.#startMs
   }
 
-  async finish(): Promise<ReencryptProgress> {
+  async run(): Promise<ReencryptProgress> {
     try {
       await visitInSteps(
         this.#scan,
-        this.#stepSize,
+        this.#batchSize,
         (key) => this.#visit(key),
-        () => this.#afterStep(),
+        () => this.#afterBatch(),
       )
       return this.#progress()
     } finally {
@@ -92,12 +92,12 @@ class Reencryption {
     }
   }
 
-  async #afterStep(): Promise<void> {
+  async #afterBatch(): Promise<void> {
     const { core } = this.#calls
-    this.#done = { cursor: this.#scan.cursor, share: this.#scan.share }
+    this.#checkpoint = { cursor: this.#scan.cursor, share: this.#scan.share }
     const nowMs = core.clock.nowMs()
-    if (nowMs - this.#reportedMs >= PROGRESS_MS) {
-      this.#reportedMs = nowMs
+    if (nowMs - this.#lastReportMs >= PROGRESS_INTERVAL_MS) {
+      this.#lastReportMs = nowMs
       this.#onProgress?.(this.#progress())
     }
     const waitMs = this.#throttle.waitMs(nowMs)
@@ -107,7 +107,7 @@ class Reencryption {
   async #visit(key: string): Promise<void> {
     this.#throttle.spend(1, this.#calls.core.clock.nowMs())
     try {
-      const outcome = await this.#sweep.change(key, (entry) => this.#change(key, entry))
+      const outcome = await this.#sweep.change(key, (entry) => this.#reencryptEntry(key, entry))
       if (outcome === 'raced')
         throw serializationError(
           'another process keeps writing this entry without the first key: give the keys to all processes',
@@ -116,12 +116,15 @@ class Reencryption {
     } catch (cause) {
       const error = this.#calls.failure(cause, 'reencrypt', key)
       if (!ENTRY_ERRORS.has(error.code)) throw error
-      if (this.#counts.failed++ < FAILURES_MAX) this.#failures.push({ key, error })
+      if (this.#counts.failed++ < LISTED_FAILURES_MAX) this.#failures.push({ key, error })
     }
   }
 
   /** @throws CacheError SERIALIZATION if the value can't be decrypted, and the errors of any write */
-  async #change(key: string, entry: StoredEntry): Promise<'reencrypted' | 'current' | 'plain' | 'raced'> {
+  async #reencryptEntry(
+    key: string,
+    entry: StoredEntry,
+  ): Promise<'reencrypted' | 'current' | 'plain' | 'raced'> {
     const { value } = entry
     if (this.#codec.hasFirstKey(key, value)) return 'current'
     if (value.codec !== Codec.encrypted && (!this.#encryptsPlain || isReadByNodes(value))) return 'plain'
@@ -131,9 +134,9 @@ class Reencryption {
 
   #progress(): ReencryptProgress {
     const { reencrypted, current, gone, plain, failed } = this.#counts
-    const { cursor, share } = this.#done
+    const { cursor, share } = this.#checkpoint
     const elapsedMs = this.#calls.core.clock.nowMs() - this.#startMs
-    const gained = share - this.#startShare
+    const fractionThisRun = share - this.#fractionDoneAtStart
     return {
       scanned: reencrypted + current + gone + plain + failed,
       reencrypted,
@@ -141,7 +144,7 @@ class Reencryption {
       failed,
       failures: [...this.#failures],
       share,
-      remainingMs: gained > 0 ? Math.round((elapsedMs * (1 - share)) / gained) : undefined,
+      remainingMs: fractionThisRun > 0 ? Math.round((elapsedMs * (1 - share)) / fractionThisRun) : undefined,
       cursor,
     }
   }

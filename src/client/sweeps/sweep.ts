@@ -1,9 +1,9 @@
 /**
- * Goes through the entries of a region, stale ones included, and changes their stored form while the application runs.
+ * A sweep rewrites or deletes the entries of a region, stale ones included, while the application keeps using them.
+ * `reencrypt` and `removeOldVersions` are sweeps.
  *
- * - A write is conditional on the entry that was read, so it never undoes a write, a delete or an invalidation. If it
- *   loses the race, the entry is read again.
- * - REWRITE changes the value alone: expiry, tags and roles stay.
+ * Each write is conditional on the version that was read, so it never undoes a concurrent write, delete or
+ * invalidation. The REWRITE operation replaces only the value, and preserves the expiry, tags and access roles.
  */
 
 import { ByteReader } from '../../kernel/bytes.ts'
@@ -30,7 +30,7 @@ export class Sweep {
   readonly #method: string
   readonly #options: WriteOptions | undefined
   /** Reads values as they are stored. */
-  readonly #raw: CallServices
+  readonly #rawServices: CallServices
 
   constructor(calls: RegionCalls, method: string, options: WriteOptions | undefined) {
     const { core } = calls
@@ -38,21 +38,21 @@ export class Sweep {
     this.#calls = calls
     this.#method = method
     this.#options = options
-    this.#raw = { router, clock, signals, values: new RawValueCodec(), wallMs: () => core.wallMs() }
+    this.#rawServices = { router, clock, signals, values: new RawValueCodec(), wallMs: () => core.wallMs() }
   }
 
   /**
-   * Reads an entry and passes it to `change`, again after each lost race.
-   * @param change resolves to `raced` if the entry was modified between the read and its write
-   * @returns the outcome of `change`, `gone` if there is no entry, or `raced` if every attempt lost
+   * Reads an entry and passes it to `modify`. Both steps are repeated if a concurrent write came between them.
+   * @param modify resolves to `raced` if its conditional write failed
+   * @returns the outcome of `modify`, `gone` if there is no entry, or `raced` if every attempt failed
    */
   async change<Outcome>(
     key: string,
-    change: (entry: StoredEntry) => Promise<Outcome | 'raced'>,
+    modify: (entry: StoredEntry) => Promise<Outcome | 'raced'>,
   ): Promise<Outcome | 'raced' | 'gone'> {
     for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
       const entry = await this.#read(key)
-      const outcome = entry === undefined ? 'gone' : await change(entry)
+      const outcome = entry === undefined ? 'gone' : await modify(entry)
       if (outcome !== 'raced') return outcome
     }
     return 'raced'
@@ -69,9 +69,9 @@ export class Sweep {
 
   /** @returns false if the entry has changed */
   delete(key: string, { valueVersion, stale }: StoredEntry): Promise<boolean> {
-    const mutation = new SweptDeletion(this.#options, this.#calls.defaults)
-    // A delete's condition treats a stale entry as absent. So a value that was written and became stale since the read
-    // is deleted too.
+    const mutation = new ConditionalDelete(this.#options, this.#calls.defaults)
+    // The node treats a stale entry as absent when it checks a delete's condition, so the version cannot be compared. A
+    // newer value that has already become stale is therefore deleted too.
     mutation.setCondition(stale ? 'absent' : { valueVersion })
     return this.#write(key, mutation)
   }
@@ -80,13 +80,13 @@ export class Sweep {
     const { core, region } = this.#calls
     const deadline = core.deadline(this.#options)
     // Require a majority, because with `allowStale` alone an isolated node would answer.
-    const kind = ReadCode.majority
+    const readKind = ReadCode.majority
     const call = new ReadCall(
-      this.#raw,
+      this.#rawServices,
       region,
       key,
       Opcode.getEntry,
-      kind,
+      readKind,
       Flag.allowStale,
       deadline,
       undefined,
@@ -102,28 +102,28 @@ export class Sweep {
 }
 
 /** A delete that resolves to whether its condition held. The usual result would be false for a deleted stale entry. */
-class SweptDeletion extends DeleteMutation {
+class ConditionalDelete extends DeleteMutation {
   override readResult(...result: Parameters<DeleteMutation['readResult']>): boolean {
     super.readResult(...result)
     return result[0] !== Status.conditionFailed
   }
 }
 
-/** Visits up to `size` keys at a time. After an error, it waits for the running visits before it rejects. */
+/** Visits up to `batchSize` keys at a time. After an error, it waits for the running visits before it rejects. */
 export async function visitInSteps(
   keys: AsyncIterable<string>,
-  size: number,
+  batchSize: number,
   visit: (key: string) => Promise<void>,
-  afterStep?: () => Promise<void>,
+  afterBatch?: () => Promise<void>,
 ): Promise<void> {
-  const waiting: string[] = []
-  const step = async (): Promise<void> => {
+  const batch: string[] = []
+  const visitBatch = async (): Promise<void> => {
     // Remove duplicates, because the scan can return a key twice while its entry is being reloaded.
-    await allAnswers([...new Set(waiting.splice(0))].map(visit))
-    await afterStep?.()
+    await allAnswers([...new Set(batch.splice(0))].map(visit))
+    await afterBatch?.()
   }
-  for await (const key of keys) if (waiting.push(key) === size) await step()
-  await step()
+  for await (const key of keys) if (batch.push(key) === batchSize) await visitBatch()
+  await visitBatch()
 }
 
 /** Whether the value is a counter or a rate limit. Nodes interpret those bytes, so a sweep must not change them. */

@@ -1,10 +1,10 @@
-/** Positions in the logs of partitions, as a string that an application can store. */
+/** Encodes the cursor from which an application can resume a watch: a string with a log position for each partition. */
 
 import { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import type { LogPosition } from '../../wire/watching.ts'
 
-const FORMAT = 1
+const FORMAT_VERSION = 1
 
 /** The cluster and region to which a cursor belongs. Its positions mean nothing in any other. */
 export interface CursorScope {
@@ -14,7 +14,7 @@ export interface CursorScope {
 
 export function encodeCursor(scope: CursorScope, positions: ReadonlyMap<number, LogPosition>): string {
   const w = new ByteWriter(256)
-  w.uint8(FORMAT)
+  w.uint8(FORMAT_VERSION)
   w.text(scope.clusterId)
   w.varint(scope.regionId)
   for (const { partition, epoch, next } of positions.values()) {
@@ -36,9 +36,9 @@ export function decodeCursor(cursor: unknown, scope: CursorScope): Map<number, L
     const bytes = Buffer.from(cursor, 'base64url')
     if (bytes.toString('base64url') !== cursor) throw new Error('not a cursor')
     const r = new ByteReader(bytes)
-    if (r.uint8() !== FORMAT) throw new Error('not a cursor')
-    const isSame = r.text() === scope.clusterId && r.varint() === scope.regionId
-    while (isSame && r.remaining > 0) {
+    if (r.uint8() !== FORMAT_VERSION) throw new Error('not a cursor')
+    const isSameScope = r.text() === scope.clusterId && r.varint() === scope.regionId
+    while (isSameScope && r.remaining > 0) {
       const partition = r.varint()
       positions.set(partition, { partition, epoch: r.varint(), next: r.varint(), record: 0 })
     }

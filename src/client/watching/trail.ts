@@ -1,47 +1,49 @@
 /**
- * Records the log positions that a watch has passed. The cursor of each change needs the positions of all partitions.
- * To avoid a copy per change, a waypoint refers to a shared base map and a prefix of the shared list of later steps.
+ * Every change that a watch delivers has a cursor, which holds the log positions of all partitions at that moment.
+ * Copying all positions for each change would be costly. So a snapshot refers to a shared base map, and to the first
+ * part of a shared, append-only list of position updates.
  */
 
 import type { LogPosition } from '../../wire/watching.ts'
 import type { CursorScope } from './cursor.ts'
 
-/** After this many steps, the list is folded into a new base map, which bounds its memory. */
-const STEPS_MAX = 1024
+/** After this many updates, the list is folded into a new base map, which bounds its memory. */
+const UPDATES_MAX = 1024
 
 export interface Waypoint {
   readonly scope: CursorScope
-  /** Returns the position of each partition at the time when the waypoint was created. */
+  /** Returns the position of each partition at the time of the snapshot. */
   positions(): Map<number, LogPosition>
 }
 
 export class Trail {
   readonly #scope: CursorScope
   #base = new Map<number, LogPosition>()
-  #steps: LogPosition[] = []
+  #updates: LogPosition[] = []
 
   constructor(scope: CursorScope) {
     this.#scope = scope
   }
 
+  /** Records that the watch has advanced to this position in one partition. */
   step(position: LogPosition): void {
-    if (this.#steps.length >= STEPS_MAX) {
+    if (this.#updates.length >= UPDATES_MAX) {
       this.#base = this.here().positions()
-      this.#steps = []
+      this.#updates = []
     }
-    this.#steps.push(position)
+    this.#updates.push(position)
   }
 
   here(): Waypoint {
     const base = this.#base
-    const steps = this.#steps
-    const count = steps.length
+    const updates = this.#updates
+    const count = updates.length
     return {
       scope: this.#scope,
       positions: () => {
         const positions = new Map(base)
         for (let i = 0; i < count; i++) {
-          const step = steps[i] as LogPosition
+          const step = updates[i] as LogPosition
           positions.set(step.partition, step)
         }
         return positions

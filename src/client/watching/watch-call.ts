@@ -12,7 +12,7 @@ import type { RegionHandle, Target } from '../calls/target.ts'
 import { LateValue } from '../codecs/late-value.ts'
 import { rawBytesOf, type ValueCodec } from '../codecs/value-codec.ts'
 
-/** What is watched. */
+/** The key or key pattern that a watch follows. */
 export interface WatchedName {
   readonly region: RegionHandle
   /** The watched key, or undefined if a pattern is watched. */
@@ -35,14 +35,16 @@ export interface ReportedChange {
   readonly at: LogPosition
 }
 
-/** What a node reports of one partition. */
+/** The part of a WATCH answer that concerns one partition. */
 export interface Section {
+  /** A `SectionState`, which tells whether changes are missing or another node serves the partition. */
   readonly state: number
   readonly changes: readonly ReportedChange[]
+  /** The log position from which the next request continues. */
   readonly end: LogPosition
 }
 
-interface ReadValue {
+interface DecodedValue {
   value: unknown
   valueBytes: number
   isUnreadable: boolean
@@ -51,29 +53,29 @@ interface ReadValue {
 export class WatchCall extends PrimaryCall<readonly Section[]> implements Call {
   readonly isWrite = false
   readonly operation = 'watch'
-  readonly #watched: WatchedName
+  readonly #keyOrPattern: WatchedName
   readonly #positions: readonly LogPosition[]
   readonly #waitMs: number
   readonly #values: ValueCodec
-  /** Values that wait for an encryption key. */
-  readonly #late: Promise<void>[] = []
+  /** One promise for each value that cannot be decoded until its encryption key has been fetched. */
+  readonly #pendingDecodes: Promise<void>[] = []
 
   constructor(
-    watched: WatchedName,
+    keyOrPattern: WatchedName,
     positions: readonly LogPosition[],
     waitMs: number,
     values: ValueCodec,
     deadline: Deadline,
   ) {
     super(deadline.deadlineMs, undefined)
-    this.#watched = watched
+    this.#keyOrPattern = keyOrPattern
     this.#positions = positions
     this.#waitMs = waitMs
     this.#values = values
   }
 
   locate(_slot: number, target: Target): void {
-    target.setPartition(this.#watched.region, this.#positions[0]?.partition ?? 0)
+    target.setPartition(this.#keyOrPattern.region, this.#positions[0]?.partition ?? 0)
   }
 
   encode(_slot: number, w: ByteWriter, target: Target, link: Link): void {
@@ -83,21 +85,21 @@ export class WatchCall extends PrimaryCall<readonly Section[]> implements Call {
     w.varint(target.partitionEpoch)
     w.varint(target.partition)
     w.varint(this.#waitMs)
-    w.uint8(this.#watched.key === undefined ? NameKind.pattern : NameKind.channel)
-    w.blob(this.#watched.name)
+    w.uint8(this.#keyOrPattern.key === undefined ? NameKind.pattern : NameKind.channel)
+    w.blob(this.#keyOrPattern.name)
     w.varint(this.#positions.length)
     for (const position of this.#positions) writePosition(w, position)
   }
 
   result(_slot: number, status: number, r: ByteReader): void {
     expectStatus(status, Status.ok)
-    this.#late.length = 0
-    const sections = Array.from({ length: r.varint() }, () => this.#section(r))
-    if (this.#late.length === 0) this.resolve(sections)
-    else void Promise.all(this.#late).then(() => this.resolve(sections))
+    this.#pendingDecodes.length = 0
+    const sections = Array.from({ length: r.varint() }, () => this.#readSection(r))
+    if (this.#pendingDecodes.length === 0) this.resolve(sections)
+    else void Promise.all(this.#pendingDecodes).then(() => this.resolve(sections))
   }
 
-  #section(r: ByteReader): Section {
+  #readSection(r: ByteReader): Section {
     const partition = r.varint()
     const state = r.uint8()
     const changes: ReportedChange[] = []
@@ -106,25 +108,26 @@ export class WatchCall extends PrimaryCall<readonly Section[]> implements Call {
       const key = r.text()
       const value =
         kind === ChangeKind.set
-          ? this.#value(r, key)
+          ? this.#readValue(r, key)
           : { value: undefined, valueBytes: 0, isUnreadable: false }
       changes.push(Object.assign(value, { kind, key, at }))
     }
     return { state, changes, end: { partition, epoch: r.varint(), next: r.varint(), record: r.varint() } }
   }
 
-  #value(r: ByteReader, key: string): ReadValue {
+  #readValue(r: ByteReader, key: string): DecodedValue {
     const codec = r.uint8()
     const bytes = r.varint()
     const start = r.skip(bytes)
     try {
       return this.#decode(codec, r.bytes, start, start + bytes, key)
     } catch (error) {
-      const unreadable: ReadValue = { value: undefined, valueBytes: 0, isUnreadable: true }
+      const unreadable: DecodedValue = { value: undefined, valueBytes: 0, isUnreadable: true }
       if (error instanceof LateValue) {
-        const own = new Uint8Array(r.bytes.subarray(start, start + bytes))
-        const decode = (): void => void Object.assign(unreadable, this.#decode(codec, own, 0, bytes, key))
-        this.#late.push(
+        const bytesCopy = new Uint8Array(r.bytes.subarray(start, start + bytes))
+        const decode = (): void =>
+          void Object.assign(unreadable, this.#decode(codec, bytesCopy, 0, bytes, key))
+        this.#pendingDecodes.push(
           error
             .learn()
             .then(decode)
@@ -135,8 +138,16 @@ export class WatchCall extends PrimaryCall<readonly Section[]> implements Call {
     }
   }
 
-  #decode(codec: number, bytes: Uint8Array, start: number, end: number, key: string): ReadValue {
-    const value = this.#values.decode(codec, bytes, start, end, false, this.#watched.region.unprefixed, key)
+  #decode(codec: number, bytes: Uint8Array, start: number, end: number, key: string): DecodedValue {
+    const value = this.#values.decode(
+      codec,
+      bytes,
+      start,
+      end,
+      false,
+      this.#keyOrPattern.region.unprefixed,
+      key,
+    )
     return {
       value,
       valueBytes: rawBytesOf(this.#values.plainOf(codec, bytes, start, end)),

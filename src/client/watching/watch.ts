@@ -1,6 +1,6 @@
 /**
- * The changes of the entries that an application watches (docs/guide/locks-messages-rate-limits.md, "Watching
- * entries").
+ * Delivers the changes of watched entries to the application, by long-polling the log of each partition
+ * (docs/guide/locks-messages-rate-limits.md, "Watching entries").
  *
  * Invariant: every committed change after the position at which the watch began is delivered once and in the order of
  * its partition, or a change of type `missed` stands in its place.
@@ -51,10 +51,10 @@ export interface Watch<V = unknown> extends AsyncIterable<Change<V>>, AsyncDispo
 }
 
 /** Polling pauses when the unread changes reach this number or this size. */
-const READY_MAX = 1000
-const READY_BYTES_MAX = 16 * 1024 * 1024
+const UNREAD_MAX = 1000
+const UNREAD_BYTES_MAX = 16 * 1024 * 1024
 /** How long a node may wait for a change before it answers. */
-const WAIT_MS = 1000
+const LONG_POLL_MS = 1000
 const RETRY: Backoff = { firstMs: 20, maxMs: 1000 }
 
 export interface WatchServices extends CallServices {
@@ -70,7 +70,7 @@ export interface WatchStart {
   readonly positions: readonly LogPosition[]
 }
 
-interface Ready {
+interface UnreadChange {
   readonly change: Change
   readonly after: Waypoint
   readonly bytes: number
@@ -79,23 +79,23 @@ interface Ready {
 type Reader = (result: IteratorResult<Change, undefined>) => void
 
 export class OpenWatch implements Watch {
-  readonly #watched: WatchedName
+  readonly #keyOrPattern: WatchedName
   readonly #services: WatchServices
-  /** @throws CacheError UNKNOWN_REGION */
-  readonly #start: () => WatchStart
+  /** Returns where a watch would start under the current topology. @throws CacheError UNKNOWN_REGION */
+  readonly #currentStart: () => WatchStart
   #scope: CursorScope
-  #trail: Trail
+  #history: Trail
   /** The position from which to continue, for each partition that has no request in flight. */
-  readonly #idle = new Map<number, LogPosition>()
+  readonly #idlePositions = new Map<number, LogPosition>()
   /** Maps the timer of each `#sleep` to its resolver, so that `close` can end the sleep early. */
   readonly #timers = new Map<Timer, () => void>()
-  #ready: Ready[] = []
-  #readyBytes = 0
+  #unreadChanges: UnreadChange[] = []
+  #unreadBytes = 0
   readonly #readers: Reader[] = []
   /** The positions after the last change that the application has read. */
-  #read: Waypoint
-  #failures = 0
-  #isLive = false
+  #readPositions: Waypoint
+  #consecutiveFailures = 0
+  #hasStarted = false
   #closed = false
   #wasRefused = false
   /** Called when the watch ends. */
@@ -107,23 +107,23 @@ export class OpenWatch implements Watch {
 
   /** @param from the positions of an earlier watch. A partition that has none reports a `missed` change. */
   constructor(
-    watched: WatchedName,
+    keyOrPattern: WatchedName,
     services: WatchServices,
     start: () => WatchStart,
     from: ReadonlyMap<number, LogPosition> | undefined,
   ) {
-    this.#watched = watched
+    this.#keyOrPattern = keyOrPattern
     this.#services = services
-    this.#start = start
+    this.#currentStart = start
     const { scope, positions } = start()
     this.#scope = scope
-    this.#trail = new Trail(scope)
+    this.#history = new Trail(scope)
     for (const position of positions)
-      this.#idle.set(
+      this.#idlePositions.set(
         position.partition,
         from === undefined ? position : (from.get(position.partition) ?? invalidPosition(position)),
       )
-    this.#read = this.#trail.here()
+    this.#readPositions = this.#history.here()
   }
 
   get closed(): boolean {
@@ -131,34 +131,37 @@ export class OpenWatch implements Watch {
   }
 
   get cursor(): string {
-    const { scope, positions } = this.#closed || this.#ready.length > 0 ? this.#read : this.#trail.here()
+    const { scope, positions } =
+      this.#closed || this.#unreadChanges.length > 0 ? this.#readPositions : this.#history.here()
     return encodeCursor(scope, positions())
   }
 
   /** Resolves once each partition has answered. @throws CacheError when that was not possible in time */
-  async begin(deadline: Deadline, watch: (call: WatchCall) => void): Promise<void> {
+  async begin(deadline: Deadline, onCall: (call: WatchCall) => void): Promise<void> {
     // Record the starting positions, so that the cursor is valid even if the watch is closed before any change.
-    for (const position of this.#idle.values()) if (position.next > 0) this.#trail.step(position)
-    this.#read = this.#trail.here()
-    let left = new Set(this.#idle.keys())
-    while (left.size > 0 && !this.#closed) {
-      const groups = this.#groups([...left])
-      const answers = await Promise.all(groups.map((group) => this.#ask(group, 0, deadline, watch)))
+    for (const position of this.#idlePositions.values()) if (position.next > 0) this.#history.step(position)
+    this.#readPositions = this.#history.here()
+    let remainingPartitions = new Set(this.#idlePositions.keys())
+    while (remainingPartitions.size > 0 && !this.#closed) {
+      const groups = this.#groupByPrimary([...remainingPartitions])
+      const answers = await Promise.all(
+        groups.map((group) => this.#requestChanges(group, 0, deadline, onCall)),
+      )
       const sections = answers.flat()
       for (const section of sections) this.#applySection(section)
-      left = new Set(elsewhere(sections))
-      if (left.size > 0) await this.#sleep(RETRY.firstMs)
+      remainingPartitions = new Set(movedPartitions(sections))
+      if (remainingPartitions.size > 0) await this.#sleep(RETRY.firstMs)
     }
-    if (this.#ready.length === 0) this.#read = this.#trail.here()
-    this.#isLive = true
+    if (this.#unreadChanges.length === 0) this.#readPositions = this.#history.here()
+    this.#hasStarted = true
     this.#pollIdle()
   }
 
   close(): Promise<void> {
     if (this.#closed) return Promise.resolve()
     this.#closed = true
-    this.#read = this.#ready.length === 0 ? this.#trail.here() : this.#read
-    this.#ready = []
+    this.#readPositions = this.#unreadChanges.length === 0 ? this.#history.here() : this.#readPositions
+    this.#unreadChanges = []
     for (const [timer, wake] of this.#timers) {
       timer.cancel()
       wake()
@@ -185,31 +188,31 @@ export class OpenWatch implements Watch {
 
   #next(): Promise<IteratorResult<Change, undefined>> {
     if (this.#closed) return Promise.resolve({ done: true, value: undefined })
-    const next = this.#ready.shift()
+    const next = this.#unreadChanges.shift()
     if (next === undefined) return new Promise((resolve) => this.#readers.push(resolve))
-    this.#read = next.after
-    this.#readyBytes -= next.bytes
+    this.#readPositions = next.after
+    this.#unreadBytes -= next.bytes
     this.#pollIdle()
     return Promise.resolve({ done: false, value: next.change })
   }
 
   /** Polls all partitions that have no request in flight, unless the buffer is full. */
   #pollIdle(): void {
-    if (this.#closed || !this.#isLive || this.#idle.size === 0) return
-    if (this.#ready.length >= READY_MAX || this.#readyBytes >= READY_BYTES_MAX) return
-    this.#followRegion()
-    for (const group of this.#groups([...this.#idle.keys()])) void this.#poll(group)
+    if (this.#closed || !this.#hasStarted || this.#idlePositions.size === 0) return
+    if (this.#unreadChanges.length >= UNREAD_MAX || this.#unreadBytes >= UNREAD_BYTES_MAX) return
+    this.#restartIfRecreated()
+    for (const group of this.#groupByPrimary([...this.#idlePositions.keys()])) void this.#poll(group)
   }
 
   /** Starts over, with a `missed` change, if the region or the cluster has been recreated. */
-  #followRegion(): void {
+  #restartIfRecreated(): void {
     try {
-      const { scope, positions } = this.#start()
+      const { scope, positions } = this.#currentStart()
       if (scope.regionId === this.#scope.regionId && scope.clusterId === this.#scope.clusterId) return
       this.#scope = scope
-      this.#trail = new Trail(scope)
-      this.#idle.clear()
-      for (const position of positions) this.#idle.set(position.partition, invalidPosition(position))
+      this.#history = new Trail(scope)
+      this.#idlePositions.clear()
+      for (const position of positions) this.#idlePositions.set(position.partition, invalidPosition(position))
     } catch {
       // The region does not exist at present. The requests will fail and be retried.
     }
@@ -218,19 +221,20 @@ export class OpenWatch implements Watch {
   async #poll(group: readonly LogPosition[]): Promise<void> {
     const { clock, router } = this.#services
     const scope = this.#scope
-    for (const { partition } of group) this.#idle.delete(partition)
+    for (const { partition } of group) this.#idlePositions.delete(partition)
     const begunMs = clock.nowMs()
     let toRetry: number[] = []
     let pauseMs = 0
     try {
-      const sections = await this.#ask(group, WAIT_MS, this.#services.deadline(undefined))
-      // If the cluster was recreated, the positions meant nothing to it, so its answer is discarded.
-      if (router.topology.clusterId !== scope.clusterId) this.#followRegion()
+      const sections = await this.#requestChanges(group, LONG_POLL_MS, this.#services.deadline(undefined))
+      // If the cluster was recreated, the answer is discarded, because the request held positions in the old cluster's
+      // logs.
+      if (router.topology.clusterId !== scope.clusterId) this.#restartIfRecreated()
       if (this.#closed || scope !== this.#scope) return this.#pollIdle()
-      this.#failures = 0
-      toRetry = elsewhere(sections)
+      this.#consecutiveFailures = 0
+      toRetry = movedPartitions(sections)
       for (const position of group)
-        if (!toRetry.includes(position.partition)) this.#idle.set(position.partition, position)
+        if (!toRetry.includes(position.partition)) this.#idlePositions.set(position.partition, position)
       for (const section of sections) this.#applySection(section)
       if (toRetry.length > 0 || (sections.length === 0 && clock.nowMs() - begunMs < RETRY.firstMs))
         pauseMs = RETRY.firstMs
@@ -244,35 +248,35 @@ export class OpenWatch implements Watch {
         this.refused(failure)
       }
       toRetry = group.map(({ partition }) => partition)
-      pauseMs = backoffMs(RETRY, this.#failures++, this.#services.random)
+      pauseMs = backoffMs(RETRY, this.#consecutiveFailures++, this.#services.random)
     }
     if (pauseMs > 0) await this.#sleep(pauseMs)
     if (scope === this.#scope)
       for (const position of group)
-        if (toRetry.includes(position.partition)) this.#idle.set(position.partition, position)
+        if (toRetry.includes(position.partition)) this.#idlePositions.set(position.partition, position)
     this.#pollIdle()
   }
 
-  #ask(
+  #requestChanges(
     group: readonly LogPosition[],
     waitMs: number,
     { deadlineMs, timeoutMs }: Deadline,
-    watch?: (call: WatchCall) => void,
+    onCall?: (call: WatchCall) => void,
   ): Promise<readonly Section[]> {
     const { router, values, clock } = this.#services
     // The node waits for at most half of the remaining time, so that an empty answer arrives before the deadline.
     const waitMsMax = Math.max(0, Math.min(waitMs, Math.floor((deadlineMs - clock.nowMs()) / 2)))
-    const call = new WatchCall(this.#watched, group, waitMsMax, values, { deadlineMs, timeoutMs })
-    watch?.(call)
+    const call = new WatchCall(this.#keyOrPattern, group, waitMsMax, values, { deadlineMs, timeoutMs })
+    onCall?.(call)
     if (!call.settled) router.submit(call, 0)
     return call.promise
   }
 
   /** Groups the positions of these partitions by their primary. */
-  #groups(partitions: readonly number[]): LogPosition[][] {
+  #groupByPrimary(partitions: readonly number[]): LogPosition[][] {
     const groups = new Map<Link | undefined, LogPosition[]>()
     for (const partition of partitions) {
-      const position = this.#idle.get(partition)
+      const position = this.#idlePositions.get(partition)
       if (position === undefined) continue
       const primary = this.#services.router.primaryOf(partition)
       const group = groups.get(primary)
@@ -285,37 +289,37 @@ export class OpenWatch implements Watch {
   #applySection({ state, changes, end }: Section): void {
     if (state === SectionState.elsewhere) return
     for (const { kind, key, value, valueBytes, isUnreadable, at } of changes) {
-      this.#trail.step(at)
-      const name = this.#watched.key ?? key.slice(this.#watched.region.prefix.length)
-      const type = TYPES[kind]
-      if (type === undefined || isUnreadable) this.#missed()
-      else this.#add(type === 'set' ? { type, key: name, value } : { type, key: name }, valueBytes)
+      this.#history.step(at)
+      const name = this.#keyOrPattern.key ?? key.slice(this.#keyOrPattern.region.prefix.length)
+      const type = CHANGE_TYPES[kind]
+      if (type === undefined || isUnreadable) this.#addMissed()
+      else this.#addChange(type === 'set' ? { type, key: name, value } : { type, key: name }, valueBytes)
     }
-    this.#trail.step(end)
-    this.#idle.set(end.partition, end)
-    if (state === SectionState.gap) this.#missed()
+    this.#history.step(end)
+    this.#idlePositions.set(end.partition, end)
+    if (state === SectionState.gap) this.#addMissed()
   }
 
   /** Adds a `missed` change. Consecutive unread ones are merged. */
-  #missed(): void {
-    if (this.#ready.at(-1)?.change.type === 'missed') this.#ready.pop()
-    this.#add({ type: 'missed' }, 0)
+  #addMissed(): void {
+    if (this.#unreadChanges.at(-1)?.change.type === 'missed') this.#unreadChanges.pop()
+    this.#addChange({ type: 'missed' }, 0)
   }
 
-  #add(what: WithoutCursor, bytes: number): void {
+  #addChange(fields: ChangeWithoutCursor, bytes: number): void {
     if (this.#closed) return
-    const after = this.#trail.here()
-    const change = Object.defineProperty(what, 'cursor', {
+    const after = this.#history.here()
+    const change = Object.defineProperty(fields, 'cursor', {
       enumerable: true,
       get: () => encodeCursor(after.scope, after.positions()),
     }) as Change
     const reader = this.#readers.shift()
     if (reader === undefined) {
-      this.#ready.push({ change, after, bytes })
-      this.#readyBytes += bytes
+      this.#unreadChanges.push({ change, after, bytes })
+      this.#unreadBytes += bytes
       return
     }
-    this.#read = after
+    this.#readPositions = after
     reader({ done: false, value: change })
   }
 
@@ -332,12 +336,12 @@ export class OpenWatch implements Watch {
   }
 }
 
-type WithoutCursor =
+type ChangeWithoutCursor =
   | { readonly type: 'set'; readonly key: string; readonly value: unknown }
   | { readonly type: 'delete' | 'expire' | 'evict'; readonly key: string }
   | { readonly type: 'missed' }
 
-const TYPES: Readonly<Record<number, 'set' | 'delete' | 'evict' | 'expire' | undefined>> = {
+const CHANGE_TYPES: Readonly<Record<number, 'set' | 'delete' | 'evict' | 'expire' | undefined>> = {
   [ChangeKind.set]: 'set',
   [ChangeKind.setLarge]: 'set',
   [ChangeKind.deleted]: 'delete',
@@ -358,6 +362,6 @@ function invalidPosition({ partition }: LogPosition): LogPosition {
 }
 
 /** The partitions that belong to another node. */
-function elsewhere(sections: readonly Section[]): number[] {
+function movedPartitions(sections: readonly Section[]): number[] {
   return sections.filter(({ state }) => state === SectionState.elsewhere).map(({ end }) => end.partition)
 }

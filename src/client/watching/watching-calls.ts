@@ -13,58 +13,59 @@ import { decodeCursor } from './cursor.ts'
 import { type KeyPattern, OpenWatch, type Watch, type WatchStart } from './watch.ts'
 import type { WatchedName } from './watch-call.ts'
 
-/** Tracks the open watches of a client. They never end by themselves, so a draining client closes them. */
-function openWatches(): FeatureHooks & { readonly all: Set<OpenWatch> } {
-  const all = new Set<OpenWatch>()
+/** Tracks the open watches of a client. A watch never ends by itself, so `close({ drain: true })` closes it at once. */
+function openWatches(): FeatureHooks & { readonly watches: Set<OpenWatch> } {
+  const watches = new Set<OpenWatch>()
   const close = (): void => {
-    for (const one of [...all]) void one.close()
+    for (const openWatch of [...watches]) void openWatch.close()
   }
-  return { all, drain: close, close }
+  return { watches, drain: close, close }
 }
 
 /** Opens a watch. Every change made after the promise resolves is reported. */
 export function watch<T>(
   calls: RegionCalls,
   name: string | KeyPattern,
-  given: WatchOptions | undefined,
+  rawOptions: WatchOptions | undefined,
 ): Promise<Watch<T>> {
   const { core, region } = calls
   return calls.enterSteps(
     'watch',
     typeof name === 'string' ? name : name?.pattern,
-    given,
+    rawOptions,
     async (options) => {
       const { signal, from } = options ?? {}
       throwIfAborted(signal)
       const deadline = { ...core.deadline(options) }
-      const watched = watchedOf(core.router, region, name)
-      const start = (): WatchStart => startOf(core.router, watched)
+      const keyOrPattern = parseKeyOrPattern(core.router, region, name)
+      const start = (): WatchStart => startOf(core.router, keyOrPattern)
       const positions = from === undefined ? undefined : decodeCursor(from, start().scope)
-      const opened = new OpenWatch(watched, core, start, positions)
-      const { all } = core.features.get(openWatches)
-      all.add(opened)
+      const newWatch = new OpenWatch(keyOrPattern, core, start, positions)
+      const { watches } = core.features.get(openWatches)
+      watches.add(newWatch)
       try {
-        await opened.begin(deadline, (call) => {
+        await newWatch.begin(deadline, (call) => {
           if (signal !== undefined) watchSignal(call, signal, core)
         })
         throwIfAborted(signal)
-        if (opened.closed) throw new CacheError('CLOSED', 'the client was closed')
+        if (newWatch.closed) throw new CacheError('CLOSED', 'the client was closed')
       } catch (error) {
-        all.delete(opened)
-        void opened.close()
+        watches.delete(newWatch)
+        void newWatch.close()
         throw error
       }
-      const unwatch = signal === undefined ? undefined : core.signals.watch(signal, () => void opened.close())
-      opened.ended = () => {
-        all.delete(opened)
+      const unwatch =
+        signal === undefined ? undefined : core.signals.watch(signal, () => void newWatch.close())
+      newWatch.ended = () => {
+        watches.delete(newWatch)
         unwatch?.()
       }
-      return opened as Watch<T>
+      return newWatch as Watch<T>
     },
   )
 }
 
-function watchedOf(router: Router, region: RegionHandle, name: string | KeyPattern): WatchedName {
+function parseKeyOrPattern(router: Router, region: RegionHandle, name: string | KeyPattern): WatchedName {
   if (typeof name === 'object' && name !== null && 'pattern' in name) {
     warnOfUnknown(name, ['pattern'], 'the first argument of watch')
     return { region, key: undefined, name: encodePattern(region.prefix, name.pattern) }
