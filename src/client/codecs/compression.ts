@@ -14,16 +14,16 @@ const PREFIX_BYTES = 4
 const EXPANSION_MAX = 255
 
 /**
- * Larger values are tested by samples first. Compressing images or archives in vain costs a buffer of their size and
- * blocks the event loop for about a millisecond per MiB.
+ * From this size, a few samples are compressed first, to see whether the value is compressible. Compressing images or
+ * archives in vain costs a buffer of their size and blocks the event loop for about a millisecond per MiB.
  */
-const SAMPLED_FROM_BYTES = 128 * 1024
-const SAMPLES = 4
+const SAMPLING_THRESHOLD_BYTES = 128 * 1024
+const SAMPLE_COUNT = 4
 const SAMPLE_BYTES = 16 * 1024
 /** Smallest share of a sample that compression must save. */
 const SAMPLE_SAVING_MIN = 1 / 32
 
-/** Decompression copies a block behind its prefix. Up to this size, the copy goes into a reused buffer. */
+/** lz4-napi needs the prefix and the block in one buffer. Up to this size, one scratch buffer is reused for that. */
 const SCRATCH_BYTES = 256 * 1024
 let scratch: Buffer | undefined
 
@@ -31,41 +31,43 @@ let scratch: Buffer | undefined
  * Returns the compressed form of `raw`, or undefined when compression saves nothing, or too little on a large value.
  */
 export function compress(raw: Uint8Array): Uint8Array | undefined {
-  if (raw.length >= SAMPLED_FROM_BYTES && !mayShrink(raw)) return undefined
+  if (raw.length >= SAMPLING_THRESHOLD_BYTES && !mayShrink(raw)) return undefined
   if (!hasRepetition(raw)) return undefined
   const block = lz4().compressSync(asBuffer(raw))
-  const length = varintBytes(raw.length)
+  const varintLength = varintBytes(raw.length)
   // From 256 MiB, the length does not fit in place of the prefix. Values of that size could not be read back either.
-  if (block.length - PREFIX_BYTES + length >= raw.length || length > PREFIX_BYTES) return undefined
+  if (block.length - PREFIX_BYTES + varintLength >= raw.length || varintLength > PREFIX_BYTES)
+    return undefined
   // Overwrites lz4-napi's own prefix.
-  const start = PREFIX_BYTES - length
-  for (let i = 0; i < length; i++)
-    block[start + i] = ((raw.length >> (7 * i)) & 0x7f) | (i < length - 1 ? 0x80 : 0)
+  const start = PREFIX_BYTES - varintLength
+  for (let i = 0; i < varintLength; i++)
+    block[start + i] = ((raw.length >> (7 * i)) & 0x7f) | (i < varintLength - 1 ? 0x80 : 0)
   return block.subarray(start)
 }
 
 /** Maps the hash of four bytes to their last position. It is never cleared, because each match is verified. */
-const positions = new Int32Array(4096)
+const lastPositionByHash = new Int32Array(4096)
 
 /**
  * Whether LZ4 would find a repeated sequence of four bytes. It probes the same positions as the library, with steps
- * that grow while nothing matches. This rules out an image or archive in microseconds, without the library's buffer.
+ * that grow while nothing matches. This rules out an image or archive in microseconds, before lz4-napi allocates an
+ * output buffer.
  */
 function hasRepetition(raw: Uint8Array): boolean {
   for (let at = 0, misses = 32; at + 4 <= raw.length; at += misses++ >> 5) {
-    const bytes = word(raw, at)
-    const slot = Math.imul(bytes, 0x9e37_79b1) >>> 20
+    const fourBytes = word(raw, at)
+    const slot = Math.imul(fourBytes, 0x9e37_79b1) >>> 20
     // The slot has 12 bits, so it is inside the table.
-    const seen = positions[slot] as number
-    if (seen < at && word(raw, seen) === bytes) return true
-    positions[slot] = at
+    const earlierAt = lastPositionByHash[slot] as number
+    if (earlierAt < at && word(raw, earlierAt) === fourBytes) return true
+    lastPositionByHash[slot] = at
   }
   return false
 }
 
 /** Whether at least one of several samples becomes smaller. */
 function mayShrink(raw: Uint8Array): boolean {
-  const step = Math.floor((raw.length - SAMPLE_BYTES) / (SAMPLES - 1))
+  const step = Math.floor((raw.length - SAMPLE_BYTES) / (SAMPLE_COUNT - 1))
   for (let start = 0; start + SAMPLE_BYTES <= raw.length; start += step) {
     const sample = asBuffer(raw.subarray(start, start + SAMPLE_BYTES))
     if (lz4().compressSync(sample).length < SAMPLE_BYTES * (1 - SAMPLE_SAVING_MIN)) return true
@@ -82,9 +84,12 @@ export function decompress(r: ByteReader, rawBytesMax: number): Uint8Array {
   if (rawBytes > rawBytesMax || rawBytes > r.remaining * EXPANSION_MAX) {
     throw new CacheError('SERIALIZATION', `a compressed value claims to be ${rawBytes} bytes long`)
   }
-  const length = PREFIX_BYTES + r.remaining
+  const prefixedLength = PREFIX_BYTES + r.remaining
   scratch ??= Buffer.allocUnsafeSlow(SCRATCH_BYTES)
-  const prefixed = length <= SCRATCH_BYTES ? scratch.subarray(0, length) : Buffer.allocUnsafeSlow(length)
+  const prefixed =
+    prefixedLength <= SCRATCH_BYTES
+      ? scratch.subarray(0, prefixedLength)
+      : Buffer.allocUnsafeSlow(prefixedLength)
   prefixed.writeUInt32LE(rawBytes, 0)
   prefixed.set(r.raw(r.remaining), PREFIX_BYTES)
   const { uncompressSync } = lz4()

@@ -21,20 +21,20 @@ export const HEADER_BYTES_MAX: number = ID_AT + KEY_ID_MAX + WRAPPED_BYTES + COU
 /** Returns where the header of an encrypted value ends. @throws CacheError SERIALIZATION if the header is invalid */
 export function headerEnd(bytes: Uint8Array, start: number, end: number): number {
   const idBytes = bytes[start + 1] ?? 0
-  const at = start + ID_AT + idBytes + WRAPPED_BYTES + COUNTER_BYTES
+  const ciphertextStart = start + ID_AT + idBytes + WRAPPED_BYTES + COUNTER_BYTES
   if (bytes[start] !== FORMAT)
     throw new CacheError(
       'SERIALIZATION',
       `an encrypted value has the unknown format ${bytes[start]}: update this client`,
     )
-  if (idBytes === 0 || idBytes > KEY_ID_MAX || at + 1 + TAG_BYTES > end)
+  if (idBytes === 0 || idBytes > KEY_ID_MAX || ciphertextStart + 1 + TAG_BYTES > end)
     throw new CacheError('SERIALIZATION', 'an encrypted value is damaged')
-  return at
+  return ciphertextStart
 }
 
 /** Returns the id of the value's master key. @throws CacheError SERIALIZATION if the header is invalid */
 export function keyIdOf(bytes: Uint8Array, start: number, end: number): string {
   headerEnd(bytes, start, end)
-  const from = start + ID_AT
-  return Buffer.from(bytes.buffer, bytes.byteOffset + from, bytes[start + 1]).toString('latin1')
+  const keyIdStart = start + ID_AT
+  return Buffer.from(bytes.buffer, bytes.byteOffset + keyIdStart, bytes[start + 1]).toString('latin1')
 }

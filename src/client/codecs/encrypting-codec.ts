@@ -4,8 +4,10 @@
  * - Each codec encrypts with its own data key, which a master key wraps (security/data-keys.ts). The nonce counts the
  *   values under that data key, so it never repeats. The data key is replaced after `rotationMs`, when the master key
  *   changes, and before the limits of GCM are reached.
- * - Region and key are associated data: a value that somebody copies to another place does not decrypt.
- * - A value whose master key is not known here is read once the key provider has been asked (late-value.ts).
+ * - The entry's region and cache key are associated data, so a value that somebody copies to another entry does not
+ *   decrypt.
+ * - If a value names an unknown master key, the codec throws an error through which the caller can fetch that key
+ *   (late-value.ts).
  */
 
 import { createCipheriv, createDecipheriv } from 'node:crypto'
@@ -49,21 +51,21 @@ export interface EncryptionPorts {
 }
 
 const ALGORITHM = 'aes-256-gcm'
-const TAG = { authTagLength: TAG_BYTES } as const
+const CIPHER_OPTIONS = { authTagLength: TAG_BYTES } as const
 /** The most values under one data key, because the nonce counter has four bytes. */
-const VALUES_MAX = 0xffff_ffff
+const VALUES_PER_KEY_MAX = 0xffff_ffff
 /** The most bytes under one data key. With 2^36 blocks, an attacker's distinguishing advantage is about 2^-56. */
-const BYTES_MAX = 2 ** 40
+const BYTES_PER_KEY_MAX = 2 ** 40
 /** Values up to this size are copied next to their codec byte, so that one cipher call encrypts both. */
-const COPIED_BYTES_MAX = 16 * 1024
+const SMALL_VALUE_BYTES_MAX = 16 * 1024
 /** The most unwrapped data keys that are cached for decryption. */
-const OPENED_MAX = 4096
+const UNWRAPPED_KEYS_MAX = 4096
 /** The purpose is part of the associated data, so that a message cannot be passed off as a value or vice versa. */
 const Purpose = { value: 0, message: 1 } as const
 const REGION_BYTES_MAX = 1024
 
 /** The data key that currently encrypts, and how much it has been used. */
-interface Sealing {
+interface ActiveKey {
   readonly master: MasterKey
   readonly dataKey: DataKey
   /** The header, whose last four bytes are the counter. */
@@ -74,7 +76,7 @@ interface Sealing {
 }
 
 /** An unwrapped data key, with the master key that wrapped it. */
-interface Opened {
+interface UnwrappedKey {
   readonly master: MasterKey
   readonly dataKey: DataKey
 }
@@ -82,25 +84,28 @@ interface Opened {
 export class EncryptingCodec extends ValueCodec {
   readonly #settings: EncryptionSettings
   readonly #ports: EncryptionPorts
-  #sealing: Sealing | undefined
+  #activeKey: ActiveKey | undefined
   /** The cache of unwrapped data keys, indexed by the master key's id followed by the wrapped data key. */
-  readonly #opened = new Map<string, Opened>()
+  readonly #unwrappedKeys = new Map<string, UnwrappedKey>()
   readonly #nonce = Buffer.alloc(NONCE_BYTES)
   /** Holds the purpose, region and key. The first two are rewritten only when they change. */
   readonly #associatedData = Buffer.alloc(3 + REGION_BYTES_MAX + KEY_BYTES_ROOM)
-  #dataRegion: RegionHandle | undefined
-  #dataPurpose = -1
-  #dataKeyAt = 0
+  #associatedRegion: RegionHandle | undefined
+  #associatedPurpose = -1
+  #associatedKeyOffset = 0
   /** Reused buffers for the plaintext and the ciphertext of small values. */
-  readonly #small = Buffer.allocUnsafeSlow(COPIED_BYTES_MAX + 1)
-  readonly #sealed = Buffer.allocUnsafeSlow(HEADER_BYTES_MAX + COPIED_BYTES_MAX + 1 + TAG_BYTES)
-  /** The data key of the last value that was read, and the id and wrapped key that name it. */
-  #last: Opened | undefined
-  #lastName: Uint8Array = new Uint8Array(0)
+  readonly #plaintextBuffer = Buffer.allocUnsafeSlow(SMALL_VALUE_BYTES_MAX + 1)
+  readonly #outputBuffer = Buffer.allocUnsafeSlow(HEADER_BYTES_MAX + SMALL_VALUE_BYTES_MAX + 1 + TAG_BYTES)
+  /**
+   * The data key of the last value that was read, and its label: the header bytes with the master key's id and the
+   * wrapped key.
+   */
+  #lastKey: UnwrappedKey | undefined
+  #lastKeyLabel: Uint8Array = new Uint8Array(0)
   /** The plaintext of the value that was decrypted last, for `plainOf`. */
-  #plain: EncodedValue = { codec: 0, bytes: this.#small, start: 0, end: 0 }
-  readonly #releasePlain = (): void => {
-    this.#plain = { codec: 0, bytes: this.#small, start: 0, end: 0 }
+  #lastPlaintext: EncodedValue = { codec: 0, bytes: this.#plaintextBuffer, start: 0, end: 0 }
+  readonly #releasePlaintext = (): void => {
+    this.#lastPlaintext = { codec: 0, bytes: this.#plaintextBuffer, start: 0, end: 0 }
   }
 
   constructor(options: ValueCodecOptions, settings: EncryptionSettings, ports: EncryptionPorts) {
@@ -164,7 +169,7 @@ export class EncryptingCodec extends ValueCodec {
   }
 
   override plainOf(codec: number, bytes: Uint8Array, start: number, end: number): EncodedValue {
-    return codec === Codec.encrypted ? this.#plain : { codec, bytes, start, end }
+    return codec === Codec.encrypted ? this.#lastPlaintext : { codec, bytes, start, end }
   }
 
   /** Reads the master keys now. @throws CacheError CONFIGURATION, TIMEOUT */
@@ -181,7 +186,7 @@ export class EncryptingCodec extends ValueCodec {
     if (codec !== Codec.encrypted || keyIdOf(bytes, 0, bytes.length) !== id) return false
     const wrappedEnd = headerEnd(bytes, 0, bytes.length) - COUNTER_BYTES
     try {
-      return this.#openedFor(bytes, 0, wrappedEnd) !== undefined
+      return this.#unwrappedKeyOf(bytes, 0, wrappedEnd) !== undefined
     } catch (cause) {
       throw new CacheError(
         'CONFIGURATION',
@@ -199,14 +204,14 @@ export class EncryptingCodec extends ValueCodec {
   encodeAnew(region: RegionHandle, key: string, { codec, bytes }: RawValue): void {
     const plain =
       codec === Codec.encrypted
-        ? this.#open(bytes, 0, bytes.length, region, key, Purpose.value)
+        ? this.#decrypt(bytes, 0, bytes.length, region, key, Purpose.value)
         : { codec, bytes, start: 0, end: bytes.length }
     this.codec = plain.codec
     this.bytes = plain.bytes
     this.start = plain.start
     this.end = plain.end
     releaseIfLarge(plain.end, this.release)
-    this.#seal(region, key, Purpose.value)
+    this.#encrypt(region, key, Purpose.value)
   }
 
   #encode(
@@ -218,67 +223,67 @@ export class EncryptingCodec extends ValueCodec {
   ): void {
     const isEncrypted = this.encrypts(encryption)
     this.encode(value, purpose === Purpose.value ? region.format : undefined)
-    if (isEncrypted) this.#seal(region, key, purpose)
+    if (isEncrypted) this.#encrypt(region, key, purpose)
   }
 
   /** Replaces the encoded value by its encrypted form. */
-  #seal(region: RegionHandle, key: string, purpose: number): void {
+  #encrypt(region: RegionHandle, key: string, purpose: number): void {
     const { bytes, start, end, codec } = this
     const length = end - start
-    const sealing = this.#sealingFor(length)
-    const { header, dataKey } = sealing
+    const activeKey = this.#activeKeyFor(length)
+    const { header, dataKey } = activeKey
     const headerBytes = header.length
-    const counter = ++sealing.values
-    sealing.bytes += length
+    const counter = ++activeKey.values
+    activeKey.bytes += length
     header.writeUInt32BE(counter, headerBytes - COUNTER_BYTES)
     this.#nonce.writeUInt32BE(counter, NONCE_BYTES - COUNTER_BYTES)
-    const cipher = createCipheriv(ALGORITHM, dataKey.key, this.#nonce, TAG)
+    const cipher = createCipheriv(ALGORITHM, dataKey.key, this.#nonce, CIPHER_OPTIONS)
     cipher.setAAD(this.#associatedDataOf(region, key, purpose))
     const plain = start === 0 && end === bytes.length ? bytes : bytes.subarray(start, end)
-    const small = this.#small
-    let sealed = this.#sealed
-    if (length <= COPIED_BYTES_MAX) {
-      small.set(plain)
-      small[length] = codec
-      sealed.set(cipher.update(small.subarray(0, length + 1)), headerBytes)
+    const plaintextBuffer = this.#plaintextBuffer
+    let output = this.#outputBuffer
+    if (length <= SMALL_VALUE_BYTES_MAX) {
+      plaintextBuffer.set(plain)
+      plaintextBuffer[length] = codec
+      output.set(cipher.update(plaintextBuffer.subarray(0, length + 1)), headerBytes)
     } else {
-      sealed = Buffer.allocUnsafeSlow(headerBytes + length + 1 + TAG_BYTES)
-      sealed.set(cipher.update(plain), headerBytes)
-      small[0] = codec
-      sealed.set(cipher.update(small.subarray(0, 1)), headerBytes + length)
+      output = Buffer.allocUnsafeSlow(headerBytes + length + 1 + TAG_BYTES)
+      output.set(cipher.update(plain), headerBytes)
+      plaintextBuffer[0] = codec
+      output.set(cipher.update(plaintextBuffer.subarray(0, 1)), headerBytes + length)
     }
     cipher.final()
-    sealed.set(header)
-    sealed.set(cipher.getAuthTag(), headerBytes + length + 1)
-    this.bytes = sealed
+    output.set(header)
+    output.set(cipher.getAuthTag(), headerBytes + length + 1)
+    this.bytes = output
     this.start = 0
     this.end = headerBytes + length + 1 + TAG_BYTES
     this.codec = Codec.encrypted
   }
 
   /** Returns the data key for the next value, and rotates it first if that is due. */
-  #sealingFor(bytes: number): Sealing {
+  #activeKeyFor(bytes: number): ActiveKey {
     const { keys, random } = this.#ports
     const nowMs = this.#ports.nowMs()
     keys.renew(nowMs)
     const master = keys.current
-    const sealing = this.#sealing
+    const activeKey = this.#activeKey
     if (
-      sealing !== undefined &&
-      sealing.master === master &&
-      nowMs - sealing.sinceMs < this.#settings.rotationMs &&
-      sealing.values < VALUES_MAX &&
-      sealing.bytes + bytes < BYTES_MAX
+      activeKey !== undefined &&
+      activeKey.master === master &&
+      nowMs - activeKey.sinceMs < this.#settings.rotationMs &&
+      activeKey.values < VALUES_PER_KEY_MAX &&
+      activeKey.bytes + bytes < BYTES_PER_KEY_MAX
     )
-      return sealing
+      return activeKey
     const dataKey = newDataKey(master, random)
     const header = Buffer.alloc(ID_AT + master.id.length + WRAPPED_BYTES + COUNTER_BYTES)
     header[0] = FORMAT
     header[1] = master.id.length
     header.write(master.id, ID_AT, 'latin1')
     header.set(dataKey.wrapped, ID_AT + master.id.length)
-    this.#sealing = { master, dataKey, header, sinceMs: nowMs, values: 0, bytes: 0 }
-    return this.#sealing
+    this.#activeKey = { master, dataKey, header, sinceMs: nowMs, values: 0, bytes: 0 }
+    return this.#activeKey
   }
 
   #decode(
@@ -303,26 +308,26 @@ export class EncryptingCodec extends ValueCodec {
     }
     let plain: EncodedValue
     try {
-      plain = this.#open(bytes, start, end, region, key, purpose)
+      plain = this.#decrypt(bytes, start, end, region, key, purpose)
     } catch (error) {
       if (error instanceof LateValue)
-        throw (error as LateValue<EncodedValue>).map((late) => this.#decodeOpened(late, format))
+        throw (error as LateValue<EncodedValue>).map((plaintext) => this.#decodePlaintext(plaintext, format))
       throw error
     }
-    this.#plain = plain
-    releaseIfLarge(plain.end, this.#releasePlain)
-    return this.#decodeOpened(plain, format)
+    this.#lastPlaintext = plain
+    releaseIfLarge(plain.end, this.#releasePlaintext)
+    return this.#decodePlaintext(plain, format)
   }
 
-  #decodeOpened({ codec, bytes, start, end }: EncodedValue, format: ValueFormat | undefined): unknown {
-    return this.decodePlain(codec, bytes, start, end, end - start > COPIED_BYTES_MAX, format)
+  #decodePlaintext({ codec, bytes, start, end }: EncodedValue, format: ValueFormat | undefined): unknown {
+    return this.decodePlain(codec, bytes, start, end, end - start > SMALL_VALUE_BYTES_MAX, format)
   }
 
   /**
    * Decrypts a value.
-   * @throws CacheError SERIALIZATION; LateValue if the key provider may still supply the master key
+   * @throws CacheError SERIALIZATION; KeyFetchNeeded if the key provider may still supply the master key
    */
-  #open(
+  #decrypt(
     bytes: Uint8Array,
     start: number,
     end: number,
@@ -330,66 +335,68 @@ export class EncryptingCodec extends ValueCodec {
     key: string,
     purpose: number,
   ): EncodedValue {
-    const sealedAt = headerEnd(bytes, start, end)
-    const opened = this.#openedFor(bytes, start, sealedAt - COUNTER_BYTES)
-    if (opened === undefined) throw this.#unknownKeyError(bytes, start, end, region, key, purpose)
+    const ciphertextAt = headerEnd(bytes, start, end)
+    const unwrappedKey = this.#unwrappedKeyOf(bytes, start, ciphertextAt - COUNTER_BYTES)
+    if (unwrappedKey === undefined) throw this.#unknownKeyError(bytes, start, end, region, key, purpose)
     const buffer = asBuffer(bytes)
     const tagAt = end - TAG_BYTES
-    buffer.copy(this.#nonce, NONCE_BYTES - COUNTER_BYTES, sealedAt - COUNTER_BYTES, sealedAt)
+    buffer.copy(this.#nonce, NONCE_BYTES - COUNTER_BYTES, ciphertextAt - COUNTER_BYTES, ciphertextAt)
     try {
-      const decipher = createDecipheriv(ALGORITHM, opened.dataKey.key, this.#nonce, TAG)
+      const decipher = createDecipheriv(ALGORITHM, unwrappedKey.dataKey.key, this.#nonce, CIPHER_OPTIONS)
       decipher.setAAD(this.#associatedDataOf(region, key, purpose))
       decipher.setAuthTag(buffer.subarray(tagAt, end))
-      if (tagAt - sealedAt <= COPIED_BYTES_MAX) {
-        const plain = decipher.update(buffer.subarray(sealedAt, tagAt))
+      if (tagAt - ciphertextAt <= SMALL_VALUE_BYTES_MAX) {
+        const plain = decipher.update(buffer.subarray(ciphertextAt, tagAt))
         decipher.final()
-        const last = plain.length - 1
-        return { codec: plain[last] as number, bytes: plain, start: 0, end: last }
+        const codecAt = plain.length - 1
+        return { codec: plain[codecAt] as number, bytes: plain, start: 0, end: codecAt }
       }
-      const plain = decipher.update(buffer.subarray(sealedAt, tagAt - 1))
+      const plain = decipher.update(buffer.subarray(ciphertextAt, tagAt - 1))
       const codec = decipher.update(buffer.subarray(tagAt - 1, tagAt))[0] as number
       decipher.final()
       return { codec, bytes: plain, start: 0, end: plain.length }
     } catch (cause) {
       throw new CacheError(
         'SERIALIZATION',
-        `the value, encrypted with the key ${opened.master.id}, was changed, or copied here from another key or region`,
+        `the value, encrypted with the key ${unwrappedKey.master.id}, was changed, or copied here from another key or region`,
         { cause },
       )
     }
   }
 
   /** Returns a value's data key, or undefined if its master key is unknown. @param end where the wrapped key ends */
-  #openedFor(bytes: Uint8Array, start: number, end: number): Opened | undefined {
+  #unwrappedKeyOf(bytes: Uint8Array, start: number, end: number): UnwrappedKey | undefined {
     const { keys } = this.#ports
-    const last = this.#last
+    const lastKey = this.#lastKey
     if (
-      last !== undefined &&
-      isSame(this.#lastName, bytes, start + 1, end) &&
-      keys.find(last.master.id) === last.master
+      lastKey !== undefined &&
+      equalsRange(this.#lastKeyLabel, bytes, start + 1, end) &&
+      keys.find(lastKey.master.id) === lastKey.master
     )
-      return last
-    const name = asBuffer(bytes).toString('latin1', start + 1, end)
-    const known = this.#opened.get(name)
-    if (known !== undefined && keys.find(known.master.id) === known.master) return this.#use(known, name)
-    const master = keys.find(name.slice(1, -WRAPPED_BYTES))
+      return lastKey
+    const keyLabel = asBuffer(bytes).toString('latin1', start + 1, end)
+    const cachedKey = this.#unwrappedKeys.get(keyLabel)
+    if (cachedKey !== undefined && keys.find(cachedKey.master.id) === cachedKey.master)
+      return this.#rememberLastKey(cachedKey, keyLabel)
+    const master = keys.find(keyLabel.slice(1, -WRAPPED_BYTES))
     if (master === undefined) return undefined
-    const opened = {
+    const unwrappedKey = {
       master,
       dataKey: openDataKey(master, new Uint8Array(bytes.subarray(end - WRAPPED_BYTES, end))),
     }
-    if (this.#opened.size >= OPENED_MAX) this.#opened.delete(this.#opened.keys().next().value as string)
-    this.#opened.set(name, opened)
-    return this.#use(opened, name)
+    if (this.#unwrappedKeys.size >= UNWRAPPED_KEYS_MAX)
+      this.#unwrappedKeys.delete(this.#unwrappedKeys.keys().next().value as string)
+    this.#unwrappedKeys.set(keyLabel, unwrappedKey)
+    return this.#rememberLastKey(unwrappedKey, keyLabel)
   }
 
-  #use(opened: Opened, name: string): Opened {
-    this.#last = opened
-    this.#lastName = new Uint8Array(Buffer.from(name, 'latin1'))
-    return opened
+  #rememberLastKey(unwrappedKey: UnwrappedKey, keyLabel: string): UnwrappedKey {
+    this.#lastKey = unwrappedKey
+    this.#lastKeyLabel = new Uint8Array(Buffer.from(keyLabel, 'latin1'))
+    return unwrappedKey
   }
 
-  /** Builds the error for an unknown master key. It is a LateValue if asking the key provider may help. */
+  /** Builds the error for an unknown master key. It is a KeyFetchNeeded if asking the key provider may help. */
   #unknownKeyError(
     bytes: Uint8Array,
     start: number,
@@ -402,31 +409,34 @@ export class EncryptingCodec extends ValueCodec {
     const id = keyIdOf(bytes, start, end)
     const message = `the value is encrypted with the key ${id}, which this client does not have (it has ${keys.ids.join(', ')}): add it to encryption.keys`
     if (!keys.mayLearn(id)) return new CacheError('SERIALIZATION', message)
-    const own = Uint8Array.prototype.slice.call(bytes, start, end)
-    const learn = (): Promise<unknown> => keys.learn(id)
-    const later = async (): Promise<EncodedValue> => {
-      if ((await learn()) === undefined) throw new CacheError('SERIALIZATION', message)
-      return this.#open(own, 0, own.length, region, key, purpose)
+    const valueCopy = Uint8Array.prototype.slice.call(bytes, start, end)
+    const fetchKey = (): Promise<unknown> => keys.learn(id)
+    const fetchAndDecrypt = async (): Promise<EncodedValue> => {
+      if ((await fetchKey()) === undefined) throw new CacheError('SERIALIZATION', message)
+      return this.#decrypt(valueCopy, 0, valueCopy.length, region, key, purpose)
     }
-    return new LateValue(message, later, learn)
+    return new LateValue(message, fetchAndDecrypt, fetchKey)
   }
 
   #associatedDataOf(region: RegionHandle, key: string, purpose: number): Buffer {
     const data = this.#associatedData
-    if (region !== this.#dataRegion || purpose !== this.#dataPurpose) {
+    if (region !== this.#associatedRegion || purpose !== this.#associatedPurpose) {
       const regionBytes = data.write(region.name, 3, REGION_BYTES_MAX, 'utf8')
       data[0] = purpose
       data.writeUInt16BE(regionBytes, 1)
-      this.#dataRegion = region
-      this.#dataPurpose = purpose
-      this.#dataKeyAt = 3 + regionBytes
+      this.#associatedRegion = region
+      this.#associatedPurpose = purpose
+      this.#associatedKeyOffset = 3 + regionBytes
     }
-    return data.subarray(0, this.#dataKeyAt + storedKey(region, key, data, this.#dataKeyAt))
+    return data.subarray(
+      0,
+      this.#associatedKeyOffset + storedKey(region, key, data, this.#associatedKeyOffset),
+    )
   }
 }
 
-function isSame(name: Uint8Array, bytes: Uint8Array, start: number, end: number): boolean {
-  if (name.length !== end - start) return false
-  for (let i = 0; i < name.length; i++) if (name[i] !== bytes[start + i]) return false
+function equalsRange(keyLabel: Uint8Array, bytes: Uint8Array, start: number, end: number): boolean {
+  if (keyLabel.length !== end - start) return false
+  for (let i = 0; i < keyLabel.length; i++) if (keyLabel[i] !== bytes[start + i]) return false
   return true
 }

@@ -1,4 +1,7 @@
-/** Reads the value graphs (value-graph.ts) that graph-writer.ts wrote. It does not recurse, so depth costs no stack. */
+/**
+ * Rebuilds a value from a value graph, which is a flat table with one node per object (value-graph.ts). The reader
+ * first creates all objects empty and then fills them. That restores cycles, and needs no recursion.
+ */
 
 import { types } from 'node:util'
 import { CacheError } from '../../kernel/errors.ts'
@@ -15,12 +18,12 @@ const ERROR_CLASSES: Readonly<Record<string, new (message: string) => Error>> = 
 
 /** @throws CacheError SERIALIZATION when the table is malformed. */
 export function readGraph(table: unknown): unknown {
-  if (!Array.isArray(table) || table.length === 0) throw malformed()
+  if (!Array.isArray(table) || table.length === 0) throw malformedError()
   try {
     return new GraphReader(table).read()
   } catch (cause) {
     // A damaged RegExp or index can throw errors of many types.
-    throw cause instanceof CacheError ? cause : malformed(cause)
+    throw cause instanceof CacheError ? cause : malformedError(cause)
   }
 }
 
@@ -33,54 +36,58 @@ class GraphReader {
   }
 
   read(): unknown {
-    for (let at = 1; at < this.#table.length; at++) {
-      const node = this.#table[at]
-      if (!Array.isArray(node)) throw malformed()
-      this.#objects[at] = makeEmpty(node, this.#table)
+    for (let nodeIndex = 1; nodeIndex < this.#table.length; nodeIndex++) {
+      const node = this.#table[nodeIndex]
+      if (!Array.isArray(node)) throw malformedError()
+      this.#objects[nodeIndex] = makeEmpty(node, this.#table)
     }
-    for (let at = 1; at < this.#table.length; at++) this.#fill(this.#objects[at], this.#table[at] as Node)
-    return this.#member(this.#table[0])
+    for (let nodeIndex = 1; nodeIndex < this.#table.length; nodeIndex++)
+      this.#fill(this.#objects[nodeIndex], this.#table[nodeIndex] as Node)
+    return this.#decodeMember(this.#table[0])
   }
 
-  #member(member: unknown): unknown {
-    return Array.isArray(member) ? this.#referred(member) : member
+  #decodeMember(member: unknown): unknown {
+    return Array.isArray(member) ? this.#resolveReference(member) : member
   }
 
-  #referred(reference: unknown): unknown {
+  #resolveReference(reference: unknown): unknown {
     const index: unknown = Array.isArray(reference) && reference.length === 1 ? reference[0] : undefined
-    if (typeof index !== 'number' || !(index in this.#objects)) throw malformed()
+    if (typeof index !== 'number' || !(index in this.#objects)) throw malformedError()
     return this.#objects[index]
   }
 
-  #fill(created: unknown, node: Node): void {
+  #fill(container: unknown, node: Node): void {
     switch (node[0]) {
       case Tag.array: {
-        const array = created as unknown[]
+        const array = container as unknown[]
         array.length = node.length - 1
         for (let i = 1; i < node.length; i++) {
           const member = node[i]
-          if (!Array.isArray(member) || member.length > 0) array[i - 1] = this.#member(member)
+          if (!Array.isArray(member) || member.length > 0) array[i - 1] = this.#decodeMember(member)
         }
         return
       }
       case Tag.object:
-        this.#fillMembers(created as object, node, 1, true)
+        this.#fillMembers(container as object, node, 1, true)
         return
       case Tag.map:
         for (let i = 1; i + 1 < node.length; i += 2) {
-          ;(created as Map<unknown, unknown>).set(this.#member(node[i]), this.#member(node[i + 1]))
+          ;(container as Map<unknown, unknown>).set(
+            this.#decodeMember(node[i]),
+            this.#decodeMember(node[i + 1]),
+          )
         }
         return
       case Tag.set:
-        for (let i = 1; i < node.length; i++) (created as Set<unknown>).add(this.#member(node[i]))
+        for (let i = 1; i < node.length; i++) (container as Set<unknown>).add(this.#decodeMember(node[i]))
         return
       case Tag.error: {
-        const error = created as Error
-        define(error, 'stack', String(this.#member(node[3])), false)
+        const error = container as Error
+        defineOwnProperty(error, 'stack', String(this.#decodeMember(node[3])), false)
         let at = 4
-        // `cause` and `errors` come first, because they are not enumerable on real errors.
+        // The writer puts `cause` and `errors` first. They are restored as non-enumerable, as on built-in errors.
         for (; at + 1 < node.length && (node[at] === 'cause' || node[at] === 'errors'); at += 2) {
-          define(error, node[at] as string, this.#member(node[at + 1]), false)
+          defineOwnProperty(error, node[at] as string, this.#decodeMember(node[at + 1]), false)
         }
         this.#fillMembers(error, node, at, true)
         return
@@ -88,8 +95,8 @@ class GraphReader {
       case Tag.negativeZero: {
         // With further elements, this tag holds the named members of another node instead of −0 (see value-graph.ts).
         if (node.length === 1) return
-        const target = this.#referred(node[1])
-        if (typeof target !== 'object' || target === null) throw malformed()
+        const target = this.#resolveReference(node[1])
+        if (typeof target !== 'object' || target === null) throw malformedError()
         this.#fillMembers(target, node, 2, true)
       }
     }
@@ -97,9 +104,9 @@ class GraphReader {
 
   #fillMembers(target: object, node: Node, from: number, enumerable: boolean): void {
     for (let i = from; i + 1 < node.length; i += 2) {
-      const key = this.#member(node[i])
-      if (typeof key !== 'string') throw malformed()
-      define(target, key, this.#member(node[i + 1]), enumerable)
+      const key = this.#decodeMember(node[i])
+      if (typeof key !== 'string') throw malformedError()
+      defineOwnProperty(target, key, this.#decodeMember(node[i + 1]), enumerable)
     }
   }
 }
@@ -124,9 +131,9 @@ function makeEmpty(node: Node, table: readonly unknown[]): unknown {
       const name = textOf(node[1], table)
       const message = textOf(node[2], table)
       if (name === 'AggregateError') return new AggregateError([], message)
-      const known = Object.hasOwn(ERROR_CLASSES, name) ? ERROR_CLASSES[name] : undefined
-      const error = known === undefined ? new Error(message) : new known(message)
-      if (error.name !== name) define(error, 'name', name, false)
+      const ErrorClass = Object.hasOwn(ERROR_CLASSES, name) ? ERROR_CLASSES[name] : undefined
+      const error = ErrorClass === undefined ? new Error(message) : new ErrorClass(message)
+      if (error.name !== name) defineOwnProperty(error, 'name', name, false)
       return error
     }
     case Tag.negativeZero:
@@ -138,15 +145,15 @@ function makeEmpty(node: Node, table: readonly unknown[]): unknown {
     case Tag.dataView:
       return new DataView(copyOf(node[1]).buffer)
     default:
-      throw malformed()
+      throw malformedError()
   }
 }
 
-/** A string member: the string itself, or a reference to a string node. */
+/** Decodes a string member, which is either the string itself, or a reference to a string node. */
 function textOf(member: unknown, table: readonly unknown[]): string {
   if (typeof member === 'string') return member
   const node: unknown = Array.isArray(member) ? table[Number(member[0])] : undefined
-  if (!Array.isArray(node) || node[0] !== Tag.text) throw malformed()
+  if (!Array.isArray(node) || node[0] !== Tag.text) throw malformedError()
   return textOfNode(node)
 }
 
@@ -156,15 +163,15 @@ function textOfNode(node: Node): string {
 }
 
 function copyOf(bytes: unknown): Uint8Array<ArrayBuffer> {
-  if (!types.isUint8Array(bytes)) throw malformed()
+  if (!types.isUint8Array(bytes)) throw malformedError()
   return new Uint8Array(bytes)
 }
 
 /** Defines an own property, including `__proto__`, without calling setters. */
-function define(target: object, key: string, value: unknown, enumerable: boolean): void {
+function defineOwnProperty(target: object, key: string, value: unknown, enumerable: boolean): void {
   Object.defineProperty(target, key, { value, enumerable, writable: true, configurable: true })
 }
 
-function malformed(cause?: unknown): CacheError {
+function malformedError(cause?: unknown): CacheError {
   return new CacheError('SERIALIZATION', 'the stored value is not a well-formed value graph', { cause })
 }

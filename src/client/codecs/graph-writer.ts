@@ -48,47 +48,50 @@ export function writeGraph(value: unknown): unknown[] {
 
 class GraphWriter {
   readonly #table: unknown[] = [undefined]
-  readonly #seen = new Map<object, number>()
+  readonly #nodeIndexByObject = new Map<object, number>()
   /** The JavaScript value from which each node is filled. */
   readonly #sources: unknown[] = [undefined]
   readonly #origins: Origin[] = [{ parent: -1, step: 'the value' }]
 
   write(value: unknown): unknown[] {
-    this.#table[0] = this.#member(value, 0, '')
-    for (let at = 1; at < this.#sources.length; at++) {
+    this.#table[0] = this.#encodeMember(value, 0, '')
+    for (let nodeIndex = 1; nodeIndex < this.#sources.length; nodeIndex++) {
       try {
-        this.#fill(this.#table[at] as Node, this.#sources[at], at)
+        this.#fill(this.#table[nodeIndex] as Node, this.#sources[nodeIndex], nodeIndex)
       } catch (cause) {
-        throw this.#unreadable(cause, at, '')
+        throw this.#unreadableError(cause, nodeIndex, '')
       }
-      this.#sources[at] = undefined
+      this.#sources[nodeIndex] = undefined
     }
     return this.#table
   }
 
   /** Encodes `value` as a member of the node `parent`. */
-  #member(value: unknown, parent: number, step: string): unknown {
+  #encodeMember(value: unknown, parent: number, pathStep: string): unknown {
     switch (typeof value) {
       case 'string':
         // Without its native addon, msgpackr drops a leading byte order mark from long strings. A text node keeps it.
         return isWellFormed(value) && value.charCodeAt(0) !== BYTE_ORDER_MARK
           ? value
-          : this.#addNode(value, parent, step)
+          : this.#addNode(value, parent, pathStep)
       case 'number':
-        return isNegativeZero(value) ? this.#addNode(value, parent, step) : value
+        return isNegativeZero(value) ? this.#addNode(value, parent, pathStep) : value
       case 'function':
       case 'symbol':
-        throw this.#refuse(plainRefusal(`a ${typeof value}`), parent, step)
+        throw this.#refusalError(refusalWithDefaultAdvice(`a ${typeof value}`), parent, pathStep)
       case 'object': {
         if (value === null || isLeaf(value)) return value
-        const known = this.#seen.get(value)
-        if (known !== undefined) return [known]
-        const replaced = this.#replace(value, parent, step)
-        if (replaced !== value && (typeof replaced !== 'object' || replaced === null || isLeaf(replaced))) {
-          return this.#member(replaced, parent, step)
+        const existingIndex = this.#nodeIndexByObject.get(value)
+        if (existingIndex !== undefined) return [existingIndex]
+        const replacement = this.#storableFormOf(value, parent, pathStep)
+        if (
+          replacement !== value &&
+          (typeof replacement !== 'object' || replacement === null || isLeaf(replacement))
+        ) {
+          return this.#encodeMember(replacement, parent, pathStep)
         }
-        const reference = this.#addNode(replaced, parent, step)
-        this.#seen.set(value, reference[0] as number)
+        const reference = this.#addNode(replacement, parent, pathStep)
+        this.#nodeIndexByObject.set(value, reference[0] as number)
         return reference
       }
       default:
@@ -96,52 +99,55 @@ class GraphWriter {
     }
   }
 
-  #addNode(source: unknown, parent: number, step: string): number[] {
+  #addNode(source: unknown, parent: number, pathStep: string): number[] {
     const index = this.#table.push([]) - 1
     this.#sources.push(source)
-    this.#origins.push({ parent, step })
+    this.#origins.push({ parent, step: pathStep })
     return [index]
   }
 
   /** Returns what to write for an object: a boxed primitive's value, the result of `toJSON`, or the object itself. */
-  #replace(value: object, parent: number, step: string): unknown {
+  #storableFormOf(value: object, parent: number, pathStep: string): unknown {
     const form = formOf(value)
     if (form === 'boxed') return value.valueOf()
-    if (form === 'leaf') throw this.#refuse(refuseEmptyLeaf(value), parent, step)
+    if (form === 'leaf') throw this.#refusalError(refuseEmptyLeaf(value), parent, pathStep)
     if (form !== 'instance') return value
     const leaf = leafOf(value)
     if (leaf !== undefined) return leaf
-    this.#check(refuseAlways(value), parent, step)
+    this.#throwIfRefused(refuseAlways(value), parent, pathStep)
     const { toJSON } = value as { toJSON?: unknown }
-    const replaced: unknown = typeof toJSON === 'function' ? toJSON.call(value, '') : value
-    if (typeof replaced !== 'object' || replaced === null) return replaced
-    const replacedForm = replaced === value ? form : formOf(replaced)
-    if (replacedForm === 'boxed') return replaced.valueOf()
-    if (replacedForm === 'instance') {
-      this.#check(refuseOpaque(replaced), parent, step)
+    const replacement: unknown = typeof toJSON === 'function' ? toJSON.call(value, '') : value
+    if (typeof replacement !== 'object' || replacement === null) return replacement
+    const replacementForm = replacement === value ? form : formOf(replacement)
+    if (replacementForm === 'boxed') return replacement.valueOf()
+    if (replacementForm === 'instance') {
+      this.#throwIfRefused(refuseOpaque(replacement), parent, pathStep)
     }
-    return replaced
+    return replacement
   }
 
-  #fill(node: Node, value: unknown, at: number): void {
+  #fill(node: Node, value: unknown, nodeIndex: number): void {
     if (typeof value === 'string') node.push(Tag.text, Buffer.from(value, 'utf16le'))
     else if (typeof value === 'number') node.push(Tag.negativeZero)
     else if (value instanceof NamedMembers) {
       node.push(Tag.negativeZero, [value.of])
-      this.#fillMembers(node, value.members, at, value.names)
-    } else this.#fillObject(node, value as object, at, formOf(value as object))
+      this.#fillMembers(node, value.members, nodeIndex, value.names)
+    } else this.#fillObject(node, value as object, nodeIndex, formOf(value as object))
   }
 
-  #fillObject(node: Node, value: object, at: number, form: Form): void {
+  #fillObject(node: Node, value: object, nodeIndex: number, form: Form): void {
     switch (form) {
       case 'array':
-        this.#fillArray(node, value as unknown[], at)
+        this.#fillArray(node, value as unknown[], nodeIndex)
         return
       case 'map': {
         node.push(Tag.map)
         let i = 0
         for (const [key, item] of value as Map<unknown, unknown>) {
-          node.push(this.#member(key, at, `.keys()[${i}]`), this.#member(item, at, `.values()[${i}]`))
+          node.push(
+            this.#encodeMember(key, nodeIndex, `.keys()[${i}]`),
+            this.#encodeMember(item, nodeIndex, `.values()[${i}]`),
+          )
           i++
         }
         break
@@ -149,16 +155,17 @@ class GraphWriter {
       case 'set': {
         node.push(Tag.set)
         let i = 0
-        for (const item of value as Set<unknown>) node.push(this.#member(item, at, `.values()[${i++}]`))
+        for (const item of value as Set<unknown>)
+          node.push(this.#encodeMember(item, nodeIndex, `.values()[${i++}]`))
         break
       }
       case 'regExp': {
         const { source, flags, lastIndex } = value as RegExp
-        node.push(Tag.regExp, this.#member(source, at, '.source'), flags, lastIndex)
+        node.push(Tag.regExp, this.#encodeMember(source, nodeIndex, '.source'), flags, lastIndex)
         break
       }
       case 'error':
-        this.#fillError(node, value as Error, at)
+        this.#fillError(node, value as Error, nodeIndex)
         return
       case 'arrayBuffer':
         node.push(Tag.arrayBuffer, Buffer.from(value as ArrayBuffer))
@@ -170,21 +177,25 @@ class GraphWriter {
       }
       default:
         node.push(Tag.object)
-        this.#fillMembers(node, value as Members, at, Object.keys(value))
+        this.#fillMembers(node, value as Members, nodeIndex, Object.keys(value))
         return
     }
-    this.#addNamedMembers(value, at, Object.keys(value))
+    this.#addNamedMembers(value, nodeIndex, Object.keys(value))
   }
 
-  #fillArray(node: Node, array: readonly unknown[], at: number): void {
+  #fillArray(node: Node, array: readonly unknown[], nodeIndex: number): void {
     node.push(Tag.array)
     let holes = 0
     for (let i = 0; i < array.length; i++) {
       if (i in array) {
-        node.push(this.#member(array[i], at, `[${i}]`))
+        node.push(this.#encodeMember(array[i], nodeIndex, `[${i}]`))
       } else {
         if (++holes > HOLES_MAX) {
-          throw this.#refuse(plainRefusal('an array with more than a million holes'), at, '')
+          throw this.#refusalError(
+            refusalWithDefaultAdvice('an array with more than a million holes'),
+            nodeIndex,
+            '',
+          )
         }
         node.push([])
       }
@@ -194,77 +205,85 @@ class GraphWriter {
     const isIndex = (name: string): boolean => String(Number(name) >>> 0) === name
     this.#addNamedMembers(
       array,
-      at,
+      nodeIndex,
       Object.keys(array).filter((name) => !isIndex(name)),
     )
   }
 
-  #fillError(node: Node, error: Error, at: number): void {
+  #fillError(node: Node, error: Error, nodeIndex: number): void {
     node.push(Tag.error)
     for (const name of ['name', 'message', 'stack'] as const) {
-      node.push(this.#member(String(error[name] ?? ''), at, `.${name}`))
+      node.push(this.#encodeMember(String(error[name] ?? ''), nodeIndex, `.${name}`))
     }
     const members = error as unknown as Members // errors may have any own members
     const enumerable = Object.keys(error)
     // The reader makes `cause` and `errors` non-enumerable if they come first, as they are on most errors.
-    const first = ['cause', 'errors'].filter((name) => Object.hasOwn(error, name))
-    this.#fillMembers(node, members, at, first)
+    const leadingNames = ['cause', 'errors'].filter((name) => Object.hasOwn(error, name))
+    this.#fillMembers(node, members, nodeIndex, leadingNames)
     const others = enumerable.filter((name) => !ERROR_MEMBERS.has(name))
-    this.#fillMembers(node, members, at, others)
-    // If they were enumerable, they are repeated as named members, which the reader defines as enumerable.
-    const again = first.filter((name) => enumerable.includes(name))
-    if (again.length > 0) this.#addNode(new NamedMembers(at, members, again), at, '')
+    this.#fillMembers(node, members, nodeIndex, others)
+    // If `cause` and `errors` were enumerable, they are repeated as named members, which the reader defines as
+    // enumerable.
+    const repeatedNames = leadingNames.filter((name) => enumerable.includes(name))
+    if (repeatedNames.length > 0)
+      this.#addNode(new NamedMembers(nodeIndex, members, repeatedNames), nodeIndex, '')
   }
 
   /** Adds the members that a container has besides its content. Methods of a subclass are not data. */
-  #addNamedMembers(container: object, at: number, names: readonly string[]): void {
+  #addNamedMembers(container: object, nodeIndex: number, names: readonly string[]): void {
     if (names.length === 0) return
     const members = container as Members
-    const data = names.filter((name) => typeof members[name] !== 'function')
-    if (data.length > 0) this.#addNode(new NamedMembers(at, members, data), at, '')
+    const dataNames = names.filter((name) => typeof members[name] !== 'function')
+    if (dataNames.length > 0) this.#addNode(new NamedMembers(nodeIndex, members, dataNames), nodeIndex, '')
   }
 
-  #fillMembers(node: Node, source: Members, at: number, names: readonly string[]): void {
+  #fillMembers(node: Node, source: Members, nodeIndex: number, names: readonly string[]): void {
     for (const name of names) {
       try {
-        node.push(this.#member(name, at, '.key'), this.#member(source[name], at, stepTo(name)))
+        node.push(
+          this.#encodeMember(name, nodeIndex, '.key'),
+          this.#encodeMember(source[name], nodeIndex, stepTo(name)),
+        )
       } catch (cause) {
-        throw this.#unreadable(cause, at, stepTo(name))
+        throw this.#unreadableError(cause, nodeIndex, stepTo(name))
       }
     }
   }
 
-  #check(found: Refusal | undefined, parent: number, step: string): void {
-    if (found !== undefined) throw this.#refuse(found, parent, step)
+  #throwIfRefused(reason: Refusal | undefined, parent: number, pathStep: string): void {
+    if (reason !== undefined) throw this.#refusalError(reason, parent, pathStep)
   }
 
-  #refuse(found: Refusal, parent: number, step: string): CacheError {
-    return refusal(this.#pathTo(parent, step), found)
+  #refusalError(reason: Refusal, parent: number, pathStep: string): CacheError {
+    return refusal(this.#pathTo(parent, pathStep), reason)
   }
 
   /** Builds the error for a getter or method of the value that threw. */
-  #unreadable(cause: unknown, parent: number, step: string): CacheError {
+  #unreadableError(cause: unknown, parent: number, pathStep: string): CacheError {
     if (cause instanceof CacheError) return cause
-    const message = `${this.#pathTo(parent, step)} could not be read: ${String(cause)}`
+    const message = `${this.#pathTo(parent, pathStep)} could not be read: ${String(cause)}`
     return new CacheError('SERIALIZATION', message, { cause })
   }
 
-  #pathTo(parent: number, step: string): string {
-    let path = step
-    for (let at = parent; at >= 0; ) {
-      const origin = this.#origins[at] as Origin
+  #pathTo(parent: number, pathStep: string): string {
+    let path = pathStep
+    for (let nodeIndex = parent; nodeIndex >= 0; ) {
+      const origin = this.#origins[nodeIndex] as Origin
       path = origin.step + path
-      at = origin.parent
+      nodeIndex = origin.parent
     }
     return path
   }
 }
 
-/** Whether this is a real Date, Buffer or typed array. A Proxy has their prototype, but msgpackr cannot read it. */
+/**
+ * Whether this is a real Date, Buffer or typed array. A Proxy around such an object has the same prototype, but
+ * msgpackr cannot read a Proxy's content.
+ */
 function isLeaf(value: object): boolean {
   return isLeafObject(value) && (ArrayBuffer.isView(value) || types.isDate(value))
 }
 
-function plainRefusal(what: string): Refusal {
+function refusalWithDefaultAdvice(what: string): Refusal {
   return { what, advice: 'leave it out or convert it' }
 }

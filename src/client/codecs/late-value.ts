@@ -2,11 +2,11 @@
 
 import { CacheError } from '../../kernel/errors.ts'
 
-/** Thrown by a codec. Callers that can wait use `later` or `learn`, and others treat it as a SERIALIZATION error. */
+/** Thrown by a codec. Callers that can wait fetch the key through it. To other callers it is a SERIALIZATION error. */
 export class LateValue<T = unknown> extends CacheError {
   /** Fetches the key and resolves to the value. Call it at most once, and before the value's bytes are reused. */
   readonly later: () => Promise<T>
-  /** Only fetches the key. Callers that decode the value again themselves use this instead of `later`. */
+  /** Only fetches the key, for callers that decode the value again themselves. */
   readonly learn: () => Promise<unknown>
 
   constructor(message: string, later: () => Promise<T>, learn: () => Promise<unknown>) {
@@ -15,7 +15,7 @@ export class LateValue<T = unknown> extends CacheError {
     this.learn = learn
   }
 
-  map<U>(change: (value: T) => U): LateValue<U> {
-    return new LateValue(this.message, () => this.later().then(change), this.learn)
+  map<U>(transform: (value: T) => U): LateValue<U> {
+    return new LateValue(this.message, () => this.later().then(transform), this.learn)
   }
 }

@@ -1,10 +1,11 @@
 /**
- * MessagePack as msgpackr writes it, made lossless. Common values take the faster plain-writer.ts and plain-reader.ts.
+ * Encodes and decodes values without loss, in the MessagePack dialect of the msgpackr library. Common values go through
+ * the faster plain-writer.ts and plain-reader.ts.
  *
  * Values that MessagePack represents exactly are written directly: objects as maps, Date as timestamp, Buffer as bin,
  * other typed arrays and large BigInts as extensions. All others become a value graph, stored as extension type 0x47
- * with the graph's table as MessagePack. Records with shared structures are off, because each value must be readable on
- * its own.
+ * with the graph's table as MessagePack. msgpackr's record extension, which shares property names between values, is
+ * off, because each value must be readable on its own.
  */
 
 import type { Packr } from 'msgpackr'
@@ -23,9 +24,9 @@ const EXT_32 = 0xc9
 const GRAPH_HEADER_BYTES = 6
 /** Clients of earlier releases read longer values with msgpackr, which may drop a string's byte order mark. */
 const BOM_SAFE_BYTES_MAX = 64 * 1024
-/** A larger msgpackr buffer is freed. It grows to four times the need, so values up to 8 MiB can reuse it. */
-const TARGET_BYTES_MAX = 33 * 1024 * 1024
-const TARGET_BYTES_FIRST = 8192
+/** A larger output buffer is freed. msgpackr allocates four times what it needs, so this suits values up to 8 MiB. */
+const OUTPUT_BUFFER_BYTES_MAX = 33 * 1024 * 1024
+const OUTPUT_BUFFER_BYTES_INITIAL = 8192
 const NIL = 0xc0
 const BYTE_ORDER_MARK = Buffer.from('\ufeff')
 
@@ -39,55 +40,55 @@ export interface ByteRange {
 type ReusedBuffer = Buffer & { start: number; end: number }
 
 export class MsgpackCodec {
-  #loaded: Packr | undefined
-  readonly #range = { start: 0, end: 0 }
+  #lazyPackr: Packr | undefined
+  readonly #unpackRange = { start: 0, end: 0 }
   readonly #plainReader = new PlainReader((bytes, start, end) => this.#unpack(bytes, start, end))
   readonly #plainWriter = new PlainWriter((value) => this.#packr.pack(value, msgpackr().RESET_BUFFER_MODE))
   /**
    * Frees msgpackr's last input and an oversized output buffer, which it would otherwise hold for the life of the
    * process. This must not run during a `pack`, which would lose its buffer.
    */
-  readonly #release = (): void => {
-    const packr = this.#loaded
+  readonly #releaseBuffers = (): void => {
+    const packr = this.#lazyPackr
     if (packr === undefined) return
     packr.unpack(Buffer.of(NIL))
-    if (packr.pack(null, msgpackr().RESET_BUFFER_MODE).buffer.byteLength > TARGET_BYTES_MAX)
-      packr.useBuffer(Buffer.allocUnsafeSlow(TARGET_BYTES_FIRST))
+    if (packr.pack(null, msgpackr().RESET_BUFFER_MODE).buffer.byteLength > OUTPUT_BUFFER_BYTES_MAX)
+      packr.useBuffer(Buffer.allocUnsafeSlow(OUTPUT_BUFFER_BYTES_INITIAL))
   }
 
-  /** Sets `into` to the encoded bytes, which stay valid until the next call. */
-  encode(value: unknown, into: ByteRange): void {
-    if (this.#encodePlain(value, into)) return
+  /** Sets `output` to the encoded bytes, which stay valid until the next call. */
+  encode(value: unknown, output: ByteRange): void {
+    if (this.#encodePlain(value, output)) return
     const table = this.#packr.pack(writeGraph(value))
-    releaseIfLarge(table.length, this.#release)
+    releaseIfLarge(table.length, this.#releaseBuffers)
     const bytes = Buffer.allocUnsafe(GRAPH_HEADER_BYTES + table.length)
     bytes[0] = EXT_32
     bytes.writeUInt32BE(table.length, 1)
     bytes[5] = GRAPH_TYPE
     bytes.set(table, GRAPH_HEADER_BYTES)
-    into.bytes = bytes
-    into.start = 0
-    into.end = bytes.length
+    output.bytes = bytes
+    output.start = 0
+    output.end = bytes.length
   }
 
   /**
-   * Sets `into` to the text as UTF-8, without a header. The bytes stay valid until the next call.
+   * Sets `output` to the text as UTF-8, without a header. The bytes stay valid until the next call.
    * @returns false if UTF-8 cannot represent the text
    */
-  encodeText(text: string, into: ByteRange): boolean {
+  encodeText(text: string, output: ByteRange): boolean {
     const end = this.#plainWriter.writeText(text)
-    if (end >= 0) this.#written(end, into)
+    if (end >= 0) this.#usePlainWriterOutput(end, output)
     if (end !== UNDECIDED) return end >= 0
     if (!isWellFormed(text)) return false
-    into.bytes = Buffer.from(text, 'utf8')
-    into.start = 0
-    into.end = into.bytes.length
+    output.bytes = Buffer.from(text, 'utf8')
+    output.start = 0
+    output.end = output.bytes.length
     return true
   }
 
   /** @throws CacheError SERIALIZATION when the bytes are not exactly one MessagePack value. */
   decode(bytes: Uint8Array, start: number, end: number): unknown {
-    releaseIfLarge(end - start, this.#release)
+    releaseIfLarge(end - start, this.#releaseBuffers)
     const buffer = asBuffer(bytes)
     const isGraph =
       bytes[start] === EXT_32 && end - start > GRAPH_HEADER_BYTES && bytes[start + 5] === GRAPH_TYPE
@@ -106,47 +107,47 @@ export class MsgpackCodec {
   }
 
   get #packr(): Packr {
-    this.#loaded ??= newPackr()
-    return this.#loaded
+    this.#lazyPackr ??= newPackr()
+    return this.#lazyPackr
   }
 
   /** Returns false if the value needs a graph. */
-  #encodePlain(value: unknown, into: ByteRange): boolean {
+  #encodePlain(value: unknown, output: ByteRange): boolean {
     try {
       const end = this.#plainWriter.write(value)
       if (end === NEEDS_GRAPH) return false
-      if (end !== UNDECIDED) this.#written(end, into)
-      else if (isPlain(value)) this.#pack(value, into)
+      if (end !== UNDECIDED) this.#usePlainWriterOutput(end, output)
+      else if (isPlain(value)) this.#pack(value, output)
       else return false
     } catch {
       // A getter threw, or a Proxy has no content. The graph writer will report the error with its path.
       return false
     }
     // Without its native addon, msgpackr drops a leading byte order mark from long strings. A graph preserves it.
-    return into.end - into.start <= BOM_SAFE_BYTES_MAX || !hasByteOrderMark(into)
+    return output.end - output.start <= BOM_SAFE_BYTES_MAX || !hasByteOrderMark(output)
   }
 
-  #written(end: number, into: ByteRange): void {
-    into.bytes = this.#plainWriter.bytes
-    into.start = 0
-    into.end = end
+  #usePlainWriterOutput(end: number, output: ByteRange): void {
+    output.bytes = this.#plainWriter.bytes
+    output.start = 0
+    output.end = end
   }
 
   #unpack(bytes: Buffer, start: number, end: number): unknown {
-    const range = this.#range
+    const range = this.#unpackRange
     range.start = start
     range.end = end
     return this.#packr.unpack(bytes, range)
   }
 
-  #pack(value: unknown, into: ByteRange): void {
+  #pack(value: unknown, output: ByteRange): void {
     const { RESET_BUFFER_MODE, REUSE_BUFFER_MODE } = msgpackr()
     // Schedule the release before the size is known, because a getter may throw after the buffer has grown.
-    releaseIfLarge(Number.POSITIVE_INFINITY, this.#release)
+    releaseIfLarge(Number.POSITIVE_INFINITY, this.#releaseBuffers)
     const reused = this.#packr.pack(value, REUSE_BUFFER_MODE | RESET_BUFFER_MODE) as ReusedBuffer
-    into.bytes = reused
-    into.start = reused.start
-    into.end = reused.end
+    output.bytes = reused
+    output.start = reused.start
+    output.end = reused.end
   }
 }
 

@@ -1,9 +1,10 @@
 /**
  * A fast MessagePack reader for common values: objects, arrays, strings, numbers, booleans, null and most dates. Nested
  * byte arrays, BigInts, undefined and other dates are decoded by msgpackr one by one. For anything else, and for
- * malformed input, it gives up, and msgpackr reads the whole value or reports the error.
+ * malformed input, this reader gives up, and msgpackr reads the whole value or reports the error.
  *
- * - Property names are predicted, and objects are built, by their shapes (shapes.ts).
+ * - The reader remembers each sequence of property names as a shape (shapes.ts). Shapes predict the next name, and
+ *   build objects quickly.
  * - The input is converted to Latin-1 strings in windows of up to 64 KiB, and ASCII strings are cheap slices of those.
  */
 
@@ -16,11 +17,11 @@ export const NOT_PLAIN: unique symbol = Symbol('not plain')
 /** Deeper values are left to msgpackr. */
 const DEPTH_MAX = 64
 /** The window is limited, because V8 may keep all of it in memory for as long as one slice lives. */
-const TEXT_BYTES_MAX = 64 * 1024
-const TIMESTAMP = 0xff
+const WINDOW_BYTES_MAX = 64 * 1024
+const TIMESTAMP_TYPE = 0xff
 
 /** Extension types decoded by msgpackr one by one: timestamp, typed array, BigInt, undefined. */
-const EXTENSIONS: ReadonlySet<number | undefined> = new Set([TIMESTAMP, 0x74, 0x42, 0x00])
+const EXTENSIONS: ReadonlySet<number | undefined> = new Set([TIMESTAMP_TYPE, 0x74, 0x42, 0x00])
 
 /** Reads one MessagePack value that is exactly `bytes[start..end)`. May throw. */
 export type ReadElement = (bytes: Buffer, start: number, end: number) => unknown
@@ -35,11 +36,11 @@ export class PlainReader {
   #at = 0
   #end = 0
   /** The last position at which a whole 32-bit word can be read. */
-  #wordAtMax = 0
-  /** The bytes from `#textStart` to `#textEnd` as a Latin-1 string. */
-  #text = ''
-  #textStart = 0
-  #textEnd = 0
+  #lastWordOffset = 0
+  /** The bytes from `#windowStart` to `#windowEnd` as a Latin-1 string. */
+  #window = ''
+  #windowStart = 0
+  #windowEnd = 0
   #depth = 0
   #itemsLeft = 0
   readonly #shapes = new Shapes()
@@ -50,42 +51,42 @@ export class PlainReader {
 
   /** Decodes the value that fills exactly `bytes[start..end)`, or returns NOT_PLAIN. */
   read(bytes: Buffer, start: number, end: number): unknown {
-    if (bytes !== this.#bytes) this.#use(bytes)
+    if (bytes !== this.#bytes) this.#setInput(bytes)
     this.#at = start
     this.#end = end
-    this.#textEnd = 0
+    this.#windowEnd = 0
     this.#depth = 0
     this.#itemsLeft = end - start
     try {
-      const value = this.#value()
+      const value = this.#readValue()
       return this.#at === end ? value : NOT_PLAIN
     } catch {
       // The input is malformed or not plain. msgpackr will either read it or report the error.
       return NOT_PLAIN
     } finally {
-      this.#text = ''
+      this.#window = ''
       // A large value must not stay in memory until the next one is read.
-      if (end - start > TEXT_BYTES_MAX) this.#use(Buffer.alloc(0))
+      if (end - start > WINDOW_BYTES_MAX) this.#setInput(Buffer.alloc(0))
     }
   }
 
-  #use(bytes: Buffer): void {
+  #setInput(bytes: Buffer): void {
     this.#bytes = bytes
     this.#view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
-    this.#wordAtMax = bytes.length - 4
+    this.#lastWordOffset = bytes.length - 4
   }
 
-  #value(): unknown {
+  #readValue(): unknown {
     const token = this.#bytes[this.#at++] as number
     if (token < 0x80) return token
-    if (token < 0x90) return this.#object(token & 0x0f)
-    if (token < 0xa0) return this.#array(token & 0x0f)
-    if (token < 0xc0) return this.#string(token & 0x1f)
+    if (token < 0x90) return this.#readObject(token & 0x0f)
+    if (token < 0xa0) return this.#readArray(token & 0x0f)
+    if (token < 0xc0) return this.#readString(token & 0x1f)
     if (token >= 0xe0) return token - 0x100
-    return this.#other(token)
+    return this.#readByTypeByte(token)
   }
 
-  #other(token: number): unknown {
+  #readByTypeByte(token: number): unknown {
     switch (token) {
       case 0xc0:
         return null
@@ -109,21 +110,23 @@ export class PlainReader {
         return this.#view.getInt32(this.#advance(4))
       case 0xd6:
       case 0xd7:
-        return this.#bytes[this.#at] === TIMESTAMP ? this.#date(token) : this.#element(token)
+        return this.#bytes[this.#at] === TIMESTAMP_TYPE
+          ? this.#readDate(token)
+          : this.#readWithMsgpackr(token)
       case 0xd9:
-        return this.#string(this.#view.getUint8(this.#advance(1)))
+        return this.#readString(this.#view.getUint8(this.#advance(1)))
       case 0xda:
-        return this.#string(this.#view.getUint16(this.#advance(2)))
+        return this.#readString(this.#view.getUint16(this.#advance(2)))
       case 0xdb:
-        return this.#string(this.#view.getUint32(this.#advance(4)))
+        return this.#readString(this.#view.getUint32(this.#advance(4)))
       case 0xdc:
-        return this.#array(this.#view.getUint16(this.#advance(2)))
+        return this.#readArray(this.#view.getUint16(this.#advance(2)))
       case 0xdd:
-        return this.#array(this.#view.getUint32(this.#advance(4)))
+        return this.#readArray(this.#view.getUint32(this.#advance(4)))
       case 0xde:
-        return this.#object(this.#view.getUint16(this.#advance(2)))
+        return this.#readObject(this.#view.getUint16(this.#advance(2)))
       default:
-        return this.#element(token)
+        return this.#readWithMsgpackr(token)
     }
   }
 
@@ -135,14 +138,14 @@ export class PlainReader {
   }
 
   /** Reads a timestamp. The 32-bit form holds seconds, and the 64-bit form 30 bits of nanoseconds and 34 of seconds. */
-  #date(token: number): Date {
+  #readDate(token: number): Date {
     const first = this.#view.getUint32(this.#advance(5) + 1)
     if (token === 0xd6) return new Date(first * 1000)
     const seconds = (first & 3) * 2 ** 32 + this.#view.getUint32(this.#advance(4))
     return new Date((first >>> 2) / 1e6 + seconds * 1000)
   }
 
-  #string(byteCount: number): string {
+  #readString(byteCount: number): string {
     const bytes = this.#bytes
     const start = this.#at
     const end = start + byteCount
@@ -154,66 +157,68 @@ export class PlainReader {
     for (const view = this.#view; at + 4 <= end; at += 4) bits |= view.getInt32(at, true)
     for (; at < end; at++) bits |= bytes[at] as number
     if (bits & 0x8080_8080) return bytes.toString('utf8', start, end)
-    if (end > this.#textEnd) {
-      this.#textStart = start
-      this.#textEnd = Math.min(this.#end, start + TEXT_BYTES_MAX)
-      this.#text = bytes.toString('latin1', start, this.#textEnd)
+    if (end > this.#windowEnd) {
+      this.#windowStart = start
+      this.#windowEnd = Math.min(this.#end, start + WINDOW_BYTES_MAX)
+      this.#window = bytes.toString('latin1', start, this.#windowEnd)
     }
-    return this.#text.slice(start - this.#textStart, end - this.#textStart)
+    return this.#window.slice(start - this.#windowStart, end - this.#windowStart)
   }
 
-  #array(count: number): unknown[] {
-    this.#enter(count)
+  #readArray(count: number): unknown[] {
+    this.#enterContainer(count)
     // Each nested array could claim all remaining bytes. Limiting the total of items bounds what bad input allocates.
     this.#itemsLeft -= count
     if (this.#itemsLeft < 0) throw GIVE_UP
     const array = new Array<unknown>(count)
-    for (let i = 0; i < count; i++) array[i] = this.#value()
+    for (let i = 0; i < count; i++) array[i] = this.#readValue()
     this.#depth--
     return array
   }
 
-  #object(count: number): Members {
-    this.#enter(2 * count)
+  #readObject(count: number): Members {
+    this.#enterContainer(2 * count)
     const values = new Array<unknown>(Math.min(count, NAMES_MAX))
     let shape = this.#shapes.empty
     for (let i = 0; i < count; i++) {
-      let next = this.#predicted(shape)
+      let next = this.#readPredictedName(shape)
       if (next === undefined) {
         const start = this.#at
-        const key = this.#key()
+        const key = this.#readKey()
         next = this.#shapes.add(shape, key, this.#bytes, start, this.#at)
-        if (next === undefined) return this.#rest(this.#shapes.build(shape, values), key, count - i - 1)
+        if (next === undefined)
+          return this.#readRemainingMembers(this.#shapes.build(shape, values), key, count - i - 1)
       }
       shape = next
-      values[i] = this.#value()
+      values[i] = this.#readValue()
     }
     this.#depth--
     return this.#shapes.build(shape, values)
   }
 
   /** Finishes an object that has no shape, by reading the value of `key` and `count` more members. */
-  #rest(object: Members, key: string, count: number): Members {
-    object[key] = this.#value()
-    for (let i = 0; i < count; i++) object[this.#key()] = this.#value()
+  #readRemainingMembers(object: Members, key: string, count: number): Members {
+    object[key] = this.#readValue()
+    for (let i = 0; i < count; i++) object[this.#readKey()] = this.#readValue()
     this.#depth--
     return object
   }
 
   /** Checks that the elements fit into the remaining bytes, so that nothing is allocated for a false count. */
-  #enter(bytesMin: number): void {
+  #enterContainer(bytesMin: number): void {
     if (++this.#depth > DEPTH_MAX || bytesMin > this.#end - this.#at) throw GIVE_UP
   }
 
   /** If the next property name has followed this shape before, consumes it and returns the extended shape. */
-  #predicted(shape: Shape): Shape | undefined {
+  #readPredictedName(shape: Shape): Shape | undefined {
     const start = this.#at
     for (let next = shape.next; next !== undefined; next = next.sibling) {
       const { words } = next
       const last = words.length - 1
-      let same = 0
-      while (same < last && this.#word(start + 4 * same) === words[same]) same++
-      if (same === last && (this.#word(start + 4 * last) & next.lastMask) === words[last]) {
+      let matchingWords = 0
+      while (matchingWords < last && this.#word(start + 4 * matchingWords) === words[matchingWords])
+        matchingWords++
+      if (matchingWords === last && (this.#word(start + 4 * last) & next.lastMask) === words[last]) {
         this.#at = start + next.byteCount
         return next
       }
@@ -222,17 +227,17 @@ export class PlainReader {
   }
 
   #word(at: number): number {
-    return at <= this.#wordAtMax ? this.#view.getInt32(at, true) : wordAt(this.#bytes, at)
+    return at <= this.#lastWordOffset ? this.#view.getInt32(at, true) : wordAt(this.#bytes, at)
   }
 
-  #key(): string {
-    const key = this.#value()
+  #readKey(): string {
+    const key = this.#readValue()
     if (typeof key !== 'string' || key === '__proto__') throw GIVE_UP
     return key
   }
 
   /** Decodes one nested value with msgpackr. */
-  #element(token: number): unknown {
+  #readWithMsgpackr(token: number): unknown {
     const start = this.#at - 1
     const end = this.#at + this.#elementBytes(token)
     if (end > this.#end) throw GIVE_UP
@@ -256,21 +261,21 @@ export class PlainReader {
       case 0xd3: // int 64
         return 8
       case 0xc7: // ext 8
-        return this.#extension(at + 1, 2 + this.#view.getUint8(at))
+        return this.#checkedExtensionBytes(at + 1, 2 + this.#view.getUint8(at))
       case 0xc8: // ext 16
-        return this.#extension(at + 2, 3 + this.#view.getUint16(at))
+        return this.#checkedExtensionBytes(at + 2, 3 + this.#view.getUint16(at))
       case 0xd4: // fixext 1, 2, 4, 8, 16
       case 0xd5:
       case 0xd6:
       case 0xd7:
       case 0xd8:
-        return this.#extension(at, 1 + 2 ** (token - 0xd4))
+        return this.#checkedExtensionBytes(at, 1 + 2 ** (token - 0xd4))
       default:
         throw GIVE_UP
     }
   }
 
-  #extension(typeAt: number, byteCount: number): number {
+  #checkedExtensionBytes(typeAt: number, byteCount: number): number {
     if (!EXTENSIONS.has(this.#bytes[typeAt])) throw GIVE_UP
     return byteCount
   }

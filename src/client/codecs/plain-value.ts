@@ -10,16 +10,18 @@ import { isArrayPrototype, isRecordPrototype } from './value-form.ts'
 /** Deeper values are written as a value graph, which does not recurse. */
 export const DEPTH_MAX = 64
 /**
- * The most objects and array items in a plain value. With more, it is huge or refers to the same objects many times.
+ * The most objects and array items in a plain value. A value with more parts is either huge or refers to the same
+ * objects many times.
  */
 export const PARTS_MAX = 1_000_000
 
+/** How many more objects and array items the running `isPlain` call may visit. */
 let partsLeft = 0
 
 /** Whether `value` can be written as plain MessagePack. Also false for values that cannot be stored at all. */
 export function isPlain(value: unknown): boolean {
   partsLeft = PARTS_MAX
-  return plain(value, 0)
+  return isPlainAtDepth(value, 0)
 }
 
 /** Whether the string can be encoded as UTF-8. */
@@ -33,14 +35,14 @@ export function isNegativeZero(value: number): boolean {
   return value === 0 && 1 / value < 0
 }
 
-function plain(value: unknown, depth: number): boolean {
+function isPlainAtDepth(value: unknown, depth: number): boolean {
   switch (typeof value) {
     case 'string':
       return isWellFormed(value)
     case 'number':
       return value !== 0 || !isNegativeZero(value)
     case 'object':
-      return value === null || plainObject(value, depth)
+      return value === null || isPlainObject(value, depth)
     case 'boolean':
     case 'undefined':
     case 'bigint':
@@ -50,22 +52,22 @@ function plain(value: unknown, depth: number): boolean {
   }
 }
 
-function plainObject(value: object, depth: number): boolean {
+function isPlainObject(value: object, depth: number): boolean {
   if (depth === DEPTH_MAX || --partsLeft < 0) return false
   const prototype = Object.getPrototypeOf(value)
-  if (prototype === Object.prototype) return plainRecord(value, depth)
+  if (prototype === Object.prototype) return hasPlainMembers(value, depth)
   if (Array.isArray(value)) {
     if (!isArrayPrototype(prototype) || isMatch(value)) return false
     partsLeft -= value.length
     for (let i = 0; i < value.length; i++) {
       const item: unknown = value[i]
       if (item === undefined && !(i in value)) return false
-      if (!plain(item, depth + 1)) return false
+      if (!isPlainAtDepth(item, depth + 1)) return false
     }
     return true
   }
   if (isLeafObject(value)) return true
-  return (prototype === null || isRecordPrototype(prototype)) && plainRecord(value, depth)
+  return (prototype === null || isRecordPrototype(prototype)) && hasPlainMembers(value, depth)
 }
 
 /**
@@ -83,11 +85,11 @@ export function isLeafObject(value: object): boolean {
   return TYPED_ARRAY_PROTOTYPES.has(prototype)
 }
 
-function plainRecord(value: object, depth: number): boolean {
+function hasPlainMembers(value: object, depth: number): boolean {
   const record = value as Record<string, unknown>
   for (const key in record) {
     if (key === '__proto__' || !isWellFormed(key) || !Object.hasOwn(record, key)) return false
-    if (!plain(record[key], depth + 1)) return false
+    if (!isPlainAtDepth(record[key], depth + 1)) return false
   }
   return true
 }

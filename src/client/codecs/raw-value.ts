@@ -1,12 +1,10 @@
-/**
- * Values in their stored form with their codec byte, for the gateway and tools that pass on what other clients encoded.
- */
+/** The gateway and some tools pass on values that other clients encoded. This codec leaves those values undecoded. */
 
 import { CacheError } from '../../kernel/errors.ts'
 import { releaseIfLarge } from './release.ts'
 import { ValueCodec } from './value-codec.ts'
 
-/** A value with its codec byte (wire/operations.ts). */
+/** The stored bytes of a value, and the codec byte that names their format (wire/operations.ts). */
 export class RawValue {
   readonly codec: number
   readonly bytes: Uint8Array

@@ -1,13 +1,15 @@
 /**
- * The shapes of the objects that a codec has seen: a trie of property names.
+ * Speeds up the encoding and decoding of property names. A shape is the sequence of an object's property names, and the
+ * shapes that a codec has seen form a trie.
  *
  * Objects of one kind have the same names in the same order, so the names before a property predict its name. The
  * reader compares the encoded bytes of the prediction instead of creating and looking up a string, and the writer
- * copies them. Both work on 32-bit words.
+ * copies those bytes. Both work on 32-bit words.
  *
  * A shape that is read often gets a generated function with an object literal, which V8 runs several times faster than
  * assignments by variable names. Its source consists of fixed text, indexes and names as JSON strings, never
- * `__proto__`, so a name cannot become code. Where code generation is disallowed, the assignments remain.
+ * `__proto__`, so a name cannot become code. Where code generation is disallowed, objects are always built by
+ * assignments.
  */
 
 /** The most successors (children in the trie) of a shape. With more, the object is probably used as a map. */
@@ -22,16 +24,16 @@ const SHAPES_MAX = 4096
  * A full trie is emptied after this many misses. That must be rare, because objects with many optional members have
  * more shapes than fit, and adding a shape costs ten times as much as writing a name.
  */
-const MISSES_PER_RESTART = 16 * SHAPES_MAX
+const MISSES_PER_CLEAR = 16 * SHAPES_MAX
 const NAME_BYTES_MAX = 64
 /** The most property names in one shape. */
 export const NAMES_MAX = 128
 /**
  * A shape gets a generated function after this many objects, because compiling costs as much as a few hundred builds.
  */
-const BUILDS_BEFORE_CODE = 256
+const BUILDS_BEFORE_COMPILING = 256
 /** Most generated functions in the trie. */
-const FUNCTIONS_MAX = 256
+const BUILDERS_MAX = 256
 
 export type Members = Record<string, unknown>
 type Builder = (values: readonly unknown[]) => Members
@@ -71,10 +73,10 @@ export class Shape {
 export class Shapes {
   /** The shape without names. */
   empty: Shape = emptyShape()
-  #count = 0
+  #shapeCount = 0
   #misses = 0
   #missesWhileFull = 0
-  #functions = 0
+  #builderCount = 0
   #mayGenerate = true
 
   /**
@@ -83,8 +85,8 @@ export class Shapes {
    */
   add(parent: Shape, key: string, bytes: Uint8Array, start: number, end: number): Shape | undefined {
     if (end - start > NAME_BYTES_MAX || parent.size === NAMES_MAX || key === '__proto__') return undefined
-    if (this.#count === SHAPES_MAX) {
-      if (++this.#missesWhileFull === MISSES_PER_RESTART) this.#restart()
+    if (this.#shapeCount === SHAPES_MAX) {
+      if (++this.#missesWhileFull === MISSES_PER_CLEAR) this.#clear()
       return undefined
     }
     if (parent.successors === SUCCESSORS_MAX) {
@@ -92,7 +94,7 @@ export class Shapes {
       if (this.#misses > 0) return undefined
       dropOldestSuccessor(parent)
     }
-    this.#count++
+    this.#shapeCount++
     const shape = new Shape(parent, key, bytes.subarray(start, end))
     shape.sibling = parent.next
     parent.next = shape
@@ -103,26 +105,26 @@ export class Shapes {
   /** Builds an object from the names of the shape and the first `shape.size` values. */
   build(shape: Shape, values: readonly unknown[]): Members {
     if (shape.builder !== undefined) return shape.builder(values)
-    if (++shape.builds === BUILDS_BEFORE_CODE) shape.builder = this.#generate(shape)
+    if (++shape.builds === BUILDS_BEFORE_COMPILING) shape.builder = this.#generateBuilder(shape)
     const object: Members = {}
     assign(object, shape, values)
     return object
   }
 
-  #restart(): void {
+  #clear(): void {
     this.empty = emptyShape()
-    this.#count = 0
+    this.#shapeCount = 0
     this.#missesWhileFull = 0
-    this.#functions = 0
+    this.#builderCount = 0
   }
 
-  #generate(shape: Shape): Builder | undefined {
-    if (!this.#mayGenerate || this.#functions === FUNCTIONS_MAX) return undefined
+  #generateBuilder(shape: Shape): Builder | undefined {
+    if (!this.#mayGenerate || this.#builderCount === BUILDERS_MAX) return undefined
     const members: string[] = []
-    for (let at = shape; at.parent !== undefined; at = at.parent) {
-      members.unshift(`${JSON.stringify(at.key)}:v[${at.size - 1}]`)
+    for (let ancestor = shape; ancestor.parent !== undefined; ancestor = ancestor.parent) {
+      members.unshift(`${JSON.stringify(ancestor.key)}:v[${ancestor.size - 1}]`)
     }
-    this.#functions++
+    this.#builderCount++
     try {
       // The type of generated code cannot be checked.
       return new Function('v', `return{${members.join()}}`) as Builder
@@ -155,8 +157,8 @@ function assign(object: Members, shape: Shape, values: readonly unknown[]): void
 }
 
 function dropOldestSuccessor(parent: Shape): void {
-  let at = parent.next
-  while (at?.sibling?.sibling !== undefined) at = at.sibling
-  if (at !== undefined) at.sibling = undefined
+  let successor = parent.next
+  while (successor?.sibling?.sibling !== undefined) successor = successor.sibling
+  if (successor !== undefined) successor.sibling = undefined
   parent.successors--
 }

@@ -10,13 +10,13 @@ export const LONG_TEXT_BYTES = 2048
 /** Longer texts would need too large a temporary buffer. */
 const TRANSCODED_BYTES_MAX = 512 * 1024
 /** A Node.js without ICU has no `transcode`. */
-const TRANSCODES = transcode !== undefined && Number.parseInt(process.versions.node, 10) < 24
+const SHOULD_TRANSCODE = transcode !== undefined && Number.parseInt(process.versions.node, 10) < 24
 
 /** Returns the same as `bytes.toString('utf8', start, end)`. */
 export function decodeText(bytes: Buffer, start: number, end: number): string {
   if (end - start < LONG_TEXT_BYTES) return bytes.toString('utf8', start, end)
   const text = bytes.subarray(start, end)
   if (isAscii(text)) return text.toString('latin1')
-  if (!TRANSCODES || text.length > TRANSCODED_BYTES_MAX || !isUtf8(text)) return text.toString('utf8')
+  if (!SHOULD_TRANSCODE || text.length > TRANSCODED_BYTES_MAX || !isUtf8(text)) return text.toString('utf8')
   return transcode(text, 'utf8', 'utf16le').toString('utf16le')
 }

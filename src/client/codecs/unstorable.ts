@@ -22,29 +22,32 @@ export interface Refusal {
   readonly advice: string
 }
 
-/** Private fields as written, and as compiled by TypeScript, esbuild and Babel for older targets. */
+/**
+ * Finds private fields in the source text of a class, both in `#name` syntax and as compiled by TypeScript, esbuild and
+ * Babel for older targets.
+ */
 const PRIVATE_FIELD =
   /[{};\n]\s*#[\p{ID_Start}$_][\p{ID_Continue}$]*\s*[=;}\n]|\b_\w+\.set\(this, |(?:__privateAdd|_classPrivateFieldInitSpec)\(this, (?!\w+_instances\b)/u
 
 /** Returns a refusal for objects that cannot be stored even if they have a `toJSON`. */
 export function refuseAlways(value: object): Refusal | undefined {
   if (types.isPromise(value) || typeof (value as { then?: unknown }).then === 'function') {
-    return { what: nameOf(value), advice: 'await it first' }
+    return { what: kindWithArticle(value), advice: 'await it first' }
   }
   if (!(Symbol.toStringTag in value)) return undefined
   const isUnreadable = types.isWeakMap(value) || types.isWeakSet(value) || types.isSharedArrayBuffer(value)
-  return isUnreadable ? { what: nameOf(value), advice: 'leave it out or convert it' } : undefined
+  return isUnreadable ? { what: kindWithArticle(value), advice: 'leave it out or convert it' } : undefined
 }
 
 /** Returns the refusal for an object that has the prototype of a Date or typed array, but not its content. */
 export function refuseEmptyLeaf(value: object): Refusal {
   if (types.isProxy(value)) return { what: 'a Proxy', advice: 'store the object behind it' }
-  return { what: `${nameOf(value)} without content`, advice: 'leave it out or convert it' }
+  return { what: `${kindWithArticle(value)} without content`, advice: 'leave it out or convert it' }
 }
 
 /** Returns a refusal if storing this class instance as its enumerable members would lose its content. */
 export function refuseOpaque(value: object): Refusal | undefined {
-  return isOpaque(value) ? { what: nameOf(value), advice: adviceFor(value) } : undefined
+  return isOpaque(value) ? { what: kindWithArticle(value), advice: adviceFor(value) } : undefined
 }
 
 /** Builds the error for a refusal. @param path where the object is, such as `the value.user.photo` */
@@ -59,8 +62,8 @@ export function stepTo(key: string): string {
 
 function isOpaque(value: object): boolean {
   // The supported typed arrays never get here, so any typed array here is of a kind that the format lacks.
-  const isTagged = Symbol.toStringTag in value
-  if (isTagged && (types.isTypedArray(value) || prototypesOf(value).some(isOfPlatform))) return true
+  const hasStringTag = Symbol.toStringTag in value
+  if (hasStringTag && (types.isTypedArray(value) || prototypesOf(value).some(isBuiltInPrototype))) return true
   if (Object.keys(value).length > 0) return isStream(value)
   return Reflect.ownKeys(value).length > 0 || prototypesOf(value).some(hidesContent)
 }
@@ -69,7 +72,7 @@ function isOpaque(value: object): boolean {
  * Whether the prototype belongs to a built-in class, such as Response. Built-in classes have a constant
  * `Symbol.toStringTag`, while application classes have a getter or none. EventTarget is exempt, as it hides no content.
  */
-function isOfPlatform(prototype: object): boolean {
+function isBuiltInPrototype(prototype: object): boolean {
   const tag: unknown = Object.getOwnPropertyDescriptor(prototype, Symbol.toStringTag)?.value
   return tag !== undefined && tag !== 'EventTarget'
 }
@@ -94,12 +97,12 @@ function adviceFor(value: object): string {
   if (typeof arrayBuffer === 'function') return 'store what its text() or arrayBuffer() resolves to'
   if (Symbol.iterator in value) return 'store its items, [...it]'
   if (Symbol.asyncIterator in value) return 'read it, and store what it yields'
-  if (prototypesOf(value).some(isOfPlatform)) return 'leave it out or convert it'
+  if (prototypesOf(value).some(isBuiltInPrototype)) return 'leave it out or convert it'
   return 'store its content, or give its class a toJSON method'
 }
 
 /** The name of an object's kind, with its article. */
-function nameOf(value: object): string {
+function kindWithArticle(value: object): string {
   const tag = Object.prototype.toString.call(value).slice(8, -1)
   const ownerClass: unknown = value.constructor
   const name = tag === 'Object' && typeof ownerClass === 'function' ? ownerClass.name : tag

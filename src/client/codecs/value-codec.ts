@@ -6,7 +6,8 @@
  * instead of a Uint8Array. Strings are stored as UTF-8 and byte arrays unchanged, so that clients in other languages
  * can read them without MessagePack.
  *
- * A value with a version has the codec VERSIONED, and holds the version as a varint, its own codec byte and its bytes.
+ * A region may give its values a schema version. Such a value has the codec VERSIONED, and holds the version as a
+ * varint, its own codec byte and its bytes.
  */
 
 import { isDeepStrictEqual, types } from 'node:util'
@@ -66,7 +67,7 @@ export class ValueCodec implements ByteRange {
   readonly #msgpack = new MsgpackCodec()
   readonly #reader = new ByteReader(this.bytes)
   protected readonly release = (): void => {
-    this.#set(0, NO_BYTES)
+    this.#setResult(0, NO_BYTES)
     this.#reader.reset(NO_BYTES)
   }
 
@@ -79,13 +80,13 @@ export class ValueCodec implements ByteRange {
    * cannot be stored.
    */
   encode(value: unknown, format?: ValueFormat): void {
-    if (format === undefined) this.#encodeRaw(value, this.#options.serializer)
-    else this.#encodeWith(format, value)
+    if (format === undefined) this.#serialize(value, this.#options.serializer)
+    else this.#encodeInFormat(format, value)
     releaseIfLarge(this.end - this.start, this.release)
     if (this.end - this.start < this.#options.compressFromBytes) return
     const compressed = compress(this.bytes.subarray(this.start, this.end))
     if (compressed === undefined) return
-    this.#set(this.codec | Codec.lz4, compressed)
+    this.#setResult(this.codec | Codec.lz4, compressed)
   }
 
   /**
@@ -120,13 +121,13 @@ export class ValueCodec implements ByteRange {
   }
 
   /**
-   * Encodes a value that is already validated and migrated, so that a near cache can decode copies without doing so
-   * again.
-   * @returns undefined if a copy would differ, as that of a class instance does
+   * Encodes a value that is already validated and migrated, so that a near cache can decode copies without repeating
+   * the validation and migration.
+   * @returns undefined if a decoded copy would differ from the value, for example by losing its class
    */
   snapshot(value: unknown): EncodedValue | undefined {
     try {
-      this.#encodeRaw(value, 'msgpack')
+      this.#serialize(value, 'msgpack')
     } catch {
       return undefined
     }
@@ -141,7 +142,7 @@ export class ValueCodec implements ByteRange {
    * @param owned whether the buffer holds only this value; the result may then refer to it
    * @param region the entry's region. Decryption needs it and the key, because the ciphertext is bound to both.
    * @throws CacheError SERIALIZATION when the bytes do not match the codec; ValueMismatch when the value does not fit
-   *   the region; LateValue when its encryption key has to be fetched first
+   *   the region; KeyFetchNeeded when its encryption key has to be fetched first
    */
   decode(
     codec: number,
@@ -167,13 +168,13 @@ export class ValueCodec implements ByteRange {
     try {
       return this.decode(codec, bytes, start, end, false, region, key)
     } catch (error) {
-      const miss = (failure: unknown): undefined => {
+      const treatMismatchAsMiss = (failure: unknown): undefined => {
         if (!(failure instanceof ValueMismatch)) throw failure
         this.countMismatch(region, key, failure)
       }
       if (error instanceof LateValue)
-        throw new LateValue(error.message, () => error.later().catch(miss), error.learn)
-      return miss(error)
+        throw new LateValue(error.message, () => error.later().catch(treatMismatchAsMiss), error.learn)
+      return treatMismatchAsMiss(error)
     }
   }
 
@@ -215,34 +216,39 @@ export class ValueCodec implements ByteRange {
     }
     // An encrypted value gets here only if it could not be decrypted. That must be an error, not a version mismatch.
     if ((format === undefined && codec !== VERSIONED) || codec === Codec.encrypted)
-      return this.#decodeRaw(codec, bytes, start, end, owned, this.#options.serializer)
-    return this.#decodeWith(format, codec, bytes.subarray(start, end), owned)
+      return this.#deserialize(codec, bytes, start, end, owned, this.#options.serializer)
+    return this.#decodeInFormat(format, codec, bytes.subarray(start, end), owned)
   }
 
-  #encodeWith(format: ValueFormat, value: unknown): void {
-    // `undefined` says that a loader found nothing, which no schema describes.
+  #encodeInFormat(format: ValueFormat, value: unknown): void {
+    // `undefined` records that a loader found nothing, so it is not checked against the schema.
     if (value !== undefined) format.check(value)
-    this.#encodeRaw(value, value === undefined ? 'msgpack' : (format.serializer ?? this.#options.serializer))
+    this.#serialize(value, value === undefined ? 'msgpack' : (format.serializer ?? this.#options.serializer))
     if (format.version === 0) return
     const w = new ByteWriter(this.end - this.start + 8)
     w.varint(format.version)
     w.uint8(this.codec)
     w.raw(this.bytes.subarray(this.start, this.end))
-    this.#set(VERSIONED, w.bytes.subarray(0, w.length))
+    this.#setResult(VERSIONED, w.bytes.subarray(0, w.length))
   }
 
-  #decodeWith(format: ValueFormat | undefined, stored: number, bytes: Uint8Array, owned: boolean): unknown {
+  #decodeInFormat(
+    format: ValueFormat | undefined,
+    outerCodec: number,
+    bytes: Uint8Array,
+    owned: boolean,
+  ): unknown {
     const { version, codec, start } =
-      stored === VERSIONED ? readVersionHead(bytes) : { version: 0, codec: stored, start: 0 }
+      outerCodec === VERSIONED ? readVersionHead(bytes) : { version: 0, codec: outerCodec, start: 0 }
     if (format === undefined) throw otherVersion(version, 0)
     const serializer = format.serializer ?? this.#options.serializer
     // Nodes write counters without a version, so a counter is treated as having the current one.
     return format.read(codec === Codec.counter ? format.version : version, () =>
-      this.#decodeRaw(codec, bytes, start, bytes.length, owned, serializer),
+      this.#deserialize(codec, bytes, start, bytes.length, owned, serializer),
     )
   }
 
-  #encodeRaw(value: unknown, serializer: ValueCodecOptions['serializer']): void {
+  #serialize(value: unknown, serializer: ValueCodecOptions['serializer']): void {
     if (typeof value === 'string' && this.#msgpack.encodeText(value, this)) {
       this.codec = Codec.text
       return
@@ -250,7 +256,7 @@ export class ValueCodec implements ByteRange {
     if (ArrayBuffer.isView(value)) {
       const bytes = isLeafObject(value) ? value : leafOf(value)
       if (types.isUint8Array(bytes)) {
-        this.#set(Buffer.isBuffer(bytes) ? Codec.bytes | BUFFER_BIT : Codec.bytes, bytes)
+        this.#setResult(Buffer.isBuffer(bytes) ? Codec.bytes | BUFFER_BIT : Codec.bytes, bytes)
         return
       }
     }
@@ -259,9 +265,9 @@ export class ValueCodec implements ByteRange {
       // Set the codec afterwards, because a getter of the value may have used this object to encode another value.
       this.codec = Codec.msgpack
     } else if (serializer === 'json') {
-      this.#set(Codec.json, encodeJson(value))
+      this.#setResult(Codec.json, encodeJson(value))
     } else {
-      this.#set(Codec.custom, encodeCustom(serializer, value))
+      this.#setResult(Codec.custom, encodeCustom(serializer, value))
     }
   }
 
@@ -275,7 +281,7 @@ export class ValueCodec implements ByteRange {
     }
   }
 
-  #decodeRaw(
+  #deserialize(
     codec: number,
     bytes: Uint8Array,
     start: number,
@@ -315,7 +321,7 @@ export class ValueCodec implements ByteRange {
     }
   }
 
-  #set(codec: number, bytes: Uint8Array): void {
+  #setResult(codec: number, bytes: Uint8Array): void {
     this.codec = codec
     this.bytes = bytes
     this.start = 0

@@ -39,9 +39,11 @@ export const TYPED_ARRAYS: readonly TypedArrayClass[] = [
   BigInt64Array,
   BigUint64Array,
 ]
-const BY_NAME: ReadonlyMap<string, TypedArrayClass> = new Map(TYPED_ARRAYS.map((ctor) => [ctor.name, ctor]))
+const TYPED_ARRAY_BY_NAME: ReadonlyMap<string, TypedArrayClass> = new Map(
+  TYPED_ARRAYS.map((ctor) => [ctor.name, ctor]),
+)
 
-const FORMS: ReadonlyMap<object | null, Form> = new Map<object | null, Form>([
+const FORM_BY_PROTOTYPE: ReadonlyMap<object | null, Form> = new Map<object | null, Form>([
   [null, 'record'],
   [Object.prototype, 'record'],
   [Map.prototype, 'map'],
@@ -62,11 +64,11 @@ const readTypedArrayName = Object.getOwnPropertyDescriptor(
 
 export function formOf(value: object): Form {
   if (Array.isArray(value)) return 'array'
-  return FORMS.get(Object.getPrototypeOf(value) as object | null) ?? formOfOther(value)
+  return FORM_BY_PROTOTYPE.get(Object.getPrototypeOf(value) as object | null) ?? formByInspection(value)
 }
 
-/** Classifies objects whose prototype is not in FORMS, such as those of subclasses or of another realm. */
-function formOfOther(value: object): Form {
+/** Classifies objects whose prototype is not in FORM_BY_PROTOTYPE, such as those of subclasses or of another realm. */
+function formByInspection(value: object): Form {
   if (isRecordPrototype(Object.getPrototypeOf(value) as object)) return 'record'
   if (value instanceof Error) return 'error'
   // All forms below have their own string tag. Most classes have none, so they skip those slower checks.
@@ -117,7 +119,7 @@ export function leafOf(value: object): object | undefined {
     return Buffer.from(buffer as ArrayBuffer, byteOffset, length)
   }
   if (typeof (value as { toJSON?: unknown }).toJSON === 'function') return undefined
-  const ctor = BY_NAME.get(name)
+  const ctor = TYPED_ARRAY_BY_NAME.get(name)
   return ctor === undefined ? undefined : new ctor(buffer, byteOffset, length)
 }
 
@@ -128,13 +130,13 @@ function isBufferClass(ctor: unknown): boolean {
 
 /** The prototypes of an object, without `Object.prototype`. */
 export function prototypesOf(value: object): object[] {
-  const found: object[] = []
-  let at = Object.getPrototypeOf(value) as object | null
-  while (at !== null && !isRecordPrototype(at)) {
-    found.push(at)
-    at = Object.getPrototypeOf(at) as object | null
+  const chain: object[] = []
+  let prototype = Object.getPrototypeOf(value) as object | null
+  while (prototype !== null && !isRecordPrototype(prototype)) {
+    chain.push(prototype)
+    prototype = Object.getPrototypeOf(prototype) as object | null
   }
-  return found
+  return chain
 }
 
 /** The class to which a prototype belongs. */

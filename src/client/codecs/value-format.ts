@@ -18,7 +18,7 @@ export interface Serializer {
 }
 
 export interface ValueFormat {
-  /** Within one client, formats with the same id read the same values. Never empty. */
+  /** Within one client, formats with the same id decode values identically. The id is never empty. */
   readonly id: string
   /** The region's serializer, or undefined if the client's serializer applies. */
   readonly serializer: 'msgpack' | 'json' | Serializer | undefined
@@ -50,7 +50,9 @@ export interface Mismatch {
 }
 
 /** Builds the error for a value of the wrong version. The number 0 means that there is no version. */
-export function otherVersion(stored: number, wanted: number): ValueMismatch {
-  const name = (version: number): string => (version === 0 ? 'no version' : `the version v${version}`)
-  return new ValueMismatch(`the stored value has ${name(stored)}, and this region has ${name(wanted)}`)
+export function otherVersion(storedVersion: number, regionVersion: number): ValueMismatch {
+  const describe = (version: number): string => (version === 0 ? 'no version' : `the version v${version}`)
+  return new ValueMismatch(
+    `the stored value has ${describe(storedVersion)}, and this region has ${describe(regionVersion)}`,
+  )
 }

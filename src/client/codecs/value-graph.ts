@@ -6,8 +6,8 @@
  * an array: `[n]` refers to node n, and `[]` is a hole of a sparse array.
  *
  * If the container in node n, such as an array or Map, has extra named properties, they get a separate node that
- * nothing refers to: `[6, [n], name, member, …]`. It reuses the tag of −0, so that readers of earlier releases ignore
- * it.
+ * nothing refers to: `[6, [n], name, member, …]`. That node reuses tag 6 (−0), because earlier releases reject unknown
+ * tags but accept an unused −0.
  */
 
 export const Tag = {

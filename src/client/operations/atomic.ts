@@ -1,6 +1,6 @@
 /**
- * Atomic groups: checks and writes on keys of one partition that all apply or none. Keys that share a hash tag, the
- * part between `{` and `}`, share a partition: `{cart:7}:items`, `{cart:7}:total`.
+ * Atomic groups: checks and writes on keys of one partition. Either all writes of a group apply, or none does. Keys
+ * that share a hash tag, the part between `{` and `}`, share a partition: `{cart:7}:items`, `{cart:7}:total`.
  */
 
 import type { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
@@ -93,7 +93,9 @@ export class Atomic<V = unknown, R = Version | boolean | number> {
 
   /** Applies the group only if the key is as expected. @throws CacheError INVALID_ARGUMENT, SERIALIZATION. */
   check(key: string, expected: AtomicExpectation<V>): this {
-    return this.#add('atomic.check', key, () => this.#checks.push({ key, check: this.#checkOf(expected) }))
+    return this.#withErrorContext('atomic.check', key, () =>
+      this.#checks.push({ key, check: this.#checkOf(expected) }),
+    )
   }
 
   /** @throws CacheError INVALID_ARGUMENT, SERIALIZATION, VALUE_TOO_LARGE. */
@@ -103,10 +105,23 @@ export class Atomic<V = unknown, R = Version | boolean | number> {
     options?: Pick<SetOptions, 'ttl' | 'tags' | 'accessControl' | 'encryption'>,
   ): this {
     // Remove `grace`, for which nodes would refuse the whole frame. The options check has already warned about it.
-    return this.#write<SetOptions>('atomic.set', key, options, ({ grace: _grace, ...own } = {}) => {
-      const { core, region } = this.#calls
-      return setMutation(core.values, region, key, value, own, this.#defaults, INLINE_VALUE_BYTES_MAX)
-    })
+    return this.#addWrite<SetOptions>(
+      'atomic.set',
+      key,
+      options,
+      ({ grace: _grace, ...checkedOptions } = {}) => {
+        const { core, region } = this.#calls
+        return setMutation(
+          core.values,
+          region,
+          key,
+          value,
+          checkedOptions,
+          this.#defaults,
+          INLINE_VALUE_BYTES_MAX,
+        )
+      },
+    )
   }
 
   delete(key: string): this {
@@ -122,11 +137,11 @@ export class Atomic<V = unknown, R = Version | boolean | number> {
 
   /** Changes the time to live and returns the value, like `Cache.getAndTouch`. @throws CacheError INVALID_ARGUMENT. */
   getAndTouch(key: string, options?: Pick<GetAndTouchOptions, 'ttl'>): Atomic<V, R | V | undefined> {
-    return this.#write(
+    return this.#addWrite(
       'atomic.getAndTouch',
       key,
       options,
-      (own) => new ReturningMutation('getAndTouch', own, this.#defaults),
+      (checkedOptions) => new ReturningMutation('getAndTouch', checkedOptions, this.#defaults),
     ) as Atomic<V, R | V | undefined>
   }
 
@@ -136,11 +151,11 @@ export class Atomic<V = unknown, R = Version | boolean | number> {
     by = 1,
     options?: Omit<CountOptions, keyof WriteOptions>,
   ): Atomic<V, R | Count | undefined> {
-    return this.#write(
+    return this.#addWrite(
       'atomic.count',
       key,
       options,
-      (own) => new CountMutation(by, own, this.#defaults),
+      (checkedOptions) => new CountMutation(by, checkedOptions, this.#defaults),
     ) as Atomic<V, R | Count | undefined>
   }
 
@@ -153,56 +168,64 @@ export class Atomic<V = unknown, R = Version | boolean | number> {
     key: string,
     options: Omit<RateLimitOptions, keyof WriteOptions | 'whenUnavailable'>,
   ): Atomic<V, R | RateLimitResult> {
-    return this.#write(
+    return this.#addWrite(
       'atomic.rateLimit',
       key,
       options,
-      (own) => new LimitMutation(own, this.#defaults),
+      (checkedOptions) => new LimitMutation(checkedOptions, this.#defaults),
     ) as Atomic<V, R | RateLimitResult>
   }
 
   /** @throws CacheError INVALID_ARGUMENT. */
   increment(key: string, by = 1, options?: Pick<IncrementOptions, 'initial' | 'ttl'>): this {
-    return this.#write(
+    return this.#addWrite(
       'atomic.increment',
       key,
       options,
-      (own) => new IncrementMutation(by, own, this.#defaults),
+      (checkedOptions) => new IncrementMutation(by, checkedOptions, this.#defaults),
     )
   }
 
   /** Sends the group. Rejects with INVALID_ARGUMENT when the keys are in different partitions. */
   execute(options?: WriteOptions): Promise<AtomicResult<R>> {
     const calls = this.#calls
-    return calls.enter('atomic.execute', undefined, options, (own) => {
+    return calls.enter('atomic.execute', undefined, options, (checkedOptions) => {
       const { core, region, defaults } = calls
       return calls.send(
-        new AtomicCall(core, region, this.#checks, this.#writes, own, defaults, core.deadline(own)),
-        own,
+        new AtomicCall(
+          core,
+          region,
+          this.#checks,
+          this.#writes,
+          checkedOptions,
+          defaults,
+          core.deadline(checkedOptions),
+        ),
+        checkedOptions,
       )
     }) as Promise<AtomicResult<R>>
   }
 
-  #write<O extends object>(
+  #addWrite<O extends object>(
     method: Method,
     key: string,
-    given: O | undefined,
-    make: (options: O | undefined) => Mutation,
+    uncheckedOptions: O | undefined,
+    createMutation: (options: O | undefined) => Mutation,
   ): this {
-    return this.#add(method, key, () => {
-      const mutation = make(this.#calls.core.options.check(method, given))
-      // A member has no durability of its own, because the options of `execute` apply to the whole group.
+    return this.#withErrorContext(method, key, () => {
+      const mutation = createMutation(this.#calls.core.options.check(method, uncheckedOptions))
+      // A single write has no durability of its own, because the options of `execute` apply to the whole group.
       mutation.flags &= ~Flag.durability
       mutation.replication = 0
       this.#writes.push({ key, mutation })
     })
   }
 
-  #add(method: Method | 'atomic.check', key: string, add: () => void): this {
+  #withErrorContext(method: Method | 'atomic.check', key: string, add: () => void): this {
     try {
       add()
     } catch (error) {
-      throw withStackAbove(this.#calls.failure(error, method, key), this.#add)
+      throw withStackAbove(this.#calls.failure(error, method, key), this.#withErrorContext)
     }
     return this
   }
@@ -214,9 +237,13 @@ export class Atomic<V = unknown, R = Version | boolean | number> {
         ('version' in expected && expected.version !== undefined) ||
         ('valueVersion' in expected && expected.valueVersion !== undefined)
       ) {
-        const probe = new DeleteMutation(undefined, this.#defaults)
-        probe.setCondition(expected)
-        const { conditionEpoch: partitionEpoch, conditionSequence: sequence, conditionCluster } = probe
+        const conditionParser = new DeleteMutation(undefined, this.#defaults)
+        conditionParser.setCondition(expected)
+        const {
+          conditionEpoch: partitionEpoch,
+          conditionSequence: sequence,
+          conditionCluster,
+        } = conditionParser
         return { kind: 'version', partitionEpoch, sequence, clusterId: conditionCluster }
       }
       if ('value' in expected) {
@@ -242,9 +269,9 @@ class AtomicCall extends PrimaryCall<AtomicResult<unknown>> implements Call {
   readonly #durability: number
   readonly #replication: number
   readonly #timeoutMs: number
-  readonly #member: Target
-  #counter = 0
-  #ids: OperationIds | undefined
+  readonly #memberTarget: Target
+  #operationNumber = 0
+  #operationIds: OperationIds | undefined
 
   constructor(
     services: CallServices,
@@ -265,14 +292,14 @@ class AtomicCall extends PrimaryCall<AtomicResult<unknown>> implements Call {
       options?.durability === undefined ? defaults.durability : durabilityCode(options.durability)
     this.#replication = replicationOf(options)
     this.#timeoutMs = deadline.timeoutMs
-    this.#member = new Target(services.router.topology)
+    this.#memberTarget = new Target(services.router.topology)
   }
 
   enqueue(order: CallOrder): void {
     const [first = '', ...others] = new Set([...this.#checks, ...this.#writes].map(({ key }) => key))
     const bytes = this.#writes.reduce((sum, { mutation }) => sum + mutation.valueBytes, 0)
-    const valid = others.filter((key) => typeof key === 'string')
-    this.pending = order.enterWrite(this, 0, this.#region, first, bytes, valid)
+    const otherKeys = others.filter((key) => typeof key === 'string')
+    this.pending = order.enterWrite(this, 0, this.#region, first, bytes, otherKeys)
   }
 
   entriesOf(): readonly StoredEntry[] {
@@ -288,11 +315,11 @@ class AtomicCall extends PrimaryCall<AtomicResult<unknown>> implements Call {
     if (members.length > ATOMIC_MEMBERS_MAX) {
       throw invalidArgument(`an atomic group holds at most ${ATOMIC_MEMBERS_MAX} checks and writes`)
     }
-    this.#member.topology = target.topology
+    this.#memberTarget.topology = target.topology
     target.setKey(this.#region, first.key)
     for (const { key } of members) {
-      this.#member.setKey(this.#region, key)
-      if (this.#member.partition === target.partition) continue
+      this.#memberTarget.setKey(this.#region, key)
+      if (this.#memberTarget.partition === target.partition) continue
       throw new CacheError(
         'INVALID_ARGUMENT',
         `the keys ${quoteKey(first.key)} and ${quoteKey(key)} are in different partitions: give the keys of an atomic group a common part in braces, such as '{group}:a' and '{group}:b'`,
@@ -303,30 +330,38 @@ class AtomicCall extends PrimaryCall<AtomicResult<unknown>> implements Call {
 
   encode(_slot: number, w: ByteWriter, target: Target, link: Link): void {
     const start = w.length
-    if (this.#ids === undefined) {
-      this.#counter = link.ids.next()
-      this.#ids = link.ids
+    if (this.#operationIds === undefined) {
+      this.#operationNumber = link.ids.next()
+      this.#operationIds = link.ids
     }
-    const session = this.#ids === link.ids ? undefined : this.#ids.session
+    const session = this.#operationIds === link.ids ? undefined : this.#operationIds.session
     const durability = durabilityFor(this.#replication, this.#durability, target)
     const flags = (durability << 2) | (session === undefined ? 0 : Flag.session)
     writeOperationStart(w, Opcode.atomic, flags, this.#timeoutMs)
     writeTarget(w, target.regionId, target.partitionEpoch, target.key, 0, target.keyEnd)
-    writeOperationId(w, this.#counter, session)
+    writeOperationId(w, this.#operationNumber, session)
     w.varint(this.#checks.length + this.#writes.length)
-    const member = this.#member
+    const memberTarget = this.#memberTarget
     for (const { key, check } of this.#checks) {
-      member.setKey(this.#region, key)
-      const known =
+      memberTarget.setKey(this.#region, key)
+      const checkToSend =
         check.kind === 'version'
           ? { ...check, partitionEpoch: epochFor(check.partitionEpoch, check.clusterId, target, link) }
           : check
-      writeAtomicCheck(w, member.regionId, member.partitionEpoch, member.key, 0, member.keyEnd, known)
+      writeAtomicCheck(
+        w,
+        memberTarget.regionId,
+        memberTarget.partitionEpoch,
+        memberTarget.key,
+        0,
+        memberTarget.keyEnd,
+        checkToSend,
+      )
     }
     for (const { key, mutation } of this.#writes) {
-      member.setKey(this.#region, key)
+      memberTarget.setKey(this.#region, key)
       needVersion(mutation instanceof LimitMutation ? SECURITY_VERSION : mutation.version, link)
-      mutation.encode(w, 0, member, 0, undefined, -1, link)
+      mutation.encode(w, 0, memberTarget, 0, undefined, -1, link)
     }
     if (w.length - start > GROUP_BYTES_MAX) {
       throw new CacheError(
@@ -336,30 +371,30 @@ class AtomicCall extends PrimaryCall<AtomicResult<unknown>> implements Call {
     }
   }
 
-  forget(near: NearCaches, _slot: number, by: NearStream | undefined): void {
-    for (const { key } of this.#writes) near.wrote(this.#region, key, by)
+  forget(near: NearCaches, _slot: number, stream: NearStream | undefined): void {
+    for (const { key } of this.#writes) near.wrote(this.#region, key, stream)
   }
 
   result(_slot: number, status: number, r: ByteReader): void {
     if (status === Status.conditionFailed) {
-      this.#end({ ok: false, failedCheck: r.varint() })
+      this.#finish({ ok: false, failedCheck: r.varint() })
       return
     }
     expectStatus(status, Status.ok)
     const count = r.varint()
     if (count === 0 && this.#writes.length > 0) {
-      this.#end({ ok: false, failedCheck: -1, refusedBy: this.#readRefusal(r) })
+      this.#finish({ ok: false, failedCheck: -1, refusedBy: this.#readRefusal(r) })
       return
     }
     if (count !== this.#writes.length)
       throw new CacheError('PROTOCOL_ERROR', 'an atomic result has a wrong count')
     const results: unknown[] = []
     let failure: CacheError | undefined
-    const late: Promise<void>[] = []
+    const pendingDecryptions: Promise<void>[] = []
     for (const [i, { key, mutation }] of this.#writes.entries()) {
       const outcome = mutation.readResult(r.uint8(), r, this.#services, this.#region, key)
       if (outcome instanceof LateValue)
-        late.push(
+        pendingDecryptions.push(
           (outcome as LateValue<Answer>).later().then(({ value }) => {
             results[i] = value
           }),
@@ -367,10 +402,10 @@ class AtomicCall extends PrimaryCall<AtomicResult<unknown>> implements Call {
       else if (outcome instanceof CacheError) failure = outcome
       results.push(outcome instanceof Answer ? outcome.value : outcome)
     }
-    const end = (): void => this.#end({ ok: true, results })
-    if (failure === undefined && late.length > 0)
-      Promise.all(late).then(end, (error: unknown) => this.reject(0, toCacheError(error)))
-    else if (failure === undefined) end()
+    const succeed = (): void => this.#finish({ ok: true, results })
+    if (failure === undefined && pendingDecryptions.length > 0)
+      Promise.all(pendingDecryptions).then(succeed, (error: unknown) => this.reject(0, toCacheError(error)))
+    else if (failure === undefined) succeed()
     else if (!this.isLate) this.reject(0, failure)
   }
 
@@ -383,12 +418,12 @@ class AtomicCall extends PrimaryCall<AtomicResult<unknown>> implements Call {
   }
 
   override reject(slot: number, error: CacheError): void {
-    this.#ids?.finish(this.#counter)
+    this.#operationIds?.finish(this.#operationNumber)
     super.reject(slot, error)
   }
 
-  #end(result: AtomicResult<unknown>): void {
-    if (!this.isLate) this.#ids?.finish(this.#counter)
+  #finish(result: AtomicResult<unknown>): void {
+    if (!this.isLate) this.#operationIds?.finish(this.#operationNumber)
     this.resolve(result)
   }
 }

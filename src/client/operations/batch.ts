@@ -46,7 +46,7 @@ export interface BatchOperations<V> {
 }
 
 type Send<V> = (
-  shared: CallOptions | undefined,
+  batchOptions: CallOptions | undefined,
 ) => Promise<V | Count | RateLimitResult | Version | SetResult<V> | boolean | number | undefined>
 
 interface Step<V> {
@@ -63,8 +63,8 @@ export interface BatchRegion {
   readonly canonicalKey: ((key: unknown) => unknown) | undefined
 }
 
-const READS: ReadonlySet<Method> = new Set(['get', 'has'])
-const COUNTS: ReadonlySet<Method> = new Set(['increment', 'count', 'rateLimit'])
+const READ_METHODS: ReadonlySet<Method> = new Set(['get', 'has'])
+const COUNTER_METHODS: ReadonlySet<Method> = new Set(['increment', 'count', 'rateLimit'])
 
 /**
  * Operations run concurrently. Two operations on the same key are sent in the order in which they were added. `R`
@@ -85,59 +85,63 @@ export class Batch<V = unknown, R = never> {
   }
 
   get(key: string, options?: ReadOptions): this {
-    return this.#add('get', key, options, (own) => this.#cache.get(key, own))
+    return this.#add('get', key, options, (mergedOptions) => this.#cache.get(key, mergedOptions))
   }
 
   has(key: string, options?: ReadOptions): this {
-    return this.#add('has', key, options, (own) => this.#cache.has(key, own))
+    return this.#add('has', key, options, (mergedOptions) => this.#cache.has(key, mergedOptions))
   }
 
   set(key: string, value: V, options?: SetOptions): this {
-    return this.#add('set', key, options, (own) => this.#cache.set(key, value, own))
+    return this.#add('set', key, options, (mergedOptions) => this.#cache.set(key, value, mergedOptions))
   }
 
   delete(key: string, options?: DeleteOptions): this {
-    return this.#add('delete', key, options, (own) => this.#cache.delete(key, own))
+    return this.#add('delete', key, options, (mergedOptions) => this.#cache.delete(key, mergedOptions))
   }
 
   expire(key: string, ttl: Duration, options?: WriteOptions): this {
-    return this.#add('expire', key, options, (own) => this.#cache.expire(key, ttl, own))
+    return this.#add('expire', key, options, (mergedOptions) => this.#cache.expire(key, ttl, mergedOptions))
   }
 
   touch(key: string, options?: WriteOptions): this {
-    return this.#add('touch', key, options, (own) => this.#cache.touch(key, own))
+    return this.#add('touch', key, options, (mergedOptions) => this.#cache.touch(key, mergedOptions))
   }
 
   getAndDelete(key: string, options?: WriteOptions): this {
-    return this.#add('getAndDelete', key, options, (own) => this.#cache.getAndDelete(key, own))
+    return this.#add('getAndDelete', key, options, (mergedOptions) =>
+      this.#cache.getAndDelete(key, mergedOptions),
+    )
   }
 
   getAndTouch(key: string, options?: GetAndTouchOptions): this {
-    return this.#add('getAndTouch', key, options, (own) => this.#cache.getAndTouch(key, own))
+    return this.#add('getAndTouch', key, options, (mergedOptions) =>
+      this.#cache.getAndTouch(key, mergedOptions),
+    )
   }
 
   increment(key: string, by = 1, options?: IncrementOptions): this {
-    return this.#add('increment', key, options, (own) => this.#cache.increment(key, by, own))
+    return this.#add('increment', key, options, (mergedOptions) =>
+      this.#cache.increment(key, by, mergedOptions),
+    )
   }
 
   count(key: string, by = 1, options: CountOptions = {}): Batch<V, R | Count> {
-    return this.#add('count', key, options, (own) => this.#cache.count(key, by, own ?? {})) as Batch<
-      V,
-      R | Count
-    >
+    return this.#add('count', key, options, (mergedOptions) =>
+      this.#cache.count(key, by, mergedOptions ?? {}),
+    ) as Batch<V, R | Count>
   }
 
   rateLimit(key: string, options: RateLimitOptions): Batch<V, R | RateLimitResult> {
-    return this.#add('rateLimit', key, options, (own) => this.#cache.rateLimit(key, own ?? options)) as Batch<
-      V,
-      R | RateLimitResult
-    >
+    return this.#add('rateLimit', key, options, (mergedOptions) =>
+      this.#cache.rateLimit(key, mergedOptions ?? options),
+    ) as Batch<V, R | RateLimitResult>
   }
 
   /**
    * Sends all operations added since the last `execute`. Results are in the order of the operations. Never rejects.
-   * More than 1,024 operations are sent in portions, and `timeout` applies to each portion: do not change their values
-   * before the call ends.
+   * More than 1,024 operations are sent in portions, and `timeout` applies to each portion: values are then encoded
+   * later, so do not modify them before the call ends.
    */
   async execute(options?: CallOptions): Promise<BatchResult<V | R>[]> {
     const steps = this.#steps
@@ -150,7 +154,9 @@ export class Batch<V = unknown, R = never> {
         return { ok: false, error: toCacheError(error) }
       }
     }
-    return steps.length <= PORTION_MAX ? Promise.all(steps.map(send)) : sendLong(this.#region, steps, send)
+    return steps.length <= PORTION_MAX
+      ? Promise.all(steps.map(send))
+      : sendLargeBatch(this.#region, steps, send)
   }
 
   #add<O extends CallOptions>(
@@ -159,39 +165,46 @@ export class Batch<V = unknown, R = never> {
     options: O | undefined,
     send: (options: O | undefined) => ReturnType<Send<V>>,
   ): this {
-    this.#steps.push({ method, key, options, send: (shared) => send(mergeOptions(method, shared, options)) })
+    this.#steps.push({
+      method,
+      key,
+      options,
+      send: (batchOptions) => send(mergeOptions(method, batchOptions, options)),
+    })
     return this
   }
 }
 
 /** Sends the steps in portions, so that other calls do not wait behind all of them. @param send never rejects */
-async function sendLong<V, T>(
+async function sendLargeBatch<V, T>(
   { calls, canonicalKey }: BatchRegion,
   steps: readonly Step<V>[],
   send: (step: Step<V>) => Promise<T>,
 ): Promise<T[]> {
   const members = new Members(calls, steps, {
-    isWrite: steps.some(({ method }) => !READS.has(method)),
+    isWrite: steps.some(({ method }) => !READ_METHODS.has(method)),
     keyOf: ({ key }) => canonicalKey?.(key) ?? key,
     sendEarly: send,
-    isVersionless: ({ method }) => COUNTS.has(method),
+    isVersionless: ({ method }) => COUNTER_METHODS.has(method),
     undroppableTags: ({ method, options }) => {
-      if (method !== 'set') return COUNTS.has(method) ? [] : undefined
+      if (method !== 'set') return COUNTER_METHODS.has(method) ? [] : undefined
       return options?.when === undefined && canonicalKey === undefined ? undefined : (options?.tags ?? [])
     },
   })
   const results: Promise<T>[] = []
-  const next = async (countMax: number): Promise<Portion> => {
+  const sendNextPortion = async (countMax: number): Promise<Portion> => {
     const start = results.length
     void members.take(
-      (step, early) => results.push(early ?? members.submit(() => send(step))) < start + countMax,
+      (step, earlyResult) => results.push(earlyResult ?? members.submit(() => send(step))) < start + countMax,
     )
     const end = Promise.all(results.slice(start)).then(() => 0)
     return { count: results.length - start, isLast: results.length === steps.length, end }
   }
   // If the client is too loaded to admit a portion, issue all remaining operations, so that each gets a result.
-  const running = sendInPortions(calls.pace(undefined), next, false).catch(() => next(steps.length))
-  members.reserve(running)
-  await running
+  const completion = sendInPortions(calls.pace(undefined), sendNextPortion, false).catch(() =>
+    sendNextPortion(steps.length),
+  )
+  members.reserve(completion)
+  await completion
   return Promise.all(results)
 }

@@ -23,13 +23,13 @@ export interface Count {
 }
 
 export class IncrementMutation extends Mutation {
-  readonly #by: number
+  readonly #step: number
   readonly #initial: number
 
   /** @throws CacheError INVALID_ARGUMENT */
   constructor(by: number, options: IncrementOptions | undefined, defaults: WriteDefaults) {
     super(Opcode.increment, options, defaults)
-    this.#by = checkCounterStep(by)
+    this.#step = checkCounterStep(by)
     this.#initial = checkCounterStep(options?.initial ?? 0)
     this.setTtl(options?.ttl === undefined ? defaults.ttlMs : parseTtlMs(options.ttl))
   }
@@ -40,13 +40,13 @@ export class IncrementMutation extends Mutation {
   }
 
   protected override writeFields(w: ByteWriter): void {
-    w.float64(this.#by)
+    w.float64(this.#step)
     w.float64(this.#initial)
   }
 }
 
 export class CountMutation extends Mutation {
-  readonly #by: number
+  readonly #step: number
   readonly #initial: number
   /** A negative step does not take the counter below this value. */
   readonly #floor: number
@@ -56,7 +56,7 @@ export class CountMutation extends Mutation {
   constructor(by: number, options: CountOptions | undefined, defaults: WriteDefaults) {
     super(Opcode.count, options, defaults)
     const { initial = 0, min, when, restartTtl, ttl } = options ?? {}
-    this.#by = checkCounterStep(by)
+    this.#step = checkCounterStep(by)
     this.#initial = checkCounterStep(initial)
     this.#floor = min === undefined ? Number.NEGATIVE_INFINITY : checkCounterStep(min)
     this.#restartsTtl = restartTtl === true
@@ -70,13 +70,17 @@ export class CountMutation extends Mutation {
     expectStatus(status, Status.ok, Status.absent)
     if (status === Status.absent) return new Answer(undefined)
     const value = r.float64()
-    const leftMs = r.float64()
-    const count: Count = { value, ttlRemaining: leftMs < 0 ? undefined : leftMs, created: r.uint8() === 1 }
+    const ttlRemainingMs = r.float64()
+    const count: Count = {
+      value,
+      ttlRemaining: ttlRemainingMs < 0 ? undefined : ttlRemainingMs,
+      created: r.uint8() === 1,
+    }
     return new Answer(count)
   }
 
   protected override writeFields(w: ByteWriter): void {
-    w.float64(this.#by)
+    w.float64(this.#step)
     w.float64(this.#initial)
     w.float64(this.#floor)
     w.uint8(this.#restartsTtl ? 1 : 0)

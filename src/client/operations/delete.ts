@@ -17,10 +17,12 @@ export class DeleteMutation extends Mutation {
     super(Opcode.delete, options, defaults)
   }
 
+  /** The lowest protocol version that a node needs for this operation. */
   override get version(): number {
     return this.isStale ? LOADING_VERSION : super.version
   }
 
+  /** Whether the delete only marks the entry as stale, so that it stays available for its grace period. */
   get isStale(): boolean {
     return (this.flags & Flag.stale) !== 0
   }

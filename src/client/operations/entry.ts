@@ -43,11 +43,14 @@ export interface EntryHead {
   readonly clusterId: string
 }
 
+/**
+ * Reads the metadata. Its tag count includes the roles, and has an offset added if a separate value version follows.
+ */
 export function readEntryHead(r: ByteReader, clusterId: string): EntryHead {
   const meta = readEntryMeta(r)
-  const count = r.varint()
-  const hasValueVersion = count >= OLDER_VALUE
-  const tagCount = hasValueVersion ? count - OLDER_VALUE : count
+  const flaggedTagCount = r.varint()
+  const hasValueVersion = flaggedTagCount >= OLDER_VALUE
+  const tagCount = hasValueVersion ? flaggedTagCount - OLDER_VALUE : flaggedTagCount
   const roles = readRoleList(r, tagCount)
   const tags = readTagList(r, tagCount - roles.length)
   return {
@@ -67,15 +70,15 @@ export function makeEntry<V>(head: EntryHead, value: V, wallMs: number): Entry<V
   const { meta, tags, roles, valueVersion } = head
   const version = newVersion(meta.partitionEpoch, meta.sequence, head.clusterId)
   // A node keeps a stale entry for its grace period. To callers it expires when it becomes stale.
-  const endMs = meta.staleAtMs === 0 ? meta.expiresAtMs : meta.staleAtMs
-  const expires = endMs !== 0
+  const freshUntilMs = meta.staleAtMs === 0 ? meta.expiresAtMs : meta.staleAtMs
+  const hasExpiry = freshUntilMs !== 0
   return {
     value,
     version,
     valueVersion: valueVersion ?? version,
     createdAt: meta.createdAtMs,
-    expiresAt: expires ? endMs : undefined,
-    ttlRemaining: expires ? Math.max(0, endMs - wallMs) : undefined,
+    expiresAt: hasExpiry ? freshUntilMs : undefined,
+    ttlRemaining: hasExpiry ? Math.max(0, freshUntilMs - wallMs) : undefined,
     tags,
     ...(roles.length === 0 ? {} : { accessControl: { roles } }),
     stale: meta.staleAtMs !== 0 && meta.staleAtMs <= wallMs,

@@ -1,4 +1,7 @@
-/** mset: writes entries in portions. Each entry has an outcome of its own. */
+/**
+ * Implements `mset`. A long list would hold up other calls, so the entries are sent in portions, and each entry
+ * succeeds or fails separately. If a later call needs one of the keys, that entry is sent early, ahead of its portion.
+ */
 
 import { CacheError, type ErrorCode, invalidArgument, toCacheError } from '../../kernel/errors.ts'
 import type { Version } from '../../kernel/ids.ts'
@@ -19,12 +22,12 @@ import { type SetMutation, setMutation } from './set.ts'
 export type Pair = readonly [string, unknown, SetOptions?]
 
 /** The outcomes of some entries. It never rejects. */
-type Step = Promise<readonly Pick<ManyWritesItem, 'key' | 'outcome'>[]>
+type PendingOutcomes = Promise<readonly Pick<ManyWritesItem, 'key' | 'outcome'>[]>
 
 /** A portion ends once its encoded values reach this size. */
 const PORTION_BYTES = 256 * 1024
 /** The most errors that get the caller's stack trace in one event-loop turn, so that the loop is not blocked. */
-const FAILURES_MAX = 8192
+const STACK_TRACES_PER_TURN = 8192
 /** Placeholder until the outcome is known. */
 const NO_OUTCOME: Version = { partitionEpoch: 0, sequence: 0 }
 
@@ -42,21 +45,21 @@ export async function setMany(
   entries: Readonly<Record<string, unknown>> | Iterable<Pair>,
   options: SetOptions | undefined,
 ): Promise<Map<string, Version | CacheError>> {
-  const call = new EntriesCall(calls, listOf(entries), options)
-  const running = call.run()
-  call.pairs.reserve(running)
-  await running
-  for (let from = 0; from < call.failures.length; from += FAILURES_MAX) {
+  const call = new SetManyCall(calls, listOf(entries), options)
+  const completion = call.run()
+  call.pairs.reserve(completion)
+  await completion
+  for (let from = 0; from < call.failures.length; from += STACK_TRACES_PER_TURN) {
     if (from > 0) await nextTurn(calls.core.scheduler)
-    await addCallers(call.failures.slice(from, from + FAILURES_MAX))
+    await addCallers(call.failures.slice(from, from + STACK_TRACES_PER_TURN))
   }
   return call.outcomes
 }
 
-class EntriesCall {
+class SetManyCall {
   readonly outcomes = new Map<string, Version | CacheError>()
   readonly failures: CacheError[] = []
-  readonly pairs: Members<Pair, Step>
+  readonly pairs: Members<Pair, PendingOutcomes>
   readonly #calls: RegionCalls
   readonly #options: SetOptions | undefined
   /** The first error that is not in ENTRY_ERRORS. Once it is set, nothing more is sent. */
@@ -69,72 +72,78 @@ class EntriesCall {
   constructor(calls: RegionCalls, list: Iterable<Pair>, options: SetOptions | undefined) {
     this.#calls = calls
     this.#options = options
-    this.pairs = new Members<Pair, Step>(calls, list, {
+    this.pairs = new Members<Pair, PendingOutcomes>(calls, list, {
       isWrite: true,
       keyOf: keyOfPair,
-      check: checkPair,
-      sendEarly: (pair) => this.#writeOne(pair),
-      undroppableTags: ([, , own]) =>
-        own?.when === undefined ? undefined : (own.tags ?? options?.tags ?? []),
+      check: checkEntry,
+      sendEarly: (entry) => this.#writeOne(entry),
+      undroppableTags: ([, , entryOptions]) =>
+        entryOptions?.when === undefined ? undefined : (entryOptions.tags ?? options?.tags ?? []),
     })
   }
 
   async run(): Promise<void> {
     try {
-      const checking = this.pairs.checkAll(this.#calls.core.scheduler)
-      if (checking !== undefined) await checking
-      await sendInPortions(this.#calls.pace(this.#options), (countMax) => this.#next(countMax), false)
+      const pendingCheck = this.pairs.checkAll(this.#calls.core.scheduler)
+      if (pendingCheck !== undefined) await pendingCheck
+      await sendInPortions(
+        this.#calls.pace(this.#options),
+        (countMax) => this.#sendNextPortion(countMax),
+        false,
+      )
     } catch (error) {
-      const reason = this.#stopReason === undefined ? toCacheError(error) : notSent(this.#stopReason)
+      const reason = this.#stopReason === undefined ? toCacheError(error) : notSentError(this.#stopReason)
       if (this.#stopReason === undefined && reason.code !== 'OVERLOADED') {
         await this.pairs.close()
         throw error
       }
-      await this.#refuseRest(reason)
+      await this.#failUnsentEntries(reason)
     }
   }
 
-  async #next(countMax: number): Promise<Portion | undefined> {
-    // The steps keep the order of the entries, because a key may occur twice.
-    const steps: Step[] = []
+  async #sendNextPortion(countMax: number): Promise<Portion | undefined> {
+    // The writes keep the order of the entries, because a key may occur twice.
+    const writes: PendingOutcomes[] = []
     const items: ManyWritesItem[] = []
     let count = 0
     let bytes = 0
-    const taking = this.pairs.take(([key, value, own], early) => {
+    const pendingTake = this.pairs.take(([key, value, entryOptions], earlyWrite) => {
       // Reserves the key's place: the result keeps the order of the entries.
       this.outcomes.set(key, NO_OUTCOME)
       count++
       try {
-        const mutation = early ?? this.#mutationOf(key, value, own)
-        if (mutation instanceof Promise) steps.push(this.#writeSmall(items.splice(0)), mutation)
+        const mutationOrWrite = earlyWrite ?? this.#mutationOf(key, value, entryOptions)
+        if (mutationOrWrite instanceof Promise)
+          writes.push(this.#writeSmall(items.splice(0)), mutationOrWrite)
         else {
-          bytes += mutation.value?.length ?? 0
-          if (mutation.upload === undefined) items.push(new ManyWritesItem(key, mutation))
-          else steps.push(this.#writeSmall(items.splice(0)), this.#writeLarge(key, mutation))
+          bytes += mutationOrWrite.value?.length ?? 0
+          if (mutationOrWrite.upload === undefined) items.push(new ManyWritesItem(key, mutationOrWrite))
+          else writes.push(this.#writeSmall(items.splice(0)), this.#writeLarge(key, mutationOrWrite))
         }
       } catch (error) {
         this.#recordOutcome(key, toCacheError(error))
       }
       return count < countMax && bytes < PORTION_BYTES
     })
-    if (taking !== undefined) await taking
+    if (pendingTake !== undefined) await pendingTake
     if (count === 0) return undefined
-    const end = this.#finish([...steps, this.#writeSmall(items)], this.#previousPortion)
+    const end = this.#recordPortion([...writes, this.#writeSmall(items)], this.#previousPortion)
     this.#previousPortion = end.catch(() => {})
     return { count, isLast: count < countMax && bytes < PORTION_BYTES, end }
   }
 
-  #mutationOf(key: string, value: unknown, given: SetOptions | undefined): SetMutation {
+  #mutationOf(key: string, value: unknown, uncheckedOptions: SetOptions | undefined): SetMutation {
     const { core, region, defaults } = this.#calls
     const { values, valueBytesMax, copies } = core
-    const own = core.options.check('an entry of mset', given)
-    const options = own === undefined ? this.#options : mergeOptions('mset', this.#options, own)
+    const entryOptions = core.options.check('an entry of mset', uncheckedOptions)
+    const options =
+      entryOptions === undefined ? this.#options : mergeOptions('mset', this.#options, entryOptions)
     return setMutation(values, region, key, value, options, defaults, valueBytesMax, copies)
   }
 
-  async #writeOne([key, value, own]: Pair): Step {
+  async #writeOne([key, value, entryOptions]: Pair): PendingOutcomes {
     try {
-      const mutation = this.#mutationOf(key, value, own)
+      const mutation = this.#mutationOf(key, value, entryOptions)
       if (mutation.upload !== undefined) return await this.#writeLarge(key, mutation)
       return await this.#writeSmall([new ManyWritesItem(key, mutation)])
     } catch (error) {
@@ -142,12 +151,12 @@ class EntriesCall {
     }
   }
 
-  async #writeSmall(items: readonly ManyWritesItem[]): Step {
+  async #writeSmall(items: readonly ManyWritesItem[]): PendingOutcomes {
     if (items.length > 0) await this.pairs.submit(() => writeItems(this.#calls, items, this.#options))
     return items
   }
 
-  async #writeLarge(key: string, mutation: Mutation): Step {
+  async #writeLarge(key: string, mutation: Mutation): PendingOutcomes {
     const { core, region } = this.#calls
     try {
       const call = new WriteCall(core, region, key, mutation, core.deadline(this.#options), 'mset', false)
@@ -157,10 +166,13 @@ class EntriesCall {
     }
   }
 
-  async #finish(steps: readonly Step[], before: Promise<unknown>): Promise<number> {
-    const written = await Promise.all(steps)
-    await before
-    for (const { key, outcome } of written.flat())
+  async #recordPortion(
+    writes: readonly PendingOutcomes[],
+    previousPortion: Promise<unknown>,
+  ): Promise<number> {
+    const results = await Promise.all(writes)
+    await previousPortion
+    for (const { key, outcome } of results.flat())
       this.#recordOutcome(key, versionOf(outcome as WriteOutcome | CacheError))
     if (this.#stopReason !== undefined) throw this.#stopReason
     return 0
@@ -180,27 +192,27 @@ class EntriesCall {
   }
 
   /** Fails all unsent entries with `reason`, and waits for the entries that were sent ahead of their portion. */
-  async #refuseRest(reason: CacheError): Promise<void> {
+  async #failUnsentEntries(reason: CacheError): Promise<void> {
     this.pairs.stop()
-    const sentEarly: Step[] = []
+    const sentEarly: PendingOutcomes[] = []
     for (let count = PORTION_MAX; count === PORTION_MAX; ) {
       count = 0
-      await this.pairs.take(([key], early) => {
-        if (early === undefined) this.#recordOutcome(key, reason)
+      await this.pairs.take(([key], earlyWrite) => {
+        if (earlyWrite === undefined) this.#recordOutcome(key, reason)
         else {
           this.outcomes.set(key, NO_OUTCOME)
-          sentEarly.push(early)
+          sentEarly.push(earlyWrite)
         }
         return ++count < PORTION_MAX
       })
       if (count === PORTION_MAX) await nextTurn(this.#calls.core.scheduler)
     }
-    await this.#finish(sentEarly, this.#previousPortion).catch(() => {})
+    await this.#recordPortion(sentEarly, this.#previousPortion).catch(() => {})
   }
 }
 
 /** The outcome of entries that follow a failure. */
-function notSent({ code, message, node, outcome }: CacheError): CacheError {
+function notSentError({ code, message, node, outcome }: CacheError): CacheError {
   return new CacheError(
     outcome === 'none' ? code : 'UNAVAILABLE',
     `not sent, because another entry failed: ${message}`,
@@ -216,12 +228,12 @@ function listOf(entries: Readonly<Record<string, unknown>> | Iterable<Pair>): It
     : Object.keys(entries).map((key) => [key, entries[key]])
 }
 
-export function keyOfPair(pair: unknown): unknown {
-  return Array.isArray(pair) ? pair[0] : undefined
+export function keyOfPair(entry: unknown): unknown {
+  return Array.isArray(entry) ? entry[0] : undefined
 }
 
-function checkPair(pair: Pair): void {
-  if (Array.isArray(pair)) return
+function checkEntry(entry: Pair): void {
+  if (Array.isArray(entry)) return
   throw invalidArgument('each entry of mset must be [key, value] or [key, value, options]')
 }
 

@@ -1,4 +1,4 @@
-/** mget and mdelete. A short list of keys to read is one call; other lists are sent in portions. */
+/** Implements `mget` and `mdelete`. A short `mget` is a single call. All other lists of keys are sent in portions. */
 
 import { CacheError, invalidArgument, toCacheError } from '../../kernel/errors.ts'
 import { Flag } from '../../wire/operations.ts'
@@ -18,12 +18,14 @@ import { DeleteMutation } from './delete.ts'
 export function getMany(
   calls: RegionCalls,
   keys: Iterable<string>,
-  given: ReadOptions | undefined,
+  uncheckedOptions: ReadOptions | undefined,
 ): Promise<unknown[]> {
   const { count, max } = calls.core.pending
   return Array.isArray(keys) && keys.length <= PORTION_MAX && keys.length <= max - count
-    ? calls.enter('mget', undefined, given, (options) => calls.send(manyReads(calls, keys, options), options))
-    : calls.enterSteps('mget', undefined, given, (options) => getInPortions(calls, keys, options))
+    ? calls.enter('mget', undefined, uncheckedOptions, (options) =>
+        calls.send(createReadCall(calls, keys, options), options),
+      )
+    : calls.enterSteps('mget', undefined, uncheckedOptions, (options) => getInPortions(calls, keys, options))
 }
 
 async function getInPortions(
@@ -32,17 +34,17 @@ async function getInPortions(
   options: ReadOptions | undefined,
 ): Promise<unknown[]> {
   const values: unknown[] = []
-  const running = new Set<ManyReads>()
+  const callsInFlight = new Set<ManyReads>()
   const read = async (portion: readonly string[]): Promise<KeyResults<unknown>> => {
-    const call = manyReads(calls, portion, options)
-    running.add(call)
+    const call = createReadCall(calls, portion, options)
+    callsInFlight.add(call)
     try {
       return { results: await calls.send(call, options), bytes: call.bytes }
     } catch (error) {
-      for (const other of running) other.abandon()
+      for (const other of callsInFlight) other.abandon()
       throw error
     } finally {
-      running.delete(call)
+      callsInFlight.delete(call)
     }
   }
   await sendKeys(calls, 'mget', keys, options, read, values)
@@ -55,25 +57,25 @@ export async function deleteMany(
   keys: Iterable<string> | AsyncIterable<string>,
   options: WriteOptions | undefined,
 ): Promise<number> {
-  let deleted = 0
+  let deletedCount = 0
   const send = async (portion: readonly string[]): Promise<KeyResults<never>> => {
     const items = portion.map((key) => new ManyWritesItem(key, new DeleteMutation(options, calls.defaults)))
     await writeItems(calls, items, options)
-    let failed: CacheError | undefined
+    let failure: CacheError | undefined
     for (const { key, outcome } of items) {
-      if (outcome === true) deleted++
+      if (outcome === true) deletedCount++
       // Prefer an error with an unknown outcome, because the caller must learn that a delete may have happened.
-      else if (outcome instanceof CacheError && (failed === undefined || outcome.outcome === 'unknown'))
-        failed = errorOfCall(outcome, { operation: 'mdelete', key })
+      else if (outcome instanceof CacheError && (failure === undefined || outcome.outcome === 'unknown'))
+        failure = errorOfCall(outcome, { operation: 'mdelete', key })
     }
-    if (failed !== undefined) throw failed
+    if (failure !== undefined) throw failure
     return { results: [], bytes: 0 }
   }
   try {
     await sendKeys(calls, 'mdelete', keys, options, send)
-    return deleted
+    return deletedCount
   } catch (error) {
-    throw errorOfCall(toCacheError(error), { operation: 'mdelete', done: deleted })
+    throw errorOfCall(toCacheError(error), { operation: 'mdelete', done: deletedCount })
   }
 }
 
@@ -87,16 +89,17 @@ export async function writeItems(
   await calls.send(new ManyWrites(core, region, items, core.deadline(options)), options)
 }
 
-function manyReads(
+function createReadCall(
   { core, region, readKind, near }: RegionCalls,
   keys: readonly string[],
   options: ReadOptions | undefined,
 ): ManyReads {
   const flags = options?.allowStale === true ? Flag.allowStale : 0
-  const given = options?.read === undefined ? readKind : readCode(options.read)
+  const requestedKind = options?.read === undefined ? readKind : readCode(options.read)
   const tags = options?.tags === undefined ? undefined : encodeTags(options.tags)
-  const used = usesNear(options) ? near : undefined
-  const kind = used === undefined ? given : used.readKind(given, region, core.router.topology)
+  const nearCache = usesNear(options) ? near : undefined
+  const kind =
+    nearCache === undefined ? requestedKind : nearCache.readKind(requestedKind, region, core.router.topology)
   return new ManyReads(
     core,
     region,
@@ -105,7 +108,7 @@ function manyReads(
     flags,
     core.deadline(options),
     tags,
-    used,
+    nearCache,
     stalenessOf(options),
   )
 }
@@ -134,52 +137,55 @@ function sendKeys<T>(
     keyOf: (key) => key,
     check: (key) => checkKey(calls.region, key),
     sendEarly: (key) => {
-      const sent = send([key])
+      const request = send([key])
       // Avoid an unhandled rejection. The failure is reported when the key's portion is reached.
-      sent.catch(() => {})
-      return sent
+      request.catch(() => {})
+      return request
     },
   })
-  const place = async (sent: Promise<KeyResults<T>>, positions: readonly number[]): Promise<number> => {
-    const answer = await sent
+  const storeResults = async (
+    request: Promise<KeyResults<T>>,
+    positions: readonly number[],
+  ): Promise<number> => {
+    const answer = await request
     if (results !== undefined)
       for (const [i, position] of positions.entries()) results[position] = answer.results[i]
     return answer.bytes
   }
-  const next = async (countMax: number): Promise<Portion | undefined> => {
+  const sendNextPortion = async (countMax: number): Promise<Portion | undefined> => {
     const portion: string[] = []
     const positions: number[] = []
-    const ends: Promise<number>[] = []
-    const taking = keys.take((key, early) => {
+    const answerSizes: Promise<number>[] = []
+    const pendingTake = keys.take((key, earlyRequest) => {
       // Keeps the array dense, since a later portion may be answered first.
       results?.push(undefined)
-      if (early !== undefined) ends.push(place(early, [keys.taken - 1]))
+      if (earlyRequest !== undefined) answerSizes.push(storeResults(earlyRequest, [keys.taken - 1]))
       else {
         portion.push(key)
         positions.push(keys.taken - 1)
       }
-      return portion.length + ends.length < countMax
+      return portion.length + answerSizes.length < countMax
     })
-    if (taking !== undefined) await taking
-    const count = portion.length + ends.length
-    if (portion.length > 0) ends.push(keys.submit(() => place(send(portion), positions)))
-    const end = allAnswers(ends).then((bytes) => bytes.reduce((sum, one) => sum + one, 0))
+    if (pendingTake !== undefined) await pendingTake
+    const count = portion.length + answerSizes.length
+    if (portion.length > 0) answerSizes.push(keys.submit(() => storeResults(send(portion), positions)))
+    const end = allAnswers(answerSizes).then((bytes) => bytes.reduce((sum, size) => sum + size, 0))
     return count === 0 ? undefined : { count, isLast: count < countMax, end }
   }
   const run = async (): Promise<void> => {
     try {
-      const checking = keys.checkAll(calls.core.scheduler)
-      if (checking !== undefined) await checking
-      await sendInPortions(calls.pace(options), next)
+      const pendingCheck = keys.checkAll(calls.core.scheduler)
+      if (pendingCheck !== undefined) await pendingCheck
+      await sendInPortions(calls.pace(options), sendNextPortion)
     } catch (error) {
       await keys.close()
       await Promise.allSettled(keys.early)
       throw error
     }
   }
-  const running = run()
-  keys.reserve(running)
-  return running
+  const completion = run()
+  keys.reserve(completion)
+  return completion
 }
 
 /** Refuses a string, which is iterable but is not a list of keys. */

@@ -1,4 +1,6 @@
-/** rateLimit: one operation, which the primary of the key decides. */
+/**
+ * Implements `rateLimit`. The client sends one operation, and the key's primary decides whether the call is allowed.
+ */
 
 import type { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import { type CacheError, invalidArgument, toCacheError } from '../../kernel/errors.ts'
@@ -35,7 +37,7 @@ const ALGORITHMS = {
 } as const
 
 /** Errors that do not mean an unavailable cluster. They are thrown whatever `whenUnavailable` says. */
-const CALLERS_FAULT: ReadonlySet<string> = new Set([
+const ALWAYS_THROWN_CODES: ReadonlySet<string> = new Set([
   'INVALID_ARGUMENT',
   'KEY_TOO_LARGE',
   'UNKNOWN_REGION',
@@ -50,25 +52,25 @@ const CALLERS_FAULT: ReadonlySet<string> = new Set([
 export async function rateLimit(
   calls: RegionCalls,
   key: string,
-  given: RateLimitOptions,
+  callerOptions: RateLimitOptions,
 ): Promise<RateLimitResult> {
   try {
     const answer = await write(
       calls,
       'rateLimit',
       key,
-      given,
+      callerOptions,
       (options) => new LimitMutation(options, calls.defaults),
     )
     return (answer as Answer).value as RateLimitResult
   } catch (thrown) {
     const error = toCacheError(thrown)
-    const whenUnavailable = given?.whenUnavailable ?? 'throw'
-    // From a node, CLOSED means that it is stopping.
+    const whenUnavailable = callerOptions?.whenUnavailable ?? 'throw'
+    // From a node, CLOSED means that the node is stopping, which counts as an unavailable cluster.
     const isNodeStopping = error.code === 'CLOSED' && error.node !== undefined
-    if (whenUnavailable === 'throw' || (CALLERS_FAULT.has(error.code) && !isNodeStopping)) throw thrown
-    const { limit, cost = 1 } = given
-    const windowMs = parseSpanMs(given.window, 'window')
+    if (whenUnavailable === 'throw' || (ALWAYS_THROWN_CODES.has(error.code) && !isNodeStopping)) throw thrown
+    const { limit, cost = 1 } = callerOptions
+    const windowMs = parseSpanMs(callerOptions.window, 'window')
     const allowed = whenUnavailable === 'allow'
     const remaining = allowed ? limit - cost : 0
     const resetAt = calls.core.wallMs() + windowMs

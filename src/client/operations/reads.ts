@@ -1,4 +1,6 @@
-/** get, getEntry, has and ttl: reads of one key, from the near cache if that may answer. */
+/**
+ * Implements the reads of one key: `get`, `getEntry`, `has` and `ttl`. The near cache answers where it is allowed to.
+ */
 
 import { Flag, Opcode } from '../../wire/operations.ts'
 import { encodeTags } from '../calls/mutation.ts'
@@ -15,13 +17,13 @@ export function getAtOnce({ core, region, readKind, near }: RegionCalls, key: st
     const value = near.read(region, key)
     if (value !== MISS) return core.turns.answer(value, near.hitMs)
   } else {
-    const found = core.router.getNow(region, key, readKind)
-    if (found !== undefined) return found
+    const directResult = core.router.getNow(region, key, readKind)
+    if (directResult !== undefined) return directResult
   }
   const kind = near === undefined ? readKind : near.readKind(readKind, region, core.router.topology)
-  const fill = near === undefined ? undefined : new NearRead(near, region, key)
+  const nearRead = near === undefined ? undefined : new NearRead(near, region, key)
   const deadline = core.deadline(undefined)
-  const call = new ReadCall(core, region, key, Opcode.get, kind, 0, deadline, undefined, undefined, fill)
+  const call = new ReadCall(core, region, key, Opcode.get, kind, 0, deadline, undefined, undefined, nearRead)
   core.router.submit(call, 0)
   call.isAwaited = true
   return call.promise
@@ -37,10 +39,12 @@ export function read(
   calls: RegionCalls,
   method: 'get' | 'getEntry' | 'has' | 'ttl',
   key: string,
-  given: ReadOptions | undefined,
+  uncheckedOptions: ReadOptions | undefined,
   link?: Link,
 ): Promise<unknown> {
-  return calls.enter(method, key, given, (options) => readChecked(calls, method, key, options, link))
+  return calls.enter(method, key, uncheckedOptions, (options) =>
+    readChecked(calls, method, key, options, link),
+  )
 }
 
 /** Reads one key with options that are already checked. Other calls use this as one of their steps. */
@@ -53,17 +57,17 @@ export function readChecked(
 ): Promise<unknown> {
   const { core, region } = calls
   const flags = options?.allowStale === true ? Flag.allowStale : 0
-  const asked = options?.read === undefined ? calls.readKind : readCode(options.read)
+  const requestedKind = options?.read === undefined ? calls.readKind : readCode(options.read)
   const tags = options?.tags === undefined ? undefined : encodeTags(options.tags)
   const near = link === undefined && usesNear(options) ? calls.near : undefined
-  const kind = near === undefined ? asked : near.readKind(asked, region, core.router.topology)
-  const fill =
+  const kind = near === undefined ? requestedKind : near.readKind(requestedKind, region, core.router.topology)
+  const nearRead =
     near !== undefined && (method === 'get' || method === 'getEntry')
       ? new NearRead(near, region, key)
       : undefined
   const deadline = core.deadline(options)
   const stalenessMs = stalenessOf(options)
-  const call = new ReadCall(core, region, key, Opcode[method], kind, flags, deadline, link, tags, fill)
+  const call = new ReadCall(core, region, key, Opcode[method], kind, flags, deadline, link, tags, nearRead)
   if (near !== undefined && (method === 'get' || method === 'has')) {
     const entry = near.entry(region, key, stalenessMs)
     if (entry !== undefined) call.resolve(method === 'has' ? !entry.isAbsent : near.valueOf(entry))

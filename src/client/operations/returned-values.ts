@@ -1,8 +1,9 @@
 /**
  * getAndDelete and getAndTouch: the primary changes the entry and returns the value that it had, in one step.
  *
- * Nodes store that answer for retries, so it cannot hold a value over 64 KiB. For a larger value, the client reads the
- * entry, and then changes it on the condition that the value is still the same. If it is not, the client starts over.
+ * Nodes remember each answer in case the client retries, so answers are limited to values of 64 KiB. For a larger
+ * value, the client reads the entry, and then changes it on the condition that the value is still the same. If it is
+ * not, the client starts over.
  */
 
 import type { ByteReader } from '../../kernel/bytes.ts'
@@ -23,36 +24,38 @@ import { type Entry, type EntryHead, makeEntry } from './entry.ts'
 type ReturningMethod = 'getAndDelete' | 'getAndTouch'
 
 /** The outcome when the value is too large to be returned. The node has then changed nothing. */
-const IS_LARGE = new Answer(undefined)
+const TOO_LARGE_TO_RETURN = new Answer(undefined)
 
 export function changeAndReturn(
   calls: RegionCalls,
   method: ReturningMethod,
   key: string,
-  given: GetAndTouchOptions | undefined,
+  uncheckedOptions: GetAndTouchOptions | undefined,
 ): Promise<unknown> {
   const { core, region, defaults } = calls
-  return calls.enterSteps(method, key, given, async (options) => {
+  return calls.enterSteps(method, key, uncheckedOptions, async (options) => {
     const endMs = core.deadline(options).deadlineMs
     const remainingDeadline = (): Deadline =>
       core.deadline({ timeout: Math.max(1, Math.min(core.timeoutMs(options), endMs - core.clock.nowMs())) })
-    /** Holds this call's position in the key's queue if it needs more steps, so that later calls wait for them. */
-    let queued: PendingOperation | undefined
-    const change = (deadline: Deadline, entry?: Entry<unknown>): Promise<WriteOutcome> => {
+    /**
+     * Holds this call's position in the key's queue while a large value is read and changed, so that later calls wait.
+     */
+    let queuePosition: PendingOperation | undefined
+    const sendMutation = (deadline: Deadline, entry?: Entry<unknown>): Promise<WriteOutcome> => {
       const mutation = new ReturningMutation(method, options, defaults)
       if (entry !== undefined) mutation.setCondition({ valueVersion: entry.valueVersion })
       const call = new WriteCall(core, region, key, mutation, deadline, method)
-      if (queued !== undefined) call.continues(queued)
+      if (queuePosition !== undefined) call.continues(queuePosition)
       mutation.onLarge = () => {
-        if (!call.settled) queued ??= call.pendingOf(0)
-        if (queued !== undefined) queued.hasSteps = true
+        if (!call.settled) queuePosition ??= call.pendingOf(0)
+        if (queuePosition !== undefined) queuePosition.hasSteps = true
       }
       return calls.send(call, options)
     }
     try {
       for (;;) {
-        const outcome = await change(core.deadline(options))
-        if (outcome !== IS_LARGE) return (outcome as Answer).value
+        const outcome = await sendMutation(core.deadline(options))
+        if (outcome !== TOO_LARGE_TO_RETURN) return (outcome as Answer).value
         const read = new LargeValueRead(
           core,
           region,
@@ -64,10 +67,11 @@ export function changeAndReturn(
           undefined,
         )
         const entry = (await calls.send(read, options)) as Entry<unknown> | undefined
-        if (entry !== undefined && (await change(remainingDeadline(), entry)) === true) return entry.value
+        if (entry !== undefined && (await sendMutation(remainingDeadline(), entry)) === true)
+          return entry.value
       }
     } finally {
-      queued?.end(undefined)
+      queuePosition?.end(undefined)
     }
   })
 }
@@ -77,7 +81,9 @@ export function changeAndReturn(
  * entry must be changed all the same.
  */
 class LargeValueRead extends ReadCall {
-  /** This read is not queued, because it would wait for the write of which it is a step. */
+  /**
+   * This read skips the key's queue. It is part of a write in that queue, and waiting for that write would deadlock.
+   */
   override enqueue(): void {}
 
   mismatch(_slot: number, _error: CacheError, head: EntryHead | undefined): void {
@@ -110,7 +116,7 @@ export class ReturningMutation extends Mutation {
     if (status === Status.large) {
       r.varint()
       this.onLarge?.()
-      return IS_LARGE
+      return TOO_LARGE_TO_RETURN
     }
     const codec = r.uint8()
     const length = r.varint()

@@ -47,10 +47,12 @@ export class SetMutation extends Mutation {
   /** The token of the fill lease under which the value was loaded, or 0 if there is no lease. */
   token = 0
 
+  /** The lowest protocol version that a node needs for this operation. */
   override get version(): number {
     if (this.codec === Codec.none) return NOT_FOUND_VERSION
     if (this.isReserved) return SECURITY_VERSION
-    // `keepsExpiry` depends on the node's protocol version. Requiring any version above 1 waits until that is known.
+    // How `keepsExpiry` is encoded depends on the node's protocol version. Requiring a version above 1 makes the call
+    // wait until the node's version is known.
     return this.keepsExpiry ? LOADING_VERSION : super.version
   }
 
@@ -67,11 +69,11 @@ export class SetMutation extends Mutation {
   }
 
   /** Turns the write into a delete, because a later invalidation by this client covers its entry. */
-  override drop(replaced?: Version): void {
+  override drop(replacedVersion?: Version): void {
     this.opcode = Opcode.delete
     this.flags &= Flag.durability
     this.isInline = true
-    if (replaced !== undefined) this.setCondition({ valueVersion: replaced })
+    if (replacedVersion !== undefined) this.setCondition({ valueVersion: replacedVersion })
   }
 
   override entriesOf(region: RegionHandle, key: string): StoredEntry[] {
@@ -86,17 +88,17 @@ export class SetMutation extends Mutation {
    * Copies the value that was just encoded. The call that sends the mutation frees the copy.
    * @throws CacheError VALUE_TOO_LARGE
    */
-  setValue(values: ValueCodec, valueBytesMax: number, copies: CopyPool | undefined): void {
-    const length = checkSize(values, valueBytesMax)
+  setValue(valueCodec: ValueCodec, valueBytesMax: number, copyPool: CopyPool | undefined): void {
+    const length = checkSize(valueCodec, valueBytesMax)
     const encoded =
-      values.start === 0 && values.end === values.bytes.length
-        ? values.bytes
-        : values.bytes.subarray(values.start, values.end)
-    this.copy = length >= POOLED_FROM_BYTES ? copies?.copy(encoded) : undefined
+      valueCodec.start === 0 && valueCodec.end === valueCodec.bytes.length
+        ? valueCodec.bytes
+        : valueCodec.bytes.subarray(valueCodec.start, valueCodec.end)
+    this.copy = length >= POOLED_FROM_BYTES ? copyPool?.copy(encoded) : undefined
     this.isInline = length <= INLINE_SET_BYTES_MAX
     this.value = this.copy?.bytes ?? Buffer.allocUnsafe(length)
     if (this.copy === undefined) this.value.set(encoded)
-    this.codec = values.codec
+    this.codec = valueCodec.codec
   }
 
   override readResult(
@@ -140,19 +142,19 @@ export class SetMutation extends Mutation {
 }
 
 /**
- * @param copies the pool that the value is copied into
- * @param token the token of the fill lease, or 0 if there is no lease
+ * @param copyPool the pool that the value is copied into
+ * @param leaseToken the token of the fill lease, or 0 if there is no lease
  * @throws CacheError when the value or an option is invalid
  */
 export function setMutation(
-  values: ValueCodec,
+  valueCodec: ValueCodec,
   region: RegionHandle,
   key: string,
   value: unknown,
   options: SetOptions | undefined,
   defaults: WriteDefaults,
   valueBytesMax: number,
-  copies?: CopyPool,
+  copyPool?: CopyPool,
   token = 0,
 ): SetMutation {
   const graceMs = options?.grace === undefined ? 0 : parseGraceMs(options.grace)
@@ -165,20 +167,21 @@ export function setMutation(
     mutation.setCondition(options.when)
     const { tags, accessControl } = options
     if (tags !== undefined || accessControl !== undefined) {
-      const roles = accessControl === undefined ? [] : rolesOf(accessControl)
+      const roles = accessControl === undefined ? [] : encodeRoles(accessControl)
       mutation.isReserved = roles.length > 0
       mutation.tags = encodeTags(tags === undefined ? [] : tags, roles)
       if (mutation.tags !== undefined) mutation.flags |= Flag.tags
     }
   }
-  // The codec does not validate `undefined`, with which a load records that it found nothing. A `set` must.
+  // The codec skips the schema for `undefined`, because loads store it to mean "not found". An ordinary `set` of
+  // `undefined` must match the schema, so it is checked here.
   if (value === undefined && token === 0) region.format?.check(value)
-  values.encodeFor(region, key, value, options?.encryption)
-  mutation.setValue(values, valueBytesMax, copies)
+  valueCodec.encodeFor(region, key, value, options?.encryption)
+  mutation.setValue(valueCodec, valueBytesMax, copyPool)
   return mutation
 }
 
-/** Builds the FILL that ends a load which found nothing. @param token the token of the fill lease */
+/** Builds the FILL that ends a load which found nothing. @param leaseToken the token of the fill lease */
 export function notFoundMutation(
   token: number,
   tags: Uint8Array | undefined,
@@ -195,8 +198,8 @@ export function notFoundMutation(
 }
 
 /** Returns the length of the value that was just encoded. @throws CacheError VALUE_TOO_LARGE */
-export function checkSize(values: ValueCodec, valueBytesMax: number): number {
-  const length = values.end - values.start
+export function checkSize(valueCodec: ValueCodec, valueBytesMax: number): number {
+  const length = valueCodec.end - valueCodec.start
   if (length <= valueBytesMax) return length
   throw new CacheError(
     'VALUE_TOO_LARGE',
@@ -205,8 +208,8 @@ export function checkSize(values: ValueCodec, valueBytesMax: number): number {
 }
 
 /** @throws CacheError INVALID_ARGUMENT */
-function rolesOf(given: AccessControl): readonly Uint8Array[] {
-  const roles: unknown = (given as Partial<AccessControl> | null)?.roles
+function encodeRoles(accessControl: AccessControl): readonly Uint8Array[] {
+  const roles: unknown = (accessControl as Partial<AccessControl> | null)?.roles
   const isValid =
     Array.isArray(roles) &&
     roles.length > 0 &&
@@ -214,6 +217,6 @@ function rolesOf(given: AccessControl): readonly Uint8Array[] {
     roles.every((role) => typeof role === 'string' && role !== '' && Buffer.byteLength(role) < TAG_BYTES_MAX)
   if (!isValid)
     throw invalidArgument(`accessControl is { roles: [...] } with 1 to ${ENTRY_ROLES_MAX} names of roles`)
-  warnOfUnknown(given, ['roles'], 'accessControl')
+  warnOfUnknown(accessControl, ['roles'], 'accessControl')
   return [...new Set(roles as readonly string[])].map(roleTag)
 }

@@ -24,7 +24,8 @@ export type Stats = { readonly [name in Counter]: number } & {
   readonly hitRate: number
   /**
    * The share of hits among all reads, including those that the near caches of all clients answered. `nearHits` counts
-   * those reads, and `nearAbsent` the ones among them that found no entry. Both counts are estimated from a sample.
+   * the near-cache answers, and `nearAbsent` counts the near-cache answers that found no entry. Both counts are
+   * estimated from a sample.
    */
   readonly applicationHitRate: number
   /**
@@ -47,8 +48,8 @@ export function parseNodeStats(node: string, text: string): NodeStats {
   if (typeof parsed !== 'object' || parsed === null) {
     throw new CacheError('PROTOCOL_ERROR', `node ${node} sent statistics that are no object`, { node })
   }
-  const source = parsed as Record<string, unknown>
-  const counters = COUNTERS.map((name) => [name, typeof source[name] === 'number' ? source[name] : 0])
+  const fields = parsed as Record<string, unknown>
+  const counters = COUNTERS.map((name) => [name, typeof fields[name] === 'number' ? fields[name] : 0])
   return { node, ...(Object.fromEntries(counters) as Record<Counter, number>) }
 }
 

@@ -1,8 +1,8 @@
 /**
  * Records which cluster issued a version, because a recreated cluster issues the same version numbers again.
  *
- * A version stays a plain object of two numbers, and the cluster id is added to it as a private field. Every `set`
- * returns a version, and a non-enumerable property would take ten times as long to add.
+ * Applications must see a version as a plain object of two numbers, so the cluster id is hidden in a private field. A
+ * non-enumerable property would hide it too, but takes ten times as long to add, which every `set` would pay.
  */
 
 import type { Version } from '../../kernel/ids.ts'
@@ -15,7 +15,7 @@ class FieldHost {
   }
 }
 
-class Origin extends FieldHost {
+class ClusterIdField extends FieldHost {
   readonly #clusterId: string
 
   constructor(version: Version, clusterId: string) {
@@ -30,11 +30,11 @@ class Origin extends FieldHost {
 
 export function newVersion(partitionEpoch: number, sequence: number, clusterId: string): Version {
   const version = { partitionEpoch, sequence }
-  new Origin(version, clusterId)
+  new ClusterIdField(version, clusterId)
   return version
 }
 
 /** Returns the id of the cluster that issued the version, or undefined if the application has copied the object. */
 export function clusterOf(version: Version): string | undefined {
-  return Origin.of(version)
+  return ClusterIdField.of(version)
 }

@@ -15,7 +15,7 @@ import { type NodeStats, parseNodeStats, type Stats, sumStats } from './stats.ts
 
 /**
  * How a call paces itself through the partitions of a region. After each step it pauses for as long as the step took,
- * up to `restMsMax`, to leave the nodes time for other calls.
+ * up to `pauseMsMax`, to leave the nodes time for other calls.
  */
 export interface Steps {
   /** The number of partitions in one step, which are asked concurrently. */
@@ -28,95 +28,111 @@ export interface Steps {
 }
 
 /** A clear takes small steps, because each partition deletes all of its entries. */
-const CLEAR_STEPS: Steps = { partitions: 16, isGrouped: false, restMsMax: 5, aimMs: Number.POSITIVE_INFINITY }
+const CLEAR_PACING: Steps = {
+  partitions: 16,
+  isGrouped: false,
+  restMsMax: 5,
+  aimMs: Number.POSITIVE_INFINITY,
+}
 /** A clear at other sites can take large steps, because each local partition only logs a small record. */
-const ELSEWHERE_STEPS: Steps = { ...CLEAR_STEPS, partitions: 128, isGrouped: true }
+const OTHER_SITES_PACING: Steps = { ...CLEAR_PACING, partitions: 128, isGrouped: true }
 const STEP_PARTITIONS_MAX = 128
 
 /** Clears the region and resolves to the number of deleted entries. On failure, the error's `done` has that number. */
 export async function clearRegion(calls: RegionCalls, options: WriteOptions | undefined): Promise<number> {
   const { core, region, defaults } = calls
-  let removed = 0
+  let removedCount = 0
   try {
     const durability =
       options?.durability === undefined ? defaults.durability : durabilityCode(options.durability)
     const replication = replicationOf(options)
-    const overtaken = await invalidateAfterWrites(calls, { prefix: region.prefix }, options, async () => {
-      core.near?.wroteMany(region)
-      const all = partitionsOf(calls)
-      // Skip the search for non-empty partitions if all fit into one step, which is cheaper and keeps the order of
-      // calls. Also skip it with the option `replication`, which a search cannot enforce.
-      const partitions =
-        all.length <= CLEAR_STEPS.partitions || replication > 0
-          ? all
-          : await partitionsWithKeys(calls, 'clear', region.prefixBytes, durability, options)
-      await onPartitions(calls, partitions, CLEAR_STEPS, async (partition) => {
-        const count = await calls.send(
-          new ClearCall(region, partition, durability, core.deadline(options), replication),
-          options,
-        )
-        removed += count
-      })
-      core.near?.wroteMany(region)
-      return undefined
-    })
-    return removed + overtaken
+    const removedAfterwards = await invalidateAfterWrites(
+      calls,
+      { prefix: region.prefix },
+      options,
+      async () => {
+        core.near?.wroteMany(region)
+        const allPartitions = partitionsOf(calls)
+        // Skip the search for non-empty partitions if all fit into one step, which is cheaper and keeps the order of
+        // calls. Also skip it with the option `replication`, which a search cannot enforce.
+        const partitions =
+          allPartitions.length <= CLEAR_PACING.partitions || replication > 0
+            ? allPartitions
+            : await partitionsWithKeys(calls, 'clear', region.prefixBytes, durability, options)
+        await onPartitions(calls, partitions, CLEAR_PACING, async (partition) => {
+          const count = await calls.send(
+            new ClearCall(region, partition, durability, core.deadline(options), replication),
+            options,
+          )
+          removedCount += count
+        })
+        core.near?.wroteMany(region)
+        return undefined
+      },
+    )
+    return removedCount + removedAfterwards
   } catch (error) {
-    throw errorOfCall(toCacheError(error), { operation: 'clear', done: removed })
+    throw errorOfCall(toCacheError(error), { operation: 'clear', done: removedCount })
   }
 }
 
-/** Has the other sites of the region remove the keys with this prefix. */
+/**
+ * Asks the other sites, which are the clusters that the region is replicated to, to remove the keys with this prefix.
+ */
 export function clearElsewhere(
   calls: RegionCalls,
   prefix: string,
   options: WriteOptions | undefined,
 ): Promise<void> {
   const { core, region, defaults } = calls
-  const keys = new RegionHandle(region.name, region.prefix + prefix)
-  return onPartitions(calls, partitionsOf(calls), ELSEWHERE_STEPS, async (partition) => {
+  const prefixedRegion = new RegionHandle(region.name, region.prefix + prefix)
+  return onPartitions(calls, partitionsOf(calls), OTHER_SITES_PACING, async (partition) => {
     const deadline = core.deadline(options)
     await calls.send(
-      new ClearCall(keys, partition, defaults.durability, deadline, 0, Flag.elsewhere),
+      new ClearCall(prefixedRegion, partition, defaults.durability, deadline, 0, Flag.elsewhere),
       options,
     )
   })
 }
 
 /**
- * Runs `change` on each partition, in paced steps.
+ * Runs `action` on each partition, in paced steps.
  * @throws the error of a failed partition. Other partitions may have been changed by then.
  */
 export async function onPartitions(
   { core }: RegionCalls,
-  wanted: readonly number[],
-  steps: Steps,
-  change: (partition: number) => Promise<void>,
+  selectedPartitions: readonly number[],
+  pacing: Steps,
+  action: (partition: number) => Promise<void>,
 ): Promise<void> {
   const { topology } = core.router
-  const all = [...wanted]
-  const end = all.length
-  if (steps.isGrouped)
-    all.sort(
+  const allPartitions = [...selectedPartitions]
+  const partitionCount = allPartitions.length
+  if (pacing.isGrouped)
+    allPartitions.sort(
       (a, b) =>
         replicaOf(topology, a, 0) - replicaOf(topology, b, 0) ||
         replicaOf(topology, a, 1) - replicaOf(topology, b, 1),
     )
-  const dueMs = core.clock.nowMs() + steps.aimMs
-  let count = steps.partitions
+  const dueMs = core.clock.nowMs() + pacing.aimMs
+  let stepSize = pacing.partitions
   let previousStepMs = 0
-  for (let from = 0; from < end; ) {
-    const partitions = all.slice(from, from + count)
+  for (let from = 0; from < partitionCount; ) {
+    const partitions = allPartitions.slice(from, from + stepSize)
     const startMs = core.clock.nowMs()
-    await allAnswers(partitions.map(change))
-    from += count
-    const restMs = Math.min(steps.restMsMax, core.clock.nowMs() - startMs)
-    if (restMs > 0 && from < end) await core.pause(restMs)
+    await allAnswers(partitions.map(action))
+    from += stepSize
+    const pauseMs = Math.min(pacing.restMsMax, core.clock.nowMs() - startMs)
+    if (pauseMs > 0 && from < partitionCount) await core.pause(pauseMs)
     const nowMs = core.clock.nowMs()
     // Estimate from the faster of the last two steps, so that one outlier does not enlarge the steps.
-    const needed =
-      ((end - from) * Math.min(previousStepMs, nowMs - startMs)) / Math.max(steps.aimMs / 8, dueMs - nowMs)
-    count = Math.max(steps.partitions, Math.min(Math.round(needed), 2 * count, STEP_PARTITIONS_MAX))
+    const neededStepSize =
+      ((partitionCount - from) * Math.min(previousStepMs, nowMs - startMs)) /
+      Math.max(pacing.aimMs / 8, dueMs - nowMs)
+    stepSize = Math.max(
+      pacing.partitions,
+      Math.min(Math.round(neededStepSize), 2 * stepSize, STEP_PARTITIONS_MAX),
+    )
     previousStepMs = nowMs - startMs
   }
 }

@@ -5,7 +5,7 @@
  * because ignoring them could store an entry for ever or overwrite one. Other unknown members are ignored, because
  * callers may pass a larger object. Reads ignore whatever they cannot use. Each ignored option causes one warning.
  *
- * A call without options pays nothing; one with options pays a look-up for each member.
+ * The check costs one look-up for each option that the caller passes.
  */
 
 import { type CacheError, invalidArgument } from '../../kernel/errors.ts'
@@ -21,26 +21,26 @@ import {
 } from './foreign-options.ts'
 import { type Method, OF_A_KEY, OPTIONS, STORING, WRITES } from './methods.ts'
 
-const SOME_ENTRIES = 'mdelete(keys) or mdelete(cache.scan(pattern)) for some of the entries'
-const PATTERN = 'the first argument for the pattern'
+const PARTIAL_CLEAR_ADVICE = 'mdelete(keys) or mdelete(cache.scan(pattern)) for some of the entries'
+const PATTERN_ADVICE = 'the first argument for the pattern'
 
 /** Options that other libraries have for one particular method, each with the advice on what to use instead. */
 const ADVICE_BY_METHOD: Readonly<Partial<Record<Method, Readonly<Record<string, string>>>>> = {
   clear: {
-    pattern: SOME_ENTRIES,
-    match: SOME_ENTRIES,
-    prefix: SOME_ENTRIES,
-    key: SOME_ENTRIES,
-    keys: SOME_ENTRIES,
-    tag: SOME_ENTRIES,
-    tags: SOME_ENTRIES,
+    pattern: PARTIAL_CLEAR_ADVICE,
+    match: PARTIAL_CLEAR_ADVICE,
+    prefix: PARTIAL_CLEAR_ADVICE,
+    key: PARTIAL_CLEAR_ADVICE,
+    keys: PARTIAL_CLEAR_ADVICE,
+    tag: PARTIAL_CLEAR_ADVICE,
+    tags: PARTIAL_CLEAR_ADVICE,
   },
-  scan: { pattern: PATTERN, match: PATTERN, count: 'batchSize' },
-  keys: { pattern: PATTERN, match: PATTERN, count: 'batchSize' },
+  scan: { pattern: PATTERN_ADVICE, match: PATTERN_ADVICE, count: 'batchSize' },
+  keys: { pattern: PATTERN_ADVICE, match: PATTERN_ADVICE, count: 'batchSize' },
 }
 
 /** Option names with which callers try to protect an entry, normalised by `plainName`. */
-const PROTECTIONS: ReadonlySet<string> = new Set([
+const SECURITY_OPTION_NAMES: ReadonlySet<string> = new Set([
   'accesscontrol',
   'acl',
   'roles',
@@ -53,7 +53,7 @@ const PROTECTIONS: ReadonlySet<string> = new Set([
 export class CallOptionsCheck {
   readonly #warnings = new IgnoredArguments()
   /** The unknown members of each method that have been warned about, and need no further check. */
-  readonly #ignored: Partial<Record<Method, Set<string>>> = {}
+  readonly #ignoredNames: Partial<Record<Method, Set<string>>> = {}
 
   /**
    * Returns the options to use; `undefined` if there are none.
@@ -61,126 +61,135 @@ export class CallOptionsCheck {
    */
   check<T extends object>(method: Method, options: T | null | undefined): T | undefined {
     if (options === undefined || options === null) return undefined
-    if (typeof options !== 'object') return this.#ignore(method, options)
-    const known = OPTIONS[method]
+    if (typeof options !== 'object') return this.#handleNonOptions(method, options)
+    const knownNames = OPTIONS[method]
     let isEmpty = true
     for (const name in options) {
       isEmpty = false
-      if (known.has(name) || this.#ignored[method]?.has(name) === true) continue
-      if (!isPlain(options)) return this.#ignore(method, options)
-      this.#unknown(method, name, options)
+      if (knownNames.has(name) || this.#ignoredNames[method]?.has(name) === true) continue
+      if (!isPlainObject(options)) return this.#handleNonOptions(method, options)
+      this.#handleUnknownOption(method, name, options)
     }
-    if (isEmpty && !isPlain(options)) return this.#ignore(method, options)
+    if (isEmpty && !isPlainObject(options)) return this.#handleNonOptions(method, options)
     checkSignal((options as { readonly signal?: unknown }).signal)
     return options
   }
 
   /** Handles an argument that is not an options object: a write throws, and a read warns. */
-  #ignore(method: Method, given: unknown): undefined {
-    if (method in WRITES) refuseArguments(method, [given])
-    const use = typeof given === 'number' && OF_A_KEY.has(method) ? `; use ${mapAdvice(method)}` : ''
+  #handleNonOptions(method: Method, argument: unknown): undefined {
+    if (method in WRITES) refuseArguments(method, [argument])
+    const advice = typeof argument === 'number' && OF_A_KEY.has(method) ? `; use ${mapAdvice(method)}` : ''
     this.#warnings.warn(
-      `${method} ignored ${display(given)}: its options are an object such as { timeout: '1s' }${use}`,
+      `${method} ignored ${display(argument)}: its options are an object such as { timeout: '1s' }${advice}`,
       method,
     )
     return undefined
   }
 
-  #unknown(method: Method, name: string, options: object): void {
+  #handleUnknownOption(method: Method, name: string, options: object): void {
     const members = options as Readonly<Record<string, unknown>>
     const value = members[name]
     if (value === undefined) return
-    if (STORING.has(method) && isProtection(name, value)) throw unprotected(method, name)
-    const instead = insteadOf(method, name, value)
-    if (instead !== undefined && method in WRITES) refuseMembers(method, name, members)
-    if (isForeignName(name) || PROTECTIONS.has(plainName(name))) {
-      // This name is not added to `#ignored`: `nx: false` is harmless, but a later `nx: true` must be refused.
+    if (STORING.has(method) && asksForSecurity(name, value)) throw securityOptionError(method, name)
+    const replacement = replacementFor(method, name, value)
+    if (replacement !== undefined && method in WRITES) refuseMembers(method, name, members)
+    if (isForeignName(name) || SECURITY_OPTION_NAMES.has(plainName(name))) {
+      // This name is not added to `#ignoredNames`: `nx: false` is harmless, but a later `nx: true` must be refused.
       if (value === false || value === null) return
     } else if (!this.#warnings.isFull) {
-      this.#ignored[method] ??= new Set()
-      this.#ignored[method].add(name)
+      this.#ignoredNames[method] ??= new Set()
+      this.#ignoredNames[method].add(name)
     }
-    const use = instead === undefined ? `it has ${[...OPTIONS[method]].join(', ')}` : `use ${instead}`
-    this.#warnings.warn(`${method} ignored the unknown option ${display(name)}: ${use}`, `${method} ${name}`)
+    const advice =
+      replacement === undefined ? `it has ${[...OPTIONS[method]].join(', ')}` : `use ${replacement}`
+    this.#warnings.warn(
+      `${method} ignored the unknown option ${display(name)}: ${advice}`,
+      `${method} ${name}`,
+    )
   }
 }
 
-function isProtection(name: string, value: unknown): boolean {
-  return value !== false && value !== null && PROTECTIONS.has(plainName(name))
+function asksForSecurity(name: string, value: unknown): boolean {
+  return value !== false && value !== null && SECURITY_OPTION_NAMES.has(plainName(name))
 }
 
-function unprotected(method: Method, name: string): CacheError {
-  const own = plainName(name).startsWith('encrypt') ? 'encryption' : 'accessControl'
-  const use = OPTIONS[method].has(own)
-    ? `use ${own === 'encryption' ? 'encryption: true' : 'accessControl: { roles }'}`
-    : `${own} is an option of each set() and getOrSet(); access rules protect the rest`
-  return invalidArgument(`${method} has no option ${display(name)}, and would not protect anything: ${use}`)
+function securityOptionError(method: Method, name: string): CacheError {
+  const correctName = plainName(name).startsWith('encrypt') ? 'encryption' : 'accessControl'
+  const advice = OPTIONS[method].has(correctName)
+    ? `use ${correctName === 'encryption' ? 'encryption: true' : 'accessControl: { roles }'}`
+    : `${correctName} is an option of each set() and getOrSet(); access rules protect the rest`
+  return invalidArgument(
+    `${method} has no option ${display(name)}, and would not protect anything: ${advice}`,
+  )
 }
 
-/** Merges the `shared` options that the method knows with `own`, whose members win unless they are `undefined`. */
+/**
+ * Merges the `shared` options that the method knows with the `specific` options of one operation, whose members win
+ * unless they are `undefined`.
+ */
 export function mergeOptions<T extends object>(
   method: Method,
   shared: object | undefined,
-  own: T | undefined,
+  specific: T | undefined,
 ): T | undefined {
-  if (shared === undefined || (own !== undefined && typeof own !== 'object')) return own
+  if (shared === undefined || (specific !== undefined && typeof specific !== 'object')) return specific
   const merged: Record<string, unknown> = {}
   for (const [name, value] of Object.entries(shared)) if (OPTIONS[method].has(name)) merged[name] = value
-  for (const [name, value] of Object.entries(own ?? {})) if (value !== undefined) merged[name] = value
+  for (const [name, value] of Object.entries(specific ?? {})) if (value !== undefined) merged[name] = value
   return merged as T
 }
 
-/** Throws an error that names the member `wrong`, and suggests a replacement for each wrong member. */
-function refuseMembers(method: Method, wrong: string, members: Readonly<Record<string, unknown>>): never {
-  const use = new Set<string>()
+/** Throws an error that names the member `wrongName`, and suggests a replacement for each wrong member. */
+function refuseMembers(method: Method, wrongName: string, members: Readonly<Record<string, unknown>>): never {
+  const advice = new Set<string>()
   for (const [name, value] of Object.entries(members)) {
     if (value === undefined || OPTIONS[method].has(name)) continue
-    const instead = insteadOf(method, name, value)
-    if (instead !== undefined) use.add(instead)
+    const replacement = replacementFor(method, name, value)
+    if (replacement !== undefined) advice.add(replacement)
   }
-  throw invalidArgument(`${method} has no option ${display(wrong)}: use ${[...use].join(', ')}`)
+  throw invalidArgument(`${method} has no option ${display(wrongName)}: use ${[...advice].join(', ')}`)
 }
 
 /** Returns the advice for an unknown member, or undefined if it does not look like a cache option. */
-function insteadOf(method: Method, name: string, value: unknown): string | undefined {
-  if (name === 'when' || (name === 'ttl' && method === 'touch')) return withoutOption(method, name)
-  const typed = plainName(name)
-  const own = ADVICE_BY_METHOD[method]
-  if (own !== undefined && Object.hasOwn(own, typed)) return own[typed]
+function replacementFor(method: Method, name: string, value: unknown): string | undefined {
+  if (name === 'when' || (name === 'ttl' && method === 'touch')) return unsupportedOptionAdvice(method, name)
+  const callerName = plainName(name)
+  const methodAdvice = ADVICE_BY_METHOD[method]
+  if (methodAdvice !== undefined && Object.hasOwn(methodAdvice, callerName)) return methodAdvice[callerName]
   const foreign = foreignOption(name, value)
-  if (foreign !== undefined) return writeFor(method, foreign)
-  return [...OPTIONS[method]].find((known) => isTypoOf(typed, known.toLowerCase()))
+  if (foreign !== undefined) return suggestionText(method, foreign)
+  return [...OPTIONS[method]].find((knownName) => isTypoOf(callerName, knownName.toLowerCase()))
 }
 
-function writeFor(method: Method, { option, write }: Suggestion): string {
-  return option === undefined || OPTIONS[method].has(option) ? write : withoutOption(method, option)
+function suggestionText(method: Method, { option, write }: Suggestion): string {
+  return option === undefined || OPTIONS[method].has(option) ? write : unsupportedOptionAdvice(method, option)
 }
 
 /** Returns the advice for an option that exists, but not for this method. */
-function withoutOption(method: Method, option: string): string {
+function unsupportedOptionAdvice(method: Method, option: string): string {
   if (option === 'when')
     return method.startsWith('atomic') ? 'check() of the group' : 'atomic().check() for a condition'
   return option === 'ttl' ? 'expire(key, ttl) for a time to live' : `no ${option} here`
 }
 
 /** Refuses arguments in place of an options object. @throws CacheError INVALID_ARGUMENT that says what to write. */
-export function refuseArguments(method: Method, all: readonly unknown[]): never {
-  const given = all.slice(0, all.findLastIndex((one) => one !== undefined) + 1)
-  const use = insteadOfArguments(method, given)
+export function refuseArguments(method: Method, allArgs: readonly unknown[]): never {
+  const args = allArgs.slice(0, allArgs.findLastIndex((argument) => argument !== undefined) + 1)
+  const advice = adviceForArguments(method, args)
   throw invalidArgument(
-    `${method} takes its options as one object, not ${given.map(display).join(', ')}${use === '' ? '' : `: use ${use}`}`,
+    `${method} takes its options as one object, not ${args.map(display).join(', ')}${advice === '' ? '' : `: use ${advice}`}`,
   )
 }
 
-function insteadOfArguments(method: Method, given: readonly unknown[]): string {
-  const [first] = given
+function adviceForArguments(method: Method, args: readonly unknown[]): string {
+  const [first] = args
   if (method === 'delete' && typeof first === 'string') return 'mdelete([key, …]) for several keys'
   if (method === 'delete' && typeof first === 'number') return mapAdvice(method)
   if (method === 'clear' && typeof first === 'string')
     return `mdelete(cache.scan(${display(first)})) to delete by pattern`
-  const meant = positionalOptions(given).map((one) => writeFor(method, one))
-  if (method === 'touch' && typeof first === 'number') meant.push(mapAdvice(method))
-  return meant.join(', ')
+  const suggestions = positionalOptions(args).map((suggestion) => suggestionText(method, suggestion))
+  if (method === 'touch' && typeof first === 'number') suggestions.push(mapAdvice(method))
+  return suggestions.join(', ')
 }
 
 /** Returns the advice for a method that was passed directly to `keys.map`, and got the index as its options. */
@@ -189,21 +198,30 @@ function mapAdvice(method: Method): string {
 }
 
 /** Whether one letter is missing, added, replaced or swapped with its neighbour. */
-function isTypoOf(typed: string, name: string): boolean {
-  const shorter = Math.min(typed.length, name.length)
-  let start = 0
-  while (start < shorter && typed[start] === name[start]) start++
-  let end = 0
-  while (end < shorter - start && typed.at(-1 - end) === name.at(-1 - end)) end++
-  const wrong = typed.slice(start, typed.length - end)
-  const right = name.slice(start, name.length - end)
-  if (wrong.length + right.length <= 1) return true
+function isTypoOf(callerName: string, name: string): boolean {
+  const shorterLength = Math.min(callerName.length, name.length)
+  let commonPrefix = 0
+  while (commonPrefix < shorterLength && callerName[commonPrefix] === name[commonPrefix]) commonPrefix++
+  let commonSuffix = 0
+  while (
+    commonSuffix < shorterLength - commonPrefix &&
+    callerName.at(-1 - commonSuffix) === name.at(-1 - commonSuffix)
+  )
+    commonSuffix++
+  const callerPart = callerName.slice(commonPrefix, callerName.length - commonSuffix)
+  const correctPart = name.slice(commonPrefix, name.length - commonSuffix)
+  if (callerPart.length + correctPart.length <= 1) return true
   // In a short name another letter usually makes another word: `then` is not `when`.
-  if (wrong.length === 1 && right.length === 1) return name.length > 4 || name.includes(wrong)
-  return wrong.length === 2 && wrong[0] === right[1] && wrong[1] === right[0] && right.length === 2
+  if (callerPart.length === 1 && correctPart.length === 1) return name.length > 4 || name.includes(callerPart)
+  return (
+    callerPart.length === 2 &&
+    callerPart[0] === correctPart[1] &&
+    callerPart[1] === correctPart[0] &&
+    correctPart.length === 2
+  )
 }
 
 /** Whether the object can be meant as options: a Date, an array or an AbortSignal can't. */
-function isPlain(options: object): boolean {
+function isPlainObject(options: object): boolean {
   return Object.prototype.toString.call(options) === '[object Object]'
 }

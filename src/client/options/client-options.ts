@@ -28,10 +28,10 @@ import type { TlsOptions } from './tls-options.ts'
 
 const TIMEOUT_DEFAULT_MS = 2_000
 const CONNECT_TIMEOUT_DEFAULT_MS = 5_000
-const PENDING_DEFAULT = 65_536
-const PENDING_LIMIT = 1 << 20
+const MAX_PENDING_DEFAULT = 65_536
+const MAX_PENDING_LIMIT = 1 << 20
 const COMPRESSION_THRESHOLD_BYTES = 1024
-/** Longest timeout of a call, in milliseconds. Nodes keep the outcome of a write twice as long. */
+/** Longest timeout of a call, in milliseconds. Nodes remember a write's result twice as long, to recognise retries. */
 const TIMEOUT_MAX_MS = 30_000
 
 export interface CloseOptions {
@@ -58,8 +58,8 @@ export interface ReadOptions extends CallOptions {
    */
   readonly allowStale?: boolean
   /**
-   * Further tags to check: an entry written before an invalidation of one of them counts as absent, though it does not
-   * carry the tag.
+   * Additional tags to check. If one of these tags was invalidated after the entry was written, the entry counts as
+   * absent, even if it does not carry that tag.
    */
   readonly tags?: string | readonly string[]
   /** The maximum age of an answer from the near cache, up to the client's `maxStaleness`. With 0, the node is asked. */
@@ -197,7 +197,7 @@ export interface ConnectOptions {
   readonly connectTimeout?: Duration
   /**
    * What the client does when its cluster is gone and a new one of the same name answers at one of `nodes`: `'adopt'`
-   * (default) goes on with that one, `'refuse'` ends calls with WRONG_CLUSTER.
+   * (default) continues with the new cluster, `'refuse'` ends calls with WRONG_CLUSTER.
    */
   readonly newCluster?: 'adopt' | 'refuse'
   /** Replaces the default retry policy. It is called only for operations that are safe to repeat. */
@@ -229,9 +229,8 @@ export interface ConnectOptions {
    */
   readonly encryption?: boolean | EncryptionOptions
   /**
-   * What proves to the cluster who this client is: a token, or a function that returns one. The function is called
-   * again before its last token expires. Default: the environment variable RINGCACHE_TOKEN, or the file that
-   * RINGCACHE_TOKEN_FILE names.
+   * The client's credentials: a token, or a function that returns one. The function is called again before its last
+   * token expires. Default: the environment variable RINGCACHE_TOKEN, or the file that RINGCACHE_TOKEN_FILE names.
    */
   readonly auth?: { readonly token: TokenSource }
   /**
@@ -317,10 +316,10 @@ export function resolveSettings(options: ConnectOptions): ClientSettings {
     durability: durabilityCode(options.durability),
     readKind: readCode(options.read),
     timeoutMs: options.timeout === undefined ? TIMEOUT_DEFAULT_MS : parseTimeoutMs(options.timeout),
-    connectTimeoutMs: positive(options.connectTimeout ?? CONNECT_TIMEOUT_DEFAULT_MS, 'connectTimeout'),
+    connectTimeoutMs: parsePositiveMs(options.connectTimeout ?? CONNECT_TIMEOUT_DEFAULT_MS, 'connectTimeout'),
     adoptsNewCluster: oneOf(options.newCluster ?? 'adopt', 'newCluster', ['adopt', 'refuse']) === 'adopt',
     retry: options.retry,
-    maxPending: integerIn(options.maxPending ?? PENDING_DEFAULT, 'maxPending', 1, PENDING_LIMIT),
+    maxPending: integerIn(options.maxPending ?? MAX_PENDING_DEFAULT, 'maxPending', 1, MAX_PENDING_LIMIT),
     serializer: options.serializer ?? 'msgpack',
     compressFromBytes: compressionThreshold(options.compression),
     breaker: breakerSettings(options.circuitBreaker),
@@ -351,15 +350,16 @@ export function parseGraceMs(grace: Duration): number {
 }
 
 /** Parses a period between 1 ms and 100 years into whole milliseconds. @throws CacheError INVALID_ARGUMENT. */
-export function parseSpanMs(span: Duration, what: string): number {
-  const ms = Math.ceil(positive(span, what))
-  if (ms > TTL_MS_MAX) throw invalidArgument(`${what} is ${JSON.stringify(span)}; give at most 100 years`)
+export function parseSpanMs(span: Duration, optionName: string): number {
+  const ms = Math.ceil(parsePositiveMs(span, optionName))
+  if (ms > TTL_MS_MAX)
+    throw invalidArgument(`${optionName} is ${JSON.stringify(span)}; give at most 100 years`)
   return ms
 }
 
 /** @throws CacheError INVALID_ARGUMENT. */
 export function parseTimeoutMs(timeout: Duration): number {
-  const ms = positive(timeout, 'timeout')
+  const ms = parsePositiveMs(timeout, 'timeout')
   if (ms > TIMEOUT_MAX_MS)
     throw invalidArgument(`timeout is ${JSON.stringify(timeout)}; give at most 30 seconds`)
   return ms
@@ -429,12 +429,12 @@ function breakerSettings(breaker: ConnectOptions['circuitBreaker']): ClientSetti
   warnOfUnknown(breaker, ['failures', 'retryAfter'], 'circuitBreaker')
   return {
     failures: failures as number,
-    retryAfterMs: positive(breaker.retryAfter ?? 1000, 'circuitBreaker.retryAfter'),
+    retryAfterMs: parsePositiveMs(breaker.retryAfter ?? 1000, 'circuitBreaker.retryAfter'),
   }
 }
 
-function compressionThreshold(given: ConnectOptions['compression'] = true): number {
-  const options = typeof given === 'boolean' ? { enabled: given } : given
+function compressionThreshold(compression: ConnectOptions['compression'] = true): number {
+  const options = typeof compression === 'boolean' ? { enabled: compression } : compression
   if (typeof options !== 'object' || options === null || Array.isArray(options))
     throw invalidArgument("compression must be true, false or options, such as { threshold: '4kb' }")
   const { enabled = true, algorithm = 'lz4', threshold } = options
@@ -463,17 +463,17 @@ export function checkCounterStep(step: number): number {
 }
 
 /** Refuses wrong types early, because later error messages use `JSON.stringify`, which throws on a BigInt. */
-function checkDuration(value: Duration, what: string): Duration {
+function checkDuration(value: Duration, optionName: string): Duration {
   if (value === null || typeof value === 'number' || typeof value === 'string') return value
   throw invalidArgument(
-    `${what} is of type ${typeof value}; give milliseconds as a number, or a string such as '30s'`,
+    `${optionName} is of type ${typeof value}; give milliseconds as a number, or a string such as '30s'`,
   )
 }
 
-function positive(value: Duration, what: string): number {
+function parsePositiveMs(value: Duration, optionName: string): number {
   if (value === Number.POSITIVE_INFINITY)
-    throw invalidArgument(`${what} is Infinity; give a limit, such as '10s'`)
-  const ms = parseDurationMs(checkDuration(value, what), what)
-  if (ms < 1) throw invalidArgument(`${what} is ${JSON.stringify(value)}; give at least 1 millisecond`)
+    throw invalidArgument(`${optionName} is Infinity; give a limit, such as '10s'`)
+  const ms = parseDurationMs(checkDuration(value, optionName), optionName)
+  if (ms < 1) throw invalidArgument(`${optionName} is ${JSON.stringify(value)}; give at least 1 millisecond`)
   return ms
 }

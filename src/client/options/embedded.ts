@@ -24,7 +24,8 @@ import type { TlsSources } from './tls-options.ts'
 
 /**
  * A region of an embedded node, with the settings of `NewRegion` in `ringcache/admin`. They mean the same as in
- * cluster.yaml. With `write`, this process holds the only copy of writes that are not flushed yet.
+ * cluster.yaml. If the region writes to a database (`write`), this process holds the only copy of writes that have not
+ * reached the database yet.
  */
 export interface EmbeddedRegion extends Omit<NewRegion, 'group'> {
   readonly name: string
@@ -91,7 +92,7 @@ export interface EmbeddedRegionSettings extends RegionSettings {
   readonly name: string
 }
 
-const MEMBER_OPTIONS = [
+const JOIN_ONLY_OPTIONS = [
   'address',
   'listen',
   'nodeId',
@@ -102,20 +103,25 @@ const MEMBER_OPTIONS = [
   'clients',
   'insecure',
 ] as const
-const EMBEDDED_OPTIONS = ['regions', 'memory', 'join', ...MEMBER_OPTIONS]
+const EMBEDDED_OPTIONS = ['regions', 'memory', 'join', ...JOIN_ONLY_OPTIONS]
 const REGION_OPTIONS = ['name', ...REGION_SETTINGS.map((name) => SETTINGS[name].option)]
 const MEMORY_BYTES_MIN = 16 * 1024 * 1024
 
 /** Returns all regions, including `default`. @throws CacheError INVALID_ARGUMENT naming the wrong option. */
 export function resolveRegions(embedded: EmbeddedOptions): EmbeddedRegionSettings[] {
   refuseUnknown(embedded, EMBEDDED_OPTIONS, 'embedded')
-  const foreign = MEMBER_OPTIONS.find((name) => embedded[name] !== undefined)
-  if (foreign !== undefined)
-    throw invalidArgument(`embedded.${foreign} is for a node that joins a cluster: give embedded.join, too`)
-  const given: unknown = embedded.regions ?? []
-  if (!Array.isArray(given) || given.some((region) => typeof region !== 'object' || region === null))
+  const misplacedOption = JOIN_ONLY_OPTIONS.find((name) => embedded[name] !== undefined)
+  if (misplacedOption !== undefined)
+    throw invalidArgument(
+      `embedded.${misplacedOption} is for a node that joins a cluster: give embedded.join, too`,
+    )
+  const regionList: unknown = embedded.regions ?? []
+  if (
+    !Array.isArray(regionList) ||
+    regionList.some((region) => typeof region !== 'object' || region === null)
+  )
     throw invalidArgument("embedded.regions must be an array, such as [{ name: 'sessions', size: '64mb' }]")
-  const regions = (given as readonly EmbeddedRegion[]).map(resolveRegion)
+  const regions = (regionList as readonly EmbeddedRegion[]).map(resolveRegion)
   const names = regions.map((region) => region.name)
   const duplicate = names.find((name, i) => names.indexOf(name) !== i)
   if (duplicate !== undefined)
@@ -135,7 +141,7 @@ export function resolveMember(embedded: EmbeddedOptions, tls?: TlsSources): Memb
   if (
     !Array.isArray(join) ||
     join.length === 0 ||
-    join.some((one) => parseAddress(String(one)) === undefined)
+    join.some((seed) => parseAddress(String(seed)) === undefined)
   )
     throw invalidArgument("embedded.join needs addresses of nodes of the cluster, such as ['127.0.0.1:7401']")
   if (typeof address !== 'string' || parseAddress(address) === undefined)
@@ -184,16 +190,16 @@ export function resolveMemoryBytes(embedded: EmbeddedOptions): number | undefine
 
 function resolveRegion(region: EmbeddedRegion): EmbeddedRegionSettings {
   const { name } = region
-  const nameText = `an embedded region needs a name of ${NAME_ALLOWED}, not ${JSON.stringify(name)}`
-  if (typeof name !== 'string' || name === '' || name.length > 64) throw invalidArgument(nameText)
-  if (!isName(name)) warnOfMistake(nameText)
+  const invalidNameMessage = `an embedded region needs a name of ${NAME_ALLOWED}, not ${JSON.stringify(name)}`
+  if (typeof name !== 'string' || name === '' || name.length > 64) throw invalidArgument(invalidNameMessage)
+  if (!isName(name)) warnOfMistake(invalidNameMessage)
   refuseUnknown(region, REGION_OPTIONS, `region ${name}`)
-  const given = settingsFrom(region, name)
-  for (const mistake of mistakesIn(given, given.write, 1)) {
-    if (!isTolerated(mistake, given.write !== undefined)) throw invalidArgument(mistakeText(mistake, name))
+  const settings = settingsFrom(region, name)
+  for (const mistake of mistakesIn(settings, settings.write, 1)) {
+    if (!isTolerated(mistake, settings.write !== undefined)) throw invalidArgument(mistakeText(mistake, name))
     warnOfMistake(mistakeText(mistake, name))
   }
-  return { name, ...newSettings(given, 1) }
+  return { name, ...newSettings(settings, 1) }
 }
 
 /** Whether earlier releases accepted this mistake. It then causes only a warning, so that programs keep working. */

@@ -48,7 +48,7 @@ export interface KeyPorts {
   readonly keysFrom?: KeysFrom
 }
 
-const OPTIONS: readonly (keyof EncryptionOptions)[] = [
+const OPTION_NAMES: readonly (keyof EncryptionOptions)[] = [
   'keys',
   'enabled',
   'required',
@@ -60,13 +60,13 @@ const KEYS_TIMEOUT_MS = 10_000
 
 /** @throws CacheError INVALID_ARGUMENT naming the option. */
 export function resolveEncryption(
-  given: boolean | EncryptionOptions | undefined,
+  option: boolean | EncryptionOptions | undefined,
 ): ClientEncryption | undefined {
-  if (given === undefined || given === false) return undefined
-  const options: unknown = given === true ? {} : given
+  if (option === undefined || option === false) return undefined
+  const options: unknown = option === true ? {} : option
   if (typeof options !== 'object' || options === null || Array.isArray(options))
     throw invalidArgument("encryption must be true, false or options, such as { keys: { file: 'keys.txt' } }")
-  refuseUnknown(options, OPTIONS, 'encryption')
+  refuseUnknown(options, OPTION_NAMES, 'encryption')
   const {
     keys = { env: KEYS_VARIABLE },
     algorithm,
@@ -99,7 +99,7 @@ export function openKeys(
 ): Promise<KeyRing> {
   return KeyRing.open(
     { provider: providerOf(keys, keysFrom), refreshMs, timeoutMs: KEYS_TIMEOUT_MS },
-    { clock, scheduler, failed: warn },
+    { clock, scheduler, failed: warnOfFailedReload },
   )
 }
 
@@ -112,7 +112,7 @@ function providerOf(keys: ClientEncryption['keys'], keysFrom: KeysFrom | undefin
 }
 
 /** Reports a failed reload as a warning, because it runs in the background, where no caller could catch an error. */
-function warn({ message }: CacheError): void {
+function warnOfFailedReload({ message }: CacheError): void {
   process.emitWarning(
     `the encryption keys could not be reloaded, so the previous ones stay in use: ${message}`,
     {

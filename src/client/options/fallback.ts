@@ -2,7 +2,7 @@
 
 import { CacheError } from '../../kernel/errors.ts'
 
-const CALLERS_FAULT: ReadonlySet<string> = new Set([
+const ALWAYS_THROWN_CODES: ReadonlySet<string> = new Set([
   'INVALID_ARGUMENT',
   'KEY_TOO_LARGE',
   'UNKNOWN_REGION',
@@ -11,14 +11,14 @@ const CALLERS_FAULT: ReadonlySet<string> = new Set([
 
 /** Returns the fallback if the value is missing or the read fails. Invalid and aborted calls still reject. */
 export async function withFallback<V>(
-  value: Promise<V | undefined>,
+  pendingRead: Promise<V | undefined>,
   fallback: V | (() => V | Promise<V>) | undefined,
 ): Promise<V | undefined> {
   try {
-    const found = await value
-    if (found !== undefined) return found
+    const cachedValue = await pendingRead
+    if (cachedValue !== undefined) return cachedValue
   } catch (error) {
-    if (error instanceof CacheError && CALLERS_FAULT.has(error.code)) throw error
+    if (error instanceof CacheError && ALWAYS_THROWN_CODES.has(error.code)) throw error
   }
   return typeof fallback === 'function' ? (fallback as () => V | Promise<V>)() : fallback
 }

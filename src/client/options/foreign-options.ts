@@ -13,70 +13,70 @@ export interface Suggestion {
   readonly write: string
 }
 
-const ABSENT = condition('absent')
-const PRESENT = condition('present')
-const KEEP = (value: unknown): Suggestion | undefined =>
-  value === false ? undefined : ttl('await cache.ttl(key)')
-const VERSION = (): Suggestion => ({ option: 'when', write: 'when: { version }' })
+const suggestIfAbsent = conditionSuggester('absent')
+const suggestIfPresent = conditionSuggester('present')
+const suggestKeepingTtl = (value: unknown): Suggestion | undefined =>
+  value === false ? undefined : suggestTtl('await cache.ttl(key)')
+const suggestIfVersion = (): Suggestion => ({ option: 'when', write: 'when: { version }' })
 
 /** Maps each normalised name to its suggestion. A value that asks for nothing, such as `nx: false`, gets undefined. */
-const OPTIONS: Readonly<Record<string, (value: unknown) => Suggestion | undefined>> = {
-  ex: seconds,
-  ttlseconds: seconds,
-  ttlinseconds: seconds,
-  ttlsec: seconds,
-  expirationttl: seconds,
-  px: milliseconds,
-  ttlms: milliseconds,
-  ttlmilliseconds: milliseconds,
-  maxagems: milliseconds,
-  exat: (value) => ttl(`${display(value)} * 1000 - Date.now()`),
-  pxat: until,
-  expiresat: until,
-  expireat: until,
-  keepttl: KEEP,
-  noupdatettl: KEEP,
-  ttl: eitherUnit,
-  expiresin: eitherUnit,
-  expirein: eitherUnit,
-  expires: eitherUnit,
-  expire: eitherUnit,
-  expiry: eitherUnit,
+const SUGGESTERS_BY_NAME: Readonly<Record<string, (value: unknown) => Suggestion | undefined>> = {
+  ex: suggestSeconds,
+  ttlseconds: suggestSeconds,
+  ttlinseconds: suggestSeconds,
+  ttlsec: suggestSeconds,
+  expirationttl: suggestSeconds,
+  px: suggestMilliseconds,
+  ttlms: suggestMilliseconds,
+  ttlmilliseconds: suggestMilliseconds,
+  maxagems: suggestMilliseconds,
+  exat: (value) => suggestTtl(`${display(value)} * 1000 - Date.now()`),
+  pxat: suggestTtlUntil,
+  expiresat: suggestTtlUntil,
+  expireat: suggestTtlUntil,
+  keepttl: suggestKeepingTtl,
+  noupdatettl: suggestKeepingTtl,
+  ttl: suggestBothUnits,
+  expiresin: suggestBothUnits,
+  expirein: suggestBothUnits,
+  expires: suggestBothUnits,
+  expire: suggestBothUnits,
+  expiry: suggestBothUnits,
   expiration: redisExpiration,
-  maxage: eitherUnit,
-  lifetime: eitherUnit,
-  timetolive: eitherUnit,
-  nx: ABSENT,
-  setnx: ABSENT,
-  ifabsent: ABSENT,
-  ifnotexists: ABSENT,
-  onlyifabsent: ABSENT,
-  xx: PRESENT,
-  ifpresent: PRESENT,
-  ifexists: PRESENT,
-  onlyifpresent: PRESENT,
+  maxage: suggestBothUnits,
+  lifetime: suggestBothUnits,
+  timetolive: suggestBothUnits,
+  nx: suggestIfAbsent,
+  setnx: suggestIfAbsent,
+  ifabsent: suggestIfAbsent,
+  ifnotexists: suggestIfAbsent,
+  onlyifabsent: suggestIfAbsent,
+  xx: suggestIfPresent,
+  ifpresent: suggestIfPresent,
+  ifexists: suggestIfPresent,
+  onlyifpresent: suggestIfPresent,
   condition: (value) => (typeof value === 'string' ? foreignOption(value, true) : undefined),
-  cas: VERSION,
-  ifversion: VERSION,
-  ifmatch: VERSION,
+  cas: suggestIfVersion,
+  ifversion: suggestIfVersion,
+  ifmatch: suggestIfVersion,
   tag: (value) => ({ option: 'tags', write: `tags: [${display(value)}]` }),
   timeoutms: (value) => ({ option: 'timeout', write: `timeout: ${display(value)}` }),
   abortsignal: () => ({ option: 'signal', write: 'signal: (the AbortSignal)' }),
 }
 
 /** Words of Redis's SET that need no value after them. */
-const WITHOUT_VALUE = /^(?:nx|xx|keepttl)$/i
-const WITH_VALUE = /^(?:ex|px|exat|pxat)$/i
+const REDIS_FLAG = /^(?:nx|xx|keepttl)$/i
+const REDIS_KEYWORD_WITH_VALUE = /^(?:ex|px|exat|pxat)$/i
 const DURATION = /^\s*\d+(?:\.\d+)?\s*(?:ms|s|m|h|d)\s*$/
 
-/** Returns undefined if no client that we know has an option of this name, or if the value asks for nothing. */
+/** Returns undefined if no known cache library has an option of this name, or if the value asks for nothing. */
 export function foreignOption(name: string, value: unknown): Suggestion | undefined {
-  return isForeignName(name) ? OPTIONS[plainName(name)]?.(value) : undefined
+  return isForeignName(name) ? SUGGESTERS_BY_NAME[plainName(name)]?.(value) : undefined
 }
 
-/** Whether a client that we know has an option of this name. */
+/** Whether a known cache library has an option of this name. */
 export function isForeignName(name: string): boolean {
-  return Object.hasOwn(OPTIONS, plainName(name))
+  return Object.hasOwn(SUGGESTERS_BY_NAME, plainName(name))
 }
 
 /** Normalises an option name to lower case without hyphens and underscores. */
@@ -85,30 +85,30 @@ export function plainName(name: string): string {
 }
 
 /** Suggests options for positional arguments such as `'EX', 60, 'NX'`, a number, a duration or a Date. */
-export function positionalOptions(given: readonly unknown[]): Suggestion[] {
-  const found: Suggestion[] = []
-  for (let i = 0; i < given.length; i++) {
-    const value = given[i]
+export function positionalOptions(args: readonly unknown[]): Suggestion[] {
+  const suggestions: Suggestion[] = []
+  for (let i = 0; i < args.length; i++) {
+    const value = args[i]
     if (typeof value === 'string') {
-      const one = WITH_VALUE.test(value)
-        ? foreignOption(value, given[++i])
-        : WITHOUT_VALUE.test(value)
+      const suggestion = REDIS_KEYWORD_WITH_VALUE.test(value)
+        ? foreignOption(value, args[++i])
+        : REDIS_FLAG.test(value)
           ? foreignOption(value, true)
           : DURATION.test(value) || value === 'never'
-            ? ttl(display(value))
+            ? suggestTtl(display(value))
             : undefined
-      if (one !== undefined) found.push(one)
+      if (suggestion !== undefined) suggestions.push(suggestion)
     } else if (typeof value === 'number') {
-      found.push(eitherUnit(value))
+      suggestions.push(suggestBothUnits(value))
     } else if (value instanceof Date) {
-      found.push(ttl('date - Date.now()'))
+      suggestions.push(suggestTtl('date - Date.now()'))
     } else if (value instanceof AbortSignal) {
-      found.push({ option: 'signal', write: 'signal: (the AbortSignal)' })
+      suggestions.push({ option: 'signal', write: 'signal: (the AbortSignal)' })
     } else if (typeof value === 'function') {
-      found.push({ option: undefined, write: 'the promise that the call returns' })
+      suggestions.push({ option: undefined, write: 'the promise that the call returns' })
     }
   }
-  return found
+  return suggestions
 }
 
 /** Formats a caller's value for an error message: shortened, and quoted as in source code. */
@@ -126,39 +126,39 @@ export function display(value: unknown): string {
       : `(the ${typeof value})`
 }
 
-function ttl(text: string): Suggestion {
+function suggestTtl(text: string): Suggestion {
   return { option: 'ttl', write: `ttl: ${text}` }
 }
 
-function seconds(value: unknown): Suggestion {
-  return isNumeric(value) ? ttl(`'${Number(value)}s'`) : ttl("'60s' for 60 seconds")
+function suggestSeconds(value: unknown): Suggestion {
+  return isNumeric(value) ? suggestTtl(`'${Number(value)}s'`) : suggestTtl("'60s' for 60 seconds")
 }
 
-function milliseconds(value: unknown): Suggestion {
-  return isNumeric(value) ? ttl(String(Number(value))) : ttl('60_000 for 60 seconds')
+function suggestMilliseconds(value: unknown): Suggestion {
+  return isNumeric(value) ? suggestTtl(String(Number(value))) : suggestTtl('60_000 for 60 seconds')
 }
 
 /** Suggests both units, for option names that mean seconds in some libraries and milliseconds in others. */
-function eitherUnit(value: unknown): Suggestion {
-  if (value instanceof Date) return ttl('date - Date.now()')
+function suggestBothUnits(value: unknown): Suggestion {
+  if (value instanceof Date) return suggestTtl('date - Date.now()')
   if (isNumeric(value))
-    return ttl(`'${Number(value)}s' for seconds, or ttl: ${Number(value)} for milliseconds`)
-  return typeof value === 'string' ? ttl(display(value)) : ttl("'60s' for 60 seconds")
+    return suggestTtl(`'${Number(value)}s' for seconds, or ttl: ${Number(value)} for milliseconds`)
+  return typeof value === 'string' ? suggestTtl(display(value)) : suggestTtl("'60s' for 60 seconds")
 }
 
-function until(value: unknown): Suggestion {
-  return ttl(`${typeof value === 'number' ? value : 'date'} - Date.now()`)
+function suggestTtlUntil(value: unknown): Suggestion {
+  return suggestTtl(`${typeof value === 'number' ? value : 'date'} - Date.now()`)
 }
 
 /** Handles the option `expiration` of node-redis 5, which is `{ type: 'EX', value: 60 }` or `'KEEPTTL'`. */
 function redisExpiration(value: unknown): Suggestion {
-  if (value === 'KEEPTTL') return ttl('await cache.ttl(key)')
-  if (typeof value !== 'object' || value === null || !('type' in value)) return eitherUnit(value)
-  const of = 'value' in value ? value.value : undefined
-  return foreignOption(String(value.type), of) ?? eitherUnit(of)
+  if (value === 'KEEPTTL') return suggestTtl('await cache.ttl(key)')
+  if (typeof value !== 'object' || value === null || !('type' in value)) return suggestBothUnits(value)
+  const amount = 'value' in value ? value.value : undefined
+  return foreignOption(String(value.type), amount) ?? suggestBothUnits(amount)
 }
 
-function condition(when: 'absent' | 'present'): (value: unknown) => Suggestion | undefined {
+function conditionSuggester(when: 'absent' | 'present'): (value: unknown) => Suggestion | undefined {
   return (value) => (value === false ? undefined : { option: 'when', write: `when: '${when}'` })
 }
 

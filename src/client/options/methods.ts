@@ -101,7 +101,8 @@ export interface ReencryptOptions extends CallOptions {
 
 export interface ReencryptProgress {
   /**
-   * All entries that were visited. Those in none of the other counts already used the first master key, or are gone.
+   * All entries that were visited. This includes entries that needed no work, because they already used the current
+   * master key or no longer existed.
    */
   readonly scanned: number
   readonly reencrypted: number
@@ -125,7 +126,8 @@ export interface RemoveOldVersionsOptions extends WriteOptions {
 }
 
 type ReadMethod = 'get' | 'getEntry' | 'has' | 'ttl' | 'mget' | 'scan' | 'keys' | 'stats'
-type WriteMethod =
+/** Methods that refuse mistaken options, where a read would only warn (call-options.ts). Most of them are writes. */
+type StrictMethod =
   | 'getOrSet'
   | 'getOrSetMany'
   | 'context.set'
@@ -164,20 +166,20 @@ type WriteMethod =
   | 'atomic.rateLimit'
 
 /** A method, as errors and warnings name it. */
-export type Method = ReadMethod | WriteMethod
+export type Method = ReadMethod | StrictMethod
 
 /** Builds a set of option names. It compiles only if the list has exactly the options of `O`. */
-function all<O>(): <N extends keyof O & string>(names: AllOf<O, N>) => ReadonlySet<N> {
+function optionNamesOf<O>(): <N extends keyof O & string>(names: AllOf<O, N>) => ReadonlySet<N> {
   return (names) => new Set(names)
 }
 
-const CALL = all<CallOptions>()(['timeout', 'signal'])
-const READ = all<ReadOptions>()([...CALL, 'read', 'allowStale', 'tags', 'maxStaleness'])
-const WRITE = all<WriteOptions>()([...CALL, 'durability', 'replication'])
-const SCAN = all<ScanOptions>()([...CALL, 'batchSize', 'cursor'])
-const ENTRY = all<LoadedOptions>()(['ttl', 'grace', 'tags', 'accessControl', 'encryption'])
-const SET = all<SetOptions>()([...WRITE, ...ENTRY, 'when'])
-const LOAD = all<GetOrSetOptions>()([
+const CALL = optionNamesOf<CallOptions>()(['timeout', 'signal'])
+const READ = optionNamesOf<ReadOptions>()([...CALL, 'read', 'allowStale', 'tags', 'maxStaleness'])
+const WRITE = optionNamesOf<WriteOptions>()([...CALL, 'durability', 'replication'])
+const SCAN = optionNamesOf<ScanOptions>()([...CALL, 'batchSize', 'cursor'])
+const ENTRY = optionNamesOf<LoadedOptions>()(['ttl', 'grace', 'tags', 'accessControl', 'encryption'])
+const SET = optionNamesOf<SetOptions>()([...WRITE, ...ENTRY, 'when'])
+const LOAD = optionNamesOf<GetOrSetOptions>()([
   ...WRITE,
   ...ENTRY,
   'ttlJitter',
@@ -192,12 +194,12 @@ const LOAD = all<GetOrSetOptions>()([
   'returnEarly',
   'fallback',
 ])
-const INCREMENT = all<IncrementOptions>()([...WRITE, 'initial', 'ttl'])
+const INCREMENT = optionNamesOf<IncrementOptions>()([...WRITE, 'initial', 'ttl'])
 const COUNT = ['initial', 'ttl', 'when', 'min', 'restartTtl'] as const
-const LIMIT = ['limit', 'window', 'cost', 'algorithm', 'blockFor'] as const
+const RATE_LIMIT = ['limit', 'window', 'cost', 'algorithm', 'blockFor'] as const
 
-const READS: Readonly<Record<ReadMethod, ReadonlySet<string>>> = {
-  get: all<GetOptions<unknown>>()([...READ, 'fallback']),
+const READ_METHOD_OPTIONS: Readonly<Record<ReadMethod, ReadonlySet<string>>> = {
+  get: optionNamesOf<GetOptions<unknown>>()([...READ, 'fallback']),
   getEntry: READ,
   has: READ,
   ttl: READ,
@@ -207,51 +209,64 @@ const READS: Readonly<Record<ReadMethod, ReadonlySet<string>>> = {
   stats: CALL,
 }
 
-export const WRITES: Readonly<Record<WriteMethod, ReadonlySet<string>>> = {
+export const WRITES: Readonly<Record<StrictMethod, ReadonlySet<string>>> = {
   getOrSet: LOAD,
   getOrSetMany: LOAD,
   'context.set': ENTRY,
-  publish: all<PublishOptions>()([...CALL, 'encryption']),
-  subscribe: all<SubscribeOptions>()([...CALL, 'onMissed']),
-  watch: all<WatchOptions>()([...CALL, 'from']),
-  lock: all<LockOptions>()([...CALL, 'ttl', 'waitTimeout']),
-  tryLock: all<TryLockOptions>()([...CALL, 'ttl']),
-  withLock: all<WithLockOptions>()([...CALL, 'ttl', 'waitTimeout', 'maxHold']),
+  publish: optionNamesOf<PublishOptions>()([...CALL, 'encryption']),
+  subscribe: optionNamesOf<SubscribeOptions>()([...CALL, 'onMissed']),
+  watch: optionNamesOf<WatchOptions>()([...CALL, 'from']),
+  lock: optionNamesOf<LockOptions>()([...CALL, 'ttl', 'waitTimeout']),
+  tryLock: optionNamesOf<TryLockOptions>()([...CALL, 'ttl']),
+  withLock: optionNamesOf<WithLockOptions>()([...CALL, 'ttl', 'waitTimeout', 'maxHold']),
   invalidate: new Set(),
-  invalidateTags: all<InvalidateTagsOptions>()([...CALL, 'mode', 'expireAfter']),
+  invalidateTags: optionNamesOf<InvalidateTagsOptions>()([...CALL, 'mode', 'expireAfter']),
   set: SET,
   mset: SET,
-  'an entry of mset': all<Omit<SetOptions, keyof CallOptions>>()([
+  'an entry of mset': optionNamesOf<Omit<SetOptions, keyof CallOptions>>()([
     'durability',
     'replication',
     ...ENTRY,
     'when',
   ]),
-  delete: all<DeleteOptions>()([...WRITE, 'when', 'mode']),
+  delete: optionNamesOf<DeleteOptions>()([...WRITE, 'when', 'mode']),
   mdelete: WRITE,
   evict: WRITE,
   clear: WRITE,
   flush: new Set(),
-  reencrypt: all<ReencryptOptions>()([...CALL, 'pattern', 'encryptPlain', 'rate', 'cursor', 'onProgress']),
-  removeOldVersions: all<RemoveOldVersionsOptions>()([...WRITE, 'pattern']),
+  reencrypt: optionNamesOf<ReencryptOptions>()([
+    ...CALL,
+    'pattern',
+    'encryptPlain',
+    'rate',
+    'cursor',
+    'onProgress',
+  ]),
+  removeOldVersions: optionNamesOf<RemoveOldVersionsOptions>()([...WRITE, 'pattern']),
   expire: WRITE,
   touch: WRITE,
   getAndDelete: WRITE,
-  getAndTouch: all<GetAndTouchOptions>()([...WRITE, 'ttl']),
+  getAndTouch: optionNamesOf<GetAndTouchOptions>()([...WRITE, 'ttl']),
   increment: INCREMENT,
   decrement: INCREMENT,
-  count: all<CountOptions>()([...WRITE, ...COUNT]),
-  rateLimit: all<RateLimitOptions>()([...WRITE, ...LIMIT, 'whenUnavailable']),
-  'batch.execute': all<ReadOptions & GetAndTouchOptions>()([...READ, 'durability', 'replication', 'ttl']),
+  count: optionNamesOf<CountOptions>()([...WRITE, ...COUNT]),
+  rateLimit: optionNamesOf<RateLimitOptions>()([...WRITE, ...RATE_LIMIT, 'whenUnavailable']),
+  'batch.execute': optionNamesOf<ReadOptions & GetAndTouchOptions>()([
+    ...READ,
+    'durability',
+    'replication',
+    'ttl',
+  ]),
   'atomic.execute': WRITE,
-  'atomic.set': all<Omit<LoadedOptions, 'grace'>>()(['ttl', 'tags', 'accessControl', 'encryption']),
-  'atomic.increment': all<Omit<IncrementOptions, keyof WriteOptions>>()(['initial', 'ttl']),
-  'atomic.getAndTouch': all<Omit<GetAndTouchOptions, keyof WriteOptions>>()(['ttl']),
-  'atomic.count': all<Omit<CountOptions, keyof WriteOptions>>()(COUNT),
-  'atomic.rateLimit': all<Omit<RateLimitOptions, keyof WriteOptions | 'whenUnavailable'>>()(LIMIT),
+  'atomic.set': optionNamesOf<Omit<LoadedOptions, 'grace'>>()(['ttl', 'tags', 'accessControl', 'encryption']),
+  'atomic.increment': optionNamesOf<Omit<IncrementOptions, keyof WriteOptions>>()(['initial', 'ttl']),
+  'atomic.getAndTouch': optionNamesOf<Omit<GetAndTouchOptions, keyof WriteOptions>>()(['ttl']),
+  'atomic.count': optionNamesOf<Omit<CountOptions, keyof WriteOptions>>()(COUNT),
+  'atomic.rateLimit':
+    optionNamesOf<Omit<RateLimitOptions, keyof WriteOptions | 'whenUnavailable'>>()(RATE_LIMIT),
 }
 
-export const OPTIONS: Readonly<Record<Method, ReadonlySet<string>>> = { ...READS, ...WRITES }
+export const OPTIONS: Readonly<Record<Method, ReadonlySet<string>>> = { ...READ_METHOD_OPTIONS, ...WRITES }
 
 /** Methods that plan their steps from the topology. A client that has none yet waits for it first. */
 export const NEEDS_TOPOLOGY: ReadonlySet<Method> = new Set([
@@ -265,7 +280,7 @@ export const NEEDS_TOPOLOGY: ReadonlySet<Method> = new Set([
   'watch',
 ])
 
-/** Methods whose errors say how much was `done`. */
+/** Methods that can fail halfway. The field `done` of their errors counts the work that was completed. */
 export const COUNTS_PROGRESS: ReadonlySet<Method> = new Set(['mdelete', 'clear', 'getOrSetMany'])
 
 /** Methods whose first argument is a key, so that they may be passed to `keys.map`. */

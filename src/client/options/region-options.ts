@@ -31,7 +31,7 @@ export interface RegionOptions<V = unknown> {
 }
 
 const REGION_OPTIONS: readonly (keyof RegionOptions)[] = ['schema', 'serializer', 'version', 'migrate']
-const VERSION = /^v(0|[1-9]\d{0,8})$/
+const VERSION_PATTERN = /^v(0|[1-9]\d{0,8})$/
 
 /** @throws CacheError INVALID_ARGUMENT naming the option. */
 export function checkRegionOptions(options: RegionOptions & Partial<StoreOptions>): void {
@@ -51,7 +51,7 @@ export function checkRegionOptions(options: RegionOptions & Partial<StoreOptions
 
 /** Returns the number of a version, such as 2 for `'v2'`, or NaN if the argument is not a version. */
 export function versionNumber(version: unknown): number {
-  return typeof version === 'string' ? Number(VERSION.exec(version)?.[1]) : Number.NaN
+  return typeof version === 'string' ? Number(VERSION_PATTERN.exec(version)?.[1]) : Number.NaN
 }
 
 function checkMigrate(migrate: unknown, version: KeyVersion | undefined): void {

@@ -21,13 +21,14 @@ export interface TlsSources {
   readonly key?: string
 }
 
-const VARIABLES = { ca: 'RINGCACHE_CA', cert: 'RINGCACHE_CERT', key: 'RINGCACHE_KEY' } as const
-const NAMES = ['ca', 'cert', 'key'] as const
+const VARIABLE_BY_OPTION = { ca: 'RINGCACHE_CA', cert: 'RINGCACHE_CERT', key: 'RINGCACHE_KEY' } as const
+const OPTION_NAMES = ['ca', 'cert', 'key'] as const
 
 /**
- * Resolves the option `tls`. The environment variables apply with `tls: true`, and without the option if any is set.
+ * Resolves the option `tls`. The environment variables apply with `tls: true`, and also if the option is omitted and
+ * one of the variables is set.
  * @returns undefined if TLS is off
- * @throws CacheError INVALID_ARGUMENT, which never quotes a value: it may be a key
+ * @throws CacheError INVALID_ARGUMENT, which never quotes a value, because the value may be a private key
  */
 export function resolveTls(
   option: boolean | TlsOptions | undefined,
@@ -35,18 +36,20 @@ export function resolveTls(
 ): TlsSources | undefined {
   if (option === false) return undefined
   if (option === undefined || option === true) {
-    const found = NAMES.map((name) => [name, variables[VARIABLES[name]] ?? ''] as const)
-    const sources = Object.fromEntries(found.filter(([, value]) => value !== ''))
+    const environmentValues = OPTION_NAMES.map(
+      (name) => [name, variables[VARIABLE_BY_OPTION[name]] ?? ''] as const,
+    )
+    const sources = Object.fromEntries(environmentValues.filter(([, value]) => value !== ''))
     return option === true || Object.keys(sources).length > 0 ? sources : undefined
   }
   if (typeof option !== 'object' || option === null)
     throw invalidArgument("tls must be true or an object of files, such as { ca: 'certs/ca.crt' }")
-  refuseUnknown(option, NAMES, 'tls')
-  const given = NAMES.filter((name) => option[name] !== undefined)
-  return Object.fromEntries(given.map((name) => [name, textOf(option[name], name)]))
+  refuseUnknown(option, OPTION_NAMES, 'tls')
+  const presentNames = OPTION_NAMES.filter((name) => option[name] !== undefined)
+  return Object.fromEntries(presentNames.map((name) => [name, pathOrPemOf(option[name], name)]))
 }
 
-function textOf(value: unknown, name: string): string {
+function pathOrPemOf(value: unknown, name: string): string {
   if (typeof value === 'string' && value !== '') return value
   if (value instanceof Uint8Array) return textOfFile(value)
   throw invalidArgument(`tls.${name} must be the path of a file in PEM, or its contents`)

@@ -21,10 +21,12 @@ export interface DataStore<V> {
    */
   write?(rows: readonly StoreRow<V>[], signal: AbortSignal, timeoutMs?: number): Promise<void>
   /**
+   * Returns the number that forms the high bits of stamps, so that stamps keep rising when the region or cluster is
+   * recreated. `owner` identifies the region and changes with each recreation. Return the same number for the same
+   * owner, starting at 1, and a greater number for each new owner.
+   *
    * Implement this only if `write` ignores a row whose stamp is not greater than the stored stamp, even if the stored
-   * row was deleted. `owner` changes when the region or cluster is recreated. Return the same number for the same
-   * owner, starting at 1, and a greater number for each new owner. It forms the high bits of stamps, so they keep
-   * rising.
+   * row was deleted.
    */
   generation?(owner: string, signal: AbortSignal): Promise<number>
 }

@@ -3,9 +3,11 @@
  * lists the records, writes them to the store in batches, and settles them: it tells the cluster the result of each.
  *
  * - A record is settled only after the store has its write, so a pass may end at any point.
- * - Every record that exists when the pass begins is stored when it ends, or `error`, `delay` or `refusal` is set.
+ * - Every record that exists when the pass begins is stored when it ends, or `error`, `postponementError` or `refusal`
+ *   is set.
  * - A locked or refused row does not hold up other rows. Later passes retry it if it may still be accepted (R142).
- * - Passes of several processes may overlap if the store compares stamps, because it then ignores outdated writes.
+ * - Passes of several processes may overlap if the store compares stamps (numbers that order the writes of a key),
+ *   because it then ignores outdated writes.
  */
 
 import { isDeepStrictEqual } from 'node:util'
@@ -39,13 +41,15 @@ export interface FlushParts {
 }
 
 /**
+ * A record is in the failed state after the database has refused its row.
+ *
  * A `pending` pass skips failed records, and a `retrying` pass tries some of them again. A `complete` pass tries to
  * store everything, because a caller of `flush` is waiting.
  */
 export type PassKind = 'pending' | 'retrying' | 'complete'
 
 /** A record with the row that it stands for. */
-interface Item {
+interface DecodedRecord {
   readonly record: PendingRecord
   readonly row: TableRow<unknown>
   /** An earlier deletion of the key that the record has replaced. It must reach the store before `row`. */
@@ -61,11 +65,11 @@ const BATCH_BYTES_MAX = 4 * 1024 * 1024
  */
 const SPLITS_MAX = 32
 /** A pass stops retrying failed records once this many have been refused again. */
-const REFUSED_AGAIN_MAX = 100
-/** Every retrying pass tries a failed record younger than this. An older record has a chance of OLD_SHARE. */
-const RECENT_MS = 60_000
-const OLD_SHARE = 0.1
-const OLD_RECORD =
+const REPEATED_REFUSALS_MAX = 100
+/** Every retrying pass tries a failed record younger than this. Older records are retried at random. */
+const RECENT_RECORD_MS = 60_000
+const OLD_RECORD_RETRY_CHANCE = 0.1
+const PREDATES_LOSS_REASON =
   'it is from before a loss of data in the cluster, and a store without `generation` cannot tell whether its row is newer'
 
 export class FlushPass {
@@ -75,26 +79,29 @@ export class FlushPass {
   delay: CacheError | undefined
   /** The error for the first write-behind that this pass leaves in the failed state. */
   refusal: CacheError | undefined
-  /** Whether a row was refused temporarily. A later row of this pass, such as its parent, may have fixed that. */
+  /**
+   * Whether a row was refused temporarily. A later row of this pass, such as the target of its foreign key, may have
+   * removed the cause.
+   */
   isWorthRepeating = false
   /** Whether this pass leaves a failed record that a later pass may store. */
   leavesRetries = false
   readonly #parts: FlushParts
   readonly #mode: WriteMode
-  readonly #isComplete: boolean
+  readonly #mustStoreAll: boolean
   readonly #selection: Selection
   readonly #owner: Owner
   /** All ages are measured at this time, so that `#canWait` gives the same answer for a record throughout the pass. */
   readonly #begunAt: number
   /** Until when a complete pass retries locked rows. It is 0 until the first rejection. */
   #retryDeadlineMs = 0
-  #refusedAgain = 0
+  #repeatedRefusals = 0
   #hasStoreFailed = false
 
   constructor(parts: FlushParts, mode: WriteMode, kind: PassKind) {
     this.#parts = parts
     this.#mode = mode
-    this.#isComplete = kind === 'complete'
+    this.#mustStoreAll = kind === 'complete'
     // The writer of a write-through gets `storeTimeout` to finish it before a pass takes it over.
     const ageMs = mode === 'through' ? Math.ceil(parts.link.settings.storeTimeoutMs) : 0
     // List both states at once. Separate listings would miss a failed record that a write replaces between them.
@@ -105,7 +112,7 @@ export class FlushPass {
 
   /** Returns the partitions that have records for this pass. */
   find(): Promise<number[]> {
-    return this.#parts.records.find(this.#selection, this.#failed)
+    return this.#parts.records.find(this.#selection, this.#noteError)
   }
 
   /**
@@ -117,23 +124,23 @@ export class FlushPass {
     try {
       stampOf = await this.#parts.link.stampsOf(this.#owner)
     } catch (error) {
-      return this.#storeFailed([], error)
+      return this.#onStoreFailure([], error)
     }
-    const batches = this.#batches(partitions)
+    const batches = this.#listBatches(partitions)
     const work = async (): Promise<void> => {
       for await (const batch of batches) {
-        await this.#flush(batch, stampOf, signal).catch((error) => this.#failed(toCacheError(error)))
+        await this.#flushBatch(batch, stampOf, signal).catch((error) => this.#noteError(toCacheError(error)))
         if (this.#hasStoreFailed) return
       }
     }
     await Promise.all(Array.from({ length: BATCHES_MAX }, work))
   }
 
-  readonly #failed = (error: CacheError): void => {
+  readonly #noteError = (error: CacheError): void => {
     this.error ??= error
   }
 
-  #refused(key: string, reason: string): void {
+  #noteRefusal(key: string, reason: string): void {
     this.leavesRetries ||= reason.startsWith(RETRIED)
     const advice = `write it again, or see \`ringcache store failed --region ${this.#parts.calls.region.name}\``
     this.refusal ??= new CacheError(
@@ -143,24 +150,24 @@ export class FlushPass {
     )
   }
 
-  #storeFailed(keys: readonly string[], error: unknown): void {
+  #onStoreFailure(keys: readonly string[], error: unknown): void {
     this.#hasStoreFailed = true
-    this.#failed(toCacheError(error))
+    this.#noteError(toCacheError(error))
     this.#parts.report(keys, toCacheError(error))
   }
 
   /** Failed records have batches of their own, since they are likely to be refused again. */
-  async *#batches(partitions: readonly number[]): AsyncGenerator<readonly PendingRecord[]> {
+  async *#listBatches(partitions: readonly number[]): AsyncGenerator<readonly PendingRecord[]> {
     const { records, link } = this.#parts
-    const pending = { records: [] as PendingRecord[], bytes: 0 }
-    const failed = { records: [] as PendingRecord[], bytes: 0 }
-    for await (const page of records.list(this.#owner, partitions, this.#selection, this.#failed)) {
+    const pendingBatch = { records: [] as PendingRecord[], bytes: 0 }
+    const failedBatch = { records: [] as PendingRecord[], bytes: 0 }
+    for await (const page of records.list(this.#owner, partitions, this.#selection, this.#noteError)) {
       for (const record of page) {
-        if (record.reason !== undefined && !this.#isDue(record)) {
-          this.#refused(record.key, record.reason)
+        if (record.reason !== undefined && !this.#shouldRetry(record)) {
+          this.#noteRefusal(record.key, record.reason)
           continue
         }
-        const batch = record.reason === undefined ? pending : failed
+        const batch = record.reason === undefined ? pendingBatch : failedBatch
         batch.records.push(record)
         // A listing omits large values, so their size is estimated.
         batch.bytes += record.value?.bytes.length ?? BATCH_BYTES_MAX / 4
@@ -169,16 +176,17 @@ export class FlushPass {
         yield batch.records.splice(0)
       }
     }
-    for (const batch of [pending, failed]) if (batch.records.length > 0) yield batch.records
+    for (const batch of [pendingBatch, failedBatch]) if (batch.records.length > 0) yield batch.records
   }
 
   /** Whether a failed record is tried again now. */
-  #isDue(record: PendingRecord): boolean {
-    if (record.reason?.startsWith(RETRIED) !== true || this.#refusedAgain >= REFUSED_AGAIN_MAX) return false
+  #shouldRetry(record: PendingRecord): boolean {
+    if (record.reason?.startsWith(RETRIED) !== true || this.#repeatedRefusals >= REPEATED_REFUSALS_MAX)
+      return false
     return (
-      this.#isComplete ||
-      this.#ageMs(record) < RECENT_MS ||
-      uniform(this.#parts.calls.core.random) < OLD_SHARE
+      this.#mustStoreAll ||
+      this.#ageMs(record) < RECENT_RECORD_MS ||
+      uniform(this.#parts.calls.core.random) < OLD_RECORD_RETRY_CHANCE
     )
   }
 
@@ -187,62 +195,67 @@ export class FlushPass {
    * depends on may still be pending in another region.
    */
   #canWait(record: PendingRecord): boolean {
-    return !this.#isComplete && this.#ageMs(record) < 2 * this.#parts.link.settings.flushIntervalMs
+    return !this.#mustStoreAll && this.#ageMs(record) < 2 * this.#parts.link.settings.flushIntervalMs
   }
 
   #ageMs({ createdAt }: PendingRecord): number {
     return this.#begunAt - createdAt
   }
 
-  async #flush(
-    listed: readonly PendingRecord[],
+  async #flushBatch(
+    listedRecords: readonly PendingRecord[],
     stampOf: (version: Version) => bigint,
     signal: AbortSignal | undefined,
   ): Promise<void> {
     const settlements: Settlement[] = []
-    const records = this.#mode === 'through' ? await this.#adopt(listed) : listed
-    const items = await this.#items(records, stampOf, settlements)
+    const records = this.#mode === 'through' ? await this.#adopt(listedRecords) : listedRecords
+    const items = await this.#decodeRecords(records, stampOf, settlements)
     try {
-      const written = await this.#write(items, signal)
+      const writeResult = await this.#write(items, signal)
       for (const item of items) {
-        const settlement = this.#settlement(item, written)
+        const settlement = this.#settlementFor(item, writeResult)
         if (settlement !== undefined) settlements.push(settlement)
       }
-      this.#reportRollbacks(written)
+      this.#reportRollbacks(writeResult)
     } catch (error) {
-      this.#storeFailed(
+      this.#onStoreFailure(
         items.map(({ row }) => row.key),
         error,
       )
     }
     const versions = await this.#settle(settlements)
-    // If the record was already gone, `drop` did nothing. Only `stored` then removes the cached entry and cancels the
-    // loads of the key, which may predate this write (R139).
-    const late = settlements.filter(
+    // If the record was already gone, `drop` did nothing. Settle it again as `stored`, which removes the cached entry
+    // and cancels running loads of the key. Both may hold a row from before this write (R139).
+    const missedDrops = settlements.filter(
       ({ mode, of }, i) => mode === SettleMode.drop && of === 'write' && versions[i] === false,
     )
-    if (late.length > 0) await this.#settle(late.map((one) => ({ ...one, mode: SettleMode.stored })))
+    if (missedDrops.length > 0)
+      await this.#settle(missedDrops.map((settlement) => ({ ...settlement, mode: SettleMode.stored })))
   }
 
   /** Decodes records into rows. @param settlements receives a settlement for each record that must not be written */
-  async #items(
+  async #decodeRecords(
     records: readonly PendingRecord[],
     stampOf: (version: Version) => bigint,
     settlements: Settlement[],
-  ): Promise<Item[]> {
+  ): Promise<DecodedRecord[]> {
     const { calls, link, report } = this.#parts
-    const items: Item[] = []
-    for (const one of records) {
-      const record = one.value === undefined ? await this.#withValue(one) : one
+    const items: DecodedRecord[] = []
+    for (const listedRecord of records) {
+      const record =
+        listedRecord.value === undefined ? await this.#fetchLargeValue(listedRecord) : listedRecord
       if (record?.value === undefined) continue
       const { key, value, valueVersion, isDeletion, reason } = record
-      if (reason !== undefined && !reason.startsWith(RETRIED)) this.#refused(key, reason)
+      if (reason !== undefined && !reason.startsWith(RETRIED)) this.#noteRefusal(key, reason)
       else if (record.isFromBeforeLoss && !link.comparesStamps) {
-        settlements.push({ record, mode: SettleMode.fail, of: 'write', reason: OLD_RECORD })
-        this.#refused(key, OLD_RECORD)
+        settlements.push({ record, mode: SettleMode.fail, of: 'write', reason: PREDATES_LOSS_REASON })
+        this.#noteRefusal(key, PREDATES_LOSS_REASON)
         report(
           [key],
-          new CacheError('DATA_LOSS', `the write of ${quoteKey(key)} was not flushed: ${OLD_RECORD}`),
+          new CacheError(
+            'DATA_LOSS',
+            `the write of ${quoteKey(key)} was not flushed: ${PREDATES_LOSS_REASON}`,
+          ),
         )
       } else {
         try {
@@ -262,7 +275,7 @@ export class FlushPass {
         } catch (error) {
           // The record stays pending, because a process with another encryption key, serializer or version may decode
           // it.
-          this.#failed(toCacheError(error))
+          this.#noteError(toCacheError(error))
           report([key], toCacheError(error))
         }
       }
@@ -272,10 +285,10 @@ export class FlushPass {
   }
 
   /** Writes the deletions, and then the rows. Repeating a deletion is safe, because the database compares its stamp. */
-  async #write(items: readonly Item[], signal: AbortSignal | undefined): Promise<StoreWriteResult> {
+  async #write(items: readonly DecodedRecord[], signal: AbortSignal | undefined): Promise<StoreWriteResult> {
     const { link } = this.#parts
-    const shouldSplit: ShouldSplit = (error, rows, count) => {
-      if (count <= SPLITS_MAX) return true
+    const shouldSplit: ShouldSplit = (error, rows, splitCount) => {
+      if (splitCount <= SPLITS_MAX) return true
       if (!(error instanceof TemporaryRefusal)) return !(error instanceof StoreRollback)
       const keys = new Set(rows.map(({ key }) => key))
       return items.some(
@@ -283,35 +296,38 @@ export class FlushPass {
       )
     }
     const write = async (rows: readonly TableRow<unknown>[]): Promise<StoreWriteResult> => {
-      const written = await link.flush(rows, signal, shouldSplit)
-      if (!this.#isComplete || written.rejections.size === 0) return written
+      const writeResult = await link.flush(rows, signal, shouldSplit)
+      if (!this.#mustStoreAll || writeResult.rejections.size === 0) return writeResult
       this.#retryDeadlineMs ||= link.retryDeadlineMs()
-      return link.retryRolledBack(rows, written, this.#retryDeadlineMs, signal, shouldSplit)
+      return link.retryRolledBack(rows, writeResult, this.#retryDeadlineMs, signal, shouldSplit)
     }
     const deletions = items.flatMap(({ deletion }) => deletion ?? [])
     if (deletions.length === 0 || !keeps(this.#parts.calls.core.brokenRules, 'deletion-first'))
       return write(items.map(({ row }) => row))
-    const undeleted = (await write(deletions)).rejections
+    const rejectedDeletions = (await write(deletions)).rejections
     const { rejections, loaded } = await write(
-      items.flatMap(({ row }) => (undeleted.has(row.key) ? [] : [row])),
+      items.flatMap(({ row }) => (rejectedDeletions.has(row.key) ? [] : [row])),
     )
-    return { rejections: new Map([...undeleted, ...rejections]), loaded }
+    return { rejections: new Map([...rejectedDeletions, ...rejections]), loaded }
   }
 
   /** Decides how to settle a record after the write. Returns undefined if the record stays as it is. */
-  #settlement({ record, row }: Item, { rejections, loaded }: StoreWriteResult): Settlement | undefined {
+  #settlementFor(
+    { record, row }: DecodedRecord,
+    { rejections, loaded }: StoreWriteResult,
+  ): Settlement | undefined {
     const { link, report } = this.#parts
     const { key } = record
     const rejection = rejections.get(key)
     if (rejection === undefined) {
-      const isCopyRight =
+      const isCachedValueCorrect =
         link.table === undefined || this.#mode === 'through' || isDeepStrictEqual(loaded.get(key), row.value)
-      return { record, mode: isCopyRight ? SettleMode.stored : SettleMode.drop, of: 'write' }
+      return { record, mode: isCachedValueCorrect ? SettleMode.stored : SettleMode.drop, of: 'write' }
     }
     const isTemporary = rejection instanceof TemporaryRefusal && this.#mode === 'behind'
     if (record.reason !== undefined && (isTemporary || rejection instanceof StoreRollback)) {
-      this.#refusedAgain++
-      this.#refused(key, record.reason)
+      this.#repeatedRefusals++
+      this.#noteRefusal(key, record.reason)
       return undefined
     }
     if (rejection instanceof StoreRollback || (isTemporary && this.#canWait(record))) {
@@ -323,7 +339,7 @@ export class FlushPass {
     if (this.#mode === 'through') return { record, mode: SettleMode.drop, of: 'state' }
     const reason = isTemporary ? RETRIED + rejection.message : rejection.message
     this.isWorthRepeating ||= isTemporary
-    this.#refused(key, reason)
+    this.#noteRefusal(key, reason)
     return { record, mode: SettleMode.fail, of: 'write', reason }
   }
 
@@ -335,7 +351,7 @@ export class FlushPass {
       keysByError.get(error)?.push(key)
     }
     for (const [error, keys] of keysByError) {
-      if (error.of === 'table') this.#storeFailed(keys, error)
+      if (error.of === 'table') this.#onStoreFailure(keys, error)
       else this.#parts.report(keys, error)
     }
   }
@@ -359,17 +375,18 @@ export class FlushPass {
    * Fetches a value that was too large for the listing. If the key was written again meanwhile, write-behind takes the
    * newer write, because a busy key would otherwise never be stored.
    */
-  async #withValue(listed: PendingRecord): Promise<PendingRecord | undefined> {
+  async #fetchLargeValue(listedRecord: PendingRecord): Promise<PendingRecord | undefined> {
     const { records } = this.#parts
-    const record = await records.read(listed.key)
+    const record = await records.read(listedRecord.key)
     const { clusterId, regionId } = records.owner
     if (record === undefined || clusterId !== this.#owner.clusterId || regionId !== this.#owner.regionId)
       return undefined
     const { value, reason } = record
-    if (compareVersions(record.valueVersion, listed.valueVersion) === 0) return { ...listed, value, reason }
+    if (compareVersions(record.valueVersion, listedRecord.valueVersion) === 0)
+      return { ...listedRecord, value, reason }
     if (this.#mode === 'through') return undefined
     const isFromBeforeLoss =
-      listed.isFromBeforeLoss && record.version.partitionEpoch <= listed.version.partitionEpoch
+      listedRecord.isFromBeforeLoss && record.version.partitionEpoch <= listedRecord.version.partitionEpoch
     return { ...record, isFromBeforeLoss }
   }
 
@@ -377,7 +394,7 @@ export class FlushPass {
   async #settle(settlements: readonly Settlement[]): Promise<(Version | false | undefined)[]> {
     const outcomes = await this.#parts.records.settle(this.#owner, settlements)
     return outcomes.map((outcome) => {
-      if (outcome instanceof CacheError) this.#failed(outcome)
+      if (outcome instanceof CacheError) this.#noteError(outcome)
       return outcome instanceof CacheError ? undefined : outcome
     })
   }

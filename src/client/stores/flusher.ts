@@ -1,11 +1,13 @@
 /**
- * Decides when this process makes a pass over the pending records of a region (flush-pass.ts).
+ * The cluster holds each write that the database may not have yet as a pending record. A pass writes a region's pending
+ * records to the database (flush-pass.ts). This class decides when this process runs a pass.
  *
  * - Each process tries once per interval. The first takes a lock for that interval, so the others skip theirs.
- * - A pass holds a second lock. If the store compares the stamps of writes, the lock only avoids duplicate work.
+ * - A pass holds a second lock. If the store ignores outdated writes by itself, this lock only avoids duplicate work.
  *   Otherwise it keeps the writes of a key in order.
- * - A pass starts early when records near their limit, and after a failure, with backoff.
- * - A process without sockets stays alive until its writes are flushed, and `close` flushes them.
+ * - A pass starts early when pending records approach a node's limit, and after a failure, with backoff.
+ * - Even if nothing else keeps the event loop running, the process stays alive until its writes are flushed, and
+ *   `close` flushes them.
  */
 
 import { type Backoff, backoffMs } from '../../kernel/backoff.ts'
@@ -20,62 +22,62 @@ import type { WriteQueue } from './write-queue.ts'
 const INTERVAL_LOCK = 'ringcache:flush-interval'
 const PASS_LOCK = 'ringcache:flush'
 /** The interval lock lasts this fraction of the interval, so that it is free again at its holder's next attempt. */
-const INTERVAL_SHARE = 0.9
+const INTERVAL_LOCK_FRACTION = 0.9
 /** The ttl of the pass lock. If its holder dies or hangs, another process can flush after this time. */
-const PASS_LOCK_MS = 10_000
+const PASS_LOCK_TTL_MS = 10_000
 /** How long `flush` waits for the pass lock. After a loss of data, nodes grant no locks for LOCK_TTL_MS_MAX. */
-const FLUSH_WAIT_MS = LOCK_TTL_MS_MAX + PASS_LOCK_MS
+const FLUSH_WAIT_MS = LOCK_TTL_MS_MAX + PASS_LOCK_TTL_MS
 /** The least pause between two early passes. */
-const EARLY_MS = 50
-const RETRY: Backoff = { firstMs: 250, maxMs: 5000 }
+const EARLY_PASS_DELAY_MS = 50
+const RETRY_BACKOFF: Backoff = { firstMs: 250, maxMs: 5000 }
 
 export class Flusher {
   readonly #parts: FlushParts
   #timer: Timer | undefined
   /** Settles when all passes that were asked for have ended. They run one after the other. */
-  #queue: Promise<unknown> = Promise.resolve()
+  #passQueue: Promise<unknown> = Promise.resolve()
   /** The pass of `flush` that has not begun yet. Later calls share it. */
   #nextFlush: Promise<void> | undefined
   /** In the state `early`, the next pass starts soon and ignores the interval lock. */
   #state: 'waiting' | 'early' | 'running' | 'closed' = 'waiting'
   /**
-   * Whether an early pass was requested and has not run. This must be remembered: requests come from acknowledged
-   * writes, and a node at its limit of pending records acknowledges none.
+   * Whether an early pass was requested and has not run. The request may never be repeated: it comes with the
+   * acknowledgement of a write, and a node at its limit of pending records acknowledges no more writes.
    */
-  #isUrgentlyDue = false
-  #failures = 0
+  #isEarlyPassRequested = false
+  #consecutiveFailures = 0
   #hasReportedDenial = false
   /** Whether a failed record may still be accepted, as far as this process has seen. */
-  #hasRetries = false
+  #hasRetryableRecords = false
   /** When this process last tried failed records again. */
-  #retriedMs = Number.NEGATIVE_INFINITY
+  #lastRetryAtMs = Number.NEGATIVE_INFINITY
   /**
-   * `#written` rises with each write-behind of this process. `#flushed` is its value at the start of the last
+   * `#writeCounter` rises with each write-behind of this process. `#flushedUpTo` is its value at the start of the last
    * successful pass, so the two are equal when nothing is left to flush.
    */
-  #written = 0
-  #flushed = 0
+  #writeCounter = 0
+  #flushedUpTo = 0
 
   constructor(parts: FlushParts) {
     this.#parts = parts
-    this.#wait(parts.link.settings.flushIntervalMs, 'waiting')
+    this.#schedulePass(parts.link.settings.flushIntervalMs, 'waiting')
   }
 
   /** Called when a write-behind is sent, and again when it is acknowledged. Keeps the process alive until the flush. */
   readonly written = (isUrgent: boolean): void => {
-    if (this.#written++ === this.#flushed) this.#parts.calls.core.ports.processHold?.hold()
+    if (this.#writeCounter++ === this.#flushedUpTo) this.#parts.calls.core.ports.processHold?.hold()
     if (isUrgent) this.flushNow()
   }
 
   /** Starts the next pass soon, unless the last one has failed. */
   flushNow(): void {
-    this.#isUrgentlyDue = true
-    if (this.#state === 'waiting') this.#wait(EARLY_MS, 'early')
+    this.#isEarlyPassRequested = true
+    if (this.#state === 'waiting') this.#schedulePass(EARLY_PASS_DELAY_MS, 'early')
   }
 
   /** Reports a possible loss of writes: the old cluster's records are gone, and may not have been flushed. */
   clusterReplaced(): void {
-    if (this.#written === this.#flushed) return
+    if (this.#writeCounter === this.#flushedUpTo) return
     const text = 'the cluster was created anew: writes that had not reached the store by then are lost'
     this.#parts.report([], new CacheError('DATA_LOSS', text))
   }
@@ -88,10 +90,10 @@ export class Flusher {
       calls.core.pending.hold()
       try {
         await calls.locate('flush', undefined)
-        const lock = link.comparesStamps ? 'none' : 'wait'
-        let pass = await this.#pass('complete', lock)
+        const lockMode = link.comparesStamps ? 'none' : 'wait'
+        let pass = await this.#runPass('complete', lockMode)
         if (pass?.isWorthRepeating === true && pass.error === undefined)
-          pass = await this.#pass('complete', lock)
+          pass = await this.#runPass('complete', lockMode)
         const error = pass?.error ?? pass?.delay ?? pass?.refusal
         if (error !== undefined) throw error
       } finally {
@@ -108,15 +110,15 @@ export class Flusher {
     try {
       // Wait for queued writes, so that no write is acknowledged after the last pass.
       if (this.#mode() === 'behind') await queue.end()
-      if (this.#hasRetries && this.#written === this.#flushed) await this.flush()
-      while (this.#written > this.#flushed) await this.flush()
+      if (this.#hasRetryableRecords && this.#writeCounter === this.#flushedUpTo) await this.flush()
+      while (this.#writeCounter > this.#flushedUpTo) await this.flush()
     } finally {
-      this.#hasRetries = false
-      this.#markFlushed(this.#written)
+      this.#hasRetryableRecords = false
+      this.#markFlushed(this.#writeCounter)
     }
   }
 
-  #wait(delayMs: number, state: 'waiting' | 'early'): void {
+  #schedulePass(delayMs: number, state: 'waiting' | 'early'): void {
     if (this.#state === 'closed') return
     this.#state = state
     this.#timer?.cancel()
@@ -131,19 +133,19 @@ export class Flusher {
     const begunMs = clock.monotonicMs()
     this.#state = 'running'
     const error = await this.#enqueue(async () => {
-      const wasUrgentlyDue = this.#isUrgentlyDue
-      this.#isUrgentlyDue = false
+      const wasEarlyPassRequested = this.#isEarlyPassRequested
+      this.#isEarlyPassRequested = false
       if (this.#mode() === undefined) return undefined
-      const ttl = Math.ceil(Math.min(flushIntervalMs * INTERVAL_SHARE, LOCK_TTL_MS_MAX))
+      const ttl = Math.ceil(Math.min(flushIntervalMs * INTERVAL_LOCK_FRACTION, LOCK_TTL_MS_MAX))
       if (!isEarly && !(await takeLock(calls, INTERVAL_LOCK, ttl))) return undefined
       // Only table stores refuse rows temporarily, so other stores have nothing to retry.
       const isRetrying =
-        link.table !== undefined && begunMs >= this.#retriedMs + flushIntervalMs * INTERVAL_SHARE
-      if (isRetrying) this.#retriedMs = begunMs
-      const failure = (await this.#pass(isRetrying ? 'retrying' : 'pending', 'try'))?.error
+        link.table !== undefined && begunMs >= this.#lastRetryAtMs + flushIntervalMs * INTERVAL_LOCK_FRACTION
+      if (isRetrying) this.#lastRetryAtMs = begunMs
+      const failure = (await this.#runPass(isRetrying ? 'retrying' : 'pending', 'try'))?.error
       if (failure?.code !== 'LOCK_TIMEOUT') return failure
       // Another process holds the lock, but its pass may have begun before the urgent records were written.
-      this.#isUrgentlyDue ||= wasUrgentlyDue
+      this.#isEarlyPassRequested ||= wasEarlyPassRequested
       return undefined
     }).catch(toCacheError)
     // Only a denial is reported here. The application learns of a cluster outage from its own calls.
@@ -151,26 +153,31 @@ export class Flusher {
       this.#hasReportedDenial = true
       report([], error)
     }
-    this.#failures = error === undefined ? 0 : this.#failures + 1
-    if (error !== undefined) this.#wait(backoffMs(RETRY, this.#failures - 1, random), 'early')
-    else if (this.#isUrgentlyDue) this.#wait(EARLY_MS, 'early')
-    else this.#wait(Math.max(EARLY_MS, begunMs + flushIntervalMs - clock.monotonicMs()), 'waiting')
+    this.#consecutiveFailures = error === undefined ? 0 : this.#consecutiveFailures + 1
+    if (error !== undefined)
+      this.#schedulePass(backoffMs(RETRY_BACKOFF, this.#consecutiveFailures - 1, random), 'early')
+    else if (this.#isEarlyPassRequested) this.#schedulePass(EARLY_PASS_DELAY_MS, 'early')
+    else
+      this.#schedulePass(
+        Math.max(EARLY_PASS_DELAY_MS, begunMs + flushIntervalMs - clock.monotonicMs()),
+        'waiting',
+      )
   }
 
   /**
    * @returns the pass, whose error is LOCK_TIMEOUT if another process has the lock; undefined for a region without
    *   `write`
    */
-  async #pass(kind: PassKind, lock: 'none' | 'try' | 'wait'): Promise<FlushPass | undefined> {
+  async #runPass(kind: PassKind, lockMode: 'none' | 'try' | 'wait'): Promise<FlushPass | undefined> {
     const { calls } = this.#parts
-    const written = this.#written
+    const writeCounter = this.#writeCounter
     const mode = calls.region.record(calls.core.router.topology).write
     const pass = mode && new FlushPass(this.#parts, mode, kind)
     if (pass !== undefined) {
       const partitions = await pass.find()
-      if (partitions.length > 0 && lock === 'none') await pass.run(partitions)
+      if (partitions.length > 0 && lockMode === 'none') await pass.run(partitions)
       else if (partitions.length > 0) {
-        const options = { ttl: PASS_LOCK_MS, waitTimeout: lock === 'wait' ? FLUSH_WAIT_MS : 0 }
+        const options = { ttl: PASS_LOCK_TTL_MS, waitTimeout: lockMode === 'wait' ? FLUSH_WAIT_MS : 0 }
         try {
           await holdLock(calls, PASS_LOCK, ({ signal }) => pass.run(partitions, signal), options)
         } catch (error) {
@@ -178,15 +185,16 @@ export class Flusher {
         }
       }
     }
-    this.#hasRetries = pass?.leavesRetries === true || (kind === 'pending' && this.#hasRetries)
-    if ((pass?.error ?? pass?.delay) === undefined) this.#markFlushed(written)
+    this.#hasRetryableRecords =
+      pass?.leavesRetries === true || (kind === 'pending' && this.#hasRetryableRecords)
+    if ((pass?.error ?? pass?.delay) === undefined) this.#markFlushed(writeCounter)
     return pass
   }
 
-  #markFlushed(written: number): void {
-    if (written <= this.#flushed) return
-    this.#flushed = written
-    if (written === this.#written) this.#parts.calls.core.ports.processHold?.release()
+  #markFlushed(writeCounter: number): void {
+    if (writeCounter <= this.#flushedUpTo) return
+    this.#flushedUpTo = writeCounter
+    if (writeCounter === this.#writeCounter) this.#parts.calls.core.ports.processHold?.release()
   }
 
   /** Returns the region's write mode, or undefined if it has none or the region is not known yet. */
@@ -197,9 +205,9 @@ export class Flusher {
   }
 
   #enqueue<T>(run: () => Promise<T>): Promise<T> {
-    const result = this.#queue.then(run)
+    const result = this.#passQueue.then(run)
     // The queue drops the result to free its memory, and the error so that later passes still run.
-    this.#queue = result.then(
+    this.#passQueue = result.then(
       () => {},
       () => {},
     )

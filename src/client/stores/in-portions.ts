@@ -1,7 +1,7 @@
 /** The most keys of one call that are in flight at the same time. */
 export const PORTION = 1024
 
-/** Runs a call of many keys, one portion after the other. */
+/** Splits the list into portions, and awaits `run` for each portion before it starts the next. */
 export async function inPortions<T>(list: Iterable<T>, run: (portion: T[]) => Promise<void>): Promise<void> {
   const portion: T[] = []
   for (const item of list) if (portion.push(item) === PORTION) await run(portion.splice(0))

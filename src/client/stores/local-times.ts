@@ -3,8 +3,8 @@
  * another day. So a cached row notes the offsets from UTC with which its Dates were made, and a reader moves them to
  * its own zone.
  *
- * The offsets are in the name of a member whose value is `undefined`. Earlier releases, stores and `JSON.stringify`
- * pass over such a member.
+ * The offsets must not be mistaken for a column. They are therefore encoded in the name of a marker member whose value
+ * is `undefined`, which earlier releases, stores and `JSON.stringify` all ignore.
  */
 
 import { types } from 'node:util'
@@ -13,29 +13,34 @@ import { localOffsetMs, localTime, withLocalTime } from '../../kernel/local-time
 export type Row = Readonly<Record<string, unknown>>
 
 /** Begins the name of the marker member. JSON follows, with each column's name and its Dates' offsets in seconds. */
-const PREFIX = 'ringcache:offsets'
+const MARKER_PREFIX = 'ringcache:offsets'
 
-/** Adds the marker member with the offsets. @param local the members whose Dates are local times */
-export function withOffsets(row: Row, local: readonly string[]): Row {
-  const offsets = local.flatMap((name) => {
+/** Adds the marker member with the offsets. @param localTimeColumns the members whose Dates are local times */
+export function withOffsets(row: Row, localTimeColumns: readonly string[]): Row {
+  const offsets = localTimeColumns.flatMap((name) => {
     const dates = [row[name]].flat(Infinity).filter(types.isDate)
     return dates.length === 0 ? [] : [[name, ...dates.map((date) => localOffsetMs(date) / 1000)]]
   })
-  return offsets.length === 0 ? row : { ...row, [PREFIX + JSON.stringify(offsets)]: undefined }
+  return offsets.length === 0 ? row : { ...row, [MARKER_PREFIX + JSON.stringify(offsets)]: undefined }
 }
 
 /**
  * Gives the row a `toJSON` that preserves local times and non-finite numbers. The serializer `json` would otherwise
  * write them in UTC and as null.
  */
-export function withExactJson(row: Row, local: readonly string[]): Row {
-  const exact = (part: unknown, isLocal: boolean): unknown => {
-    if (Array.isArray(part)) return part.map((item) => exact(item, isLocal))
-    if (typeof part === 'number' && !Number.isFinite(part)) return String(part)
-    return isLocal && types.isDate(part) && localOffsetMs(part) ? localTime(part) : part
+export function withExactJson(row: Row, localTimeColumns: readonly string[]): Row {
+  const toExactJson = (value: unknown, isLocal: boolean): unknown => {
+    if (Array.isArray(value)) return value.map((item) => toExactJson(item, isLocal))
+    if (typeof value === 'number' && !Number.isFinite(value)) return String(value)
+    return isLocal && types.isDate(value) && localOffsetMs(value) ? localTime(value) : value
   }
   const toJSON = (): Row =>
-    Object.fromEntries(Object.entries(copy).map(([name, part]) => [name, exact(part, local.includes(name))]))
+    Object.fromEntries(
+      Object.entries(copy).map(([name, value]) => [
+        name,
+        toExactJson(value, localTimeColumns.includes(name)),
+      ]),
+    )
   const copy: Row = Object.defineProperty({ ...row }, 'toJSON', { value: toJSON })
   return copy
 }
@@ -43,20 +48,23 @@ export function withExactJson(row: Row, local: readonly string[]): Row {
 /** The row without its offsets, as this process would have loaded it. */
 export function inOwnZone(row: Row): Row {
   for (const marker in row) {
-    if (row[marker] !== undefined || !marker.startsWith(PREFIX)) continue
-    const { [marker]: _, ...own }: Record<string, unknown> = row
-    for (const [name, ...offsets] of JSON.parse(marker.slice(PREFIX.length)) as [string, ...number[]][])
-      if (name in own) own[name] = moved(own[name], offsets)
-    return inOwnZone(own)
+    if (row[marker] !== undefined || !marker.startsWith(MARKER_PREFIX)) continue
+    const { [marker]: _, ...convertedRow }: Record<string, unknown> = row
+    for (const [name, ...offsets] of JSON.parse(marker.slice(MARKER_PREFIX.length)) as [
+      string,
+      ...number[],
+    ][])
+      if (name in convertedRow) convertedRow[name] = toProcessZone(convertedRow[name], offsets)
+    return inOwnZone(convertedRow)
   }
   return row
 }
 
-/** Moves the Dates in `part` to this process's time zone. Each Date consumes the first element of `offsets`. */
-function moved(part: unknown, offsets: (number | null)[]): unknown {
-  if (Array.isArray(part)) return part.map((item) => moved(item, offsets))
-  if (!types.isDate(part)) return part
+/** Moves the Dates in `value` to this process's time zone. Each Date consumes the first element of `offsets`. */
+function toProcessZone(value: unknown, offsets: (number | null)[]): unknown {
+  if (Array.isArray(value)) return value.map((item) => toProcessZone(item, offsets))
+  if (!types.isDate(value)) return value
   const offset = offsets.shift()
-  if (typeof offset !== 'number' || offset * 1000 === localOffsetMs(part)) return part
-  return withLocalTime(new Date(part.getTime() + offset * 1000))
+  if (typeof offset !== 'number' || offset * 1000 === localOffsetMs(value)) return value
+  return withLocalTime(new Date(value.getTime() + offset * 1000))
 }

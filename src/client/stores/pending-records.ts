@@ -1,6 +1,7 @@
 /**
- * Lists the pending records of a region, and settles them: it tells the cluster what became of each write. The flusher
- * and the operator commands use it. Values are not decoded.
+ * The cluster holds each write that the database may not have yet as a pending record. This module lists those records
+ * for the flusher and the operator commands. It also settles records, which means telling the cluster what became of
+ * their writes. Values are not decoded.
  */
 
 import { type ByteReader, ByteWriter } from '../../kernel/bytes.ts'
@@ -98,14 +99,14 @@ export class PendingRecords {
 
   /**
    * Returns the partitions that have records matching the selection.
-   * @param failed gets the error of each node that does not answer. The other nodes are still asked.
+   * @param onError gets the error of each node that does not answer. The other nodes are still asked.
    */
-  async find({ states, ageMs }: Selection, failed: (error: CacheError) => void): Promise<number[]> {
+  async find({ states, ageMs }: Selection, onError: (error: CacheError) => void): Promise<number[]> {
     const w = new ByteWriter(16)
-    w.uint8(modeOf(states))
+    w.uint8(stateMaskOf(states))
     w.varint(ageMs)
     const operation = { method: 'flush', opcode: Opcode.findPending, flags: 0, rest: w.toBytes() } as const
-    return (await search(this.#calls, operation, undefined, failed)) ?? []
+    return (await search(this.#calls, operation, undefined, onError)) ?? []
   }
 
   /**
@@ -117,22 +118,22 @@ export class PendingRecords {
     owner: Owner,
     partitions: readonly number[],
     selection: Selection,
-    failed: (error: CacheError) => void,
+    onError: (error: CacheError) => void,
   ): AsyncGenerator<readonly PendingRecord[]> {
     const { core, region } = this.#calls
-    const left = partitions.map((partition) => ({ partition, hash: 0 }))
-    left.push(...left.splice(0, integerBetween(core.random, 0, left.length)))
-    while (left.length > 0) {
-      const pages = left.splice(0, CONCURRENT_PARTITIONS).map(async ({ partition, hash }) => {
+    const cursors = partitions.map((partition) => ({ partition, hash: 0 }))
+    cursors.push(...cursors.splice(0, integerBetween(core.random, 0, cursors.length)))
+    while (cursors.length > 0) {
+      const pages = cursors.splice(0, CONCURRENT_PARTITIONS).map(async ({ partition, hash }) => {
         const { deadlineMs } = core.deadline(undefined)
         const call = new PageCall(region, { owner, partition, hash, ...selection }, deadlineMs)
         const { records, nextHash } = await this.#calls.send(call, undefined)
-        if (nextHash > 0) left.push({ partition, hash: nextHash })
+        if (nextHash > 0) cursors.push({ partition, hash: nextHash })
         return records
       })
-      const ends = await Promise.allSettled(pages)
-      for (const end of ends) if (end.status === 'rejected') failed(toCacheError(end.reason))
-      yield ends.flatMap((end) => (end.status === 'fulfilled' ? end.value : []))
+      const results = await Promise.allSettled(pages)
+      for (const result of results) if (result.status === 'rejected') onError(toCacheError(result.reason))
+      yield results.flatMap((result) => (result.status === 'fulfilled' ? result.value : []))
     }
   }
 
@@ -148,7 +149,7 @@ export class PendingRecords {
       createdAt,
       value,
       isDeletion: value.codec === Codec.none,
-      ...stateOf(tags),
+      ...parseRecordTags(tags),
     }
   }
 
@@ -156,7 +157,7 @@ export class PendingRecords {
   async readRaw(key: string, readCode: number, options?: CallOptions): Promise<Entry<RawValue> | undefined> {
     const { core, region } = this.#calls
     const { router, clock, signals } = core
-    const raw: CallServices = {
+    const rawServices: CallServices = {
       router,
       clock,
       signals,
@@ -164,7 +165,7 @@ export class PendingRecords {
       wallMs: () => core.wallMs(),
     }
     const call = new ReadCall(
-      raw,
+      rawServices,
       region,
       key,
       Opcode.getEntry,
@@ -180,9 +181,10 @@ export class PendingRecords {
   /** Returns for each record its new version, `false` if it has changed or is gone, or the error. */
   async settle(owner: Owner, settlements: readonly Settlement[]): Promise<(Version | false | CacheError)[]> {
     const items = settlements.map(({ record: { key, version, valueVersion }, mode, of, reason }) => {
-      const entry = reason === undefined ? undefined : { tags: encodeTags(REASON_PREFIX + shortened(reason)) }
-      const named = of === 'write' ? { valueVersion } : { version }
-      return new ManyWritesItem(key, new SettleMutation(owner, mode, named, entry))
+      const entry =
+        reason === undefined ? undefined : { tags: encodeTags(REASON_PREFIX + truncateReason(reason)) }
+      const condition = of === 'write' ? { valueVersion } : { version }
+      return new ManyWritesItem(key, new SettleMutation(owner, mode, condition, entry))
     })
     await writeItems(this.#calls, items, undefined)
     // A SettleMutation has no other outcomes.
@@ -190,7 +192,7 @@ export class PendingRecords {
   }
 }
 
-/** PENDING: one page of the records of a partition. */
+/** The operation PENDING, which fetches one page of the records of a partition. */
 class PageCall extends PrimaryCall<Page> implements Call {
   readonly isWrite = false
   readonly operation = 'flush'
@@ -217,16 +219,16 @@ class PageCall extends PrimaryCall<Page> implements Call {
     requireOwner(owner, target)
     writeOperationStart(w, Opcode.pending, 0, 0)
     for (const number of [target.regionId, target.partitionEpoch, target.partition, hash]) w.varint(number)
-    w.uint8(modeOf(states))
+    w.uint8(stateMaskOf(states))
     w.varint(ageMs)
   }
 
   result(_slot: number, status: number, r: ByteReader): void {
     expectStatus(status, Status.ok)
     const { prefix } = this.#region
-    const [lostAt, nextHash] = [r.varint(), r.varint()]
+    const [dataLossEpoch, nextHash] = [r.varint(), r.varint()]
     const records: PendingRecord[] = []
-    for (let left = r.varint(); left > 0; left--) {
+    for (let recordsLeft = r.varint(); recordsLeft > 0; recordsLeft--) {
       const key = r.text()
       const isInline = r.uint8() === 1
       const head = readEntryHead(r, this.#request.owner.clusterId)
@@ -242,26 +244,26 @@ class PageCall extends PrimaryCall<Page> implements Call {
         createdAt,
         isDeletion: codec === Codec.none,
         value: isInline ? new RawValue(codec, Buffer.from(r.bytes.subarray(start, r.at))) : undefined,
-        ...stateOf(tags),
-        isFromBeforeLoss: version.partitionEpoch < lostAt,
+        ...parseRecordTags(tags),
+        isFromBeforeLoss: version.partitionEpoch < dataLossEpoch,
       })
     }
     this.resolve({ records, nextHash })
   }
 }
 
-function shortened(reason: string): string {
+function truncateReason(reason: string): string {
   const bytes = new Uint8Array(REASON_BYTES_MAX)
   return Buffer.from(bytes.subarray(0, new TextEncoder().encodeInto(reason, bytes).written)).toString()
 }
 
-function modeOf(states: readonly RecordState[]): number {
-  return states.reduce((mode, state) => mode | (1 << RECORD_STATES.indexOf(state)), 0)
+function stateMaskOf(states: readonly RecordState[]): number {
+  return states.reduce((mask, state) => mask | (1 << RECORD_STATES.indexOf(state)), 0)
 }
 
 /** Reads the failure reason and the note from a record's tags. The first tag is the record's state. */
-function stateOf([state, ...more]: readonly string[]): Pick<PendingRecord, 'reason' | 'note'> {
-  const after = (prefix: string): string =>
-    more.find((tag) => tag.startsWith(prefix))?.slice(prefix.length) ?? ''
-  return { reason: state === 'failed' ? after(REASON_PREFIX) : undefined, note: after(NOTE_PREFIX) }
+function parseRecordTags([state, ...otherTags]: readonly string[]): Pick<PendingRecord, 'reason' | 'note'> {
+  const tagValue = (prefix: string): string =>
+    otherTags.find((tag) => tag.startsWith(prefix))?.slice(prefix.length) ?? ''
+  return { reason: state === 'failed' ? tagValue(REASON_PREFIX) : undefined, note: tagValue(NOTE_PREFIX) }
 }

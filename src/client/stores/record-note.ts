@@ -1,6 +1,8 @@
 /**
- * A note is a short text on a pending write-behind record that says which columns of the table the record changes. A
- * write with the same note overwrites all of those columns, so a node lets it replace the record (R150).
+ * With write-behind, a write waits in the cluster as a pending record, and each key has only one record. A later write
+ * must not replace that record if columns would be lost. So each record has a note: a short text that says which
+ * columns it changes. A write with the same note overwrites all of those columns, so a node lets it replace the record
+ * (R150).
  */
 
 import { createHash } from 'node:crypto'
@@ -10,7 +12,10 @@ import type { Layout } from './table-store.ts'
 export interface Note {
   /** Bit n is set if the write names column number n of the table. */
   readonly columnBits: bigint
-  /** The version of a pending deletion that the write has replaced. The flush first deletes the row as of it. */
+  /**
+   * The version of a pending deletion that the write has replaced. The flush first performs that deletion, under this
+   * version.
+   */
   readonly deletion?: Version | undefined
 }
 
@@ -32,8 +37,8 @@ export function noteText(
   const others = members.filter((name) => (columnBits & bitOf(name, layout)) === 0n)
   const hash =
     others.length === 0 ? '' : createHash('sha256').update(JSON.stringify(others.sort())).digest('hex')
-  const end = deletion === undefined ? '' : `:${deletion.partitionEpoch}.${deletion.sequence}`
-  return `${columnBits.toString(16)}:${hash.slice(0, 16)}${end}`
+  const deletionSuffix = deletion === undefined ? '' : `:${deletion.partitionEpoch}.${deletion.sequence}`
+  return `${columnBits.toString(16)}:${hash.slice(0, 16)}${deletionSuffix}`
 }
 
 /** @param text empty for a record without a note */
@@ -45,6 +50,6 @@ export function parseNote(text: string): Note {
 }
 
 function bitOf(name: string, layout: Layout | undefined): bigint {
-  const number = layout?.numbers.get(name)
-  return number === undefined || number > COLUMN_NUMBER_MAX ? 0n : 1n << BigInt(number)
+  const columnNumber = layout?.numbers.get(name)
+  return columnNumber === undefined || columnNumber > COLUMN_NUMBER_MAX ? 0n : 1n << BigInt(columnNumber)
 }

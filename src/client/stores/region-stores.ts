@@ -39,41 +39,41 @@ export class RegionStores implements FeatureHooks {
 
   /**
    * Returns the shared state of the region's store. The options of the first call decide how it is flushed.
-   * @throws CacheError INVALID_ARGUMENT if the region writes to another store, or in a form that its flusher cannot
-   *   decode
+   * @throws CacheError INVALID_ARGUMENT if the region writes to another store, or with another version or serializer
+   * than its flusher uses
    */
   open({ name, prefix }: RegionHandle, options: RegionOptions, settings: StoreSettings): RegionStore {
     const { schema: _, ...form } = options
-    const known = this.#byName.get(name)
+    const existingStore = this.#byName.get(name)
     if (
-      known?.flusher !== undefined &&
-      (known.form.version !== form.version || known.form.serializer !== form.serializer)
+      existingStore?.flusher !== undefined &&
+      (existingStore.form.version !== form.version || existingStore.form.serializer !== form.serializer)
     )
       throw invalidArgument(
         `this client has the store of the region ${name} with another version or serializer: create the region's object once, and keep it`,
       )
-    if (known?.link.settings.store === settings.store) {
+    if (existingStore?.link.settings.store === settings.store) {
       for (const option of ['flushInterval', 'batchSize', 'storeTimeout']) {
-        const given: unknown = Reflect.get(form, option)
-        if (given !== undefined && given !== Reflect.get(known.form, option))
+        const optionValue: unknown = Reflect.get(form, option)
+        if (optionValue !== undefined && optionValue !== Reflect.get(existingStore.form, option))
           ignoredArguments.warn(
             `region ignored the option "${option}"; give it in the first call with this store`,
           )
       }
-      return known
+      return existingStore
     }
-    if (known?.flusher !== undefined)
+    if (existingStore?.flusher !== undefined)
       throw invalidArgument(
         `this client has another store for the region ${name}: create the store once, and keep it`,
       )
     // The database must get the original value and key, so this handle applies no schema and hashes no long keys.
-    const serializer = asWritten(form.serializer ?? this.#core.settings.serializer)
-    const written = serializer === undefined ? form : { ...form, serializer }
+    const serializer = verbatimSerializer(form.serializer ?? this.#core.settings.serializer)
+    const flushOptions = serializer === undefined ? form : { ...form, serializer }
     const { table } = settings.store
     const format =
       table === undefined
-        ? formatOf(this.#core, written)
-        : new RowFormat(this.#core, written, table, 'written')
+        ? formatOf(this.#core, flushOptions)
+        : new RowFormat(this.#core, flushOptions, table, 'written')
     const calls = new RegionCalls(this.#core, new RegionHandle(name, prefix, false, format))
     const parts: FlushParts = {
       calls,
@@ -81,15 +81,15 @@ export class RegionStores implements FeatureHooks {
       link: new StoreLink(this.#core, name, settings),
       report: (keys, error) => this.#core.status.storeFailed({ region: name, keys, error }),
     }
-    const isFlushed = settings.store.write !== undefined && this.#core.status.state !== 'closed'
-    const opened = {
+    const needsFlusher = settings.store.write !== undefined && this.#core.status.state !== 'closed'
+    const regionStore = {
       ...parts,
-      flusher: isFlushed ? new Flusher(parts) : undefined,
+      flusher: needsFlusher ? new Flusher(parts) : undefined,
       queue: new WriteQueue(),
       form,
     }
-    this.#byName.set(name, opened)
-    return opened
+    this.#byName.set(name, regionStore)
+    return regionStore
   }
 
   clusterReplaced(): void {
@@ -102,31 +102,32 @@ export class RegionStores implements FeatureHooks {
    */
   async beforeClose(): Promise<void> {
     const { router, ports } = this.#core
-    const isLost = ports.localNode !== undefined && router.hasTopology && router.topology.nodes.length === 1
+    const isOnlyNode =
+      ports.localNode !== undefined && router.hasTopology && router.topology.nodes.length === 1
     const failures = new Map<RegionStore, CacheError>()
-    const attempt = (store: RegionStore, run: Promise<void> | undefined): Promise<unknown> | undefined =>
+    const trackFailure = (store: RegionStore, run: Promise<void> | undefined): Promise<unknown> | undefined =>
       run?.then(
         () => failures.delete(store),
         (error: unknown) => failures.set(store, toCacheError(error)),
       )
     await Promise.all(
-      [...this.#byName.values()].map((store) => attempt(store, store.flusher?.close(store.queue))),
+      [...this.#byName.values()].map((store) => trackFailure(store, store.flusher?.close(store.queue))),
     )
     // A refused row may depend on a row that another region has just flushed, so retry while there is progress.
-    for (let before = this.#byName.size; failures.size < before; ) {
-      before = failures.size
-      const refused = [...failures].filter(([, { code }]) => code === 'INVALID_ARGUMENT')
-      await Promise.all(refused.map(([store]) => attempt(store, store.flusher?.flush())))
+    for (let previousFailureCount = this.#byName.size; failures.size < previousFailureCount; ) {
+      previousFailureCount = failures.size
+      const storesWithRefusals = [...failures].filter(([, { code }]) => code === 'INVALID_ARGUMENT')
+      await Promise.all(storesWithRefusals.map(([store]) => trackFailure(store, store.flusher?.flush())))
     }
     for (const [{ report }, failure] of failures) {
-      if (isLost) throw failure
+      if (isOnlyNode) throw failure
       report([], failure)
     }
   }
 }
 
 /** Returns a serializer that decodes with `decodeAsWritten`, or undefined if the given one has no such method. */
-function asWritten(serializer: string | Serializer): Serializer | undefined {
+function verbatimSerializer(serializer: string | Serializer): Serializer | undefined {
   if (typeof serializer === 'string' || serializer.decodeAsWritten === undefined) return undefined
   return { encode: (value) => serializer.encode(value), decode: serializer.decodeAsWritten.bind(serializer) }
 }

@@ -11,48 +11,53 @@ import type { Layout, TableSource } from './table-store.ts'
 /**
  * How cached rows are read:
  * - `any` returns whatever is cached.
- * - `requireWholeRow` requires all columns that a load returns now. A row from before a migration, or a pending partial
- *   write, lacks some. A schema would fill in defaults, which the application could then write back.
+ * - `whole` requires all columns that a load returns now. A row from before a migration, or a pending partial write,
+ *   lacks some columns and is treated as a mismatch. Otherwise a schema would fill in defaults, which the application
+ *   could then write back.
  * - `written` is for writing to the table, which knows no value versions. A value whose version cannot be migrated is
  *   returned as it is.
  */
-type Reading = 'any' | 'whole' | 'written'
+type ReadMode = 'any' | 'whole' | 'written'
 
 export class RowFormat extends RegionFormat {
   readonly #table: TableSource
-  readonly #reading: Reading
-  readonly #migrated: ReadonlySet<number>
+  readonly #readMode: ReadMode
+  readonly #migratableVersions: ReadonlySet<number>
   readonly #serializer: NonNullable<RegionOptions['serializer']>
 
-  constructor(core: ClientCore, options: RegionOptions, table: TableSource, reading: Reading) {
-    // Near caches and loads are shared by id, and must not pass a partial row to a reader of whole ones.
-    super(`${formatIdOf(core, options, table)},${reading}`, options)
+  constructor(core: ClientCore, options: RegionOptions, table: TableSource, readMode: ReadMode) {
+    // Formats with the same id share near-cache entries and loads. The id includes the read mode, so that a reader of
+    // whole rows never gets a partial row.
+    super(`${formatIdOf(core, options, table)},${readMode}`, options)
     this.#table = table
-    this.#reading = reading
-    this.#migrated = new Set(Object.keys(options.migrate ?? {}).map(versionNumber))
+    this.#readMode = readMode
+    this.#migratableVersions = new Set(Object.keys(options.migrate ?? {}).map(versionNumber))
     this.#serializer = options.serializer ?? core.settings.serializer
   }
 
   /** Prepares a row for encoding, so that its local times can be read correctly in another time zone. */
   toCached(value: unknown): unknown {
-    const local = this.#table.layout?.local
-    if (local === undefined || typeof this.#serializer !== 'string' || !isRow(value)) return value
-    return this.#serializer === 'json' ? withExactJson(value, local) : withOffsets(value, local)
+    const localTimeColumns = this.#table.layout?.local
+    if (localTimeColumns === undefined || typeof this.#serializer !== 'string' || !isRow(value)) return value
+    return this.#serializer === 'json'
+      ? withExactJson(value, localTimeColumns)
+      : withOffsets(value, localTimeColumns)
   }
 
   override check(value: unknown): unknown {
-    return super.check(localized(value))
+    return super.check(withLocalDates(value))
   }
 
   override read(version: number, decode: () => unknown): unknown {
-    const isTaken = version === this.version || (this.#reading === 'written' && !this.#migrated.has(version))
-    if (!isTaken) return super.read(version, decode)
-    const value = localized(decode())
+    const skipsMigration =
+      version === this.version || (this.#readMode === 'written' && !this.#migratableVersions.has(version))
+    if (!skipsMigration) return super.read(version, decode)
+    const value = withLocalDates(decode())
     if (value === undefined) return undefined
     const { layout } = this.#table
     // The application's own serializer may keep fewer members than a load gives.
     if (
-      this.#reading !== 'whole' ||
+      this.#readMode !== 'whole' ||
       layout === undefined ||
       typeof this.#serializer !== 'string' ||
       !isRow(value)
@@ -62,7 +67,7 @@ export class RowFormat extends RegionFormat {
   }
 
   override migrate(version: number, decode: () => unknown): unknown {
-    return super.migrate(version, () => localized(decode()))
+    return super.migrate(version, () => withLocalDates(decode()))
   }
 }
 
@@ -77,13 +82,13 @@ export function membersOf(row: Row): [name: string, member: unknown][] {
   return Object.entries(row).filter(([, member]) => member !== undefined)
 }
 
-/** If the application selects columns, removes all others, which another release of it may have cached. */
+/** Removes the columns that the application has not selected. Another application release may have cached them. */
 export function chosenOf(row: Row, layout: Layout): Row {
-  if (!layout.isChosen || foreignMember(row, layout) === undefined) return row
-  return Object.fromEntries(membersOf(row).filter(([name]) => isOwnMember(name, layout)))
+  if (!layout.isChosen || findUnknownMember(row, layout) === undefined) return row
+  return Object.fromEntries(membersOf(row).filter(([name]) => isKnownColumn(name, layout)))
 }
 
-function localized(value: unknown): unknown {
+function withLocalDates(value: unknown): unknown {
   return isRow(value) ? inOwnZone(value) : value
 }
 
@@ -92,16 +97,17 @@ function requireWholeRow(row: Row, layout: Layout): Row {
   for (const name of layout.writable)
     if (row[name] === undefined) throw new ValueMismatch(`the value lacks the column ${JSON.stringify(name)}`)
   if (layout.isChosen) return chosenOf(row, layout)
-  const foreign = foreignMember(row, layout)
-  if (foreign !== undefined) throw new ValueMismatch(`the table has no column ${JSON.stringify(foreign)}`)
+  const unknownMember = findUnknownMember(row, layout)
+  if (unknownMember !== undefined)
+    throw new ValueMismatch(`the table has no column ${JSON.stringify(unknownMember)}`)
   return row
 }
 
-function foreignMember(row: Row, layout: Layout): string | undefined {
-  for (const name in row) if (!isOwnMember(name, layout) && row[name] !== undefined) return name
+function findUnknownMember(row: Row, layout: Layout): string | undefined {
+  for (const name in row) if (!isKnownColumn(name, layout) && row[name] !== undefined) return name
   return undefined
 }
 
-function isOwnMember(name: string, { members, keyColumns }: Layout): boolean {
+function isKnownColumn(name: string, { members, keyColumns }: Layout): boolean {
   return members.has(name) || keyColumns.includes(name)
 }

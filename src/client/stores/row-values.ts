@@ -17,7 +17,10 @@ export function rowValue({ core, region }: RegionCalls, key: string, { codec, by
   }
 }
 
-/** Prepares a table row for encoding, so that its local times survive. Other values are returned unchanged. */
+/**
+ * Prepares a table row for encoding, so that other time zones read its Dates correctly. Other values are returned
+ * unchanged.
+ */
 export function toCached({ region: { format } }: RegionCalls, value: unknown): unknown {
   return format instanceof RowFormat ? format.toCached(value) : value
 }
@@ -40,9 +43,9 @@ export function encodedRow(
  * @throws CacheError VALUE_TOO_LARGE
  */
 export function setRawValue(core: ClientCore, mutation: SetMutation, value: RawValue): void {
-  const encoded = core.features.get(rawCodec)
-  encoded.encode(value)
-  mutation.setValue(encoded, core.valueBytesMax, core.copies)
+  const codec = core.features.get(rawCodec)
+  codec.encode(value)
+  mutation.setValue(codec, core.valueBytesMax, core.copies)
 }
 
 function rawCodec(): RawValueCodec {

@@ -1,9 +1,9 @@
 /**
- * Lets concurrent callers share one call of a store. A caller never joins a call that has begun: it could get a row
- * from before its own request.
+ * Combines the requests of concurrent callers into one database query. A caller never joins a query that has begun,
+ * because that query could return a row from before the caller's request.
  *
- * While a call runs, callers gather for the next one. They wait until that call ends, the batch is full, or WAIT_MS_MAX
- * is over.
+ * While a query runs, new requests collect in a batch. The batch starts when no query is running any more, when it is
+ * full, or after WAIT_MS_MAX.
  */
 
 import type { Scheduler, Timer } from '../../kernel/scheduler.ts'
@@ -11,7 +11,7 @@ import type { Scheduler, Timer } from '../../kernel/scheduler.ts'
 export interface SharedQueryPorts<Item, Result> {
   readonly scheduler: Scheduler
   readonly batchSize: number
-  /** How long the first caller waits for others while no call runs. */
+  /** How long the first caller waits for others while no query runs. */
   gatherMs(): number
   run(items: ReadonlyMap<string, Item>): Promise<Result>
 }
@@ -27,8 +27,8 @@ const WAIT_MS_MAX = 10
 
 export class SharedQuery<Item, Result> {
   readonly #ports: SharedQueryPorts<Item, Result>
-  #next: Batch<Item, Result> | undefined
-  #running = 0
+  #openBatch: Batch<Item, Result> | undefined
+  #runningQueries = 0
 
   constructor(ports: SharedQueryPorts<Item, Result>) {
     this.#ports = ports
@@ -36,20 +36,20 @@ export class SharedQuery<Item, Result> {
 
   /** Adds an item to the next batch, and resolves to that batch's result. It replaces an earlier item of the key. */
   add(key: string, item: Item): Promise<Result> {
-    const batch = this.#next ?? this.#open()
+    const batch = this.#openBatch ?? this.#createBatch()
     batch.items.set(key, item)
     if (batch.items.size >= this.#ports.batchSize) this.#start(batch)
     return batch.result
   }
 
-  #open(): Batch<Item, Result> {
+  #createBatch(): Batch<Item, Result> {
     const { scheduler } = this.#ports
     let begin = (): void => {}
     // Starting from a promise runs the query in the async context of its first caller, and so in that caller's trace.
     const result = new Promise<void>((resolve) => {
       begin = resolve
     }).then(() => this.#run(batch.items))
-    const waitMs = this.#running > 0 ? WAIT_MS_MAX : this.#ports.gatherMs()
+    const waitMs = this.#runningQueries > 0 ? WAIT_MS_MAX : this.#ports.gatherMs()
     const start = (): void => this.#start(batch)
     const batch: Batch<Item, Result> = {
       items: new Map(),
@@ -59,21 +59,21 @@ export class SharedQuery<Item, Result> {
     }
     // A timer takes at least a millisecond, so the next event-loop turn is sooner.
     if (waitMs === 0) scheduler.nextTurn(start)
-    this.#next = batch
+    this.#openBatch = batch
     return batch
   }
 
   #start(batch: Batch<Item, Result>): void {
-    if (batch !== this.#next) return
-    this.#next = undefined
+    if (batch !== this.#openBatch) return
+    this.#openBatch = undefined
     batch.timer.cancel()
-    this.#running++
+    this.#runningQueries++
     batch.begin()
   }
 
   #run(items: ReadonlyMap<string, Item>): Promise<Result> {
     return this.#ports.run(items).finally(() => {
-      if (--this.#running === 0 && this.#next !== undefined) this.#start(this.#next)
+      if (--this.#runningQueries === 0 && this.#openBatch !== undefined) this.#start(this.#openBatch)
     })
   }
 }

@@ -1,4 +1,7 @@
-/** Lists, retries and drops the pending writes of a region, for operators. It needs no store. */
+/**
+ * Lets operators list, retry and drop the writes of a region that have not reached its database. The cluster holds
+ * those writes as pending records, so no connection to the database is needed.
+ */
 
 import { CacheError } from '../../kernel/errors.ts'
 import { compareVersions, type Version } from '../../kernel/ids.ts'
@@ -21,29 +24,31 @@ export class StoreInspector {
   /** The records in this state, in no order. @throws CacheError if a node does not answer */
   async *list(state: RecordState): AsyncGenerator<readonly PendingRecord[]> {
     const selection = { states: [state], ageMs: 0 }
-    const partitions = await this.#records.find(selection, fail)
-    yield* this.#records.list(this.#records.owner, partitions, selection, fail)
+    const partitions = await this.#records.find(selection, rethrow)
+    yield* this.#records.list(this.#records.owner, partitions, selection, rethrow)
   }
 
   /**
    * Waits for the write-throughs of these keys that are under way now, and for no later ones.
    * @returns the keys whose write is still under way after the limit; undefined if the region has another write mode
    */
-  async awaitWritesThrough(keys: readonly string[], limitMs: number): Promise<string[] | undefined> {
+  async awaitWritesThrough(keys: readonly string[], timeoutMs: number): Promise<string[] | undefined> {
     const { core, region } = this.#calls
     if (region.record(core.router.topology).write !== 'through') return undefined
-    const untilMs = core.clock.nowMs() + limitMs
-    const read = async (some: readonly string[]) =>
-      (await Promise.all(some.map((key) => this.#records.read(key)))).filter((one) => one !== undefined)
-    let left = await read(keys)
-    while (left.length > 0 && core.clock.nowMs() < untilMs) {
+    const deadlineMs = core.clock.nowMs() + timeoutMs
+    const readRecords = async (keysToRead: readonly string[]) =>
+      (await Promise.all(keysToRead.map((key) => this.#records.read(key)))).filter(
+        (record) => record !== undefined,
+      )
+    let unfinishedRecords = await readRecords(keys)
+    while (unfinishedRecords.length > 0 && core.clock.nowMs() < deadlineMs) {
       await sleep(core.scheduler, POLL_INTERVAL_MS)
-      const awaited = new Map(left.map(({ key, valueVersion }) => [key, valueVersion]))
-      left = (await read([...awaited.keys()])).filter(
-        (one) => compareVersions(awaited.get(one.key) as Version, one.valueVersion) === 0,
+      const versionByKey = new Map(unfinishedRecords.map(({ key, valueVersion }) => [key, valueVersion]))
+      unfinishedRecords = (await readRecords([...versionByKey.keys()])).filter(
+        (record) => compareVersions(versionByKey.get(record.key) as Version, record.valueVersion) === 0,
       )
     }
-    return left.map(({ key }) => key)
+    return unfinishedRecords.map(({ key }) => key)
   }
 
   /** Retries or drops the records, except those that changed since they were listed. Returns the number affected. */
@@ -55,6 +60,6 @@ export class StoreInspector {
   }
 }
 
-function fail(error: CacheError): never {
+function rethrow(error: CacheError): never {
   throw error
 }

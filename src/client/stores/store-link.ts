@@ -1,6 +1,9 @@
 /**
  * Makes all calls to one DataStore, with a time limit and with failures converted to CacheErrors. It also creates the
  * stamps by which the database orders writes, and isolates the rows of a batch that the database rejects.
+ *
+ * A rejection is either a refusal, in which the database objects to a row's data, or a rollback, which has another
+ * cause such as a lock.
  */
 
 import { type Backoff, backoffMs } from '../../kernel/backoff.ts'
@@ -28,24 +31,26 @@ export interface StoreWriteResult {
   readonly loaded: ReadonlyMap<string, unknown>
 }
 
-interface Loaded {
+interface LoadResult {
   readonly rows: ReadonlyMap<string, unknown>
   /** Maps the key of each row that could not be converted to a value to its error. */
   readonly unreadable: ReadonlyMap<string, CacheError>
 }
 
-/** Decides whether to halve a rejected batch to find the bad row. `count` is the number of rejections so far. */
-export type ShouldSplit = (error: Error, rows: Rows, count: number) => boolean
+/** Decides whether to halve a rejected batch to find the bad row. `rejectionCount` is the total so far. */
+export type ShouldSplit = (error: Error, rows: Rows, rejectionCount: number) => boolean
 
 /** Splits only refused batches. After a rollback, each half could wait for a lock, so the rows are retried singly. */
-const ONLY_REFUSED: ShouldSplit = (error) => !(error instanceof StoreRollback)
+const splitUnlessRolledBack: ShouldSplit = (error) => !(error instanceof StoreRollback)
 const LOCKED_BACKOFF: Backoff = { firstMs: 20, maxMs: 250 }
 /** The pause before a rolled-back write-through is retried. It has no jitter, so that a batch stays together. */
-const REWRITE_MS = 200
+const WRITE_RETRY_DELAY_MS = 200
 /** The fraction of `storeTimeout` during which a rolled-back write is retried. */
-const RETRY_SHARE = 0.6
-/** A write-through to a locked table gives up sooner, because that blocks all writers and seldom ends quickly. */
-const TABLE_RETRY_SHARE = 0.2
+const RETRY_TIME_FRACTION = 0.6
+/**
+ * A write-through to a locked table gives up sooner, because a table lock blocks all writers and seldom ends quickly.
+ */
+const TABLE_LOCK_RETRY_FRACTION = 0.2
 /** How long a load waits for others to share its query. Concurrent misses arrive within about this time. */
 const GATHER_MS = 2
 
@@ -57,10 +62,10 @@ export class StoreLink {
   readonly #regionName: string
   readonly #breaker: Breaker
   readonly #meter: RegionMeter
-  readonly #loads: SharedQuery<undefined, Loaded>
+  readonly #loads: SharedQuery<undefined, LoadResult>
   readonly #writes: SharedQuery<TableRow<unknown>, StoreWriteResult>
   /** Batches the retries of rolled-back rows. Separate retries would occupy all connections of the store. */
-  readonly #rewrites: SharedQuery<TableRow<unknown>, StoreWriteResult>
+  readonly #writeRetries: SharedQuery<TableRow<unknown>, StoreWriteResult>
   #generation: { readonly owner: string; readonly number: Promise<number> } | undefined
 
   constructor(core: ClientCore, regionName: string, settings: StoreSettings) {
@@ -70,7 +75,7 @@ export class StoreLink {
     this.#core = core
     this.#regionName = regionName
     const { table } = settings.store
-    this.table = table && new TableLink(table, core.ports.clock, () => this.#describe(table))
+    this.table = table && new TableLink(table, core.ports.clock, () => this.#readLayout(table))
     this.#breaker = new Breaker(core.ports.clock, core.settings.breaker)
     this.#meter = core.meter.of(regionName)
     this.#loads = new SharedQuery({
@@ -80,9 +85,9 @@ export class StoreLink {
       run: (items) => this.#load([...items.keys()]),
     })
     const run = (rows: ReadonlyMap<string, TableRow<unknown>>): Promise<StoreWriteResult> =>
-      this.#writeAndLoad([...rows.values()], undefined, ONLY_REFUSED)
+      this.#writeAndLoad([...rows.values()], undefined, splitUnlessRolledBack)
     this.#writes = new SharedQuery({ scheduler, batchSize, gatherMs: () => 0, run })
-    this.#rewrites = new SharedQuery({ scheduler, batchSize, gatherMs: () => 0, run })
+    this.#writeRetries = new SharedQuery({ scheduler, batchSize, gatherMs: () => 0, run })
   }
 
   /** Whether the store ignores a write that is older than its row. */
@@ -103,25 +108,27 @@ export class StoreLink {
   }
 
   /** Returns the monotonic time until which a write that begins now is retried after a rollback. */
-  retryDeadlineMs(share: number = RETRY_SHARE): number {
-    return this.#core.ports.clock.monotonicMs() + share * this.settings.storeTimeoutMs
+  retryDeadlineMs(timeoutFraction: number = RETRY_TIME_FRACTION): number {
+    return this.#core.ports.clock.monotonicMs() + timeoutFraction * this.settings.storeTimeoutMs
   }
 
   /** Writes one row, in a query that it may share with others. */
   writeOne(row: TableRow<unknown>): Promise<StoreWriteResult> {
     const endMs = this.retryDeadlineMs()
-    const tableEndMs = this.retryDeadlineMs(TABLE_RETRY_SHARE)
+    const tableEndMs = this.retryDeadlineMs(TABLE_LOCK_RETRY_FRACTION)
     return this.#meter.store('write', [row.key], async () => {
-      for (let query = this.#writes; ; query = this.#rewrites) {
-        const written = await query.add(row.key, row)
-        const error = written.rejections.get(row.key)
+      for (let query = this.#writes; ; query = this.#writeRetries) {
+        const result = await query.add(row.key, row)
+        const error = result.rejections.get(row.key)
         // Another row of the batch may have caused the rollback, so this row is then tried alone.
-        const isUnsure = error instanceof StoreRollback && error.of === undefined
-        const own = isUnsure ? await this.#writeAndLoad([row], undefined, ONLY_REFUSED) : written
-        const last = own.rejections.get(row.key)
-        const untilMs = last instanceof TableLocked ? tableEndMs : endMs
-        if (!isTransient(last) || this.#core.ports.clock.monotonicMs() >= untilMs) return own
-        await sleep(this.#core.scheduler, REWRITE_MS)
+        const isCauseUnknown = error instanceof StoreRollback && error.of === undefined
+        const rowResult = isCauseUnknown
+          ? await this.#writeAndLoad([row], undefined, splitUnlessRolledBack)
+          : result
+        const rowError = rowResult.rejections.get(row.key)
+        const untilMs = rowError instanceof TableLocked ? tableEndMs : endMs
+        if (!isTransient(rowError) || this.#core.ports.clock.monotonicMs() >= untilMs) return rowResult
+        await sleep(this.#core.scheduler, WRITE_RETRY_DELAY_MS)
       }
     })
   }
@@ -135,31 +142,31 @@ export class StoreLink {
   /** Writes the rows that were rolled back again, until they are stored or refused, or the time is up. */
   async retryRolledBack(
     rows: Rows,
-    first: StoreWriteResult,
+    firstResult: StoreWriteResult,
     endMs: number,
     signal: AbortSignal | undefined,
     shouldSplit: ShouldSplit,
   ): Promise<StoreWriteResult> {
     const { scheduler, random, ports } = this.#core
-    for (let written = first, retries = 0; ; retries++) {
-      const left = rows.filter(({ key }) => isTransient(written.rejections.get(key)))
-      if (left.length === 0 || ports.clock.monotonicMs() >= endMs) return written
+    for (let result = firstResult, retries = 0; ; retries++) {
+      const rowsToRetry = rows.filter(({ key }) => isTransient(result.rejections.get(key)))
+      if (rowsToRetry.length === 0 || ports.clock.monotonicMs() >= endMs) return result
       await sleep(scheduler, backoffMs(LOCKED_BACKOFF, retries, random))
-      const next = await this.#writeAndLoad(left, signal, shouldSplit)
-      const rejections = new Map(written.rejections)
-      for (const { key } of left) rejections.delete(key)
-      written = {
+      const next = await this.#writeAndLoad(rowsToRetry, signal, shouldSplit)
+      const rejections = new Map(result.rejections)
+      for (const { key } of rowsToRetry) rejections.delete(key)
+      result = {
         rejections: new Map([...rejections, ...next.rejections]),
-        loaded: new Map([...written.loaded, ...next.loaded]),
+        loaded: new Map([...result.loaded, ...next.loaded]),
       }
     }
   }
 
   /** Reads the table's layout. This counts as a pending call, so that `close` waits for the calls that depend on it. */
-  #describe(table: TableSource): Promise<void> {
+  #readLayout(table: TableSource): Promise<void> {
     const { pending } = this.#core
     pending.hold()
-    return this.#call('describe', (signal) => table.describe(signal)).finally(() => pending.release())
+    return this.#callStore('describe', (signal) => table.describe(signal)).finally(() => pending.release())
   }
 
   async #writeAndLoad(
@@ -168,35 +175,48 @@ export class StoreLink {
     shouldSplit: ShouldSplit,
   ): Promise<StoreWriteResult> {
     const rejections = await this.#core.ownWaits.runStore(() => this.#write(rows, signal, shouldSplit))
-    const stored = this.table && rows.filter(({ key, value }) => value !== undefined && !rejections.has(key))
-    if (stored === undefined || stored.length === 0) return { rejections, loaded: new Map() }
+    const storedRows =
+      this.table && rows.filter(({ key, value }) => value !== undefined && !rejections.has(key))
+    if (storedRows === undefined || storedRows.length === 0) return { rejections, loaded: new Map() }
     // Read the rows back after the commit, to see the work of deferred triggers too. If this read fails, the callers
     // drop the cached copies.
-    const loading = this.#call('load', (own) => this.settings.store.load(keysOf(stored), own), signal)
+    const loading = this.#callStore(
+      'load',
+      (callSignal) => this.settings.store.load(keysOf(storedRows), callSignal),
+      signal,
+    )
     return { rejections, loaded: await loading.catch(() => new Map()) }
   }
 
   /** A rejected batch is halved until the offending rows stand alone (R142). @param signal ends the write early */
-  async #write(all: Rows, signal: AbortSignal | undefined, shouldSplit: ShouldSplit): Promise<Rejections> {
+  async #write(
+    allRows: Rows,
+    signal: AbortSignal | undefined,
+    shouldSplit: ShouldSplit,
+  ): Promise<Rejections> {
     const { store, storeTimeoutMs } = this.settings
     const rejections = new Map<string, Error>()
-    let count = 0
+    let rejectionCount = 0
     const attempt = async (rows: Rows): Promise<void> => {
       try {
         if (rows.length > 0)
-          await this.#call('write', async (own) => store.write?.(rows, own, storeTimeoutMs), signal)
+          await this.#callStore(
+            'write',
+            async (callSignal) => store.write?.(rows, callSignal, storeTimeoutMs),
+            signal,
+          )
       } catch (error) {
         if (!(error instanceof StoreRollback || isRefusal(error))) throw error
-        const of = error instanceof StoreRollback ? error.of : undefined
-        if (of === undefined && rows.length > 1 && shouldSplit(error, rows, ++count)) {
+        const culprits = error instanceof StoreRollback ? error.of : undefined
+        if (culprits === undefined && rows.length > 1 && shouldSplit(error, rows, ++rejectionCount)) {
           await attempt(rows.slice(0, rows.length >> 1))
           return attempt(rows.slice(rows.length >> 1))
         }
-        for (const key of typeof of === 'object' ? of : keysOf(rows)) rejections.set(key, error)
+        for (const key of typeof culprits === 'object' ? culprits : keysOf(rows)) rejections.set(key, error)
         return attempt(rows.filter(({ key }) => !rejections.has(key)))
       }
     }
-    await attempt(all)
+    await attempt(allRows)
     return rejections
   }
 
@@ -204,26 +224,30 @@ export class StoreLink {
    * Returns the function that turns versions into stamps for this incarnation of the region. The store's generation
    * forms the high bits, because versions restart when a region is recreated (R137).
    *
-   * Call it before reading or creating any pending record. A dropped incarnation that asks late gets a higher
-   * generation, but then finds no records with which to overwrite newer rows (R138).
+   * Call it before reading or creating any pending record. A client of a dropped region may ask late, and so get a
+   * higher generation than the recreated region has. In this order, that client then finds no records with which to
+   * overwrite newer rows (R138).
    */
   async stampsOf({ clusterId, regionId }: Owner): Promise<(version: Version) => bigint> {
     const owner = `${clusterId}/${regionId}`
     if (this.#generation?.owner !== owner) {
-      const asked = { owner, number: this.#askGeneration(owner) }
-      this.#generation = asked
-      asked.number.catch(() => {
-        if (this.#generation === asked) this.#generation = undefined
+      const request = { owner, number: this.#fetchGeneration(owner) }
+      this.#generation = request
+      request.number.catch(() => {
+        if (this.#generation === request) this.#generation = undefined
       })
     }
-    const high = BigInt(await this.#generation.number) << 80n
-    return ({ partitionEpoch, sequence }) => high | (BigInt(partitionEpoch) << 48n) | BigInt(sequence)
+    const generationBits = BigInt(await this.#generation.number) << 80n
+    return ({ partitionEpoch, sequence }) =>
+      generationBits | (BigInt(partitionEpoch) << 48n) | BigInt(sequence)
   }
 
-  async #askGeneration(owner: string): Promise<number> {
+  async #fetchGeneration(owner: string): Promise<number> {
     const { store } = this.settings
     if (store.generation === undefined || !keeps(this.#core.brokenRules, 'stamp-has-generation')) return 0
-    const generation = await this.#call('generation', async (signal) => store.generation?.(owner, signal))
+    const generation = await this.#callStore('generation', async (signal) =>
+      store.generation?.(owner, signal),
+    )
     if (generation !== undefined && Number.isInteger(generation) && generation > 0 && generation < 2 ** 48)
       return generation
     throw invalidArgument(
@@ -232,7 +256,7 @@ export class StoreLink {
   }
 
   /** A row that can't be read fails only its own key. The others are asked for again, in halves. */
-  async #load(all: readonly string[]): Promise<Loaded> {
+  async #load(allKeys: readonly string[]): Promise<LoadResult> {
     const unreadable = new Map<string, CacheError>()
     const load = async (keys: readonly string[]): Promise<ReadonlyMap<string, unknown>> => {
       try {
@@ -240,12 +264,12 @@ export class StoreLink {
       } catch (error) {
         if (!isUnreadableRowError(error) || !keys.includes(error.key)) throw error
         unreadable.set(error.key, error)
-        const left = keys.filter((key) => key !== error.key)
-        const half = left.length >> 1
-        return new Map([...(await load(left.slice(0, half))), ...(await load(left.slice(half)))])
+        const otherKeys = keys.filter((key) => key !== error.key)
+        const half = otherKeys.length >> 1
+        return new Map([...(await load(otherKeys.slice(0, half))), ...(await load(otherKeys.slice(half)))])
       }
     }
-    return { rows: await load(all), unreadable }
+    return { rows: await load(allKeys), unreadable }
   }
 
   async #query(keys: readonly string[]): Promise<ReadonlyMap<string, unknown>> {
@@ -253,7 +277,7 @@ export class StoreLink {
     let rows: ReadonlyMap<unknown, unknown>
     try {
       rows = await this.#meter.countLoad(() =>
-        this.#call('load', (signal) => this.settings.store.load(keys, signal)),
+        this.#callStore('load', (signal) => this.settings.store.load(keys, signal)),
       )
       this.#breaker.succeeded()
     } catch (error) {
@@ -261,26 +285,30 @@ export class StoreLink {
       else this.#breaker.failed(error)
       throw error
     }
-    const [first = ''] = rows instanceof Map ? rows.keys() : [0]
-    if (typeof first === 'string') return rows as ReadonlyMap<string, unknown>
+    const [firstKey = ''] = rows instanceof Map ? rows.keys() : [0]
+    if (typeof firstKey === 'string') return rows as ReadonlyMap<string, unknown>
     throw invalidArgument(
       `store.load must return a Map by the keys that it gets, such as ${quoteKey(keys[0] ?? '')}`,
     )
   }
 
   /** @throws CacheError STORAGE_FAILED, or the store's own CacheError; StoreRefusal from `write` */
-  async #call<T>(method: string, run: (signal: AbortSignal) => Promise<T>, outer?: AbortSignal): Promise<T> {
+  async #callStore<T>(
+    method: string,
+    run: (signal: AbortSignal) => Promise<T>,
+    callerSignal?: AbortSignal,
+  ): Promise<T> {
     const { storeTimeoutMs } = this.settings
-    const abort = new AbortController()
-    const { signal } = abort
-    // Node.js never collects a signal of AbortSignal.any that has a listener, and a store may leave one behind.
-    const forward = (): void => abort.abort(outer?.reason)
-    outer?.addEventListener('abort', forward)
+    const controller = new AbortController()
+    const { signal } = controller
+    // The abort is forwarded by hand. AbortSignal.any would leak memory if a store left a listener on the signal.
+    const forwardAbort = (): void => controller.abort(callerSignal?.reason)
+    callerSignal?.addEventListener('abort', forwardAbort)
     const timer = this.#core.scheduler.after(storeTimeoutMs, () =>
-      abort.abort(new Error(`no answer within ${storeTimeoutMs} ms (storeTimeout)`)),
+      controller.abort(new Error(`no answer within ${storeTimeoutMs} ms (storeTimeout)`)),
     )
     try {
-      outer?.throwIfAborted()
+      callerSignal?.throwIfAborted()
       return await new Promise((resolve, reject) => {
         signal.addEventListener('abort', () => reject(signal.reason), { once: true })
         Promise.resolve(run(signal)).then(resolve, reject)
@@ -295,7 +323,7 @@ export class StoreLink {
       )
     } finally {
       timer.cancel()
-      outer?.removeEventListener('abort', forward)
+      callerSignal?.removeEventListener('abort', forwardAbort)
     }
   }
 }

@@ -46,10 +46,13 @@ export interface Amendment {
 
 /** Resolves to `false` if another write's pending record blocks the key, and otherwise to the result of a `set`. */
 export class StoreMutation extends SetMutation {
-  /** A write-through sets this, because its stamps are valid for only one incarnation of the region. */
+  /**
+   * A write-through sets this, because the stamps that order its writes in the database are valid for only one
+   * incarnation of the region.
+   */
   owner: Owner | undefined
-  /** Called on acknowledgement. `isCrowded` says that the node's pending records fill half of their limit. */
-  onStored: ((isCrowded: boolean) => void) | undefined
+  /** Called on acknowledgement. `isNearLimit` says that the node's pending records fill half of their limit. */
+  onStored: ((isNearLimit: boolean) => void) | undefined
   readonly #amendment: Amendment | undefined
 
   /** @throws CacheError INVALID_ARGUMENT */
@@ -72,9 +75,9 @@ export class StoreMutation extends SetMutation {
     if (this.tags !== undefined) this.flags |= Flag.tags
   }
 
-  override encode(...all: Parameters<Mutation['encode']>): void {
-    requireOwner(this.owner, all[2])
-    super.encode(...all)
+  override encode(...args: Parameters<Mutation['encode']>): void {
+    requireOwner(this.owner, args[2])
+    super.encode(...args)
   }
 
   override readResult(
@@ -87,8 +90,8 @@ export class StoreMutation extends SetMutation {
     if (status === Status.again) return false
     const outcome = super.readResult(status, r, services, region, key)
     if (status !== Status.ok) return outcome
-    const isCrowded = r.varint() > 0
-    this.onStored?.(isCrowded)
+    const isNearLimit = r.varint() > 0
+    this.onStored?.(isNearLimit)
     return outcome
   }
 
@@ -115,33 +118,33 @@ export class StoreMutation extends SetMutation {
 /** Resolves to the version of the change, or to `false` if there is no such record. */
 export class SettleMutation extends Mutation {
   readonly #owner: Owner
-  readonly #mode: SettleMode | RawValue
+  readonly #modeOrRow: SettleMode | RawValue
   readonly #tags: Uint8Array | undefined
   readonly #graceMs: number
 
   /**
-   * @param mode how to settle the record, or a row to cache in place of the record's value
+   * @param modeOrRow how to settle the record, or a row to cache in place of the record's value
    * @param entry how the value is cached, or the tag with the reason of a failure
    */
   constructor(
     owner: Owner,
-    mode: SettleMode | RawValue,
-    record: VersionCondition,
+    modeOrRow: SettleMode | RawValue,
+    recordCondition: VersionCondition,
     entry?: Partial<Pick<StoreMutation, 'ttlMs' | 'tags' | 'graceMs'>>,
   ) {
-    super(typeof mode === 'number' ? Opcode.settle : Opcode.settleRow, undefined, REGION_DEFAULTS)
+    super(typeof modeOrRow === 'number' ? Opcode.settle : Opcode.settleRow, undefined, REGION_DEFAULTS)
     this.#owner = owner
-    this.#mode = mode
+    this.#modeOrRow = modeOrRow
     this.#tags = entry?.tags
     this.#graceMs = entry?.graceMs ?? 0
-    this.setCondition(record)
+    this.setCondition(recordCondition)
     this.setTtl(entry?.ttlMs ?? -1)
     if (this.#tags !== undefined) this.flags |= Flag.tags
   }
 
-  override encode(...all: Parameters<Mutation['encode']>): void {
-    requireOwner(this.#owner, all[2])
-    super.encode(...all)
+  override encode(...args: Parameters<Mutation['encode']>): void {
+    requireOwner(this.#owner, args[2])
+    super.encode(...args)
   }
 
   override readResult(
@@ -155,8 +158,8 @@ export class SettleMutation extends Mutation {
   protected override writeFields(w: ByteWriter): void {
     if (this.#tags !== undefined) w.raw(this.#tags)
     w.varint(this.#graceMs)
-    const mode = this.#mode
-    w.uint8(typeof mode === 'number' ? mode : mode.codec)
-    if (typeof mode !== 'number') w.blob(mode.bytes)
+    const modeOrRow = this.#modeOrRow
+    w.uint8(typeof modeOrRow === 'number' ? modeOrRow : modeOrRow.codec)
+    if (typeof modeOrRow !== 'number') w.blob(modeOrRow.bytes)
   }
 }

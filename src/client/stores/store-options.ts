@@ -28,7 +28,10 @@ export interface StoreOptions<V = unknown> extends Pick<GetOrSetOptions, (typeof
   readonly flushInterval?: Duration
   /** The maximum number of keys in one call of the store. Default 500. */
   readonly batchSize?: number
-  /** The time limit of one call of the store. After it, other processes may finish a write-through. Default 5 s. */
+  /**
+   * The time limit of one call of the store. After this time, other processes may take over an unfinished
+   * write-through. Default 5 s.
+   */
   readonly storeTimeout?: Duration
 }
 
@@ -54,9 +57,9 @@ const BATCH_SIZE_MAX = 100_000
 export function storeSettings(options: Partial<StoreOptions>): StoreSettings | undefined {
   const { store, flushInterval = 5000, batchSize = 500, storeTimeout = 5000 } = options
   if (store === undefined) {
-    const needless = STORE_OPTIONS.find((name) => options[name] !== undefined)
-    if (needless === undefined) return undefined
-    throw invalidArgument(`the option ${needless} of a region needs the option store`)
+    const misplacedOption = STORE_OPTIONS.find((name) => options[name] !== undefined)
+    if (misplacedOption === undefined) return undefined
+    throw invalidArgument(`the option ${misplacedOption} of a region needs the option store`)
   }
   if (typeof store?.load !== 'function')
     throw invalidArgument(

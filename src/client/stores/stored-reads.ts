@@ -1,6 +1,7 @@
 /**
- * The reads of a region that has a store: `getOrSet` with the store as loader. A pending write of some members of a row
- * is completed from the table.
+ * The reads of a region that is backed by a database (its store). Each read works like `getOrSet` with the store as the
+ * loader. With write-behind, the cache may hold an unflushed write of only some columns. A read then takes the other
+ * columns from the table.
  */
 
 import { toCacheError } from '../../kernel/errors.ts'
@@ -60,31 +61,33 @@ export class StoredReads {
 
   /** The calls that read cached rows in the region's current write mode. */
   get calls(): RegionCalls {
-    return this.#callsFor(this.#mode())
+    return this.#callsFor(this.#writeMode())
   }
 
-  get(key: string, given: ReadOptions | undefined): Promise<unknown> {
-    return this.#parts.calls.enter('get', key, given, (options) => this.#inOrder(key, options, this.value))
-  }
-
-  has(key: string, given: ReadOptions | undefined): Promise<boolean> {
-    return this.#parts.calls.enter('has', key, given, (options) =>
-      this.#inOrder(key, options, this.value).then((value) => value !== undefined),
+  get(key: string, callerOptions: ReadOptions | undefined): Promise<unknown> {
+    return this.#parts.calls.enter('get', key, callerOptions, (options) =>
+      this.#readInOrder(key, options, this.value),
     )
   }
 
-  getEntry(key: string, given: ReadOptions | undefined): Promise<Entry<unknown> | undefined> {
-    return this.#parts.calls.enterSteps('getEntry', key, given, (options) =>
-      this.#inOrder(key, options, this.entry),
+  has(key: string, callerOptions: ReadOptions | undefined): Promise<boolean> {
+    return this.#parts.calls.enter('has', key, callerOptions, (options) =>
+      this.#readInOrder(key, options, this.value).then((value) => value !== undefined),
     )
   }
 
-  mget(keys: Iterable<string>, given: ReadOptions | undefined): Promise<unknown[]> {
-    return this.#parts.calls.enterSteps('mget', undefined, given, async (options) => {
+  getEntry(key: string, callerOptions: ReadOptions | undefined): Promise<Entry<unknown> | undefined> {
+    return this.#parts.calls.enterSteps('getEntry', key, callerOptions, (options) =>
+      this.#readInOrder(key, options, this.entry),
+    )
+  }
+
+  mget(keys: Iterable<string>, callerOptions: ReadOptions | undefined): Promise<unknown[]> {
+    return this.#parts.calls.enterSteps('mget', undefined, callerOptions, async (options) => {
       const values: unknown[] = []
       await inPortions(listOf(keys, 'mget'), async (portion) => {
         values.push(
-          ...(await Promise.all(portion.map(async (key) => this.#inOrder(key, options, this.value)))),
+          ...(await Promise.all(portion.map(async (key) => this.#readInOrder(key, options, this.value)))),
         )
       })
       return values
@@ -106,18 +109,20 @@ export class StoredReads {
     const { calls, store } = this.#parts
     const value = await this.value(key, options)
     if (value === undefined) return undefined
-    const mode = this.#mode()
+    const mode = this.#writeMode()
     // This read adds the metadata. Its errors are ignored, because the store may answer while the cluster is down.
-    const cached = readChecked(this.#callsFor(mode), 'getEntry', key, options) as Promise<
+    const entryRead = readChecked(this.#callsFor(mode), 'getEntry', key, options) as Promise<
       Entry<unknown> | undefined
     >
-    const entry = await cached.catch(() => undefined)
+    const entry = await entryRead.catch(() => undefined)
     if (entry?.value !== undefined) return entry
     if (mode === 'behind' && store.link.table !== undefined) {
-      // The value is read after its version, so a condition can fail needlessly, but never hold wrongly.
-      const partial = await store.records.readRaw(key, ReadCode.primary, options).catch(() => undefined)
-      const whole = partial && (await this.value(key, options))
-      if (partial !== undefined) return whole === undefined ? undefined : { ...partial, value: whole }
+      // The value is read after its version, so the version is never the newer of the two. A write that is conditional
+      // on that version may fail needlessly, but never succeeds wrongly.
+      const partialEntry = await store.records.readRaw(key, ReadCode.primary, options).catch(() => undefined)
+      const wholeRow = partialEntry && (await this.value(key, options))
+      if (partialEntry !== undefined)
+        return wholeRow === undefined ? undefined : { ...partialEntry, value: wholeRow }
     }
     const createdAt = calls.core.wallMs()
     const times = { createdAt, expiresAt: createdAt, ttlRemaining: 0 }
@@ -125,28 +130,34 @@ export class StoredReads {
   }
 
   /** A read waits for the layout of a table, and for the writes of its key that this client has begun. */
-  #inOrder<T>(
-    given: string,
+  #readInOrder<T>(
+    callerKey: string,
     options: ReadOptions | undefined,
     read: (key: string, options: ReadOptions | undefined) => Promise<T>,
   ): Promise<T> {
     const { calls, store } = this.#parts
     const { order } = calls.core
     const { table } = store.link
-    const opening = table?.opening()
-    if (opening !== undefined) {
-      const number = order.callNumber()
-      const value = opening.then(() => order.asOf(number, () => this.#inOrder(given, options, read)))
+    const layoutRead = table?.opening()
+    if (layoutRead !== undefined) {
+      const callNumber = order.callNumber()
+      const value = layoutRead.then(() =>
+        order.asOf(callNumber, () => this.#readInOrder(callerKey, options, read)),
+      )
       return options?.signal === undefined ? value : untilAborted(value, options.signal, calls.core.signals)
     }
-    const key = table?.canonicalKey(given) ?? given
+    const key = table?.canonicalKey(callerKey) ?? callerKey
     if (order.reservingWrites > 0) order.sendReserved(calls.region, key, false)
     if (store.queue.endOf(key) === undefined || calls.core.ownWaits.isWithinStore)
       return read.call(this, key, options)
-    return this.#afterWrites(key, options, () => read.call(this, key, options))
+    return this.#readAfterWrites(key, options, () => read.call(this, key, options))
   }
 
-  async #afterWrites<T>(key: string, options: ReadOptions | undefined, read: () => Promise<T>): Promise<T> {
+  async #readAfterWrites<T>(
+    key: string,
+    options: ReadOptions | undefined,
+    read: () => Promise<T>,
+  ): Promise<T> {
     const { store } = this.#parts
     const { earlier, leave } = store.queue.join(key)
     try {
@@ -158,7 +169,7 @@ export class StoredReads {
     }
   }
 
-  #mode(): WriteMode | undefined {
+  #writeMode(): WriteMode | undefined {
     const { core, region } = this.#parts.calls
     if (core.router.hasTopology) return region.record(core.router.topology).write
     // Until the topology is known, assume write-behind if the store can write: the database may be outdated.
@@ -170,46 +181,46 @@ export class StoredReads {
   }
 
   #load(key: string, options: ReadOptions | undefined, hasMissed: boolean): Promise<unknown> {
-    const mode = this.#mode()
+    const mode = this.#writeMode()
     if (this.#defaults.mode !== mode) this.#defaults = { mode, settings: this.#loadSettings(mode, undefined) }
     const settings =
       options === undefined ? this.#defaults.settings : this.#loadSettings(mode, options, hasMissed)
-    const missed = hasMissed ? { tags: encodeTags(options?.tags ?? []) } : undefined
+    const priorMiss = hasMissed ? { tags: encodeTags(options?.tags ?? []) } : undefined
     const load = (): Promise<unknown> =>
-      loadFromStore(this.#callsFor(mode), key, this.#loader, settings, mode === 'behind', missed)
+      loadFromStore(this.#callsFor(mode), key, this.#loader, settings, mode === 'behind', priorMiss)
     if (mode !== 'behind' || this.#parts.store.link.table === undefined) return load()
-    return load().catch((error: unknown) => this.#afterMismatch(error, key, options, load))
+    return load().catch((error: unknown) => this.#recoverFromMismatch(error, key, options, load))
   }
 
   /**
    * Recovers from a cached value that is not a whole row. A load cannot replace a pending write, so that write is
    * merged with the table's row instead.
    */
-  async #afterMismatch(
-    first: unknown,
+  async #recoverFromMismatch(
+    firstError: unknown,
     key: string,
     options: ReadOptions | undefined,
     load: () => Promise<unknown>,
   ): Promise<unknown> {
-    for (let error = first, loads = 1; ; loads++) {
+    for (let error = firstError, loads = 1; ; loads++) {
       if (toCacheError(error).code !== 'SERIALIZATION') throw error
       const record = await this.#parts.store.records.read(key, options)
-      if (record !== undefined) return record.isDeletion ? undefined : this.#completed(record)
+      if (record !== undefined) return record.isDeletion ? undefined : this.#mergeWithTableRow(record)
       // Either the write was flushed meanwhile, or the table's own row does not match the format.
       if (loads === LOADS_MAX) throw error
       try {
         return await load()
-      } catch (next) {
-        error = next
+      } catch (loadError) {
+        error = loadError
       }
     }
   }
 
   /** Returns the row as it will be after the flush, apart from column defaults and the work of triggers. */
-  async #completed({ key, value, note }: ReadRecord): Promise<unknown> {
+  async #mergeWithTableRow({ key, value, note }: ReadRecord): Promise<unknown> {
     const { calls, store, hasSchema } = this.#parts
-    const written = await rowValue(store.calls, key, value)
-    if (!isRow(written)) return calls.region.format?.check(written)
+    const pendingRow = await rowValue(store.calls, key, value)
+    if (!isRow(pendingRow)) return calls.region.format?.check(pendingRow)
     let row: unknown
     try {
       if (parseNote(note).deletion === undefined) row = await store.link.loadOne(key)
@@ -217,19 +228,19 @@ export class StoredReads {
       // A schema would fill the missing columns with defaults, which the application could write back.
       if (hasSchema) throw error
     }
-    const whole = { ...(isRow(row) && row), ...Object.fromEntries(membersOf(written)) }
+    const wholeRow = { ...(isRow(row) && row), ...Object.fromEntries(membersOf(pendingRow)) }
     const layout = store.link.table?.layout
-    return calls.region.format?.check(layout === undefined ? whole : chosenOf(whole, layout))
+    return calls.region.format?.check(layout === undefined ? wholeRow : chosenOf(wholeRow, layout))
   }
 
   #loadSettings(mode: WriteMode | undefined, options: ReadOptions | undefined, fresh = false): LoadSettings {
     const timeoutMs = this.#parts.calls.core.timeoutMs(options)
     // With write-behind the database may be outdated, so a read waits its full timeout for the cluster.
-    const own = {
+    const callOverrides = {
       ...(mode === 'behind' && { cacheTimeout: timeoutMs }),
       ...(options?.signal && { signal: options.signal }),
     }
-    const load = { ...this.#parts.settings.load, ...own, fresh }
+    const load = { ...this.#parts.settings.load, ...callOverrides, fresh }
     return loadSettings((options as AdjustedRead | undefined)?.[ADJUST_LOAD]?.(load) ?? load, timeoutMs)
   }
 }

@@ -1,6 +1,6 @@
 /**
- * The writes of a region that has a store. They leave a pending record, and reach the store at once (write-through.ts)
- * or later (flusher.ts).
+ * The writes of a region that is backed by a database (its store). Each write is first saved in the cluster as a
+ * pending record. It then reaches the database at once (write-through.ts) or later (flusher.ts).
  */
 
 import { CacheError, invalidArgument, quoteKey, toCacheError } from '../../kernel/errors.ts'
@@ -52,12 +52,12 @@ type Route = { readonly mode: WriteMode; readonly flusher: Flusher } | undefined
 
 const NO_MEMBERS: readonly string[] = []
 /** The estimated memory of a waiting write, without its value. */
-const WRITE_BYTES = 2048
+const WRITE_OVERHEAD_BYTES = 2048
 
 export class StoredRegion {
   readonly reads: StoredReads
   readonly #calls: RegionCalls
-  readonly #wholeRows: RegionCalls
+  readonly #wholeRowCalls: RegionCalls
   readonly #store: RegionStore
   /** The defaults of writes; undefined if there are none. */
   readonly #writeDefaults: SetOptions | undefined
@@ -65,19 +65,19 @@ export class StoredRegion {
   /** @throws CacheError INVALID_ARGUMENT naming an option */
   constructor(core: ClientCore, region: RegionHandle, options: RegionOptions, settings: StoreSettings) {
     const { table } = settings.store
-    const callsFor = (reading: 'any' | 'whole'): RegionCalls =>
+    const callsFor = (readMode: 'any' | 'whole'): RegionCalls =>
       new RegionCalls(
         core,
         table === undefined
           ? region
-          : region.sibling(region.name, new RowFormat(core, options, table, reading)),
+          : region.sibling(region.name, new RowFormat(core, options, table, readMode)),
       )
     this.#calls = callsFor('any')
-    this.#wholeRows = callsFor('whole')
+    this.#wholeRowCalls = callsFor('whole')
     this.#store = core.features.get(regionStores).open(region, options, settings)
     this.reads = new StoredReads({
       calls: this.#calls,
-      wholeRows: this.#wholeRows,
+      wholeRows: this.#wholeRowCalls,
       store: this.#store,
       settings,
       hasSchema: options.schema !== undefined,
@@ -96,29 +96,37 @@ export class StoredRegion {
   readonly canonicalKey = <K>(key: K): K | string =>
     typeof key === 'string' ? (this.#store.link.table?.canonicalKey(key) ?? key) : key
 
-  set(key: string, value: unknown, given: SetOptions | undefined): Promise<WriteOutcome> {
-    return this.#calls.enter('set', key, given, (options) => this.#set('set', key, value, options))
+  set(key: string, value: unknown, callerOptions: SetOptions | undefined): Promise<WriteOutcome> {
+    return this.#calls.enter('set', key, callerOptions, (options) => this.#set('set', key, value, options))
   }
 
-  delete(key: string, given: DeleteOptions | undefined): Promise<boolean> {
-    return this.#calls.enterSteps('delete', key, given, (options) => this.#delete('delete', key, options))
+  delete(key: string, callerOptions: DeleteOptions | undefined): Promise<boolean> {
+    return this.#calls.enterSteps('delete', key, callerOptions, (options) =>
+      this.#delete('delete', key, options),
+    )
   }
 
-  evict(key: string, given: WriteOptions | undefined): Promise<boolean> {
-    return this.#calls.enterSteps('evict', key, given, (options) => this.#delete('evict', key, options))
+  evict(key: string, callerOptions: WriteOptions | undefined): Promise<boolean> {
+    return this.#calls.enterSteps('evict', key, callerOptions, (options) =>
+      this.#delete('evict', key, options),
+    )
   }
 
-  mset(entries: Entries, given: SetOptions | undefined): Promise<Map<string, Version | CacheError>> {
-    return this.#calls.enterSteps('mset', undefined, given, async (options) => {
+  mset(entries: Entries, callerOptions: SetOptions | undefined): Promise<Map<string, Version | CacheError>> {
+    return this.#calls.enterSteps('mset', undefined, callerOptions, async (options) => {
       if (typeof entries !== 'object' || entries === null)
         throw invalidArgument('entries must be an object, or an iterable of [key, value]')
       const outcomes = new Map<string, Version | CacheError>()
       const mergesWrites = this.#store.link.table !== undefined
-      const one = async ([key, value, own]: readonly [string, unknown, SetOptions?]): Promise<void> => {
+      const setEntry = async ([key, value, entryOptions]: readonly [
+        string,
+        unknown,
+        SetOptions?,
+      ]): Promise<void> => {
         try {
-          const checked = this.#calls.core.options.check('an entry of mset', own)
+          const checkedOptions = this.#calls.core.options.check('an entry of mset', entryOptions)
           // A `set` resolves to a version, or to a SetResult if it has a condition.
-          const outcome = (await this.#set('mset', key, value, { ...options, ...checked })) as
+          const outcome = (await this.#set('mset', key, value, { ...options, ...checkedOptions })) as
             | Version
             | SetResult<unknown>
           if ('ok' in outcome && !outcome.ok)
@@ -132,31 +140,34 @@ export class StoredRegion {
       await writeList(this.#calls, Symbol.iterator in entries ? entries : Object.entries(entries), {
         isWrite: true,
         keyOf: (pair) => this.canonicalKey(keyOfPair(pair)),
-        sendEarly: one,
+        sendEarly: setEntry,
         undroppableTags: (pair) => pair?.[2]?.tags ?? options?.tags ?? [],
       })
       return outcomes
     })
   }
 
-  mdelete(keys: Iterable<string> | AsyncIterable<string>, given: WriteOptions | undefined): Promise<number> {
-    return this.#calls.enterSteps('mdelete', undefined, given, async (options) => {
-      let done = 0
+  mdelete(
+    keys: Iterable<string> | AsyncIterable<string>,
+    callerOptions: WriteOptions | undefined,
+  ): Promise<number> {
+    return this.#calls.enterSteps('mdelete', undefined, callerOptions, async (options) => {
+      let deletedCount = 0
       let failure: CacheError | undefined
-      const one = async (key: string): Promise<void> => {
+      const deleteKey = async (key: string): Promise<void> => {
         try {
-          if (await this.#delete('mdelete', key, options)) done++
+          if (await this.#delete('mdelete', key, options)) deletedCount++
         } catch (error) {
           // Prefer an error with an unknown outcome, because the caller must learn that a delete may have happened.
           if (failure === undefined || toCacheError(error).outcome === 'unknown')
             failure = toCacheError(error)
         }
       }
-      const handling = { isWrite: true, keyOf: this.canonicalKey, sendEarly: one }
+      const handling = { isWrite: true, keyOf: this.canonicalKey, sendEarly: deleteKey }
       await writeList(this.#calls, listOf(keys, 'mdelete'), handling, () => {
-        if (failure !== undefined) throw errorOfCall(failure, { operation: 'mdelete', done })
+        if (failure !== undefined) throw errorOfCall(failure, { operation: 'mdelete', done: deletedCount })
       })
-      return done
+      return deletedCount
     })
   }
 
@@ -168,13 +179,14 @@ export class StoredRegion {
     method: 'set' | 'mset',
     key: string,
     value: unknown,
-    given: SetOptions | undefined,
+    callerOptions: SetOptions | undefined,
   ): Promise<WriteOutcome> {
     const { table } = this.#store.link
     if (value === undefined) throw invalidArgument('a row cannot hold undefined: use delete, or store null')
     if (table !== undefined && !isRow(value))
       throw invalidArgument('the value of a row must be an object with columns as its members')
-    const options = this.#writeDefaults === undefined ? given : { ...this.#writeDefaults, ...given }
+    const options =
+      this.#writeDefaults === undefined ? callerOptions : { ...this.#writeDefaults, ...callerOptions }
     if (table?.opening() === undefined) return this.#setValue(this.#calls, method, key, value, options)
     // Copy the value, because the caller may change it while the write waits for the table's layout.
     const encoded = encodedRow(this.#calls, key, value, options?.encryption)
@@ -192,19 +204,19 @@ export class StoredRegion {
     return this.#withErrorContext(method, key, this.#afterLayout(run, encoded.bytes.length, entry) ?? run())
   }
 
-  /** @param encoding the calls whose format encodes the value */
+  /** @param encodingCalls the calls whose format encodes the value */
   #setValue(
-    encoding: RegionCalls,
+    encodingCalls: RegionCalls,
     method: 'set' | 'mset',
-    given: string,
+    callerKey: string,
     value: unknown,
     options: SetOptions | undefined,
   ): Promise<WriteOutcome> {
     const { core, defaults } = this.#calls
     const { table } = this.#store.link
-    const key = this.canonicalKey(given)
+    const key = this.canonicalKey(callerKey)
     const mutation = new StoreMutation(false, options, defaults)
-    core.values.encodeFor(encoding.region, key, toCached(encoding, value), options?.encryption)
+    core.values.encodeFor(encodingCalls.region, key, toCached(encodingCalls, value), options?.encryption)
     mutation.setValue(core.values, core.valueBytesMax, core.copies)
     const members = table !== undefined && isRow(value) ? membersOf(value).map(([name]) => name) : NO_MEMBERS
     return this.#write({ method, key, mutation, members, options })
@@ -215,7 +227,7 @@ export class StoredRegion {
    */
   #delete(
     method: 'delete' | 'mdelete' | 'evict',
-    given: string,
+    callerKey: string,
     options: DeleteOptions | undefined,
   ): Promise<boolean> {
     const run = async (): Promise<boolean> => {
@@ -223,7 +235,7 @@ export class StoredRegion {
       const cacheDeletion = new DeleteMutation(options, defaults)
       cacheDeletion.setCondition(options?.when)
       cacheDeletion.setMode(options?.mode)
-      const key = this.canonicalKey(given)
+      const key = this.canonicalKey(callerKey)
       const mutation = new StoreMutation(true, options, defaults)
       const outcome = await this.#write({
         method,
@@ -243,39 +255,46 @@ export class StoredRegion {
    * @param entry what the write stores, so that invalidations can find it
    */
   #afterLayout<T>(run: () => Promise<T>, bytes: number, entry?: StoredEntry): Promise<T> | undefined {
-    const opening = this.#store.link.table?.opening()
-    if (opening === undefined) return undefined
+    const layoutRead = this.#store.link.table?.opening()
+    if (layoutRead === undefined) return undefined
     const { order } = this.#calls.core
-    const number = order.callNumber()
-    return this.#counted(bytes, entry, () => opening.then(() => order.asOf(number, run)))
+    const callNumber = order.callNumber()
+    return this.#trackWaitingWrite(bytes, entry, () => layoutRead.then(() => order.asOf(callNumber, run)))
   }
 
-  /** Counts a write that waits outside of the router, and lets invalidations find it. @throws CacheError OVERLOADED */
-  #counted<T>(bytes: number, entry: StoredEntry | undefined, run: () => Promise<T>): Promise<T> {
+  /**
+   * Registers a write that cannot be sent yet, so that it counts towards the client's limits and invalidations find it.
+   * @throws CacheError OVERLOADED
+   */
+  #trackWaitingWrite<T>(bytes: number, entry: StoredEntry | undefined, run: () => Promise<T>): Promise<T> {
     const { core, region } = this.#calls
-    reserveBytes(core.pending, bytes + WRITE_BYTES)
+    reserveBytes(core.pending, bytes + WRITE_OVERHEAD_BYTES)
     const write = core.order.enterSteps(region, entry)
     core.pending.hold()
     const end = (outcome: unknown): void => {
-      core.pending.bytes -= bytes + WRITE_BYTES
+      core.pending.bytes -= bytes + WRITE_OVERHEAD_BYTES
       write.end(outcome)
       core.pending.release()
     }
-    const running = run()
-    running.then(end, end)
-    return running
+    const result = run()
+    result.then(end, end)
+    return result
   }
 
   #write(write: Write): Promise<WriteOutcome> {
     const { core, region } = this.#calls
     const { method, key, mutation } = write
     core.order.sendReserved(region, key, true)
-    const known = core.router.hasTopology ? { route: this.#routeOf(write) } : undefined
-    if (known !== undefined && this.#isOneStep(known.route) && this.#store.queue.endOf(key) === undefined)
-      return this.#sendStep(write, known.route)
+    const routing = core.router.hasTopology ? { route: this.#routeOf(write) } : undefined
+    if (
+      routing !== undefined &&
+      this.#isSingleRequest(routing.route) &&
+      this.#store.queue.endOf(key) === undefined
+    )
+      return this.#sendSingleRequest(write, routing.route)
     try {
       const [entry] = mutation.entriesOf(region, key)
-      return this.#counted(mutation.valueBytes, entry, () => this.#writeInOrder(write, known))
+      return this.#trackWaitingWrite(mutation.valueBytes, entry, () => this.#writeInOrder(write, routing))
     } catch (error) {
       mutation.copy?.release()
       return rejectWithCallers(this.#calls.failure(error, method, key))
@@ -290,19 +309,19 @@ export class StoredRegion {
     if (cacheDeletion !== undefined && (method === 'evict' || cacheDeletion.isStale || mode === undefined))
       return undefined
     if (core.status.state === 'closed') throw new CacheError('CLOSED', 'the client is closed')
-    if (mode === undefined || flusher === undefined) throw cannotWrite(region.name, mode)
+    if (mode === undefined || flusher === undefined) throw notWritableError(region.name, mode)
     // Refuse a key that would be hashed, because a flush could not recover the key from its hash.
     if (region.hashesLongKeys) checkKey(this.#store.calls.region, key)
     return { mode, flusher }
   }
 
-  #isOneStep(route: Route): boolean {
+  #isSingleRequest(route: Route): boolean {
     return route === undefined || (route.mode === 'behind' && this.#store.link.table === undefined)
   }
 
-  #sendStep(write: Write, route: Route): Promise<WriteOutcome> {
+  #sendSingleRequest(write: Write, route: Route): Promise<WriteOutcome> {
     if (route === undefined) return this.#send(this.#calls, write, write.cacheDeletion ?? write.mutation)
-    this.#requireKey(write.key)
+    this.#requireValidKey(write.key)
     route.flusher.written(false)
     write.mutation.onStored = route.flusher.written
     return this.#send(this.#calls, write, write.mutation)
@@ -310,9 +329,9 @@ export class StoredRegion {
 
   /**
    * Writes after this client's earlier calls on the key.
-   * @param known the route, or undefined if the topology has not arrived yet
+   * @param routing the route, or undefined if the topology has not arrived yet
    */
-  async #writeInOrder(write: Write, known: { readonly route: Route } | undefined): Promise<WriteOutcome> {
+  async #writeInOrder(write: Write, routing: { readonly route: Route } | undefined): Promise<WriteOutcome> {
     const { core } = this.#calls
     const { link, queue } = this.#store
     const { method, key, mutation, options } = write
@@ -323,19 +342,19 @@ export class StoredRegion {
     const begunMs = core.clock.nowMs()
     const { earlier, leave } = queue.join(key)
     try {
-      if (known === undefined) await this.#calls.locate(method, options)
-      const route = known === undefined ? this.#routeOf(write) : known.route
+      if (routing === undefined) await this.#calls.locate(method, options)
+      const route = routing === undefined ? this.#routeOf(write) : routing.route
       if (route !== undefined) {
         // A migration may have changed the key column's type, so read the layout again before refusing the key.
         if (link.faultOfKey(key) !== undefined) await link.table?.refresh()
-        this.#requireKey(key)
+        this.#requireValidKey(key)
       }
       if (earlier !== undefined && !(route === undefined && core.ownWaits.isWithinStore))
         await waitForEarlier(this.#store, key, earlier, options)
-      if (route === undefined || this.#isOneStep(route)) {
+      if (route === undefined || this.#isSingleRequest(route)) {
         if (value !== undefined) setRawValue(core, mutation, value)
         // Not awaited: the next call need not wait for the answer.
-        return this.#sendStep(write, route)
+        return this.#sendSingleRequest(write, route)
       }
       if (value !== undefined && link.table?.lacks(write.members)) {
         // An unknown column may be new and hold local times, so read the layout and encode the row again.
@@ -365,11 +384,14 @@ export class StoredRegion {
     if (value !== undefined && this.#store.link.table?.layout?.createsRows === false)
       await this.#requireRow(key, options)
     flusher.written(false)
-    const send = (sent: RawValue | undefined, amendment: Amendment | undefined): Promise<WriteOutcome> => {
-      const mutation = new StoreMutation(sent === undefined, options, defaults, amendment)
+    const send = (
+      valueToSend: RawValue | undefined,
+      amendment: Amendment | undefined,
+    ): Promise<WriteOutcome> => {
+      const mutation = new StoreMutation(valueToSend === undefined, options, defaults, amendment)
       mutation.onStored = flusher.written
-      if (sent !== undefined) setRawValue(core, mutation, sent)
-      return this.#send(this.#wholeRows, write, mutation).catch(async (error: unknown) => {
+      if (valueToSend !== undefined) setRawValue(core, mutation, valueToSend)
+      return this.#send(this.#wholeRowCalls, write, mutation).catch(async (error: unknown) => {
         if (options?.when === undefined || toCacheError(error).code !== 'SERIALIZATION') throw error
         // The condition failed, and the current value is a pending partial row. A read completes it from the table.
         return { ok: false, current: await this.reads.entry(key, callOptionsOf(options)) }
@@ -381,7 +403,7 @@ export class StoredRegion {
   }
 
   /** @throws CacheError INVALID_ARGUMENT */
-  #requireKey(key: string): void {
+  #requireValidKey(key: string): void {
     const fault = this.#store.link.faultOfKey(key)
     if (fault !== undefined) throw invalidArgument(`no row can have the key ${quoteKey(key)}: ${fault}`)
   }
@@ -411,13 +433,13 @@ export class StoredRegion {
   }
 }
 
-/** Picks the options that a write passes on to its reads. Others, such as `tags`, mean something else there. */
+/** Picks the options that a write passes on to its reads. Others, such as `tags`, have another meaning for reads. */
 function callOptionsOf(options: SetOptions | undefined): CallOptions | undefined {
   const { timeout, signal } = options ?? {}
   return options && { ...(timeout !== undefined && { timeout }), ...(signal && { signal }) }
 }
 
-function cannotWrite(name: string, mode: WriteMode | undefined): CacheError {
+function notWritableError(name: string, mode: WriteMode | undefined): CacheError {
   return invalidArgument(
     mode === undefined
       ? `a set would not reach the store, because the region ${name} was created without \`write\`. Create it with write: through or behind, or only cache the value with cache.region('${name}').set`

@@ -1,27 +1,27 @@
 /**
- * Fetches the layout (the columns) of a store's table. Calls wait for the first attempt, and proceed without the layout
- * if that fails.
+ * Fetches the layout (the columns) of a store's table. Reads and writes of the region wait for the first attempt, and
+ * proceed without the layout if that fails.
  */
 
 import type { Clock } from '../../kernel/clock.ts'
 import type { Layout, TableSource } from './table-store.ts'
 
 /** The least time between two attempts to read the layout while the database is unreachable. */
-const RETRY_MS = 1000
+const RETRY_INTERVAL_MS = 1000
 
 export class TableLink {
   readonly #source: TableSource
   readonly #clock: Clock
-  readonly #describe: () => Promise<void>
-  #reading: Promise<boolean> | undefined
+  readonly #readLayout: () => Promise<void>
+  #currentAttempt: Promise<boolean> | undefined
   /** When the last attempt ended. */
-  #triedMs: number | undefined
+  #lastAttemptEndMs: number | undefined
 
-  /** @param describe calls `source.describe` with a time limit */
-  constructor(source: TableSource, clock: Clock, describe: () => Promise<void>) {
+  /** @param readLayout calls `source.describe` with a time limit */
+  constructor(source: TableSource, clock: Clock, readLayout: () => Promise<void>) {
     this.#source = source
     this.#clock = clock
-    this.#describe = describe
+    this.#readLayout = readLayout
   }
 
   get layout(): Layout | undefined {
@@ -33,9 +33,9 @@ export class TableLink {
    * same promise, so they resume in order.
    */
   opening(): Promise<unknown> | undefined {
-    if (this.#triedMs === undefined)
-      return this.#reading ?? (this.layout === undefined ? this.refresh() : undefined)
-    if (this.layout === undefined && this.#clock.monotonicMs() >= this.#triedMs + RETRY_MS)
+    if (this.#lastAttemptEndMs === undefined)
+      return this.#currentAttempt ?? (this.layout === undefined ? this.refresh() : undefined)
+    if (this.layout === undefined && this.#clock.monotonicMs() >= this.#lastAttemptEndMs + RETRY_INTERVAL_MS)
       void this.refresh()
     return undefined
   }
@@ -44,16 +44,16 @@ export class TableLink {
    * Reads the layout, and resolves to whether that worked. It never rejects, because loads and writes report errors.
    */
   refresh(): Promise<boolean> {
-    const ended = (isRead: boolean): boolean => {
-      this.#reading = undefined
-      this.#triedMs = this.#clock.monotonicMs()
-      return isRead
+    const finishAttempt = (hasSucceeded: boolean): boolean => {
+      this.#currentAttempt = undefined
+      this.#lastAttemptEndMs = this.#clock.monotonicMs()
+      return hasSucceeded
     }
-    this.#reading ??= this.#describe().then(
-      () => ended(true),
-      () => ended(false),
+    this.#currentAttempt ??= this.#readLayout().then(
+      () => finishAttempt(true),
+      () => finishAttempt(false),
     )
-    return this.#reading
+    return this.#currentAttempt
   }
 
   /** Whether the layout is known, and has no column for one of these members. */

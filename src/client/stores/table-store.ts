@@ -11,7 +11,7 @@ export interface Layout {
   readonly members: ReadonlySet<string>
   /** Whether the application has selected the columns. Another release of the application may have selected more. */
   readonly isChosen: boolean
-  /** The members that a write can change. A value that has them all is whole. */
+  /** The members that a write can change. A value that has all of them counts as a whole row. */
   readonly writable: readonly string[]
   /** Members whose Date stands for a local time, so that it depends on the time zone of the process. */
   readonly local: readonly string[]

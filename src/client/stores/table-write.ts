@@ -1,7 +1,8 @@
 /**
- * One write-behind to a table. A key has only one pending record, so the write is merged into that record (R150).
+ * Performs one write-behind to a table. The write waits in the cluster as a pending record until it is flushed. A key
+ * has only one record, and writes may set different columns, so a new write is merged into the existing record (R150).
  *
- * - If the key has no record, or one with the same members, that takes one round trip.
+ * - If the key has no record, or a record with the same columns, the write takes one round trip.
  * - Otherwise the writer reads the record, and sends the merged row on the condition that the record is unchanged.
  * - A permanently refused record is replaced and not merged, because its write would never have reached the table.
  */
@@ -26,7 +27,7 @@ export interface TableWrite {
   readonly value: RawValue
   readonly members: readonly string[]
   readonly options: SetOptions | undefined
-  /** Sends the value once: as a STORE, or as an AMEND. */
+  /** Sends the value once: as an AMEND, which names its columns, or without `amendment` as a plain STORE. */
   send(value: RawValue, amendment: Amendment | undefined): Promise<WriteOutcome>
 }
 
@@ -41,19 +42,19 @@ const CONFLICT_BACKOFF: Backoff = { firstMs: 1, maxMs: 32 }
 export async function writeToTable(parts: FlushParts, write: TableWrite): Promise<WriteOutcome> {
   const { core } = parts.calls
   const { key, options } = write
-  const limitMs = core.clock.nowMs() + core.timeoutMs(options)
-  let merged = unmerged(parts, write)
+  const deadlineMs = core.clock.nowMs() + core.timeoutMs(options)
+  let attempt = withoutMerging(parts, write)
   for (let conflicts = 0; ; conflicts++) {
     let outcome: WriteOutcome
     try {
-      outcome = await write.send(merged.value, merged.amendment)
+      outcome = await write.send(attempt.value, attempt.amendment)
     } catch (error) {
       if (toCacheError(error).code !== 'UNSUPPORTED') throw error
       // An older node does not support AMEND, so send a STORE, which replaces any record.
-      return write.send(merged.value, undefined)
+      return write.send(attempt.value, undefined)
     }
     if (outcome !== false) return outcome
-    if (conflicts > 0 && core.clock.nowMs() >= limitMs)
+    if (conflicts > 0 && core.clock.nowMs() >= deadlineMs)
       throw new CacheError(
         'TIMEOUT',
         `other processes keep writing other members of ${quoteKey(key)}: write whole rows, or raise timeout`,
@@ -61,15 +62,15 @@ export async function writeToTable(parts: FlushParts, write: TableWrite): Promis
     if (conflicts > 0)
       await sleep(core.scheduler, backoffMs(CONFLICT_BACKOFF, conflicts - 1, core.random), options?.signal)
     const record = await parts.records.read(key, options)
-    const { replaced } = merged.amendment
+    const { replaced } = attempt.amendment
     // If the node refused a merge although the record is unchanged, the record predates a loss of data. Ignore it.
     const hasNothingToMerge =
       record === undefined || (replaced !== undefined && compareVersions(replaced, record.valueVersion) === 0)
-    merged = hasNothingToMerge ? unmerged(parts, write) : await mergedWith(record, parts, write)
+    attempt = hasNothingToMerge ? withoutMerging(parts, write) : await mergeWithRecord(record, parts, write)
   }
 }
 
-function unmerged({ link }: FlushParts, { value, members }: TableWrite): MergedWrite {
+function withoutMerging({ link }: FlushParts, { value, members }: TableWrite): MergedWrite {
   const layout = link.table?.layout
   return {
     value,
@@ -77,28 +78,35 @@ function unmerged({ link }: FlushParts, { value, members }: TableWrite): MergedW
   }
 }
 
-async function mergedWith(record: ReadRecord, parts: FlushParts, write: TableWrite): Promise<MergedWrite> {
+async function mergeWithRecord(
+  record: ReadRecord,
+  parts: FlushParts,
+  write: TableWrite,
+): Promise<MergedWrite> {
   const { calls, link } = parts
   const { key } = write
   const hasFailed = record.reason !== undefined
-  const isKept = !record.isDeletion && (record.reason?.startsWith(RETRIED) ?? true)
-  const earlier = isKept ? await rowValue(calls, key, record.value) : undefined
-  const later = await rowValue(calls, key, write.value)
+  const keepsEarlierColumns = !record.isDeletion && (record.reason?.startsWith(RETRIED) ?? true)
+  const earlierRow = keepsEarlierColumns ? await rowValue(calls, key, record.value) : undefined
+  const laterRow = await rowValue(calls, key, write.value)
   const earlierNote = parseNote(record.note)
   let { value, members } = write
   let earlierBits = 0n
-  if (isRow(earlier) && isRow(later)) {
-    // A column that is new to this process may hold local times.
-    if (!hasFailed && link.table?.lacks(membersOf(earlier).map(([name]) => name))) await link.table.refresh()
-    const kept = hasFailed ? await withColumns(membersOf(earlier), parts) : membersOf(earlier)
-    const merged = Object.fromEntries([...kept, ...membersOf(later)])
+  if (isRow(earlierRow) && isRow(laterRow)) {
+    // A column that is new to this process may hold local times, which are encoded specially, so read the layout again.
+    if (!hasFailed && link.table?.lacks(membersOf(earlierRow).map(([name]) => name)))
+      await link.table.refresh()
+    const earlierMembers = hasFailed
+      ? await dropUnknownColumns(membersOf(earlierRow), parts)
+      : membersOf(earlierRow)
+    const mergedRow = Object.fromEntries([...earlierMembers, ...membersOf(laterRow)])
     value = encodedRow(
       calls,
       key,
-      merged,
+      mergedRow,
       record.value.codec === Codec.encrypted || write.options?.encryption,
     )
-    members = Object.keys(merged)
+    members = Object.keys(mergedRow)
     earlierBits = earlierNote.columnBits
   }
   const layout = link.table?.layout
@@ -113,7 +121,7 @@ async function mergedWith(record: ReadRecord, parts: FlushParts, write: TableWri
 }
 
 /** Leaves out members that surely have no column. Otherwise a misspelt member would make every later merge fail. */
-async function withColumns(
+async function dropUnknownColumns(
   members: [string, unknown][],
   { link: { table } }: FlushParts,
 ): Promise<[string, unknown][]> {

@@ -1,4 +1,7 @@
-/** Runs `mset` and `mdelete` of a region with a store. Each key is a separate write, and they are sent in portions. */
+/**
+ * Runs `mset` and `mdelete` of a region with a store. Each key is a separate write, and they are sent in portions. If a
+ * later call needs one of the keys, that key is written early, ahead of its portion.
+ */
 
 import { type MemberHandling, Members } from '../calls/members.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
@@ -9,38 +12,38 @@ const PORTION_BYTES = 64 * 1024 * 1024
 
 /**
  * @param handling its `sendEarly` is used to write each member of the list, and must not reject
- * @param check runs after each portion, and throws to stop the call
+ * @param throwIfFailed runs after each portion, and throws to stop the call
  */
 export function writeList<T>(
   calls: RegionCalls,
   list: Iterable<T> | AsyncIterable<T>,
   handling: MemberHandling<T, Promise<void>>,
-  check: () => void = () => {},
+  throwIfFailed: () => void = () => {},
 ): Promise<void> {
   const members = new Members(calls, list, handling)
   const run = async (): Promise<void> => {
-    const started: Promise<void>[] = []
+    const portionWrites: Promise<void>[] = []
     try {
-      for (let isFull = true; isFull; ) {
-        isFull = false
-        const taking = members.take((member, early) => {
-          started.push(early ?? members.submit(() => handling.sendEarly(member)))
-          isFull = started.length === PORTION || calls.core.pending.bytes > PORTION_BYTES
-          return !isFull
+      for (let isPortionFull = true; isPortionFull; ) {
+        isPortionFull = false
+        const pendingTake = members.take((member, earlyWrite) => {
+          portionWrites.push(earlyWrite ?? members.submit(() => handling.sendEarly(member)))
+          isPortionFull = portionWrites.length === PORTION || calls.core.pending.bytes > PORTION_BYTES
+          return !isPortionFull
         })
-        if (taking !== undefined) await taking
-        await Promise.all(started.splice(0))
-        check()
+        if (pendingTake !== undefined) await pendingTake
+        await Promise.all(portionWrites.splice(0))
+        throwIfFailed()
       }
     } catch (error) {
       await members.close()
-      await Promise.all([...started, ...members.early])
+      await Promise.all([...portionWrites, ...members.early])
       // Check again, so that the error also counts members that were sent ahead of their portion.
-      check()
+      throwIfFailed()
       throw error
     }
   }
-  const running = run()
-  members.reserve(running)
-  return running
+  const completion = run()
+  members.reserve(completion)
+  return completion
 }

@@ -1,7 +1,7 @@
 /**
- * Keeps the calls on one key of a region with a store in the order in which this client made them. A write of several
- * steps keeps its place until it has ended. Any other call leaves once its step is submitted, and order/call-order.ts
- * takes over.
+ * In a region that is backed by a database, a write may take several requests, so a later call could overtake it. This
+ * queue keeps a client's calls on each key in order. A write of several requests stays in the queue until it has ended.
+ * Any other call leaves once its request is submitted, because order/call-order.ts orders submitted requests.
  */
 
 import { CacheError, quoteKey, throwIfAborted } from '../../kernel/errors.ts'
@@ -18,30 +18,30 @@ export interface QueuePosition {
 
 export class WriteQueue {
   /** Maps each key to a promise that resolves when all its queued calls have left the queue. */
-  readonly #ends = new Map<string, Promise<unknown>>()
+  readonly #tailByKey = new Map<string, Promise<unknown>>()
 
   /** Resolves when the calls that are queued for the key now have left the queue. Undefined if there are none. */
   endOf(key: string): Promise<unknown> | undefined {
-    return this.#ends.get(key)
+    return this.#tailByKey.get(key)
   }
 
   /** Resolves when the calls that are queued now, for any key, have left the queue. */
   end(): Promise<unknown> {
-    return Promise.all(this.#ends.values())
+    return Promise.all(this.#tailByKey.values())
   }
 
   join(key: string): QueuePosition {
     const earlier = this.endOf(key)
-    const { left, leave } = leaving()
-    const end: Promise<unknown> = Promise.all([earlier, left]).then(() => {
-      if (this.#ends.get(key) === end) this.#ends.delete(key)
+    const { left, leave } = createDeparture()
+    const tail: Promise<unknown> = Promise.all([earlier, left]).then(() => {
+      if (this.#tailByKey.get(key) === tail) this.#tailByKey.delete(key)
     })
-    this.#ends.set(key, end)
+    this.#tailByKey.set(key, tail)
     return { earlier, leave }
   }
 }
 
-function leaving(): { readonly left: Promise<void>; leave(): void } {
+function createDeparture(): { readonly left: Promise<void>; leave(): void } {
   let leave = (): void => {}
   const left = new Promise<void>((resolve) => {
     leave = resolve
@@ -67,8 +67,12 @@ export async function waitForEarlier(
   const { core } = parts.calls
   const limitMs = waitLimitMs(parts, options)
   throwIfAborted(options?.signal)
-  const waiting = within(core.scheduler, limitMs, earlier, () => Promise.reject(queueTimeout(key, limitMs)))
-  await (options?.signal === undefined ? waiting : untilAborted(waiting, options.signal, core.signals))
+  const boundedWait = within(core.scheduler, limitMs, earlier, () =>
+    Promise.reject(queueTimeout(key, limitMs)),
+  )
+  await (options?.signal === undefined
+    ? boundedWait
+    : untilAborted(boundedWait, options.signal, core.signals))
 }
 
 export function queueTimeout(key: string, limitMs: number): CacheError {

@@ -1,5 +1,7 @@
 /**
- * One write-through: leaves a pending record, writes the row, and settles the record, which caches the value (R140).
+ * Performs one write-through, so that the cache and the database agree even if the writer dies (R140). The writer first
+ * saves the write in the cluster as a pending record (STORE). It then writes the row to the database. Finally it
+ * settles the record (SETTLE), which removes the record and caches the value.
  *
  * - The call succeeds once the store has the row and a quorum holds the SETTLE.
  * - Only one writer of a key proceeds at a time, and the writes of one process keep their order. If a writer dies, a
@@ -40,12 +42,15 @@ export interface ThroughWrite {
   readonly begunMs: number
   /** Sends the mutation once. */
   send(): Promise<WriteOutcome>
-  /** Called when another writer has blocked the key for BLOCKED_MS. That writer may be dead, so a flush should run. */
+  /**
+   * Called when another writer has blocked the key for BLOCKED_THRESHOLD_MS. That writer may be dead, so a flush should
+   * run.
+   */
   blocked(): void
 }
 
 const BLOCKED_BACKOFF: Backoff = { firstMs: 2, maxMs: 50 }
-const BLOCKED_MS = 250
+const BLOCKED_THRESHOLD_MS = 250
 
 /** Performs the write, and resolves to the result of a `set`. */
 export async function writeThrough(
@@ -57,21 +62,26 @@ export async function writeThrough(
   const { owner } = records
   const stampOf = await link.stampsOf(owner)
   mutation.owner = owner
-  const begun = await createRecord(parts, write)
-  if ('ok' in begun && !begun.ok) return begun
-  const version = 'ok' in begun ? begun.version : begun
+  const creationResult = await createRecord(parts, write)
+  if ('ok' in creationResult && !creationResult.ok) return creationResult
+  const version = 'ok' in creationResult ? creationResult.version : creationResult
   const settle = (
     mode: SettleMode | RawValue,
-    record: VersionCondition = { valueVersion: version },
+    recordCondition: VersionCondition = { valueVersion: version },
   ): Promise<WriteOutcome> => {
-    const next = new SettleMutation(owner, mode, record, mode === SettleMode.drop ? undefined : mutation)
+    const settleMutation = new SettleMutation(
+      owner,
+      mode,
+      recordCondition,
+      mode === SettleMode.drop ? undefined : mutation,
+    )
     return calls.send(
-      new WriteCall(calls.core, calls.region, key, next, calls.core.deadline(options), method),
+      new WriteCall(calls.core, calls.region, key, settleMutation, calls.core.deadline(options), method),
       undefined,
     )
   }
   let rejection: Error | undefined
-  let settled: WriteOutcome
+  let settleOutcome: WriteOutcome
   try {
     const row = value && (await rowValue(calls, key, value))
     const columns = link.table && { columnBits: columnBitsOf(write.members, link.table.layout) }
@@ -82,22 +92,22 @@ export async function writeThrough(
       ...columns,
     })
     rejection = rejections.get(key)
-    if (rejection !== undefined) settled = await settle(SettleMode.drop, { version })
+    if (rejection !== undefined) settleOutcome = await settle(SettleMode.drop, { version })
     else if (link.table === undefined || isDeepStrictEqual(loaded.get(key), row))
-      settled = await settle(SettleMode.cached)
-    else settled = await settleWith(loaded.get(key), parts, write, settle)
+      settleOutcome = await settle(SettleMode.cached)
+    else settleOutcome = await settleWithTableRow(loaded.get(key), parts, write, settle)
   } catch (error) {
-    throw unknown(key, toCacheError(error))
+    throw unknownOutcomeError(key, toCacheError(error))
   }
   if (rejection !== undefined)
-    throw settled === false ? unknown(key, rejection) : rejectedError(key, rejection)
+    throw settleOutcome === false ? unknownOutcomeError(key, rejection) : rejectedError(key, rejection)
   // `false` means that the record was gone. Nothing was cached then, so any version will do.
-  const cached = settled === false ? version : (settled as Version)
-  return 'ok' in begun ? { ok: true, version: cached } : cached
+  const cachedVersion = settleOutcome === false ? version : (settleOutcome as Version)
+  return 'ok' in creationResult ? { ok: true, version: cachedVersion } : cachedVersion
 }
 
 /** Caches the row as the table has it. If that is not possible, the next read loads it. */
-async function settleWith(
+async function settleWithTableRow(
   row: unknown,
   { calls }: FlushParts,
   { key, options }: ThroughWrite,
@@ -110,8 +120,8 @@ async function settleWith(
     // Older nodes cannot settle with a row, and the row may not be encodable. It is then left uncached.
     if (!['UNSUPPORTED', 'SERIALIZATION', 'VALUE_TOO_LARGE'].includes(toCacheError(error).code)) throw error
   }
-  // If the record is already gone, `drop` does nothing. Only `stored` then removes the cached entry and cancels the
-  // loads of the key, which may predate this write (R139).
+  // If the record is already gone, `drop` does nothing. Settling as `stored` still removes the cached entry and cancels
+  // running loads of the key. Both may hold a row from before this write (R139).
   return (await settle(SettleMode.drop)) || settle(SettleMode.stored)
 }
 
@@ -130,12 +140,12 @@ async function createRecord(
     if (outcome !== false) return outcome as Version | SetResult<unknown>
     const waitedMs = core.clock.nowMs() - begunMs
     if (waitedMs >= limitMs) throw queueTimeout(key, limitMs)
-    if (waitedMs >= BLOCKED_MS) blocked()
+    if (waitedMs >= BLOCKED_THRESHOLD_MS) blocked()
     await sleep(core.scheduler, backoffMs(BLOCKED_BACKOFF, retries, core.random), options?.signal)
   }
 }
 
-function unknown(key: string, cause: Error): CacheError {
+function unknownOutcomeError(key: string, cause: Error): CacheError {
   const text = `the write of ${quoteKey(key)} may have reached the store, or may reach it later: ${cause.message}`
   return new CacheError('OUTCOME_UNKNOWN', text, { key, cause })
 }
