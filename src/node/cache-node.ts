@@ -1,9 +1,9 @@
 /**
- * Runs a node as its own process: NodeCore on the system clock, with gRPC and the unary gateway.
+ * Runs a node in a real process: NodeCore with the system clock, a gRPC listener and the gateway for unary calls.
  *
- * Shutdown: the node reports NOT_SERVING to health checks, accepts no new work, finishes pending work and says goodbye
- * to the other nodes. It closes its listener only after they have taken over and its clients know. Otherwise a client
- * or node could mistake the refused connection of an orderly stop for a crash.
+ * On shutdown, the node reports NOT_SERVING to health checks, accepts no new work, finishes pending work and announces
+ * that it leaves. It closes its listener only after other nodes have taken over its partitions and its clients know the
+ * new primaries. Otherwise a client or node could mistake the refused connection for a crash.
  */
 
 import { resolve as resolvePath } from 'node:path'
@@ -87,7 +87,7 @@ export interface CacheNodeOptions {
   readonly isEmbedded?: boolean
 }
 
-/** The modules of a node that listens on a port, in start order. They follow those of the core. */
+/** The modules of a node that listens on a port, in start order. They start after the modules of NodeCore. */
 const PROCESS_MODULES: readonly ((node: NodeContext, host: ProcessContext) => NodeModule)[] = [
   adminModule,
   conditionsModule,
@@ -100,7 +100,7 @@ const PROCESS_MODULES: readonly ((node: NodeContext, host: ProcessContext) => No
 ]
 
 /** The parts that outlive the modules, because the core uses them until it is closed. */
-interface Parts
+interface NodeParts
   extends Pick<
     ProcessContext,
     'config' | 'configWatch' | 'tls' | 'compression' | 'isLossless' | 'readiness'
@@ -110,7 +110,7 @@ interface Parts
   readonly audit: NodeAudit
 }
 
-interface RunningParts extends Parts {
+interface RunningParts extends NodeParts {
   readonly server: GrpcServer
   readonly health: HealthService
   readonly store: DurableStore
@@ -119,7 +119,7 @@ interface RunningParts extends Parts {
 
 /** How often the node's state is checked until it has a cluster. */
 const START_CHECK_MS = 25
-/** How often the state is checked from then until the node is ready. Afterwards `STATE_CHECK_MS` applies. */
+/** How often the state is checked while the node has a cluster but is not ready. Then `STATE_CHECK_MS` applies. */
 const READY_CHECK_MS = 100
 const STATE_CHECK_MS = 500
 const CLOSE_TIMEOUT_MS = 5_000
@@ -133,8 +133,8 @@ const STREAMS_PER_PEER = 8
 /** The stream limit assumes at least this many peers, to leave room for nodes that join. */
 const PEERS_MIN = 16
 const MIB = 1024 * 1024
-/** What HTTP/2 and TLS allocate for the connection of a client, outside JavaScript. */
-const STREAM_BYTES = 24 * 1024
+/** The native memory that HTTP/2 allocates for the connection of a client, without and with TLS. */
+const PLAIN_STREAM_BYTES = 24 * 1024
 const TLS_STREAM_BYTES = 80 * 1024
 const TWO_NODES_WARNING =
   'a cluster of two nodes cannot survive the loss of either: the other one has no majority, and stops serving until the first is back or you force a recovery. Run three nodes'
@@ -148,8 +148,8 @@ export class CacheNode implements AsyncDisposable {
   readonly localDialer: () => Dialer
   /** Resolves with the reason when the node cannot continue. Close it then; it may be started again. */
   readonly failed: Promise<CacheError>
-  #fail: ((error: CacheError) => void) | undefined
-  #stateCheck: Timer | undefined
+  #resolveFailed: ((error: CacheError) => void) | undefined
+  #healthTimer: Timer | undefined
   #closing: Promise<void> | undefined
 
   private constructor(parts: RunningParts) {
@@ -157,7 +157,7 @@ export class CacheNode implements AsyncDisposable {
     this.#parts = parts
     this.localDialer = () => localDialer(parts)
     this.failed = new Promise((resolve) => {
-      this.#fail = resolve
+      this.#resolveFailed = resolve
     })
     this.#updateHealth()
   }
@@ -227,9 +227,9 @@ export class CacheNode implements AsyncDisposable {
       const giveUpAtMs = systemClock.monotonicMs() + timeoutMs
       const timer = every(systemScheduler, START_CHECK_MS, () => {
         const { state, peers } = this.#core.status()
-        const isOver = systemClock.monotonicMs() > giveUpAtMs
+        const hasTimedOut = systemClock.monotonicMs() > giveUpAtMs
         const knowsCluster = state === 'serving' || state === 'no-role'
-        if ((state === 'serving' && !this.#parts.readiness.isStarting) || (knowsCluster && isOver)) {
+        if ((state === 'serving' && !this.#parts.readiness.isStarting) || (knowsCluster && hasTimedOut)) {
           timer.cancel()
           // Update the health checks now, so that they already report ready when the caller continues.
           if (this.#closing === undefined) this.#updateHealth()
@@ -237,13 +237,15 @@ export class CacheNode implements AsyncDisposable {
         } else if (this.#core.failure !== undefined) {
           timer.cancel()
           reject(this.#core.failure)
-        } else if (state === 'stopped' || isOver) {
+        } else if (state === 'stopped' || hasTimedOut) {
           timer.cancel()
-          const missing = peers
+          const unlinkedPeers = peers
             .filter((peer) => !peer.linked)
             .map(({ nodeId, address, reason }) => `${nodeId} (${address}${reason ? `: ${reason}` : ''})`)
           const why =
-            missing.length > 0 ? `it has no connection to ${missing.join(', ')}` : 'no topology was agreed on'
+            unlinkedPeers.length > 0
+              ? `it has no connection to ${unlinkedPeers.join(', ')}`
+              : 'no topology was agreed on'
           reject(new CacheError('NOT_READY', `${this.nodeId} does not serve after ${timeoutMs} ms: ${why}`))
         }
       })
@@ -267,12 +269,12 @@ export class CacheNode implements AsyncDisposable {
     const { core, server, health, dialer, audit, store, logFlushed } = this.#parts
     const { log } = core.ports
     log.info('stopping')
-    this.#stateCheck?.cancel()
+    this.#healthTimer?.cancel()
     health.stop()
     // Running backups and jobs must not delay the last snapshot.
     core.modules.drain()
-    const unsaved = await stopInOrder(core, systemClock, systemScheduler, timeoutMs)
-    if (unsaved === undefined) await noteStop(store, core)
+    const snapshotError = await stopInOrder(core, systemClock, systemScheduler, timeoutMs)
+    if (snapshotError === undefined) await noteStop(store, core)
     await core.modules.close()
     core.close()
     await server.close(Math.min(500, timeoutMs))
@@ -284,13 +286,13 @@ export class CacheNode implements AsyncDisposable {
     })
     log.info('stopped')
     await logFlushed()
-    if (unsaved !== undefined) throw unsaved
+    if (snapshotError !== undefined) throw snapshotError
   }
 
   #updateHealth(): void {
     const { health, readiness } = this.#parts
     const { failure, state } = this.#core
-    if (failure !== undefined) this.#fail?.(failure)
+    if (failure !== undefined) this.#resolveFailed?.(failure)
     const { hasMajority } = this.#core.control
     const isAlive = failure === undefined
     health.set(LIVENESS, isAlive)
@@ -298,10 +300,10 @@ export class CacheNode implements AsyncDisposable {
     health.set(REPLICAS, isAlive && hasMajority && state === 'serving')
     health.set(INTACT, !readiness.needsRecovery)
     health.set(READINESS, isAlive && readiness.obstacle === undefined)
-    const isEarly = state === 'starting' || (state === 'no-role' && !hasMajority)
-    const delayMs = isEarly ? START_CHECK_MS : readiness.isStarting ? READY_CHECK_MS : STATE_CHECK_MS
-    this.#stateCheck?.cancel()
-    this.#stateCheck = systemScheduler.after(alignedMs(systemScheduler, delayMs), () => this.#updateHealth())
+    const isSeekingCluster = state === 'starting' || (state === 'no-role' && !hasMajority)
+    const delayMs = isSeekingCluster ? START_CHECK_MS : readiness.isStarting ? READY_CHECK_MS : STATE_CHECK_MS
+    this.#healthTimer?.cancel()
+    this.#healthTimer = systemScheduler.after(alignedMs(systemScheduler, delayMs), () => this.#updateHealth())
   }
 }
 
@@ -311,22 +313,22 @@ function openLog(config: ClusterConfig, { log, nodeId }: CacheNodeOptions, obser
   const output = log
     ? undefined
     : createSystemLog({ level: config.log.level, always, fields: { node: nodeId }, dropped })
-  const folded = new FoldedLog(new GuardedLog(log ?? output ?? silentLog, dropped), systemScheduler)
+  const foldedLog = new FoldedLog(new GuardedLog(log ?? output ?? silentLog, dropped), systemScheduler)
   const logFlushed = async (): Promise<void> => {
-    folded.flush()
+    foldedLog.flush()
     await output?.flushed(FLUSH_TIMEOUT_MS)
   }
-  return { log: folded, logFlushed }
+  return { log: foldedLog, logFlushed }
 }
 
 async function createParts(
   config: ClusterConfig,
   node: NodeConfig,
   { config: source, join, isEmbedded = false }: CacheNodeOptions,
-  given: { readonly log: Log; readonly observer: NodeObserver; readonly store: DurableStore },
-): Promise<Parts> {
-  const { log } = given
-  const ports = { ...given, clock: systemClock, scheduler: systemScheduler, random: systemRandom }
+  basePorts: { readonly log: Log; readonly observer: NodeObserver; readonly store: DurableStore },
+): Promise<NodeParts> {
+  const { log } = basePorts
+  const ports = { ...basePorts, clock: systemClock, scheduler: systemScheduler, random: systemRandom }
   const authenticator = await authenticatorOf(config, async (options) => {
     const { JwtVerifier } = await import('../adapters/jwt/jwt-verifier.ts')
     return JwtVerifier.open(options, ports)
@@ -346,11 +348,11 @@ async function createParts(
     uncompress: (stored) => decompress(new ByteReader(stored), config.limits.valueBytesMax),
     processMemory: isEmbedded
       ? undefined
-      : processMemory(tls === undefined ? STREAM_BYTES : TLS_STREAM_BYTES),
+      : processMemory(tls === undefined ? PLAIN_STREAM_BYTES : TLS_STREAM_BYTES),
   })
   const configWatch =
     typeof source === 'string' ? new ConfigWatch(core, config, resolvePath(source)) : undefined
-  const isLossless = await readLastStop(given.store, core)
+  const isLossless = await readLastStop(basePorts.store, core)
   return {
     config,
     configWatch,
@@ -365,7 +367,7 @@ async function createParts(
 }
 
 /** Starts the modules, then opens the port with the services that they added. A failure closes the modules. */
-async function startAndListen(parts: Parts, address: string, health: HealthService): Promise<GrpcServer> {
+async function startAndListen(parts: NodeParts, address: string, health: HealthService): Promise<GrpcServer> {
   const { core, config, tls } = parts
   const { limits } = config
   const services = [health.service]
@@ -392,12 +394,12 @@ async function startAndListen(parts: Parts, address: string, health: HealthServi
   })
 }
 
-function processContext(parts: Parts, services: LateService[]): ProcessContext {
+function processContext(parts: NodeParts, services: LateService[]): ProcessContext {
   const { core, config, tls, compression, audit } = parts
   const { clock, scheduler, random } = core.ports
   const admin = new AdminRouter()
   const routes: HttpRoute[] = []
-  const guarded = guardedAdmin(admin.api, () => core.dataPlane?.access)
+  const guardedApi = guardedAdmin(admin.api, () => core.dataPlane?.access)
   return {
     config,
     configWatch: parts.configWatch,
@@ -406,7 +408,7 @@ function processContext(parts: Parts, services: LateService[]): ProcessContext {
     isLossless: parts.isLossless,
     readiness: parts.readiness,
     admin,
-    guardedAdmin: auditedAdmin(guarded, audit),
+    guardedAdmin: auditedAdmin(guardedApi, audit),
     tokens: ownTokens(core),
     serveGrpc: (added) => services.push(...added),
     httpRoutes: routes,
@@ -425,7 +427,7 @@ function certificatesModule({ ports }: NodeContext, { tls }: ProcessContext): No
   return { start: () => tls?.start(ports), close: () => tls?.close() }
 }
 
-function localDialer({ core, dialer }: Parts): Dialer {
+function localDialer({ core, dialer }: NodeParts): Dialer {
   return new CompositeDialer(ownAddress(core.options), core.accept, systemScheduler, dialer)
 }
 

@@ -1,4 +1,7 @@
-/** Turns the sampled calls of a node into latency histograms, and shows its errors and refusals. */
+/**
+ * Exports the metrics of client calls: latency histograms from sampled calls, failures by region (`errors`), and
+ * failures by error code (`refusals`).
+ */
 
 import { Histogram } from '../observability/histogram.ts'
 import type { NodeContext } from './node-context.ts'
@@ -25,9 +28,9 @@ export function callMetricsModule(node: NodeContext): NodeModule {
         if (!regions.has(regionId)) node.calls.errors.delete(regionId)
     },
     metrics(families) {
-      for (const one of regions.values())
+      for (const histograms of regions.values())
         for (const kind of ['read', 'write'] as const) {
-          const samples = one[kind]?.samples({ region: one.name, kind })
+          const samples = histograms[kind]?.samples({ region: histograms.name, kind })
           if (samples !== undefined) families.add('ringcache_request_duration_seconds', samples)
         }
       for (const [regionId, { name: region }] of regions)

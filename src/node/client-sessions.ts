@@ -1,6 +1,7 @@
 /**
- * The streams that clients have open on a node. Limits their number, and keeps one stream per session and lane
- * (ordinary operations, or large values).
+ * Tracks the streams that clients have open on a node, and limits their number. A `ClientSession` serves one stream. A
+ * client, identified by its session id, may have one stream per lane: one for ordinary operations and one for large
+ * values.
  */
 
 import { CacheError } from '../kernel/errors.ts'
@@ -14,11 +15,11 @@ import type { FrameStream, Remote } from '../wire/transport.ts'
 export class ClientSessions {
   readonly ports: SessionPorts
   readonly #sessions = new Set<ClientSession>()
-  readonly #streams: Shares
+  readonly #streamsPerHost: Shares
   /** The newest stream, by session and lane. */
-  readonly #bySession = new Map<string, ClientSession>()
-  readonly #pushes: VisitQueue
-  readonly #sweeps: VisitQueue
+  readonly #newestStreams = new Map<string, ClientSession>()
+  readonly #topologyPushQueue: VisitQueue
+  readonly #sweepQueue: VisitQueue
   #isClosed = false
 
   constructor(ports: Omit<SessionPorts, 'admitted' | 'ended'>) {
@@ -27,12 +28,12 @@ export class ClientSessions {
       admitted: (session, hello) => this.#admit(session, hello),
       ended: (session) => this.#forget(session),
     }
-    this.#streams = new Shares(ports.options.sessionsMax)
-    this.#pushes = new VisitQueue(ports.scheduler, (session) => {
+    this.#streamsPerHost = new Shares(ports.options.sessionsMax)
+    this.#topologyPushQueue = new VisitQueue(ports.scheduler, (session) => {
       const plane = ports.dataPlane()
       if (plane !== undefined) session.pushTopology(plane)
     })
-    this.#sweeps = new VisitQueue(ports.scheduler, (session) => session.sweep())
+    this.#sweepQueue = new VisitQueue(ports.scheduler, (session) => session.sweep())
   }
 
   get count(): number {
@@ -41,16 +42,17 @@ export class ClientSessions {
 
   /** Whether a large value or a topology is still to be sent to any client. */
   get isSending(): boolean {
-    return !this.#pushes.isEmpty || this.all().some((session) => session.isSending)
+    return !this.#topologyPushQueue.isEmpty || this.all().some((session) => session.isSending)
   }
 
   /** Sends the topology to all clients. Call it for the first topology and after each change. */
   pushTopology(): void {
-    this.#pushes.add(this.#sessions)
+    this.#topologyPushQueue.add(this.#sessions)
   }
 
+  /** Queues the periodic housekeeping of every session. */
   sweep(): void {
-    this.#sweeps.add(this.#sessions)
+    this.#sweepQueue.add(this.#sessions)
   }
 
   /** Returns a copy of the list, so that the caller may close sessions while it iterates. */
@@ -61,7 +63,7 @@ export class ClientSessions {
   accept(stream: FrameStream, remote: Remote): ClientSession {
     const session = new ClientSession(stream, remote, this.ports)
     this.#sessions.add(session)
-    this.#streams.add(session.host, 1)
+    this.#streamsPerHost.add(session.host, 1)
     return session
   }
 
@@ -76,25 +78,25 @@ export class ClientSessions {
   #admit(session: ClientSession, hello: Hello): void {
     const { nodeId, sessionsMax } = this.ports.options
     if (this.#isClosed) throw new CacheError('UNAVAILABLE', `${nodeId} is stopping: use another node`)
-    if (!this.#streams.allows(session.host, 0))
+    if (!this.#streamsPerHost.allows(session.host, 0))
       throw new CacheError(
         'OVERLOADED',
         `${sessionsMax} client streams are open: close some, or raise limits.streams`,
       )
-    const name = `${hello.session}/${hello.lane}`
-    const older = this.#bySession.get(name)
-    if (older !== undefined && older !== session) {
-      if ((older.hello?.streamNumber ?? 0) > hello.streamNumber)
+    const streamKey = `${hello.session}/${hello.lane}`
+    const existingStream = this.#newestStreams.get(streamKey)
+    if (existingStream !== undefined && existingStream !== session) {
+      if ((existingStream.hello?.streamNumber ?? 0) > hello.streamNumber)
         throw new CacheError('CLOSED', 'a newer stream of this session is open')
-      older.close()
+      existingStream.close()
     }
-    this.#bySession.set(name, session)
+    this.#newestStreams.set(streamKey, session)
   }
 
   #forget(session: ClientSession): void {
-    if (this.#sessions.delete(session)) this.#streams.add(session.host, -1)
-    const name = `${session.hello?.session}/${session.hello?.lane}`
-    if (this.#bySession.get(name) === session) this.#bySession.delete(name)
+    if (this.#sessions.delete(session)) this.#streamsPerHost.add(session.host, -1)
+    const streamKey = `${session.hello?.session}/${session.hello?.lane}`
+    if (this.#newestStreams.get(streamKey) === session) this.#newestStreams.delete(streamKey)
   }
 }
 
@@ -105,7 +107,7 @@ export class ClientSessions {
 class VisitQueue {
   readonly #scheduler: Scheduler
   readonly #visit: (session: ClientSession) => void
-  readonly #waiting = new Set<ClientSession>()
+  readonly #queuedSessions = new Set<ClientSession>()
   #isScheduled = false
 
   constructor(scheduler: Scheduler, visit: (session: ClientSession) => void) {
@@ -114,22 +116,22 @@ class VisitQueue {
   }
 
   get isEmpty(): boolean {
-    return this.#waiting.size === 0
+    return this.#queuedSessions.size === 0
   }
 
   add(sessions: Iterable<ClientSession>): void {
-    for (const session of sessions) this.#waiting.add(session)
-    if (!this.#isScheduled) this.#slice()
+    for (const session of sessions) this.#queuedSessions.add(session)
+    if (!this.#isScheduled) this.#visitSlice()
   }
 
-  #slice(): void {
-    this.#isScheduled = this.#waiting.size > STREAMS_PER_TURN
-    if (this.#isScheduled) this.#scheduler.nextTurn(() => this.#slice())
-    let left = STREAMS_PER_TURN
-    for (const session of this.#waiting) {
-      this.#waiting.delete(session)
+  #visitSlice(): void {
+    this.#isScheduled = this.#queuedSessions.size > STREAMS_PER_TURN
+    if (this.#isScheduled) this.#scheduler.nextTurn(() => this.#visitSlice())
+    let visitsLeft = STREAMS_PER_TURN
+    for (const session of this.#queuedSessions) {
+      this.#queuedSessions.delete(session)
       this.#visit(session)
-      if (--left === 0 && this.#isScheduled) return
+      if (--visitsLeft === 0 && this.#isScheduled) return
     }
   }
 }

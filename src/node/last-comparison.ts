@@ -1,11 +1,12 @@
 /**
- * Compares the replicas of a node's partitions before it stops (R153). Without its vote, two replicas that differ would
- * be tied, and the damaged one might overwrite the other.
+ * When the replicas of a partition differ, they vote, and the majority's entries win. Once one of three nodes has
+ * stopped, the other two would be tied, and a damaged replica might overwrite the intact one. A node therefore has its
+ * partitions compared before it stops (R153).
  *
- * The node asks the primary of each of its partitions, itself included. A primary answers once the replicas agree, or
- * the outvoted replicas have left their in-sync sets. A primary that does not answer, or runs an earlier release, does
- * not hold up the stop. A member that is behind cannot vote, so its partition is compared again until it can, or the
- * caller no longer waits.
+ * The stopping node calls the primary of each of its partitions, which may be the node itself. A primary answers once
+ * the replicas agree, or the outvoted replicas have left their in-sync sets. A primary that does not answer, or runs an
+ * earlier release, does not prevent the stop. A lagging follower cannot vote, so the comparison is repeated until the
+ * follower has caught up or the call times out.
  */
 
 import { sleep } from '../kernel/sleep.ts'
@@ -15,13 +16,14 @@ import type { NodeContext } from './node-context.ts'
 import type { NodeModule } from './node-module.ts'
 
 /** The topic of the call between nodes. */
-const COMPARE = 'replicas.compare'
+const COMPARE_TOPIC = 'replicas.compare'
 /** With fewer replicas, no majority can outvote a damaged replica, so the comparison would not help. */
 const REPLICAS_MIN = 3
-/** How long a primary waits for the votes, and after a difference for the repair. */
-const VOTES_MS = 500
-const REPAIR_MS = 2000
-const CHECK_MS = 2
+/** How long a primary waits for the votes. */
+const VOTES_WAIT_MS = 500
+/** How long the stopping node waits for a primary, which includes the repair of any difference. */
+const REPAIR_WAIT_MS = 2000
+const POLL_MS = 2
 /** The pause before a comparison is repeated because a member could not vote. */
 const REPEAT_MS = 20
 
@@ -33,7 +35,7 @@ export class LastComparison implements NodeModule {
   }
 
   start(): void {
-    this.#node.control.calls.serve(COMPARE, async (request, signal) => {
+    this.#node.control.calls.serve(COMPARE_TOPIC, async (request, signal) => {
       await this.#compare('nodeId' in request ? request.nodeId : undefined, signal)
       return {}
     })
@@ -44,15 +46,17 @@ export class LastComparison implements NodeModule {
     const { control, dataPlane, options } = this.#node
     const { topology, self } = control
     if (topology === undefined || dataPlane === undefined || !control.hasMajority) return
-    const held = topology.partitions.filter(
+    const heldPartitions = topology.partitions.filter(
       ({ inSync }) => inSync.length >= REPLICAS_MIN && inSync.includes(self),
     )
-    const primaries = new Set(held.flatMap(({ primary }) => topology.nodes[primary] ?? []))
-    const call = { timeoutMs: Math.min(limitMs, REPAIR_MS) }
+    const primaries = new Set(heldPartitions.flatMap(({ primary }) => topology.nodes[primary] ?? []))
+    const callOptions = { timeoutMs: Math.min(limitMs, REPAIR_WAIT_MS) }
     await Promise.allSettled(
       [...primaries]
         .filter((node) => this.#isAlive(node))
-        .map(({ nodeId }) => control.calls.call(nodeId, COMPARE, { nodeId: options.nodeId }, call)),
+        .map(({ nodeId }) =>
+          control.calls.call(nodeId, COMPARE_TOPIC, { nodeId: options.nodeId }, callOptions),
+        ),
     )
   }
 
@@ -66,7 +70,7 @@ export class LastComparison implements NodeModule {
     const replicas = replicator.primaries.filter((replica) =>
       recordOf(replica)?.inSync.some((node) => replicator.topology?.nodes[node]?.nodeId === nodeId),
     )
-    const { repairs } = counters
+    const { repairs: repairsBefore } = counters
     let comparedMs = ports.clock.monotonicMs()
     const lacksVotes = (replica: Replica): boolean =>
       replica.role === 'primary' &&
@@ -76,16 +80,17 @@ export class LastComparison implements NodeModule {
       replica.isDisputed ||
       lacksVotes(replica) ||
       replica.members.some(({ state }) => state === 'needs-sync') ||
-      (antiEntropy.isInDoubt(replica) && ports.clock.monotonicMs() < comparedMs + VOTES_MS) ||
-      // Wait until the change of the in-sync set is settled. Before that, an outvoted replica could return to it.
-      (counters.repairs > repairs && recordOf(replica)?.unsettled.length !== 0)
+      (antiEntropy.isInDoubt(replica) && ports.clock.monotonicMs() < comparedMs + VOTES_WAIT_MS) ||
+      // Wait until the change of the in-sync set is final. Before that, an outvoted replica could return to the set.
+      (counters.repairs > repairsBefore && recordOf(replica)?.unsettled.length !== 0)
     antiEntropy.compare(replicas)
     while (replicas.some(isUndecided)) {
-      await sleep(ports.scheduler, CHECK_MS, signal)
-      const again = ports.clock.monotonicMs() < comparedMs + REPEAT_MS ? [] : replicas.filter(lacksVotes)
-      if (again.length === 0) continue
+      await sleep(ports.scheduler, POLL_MS, signal)
+      const replicasToRetry =
+        ports.clock.monotonicMs() < comparedMs + REPEAT_MS ? [] : replicas.filter(lacksVotes)
+      if (replicasToRetry.length === 0) continue
       comparedMs = ports.clock.monotonicMs()
-      antiEntropy.compare(again)
+      antiEntropy.compare(replicasToRetry)
     }
   }
 

@@ -36,8 +36,9 @@ export interface NodeContext {
   }
   /** The topology, proposals to change it, and calls to other nodes. */
   readonly control: ControlPlane
-  /** The control plane as administrative calls use it. */
+  /** The view of the control plane that admin calls use. */
   readonly admin: ClusterControl
+  /** Authenticates callers, and issues the tokens with which this node vouches for them. */
   readonly callers: Callers
   /** Sampled latencies, refusals, hot keys and slow calls. */
   readonly calls: CallMonitor
@@ -50,7 +51,7 @@ export interface NodeContext {
     readonly processes: DuplicateWatch
     readonly obstacle: StartObstacle | undefined
     findings(topology: Topology): Promise<Finding[]>
-    dangers(topology: Topology, probe: boolean, asked?: Topology['voters']): Promise<Finding[]>
+    dangers(topology: Topology, testsDisks: boolean, votersToAsk?: Topology['voters']): Promise<Finding[]>
   }
   readonly replicaChecks: Pick<AdminApi, 'verifyReplicas'> & {
     findings(topology: Topology): Promise<Finding[]>

@@ -66,13 +66,11 @@ export interface NodePorts {
   readonly random: Random
   readonly log: Log
   readonly dialer: Dialer
-  /**
-   * Storage that outlives the process. Default: none; the cluster then sees a restarted node as one with an empty disk.
-   */
+  /** Storage that outlives the process. Without it, a restarted node looks to the cluster as if its disk were empty. */
   readonly store?: DurableStore
-  /** Where snapshots are stored, if the options enable them. Without it there are none. */
+  /** Where snapshots are stored. Snapshots are made only if this is set and the options enable them. */
   readonly snapshots?: SnapshotMedium
-  /** Decompresses clients' values, to compare them. */
+  /** Decompresses a value that a client has compressed, so that atomic operations can compare values. */
   readonly uncompress: Uncompress
   /**
    * Samples the memory of the process. Undefined if the node shares its process, as embedded and simulated nodes do.
@@ -86,13 +84,13 @@ export interface NodePorts {
   readonly access?: PeerAccess
   /** Identifies callers. Without it, everybody may do everything. */
   readonly authenticator?: Authenticator | undefined
-  /** Whether the other nodes identify the callers of this one. `authenticator` then checks only certificates. */
+  /** Whether this node asks other nodes to identify its callers. `authenticator` then checks only certificates. */
   readonly delegatesAuthentication?: boolean
   /** Protocol rules that a test breaks, to check that the violation is detected. */
   readonly brokenRules?: BrokenRules | undefined
 }
 
-/** The modules of every node, in start order. They follow snapshots and jobs, which the core also calls directly. */
+/** The modules of every node, in start order. They start after the modules that the constructor lists by name. */
 const CORE_MODULES: readonly ((node: NodeContext) => NodeModule)[] = [
   maintenanceModule,
   memoryReportsModule,
@@ -101,9 +99,9 @@ const CORE_MODULES: readonly ((node: NodeContext) => NodeModule)[] = [
   callMetricsModule,
 ]
 
-const OBSERVE_MS = 500
-/** How long a stopping node keeps voting for the nodes that take over from it. */
-const LEAVE_MS = 2000
+const HOUSEKEEPING_MS = 500
+/** How long a stopping node stays at most. The nodes that take over its partitions may need its vote. */
+const LEAVE_WAIT_MS = 2000
 const LEAVE_CHECK_MS = 10
 
 export class NodeCore implements NodeContext {
@@ -133,15 +131,15 @@ export class NodeCore implements NodeContext {
   #plane: DataPlane | undefined
   #failure: CacheError | undefined
   #timer: Timer | undefined
-  #state: 'new' | 'running' | 'draining' | 'stopped' = 'new'
+  #phase: 'new' | 'running' | 'draining' | 'stopped' = 'new'
 
   constructor(options: NodeOptions, ports: NodePorts) {
     this.options = options
     this.observer = ports.observer ?? new NodeObserver(options.nodeId, ports.clock)
     this.ports = { ...ports, observer: this.observer, audit: ports.audit ?? NO_AUDIT }
     this.incarnation = randomHex(ports.random, 16)
-    const isProcess = ports.processMemory !== undefined
-    this.memory = new MemoryAccount(options.memoryLimitBytes, options.memoryHighShare, isProcess)
+    const ownsProcess = ports.processMemory !== undefined
+    this.memory = new MemoryAccount(options.memoryLimitBytes, options.memoryHighShare, ownsProcess)
 
     const slowAddresses: SlowAddresses = new Map()
     const streamPorts = {
@@ -193,13 +191,13 @@ export class NodeCore implements NodeContext {
 
   /** Connects to the other nodes. Returns at once; `status` and `whenServing` show when the cluster is ready. */
   start(): void {
-    if (this.#state !== 'new') throw new CacheError('INTERNAL', 'a node can be started only once')
-    this.#state = 'running'
+    if (this.#phase !== 'new') throw new CacheError('INTERNAL', 'a node can be started only once')
+    this.#phase = 'running'
     const { nodeId } = this.options
     const details = { address: ownAddress(this.options), incarnation: this.incarnation }
     this.observer.raise('node.started', { message: `${nodeId} started`, details })
-    this.#timer = everyAligned(this.ports.scheduler, OBSERVE_MS, () => this.#observe())
-    this.modules.start().catch((error: unknown) => this.#failed(toCacheError(error)))
+    this.#timer = everyAligned(this.ports.scheduler, HOUSEKEEPING_MS, () => this.#runHousekeeping())
+    this.modules.start().catch((error: unknown) => this.#onFatalError(toCacheError(error)))
     this.control.start()
     this.#gossip.start()
   }
@@ -210,7 +208,7 @@ export class NodeCore implements NodeContext {
 
   /** Whether the node refuses the requests of clients. It also does so before `start`. */
   get isStopping(): boolean {
-    return this.#state !== 'running'
+    return this.#phase !== 'running'
   }
 
   /** The pending work of each client stream, for tests. */
@@ -233,18 +231,18 @@ export class NodeCore implements NodeContext {
   }
 
   get state(): NodeStatus['state'] {
-    if (this.#state === 'stopped') return 'stopped'
+    if (this.#phase === 'stopped') return 'stopped'
     if (this.#plane === undefined) return 'starting'
     return isUp(this.control.topology?.nodes[this.control.self]?.state) ? 'serving' : 'no-role'
   }
 
   status(): NodeStatus {
     const plane = this.#plane
-    let backups = 0
-    let lagging = 0
+    let followerCount = 0
+    let laggingReplicas = 0
     for (const replica of plane?.replicator.replicas() ?? []) {
-      if (replica.role === 'backup') backups++
-      for (const member of replica.members) if (member.state === 'needs-sync') lagging++
+      if (replica.role === 'backup') followerCount++
+      for (const member of replica.members) if (member.state === 'needs-sync') laggingReplicas++
     }
     return {
       nodeId: this.options.nodeId,
@@ -254,9 +252,9 @@ export class NodeCore implements NodeContext {
       epoch: plane?.topology.epoch ?? 0,
       peers: this.#links.status(this.control),
       primaries: plane?.replicator.primaries.length ?? 0,
-      backups,
+      backups: followerCount,
       entries: plane?.engine.stats.entries ?? 0,
-      laggingReplicas: lagging,
+      laggingReplicas,
       snapshots: this.snapshots?.status,
       sessions: this.#clients.count,
       memoryBytes: this.memory.totalBytes,
@@ -277,11 +275,11 @@ export class NodeCore implements NodeContext {
   }
 
   /**
-   * Accepts no new work: client operations get NOT_READY, and clients retry until another node takes over. Returns true
-   * once all pending operations are answered. Call it until then, then `leave`, then `close`.
+   * Stops accepting work: client operations get NOT_READY, and clients retry until another node takes over. Returns
+   * true once all pending operations are answered. Call it repeatedly until it does, and then call `leave` and `close`.
    */
   drain(): boolean {
-    if (this.#state === 'running') this.#state = 'draining'
+    if (this.#phase === 'running') this.#phase = 'draining'
     this.modules.drain()
     this.#plane?.endWaits()
     return this.#clients.all().every((session) => session.isSettled)
@@ -293,31 +291,31 @@ export class NodeCore implements NodeContext {
   }
 
   /**
-   * Says goodbye, so that other nodes take over this node's partitions at once. Then stays until they have, or for two
-   * seconds: it votes, and notifies its clients of the new primaries.
+   * Announces that this node leaves, so that other nodes take over its partitions at once. It waits for that takeover
+   * for at most two seconds, during which the node still votes and notifies its clients of the new primaries.
    */
   async leave(): Promise<void> {
-    if (this.#state === 'stopped') return
-    this.#state = 'draining'
+    if (this.#phase === 'stopped') return
+    this.#phase = 'draining'
     this.control.leave()
-    // After the goodbye, other nodes may serve. Operations that are still pending must not be answered here any more.
+    // Other nodes may serve these partitions from now on, so this node must no longer answer pending operations.
     this.abortPending()
     const { scheduler, clock } = this.ports
-    const untilMs = clock.monotonicMs() + LEAVE_MS
+    const untilMs = clock.monotonicMs() + LEAVE_WAIT_MS
     await this.#gossip.leave()
-    const isAwaited = (): boolean => {
+    const mustStay = (): boolean => {
       const { topology, self } = this.control
-      const others = topology?.nodes.some((node, index) => index !== self && isUp(node.state))
-      const awaitsTakeover = others === true && isUp(topology?.nodes[self]?.state)
+      const isOtherNodeUp = topology?.nodes.some((node, index) => index !== self && isUp(node.state))
+      const awaitsTakeover = isOtherNodeUp === true && isUp(topology?.nodes[self]?.state)
       return (awaitsTakeover || this.#clients.isSending) && clock.monotonicMs() < untilMs
     }
-    while (isAwaited()) await sleep(scheduler, LEAVE_CHECK_MS)
+    while (mustStay()) await sleep(scheduler, LEAVE_CHECK_MS)
   }
 
   /** Does not wait for modules that close asynchronously. To wait for them, await `modules.close()` first. */
   close(): void {
-    if (this.#state !== 'stopped') {
-      this.#state = 'stopped'
+    if (this.#phase !== 'stopped') {
+      this.#phase = 'stopped'
       this.#timer?.cancel()
       void this.modules.close()
       this.#plane?.close()
@@ -342,12 +340,12 @@ export class NodeCore implements NodeContext {
       isHung: (nodeId) => this.#plane?.replicator.isHung(nodeId) === true,
       isIdle: () => this.#plane?.replicator.isIdle === true,
       streamLost: (nodeId, error) => this.#gossip.streamLost(nodeId, error),
-      adopted: (topology, self) => this.#adopted(topology, self),
+      adopted: (topology, self) => this.#onTopology(topology, self),
       lineageChanged: () => {
         for (const session of this.#peers.all()) session.close()
       },
       refused: falseClaimReporter(this.ports),
-      failed: (error) => this.#failed(error),
+      failed: (error) => this.#onFatalError(error),
       ...(this.options.snapshots && { mayJoin: () => this.snapshots?.isReady !== false }),
     })
   }
@@ -365,7 +363,7 @@ export class NodeCore implements NodeContext {
           control.livenessChanged()
         },
         topologyDiffers: (nodeId, epoch) => control.observeEpoch(nodeId, epoch),
-        declaredDead: () => this.#declaredDead(),
+        declaredDead: () => this.#onDeclaredDead(),
       },
       { probeIntervalMs, probeTimeoutMs, ...options.membership },
     )
@@ -412,16 +410,16 @@ export class NodeCore implements NodeContext {
     })
   }
 
-  /** Records that a node which this node dialled did not prove that it belongs to the cluster. */
+  /** Records that the peer at a dialled address failed to prove that it belongs to the cluster. */
   readonly #recordUnprovenPeer = (address: string, { message: reason }: CacheError): void => {
     this.observer.count('ringcache_node_streams_refused_total')
     this.ports.audit.record({ action: 'node.answered', outcome: 'refused', address, details: { reason } })
   }
 
   /** Applies a newer topology to roles, peer links, clients and modules. */
-  #adopted(topology: Topology, self: NodeIndex): void {
+  #onTopology(topology: Topology, self: NodeIndex): void {
     const { clock, scheduler, log, uncompress } = this.ports
-    if (this.#state === 'stopped') return
+    if (this.#phase === 'stopped') return
     this.#links.drop(topology, self)
     this.callers.adopted(topology)
     let plane = this.#plane
@@ -442,38 +440,38 @@ export class NodeCore implements NodeContext {
       plane.adopt(topology, self)
     }
     this.#links.add(topology, self)
-    this.#watch(topology)
+    this.#updateGossip(topology)
     for (const session of this.#peers.all()) session.adopted(plane)
     this.#clients.pushTopology()
     this.modules.onTopology(topology, self)
   }
 
   /** Has gossip monitor every process that the topology names. */
-  #watch(topology: Topology): void {
-    const others = topology.nodes.filter(
+  #updateGossip(topology: Topology): void {
+    const otherNodes = topology.nodes.filter(
       (node) => node.state !== 'gone' && node.nodeId !== this.options.nodeId,
     )
     this.#gossip.setTopology(topology.epoch, Number.parseInt(this.control.recordHash.slice(0, 8), 16))
-    this.#gossip.setPeers(others)
-    this.#gossip.expect(others.filter((node) => node.state !== 'failed'))
+    this.#gossip.setPeers(otherNodes)
+    this.#gossip.expect(otherNodes.filter((node) => node.state !== 'failed'))
     this.#liveness.keep((nodeId, incarnation) =>
       topology.nodes.some((node) => node.nodeId === nodeId && node.incarnation === incarnation),
     )
   }
 
   /** The other nodes declared this process dead and will not take it back. Only a new process can join them. */
-  #declaredDead(): void {
-    this.#failed(
+  #onDeclaredDead(): void {
+    this.#onFatalError(
       new CacheError('CLOSED', `${this.options.nodeId} was declared dead by the cluster: start it again`),
     )
   }
 
-  #failed(error: CacheError): void {
+  #onFatalError(error: CacheError): void {
     this.#failure = error
     this.ports.log.error('the node cannot continue', { code: error.code, reason: error.message })
   }
 
-  #observe(): void {
+  #runHousekeeping(): void {
     const { processMemory } = this.ports
     if (processMemory !== undefined) this.memory.observe(processMemory(this.#clients.count))
     this.#plane?.maintain()

@@ -1,4 +1,4 @@
-/** Collects the metrics of a node on request (src/observability/metrics.ts defines each). */
+/** Collects the metrics of a node on request. They are defined in src/observability/metrics.ts. */
 
 import { MEMORY_PURPOSES, type MemoryAccount } from '../kernel/memory-account.ts'
 import type { Counters, FamilyBuilder } from '../observability/metric-families.ts'
@@ -12,7 +12,7 @@ import type { RecordState } from '../wire/pending.ts'
 import { addSiteMetrics, linksOf } from './events/site-watch.ts'
 import type { NodeStatus } from './node-status.ts'
 
-const COUNTED: readonly CounterName[] = [
+const EXPORTED_COUNTERS: readonly CounterName[] = [
   'ringcache_snapshots_total',
   'ringcache_snapshots_unusable_total',
   'ringcache_snapshots_unfinished_total',
@@ -59,7 +59,7 @@ export function addNodeMetrics(
   const states = plane?.topology.nodes.map(({ state }) => state) ?? []
   families.set('ringcache_nodes', states.filter(isUp).length, { state: 'up' })
   families.set('ringcache_nodes', states.filter((state) => state === 'failed').length, { state: 'down' })
-  families.addAll(counters, COUNTED)
+  families.addAll(counters, EXPORTED_COUNTERS)
 }
 
 function addPartitions(families: FamilyBuilder, plane: DataPlane | undefined): void {
@@ -86,29 +86,29 @@ function addRegions(families: FamilyBuilder, plane: DataPlane | undefined): void
     families.set('ringcache_region_evictions_total', evictions, { region })
     families.set('ringcache_region_expirations_total', expirations, { region })
     if (write === undefined) continue
-    const { bytes: unflushedBytes, ...states } = unflushed(plane, regionId)
-    for (const [state, keys] of Object.entries(states))
-      families.set('ringcache_region_unflushed_writes', keys, { region, state })
+    const { bytes: unflushedBytes, ...states } = countUnflushedWrites(plane, regionId)
+    for (const [state, keyCount] of Object.entries(states))
+      families.set('ringcache_region_unflushed_writes', keyCount, { region, state })
     families.set('ringcache_region_unflushed_bytes', unflushedBytes, { region })
     families.set('ringcache_region_unflushed_limit_bytes', maxPendingBytes, { region })
   }
 }
 
 /**
- * Counts a region's writes that have not reached its database. Only the few failed records are listed; the number of
- * pending records follows from the total.
+ * Counts a region's writes that have not reached its database. Each such write has a record that is either pending or
+ * failed. To stay cheap, this function lists only the few failed records and subtracts them from the total.
  */
-function unflushed(
+function countUnflushedWrites(
   { engine, replicator }: DataPlane,
   regionId: number,
 ): Record<RecordState | 'bytes', number> {
   const pendingRegionId = pendingRegionOf(regionId)
-  const { entries: all, bytes } = engine.hasRegion(pendingRegionId)
+  const { entries: recordCount, bytes } = engine.hasRegion(pendingRegionId)
     ? engine.regionStats(pendingRegionId)
     : { entries: 0, bytes: 0 }
   let failed = 0
-  if (all > 0)
+  if (recordCount > 0)
     for (const { partition } of replicator.primaries)
       failed += recordsOf(engine, partition, regionId, 'failed').length
-  return { pending: Math.max(0, all - failed), failed, bytes }
+  return { pending: Math.max(0, recordCount - failed), failed, bytes }
 }

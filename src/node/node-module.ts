@@ -1,6 +1,6 @@
 /**
- * The life cycle of a node's features: snapshots, jobs, backups, the gateway and others. A feature is a folder with a
- * `NodeModule`, and one line in a list.
+ * Starts and stops a node's features, such as snapshots, jobs, backups and the gateway. Each feature implements
+ * `NodeModule` and is registered in one of two lists:
  *
  * - `CORE_MODULES` (node-core.ts) reach the clock, network and disk only through injected interfaces, so they also run
  *   in embedded nodes and in the simulation.
@@ -15,9 +15,9 @@ import type { Log } from '../kernel/log.ts'
 import type { FamilyBuilder } from '../observability/metric-families.ts'
 import type { NodeIndex, Topology } from '../topology/topology.ts'
 
-/** The other hooks are called only after `start` has succeeded, and none is called after `close`. */
+/** The hooks of a feature. Apart from `start`, they are called only between a successful `start` and `close`. */
 export interface NodeModule {
-  /** A failure stops the node. The module must then release what it has acquired, because it is not closed. */
+  /** If `start` fails, the node stops without calling this module's `close`, so `start` must clean up after itself. */
   start?(): void | Promise<void>
   /**
    * Called when the data plane has adopted a newer topology.
@@ -32,8 +32,8 @@ export interface NodeModule {
 
 export class NodeModules {
   readonly #log: Log
-  readonly #waiting: NodeModule[] = []
-  readonly #running: NodeModule[] = []
+  readonly #unstartedModules: NodeModule[] = []
+  readonly #runningModules: NodeModule[] = []
   #starting: Promise<void> | undefined
   #closing: Promise<void> | undefined
   #isDraining = false
@@ -44,7 +44,7 @@ export class NodeModules {
 
   /** Appends modules to the list. Call it before `start`. */
   add(...modules: readonly NodeModule[]): void {
-    this.#waiting.push(...modules)
+    this.#unstartedModules.push(...modules)
   }
 
   /** Idempotent. If a module fails, the promise rejects with its error once the earlier modules are closed. */
@@ -54,27 +54,27 @@ export class NodeModules {
   }
 
   onTopology(topology: Topology, self: NodeIndex): void {
-    for (const module of this.#running) module.onTopology?.(topology, self)
+    for (const module of this.#runningModules) module.onTopology?.(topology, self)
   }
 
   metrics(families: FamilyBuilder): void {
-    for (const module of this.#running) module.metrics?.(families)
+    for (const module of this.#runningModules) module.metrics?.(families)
   }
 
-  /** Idempotent. A failure is logged and skips no other module. */
+  /** Drains the modules, once. If a module fails, the error is logged and the remaining modules are still drained. */
   drain(): void {
     if (this.#isDraining) return
     this.#isDraining = true
-    for (const module of this.#running.toReversed()) {
+    for (const module of this.#runningModules.toReversed()) {
       try {
         module.drain?.()
       } catch (error) {
-        this.#stopFailed(error)
+        this.#logStopFailure(error)
       }
     }
   }
 
-  /** Idempotent. A failure is logged and skips no other module. `start` must not be pending. */
+  /** Closes the modules, once. Errors are logged and do not end the loop. Do not call it while `start` is pending. */
   close(): Promise<void> {
     this.#closing ??= this.#close()
     return this.#closing
@@ -82,10 +82,10 @@ export class NodeModules {
 
   async #start(): Promise<void> {
     try {
-      for (const module of this.#waiting.splice(0)) {
-        const started = module.start?.()
-        if (started !== undefined) await started
-        this.#running.push(module)
+      for (const module of this.#unstartedModules.splice(0)) {
+        const startPromise = module.start?.()
+        if (startPromise !== undefined) await startPromise
+        this.#runningModules.push(module)
       }
     } catch (error) {
       await this.close()
@@ -95,18 +95,18 @@ export class NodeModules {
 
   async #close(): Promise<void> {
     this.drain()
-    for (const module of this.#running.toReversed()) {
-      this.#running.pop()
+    for (const module of this.#runningModules.toReversed()) {
+      this.#runningModules.pop()
       try {
-        const closed = module.close?.()
-        if (closed !== undefined) await closed
+        const closePromise = module.close?.()
+        if (closePromise !== undefined) await closePromise
       } catch (error) {
-        this.#stopFailed(error)
+        this.#logStopFailure(error)
       }
     }
   }
 
-  #stopFailed(error: unknown): void {
+  #logStopFailure(error: unknown): void {
     this.#log.warn('a module of the node failed to stop', { reason: toCacheError(error).message })
   }
 }

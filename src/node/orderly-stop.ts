@@ -1,15 +1,15 @@
 /**
- * Stops a node without errors for its clients: pending operations are answered, other nodes take over, then the node
- * closes.
+ * Stops a node without causing errors for its clients, in these steps:
  *
- * ```
- * serving ─► replicas compared ─► accepts no new work (NOT_READY) ─► pending writes and reads answered ─► goodbye ─► others serve ─► close
- * ```
- * A node with snapshots writes a snapshot while it still serves, and hands over the partitions that would be lost
- * without it. It writes the later changes once it accepts no new work, and says goodbye meanwhile if that takes long
- * and other nodes stay. All clients wait while the node drains, so a single write without its quorum must not delay it.
- * After `DRAIN_MS` such a write is aborted, and its client repeats it, with its operation id, at the new primary.
- * Requests that wait for other clients, such as requests for a lock, are ended at once.
+ * 1. A node with snapshots saves one while it still serves, and hands over the partitions that its stop would lose.
+ * 2. The replicas of its partitions are compared (last-comparison.ts).
+ * 3. The node drains: it refuses new work with NOT_READY, and answers the pending operations.
+ * 4. A node with snapshots saves the changes since step 1. If that is slow and other nodes remain, step 5 starts early.
+ * 5. The node announces that it leaves, and other nodes take over.
+ *
+ * All clients wait during the drain, so a single write that lacks its quorum must not prolong the drain. After
+ * `DRAIN_MS` such a write is aborted, and its client retries at the new primary with the same operation id. Requests
+ * that wait for other clients, such as requests for a lock, are ended at once.
  */
 
 import type { Clock } from '../kernel/clock.ts'
@@ -45,19 +45,19 @@ export async function stopInOrder(
   scheduler: Scheduler,
   limitMs: number = Number.POSITIVE_INFINITY,
 ): Promise<CacheError | undefined> {
-  let unsaved = node.snapshots && (await node.snapshots.save())
-  const lost = node.snapshots && (await node.snapshots.handOver())
+  let snapshotError = node.snapshots && (await node.snapshots.save())
+  const handoffError = node.snapshots && (await node.snapshots.handOver())
   const deadlineMs = clock.monotonicMs() + limitMs
   if (node.lastComparison !== undefined) await node.lastComparison.run(limitMs)
-  const untilMs = Math.min(deadlineMs, clock.monotonicMs() + DRAIN_MS)
-  while (!node.drain() && clock.monotonicMs() < untilMs) await sleep(scheduler, DRAIN_CHECK_MS)
+  const drainDeadlineMs = Math.min(deadlineMs, clock.monotonicMs() + DRAIN_MS)
+  while (!node.drain() && clock.monotonicMs() < drainDeadlineMs) await sleep(scheduler, DRAIN_CHECK_MS)
   node.abortPending()
-  let left: Promise<void> | undefined
-  const leave = (): void => {
-    left ??= node.leave()
+  let leavePromise: Promise<void> | undefined
+  const startLeaving = (): void => {
+    leavePromise ??= node.leave()
   }
-  if (node.snapshots !== undefined) unsaved ??= await node.snapshots.saveRest(leave)
-  leave()
-  await left
-  return unsaved ?? lost
+  if (node.snapshots !== undefined) snapshotError ??= await node.snapshots.saveRest(startLeaving)
+  startLeaving()
+  await leavePromise
+  return snapshotError ?? handoffError
 }

@@ -1,13 +1,13 @@
 /**
- * Decides whether a node is ready, which means that calls succeed. The probes, `whenServing` and the launcher ask here.
+ * Decides whether a node is ready, which means that calls succeed. The probes, `whenServing` and the launcher use this.
  *
- * A process is starting until it has seen each partition serve: the primary is a process that it has a stream to, and
- * has the copies that writes need. The topology alone does not show that, because after a restart of the whole cluster
- * it still names the processes from before.
+ * A node counts as starting until it has seen each partition serve. A partition serves if this node is connected to its
+ * primary, and enough replicas run to accept writes. The topology alone does not show that, because after a restart of
+ * the whole cluster it still names the old processes.
  *
- * - A partition that fails later does not count. Otherwise one failure would make all nodes unready at once.
- * - Nor does a partition that waits for an operator or for a stopped node, unless all do. The calls for the others
- *   succeed.
+ * A partition that fails after the start is ignored, because one failure would otherwise make all nodes unready.
+ * Partitions that wait for an operator or for a stopped node are ignored too, as long as some other partition can
+ * serve.
  */
 
 import { waitingFor } from '../topology/kept-partitions.ts'
@@ -17,18 +17,18 @@ import { isBlocked, lacksValidSet } from '../topology/validity.ts'
 import type { NodeContext } from './node-context.ts'
 
 /** The least time between two log lines about the start. */
-const LOG_MS = 5000
+const LOG_INTERVAL_MS = 5000
 
 export class Readiness {
   readonly #node: NodeContext
   /** The partitions that this process has seen serve. */
-  readonly #served = new Set<number>()
+  readonly #servedPartitions = new Set<number>()
   #isStarted = false
-  #logged: { readonly atMs: number; readonly partitions: number }
+  #lastLog: { readonly atMs: number; readonly partitions: number }
 
   constructor(node: NodeContext) {
     this.#node = node
-    this.#logged = { atMs: node.ports.clock.monotonicMs(), partitions: 0 }
+    this.#lastLog = { atMs: node.ports.clock.monotonicMs(), partitions: 0 }
   }
 
   /** Whether the node still waits for a partition that will begin to serve without the help of an operator. */
@@ -36,11 +36,13 @@ export class Readiness {
     if (this.#isStarted) return false
     const topology = this.#node.dataPlane?.topology
     if (topology === undefined) return true
-    const lost = this.#lostPartitions(topology)
-    const waiting = this.#unserved(topology).filter((partition) => !lost.has(partition)).length
-    this.#isStarted = waiting === 0 && lost.size < topology.partitions.length
-    this.#log(waiting)
-    return waiting > 0
+    const lostPartitions = this.#lostPartitions(topology)
+    const waitingCount = this.#findUnservedPartitions(topology).filter(
+      (partition) => !lostPartitions.has(partition),
+    ).length
+    this.#isStarted = waitingCount === 0 && lostPartitions.size < topology.partitions.length
+    this.#logProgress(waitingCount)
+    return waitingCount > 0
   }
 
   /** Whether some partitions serve again only after `ringcache cluster recover`, or when a node returns with them. */
@@ -61,7 +63,7 @@ export class Readiness {
   }
 
   #lostPartitions(topology: Topology): ReadonlySet<number> {
-    if (this.#node.options.onMajorityLoss !== 'block') return this.#awaitingStart(topology)
+    if (this.#node.options.onMajorityLoss !== 'block') return this.#partitionsOfStoppedNodes(topology)
     return new Set(
       topology.partitions.flatMap((record, partition) =>
         isBlocked(topology, record) && lacksValidSet(topology, record) ? partition : [],
@@ -69,46 +71,57 @@ export class Readiness {
     )
   }
 
-  /** The partitions that wait for a node which has stopped in order, and has not been started again. */
-  #awaitingStart(topology: Topology): ReadonlySet<number> {
+  /** The partitions that wait for a node which has stopped gracefully and has not been started again. */
+  #partitionsOfStoppedNodes(topology: Topology): ReadonlySet<number> {
     const { control } = this.#node
     if (control.self < 0) return new Set()
-    const absent = topology.nodes.filter(({ nodeId, kept }) => kept && !control.linkTo(nodeId).linked)
-    return new Set(absent.flatMap((node) => waitingFor(topology, node)))
+    const stoppedNodes = topology.nodes.filter(({ nodeId, kept }) => kept && !control.linkTo(nodeId).linked)
+    return new Set(stoppedNodes.flatMap((node) => waitingFor(topology, node)))
   }
 
-  #unserved(topology: Topology): number[] {
+  #findUnservedPartitions(topology: Topology): number[] {
     const { control, dataPlane } = this.#node
-    const runs = topology.nodes.map((node) => isUp(node.state) && control.diskOf(node) !== undefined)
-    const running = (nodes: readonly NodeIndex[] = []): number => nodes.filter((node) => runs[node]).length
-    const wanted = wantedPlacement(topology)
+    const isRunningByNode = topology.nodes.map(
+      (node) => isUp(node.state) && control.diskOf(node) !== undefined,
+    )
+    const countRunning = (nodes: readonly NodeIndex[] = []): number =>
+      nodes.filter((node) => isRunningByNode[node]).length
+    const placement = wantedPlacement(topology)
     const { self } = control
     const unserved: number[] = []
     for (const { name, firstPartition, partitionCount } of topology.groups) {
-      const needed = topology.regions.flatMap(({ group, minInSync }) => (group === name ? minInSync : []))
+      const minInSyncValues = topology.regions.flatMap(({ group, minInSync }) =>
+        group === name ? minInSync : [],
+      )
       for (let partition = firstPartition; partition < firstPartition + partitionCount; partition++) {
         const record = topology.partitions[partition]
-        if (record === undefined || this.#served.has(partition)) continue
+        if (record === undefined || this.#servedPartitions.has(partition)) continue
         const { primary, inSync } = record
-        const leads =
-          primary === self ? dataPlane?.replicator.replica(partition)?.role === 'primary' : runs[primary]
+        const hasPrimary =
+          primary === self
+            ? dataPlane?.replicator.replica(partition)?.role === 'primary'
+            : isRunningByNode[primary]
         // Wait for missing copies only if enough nodes run to hold them.
-        const lacksCopies = needed.some(
-          (count) => running(inSync) < count && count <= running(wanted[partition]),
+        const lacksCopies = minInSyncValues.some(
+          (count) => countRunning(inSync) < count && count <= countRunning(placement[partition]),
         )
-        if (leads === true && !lacksCopies) this.#served.add(partition)
+        if (hasPrimary === true && !lacksCopies) this.#servedPartitions.add(partition)
         else unserved.push(partition)
       }
     }
     return unserved
   }
 
-  #log(partitions: number): void {
+  #logProgress(partitions: number): void {
     const { clock, log } = this.#node.ports
     const atMs = clock.monotonicMs()
     if (this.#isStarted) log.info('ready')
-    else if (partitions > 0 && partitions !== this.#logged.partitions && atMs - this.#logged.atMs >= LOG_MS) {
-      this.#logged = { atMs, partitions }
+    else if (
+      partitions > 0 &&
+      partitions !== this.#lastLog.partitions &&
+      atMs - this.#lastLog.atMs >= LOG_INTERVAL_MS
+    ) {
+      this.#lastLog = { atMs, partitions }
       log.info('waiting for partitions to serve', { left: partitions })
     }
   }

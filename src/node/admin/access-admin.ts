@@ -13,7 +13,7 @@ import { commitChanges } from './topology-changes.ts'
 
 export interface AccessAdminPorts {
   readonly control: ClusterControl
-  /** The rules that hold on this node. Undefined until it knows the cluster. */
+  /** The access rules in effect on this node, or undefined until the node has a topology. */
   table(): AccessTable | undefined
   /** Whether this node authenticates its callers. */
   areCallersProven(): boolean
@@ -31,30 +31,33 @@ export class AccessAdmin implements Partial<api.AdminApi> {
   }
 
   async changeAccess({ action, rule, open }: api.ChangeAccessRequest): Promise<api.ListAccessReply> {
-    const given = readRule(rule, action === 'ALLOW')
+    const requestedRule = readRule(rule, action === 'ALLOW')
     // Without authentication no caller has a role, so nobody could even remove the rule again.
     if (action === 'ALLOW' && !this.#ports.areCallersProven())
       throw invalidArgument(
         'a rule would lock everybody out, because this cluster does not authenticate callers: add `tls` or `auth` to cluster.yaml first',
       )
-    let after: readonly AccessRule[] | undefined
+    let newRules: readonly AccessRule[] | undefined
     await commitChanges(this.#ports.control, (topology) => {
       const expected = (topology.security ?? NO_SECURITY).rules
-      if (after !== undefined && isSameRules(after, expected)) return []
+      if (newRules !== undefined && isSameRules(newRules, expected)) return []
       if (!isSupported(topology, 'security'))
         throw new CacheError(
           'UNSUPPORTED',
           'access rules can be changed once every node runs a release that supports them: finish the upgrade',
         )
       // The rules of cluster.yaml apply until the topology has rules of its own, so the change starts from them.
-      const before = this.#rules()
-      after = action === 'ALLOW' ? withRule(before, given) : rulesAfterDenial(before, given, open)
-      if (isSameRules(after, expected)) return []
-      const mistake = mistakeInAll(after)
+      const currentRules = this.#rules()
+      newRules =
+        action === 'ALLOW'
+          ? withRule(currentRules, requestedRule)
+          : rulesAfterDenial(currentRules, requestedRule, open)
+      if (isSameRules(newRules, expected)) return []
+      const mistake = mistakeInAll(newRules)
       if (mistake !== undefined) throw invalidArgument(mistake)
-      return [{ kind: 'AccessRulesChanged', expected, rules: after }]
+      return [{ kind: 'AccessRulesChanged', expected, rules: newRules }]
     })
-    return { rules: after ?? [] }
+    return { rules: newRules ?? [] }
   }
 
   async testAccess(request: api.TestAccessRequest): Promise<api.TestAccessReply> {
@@ -81,23 +84,23 @@ export class AccessAdmin implements Partial<api.AdminApi> {
 
 function rulesAfterDenial(
   rules: readonly AccessRule[],
-  given: AccessRule,
-  open: boolean,
+  requestedRule: AccessRule,
+  mayRemoveLastRule: boolean,
 ): readonly AccessRule[] {
-  const left = withoutRule(rules, given)
-  if (left.length === rules.length && left.every((one, i) => one === rules[i]))
+  const remainingRules = withoutRule(rules, requestedRule)
+  if (remainingRules.length === rules.length && remainingRules.every((one, i) => one === rules[i]))
     throw invalidArgument(
       'no rule grants this to these roles: give the pattern, regions and channels as `ringcache access list` shows them',
     )
-  if (left.length > 0 || open) return left
+  if (remainingRules.length > 0 || mayRemoveLastRule) return remainingRules
   throw invalidArgument(
     'this is the last rule, and without rules every caller may do everything: add another rule first, or pass --open to confirm',
   )
 }
 
 /** @throws CacheError INVALID_ARGUMENT with a message that explains how to write the rule */
-function readRule(given: api.AccessRuleMessage | null, isNew: boolean): AccessRule {
-  const { pattern = '', regions = [], channels = [], permissions = [], roles = [] } = given ?? {}
+function readRule(message: api.AccessRuleMessage | null, isNew: boolean): AccessRule {
+  const { pattern = '', regions = [], channels = [], permissions = [], roles = [] } = message ?? {}
   const unique = [...new Set(permissions)].map(readPermission)
   const rule = { pattern, regions, channels, permissions: unique, roles: [...new Set(roles)] }
   // Only a new rule is validated. The permissions to remove need not form a complete rule.

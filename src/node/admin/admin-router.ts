@@ -8,8 +8,8 @@ import type { AdminApi } from '../../wire/admin.ts'
 export class AdminRouter {
   readonly #parts: Partial<CalledAdmin>[] = []
   /**
-   * The combined API. It checks no permissions, but passes the caller on. A call that no part implements fails with
-   * UNSUPPORTED.
+   * The combined API. It checks no permissions, and passes the caller's identity to the part that implements the
+   * method. A method that no part implements fails with UNSUPPORTED.
    */
   readonly api: AdminApi = Object.fromEntries(
     ADMIN_METHODS.map((method) => [

@@ -29,9 +29,9 @@ export interface AdminPorts {
   readonly survey?: (topology: Topology) => Promise<Finding[]>
   /**
    * Gathers only the findings that endanger the next failover.
-   * @param probe whether the nodes first test their disks with a write
+   * @param testsDisks whether the nodes first test their disks with a write
    */
-  readonly dangers?: (topology: Topology, probe: boolean) => Promise<Finding[]>
+  readonly dangers?: (topology: Topology, testsDisks: boolean) => Promise<Finding[]>
 }
 
 const PROGRESS_SAMPLE_MS = 1000
@@ -49,13 +49,13 @@ export class AdminService implements Partial<api.AdminApi> {
   /** Samples the progress of rebalances, to estimate when they end. */
   start(): void {
     const ports = this.#ports
-    let counted: { readonly topology: Topology; readonly steps: number } | undefined
+    let lastCount: { readonly topology: Topology; readonly steps: number } | undefined
     this.#timer = everyAligned(ports.scheduler, PROGRESS_SAMPLE_MS, () => {
       const topology = ports.control.topology()
       if (topology === undefined) return
       this.#lastChange.observe(topology)
-      if (counted?.topology !== topology) counted = { topology, steps: stepsLeft(progressOf(topology)) }
-      this.#eta.observe(counted.steps, ports.clock.monotonicMs())
+      if (lastCount?.topology !== topology) lastCount = { topology, steps: stepsLeft(progressOf(topology)) }
+      this.#eta.observe(lastCount.steps, ports.clock.monotonicMs())
     })
   }
 
@@ -66,7 +66,7 @@ export class AdminService implements Partial<api.AdminApi> {
   async status(): Promise<api.StatusReply> {
     const dangers = (await this.#ports.dangers?.(this.#topology(), false)) ?? []
     const topology = this.#topology()
-    const present = topology.nodes.filter(({ state }) => state !== 'gone')
+    const presentNodes = topology.nodes.filter(({ state }) => state !== 'gone')
     const availability = this.#availability(topology)
     const { all, full, blocked, unsettled } = availability.partitions
     const findings = bySeverity([...availability.findings, ...dangers])
@@ -75,7 +75,7 @@ export class AdminService implements Partial<api.AdminApi> {
       clusterName: topology.clusterName,
       epoch: topology.epoch,
       nodeId: this.#ports.nodeId,
-      nodes: present.length,
+      nodes: presentNodes.length,
       nodesUp: availability.nodesUp,
       partitions: all,
       partitionsFull: full,
@@ -94,8 +94,8 @@ export class AdminService implements Partial<api.AdminApi> {
 
   async clusterCheck(): Promise<api.ClusterCheckReply> {
     const topology = this.#topology()
-    const surveyed = (await this.#ports.survey?.(topology)) ?? []
-    const findings = bySeverity([...this.#availability(topology).findings, ...surveyed])
+    const nodeFindings = (await this.#ports.survey?.(topology)) ?? []
+    const findings = bySeverity([...this.#availability(topology).findings, ...nodeFindings])
     return {
       safe: !findings.some(({ unsafe }) => unsafe),
       findings: findings.map((one) => ({
@@ -108,38 +108,38 @@ export class AdminService implements Partial<api.AdminApi> {
   }
 
   async clusterSafe(): Promise<api.ClusterSafeReply> {
-    const known = (): Finding[] => this.#availability(this.#topology()).findings
+    const localFindings = (): Finding[] => this.#availability(this.#topology()).findings
     // Commands that wait for safety poll this call, so disks are tested only when the answer depends on them.
-    const probe = !known().some(({ unsafe }) => unsafe)
-    const dangers = (await this.#ports.dangers?.(this.#topology(), probe)) ?? []
-    const reasons = [...known(), ...dangers].filter(({ unsafe }) => unsafe).map(messageOf)
+    const testsDisks = !localFindings().some(({ unsafe }) => unsafe)
+    const dangers = (await this.#ports.dangers?.(this.#topology(), testsDisks)) ?? []
+    const reasons = [...localFindings(), ...dangers].filter(({ unsafe }) => unsafe).map(messageOf)
     return { safe: reasons.length === 0, reasons }
   }
 
   async rebalance({ action, includeDrained }: api.RebalanceRequest): Promise<api.RebalanceReply> {
-    const target = (topology: Topology): RingNode[] =>
+    const targetRingOf = (topology: Topology): RingNode[] =>
       fullRing(topology, includeDrained ? 'take back' : 'keep')
     switch (action) {
       case 'SHOW':
         break
       case 'START':
-        await this.#change((topology) => [
-          ringChange(topology, target(topology)),
+        await this.#commit((topology) => [
+          ringChange(topology, targetRingOf(topology)),
           pauseChange(topology, false),
         ])
         break
       case 'DRY_RUN': {
         const topology = this.#topology()
-        const planned = plannedPlacement(topology, target(topology))
+        const plan = plannedPlacement(topology, targetRingOf(topology))
         return {
           progress: this.#progress(topology),
-          copiesToMove: copiesToBuild(topology, planned),
-          loads: loadsView(topology, planned),
+          copiesToMove: copiesToBuild(topology, plan),
+          loads: loadsView(topology, plan),
         }
       }
       case 'PAUSE':
       case 'RESUME':
-        await this.#change((topology) => [pauseChange(topology, action === 'PAUSE')])
+        await this.#commit((topology) => [pauseChange(topology, action === 'PAUSE')])
         break
       case 'CANCEL':
         await this.#cancel()
@@ -157,15 +157,19 @@ export class AdminService implements Partial<api.AdminApi> {
     }
   }
 
+  /** Restarts each partition that has lost too many replicas, from the best copy that is left. */
   async recover(): Promise<api.RecoverReply> {
     this.#requireMajority()
-    const [silent] = await this.#ports.control.surveyCopies(this.#topology())
-    if (silent !== undefined)
-      throw new CacheError('NOT_READY', `${silent} may have the best copies, but does not answer: try again`)
+    const [silentNodeId] = await this.#ports.control.surveyCopies(this.#topology())
+    if (silentNodeId !== undefined)
+      throw new CacheError(
+        'NOT_READY',
+        `${silentNodeId} may have the best copies, but does not answer: try again`,
+      )
     let count = 0
-    await this.#change((topology) => {
-      const partitions = lostPartitions(topology, (partition, load) =>
-        this.#ports.control.chooseStartOver(topology, partition, load),
+    await this.#commit((topology) => {
+      const partitions = lostPartitions(topology, (partition, primaryCounts) =>
+        this.#ports.control.chooseStartOver(topology, partition, primaryCounts),
       )
       count = Math.max(count, partitions.length)
       return partitions.length === 0 ? [] : [{ kind: 'Recovered', partitions }]
@@ -175,29 +179,29 @@ export class AdminService implements Partial<api.AdminApi> {
 
   async listNodes(): Promise<api.ListNodesReply> {
     const topology = this.#topology()
-    const present = topology.nodes.filter(({ state }) => state !== 'gone')
+    const presentNodes = topology.nodes.filter(({ state }) => state !== 'gone')
     const availability = this.#availability(topology)
-    return { nodes: present.map((node) => nodeView(topology, node, availability.liveness(node))) }
+    return { nodes: presentNodes.map((node) => nodeView(topology, node, availability.liveness(node))) }
   }
 
   async getNode({ nodeId }: api.GetNodeRequest): Promise<api.NodeReply> {
-    return this.#reply(nodeId)
+    return this.#nodeReply(nodeId)
   }
 
   async drainNode({ nodeId, undo, force }: api.DrainNodeRequest): Promise<api.NodeReply> {
-    await this.#change((topology) => {
-      const node = find(topology, nodeId)
-      const listed = topology.ring.nodes.find((one) => one.nodeId === nodeId)
-      if (listed !== undefined && (listed.weight === 0) !== undo) return []
+    await this.#commit((topology) => {
+      const node = requireNode(topology, nodeId)
+      const ringNode = topology.ring.nodes.find((one) => one.nodeId === nodeId)
+      if (ringNode !== undefined && (ringNode.weight === 0) !== undo) return []
       if (!undo && !force) requireEnoughNodes(topology, nodeId)
       return [ringChange(topology, drainedRing(topology, node, !undo))]
     })
-    return this.#reply(nodeId)
+    return this.#nodeReply(nodeId)
   }
 
   async decommissionNode({ nodeId, undo, force }: api.DecommissionNodeRequest): Promise<api.NodeReply> {
-    await this.#change((topology) => {
-      const node = find(topology, nodeId)
+    await this.#commit((topology) => {
+      const node = requireNode(topology, nodeId)
       const { state, incarnation } = node
       if (state === 'failed')
         throw invalidArgument(
@@ -214,13 +218,13 @@ export class AdminService implements Partial<api.AdminApi> {
     })
     const node = this.#topology().nodes.find((one) => one.nodeId === nodeId && one.state !== 'gone')
     // The node held nothing and is already removed from the topology.
-    return node === undefined ? { node: this.#removedNodeView(nodeId) } : this.#reply(nodeId)
+    return node === undefined ? { node: this.#removedNodeView(nodeId) } : this.#nodeReply(nodeId)
   }
 
   async removeNode({ nodeId }: api.RemoveNodeRequest): Promise<api.Nothing> {
-    find(this.#topology(), nodeId)
+    requireNode(this.#topology(), nodeId)
     this.#requireMajority()
-    await this.#change((topology) => {
+    await this.#commit((topology) => {
       const node = topology.nodes.find((one) => one.nodeId === nodeId && one.state !== 'gone')
       if (node === undefined) return []
       if (node.state === 'active' && this.#availability(topology).liveness(node) !== 'alive')
@@ -244,16 +248,16 @@ export class AdminService implements Partial<api.AdminApi> {
   async createRegion({ name, group, settings }: api.CreateRegionRequest): Promise<api.RegionReply> {
     if (this.#topology().regions.some((region) => region.name === name))
       throw invalidArgument(`the region ${name} exists already; \`region alter\` changes it`)
-    const place = findGroup(this.#topology(), group || 'default')
-    const region = createdRegion(this.#topology(), name, place, settings ?? {})
-    await this.#change((topology) =>
+    const groupRecord = findGroup(this.#topology(), group || 'default')
+    const region = createdRegion(this.#topology(), name, groupRecord, settings ?? {})
+    await this.#commit((topology) =>
       topology.regions.some((one) => one.name === name) ? [] : [{ kind: 'RegionCreated', region }],
     )
     return { region: regionView(findRegion(this.#topology(), name)) }
   }
 
   async alterRegion({ name, settings }: api.AlterRegionRequest): Promise<api.RegionReply> {
-    await this.#change((topology) => {
+    await this.#commit((topology) => {
       const region = alteredRegion(topology, name, settings ?? {})
       return region === undefined ? [] : [{ kind: 'RegionAltered', region }]
     })
@@ -272,7 +276,7 @@ export class AdminService implements Partial<api.AdminApi> {
       throw invalidArgument(
         `the region ${name} may hold writes that its database does not have yet: check with \`ringcache store pending\`, and set force`,
       )
-    await this.#change((topology) =>
+    await this.#commit((topology) =>
       topology.regions.some((region) => region.regionId === regionId)
         ? [{ kind: 'RegionDropped', regionId }]
         : [],
@@ -282,25 +286,26 @@ export class AdminService implements Partial<api.AdminApi> {
 
   /** Stops the running rebalance and moves the copies back. */
   async #cancel(): Promise<void> {
-    const start = this.#topology()
-    if (progressOf(start).copiesTotal === 0) throw invalidArgument('there is no rebalance to cancel')
-    const target = cancelledRing(start)
-    const starved = starvedGroup(start, target)
-    if (starved !== undefined)
+    const initialTopology = this.#topology()
+    if (progressOf(initialTopology).copiesTotal === 0)
+      throw invalidArgument('there is no rebalance to cancel')
+    const earlierRing = cancelledRing(initialTopology)
+    const groupLackingNodes = starvedGroup(initialTopology, earlierRing)
+    if (groupLackingNodes !== undefined)
       throw invalidArgument(
-        `the earlier nodes cannot hold the ${starved.replicationFactor} copies of the group ${starved.name}: first change it with \`ringcache group alter\``,
+        `the earlier nodes cannot hold the ${groupLackingNodes.replicationFactor} copies of the group ${groupLackingNodes.name}: first change it with \`ringcache group alter\``,
       )
-    await this.#change((topology) => {
-      // Do not revert a change that another operator made since.
-      if (topology.ring.nodes !== start.ring.nodes) {
-        const same = JSON.stringify(topology.ring.nodes) === JSON.stringify(start.ring.nodes)
-        if (!same) return []
+    await this.#commit((topology) => {
+      // If another operator has changed the ring since this call began, do not revert that change.
+      if (topology.ring.nodes !== initialTopology.ring.nodes) {
+        const isSameRing = JSON.stringify(topology.ring.nodes) === JSON.stringify(initialTopology.ring.nodes)
+        if (!isSameRing) return []
       }
-      return [ringChange(topology, target)]
+      return [ringChange(topology, earlierRing)]
     })
   }
 
-  #change(changesFor: (topology: Topology) => (TopologyChange | undefined)[]): Promise<void> {
+  #commit(changesFor: (topology: Topology) => (TopologyChange | undefined)[]): Promise<void> {
     return commitChanges(this.#ports.control, changesFor)
   }
 
@@ -322,30 +327,37 @@ export class AdminService implements Partial<api.AdminApi> {
     return progressView(topology, this.#eta, this.#ports.clock.monotonicMs())
   }
 
-  #view(topology: Topology, node: NodeRecord): api.NodeViewMessage {
+  #nodeView(topology: Topology, node: NodeRecord): api.NodeViewMessage {
     return nodeView(topology, node, this.#availability(topology).liveness(node))
   }
 
-  #reply(nodeId: string): api.NodeReply {
+  #nodeReply(nodeId: string): api.NodeReply {
     const topology = this.#topology()
-    return { node: this.#view(topology, find(topology, nodeId)) }
+    return { node: this.#nodeView(topology, requireNode(topology, nodeId)) }
   }
 
   #removedNodeView(nodeId: string): api.NodeViewMessage {
-    const none = { incarnation: '', address: '', zone: '', liveness: 'left', drained: true, voter: false }
-    return { nodeId, state: 'gone', ...none, weight: 0, primaries: 0, backups: 0, learners: 0 }
+    const blankFields = {
+      incarnation: '',
+      address: '',
+      zone: '',
+      liveness: 'left',
+      drained: true,
+      voter: false,
+    }
+    return { nodeId, state: 'gone', ...blankFields, weight: 0, primaries: 0, backups: 0, learners: 0 }
   }
 }
 
 /** @throws CacheError INVALID_ARGUMENT when the other nodes could not hold all copies of a partition */
 function requireEnoughNodes(topology: Topology, nodeId: string): void {
-  const next = topology.ring.nodes.filter((node) => node.nodeId !== nodeId)
-  const group = starvedGroup(topology, next)
+  const otherNodes = topology.ring.nodes.filter((node) => node.nodeId !== nodeId)
+  const group = starvedGroup(topology, otherNodes)
   if (group === undefined) return
   const ofGroup = topology.groups.length > 1 ? ` of the group ${group.name}` : ''
-  const left = ownTakersOf(next, group).length
+  const nodesLeft = ownTakersOf(otherNodes, group).length
   throw invalidArgument(
-    `without ${nodeId} there ${left === 1 ? 'is 1 node' : `are ${left} nodes`} for ${group.replicationFactor} copies of each partition${ofGroup}: add a node first, or use --force to continue with fewer copies`,
+    `without ${nodeId} there ${nodesLeft === 1 ? 'is 1 node' : `are ${nodesLeft} nodes`} for ${group.replicationFactor} copies of each partition${ofGroup}: add a node first, or use --force to continue with fewer copies`,
   )
 }
 
@@ -353,30 +365,30 @@ function pauseChange(topology: Topology, isPaused: boolean): TopologyChange | un
   return topology.ring.paused === isPaused ? undefined : { kind: 'RingPaused', paused: isPaused }
 }
 
-function find(topology: Topology, nodeId: string): NodeRecord {
+function requireNode(topology: Topology, nodeId: string): NodeRecord {
   const node = topology.nodes.find((one) => one.nodeId === nodeId && one.state !== 'gone')
   if (node !== undefined) return node
-  const known = topology.nodes.filter(({ state }) => state !== 'gone').map((one) => one.nodeId)
-  throw invalidArgument(`there is no node ${nodeId}; there are ${known.join(', ')}`)
+  const nodeIds = topology.nodes.filter(({ state }) => state !== 'gone').map((one) => one.nodeId)
+  throw invalidArgument(`there is no node ${nodeId}; there are ${nodeIds.join(', ')}`)
 }
 
 /** The partitions that have too few in-sync replicas left to continue, each with the new primary that restarts it. */
 function lostPartitions(
   topology: Topology,
-  startOverOf: (partition: number, load: readonly number[]) => StartOver | undefined,
+  startOverOf: (partition: number, primaryCounts: readonly number[]) => StartOver | undefined,
 ): StartOver[] {
-  const load = topology.nodes.map(() => 0)
-  for (const { primary } of topology.partitions) load[primary] = (load[primary] ?? 0) + 1
+  const primaryCounts = topology.nodes.map(() => 0)
+  for (const { primary } of topology.partitions) primaryCounts[primary] = (primaryCounts[primary] ?? 0) + 1
   return topology.partitions.flatMap((record, partition) => {
     if (!isBlocked(topology, record) || !lacksValidSet(topology, record)) return []
-    const startOver = startOverOf(partition, load)
+    const startOver = startOverOf(partition, primaryCounts)
     if (startOver === undefined) return []
-    load[startOver.node] = (load[startOver.node] ?? 0) + 1
+    primaryCounts[startOver.node] = (primaryCounts[startOver.node] ?? 0) + 1
     return [startOver]
   })
 }
 
-/** The first critical finding, or the empty string. */
+/** The message of the first finding if it is critical, or else ''. The findings must be sorted by severity. */
 function problemOf([worst]: readonly Finding[]): string {
   return worst?.severity === 'critical' ? messageOf(worst) : ''
 }

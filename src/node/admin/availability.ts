@@ -1,7 +1,8 @@
 /**
- * What can be served now, as far as this node can tell. The topology record alone does not show that: only a majority
- * of the voters can enter a failure there. So the record is combined with the verdicts of gossip and the contact with
- * the voters. `ringcache status`, `cluster check`, `cluster safe` and the dashboard all take their verdict from here.
+ * Works out which partitions the cluster can serve now, as far as this node can tell. The topology alone does not show
+ * that, because a failure is recorded there only while a majority of the voters is reachable. This class therefore also
+ * uses gossip and this node's contact with the voters. `ringcache status`, `cluster check`, `cluster safe` and the
+ * dashboard all rely on it.
  */
 
 import type { ClusterControl } from '../../control/cluster-control.ts'
@@ -27,28 +28,28 @@ export class Availability {
   readonly hasMajority: boolean
   readonly #nodeId: string
   readonly #members: ReturnType<ClusterControl['members']>
-  readonly #silent: ReadonlySet<string>
+  readonly #silentNodeIds: ReadonlySet<string>
   /** A copy of the topology in which the processes that are known to be dead are marked as failed. */
   readonly #observedTopology: Topology
 
   /**
    * Captures the current state. The object does not follow later changes.
    * @param nodeId the id of this node
-   * @param silent nodes that have just failed to answer a call, which gossip may not know yet
+   * @param silentNodeIds nodes that have just failed to answer a call, which gossip may not know yet
    */
   constructor(
     control: ClusterControl,
     topology: Topology,
     nodeId: string,
-    silent: ReadonlySet<string> = new Set(),
+    silentNodeIds: ReadonlySet<string> = new Set(),
   ) {
     const { voters } = topology
     this.#nodeId = nodeId
     this.#members = control.members()
-    this.#silent = silent
+    this.#silentNodeIds = silentNodeIds
     this.hasMajority =
       control.hasMajority() &&
-      voters.filter((one) => !silent.has(one.nodeId)).length >= majorityOf(voters.length)
+      voters.filter((one) => !silentNodeIds.has(one.nodeId)).length >= majorityOf(voters.length)
     const isDown = (node: NodeRecord): boolean => isUp(node.state) && this.#isDown(node)
     this.#observedTopology = topology.nodes.some(isDown)
       ? {
@@ -58,11 +59,11 @@ export class Availability {
       : topology
   }
 
-  /** The nodes that run, with or without a role. */
+  /** The number of running nodes, including restarted nodes that cannot rejoin because there is no majority. */
   get nodesUp(): number {
-    const isWaiting = (node: NodeRecord): boolean =>
+    const isWaitingToRejoin = (node: NodeRecord): boolean =>
       !this.hasMajority && node.state !== 'gone' && this.liveness(node) === 'restarted'
-    return this.#observedTopology.nodes.filter((node) => isUp(node.state) || isWaiting(node)).length
+    return this.#observedTopology.nodes.filter((node) => isUp(node.state) || isWaitingToRejoin(node)).length
   }
 
   get partitions(): PartitionCounts {
@@ -79,36 +80,42 @@ export class Availability {
    * advice could not be followed.
    */
   get findings(): Finding[] {
-    const seen = this.#observedTopology
-    const state = this.hasMajority
-      ? checkCluster(seen, (nodeId, incarnation) => this.liveness({ nodeId, incarnation }))
-      : this.#lostMajority()
-    return bySeverity([...state, ...levelFindings(seen), ...checkGroups(seen)])
+    const observedTopology = this.#observedTopology
+    const clusterFindings = this.hasMajority
+      ? checkCluster(observedTopology, (nodeId, incarnation) => this.liveness({ nodeId, incarnation }))
+      : this.#lostMajorityFindings()
+    return bySeverity([
+      ...clusterFindings,
+      ...levelFindings(observedTopology),
+      ...checkGroups(observedTopology),
+    ])
   }
 
-  /** The verdict of gossip; `restarted` if a later process of the node runs, which the record does not have yet. */
+  /**
+   * The state of a process according to gossip, or `restarted` if another process of the same node is alive instead.
+   */
   liveness({ nodeId, incarnation }: { readonly nodeId: string; readonly incarnation: string }): string {
-    const known = this.#members.filter((member) => member.nodeId === nodeId)
-    const verdict = known.find((member) => member.incarnation === incarnation)?.liveness
-    if (verdict !== 'alive' && known.some(({ liveness }) => liveness === 'alive')) return 'restarted'
+    const processes = this.#members.filter((member) => member.nodeId === nodeId)
+    const verdict = processes.find((member) => member.incarnation === incarnation)?.liveness
+    if (verdict !== 'alive' && processes.some(({ liveness }) => liveness === 'alive')) return 'restarted'
     return verdict ?? (nodeId === this.#nodeId ? 'alive' : 'unknown')
   }
 
-  #lostMajority(): Finding[] {
+  #lostMajorityFindings(): Finding[] {
     const { voters } = this.#observedTopology
-    const missing = voters.filter((voter) => !this.#answers(voter)).map(({ nodeId }) => nodeId)
-    const who = missing.length === 0 ? '' : ` (missing: ${missing.join(', ')})`
-    const force = 'ringcache cluster recover --force --dry-run'
+    const missing = voters.filter((voter) => !this.#isReachable(voter)).map(({ nodeId }) => nodeId)
+    const missingText = missing.length === 0 ? '' : ` (missing: ${missing.join(', ')})`
+    const recoverCommand = 'ringcache cluster recover --force --dry-run'
     return found(
       'voters-lost',
       Math.max(1, missing.length),
-      `${this.#nodeId} reaches no majority of the ${voters.length} voters${who}, so it serves no calls and nothing can be changed`,
-      `start the missing voters with their data directories, or mend the network. If those directories are lost, do not restart the nodes that are left, and see \`${force}\``,
-      [...missing.map(startCommand), force],
+      `${this.#nodeId} reaches no majority of the ${voters.length} voters${missingText}, so it serves no calls and nothing can be changed`,
+      `start the missing voters with their data directories, or mend the network. If those directories are lost, do not restart the nodes that are left, and see \`${recoverCommand}\``,
+      [...missing.map(startCommand), recoverCommand],
     )
   }
 
-  /** With a majority, a node that is only suspected still has its roles. */
+  /** While there is a majority, a node that is only suspected still serves, so it does not count as down. */
   #isDown(node: NodeRecord): boolean {
     const liveness = this.liveness(node)
     return liveness !== 'alive' && !(this.hasMajority && (liveness === 'suspect' || liveness === 'unknown'))
@@ -117,8 +124,8 @@ export class Availability {
   /**
    * Whether the voter is reachable. A node that has returned with another disk has lost its votes, and does not count.
    */
-  #answers({ nodeId, diskId }: VoterRecord): boolean {
-    if (this.#silent.has(nodeId)) return false
+  #isReachable({ nodeId, diskId }: VoterRecord): boolean {
+    if (this.#silentNodeIds.has(nodeId)) return false
     return this.#members.some(
       (member) =>
         member.nodeId === nodeId && member.liveness === 'alive' && (member.diskId ?? diskId) === diskId,

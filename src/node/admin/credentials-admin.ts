@@ -22,33 +22,33 @@ export class CredentialsAdmin implements Partial<api.AdminApi> {
     this.#clock = clock
   }
 
-  /** Leaves out revocations that have expired. */
+  /** Lists the revocations that have not expired. An `untilMs` of 0 means that a revocation never expires. */
   async listRevoked(): Promise<api.RevokedReply> {
     const revoked = requireTopology(this.#control).security?.revoked ?? []
     const nowMs = this.#clock.wallMs()
     return { revoked: revoked.filter(({ untilMs }) => untilMs === 0 || untilMs > nowMs) }
   }
 
-  async revokeCredential({ id: given, untilMs }: api.RevocationMessage): Promise<api.RevokedReply> {
+  async revokeCredential({ id: rawId, untilMs }: api.RevocationMessage): Promise<api.RevokedReply> {
     const nowMs = Math.floor(this.#clock.wallMs())
     if (untilMs !== 0 && !(Number.isSafeInteger(untilMs) && untilMs > nowMs))
       throw invalidArgument('the end of the revocation is in the past')
-    const id = readId(given)
-    return this.#change(
+    const id = normalizeId(rawId)
+    return this.#commit(
       { kind: 'CredentialRevoked', revocation: { id, untilMs }, nowMs },
       ({ security }) => security?.revoked.some((one) => one.id === id && one.untilMs === untilMs) === true,
     )
   }
 
-  async restoreCredential({ id: given }: { readonly id: string }): Promise<api.RevokedReply> {
-    const id = readId(given)
-    return this.#change(
+  async restoreCredential({ id: rawId }: { readonly id: string }): Promise<api.RevokedReply> {
+    const id = normalizeId(rawId)
+    return this.#commit(
       { kind: 'CredentialRestored', id },
       ({ security }) => security?.revoked.some((one) => one.id === id) !== true,
     )
   }
 
-  async #change(change: SecurityChange, isDone: (topology: Topology) => boolean): Promise<api.RevokedReply> {
+  async #commit(change: SecurityChange, isDone: (topology: Topology) => boolean): Promise<api.RevokedReply> {
     await commitChanges(this.#control, (topology) => {
       if (!isSupported(topology, 'security'))
         throw new CacheError(
@@ -62,8 +62,8 @@ export class CredentialsAdmin implements Partial<api.AdminApi> {
 }
 
 /** @throws CacheError INVALID_ARGUMENT */
-function readId(given: string): string {
-  const id = given.trim()
+function normalizeId(rawId: string): string {
+  const id = rawId.trim()
   if (id === '' || Buffer.byteLength(id) > CREDENTIAL_ID_BYTES_MAX || isSecret(id))
     throw invalidArgument(
       'identify a credential by the name of its caller, the id of the token (its claim `jti`), the hash of a static token, or the SHA-256 of a certificate, never by the token itself',

@@ -1,4 +1,7 @@
-/** Serves manual failovers (topology/placement/failovers.ts). The primaries themselves hand over, a few at a time. */
+/**
+ * Serves manual failovers, by which an operator moves the primary roles off a node (topology/placement/failovers.ts).
+ * This call only records the request. The primaries then hand over their partitions, a few at a time.
+ */
 
 import type { ClusterControl } from '../../control/cluster-control.ts'
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
@@ -15,26 +18,26 @@ export function failoverAdmin(control: ClusterControl): Pick<AdminApi, 'failover
       if (action !== 'SHOW' && action !== 'START' && action !== 'UNDO')
         throw invalidArgument(`unknown failover action ${String(action)}`)
       await commitChanges(control, (topology) => {
-        const node = find(topology, from)
-        const known = failoverOf(topology, topology.nodes.indexOf(node))
+        const node = requireNode(topology, from)
+        const failover = failoverOf(topology, topology.nodes.indexOf(node))
         if (action === 'SHOW') return []
-        if (action === 'UNDO') return [known && { kind: 'FailoverEnded', from: node.nodeId }]
+        if (action === 'UNDO') return [failover && { kind: 'FailoverEnded', from: node.nodeId }]
         if (!isSupported(topology, 'failovers'))
           throw new CacheError(
             'UNSUPPORTED',
             'a node can be failed over once every node runs a release that supports it: finish the upgrade',
           )
-        const target = find(topology, to).nodeId
-        return known?.to === target ? [] : [{ kind: 'FailoverBegun', from: node.nodeId, to: target }]
+        const targetId = requireNode(topology, to).nodeId
+        return failover?.to === targetId ? [] : [{ kind: 'FailoverBegun', from: node.nodeId, to: targetId }]
       })
       const topology = requireTopology(control)
-      const node = find(topology, from)
-      const at = topology.nodes.indexOf(node)
+      const node = requireNode(topology, from)
+      const nodeIndex = topology.nodes.indexOf(node)
       return {
         from: node.nodeId,
-        to: failoverOf(topology, at)?.to ?? '',
-        primaries: topology.partitions.filter(({ primary }) => primary === at).length,
-        handoversLeft: handoversLeft(topology, at),
+        to: failoverOf(topology, nodeIndex)?.to ?? '',
+        primaries: topology.partitions.filter(({ primary }) => primary === nodeIndex).length,
+        handoversLeft: handoversLeft(topology, nodeIndex),
       }
     },
   }
@@ -45,17 +48,22 @@ export function failoverAdmin(control: ClusterControl): Pick<AdminApi, 'failover
  * Handovers that wait for a copy or for a paused rebalance do not count.
  */
 function handoversLeft(topology: Topology, node: NodeIndex): number {
-  const wanted = wantedPlacement(topology)
+  const placement = wantedPlacement(topology)
   const isFailedOver = failoverOf(topology, node) !== undefined
   return topology.partitions.filter(({ primary, inSync }, partition) => {
-    const ready = (wanted[partition] ?? []).filter((one) => inSync.includes(one))
-    if (isFailedOver) return primary === node && standIn(topology, node, ready) !== undefined
-    return primary !== node && wanted[partition]?.[0] === node && ready[0] === node && !topology.ring.paused
+    const candidates = (placement[partition] ?? []).filter((one) => inSync.includes(one))
+    if (isFailedOver) return primary === node && standIn(topology, node, candidates) !== undefined
+    return (
+      primary !== node &&
+      placement[partition]?.[0] === node &&
+      candidates[0] === node &&
+      !topology.ring.paused
+    )
   }).length
 }
 
 /** @param name an id or an address */
-function find({ nodes }: Topology, name: string): NodeRecord {
+function requireNode({ nodes }: Topology, name: string): NodeRecord {
   const present = nodes.filter(({ state }) => state !== 'gone')
   const node = present.find(({ nodeId, address }) => nodeId === name || address === name)
   if (node !== undefined) return node

@@ -1,4 +1,7 @@
-/** Serves the admin calls for placement groups. The rebalancer moves the data. */
+/**
+ * Serves the admin calls for placement groups: sets of partitions with their own replication factor and nodes (together
+ * called the placing). These calls change only the topology, and the rebalancer then moves the data.
+ */
 
 import type { ClusterControl } from '../../control/cluster-control.ts'
 import { fullRing, ringChange } from '../../control/rebalance/ring-change.ts'
@@ -16,7 +19,7 @@ import { checkName } from './region-settings.ts'
 import { commitChanges, requireTopology } from './topology-changes.ts'
 
 export function groupsAdmin(control: ClusterControl): Partial<AdminApi> {
-  const reply = (name: string): GroupMessage => {
+  const replyFor = (name: string): GroupMessage => {
     const topology = requireTopology(control)
     return groupView(topology, findGroup(topology, name))
   }
@@ -29,13 +32,15 @@ export function groupsAdmin(control: ClusterControl): Partial<AdminApi> {
     async createGroup({ name, factor, partitions, nodes }) {
       checkName('group', name)
       const partitionCount = integerIn(partitions || GROUP_PARTITIONS, 'partitions', 1, PARTITIONS_MAX)
-      const start = requireTopology(control)
-      const exists = invalidArgument(`the group ${name} exists already; \`ringcache group alter\` changes it`)
-      if (start.groups.some((group) => group.name === name)) throw exists
-      const defaultFactor = findGroup(start, 'default').replicationFactor
+      const initialTopology = requireTopology(control)
+      const existsError = invalidArgument(
+        `the group ${name} exists already; \`ringcache group alter\` changes it`,
+      )
+      if (initialTopology.groups.some((group) => group.name === name)) throw existsError
+      const defaultFactor = findGroup(initialTopology, 'default').replicationFactor
       const replicationFactor = factor || Math.min(defaultFactor, new Set(nodes).size || defaultFactor)
-      const placing = { replicationFactor, nodes: nodeIdsOf(start, nodes) }
-      checkPlacing(start, name, placing)
+      const placing = { replicationFactor, nodes: nodeIdsOf(initialTopology, nodes) }
+      checkPlacing(initialTopology, name, placing)
       const group = {
         name,
         replicationFactor,
@@ -43,12 +48,17 @@ export function groupsAdmin(control: ClusterControl): Partial<AdminApi> {
         ...(nodes.length > 0 && { nodes: placing.nodes }),
       }
       await commitChanges(control, (topology) => {
-        const known = topology.groups.find((one) => one.name === name)
-        if (known === undefined) return [addJoinedNodes(topology) ?? { kind: 'GroupCreated', group }]
-        if (known.partitionCount !== partitionCount || !isSamePlacing(placingOf(known), placing)) throw exists
+        const existingGroup = topology.groups.find((one) => one.name === name)
+        if (existingGroup === undefined)
+          return [changeForJoinedNodes(topology) ?? { kind: 'GroupCreated', group }]
+        if (
+          existingGroup.partitionCount !== partitionCount ||
+          !isSamePlacing(placingOf(existingGroup), placing)
+        )
+          throw existsError
         return []
       })
-      return reply(name)
+      return replyFor(name)
     },
 
     async alterGroup({ name, factor, nodes, allNodes }) {
@@ -61,14 +71,14 @@ export function groupsAdmin(control: ClusterControl): Partial<AdminApi> {
         }
         if (isSamePlacing(expected, placing)) return []
         checkPlacing(topology, name, placing)
-        return [addJoinedNodes(topology) ?? { kind: 'GroupAltered', name, expected, placing }]
+        return [changeForJoinedNodes(topology) ?? { kind: 'GroupAltered', name, expected, placing }]
       })
-      return reply(name)
+      return replyFor(name)
     },
   }
 }
 
-/** @throws CacheError INVALID_ARGUMENT that names the groups */
+/** @throws CacheError INVALID_ARGUMENT if there is no such group. The message lists the existing groups. */
 export function findGroup({ groups }: Topology, name: string): GroupRecord {
   const group = groups.find((one) => one.name === name)
   if (group !== undefined) return group
@@ -79,17 +89,18 @@ export function findGroup({ groups }: Topology, name: string): GroupRecord {
  * Returns the change that puts newly joined nodes on the ring, if any are missing. It must come first, because a group
  * that names nodes which are not on the ring would drop copies.
  */
-function addJoinedNodes(topology: Topology): TopologyChange | undefined {
-  const listed = new Set(topology.ring.nodes.map(({ nodeId }) => nodeId))
-  const isComplete = eligibleNodes(topology, []).every(({ nodeId }) => listed.has(nodeId))
+function changeForJoinedNodes(topology: Topology): TopologyChange | undefined {
+  const ringNodeIds = new Set(topology.ring.nodes.map(({ nodeId }) => nodeId))
+  const isComplete = eligibleNodes(topology, []).every(({ nodeId }) => ringNodeIds.has(nodeId))
   return isComplete ? undefined : ringChange(topology, fullRing(topology, 'keep'))
 }
 
 function nodeIdsOf({ nodes }: Topology, names: readonly string[]): NodeId[] {
-  const known = nodes.filter(({ state }) => state !== 'gone').map(({ nodeId }) => nodeId)
+  const presentIds = nodes.filter(({ state }) => state !== 'gone').map(({ nodeId }) => nodeId)
   return [...new Set(names)].map((name) => {
-    const nodeId = known.find((one) => one === name)
-    if (nodeId === undefined) throw invalidArgument(`there is no node ${name}; there are ${known.join(', ')}`)
+    const nodeId = presentIds.find((one) => one === name)
+    if (nodeId === undefined)
+      throw invalidArgument(`there is no node ${name}; there are ${presentIds.join(', ')}`)
     return nodeId
   })
 }
@@ -105,24 +116,24 @@ function checkPlacing(topology: Topology, name: string, placing: GroupPlacing): 
       'groups can be created and changed once every node runs a release that supports it: finish the upgrade',
     )
   const factor = integerIn(placing.replicationFactor, 'factor', 1, FACTOR_MAX)
-  const able = eligibleNodes(topology, placing.nodes).map(({ nodeId }) => nodeId)
-  if (able.length < factor)
+  const eligibleIds = eligibleNodes(topology, placing.nodes).map(({ nodeId }) => nodeId)
+  if (eligibleIds.length < factor)
     throw invalidArgument(
-      `the group ${name} needs ${factor} nodes for its copies, and ${able.join(', ') || 'none'} can take data: add nodes, or lower the factor`,
+      `the group ${name} needs ${factor} nodes for its copies, and ${eligibleIds.join(', ') || 'none'} can take data: add nodes, or lower the factor`,
     )
-  const strict = topology.regions.find(({ group, minInSync }) => group === name && minInSync > factor)
-  if (strict !== undefined)
+  const blockingRegion = topology.regions.find(({ group, minInSync }) => group === name && minInSync > factor)
+  if (blockingRegion !== undefined)
     throw invalidArgument(
-      `the region ${strict.name} needs ${strict.minInSync} replicas in sync, and would refuse writes: first run \`ringcache region alter ${strict.name} --min-in-sync ${factor}\``,
+      `the region ${blockingRegion.name} needs ${blockingRegion.minInSync} replicas in sync, and would refuse writes: first run \`ringcache region alter ${blockingRegion.name} --min-in-sync ${factor}\``,
     )
 }
 
-/** The nodes in `named` that are up and not drained. An empty `named` means all nodes. */
-function eligibleNodes({ nodes, ring }: Topology, named: readonly NodeId[]): NodeRecord[] {
+/** The nodes in `nodeIds` that are up and not drained. An empty list means all nodes. */
+function eligibleNodes({ nodes, ring }: Topology, nodeIds: readonly NodeId[]): NodeRecord[] {
   return nodes.filter(
     ({ nodeId, state }) =>
       state === 'active' &&
-      (named.length === 0 || named.includes(nodeId)) &&
+      (nodeIds.length === 0 || nodeIds.includes(nodeId)) &&
       !ring.nodes.some((one) => one.nodeId === nodeId && one.weight === 0),
   )
 }
@@ -130,27 +141,29 @@ function eligibleNodes({ nodes, ring }: Topology, named: readonly NodeId[]): Nod
 function groupView(topology: Topology, group: GroupRecord): GroupMessage {
   const { name, replicationFactor, firstPartition, partitionCount, nodes = [] } = group
   const end = firstPartition + partitionCount
-  const wanted = wantedPlacement(topology).slice(firstPartition, end)
+  const placement = wantedPlacement(topology).slice(firstPartition, end)
   // Only copies count as remaining work. Balancing the primaries may take minutes, and moves no data.
-  const left = wanted
+  const unfinishedPartitions = placement
     .map((places, p) => {
       const inSync = topology.partitions[firstPartition + p]?.inSync ?? []
       const lacks = places.some((node) => !inSync.includes(node))
       return { places, lacks, extra: inSync.length - places.length }
     })
     .filter(({ lacks, extra }) => lacks || extra > 0)
-  const failed = topology.nodes.find(
-    ({ state }, node) => state === 'failed' && left.some(({ places }) => places.includes(node)),
+  const failedNode = topology.nodes.find(
+    ({ state }, node) =>
+      state === 'failed' && unfinishedPartitions.some(({ places }) => places.includes(node)),
   )
   // A pause stops only moves: missing copies are still made, and extra ones removed.
-  const isPaused = topology.ring.paused && left.some(({ lacks, extra }) => lacks && extra >= 0)
+  const isPaused =
+    topology.ring.paused && unfinishedPartitions.some(({ lacks, extra }) => lacks && extra >= 0)
   return {
     name,
     factor: replicationFactor,
     partitions: partitionCount,
     nodes,
     regions: topology.regions.filter((region) => region.group === name).map((region) => region.name),
-    partitionsLeft: left.length,
-    obstacle: failed ? `${failed.nodeId} has failed` : isPaused ? 'the rebalance is paused' : '',
+    partitionsLeft: unfinishedPartitions.length,
+    obstacle: failedNode ? `${failedNode.nodeId} has failed` : isPaused ? 'the rebalance is paused' : '',
   }
 }

@@ -36,7 +36,7 @@ export class InspectionAdmin implements Partial<api.AdminApi> {
       throw invalidArgument(`the time window is ${windowMs} ms; give 1s to 1h`)
     const keys = calls.hotKeys
       .rates(windowMs, ports.clock.monotonicMs())
-      .filter(this.#inRegion(request))
+      .filter(this.#regionFilter(request))
       .slice(0, limitOf(request))
       .map((count) => ({
         ...this.#keyView(count.regionId, Buffer.from(count.key, 'latin1'), caller),
@@ -49,12 +49,16 @@ export class InspectionAdmin implements Partial<api.AdminApi> {
   }
 
   async listBigKeys(request: api.InspectionRequest, caller?: Caller): Promise<api.ListBigKeysReply> {
-    const [plane, isInRegion, limit] = [this.#plane(), this.#inRegion(request), limitOf(request)]
+    const [plane, isInRegion, limit] = [
+      this.#requireDataPlane(),
+      this.#regionFilter(request),
+      limitOf(request),
+    ]
     const { engine } = plane
-    const { keys: found, ...search } = await this.#bigKeys.find(engine)
+    const { keys: candidates, ...searchStatus } = await this.#bigKeys.find(engine)
     const nowMs = this.#node.ports.clock.monotonicMs()
     const keys: api.BigKeyMessage[] = []
-    for (const { regionId, key } of found.filter(isInRegion).sort((a, b) => b.bytes - a.bytes)) {
+    for (const { regionId, key } of candidates.filter(isInRegion).sort((a, b) => b.bytes - a.bytes)) {
       const entry = entryOf(plane, regionId, key)
       if (entry === NO_ENTRY) continue
       const partition = engine.partition(entry)
@@ -63,11 +67,15 @@ export class InspectionAdmin implements Partial<api.AdminApi> {
       if (keys.push({ ...this.#keyView(regionId, key, caller), bytes: engine.valueBytes(entry) }) === limit)
         break
     }
-    return { nodeId: this.#node.options.nodeId, keys: keys.sort((a, b) => b.bytes - a.bytes), ...search }
+    return {
+      nodeId: this.#node.options.nodeId,
+      keys: keys.sort((a, b) => b.bytes - a.bytes),
+      ...searchStatus,
+    }
   }
 
   async listSlowCalls(request: api.InspectionRequest, caller?: Caller): Promise<api.ListSlowCallsReply> {
-    const isInRegion = this.#inRegion(request)
+    const isInRegion = this.#regionFilter(request)
     const calls = this.#node.calls.slowLog
       .list()
       .filter(({ call }) => request.region === '' || isInRegion(call))
@@ -84,17 +92,17 @@ export class InspectionAdmin implements Partial<api.AdminApi> {
     // Merge the streams by client id, because a client may have a second stream for large values.
     const byId = new Map<string, api.ClientMessage>()
     for (const stream of this.#node.clients()) {
-      const first = byId.get(stream.id)
-      byId.set(stream.id, first ? joinedClient(first, stream) : stream)
+      const earlierStream = byId.get(stream.id)
+      byId.set(stream.id, earlierStream ? joinedClient(earlierStream, stream) : stream)
     }
     const clients = [...byId.values()].sort((a, b) => b.perSecond - a.perSecond).slice(0, limitOf(request))
     return { nodeId: this.#node.options.nodeId, clients, total: byId.size }
   }
 
   async listHitCurves(request: api.InspectionRequest): Promise<api.ListHitCurvesReply> {
-    const { topology, replicator } = this.#plane()
+    const { topology, replicator } = this.#requireDataPlane()
     const curves = topology.regions
-      .filter(this.#inRegion(request))
+      .filter(this.#regionFilter(request))
       .flatMap(({ regionId }) => replicator.curves.curve(regionId) ?? [])
       .sort((a, b) => b.reads - a.reads)
     return { nodeId: this.#node.options.nodeId, curves: curves.slice(0, limitOf(request)) }
@@ -104,22 +112,24 @@ export class InspectionAdmin implements Partial<api.AdminApi> {
     this.#bigKeys.close()
   }
 
-  #plane(): DataPlane {
+  #requireDataPlane(): DataPlane {
     const plane = this.#node.dataPlane
     if (plane === undefined) throw new CacheError('NOT_READY', 'the cluster is still starting: try again')
     return plane
   }
 
   #regionName(regionId: number | undefined): string | undefined {
-    return regionId === undefined ? undefined : this.#plane().replicator.region(regionId)?.name
+    return regionId === undefined ? undefined : this.#requireDataPlane().replicator.region(regionId)?.name
   }
 
   /**
    * Returns a filter for the requested region, or for all existing regions if the request names no region.
    * @throws CacheError UNKNOWN_REGION
    */
-  #inRegion({ region }: api.InspectionRequest): (one: { readonly regionId: number | undefined }) => boolean {
-    const names = this.#plane().topology.regions.map(({ name }) => name)
+  #regionFilter({
+    region,
+  }: api.InspectionRequest): (one: { readonly regionId: number | undefined }) => boolean {
+    const names = this.#requireDataPlane().topology.regions.map(({ name }) => name)
     if (region !== '' && !names.includes(region))
       throw new CacheError('UNKNOWN_REGION', `there is no region ${region}; use one of ${names.join(', ')}`)
     return ({ regionId }) => {
@@ -131,7 +141,7 @@ export class InspectionAdmin implements Partial<api.AdminApi> {
   #keyView(regionId: number | undefined, key: Uint8Array | undefined, caller?: Caller): KeyMessage {
     const region = this.#regionName(regionId) ?? ''
     if (regionId === undefined || key === undefined) return { region, key: '', hidden: false }
-    const isShown = caller !== undefined && maySee(this.#plane(), caller.identity, regionId, key)
+    const isShown = caller !== undefined && maySee(this.#requireDataPlane(), caller.identity, regionId, key)
     return { region, key: isShown ? Buffer.from(key).toString() : '', hidden: !isShown }
   }
 }

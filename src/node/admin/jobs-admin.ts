@@ -40,7 +40,7 @@ export class JobsAdmin implements Partial<api.AdminApi> {
 
   async jobHistory({ name }: api.JobHistoryRequest): Promise<api.JobHistoryReply> {
     const { history } = this.#jobs.record
-    return { runs: history.filter(({ job }) => name === '' || job === name).map(endedView) }
+    return { runs: history.filter(({ job }) => name === '' || job === name).map(endedRunView) }
   }
 
   async setJob({ definition }: api.SetJobRequest): Promise<api.Nothing> {
@@ -50,7 +50,7 @@ export class JobsAdmin implements Partial<api.AdminApi> {
     if (schedule !== '') parseSchedule(schedule, timeZone)
     if (!(timeLimitMs >= 1000 && timeLimitMs <= TIME_LIMIT_MAX_MS))
       throw invalidArgument(`the time limit of ${name} is ${timeLimitMs} ms; use 1s to 7d`)
-    if (!isObject(spec)) throw invalidArgument(`the settings of ${name} are not a JSON object`)
+    if (!isJsonObject(spec)) throw invalidArgument(`the settings of ${name} are not a JSON object`)
     await this.#jobs.define({ name, kind, schedule, timeZone, timeLimitMs, startWithinMs, spec })
     return {}
   }
@@ -63,8 +63,8 @@ export class JobsAdmin implements Partial<api.AdminApi> {
   async #runView(run: OpenRun): Promise<api.OpenRunMessage> {
     const { job, kind, atMs, isManual, isDryRun, owner, attempt, startedMs, isCancelled } = run
     const progress = await this.#jobs.progressOf(run)
-    const at = { job, kind, atMs, manual: isManual, dryRun: isDryRun }
-    const view = { ...at, nodeId: owner.nodeId, attempt, startedMs, cancelled: isCancelled }
+    const runFields = { job, kind, atMs, manual: isManual, dryRun: isDryRun }
+    const view = { ...runFields, nodeId: owner.nodeId, attempt, startedMs, cancelled: isCancelled }
     return progress === undefined ? view : { ...view, progress }
   }
 }
@@ -73,11 +73,11 @@ function jobView(job: JobRecord, nowMs: number): api.JobMessage {
   const { name, kind, schedule, timeZone, timeLimitMs, startWithinMs, spec } = job
   const definition = { name, kind, schedule, timeZone, timeLimitMs, startWithinMs, spec }
   const counts = { done: job.doneCount, failed: job.failedCount, missed: job.missedCount }
-  const nextMs = nextOf(job, nowMs)
+  const nextMs = nextRunMsOf(job, nowMs)
   return nextMs === undefined ? { definition, ...counts } : { definition, nextMs, ...counts }
 }
 
-function nextOf({ schedule, timeZone, accountedMs }: JobRecord, nowMs: number): number | undefined {
+function nextRunMsOf({ schedule, timeZone, accountedMs }: JobRecord, nowMs: number): number | undefined {
   if (schedule === '') return undefined
   try {
     return parseSchedule(schedule, timeZone).next(Math.max(nowMs, accountedMs))
@@ -87,12 +87,12 @@ function nextOf({ schedule, timeZone, accountedMs }: JobRecord, nowMs: number): 
   }
 }
 
-function endedView(run: EndedRun): api.EndedRunMessage {
+function endedRunView(run: EndedRun): api.EndedRunMessage {
   const { isManual, isDryRun, ...rest } = run
   return { ...rest, manual: isManual, dryRun: isDryRun }
 }
 
-function isObject(text: string): boolean {
+function isJsonObject(text: string): boolean {
   try {
     const value: unknown = JSON.parse(text)
     return typeof value === 'object' && value !== null && !Array.isArray(value)

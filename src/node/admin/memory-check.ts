@@ -1,4 +1,4 @@
-/** The findings of `cluster check` about memory: budgets that do not fit, and nodes that are filled unevenly. */
+/** Finds memory problems for `cluster check`: region sizes that exceed a node's memory, and unevenly filled nodes. */
 
 import { type Finding, found } from '../../control/rebalance/findings.ts'
 import type { NodeIndex, Topology } from '../../topology/topology.ts'
@@ -15,7 +15,9 @@ interface NodeMemory extends MemoryReport {
 
 /** Nodes count as uneven if the fullest has more than this many times as much as the emptiest. */
 const UNEVEN_RATIO = 1.25
-/** Unevenness is reported only once a node has filled this share of its memory, as few entries never spread evenly. */
+/**
+ * A few entries never spread evenly, so unevenness is reported only once a node has filled this share of its memory.
+ */
 const FILLED_SHARE = 0.5
 
 export function checkMemory(topology: Topology, reports: ReadonlyMap<NodeIndex, MemoryReport>): Finding[] {
@@ -23,7 +25,7 @@ export function checkMemory(topology: Topology, reports: ReadonlyMap<NodeIndex, 
     .sort(([a], [b]) => a - b)
     .map(([node, report]) => memoryOf(topology, node, report))
     .filter(({ copies }) => copies > 0)
-  const isFilled = nodes.some((node) => fillOf(node) > FILLED_SHARE)
+  const isFilled = nodes.some((node) => fillRatioOf(node) > FILLED_SHARE)
   return [
     ...checkBudgets(nodes),
     ...(isFilled ? [...checkPartitionSizes(nodes), ...checkFillLevels(nodes)] : []),
@@ -31,10 +33,17 @@ export function checkMemory(topology: Topology, reports: ReadonlyMap<NodeIndex, 
 }
 
 function checkBudgets(nodes: readonly NodeMemory[]): Finding[] {
-  const short = nodes.filter(({ budgetBytes, roomBytes }) => budgetBytes > roomBytes)
-  const each = short.map((one) => `${one.nodeId} needs ${mib(one.budgetBytes)} and has ${mib(one.roomBytes)}`)
-  const cause = `the sizes of the regions do not fit into the memory for entries (${each.join(', ')})`
-  return found('budgets-exceed-memory', short.length, cause, 'lower them, raise memory.limit, or add nodes')
+  const overcommittedNodes = nodes.filter(({ budgetBytes, roomBytes }) => budgetBytes > roomBytes)
+  const nodeTexts = overcommittedNodes.map(
+    (one) => `${one.nodeId} needs ${mibText(one.budgetBytes)} and has ${mibText(one.roomBytes)}`,
+  )
+  const cause = `the sizes of the regions do not fit into the memory for entries (${nodeTexts.join(', ')})`
+  return found(
+    'budgets-exceed-memory',
+    overcommittedNodes.length,
+    cause,
+    'lower them, raise memory.limit, or add nodes',
+  )
 }
 
 function checkPartitionSizes(nodes: readonly NodeMemory[]): Finding[] {
@@ -45,17 +54,17 @@ function checkPartitionSizes(nodes: readonly NodeMemory[]): Finding[] {
   )
   if (extremes === undefined) return []
   const [most, least] = extremes.map(
-    (one) => `${one.nodeId} leads ${mib(one.primaryBytes)} in ${one.primaries} partitions`,
+    (one) => `${one.nodeId} leads ${mibText(one.primaryBytes)} in ${one.primaries} partitions`,
   )
   const advice = 'look for many keys with one hash tag, or a group with few partitions'
   return found('holdings-uneven', 1, `${most}, ${least}`, advice)
 }
 
 function checkFillLevels(nodes: readonly NodeMemory[]): Finding[] {
-  const extremes = unevenExtremes(nodes, fillOf)
+  const extremes = unevenExtremes(nodes, fillRatioOf)
   if (extremes === undefined) return []
   const [most, least] = extremes.map(
-    (one) => `${one.nodeId} uses ${mib(one.heldBytes)} of ${mib(one.roomBytes)}`,
+    (one) => `${one.nodeId} uses ${mibText(one.heldBytes)} of ${mibText(one.roomBytes)}`,
   )
   const advice = 'the fullest node limits the cluster, so raise its memory.limit or lower its weight'
   return found('memory-uneven', 1, `${most} for entries, ${least}`, advice)
@@ -64,11 +73,11 @@ function checkFillLevels(nodes: readonly NodeMemory[]): Finding[] {
 /** Returns the nodes with the highest and the lowest value, if these values are too far apart. */
 function unevenExtremes(
   nodes: readonly NodeMemory[],
-  of: (node: NodeMemory) => number,
+  measure: (node: NodeMemory) => number,
 ): NodeMemory[] | undefined {
-  const sorted = [...nodes].sort((a, b) => of(b) - of(a))
+  const sorted = [...nodes].sort((a, b) => measure(b) - measure(a))
   const [most, least] = [sorted[0], sorted.at(-1)]
-  return most !== undefined && least !== undefined && of(most) > UNEVEN_RATIO * of(least)
+  return most !== undefined && least !== undefined && measure(most) > UNEVEN_RATIO * measure(least)
     ? [most, least]
     : undefined
 }
@@ -76,21 +85,21 @@ function unevenExtremes(
 function memoryOf(topology: Topology, node: NodeIndex, report: MemoryReport): NodeMemory {
   let [copies, primaries, budgetBytes] = [0, 0, 0]
   for (const { name, firstPartition, partitionCount } of topology.groups) {
-    const held = topology.partitions
+    const heldPartitions = topology.partitions
       .slice(firstPartition, firstPartition + partitionCount)
       .filter(({ inSync, learners }) => inSync.includes(node) || learners.some((one) => one.node === node))
-    copies += held.length
-    primaries += held.filter(({ primary }) => primary === node).length
+    copies += heldPartitions.length
+    primaries += heldPartitions.filter(({ primary }) => primary === node).length
     for (const { group, sizeBytes } of topology.regions)
-      if (group === name) budgetBytes += (sizeBytes * held.length) / partitionCount
+      if (group === name) budgetBytes += (sizeBytes * heldPartitions.length) / partitionCount
   }
   return { ...report, nodeId: topology.nodes[node]?.nodeId ?? '', copies, primaries, budgetBytes }
 }
 
-function fillOf({ heldBytes, roomBytes }: MemoryReport): number {
+function fillRatioOf({ heldBytes, roomBytes }: MemoryReport): number {
   return heldBytes / roomBytes
 }
 
-function mib(bytes: number): string {
+function mibText(bytes: number): string {
   return `${Math.round(bytes / 2 ** 20)}mb`
 }

@@ -8,7 +8,7 @@ import type { NodeContext } from '../node-context.ts'
 import type { NodeModule } from '../node-module.ts'
 
 /** The topic of the call between nodes. */
-const MEMORY = 'memory'
+const MEMORY_TOPIC = 'memory'
 
 /** All sizes are bytes of entries, counted in the same way as for the size limits of regions. */
 export interface MemoryReport {
@@ -22,7 +22,7 @@ export interface MemoryReport {
 const TIMEOUT_MS = 1000
 
 export function memoryReportsModule(node: NodeContext): NodeModule {
-  return { start: () => node.control.calls.serve(MEMORY, async () => reportOf(node)) }
+  return { start: () => node.control.calls.serve(MEMORY_TOPIC, async () => reportOf(node)) }
 }
 
 function reportOf({ dataPlane }: NodeContext): MemoryReport {
@@ -43,13 +43,13 @@ export async function gatherMemoryReports(
 ): Promise<ReadonlyMap<NodeIndex, MemoryReport>> {
   const reports = new Map<NodeIndex, MemoryReport>()
   if (!isSupported(topology, 'allowances')) return reports
-  const ask = async (nodeId: string, node: NodeIndex): Promise<void> => {
-    const reply = (await calls.call(nodeId, MEMORY, {}, { timeoutMs: TIMEOUT_MS })) as MemoryReport
+  const fetchReport = async (nodeId: string, node: NodeIndex): Promise<void> => {
+    const reply = (await calls.call(nodeId, MEMORY_TOPIC, {}, { timeoutMs: TIMEOUT_MS })) as MemoryReport
     if ([reply.roomBytes, reply.heldBytes, reply.primaryBytes].every(Number.isSafeInteger))
       reports.set(node, reply)
   }
   await Promise.allSettled(
-    topology.nodes.flatMap(({ nodeId, state }, node) => (isUp(state) ? [ask(nodeId, node)] : [])),
+    topology.nodes.flatMap(({ nodeId, state }, node) => (isUp(state) ? [fetchReport(nodeId, node)] : [])),
   )
   return reports
 }

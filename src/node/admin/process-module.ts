@@ -17,7 +17,7 @@ import { sitesAdmin } from './sites-admin.ts'
 export function adminModule(node: NodeContext, host: ProcessContext): NodeModule {
   const { admin: control, ports } = node
   const { admin, configWatch } = host
-  const cluster = new AdminService({
+  const clusterAdmin = new AdminService({
     ...ports,
     control,
     nodeId: node.options.nodeId,
@@ -28,7 +28,7 @@ export function adminModule(node: NodeContext, host: ProcessContext): NodeModule
   const table = () => node.dataPlane?.access
   return {
     start: () => {
-      admin.register(cluster)
+      admin.register(clusterAdmin)
       admin.register(failoverAdmin(control))
       admin.register(groupsAdmin(control))
       admin.register(sitesAdmin(control))
@@ -41,13 +41,13 @@ export function adminModule(node: NodeContext, host: ProcessContext): NodeModule
         new AccessAdmin({ control, table, areCallersProven: () => node.callers.requiresAuthentication }),
       )
       admin.register(new CredentialsAdmin(control, ports.clock))
-      cluster.start()
+      clusterAdmin.start()
     },
     onTopology: (topology) => configWatch?.adopted(topology),
     close: () => {
       configWatch?.close()
       inspection.close()
-      cluster.close()
+      clusterAdmin.close()
     },
   }
 }

@@ -17,16 +17,16 @@ import {
 import type { GroupRecord, RegionRecord, Topology } from '../../topology/topology.ts'
 import { groupOf } from '../../topology/topology.ts'
 
-/** @throws CacheError INVALID_ARGUMENT for a wrong name or setting, UNSUPPORTED for one that some node does not know */
+/** @throws CacheError INVALID_ARGUMENT for a wrong name or setting, UNSUPPORTED if a node is too old for a setting */
 export function createdRegion(
   topology: Topology,
   name: string,
   { name: group, replicationFactor }: GroupRecord,
-  given: GivenSettings,
+  requestedSettings: GivenSettings,
 ): Omit<RegionRecord, 'regionId'> {
   checkName('region', name)
-  refuseMistakes(name, given, given.write, replicationFactor)
-  return { name, group, ...requireSupported(topology, newSettings(given, replicationFactor)) }
+  refuseMistakes(name, requestedSettings, requestedSettings.write, replicationFactor)
+  return { name, group, ...requireSupported(topology, newSettings(requestedSettings, replicationFactor)) }
 }
 
 /**
@@ -36,27 +36,39 @@ export function createdRegion(
 export function alteredRegion(
   topology: Topology,
   name: string,
-  given: GivenSettings,
+  requestedSettings: GivenSettings,
 ): RegionRecord | undefined {
-  const known = findRegion(topology, name)
-  const settings = withSettings(known, given)
-  const changed = REGION_SETTINGS.filter((one) => settingOf(settings, one) !== settingOf(known, one))
-  const fixed = changed.find((one) => FIXED_SETTINGS.includes(one))
-  if (fixed !== undefined)
+  const currentRegion = findRegion(topology, name)
+  const settings = withSettings(currentRegion, requestedSettings)
+  const changedNames = REGION_SETTINGS.filter(
+    (one) => settingOf(settings, one) !== settingOf(currentRegion, one),
+  )
+  const immutableName = changedNames.find((one) => FIXED_SETTINGS.includes(one))
+  if (immutableName !== undefined)
     throw invalidArgument(
-      `\`${SETTINGS[fixed].option}\` is fixed when a region is created: create another region, and drop ${name}`,
+      `\`${SETTINGS[immutableName].option}\` is fixed when a region is created: create another region, and drop ${name}`,
     )
-  refuseMistakes(name, given, known.write, groupOf(topology, known).replicationFactor)
-  if (changed.length === 0) return undefined
-  return { regionId: known.regionId, name, group: known.group, ...requireSupported(topology, settings) }
+  refuseMistakes(
+    name,
+    requestedSettings,
+    currentRegion.write,
+    groupOf(topology, currentRegion).replicationFactor,
+  )
+  if (changedNames.length === 0) return undefined
+  return {
+    regionId: currentRegion.regionId,
+    name,
+    group: currentRegion.group,
+    ...requireSupported(topology, settings),
+  }
 }
 
-/** @throws CacheError UNKNOWN_REGION that names the regions */
+/** @throws CacheError UNKNOWN_REGION if there is no such region. The message lists the existing regions. */
 export function findRegion(topology: Topology, name: string): RegionRecord {
   const region = topology.regions.find((one) => one.name === name)
   if (region !== undefined) return region
-  const known = topology.regions.map((one) => one.name).join(', ')
-  throw new CacheError('UNKNOWN_REGION', `there is no region ${name}; there are ${known}`)
+  const regionNames = topology.regions.map((one) => one.name).join(', ')
+  throw new CacheError('UNKNOWN_REGION', `there is no region ${name}; there are ${regionNames}`)
 }
 
 /** @throws CacheError INVALID_ARGUMENT */
@@ -64,21 +76,28 @@ export function checkName(kind: 'region' | 'group', name: string): void {
   if (!isName(name)) throw invalidArgument(`invalid ${kind} name "${name}": use ${NAME_ALLOWED}`)
 }
 
-function refuseMistakes(name: string, given: GivenSettings, write: unknown, factor: number): void {
-  const mistake = mistakesIn(given, write, factor).find((one) => !wasAccepted(one, Boolean(write)))
+function refuseMistakes(
+  name: string,
+  requestedSettings: GivenSettings,
+  writeMode: unknown,
+  factor: number,
+): void {
+  const mistake = mistakesIn(requestedSettings, writeMode, factor).find(
+    (one) => !wasAcceptedByEarlierReleases(one, Boolean(writeMode)),
+  )
   if (mistake !== undefined) throw invalidArgument(mistakeText(mistake, name))
 }
 
 /**
- * Whether earlier releases accepted this wrong value. It is then still accepted, because their scripts, backups and
- * exports may contain it. `ringcache/admin` warns about it.
+ * Whether earlier releases accepted this invalid value. Scripts, backups and exports from those releases may contain
+ * the value, so it stays accepted, and `ringcache/admin` only warns.
  */
-function wasAccepted(mistake: Mistake, hasStore: boolean): boolean {
-  const { setting, found } = mistake
-  const isCount = Number.isSafeInteger(found) && Number(found) >= 0
-  if (setting === 'minInSync') return isCount && Number(found) <= 7
-  if (setting === 'maxPendingBytes') return hasStore ? isCount && found !== 0 : found === 0
-  return setting === 'write' ? found === '' : isOddLimit(mistake)
+function wasAcceptedByEarlierReleases(mistake: Mistake, hasStore: boolean): boolean {
+  const { setting, found: value } = mistake
+  const isCount = Number.isSafeInteger(value) && Number(value) >= 0
+  if (setting === 'minInSync') return isCount && Number(value) <= 7
+  if (setting === 'maxPendingBytes') return hasStore ? isCount && value !== 0 : value === 0
+  return setting === 'write' ? value === '' : isOddLimit(mistake)
 }
 
 function requireSupported(topology: Topology, settings: RegionSettings): RegionSettings {

@@ -1,6 +1,7 @@
 /**
- * Tells operators of replicas that differ: as a metric, an event and a finding of `cluster check`. It also serves the
- * steps of `cluster verify`, which any node passes on to the primary.
+ * Reports replicas whose entries differ, through a metric, an event and a finding of `cluster check`. It also serves
+ * `cluster verify`, which compares a partition in steps, each covering a range of key hashes. Any node accepts a step
+ * and forwards it to the partition's primary.
  */
 
 import { type Finding, found } from '../../control/rebalance/findings.ts'
@@ -22,20 +23,20 @@ interface RecordedDifference extends Difference {
 }
 
 /** Topics of calls between nodes. */
-const VERIFY = 'replicas.verify'
-const DIFFERENCES = 'replicas.differences'
+const VERIFY_TOPIC = 'replicas.verify'
+const DIFFERENCES_TOPIC = 'replicas.differences'
 /** After this time, a step of `cluster verify` replies instead of comparing another range of keys. */
 const STEP_MS = 200
-const VERIFY_CALL = { timeoutMs: 4000 }
-const DIFFERENCES_CALL = { timeoutMs: 1000 }
+const VERIFY_OPTIONS = { timeoutMs: 4000 }
+const DIFFERENCES_OPTIONS = { timeoutMs: 1000 }
 /** How long `cluster check` shows a difference that the cluster has repaired. */
-const SHOWN_MS = 3_600_000
-const RECORDED_MAX = 1024
+const SHOW_REPAIRED_MS = 3_600_000
+const DIFFERENCES_MAX = 1024
 
 export class ReplicaChecks implements NodeModule {
   readonly #node: NodeContext
   /** The differences that this node has found, keyed by partition and by the check that found them. */
-  readonly #recorded = new Map<string, RecordedDifference>()
+  readonly #differences = new Map<string, RecordedDifference>()
 
   constructor(node: NodeContext) {
     this.#node = node
@@ -43,8 +44,8 @@ export class ReplicaChecks implements NodeModule {
 
   start(): void {
     const { calls } = this.#node.control
-    calls.serve(VERIFY, (request) => this.#verifyHere(request as VerifyReplicasRequest))
-    calls.serve(DIFFERENCES, async () => ({ differences: this.#currentDifferences() }))
+    calls.serve(VERIFY_TOPIC, (request) => this.#verifyAsPrimary(request as VerifyReplicasRequest))
+    calls.serve(DIFFERENCES_TOPIC, async () => ({ differences: this.#currentDifferences() }))
   }
 
   /** Reports and remembers a difference that this node has found as primary. */
@@ -61,10 +62,10 @@ export class ReplicaChecks implements NodeModule {
       subject: nodes,
       details: { partition, nodes, check: foundBy, ...(kept && { kept }) },
     })
-    const named = control.topology?.nodes.filter(({ nodeId }) => nodeIds.includes(nodeId)) ?? []
-    const incarnations = named.map(({ incarnation }) => incarnation)
-    if (this.#currentDifferences().length < RECORDED_MAX)
-      this.#recorded.set(`${partition} ${foundBy}`, {
+    const differingNodes = control.topology?.nodes.filter(({ nodeId }) => nodeIds.includes(nodeId)) ?? []
+    const incarnations = differingNodes.map(({ incarnation }) => incarnation)
+    if (this.#currentDifferences().length < DIFFERENCES_MAX)
+      this.#differences.set(`${partition} ${foundBy}`, {
         ...difference,
         incarnations,
         atMs: ports.clock.monotonicMs(),
@@ -73,29 +74,33 @@ export class ReplicaChecks implements NodeModule {
 
   /** Gathers the differences from all nodes that answer. Other checks report the nodes that do not answer. */
   async findings(topology: Topology): Promise<Finding[]> {
-    const ask = (nodeId: string): Promise<Difference[]> =>
-      this.#node.control.calls.call(nodeId, DIFFERENCES, {}, DIFFERENCES_CALL).then(
+    const fetchDifferences = (nodeId: string): Promise<Difference[]> =>
+      this.#node.control.calls.call(nodeId, DIFFERENCES_TOPIC, {}, DIFFERENCES_OPTIONS).then(
         (reply) => (reply as { differences: Difference[] }).differences,
         () => [],
       )
-    const asked = topology.nodes.filter(({ state }) => isUp(state)).map(({ nodeId }) => ask(nodeId))
-    const all = (await Promise.all(asked)).flat()
+    const replies = topology.nodes
+      .filter(({ state }) => isUp(state))
+      .map(({ nodeId }) => fetchDifferences(nodeId))
+    const allDifferences = (await Promise.all(replies)).flat()
     return [true, false].flatMap((isUnrepaired): Finding[] => {
-      const some = all.filter(({ foundBy }) => (foundBy === 'verify') === isUnrepaired)
-      const count = new Set(some.map(({ partition }) => partition)).size
-      const nodes = [...new Set(some.flatMap(({ nodeIds }) => nodeIds))].sort().join(', ')
+      const differences = allDifferences.filter(({ foundBy }) => (foundBy === 'verify') === isUnrepaired)
+      const count = new Set(differences.map(({ partition }) => partition)).size
+      const nodes = [...new Set(differences.flatMap(({ nodeIds }) => nodeIds))].sort().join(', ')
       const where = `${count} of ${topology.partitions.length} partitions`
-      const verify = 'ringcache cluster verify'
-      const tied = some.filter(({ keptNodeId }) => keptNodeId !== undefined).length
-      const doubt =
-        tied === 0
+      const verifyCommand = 'ringcache cluster verify'
+      const tieCount = differences.filter(({ keptNodeId }) => keptNodeId !== undefined).length
+      const tieWarning =
+        tieCount === 0
           ? ''
-          : `. In ${tied} of them no majority showed which replica was right, so entries may be missing or outdated`
+          : `. In ${tieCount} of them no majority showed which replica was right, so entries may be missing or outdated`
       const cause = isUnrepaired
-        ? `\`${verify}\` found other entries on ${nodes} in ${where}`
-        : `within the last hour, ${nodes} had other entries in ${where}, which were copied again${doubt}`
-      const advice = isUnrepaired ? REPAIR_ADVICE : `run \`${verify}\`, and please report it`
-      return found(isUnrepaired ? 'replicas-differ' : 'replicas-repaired', count, cause, advice, [verify])
+        ? `\`${verifyCommand}\` found other entries on ${nodes} in ${where}`
+        : `within the last hour, ${nodes} had other entries in ${where}, which were copied again${tieWarning}`
+      const advice = isUnrepaired ? REPAIR_ADVICE : `run \`${verifyCommand}\`, and please report it`
+      return found(isUnrepaired ? 'replicas-differ' : 'replicas-repaired', count, cause, advice, [
+        verifyCommand,
+      ])
     })
   }
 
@@ -111,32 +116,36 @@ export class ReplicaChecks implements NodeModule {
       throw invalidArgument(`partition is ${request.partition}; give 0 to ${topology.partitions.length - 1}`)
     return (await this.#node.control.calls.call(
       primary.nodeId,
-      VERIFY,
+      VERIFY_TOPIC,
       request,
-      VERIFY_CALL,
+      VERIFY_OPTIONS,
     )) as VerifyReplicasReply
   }
 
-  async #verifyHere({ partition, fromHash }: VerifyReplicasRequest): Promise<VerifyReplicasReply> {
+  async #verifyAsPrimary({ partition, fromHash }: VerifyReplicasRequest): Promise<VerifyReplicasReply> {
     const { dataPlane, ports } = this.#node
     if (dataPlane === undefined) throw new CacheError('NOT_READY', 'the node is still starting')
     const { contentCheck } = dataPlane.replicator
     const untilMs = ports.clock.monotonicMs() + STEP_MS
-    let slice = await contentCheck.compare(partition, fromHash)
-    let { entries } = slice
-    while (slice.nextHash < HASHES && slice.differing.length === 0 && ports.clock.monotonicMs() < untilMs) {
+    let comparison = await contentCheck.compare(partition, fromHash)
+    let { entries } = comparison
+    while (
+      comparison.nextHash < HASHES &&
+      comparison.differing.length === 0 &&
+      ports.clock.monotonicMs() < untilMs
+    ) {
       await nextTurn(ports.scheduler)
       // After an error, reply with the progress so far. If the error persists, the next step reports it.
-      const next = await contentCheck.compare(partition, slice.nextHash).catch(() => undefined)
+      const next = await contentCheck.compare(partition, comparison.nextHash).catch(() => undefined)
       if (next === undefined) break
-      slice = next
+      comparison = next
       entries += next.entries
     }
     return {
-      nextHash: slice.nextHash % HASHES,
+      nextHash: comparison.nextHash % HASHES,
       entries,
-      replicas: slice.replicas,
-      differing: slice.differing,
+      replicas: comparison.replicas,
+      differing: comparison.differing,
     }
   }
 
@@ -147,16 +156,16 @@ export class ReplicaChecks implements NodeModule {
   #currentDifferences(): Difference[] {
     const { ports, control } = this.#node
     const { nodes = [], partitions = [] } = control.topology ?? {}
-    for (const [name, { foundBy, atMs, partition, incarnations }] of this.#recorded) {
+    for (const [name, { foundBy, atMs, partition, incarnations }] of this.#differences) {
       const isShown =
         foundBy === 'verify'
           ? partitions[partition]?.inSync.some((node) =>
               incarnations.includes(nodes[node]?.incarnation ?? ''),
             )
-          : ports.clock.monotonicMs() - atMs < SHOWN_MS
-      if (!isShown) this.#recorded.delete(name)
+          : ports.clock.monotonicMs() - atMs < SHOW_REPAIRED_MS
+      if (!isShown) this.#differences.delete(name)
     }
-    return [...this.#recorded.values()].map(({ partition, nodeIds, foundBy, keptNodeId }) => ({
+    return [...this.#differences.values()].map(({ partition, nodeIds, foundBy, keptNodeId }) => ({
       partition,
       nodeIds,
       foundBy,

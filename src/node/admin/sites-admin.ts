@@ -1,4 +1,7 @@
-/** Serves the admin calls that link regions with other clusters. The admin client calls each site in order. */
+/**
+ * Serves the admin calls that link a region with other clusters (sites). A call changes only this cluster, so the admin
+ * client calls every site.
+ */
 
 import type { ClusterControl } from '../../control/cluster-control.ts'
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
@@ -13,7 +16,7 @@ import { commitChanges, requireTopology } from './topology-changes.ts'
 export function sitesAdmin(
   control: ClusterControl,
 ): Pick<AdminApi, 'listSites' | 'changeSites' | 'renumberRegion'> {
-  const current = (): Topology => {
+  const requireSitesTopology = (): Topology => {
     const topology = requireTopology(control)
     if (isSupported(topology, 'sites')) return topology
     throw new CacheError(
@@ -21,53 +24,60 @@ export function sitesAdmin(
       `the cluster ${topology.clusterName} can have sites once every node runs a release that supports them: finish the upgrade`,
     )
   }
-  const reply = (name: string): SiteRegionMessage => view(current(), findRegion(current(), name))
+  const replyFor = (name: string): SiteRegionMessage =>
+    siteRegionView(requireSitesTopology(), findRegion(requireSitesTopology(), name))
   return {
     async listSites() {
-      const topology = current()
+      const topology = requireSitesTopology()
       const { clusterId, clusterName, nextRegionId, regions } = topology
-      return { clusterId, clusterName, nextRegionId, regions: regions.map((one) => view(topology, one)) }
+      return {
+        clusterId,
+        clusterName,
+        nextRegionId,
+        regions: regions.map((one) => siteRegionView(topology, one)),
+      }
     },
 
-    async changeSites({ region, expectedVersion, sites: given }) {
-      const { regionId } = findRegion(current(), region)
-      const sites = sitesOf(given)
+    async changeSites({ region, expectedVersion, sites: message }) {
+      const { regionId } = findRegion(requireSitesTopology(), region)
+      const sites = sitesOf(message)
       await commitChanges(control, (topology) => {
-        const known = findRegion(topology, region).sites
-        const isDone = known !== undefined && JSON.stringify(sitesOf(known)) === JSON.stringify(sites)
+        const currentSites = findRegion(topology, region).sites
+        const isDone =
+          currentSites !== undefined && JSON.stringify(sitesOf(currentSites)) === JSON.stringify(sites)
         return isDone ? [] : [{ kind: 'SitesChanged', regionId, expectedVersion, sites }]
       })
       // A primary sends changes to other sites only once it knows the new list of sites, so wait for the primaries.
       await control.reachPrimaries()
-      return reply(region)
+      return replyFor(region)
     },
 
     async renumberRegion({ region, regionId: to }) {
-      if (findRegion(current(), region).regionId !== to && region === 'default')
+      if (findRegion(requireSitesTopology(), region).regionId !== to && region === 'default')
         throw invalidArgument('the default region keeps its number')
       await commitChanges(control, (topology) => {
         const { regionId } = findRegion(topology, region)
         return regionId === to ? [] : [{ kind: 'RegionRenumbered', regionId, to }]
       })
-      return reply(region)
+      return replyFor(region)
     },
   }
 }
 
-function view(topology: Topology, region: RegionRecord): SiteRegionMessage {
+function siteRegionView(topology: Topology, region: RegionRecord): SiteRegionMessage {
   const { name, regionId, sites = null } = region
   return { name, regionId, partitions: groupOf(topology, region).partitionCount, sites }
 }
 
 /** Converts the message. The members are validated later, when the change is applied to the topology. */
-function sitesOf(given: SitesMessage | null): RegionSites {
-  if (given === null) throw invalidArgument('the sites are missing')
+function sitesOf(message: SitesMessage | null): RegionSites {
+  if (message === null) throw invalidArgument('the sites are missing')
   return {
-    mode: oneOf(given.mode, 'mode', SITE_MODES),
-    source: given.source,
-    onGap: oneOf(given.onGap, 'onGap', GAP_POLICIES),
-    site: given.site,
-    members: given.members.map(({ name, clusterId, id, address }) => ({ name, clusterId, id, address })),
-    version: given.version,
+    mode: oneOf(message.mode, 'mode', SITE_MODES),
+    source: message.source,
+    onGap: oneOf(message.onGap, 'onGap', GAP_POLICIES),
+    site: message.site,
+    members: message.members.map(({ name, clusterId, id, address }) => ({ name, clusterId, id, address })),
+    version: message.version,
   }
 }

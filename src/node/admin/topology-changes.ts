@@ -17,8 +17,8 @@ export function requireTopology(control: ClusterControl): Topology {
 }
 
 /**
- * Commits changes until `changesFor` returns none. It is called again for each newer topology, so concurrent admin
- * calls take effect as if one had run after the other.
+ * Commits the changes that `changesFor` returns, and repeats that with the newest topology until the list is empty.
+ * Concurrent admin calls therefore take effect as if they had run one after the other.
  * @throws CacheError INVALID_ARGUMENT when the topology refuses a change, UNAVAILABLE when concurrent changes prevent
  *   every attempt
  */

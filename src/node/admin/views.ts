@@ -8,22 +8,22 @@ import type { NodeRecord, RegionRecord, RingNode, Topology } from '../../topolog
 import type { NodeLoadMessage, NodeViewMessage, ProgressMessage, RegionMessage } from '../../wire/admin.ts'
 import { SUPPORTED_LEVELS } from '../../wire/feature-levels.ts'
 
-export function progressView(topology: Topology, pace: EtaEstimator, nowMs: number): ProgressMessage {
+export function progressView(topology: Topology, estimator: EtaEstimator, nowMs: number): ProgressMessage {
   const progress = progressOf(topology)
-  pace.observe(stepsLeft(progress), nowMs)
-  const view = { ...progress, stepsTotal: pace.total, stepsLeft: stepsLeft(progress) }
-  const etaMs = progress.state === 'running' ? pace.etaMs(nowMs) : undefined
+  estimator.observe(stepsLeft(progress), nowMs)
+  const view = { ...progress, stepsTotal: estimator.total, stepsLeft: stepsLeft(progress) }
+  const etaMs = progress.state === 'running' ? estimator.etaMs(nowMs) : undefined
   return etaMs === undefined ? view : { ...view, etaMs }
 }
 
 export function nodeView(topology: Topology, node: NodeRecord, liveness: string): NodeViewMessage {
-  const at = topology.nodes.indexOf(node)
+  const nodeIndex = topology.nodes.indexOf(node)
   const { nodeId, incarnation, address, zone, state, weight } = node
   const counts = { primaries: 0, backups: 0, learners: 0 }
   for (const { primary, inSync, learners } of topology.partitions) {
-    if (primary === at) counts.primaries++
-    else if (inSync.includes(at)) counts.backups++
-    else if (learners.some((learner) => learner.node === at)) counts.learners++
+    if (primary === nodeIndex) counts.primaries++
+    else if (inSync.includes(nodeIndex)) counts.backups++
+    else if (learners.some((learner) => learner.node === nodeIndex)) counts.learners++
   }
   return {
     nodeId,
@@ -54,17 +54,17 @@ export function levelFindings(topology: Topology): Finding[] {
 
 /** Counts the copies and primaries of each node, both now and under the given placement. */
 export function loadsView(topology: Topology, placement: RingPlacementOf): NodeLoadMessage[] {
-  const present = topology.nodes.filter(({ state }) => state !== 'gone')
-  const wanted = wantedPlacement({ ...topology, ring: { ...topology.ring, ...placement } })
-  return present.map((node) => {
-    const at = topology.nodes.indexOf(node)
+  const presentNodes = topology.nodes.filter(({ state }) => state !== 'gone')
+  const targetPlacement = wantedPlacement({ ...topology, ring: { ...topology.ring, ...placement } })
+  return presentNodes.map((node) => {
+    const nodeIndex = topology.nodes.indexOf(node)
     const { partitions } = topology
     return {
       nodeId: node.nodeId,
-      copies: partitions.filter(({ inSync }) => inSync.includes(at)).length,
-      copiesWanted: wanted.filter((places) => places.includes(at)).length,
-      primaries: partitions.filter(({ primary }) => primary === at).length,
-      primariesWanted: wanted.filter(([first]) => first === at).length,
+      copies: partitions.filter(({ inSync }) => inSync.includes(nodeIndex)).length,
+      copiesWanted: targetPlacement.filter((targetNodes) => targetNodes.includes(nodeIndex)).length,
+      primaries: partitions.filter(({ primary }) => primary === nodeIndex).length,
+      primariesWanted: targetPlacement.filter(([first]) => first === nodeIndex).length,
     }
   })
 }
@@ -77,17 +77,17 @@ export interface RingPlacementOf {
 /** The placement that the topology computes for this ring. */
 export function plannedPlacement(topology: Topology, nodes: readonly RingNode[]): RingPlacementOf {
   const { ring, groups } = topology
-  const before = { nodes: ring.previous, placement: ring.previousPlacement }
+  const previousRing = { nodes: ring.previous, placement: ring.previousPlacement }
   const placement =
-    placeAsBefore(nodes, ring) ?? placeAsBefore(nodes, before) ?? placeOnRing(nodes, groups, ring)
+    placeAsBefore(nodes, ring) ?? placeAsBefore(nodes, previousRing) ?? placeOnRing(nodes, groups, ring)
   return { nodes, placement }
 }
 
 /** The number of copies that must be made to get from the current replicas to the planned placement. */
-export function copiesToBuild(topology: Topology, planned: RingPlacementOf): number {
+export function copiesToBuild(topology: Topology, plan: RingPlacementOf): number {
   const nodes = topology.nodes.map(({ nodeId, weight, zone, state }) => {
     return { nodeId: (state === 'gone' ? '' : nodeId) as RingNode['nodeId'], weight, zone }
   })
-  const held = topology.partitions.map(({ inSync }) => inSync)
-  return copiesToMove(nodes, held, planned.nodes, planned.placement)
+  const currentPlacement = topology.partitions.map(({ inSync }) => inSync)
+  return copiesToMove(nodes, currentPlacement, plan.nodes, plan.placement)
 }

@@ -1,7 +1,7 @@
 /**
- * Decides when alerts fire and resolve. An alert fires once its threshold was passed for `forMs` without a break. It
- * resolves once the measured value has been 5 % clear of the threshold for the same time, so a value that hovers at the
- * threshold fires once.
+ * Decides when alerts fire and resolve. An alert fires once its threshold has been breached continuously for the
+ * `forMs` of its rule. It resolves once the value has stayed 5 % on the healthy side of the threshold for equally long.
+ * This margin keeps a value that hovers at the threshold from firing repeatedly.
  */
 
 import type { AlertRule } from '../../topology/alerts.ts'
@@ -20,45 +20,53 @@ export interface AlertNotice {
   /** When the alert fired. With `alert` and `status` it identifies the notice. */
   readonly sinceMs: number
   readonly message: string
-  /** The measured value. It and `threshold` are missing if the alert was removed. */
+  /** The measured value. Both `value` and `threshold` are missing if the alert was removed. */
   readonly value?: number
   readonly threshold?: number
 }
 
-const MARGIN = 0.05
+const RESOLVE_MARGIN = 0.05
 
 export class AlertJudge {
-  /** For each alert that is about to fire or resolve, the monotonic time since which the condition for that holds. */
+  /** When each alert began to meet its condition for firing or resolving, in monotonic time, by alert name. */
   #pendingSinceMs = new Map<string, number>()
 
-  /** Restarts all `forMs` periods. Call it when evaluations are skipped, because a condition may not hold meanwhile. */
+  /** Restarts all `forMs` periods. Call it when an evaluation is skipped, because a condition may lapse unnoticed. */
   pause(): void {
     this.#pendingSinceMs.clear()
   }
 
   judge(
-    figures: readonly (readonly [AlertRule, Figure])[],
-    firing: readonly Firing[],
+    measurements: readonly (readonly [AlertRule, Figure])[],
+    firingAlerts: readonly Firing[],
     now: { readonly monotonicMs: number; readonly wallMs: number },
   ): AlertNotice[] {
-    const notices: AlertNotice[] = firing
-      .filter(({ name }) => !figures.some(([rule]) => rule.name === name))
+    const notices: AlertNotice[] = firingAlerts
+      .filter(({ name }) => !measurements.some(([rule]) => rule.name === name))
       .map(({ name, sinceMs }) => ({
         status: 'resolved',
         alert: name,
         sinceMs,
         message: 'the alert was removed',
       }))
-    const before = this.#pendingSinceMs
+    const previousPending = this.#pendingSinceMs
     this.#pendingSinceMs = new Map()
-    for (const [rule, { value, text: message }] of figures) {
+    for (const [rule, { value, text: message }] of measurements) {
       const { name: alert, threshold, forMs } = rule
-      const fires = firing.find(({ name }) => name === alert)
-      if (isBreached(rule, value, fires ? MARGIN : 0) === (fires !== undefined)) continue
-      const pendingSinceMs = before.get(alert) ?? now.monotonicMs
-      const sinceMs = fires?.sinceMs ?? Math.floor(now.wallMs)
+      const firingAlert = firingAlerts.find(({ name }) => name === alert)
+      if (isBreached(rule, value, firingAlert ? RESOLVE_MARGIN : 0) === (firingAlert !== undefined)) continue
+      const pendingSinceMs = previousPending.get(alert) ?? now.monotonicMs
+      const sinceMs = firingAlert?.sinceMs ?? Math.floor(now.wallMs)
       if (now.monotonicMs - pendingSinceMs < forMs) this.#pendingSinceMs.set(alert, pendingSinceMs)
-      else notices.push({ status: fires ? 'resolved' : 'firing', alert, sinceMs, message, value, threshold })
+      else
+        notices.push({
+          status: firingAlert ? 'resolved' : 'firing',
+          alert,
+          sinceMs,
+          message,
+          value,
+          threshold,
+        })
     }
     return notices
   }

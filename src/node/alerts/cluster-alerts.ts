@@ -3,8 +3,9 @@
  * measurements (a reading) every two seconds, and compares them with the thresholds. So an alert fires once, however
  * many nodes it concerns.
  *
- * The list of firing alerts travels with these calls in both directions, and the higher version wins. So every node can
- * show it, and a new coordinator neither fires an alert again nor forgets to resolve it.
+ * Each of these requests and replies also carries the list of firing alerts, with a version number, and a node adopts a
+ * list that is newer than its own. Every node can therefore show the list, and a new coordinator neither fires an alert
+ * again nor forgets to resolve it.
  */
 
 import { isDeepStrictEqual } from 'node:util'
@@ -28,7 +29,7 @@ export const ALERTS_MS = 2000
 const TOPIC = 'alerts'
 const TIMEOUT_MS = 1500
 
-interface State {
+interface FiringState {
   readonly version: number
   readonly firing: readonly Firing[]
 }
@@ -36,34 +37,39 @@ interface State {
 export class ClusterAlerts implements Partial<api.AdminApi> {
   readonly #node: NodeContext
   readonly #vitals: VitalSigns
-  readonly #configured: readonly AlertRule[]
+  readonly #configuredRules: readonly AlertRule[]
   readonly #webhook: Webhook | undefined
   readonly #judge = new AlertJudge()
   readonly #rates = new RegionRates()
   readonly #sites: SiteWatch
-  #regions: Reading['regions'] = []
-  #state: State = { version: 0, firing: [] }
-  #isJudging = false
+  #latestRates: Reading['regions'] = []
+  #state: FiringState = { version: 0, firing: [] }
+  #isEvaluating = false
   /** The last reading of each node that is up, by node id. */
   #readings: ReadonlyMap<string, Reading> = new Map()
 
-  constructor(node: NodeContext, vitals: VitalSigns, configured: readonly AlertRule[], webhook?: Webhook) {
+  constructor(
+    node: NodeContext,
+    vitals: VitalSigns,
+    configuredRules: readonly AlertRule[],
+    webhook?: Webhook,
+  ) {
     this.#node = node
     this.#vitals = vitals
-    this.#configured = configured
+    this.#configuredRules = configuredRules
     this.#webhook = webhook
     this.#sites = new SiteWatch(node.ports)
     node.control.calls.serve(TOPIC, async (state) => {
       // The cast is safe, because only `#pollNodes` on a node of this cluster makes this call.
-      this.#adoptIfNewer(state as State)
+      this.#adoptIfNewer(state as FiringState)
       const { options, memory } = node
-      const own = { nodeId: options.nodeId, memory: memory.totalBytes / memory.limitBytes }
+      const nodeFields = { nodeId: options.nodeId, memory: memory.totalBytes / memory.limitBytes }
       return {
         state: this.#state,
         reading: {
-          ...own,
+          ...nodeFields,
           ...vitals.lags,
-          regions: this.#regions,
+          regions: this.#latestRates,
           sites: this.#sites.recent,
         } satisfies Reading,
       }
@@ -78,15 +84,15 @@ export class ClusterAlerts implements Partial<api.AdminApi> {
     const counts = new Map(
       topology.regions.map(({ name, regionId }) => [name, { ...counters.counts(regionId) }]),
     )
-    this.#regions = this.#rates.next(counts, ports.clock.monotonicMs())
+    this.#latestRates = this.#rates.next(counts, ports.clock.monotonicMs())
     this.#sites.check(linksOf(dataPlane))
     if (control.coordinator !== options.nodeId || !this.#vitals.hasMajority) this.#judge.pause()
-    else if (!this.#isJudging) {
-      this.#isJudging = true
+    else if (!this.#isEvaluating) {
+      this.#isEvaluating = true
       this.#evaluate(topology)
         .catch((error: unknown) => ports.log.error('the alerts could not be evaluated', { error }))
         .finally(() => {
-          this.#isJudging = false
+          this.#isEvaluating = false
         })
     }
   }
@@ -103,31 +109,34 @@ export class ClusterAlerts implements Partial<api.AdminApi> {
 
   async setAlert({
     name,
-    metric: given,
+    metric: metricName,
     threshold,
     forMs,
     region,
   }: api.AlertRuleMessage): Promise<api.AlertsReply> {
-    const metric = oneOf(given, 'the metric of the alert', ALERT_METRICS)
+    const metric = oneOf(metricName, 'the metric of the alert', ALERT_METRICS)
     const rule = { name, metric, threshold, forMs, region, isEnabled: true }
     const problem = alertProblem(rule)
     if (problem !== undefined) throw invalidArgument(`the alert is invalid: ${problem}`)
     if (region !== '' && !requireTopology(this.#node.admin).regions.some((one) => one.name === region))
       throw new CacheError('UNKNOWN_REGION', `there is no region ${region}`)
     // A rule that equals the rule in cluster.yaml is not stored, so that the alert follows that file again.
-    return this.#store(name, this.#configured.some((one) => isDeepStrictEqual(one, rule)) ? undefined : rule)
+    return this.#storeRule(
+      name,
+      this.#configuredRules.some((one) => isDeepStrictEqual(one, rule)) ? undefined : rule,
+    )
   }
 
   async removeAlert({ name }: { readonly name: string }): Promise<api.AlertsReply> {
     const names = (await this.listAlerts()).alerts.map((one) => one.name)
     if (!names.includes(name))
       throw invalidArgument(`there is no alert ${name}; there are: ${names.join(', ')}`)
-    const configured = this.#configured.find((one) => one.name === name && one.isEnabled)
-    return this.#store(name, configured && { ...configured, isEnabled: false })
+    const configuredRule = this.#configuredRules.find((one) => one.name === name && one.isEnabled)
+    return this.#storeRule(name, configuredRule && { ...configuredRule, isEnabled: false })
   }
 
   /** Stores the rule in the topology. If `rule` is undefined, removes the stored rule with this name. */
-  async #store(name: string, rule: AlertRule | undefined): Promise<api.AlertsReply> {
+  async #storeRule(name: string, rule: AlertRule | undefined): Promise<api.AlertsReply> {
     await commitChanges(this.#node.admin, (topology) => {
       if (!isSupported(topology, 'alerts'))
         throw new CacheError(
@@ -147,10 +156,10 @@ export class ClusterAlerts implements Partial<api.AdminApi> {
   }
 
   #views(topology: Topology): api.AlertMessage[] {
-    return alertsOf(this.#configured, topology).map(({ isEnabled: _, ...rule }) => {
-      const fires = this.#state.firing.find(({ name }) => name === rule.name)
+    return alertsOf(this.#configuredRules, topology).map(({ isEnabled: _, ...rule }) => {
+      const firingAlert = this.#state.firing.find(({ name }) => name === rule.name)
       const changed = topology.alerts?.some(({ name }) => name === rule.name) === true
-      return { ...rule, changed, firing: fires !== undefined, sinceMs: 0, message: '', ...fires }
+      return { ...rule, changed, firing: firingAlert !== undefined, sinceMs: 0, message: '', ...firingAlert }
     })
   }
 
@@ -158,11 +167,11 @@ export class ClusterAlerts implements Partial<api.AdminApi> {
     const { clock } = this.#node.ports
     const readings = await this.#pollNodes(topology)
     if (readings.length === 0) return
-    const figures = alertsOf(this.#configured, topology).map(
+    const measurements = alertsOf(this.#configuredRules, topology).map(
       (rule) => [rule, figureOf(rule, readings, topology)] as const,
     )
     const now = { monotonicMs: clock.monotonicMs(), wallMs: clock.wallMs() }
-    const notices = this.#judge.judge(figures, this.#state.firing, now)
+    const notices = this.#judge.judge(measurements, this.#state.firing, now)
     for (const notice of notices) this.#announce(notice)
     if (notices.length > 0) await this.#pollNodes(topology)
   }
@@ -170,12 +179,12 @@ export class ClusterAlerts implements Partial<api.AdminApi> {
   #announce(notice: AlertNotice): void {
     const { status, alert, sinceMs, message } = notice
     const { ports, options } = this.#node
-    const fires = status === 'firing'
+    const isFiring = status === 'firing'
     const firing = this.#state.firing.filter(({ name }) => name !== alert)
-    if (fires) firing.push({ name: alert, sinceMs, message })
+    if (isFiring) firing.push({ name: alert, sinceMs, message })
     this.#state = { version: this.#state.version + 1, firing }
-    const text = `the alert ${alert} ${fires ? 'fires' : 'is resolved'}: ${message}`
-    report(ports, fires ? 'alert.fired' : 'alert.resolved', {
+    const text = `the alert ${alert} ${isFiring ? 'fires' : 'is resolved'}: ${message}`
+    report(ports, isFiring ? 'alert.fired' : 'alert.resolved', {
       message: text,
       details: { alert },
       cause: alert,
@@ -188,7 +197,7 @@ export class ClusterAlerts implements Partial<api.AdminApi> {
    * its last reading is used, because an overloaded node must not vanish from the measurement.
    */
   async #pollNodes({ nodes }: Topology): Promise<Reading[]> {
-    const asked = nodes
+    const pendingReadings = nodes
       .filter(({ state }) => isUp(state))
       .map(async ({ nodeId }) => {
         const reply = await this.#node.control.calls
@@ -196,16 +205,16 @@ export class ClusterAlerts implements Partial<api.AdminApi> {
           .catch(() => undefined)
         if (reply === undefined) return this.#readings.get(nodeId) ?? []
         // The cast is safe, because the reply comes from the handler that the constructor registers.
-        const { state, reading } = reply as { state: State; reading: Reading }
+        const { state, reading } = reply as { state: FiringState; reading: Reading }
         this.#adoptIfNewer(state)
         return reading
       })
-    const readings = (await Promise.all(asked)).flat()
+    const readings = (await Promise.all(pendingReadings)).flat()
     this.#readings = new Map(readings.map((reading) => [reading.nodeId, reading]))
     return readings
   }
 
-  #adoptIfNewer(state: State): void {
+  #adoptIfNewer(state: FiringState): void {
     if (state.version > this.#state.version && Array.isArray(state.firing)) this.#state = state
   }
 }

@@ -1,6 +1,6 @@
 /**
- * Defines the measurements that each node sends to the coordinator (`Reading`), and combines them into the cluster-wide
- * value that an alert compares with its threshold (`Figure`).
+ * Defines the numbers that each node sends to the coordinator (`Reading`), and combines them into the cluster-wide
+ * value that an alert compares with its threshold (`Measurement`).
  */
 
 import type { SiteLink } from '../../observability/cluster/site-links.ts'
@@ -22,7 +22,7 @@ export interface Reading {
   readonly eventLoopLag: number
   /** The recent rates per second. Regions without activity are left out. */
   readonly regions: readonly (Counts & { readonly name: string })[]
-  /** The links from other sites, with their counts of the last minute. */
+  /** The replication links from other clusters (sites), with their counts of the last minute. */
   readonly sites?: readonly SiteLink[]
 }
 
@@ -32,23 +32,23 @@ export interface Figure {
   readonly text: string
 }
 
-/** Rates cover this many readings. */
+/** Rates are averaged over this many readings. */
 const WINDOW_READINGS = 5
-/** With fewer reads per second, a hit ratio says nothing. */
-const READS_MIN = 10
+/** Below this read rate the hit ratio is too noisy for an alert. */
+const READS_PER_SECOND_MIN = 10
 
 /** Turns the counters of the regions into rates. */
 export class RegionRates {
   readonly #history: { readonly atMs: number; readonly counts: ReadonlyMap<string, Counts> }[] = []
 
   next(counts: ReadonlyMap<string, Counts>, atMs: number): Reading['regions'] {
-    const [first] = this.#history
+    const [oldestSample] = this.#history
     if (this.#history.push({ atMs, counts }) > WINDOW_READINGS) this.#history.shift()
-    return [...counts].flatMap(([name, now]) => {
-      const was = first?.counts.get(name)
-      if (first === undefined || was === undefined) return []
-      const rate = (of: keyof Counts): number =>
-        (1000 * Math.max(0, now[of] - was[of])) / Math.max(1, atMs - first.atMs)
+    return [...counts].flatMap(([name, newCounts]) => {
+      const oldCounts = oldestSample?.counts.get(name)
+      if (oldestSample === undefined || oldCounts === undefined) return []
+      const rate = (field: keyof Counts): number =>
+        (1000 * Math.max(0, newCounts[field] - oldCounts[field])) / Math.max(1, atMs - oldestSample.atMs)
       const rates = { name, hits: rate('hits'), misses: rate('misses'), evictions: rate('evictions') }
       return rates.hits + rates.misses + rates.evictions > 0 ? [rates] : []
     })
@@ -63,50 +63,51 @@ export function figureOf(
   const regions = readings
     .flatMap((one) => one.regions)
     .filter(({ name }) => region === '' || name === region)
-  const sum = (of: keyof Counts): number => regions.reduce((total, one) => total + one[of], 0)
-  const where = region === '' ? 'the cluster' : `the region ${region}`
+  const sum = (field: keyof Counts): number => regions.reduce((total, one) => total + one[field], 0)
+  const scopeText = region === '' ? 'the cluster' : `the region ${region}`
   const links = readings
     .flatMap(({ sites = [] }) => sites)
     .filter((one) => region === '' || one.region === region)
-  const counted = (of: 'gaps' | 'conflicts' | 'dropped', what: string): Figure => {
-    const value = links.reduce((total, link) => total + link[of], 0)
-    return { value, text: `${what} in ${where} within the last minute: ${value}` }
+  const sumOverLinks = (field: 'gaps' | 'conflicts' | 'dropped', description: string): Figure => {
+    const value = links.reduce((total, link) => total + link[field], 0)
+    return { value, text: `${description} in ${scopeText} within the last minute: ${value}` }
   }
   switch (metric) {
     case 'siteLag': {
       const [worst] = links.toSorted((a, b) => b.lagMs - a.lagMs)
-      if (worst === undefined) return { value: 0, text: `no site sends to ${where}` }
+      if (worst === undefined) return { value: 0, text: `no site sends to ${scopeText}` }
       const value = Math.round(worst.lagMs / 100) / 10
       return { value, text: `the region ${worst.region} is ${value} s behind the site ${worst.site}` }
     }
     case 'siteGaps':
-      return counted('gaps', 'partitions that missed changes of other sites')
+      return sumOverLinks('gaps', 'partitions that missed changes of other sites')
     case 'siteConflicts':
-      return counted('conflicts', 'conflicts with other sites')
+      return sumOverLinks('conflicts', 'conflicts with other sites')
     case 'siteDrops':
-      return counted('dropped', 'dropped values of other sites')
+      return sumOverLinks('dropped', 'dropped values of other sites')
     case 'nodesDown': {
-      const down = nodes.filter(({ state }) => state === 'failed').map(({ nodeId }) => nodeId)
-      return { value: down.length, text: `nodes that are down: ${down.join(', ') || 'none'}` }
+      const failedIds = nodes.filter(({ state }) => state === 'failed').map(({ nodeId }) => nodeId)
+      return { value: failedIds.length, text: `nodes that are down: ${failedIds.join(', ') || 'none'}` }
     }
     case 'evictionRate':
       return {
         value: sum('evictions'),
-        text: `${where} evicts ${sum('evictions').toFixed(1)} entries per second`,
+        text: `${scopeText} evicts ${sum('evictions').toFixed(1)} entries per second`,
       }
     case 'hitRatio': {
       const reads = sum('hits') + sum('misses')
-      if (reads < READS_MIN) return { value: 1, text: `${where} has too few reads for a hit ratio` }
+      if (reads < READS_PER_SECOND_MIN)
+        return { value: 1, text: `${scopeText} has too few reads for a hit ratio` }
       const value = sum('hits') / reads
-      return { value, text: `the hit ratio of ${where} is ${Math.round(100 * value)} %` }
+      return { value, text: `the hit ratio of ${scopeText} is ${Math.round(100 * value)} %` }
     }
     default: {
       const [worst] = readings.toSorted((a, b) => b[metric] - a[metric])
       const value = worst?.[metric] ?? 0
-      const lag = `has ${metric === 'eventLoopLag' ? 'an event-loop' : 'a replication'} lag of ${value} s`
+      const lagText = `has ${metric === 'eventLoopLag' ? 'an event-loop' : 'a replication'} lag of ${value} s`
       return {
         value,
-        text: `${worst?.nodeId} ${metric === 'memory' ? `uses ${Math.round(100 * value)} % of memory.limit` : lag}`,
+        text: `${worst?.nodeId} ${metric === 'memory' ? `uses ${Math.round(100 * value)} % of memory.limit` : lagText}`,
       }
     }
   }

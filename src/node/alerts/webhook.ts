@@ -1,5 +1,6 @@
 /**
- * Delivers notices to a webhook, one at a time and in order. Each attempt has a deadline, and the queue has a bound.
+ * Delivers alert notices to a webhook, one at a time and in order. Each attempt has a timeout, and the queue is
+ * bounded.
  */
 
 import { type Backoff, backoffMs } from '../../kernel/backoff.ts'
@@ -18,16 +19,16 @@ export interface WebhookPorts extends ReportPorts {
 
 const QUEUE_MAX = 100
 const ATTEMPTS_MAX = 8
-const DEADLINE_MS = 5000
+const ATTEMPT_TIMEOUT_MS = 5000
 const RETRY: Backoff = { firstMs: 1000, maxMs: 30_000 }
 
 export class Webhook {
   readonly #url: string
   readonly #ports: WebhookPorts
-  readonly #closed = new AbortController()
-  #attempt: AbortController | undefined
-  #last: Promise<void> = Promise.resolve()
-  #queued = 0
+  readonly #closeController = new AbortController()
+  #attemptController: AbortController | undefined
+  #lastDelivery: Promise<void> = Promise.resolve()
+  #queueLength = 0
 
   constructor(url: string, ports: WebhookPorts) {
     this.#url = url
@@ -35,44 +36,52 @@ export class Webhook {
   }
 
   send(notice: object): void {
-    if (this.#queued >= QUEUE_MAX) {
-      this.#failed(`${QUEUE_MAX} notices are waiting`)
+    if (this.#queueLength >= QUEUE_MAX) {
+      this.#reportFailure(`${QUEUE_MAX} notices are waiting`)
       return
     }
-    this.#queued++
-    this.#last = this.#last
+    this.#queueLength++
+    this.#lastDelivery = this.#lastDelivery
       .then(() => this.#deliver(notice))
-      .catch((error: unknown) => this.#failed(toCacheError(error).message))
-      .finally(() => this.#queued--)
+      .catch((error: unknown) => this.#reportFailure(toCacheError(error).message))
+      .finally(() => this.#queueLength--)
   }
 
   close(): void {
-    this.#closed.abort()
-    this.#attempt?.abort()
+    this.#closeController.abort()
+    this.#attemptController?.abort()
   }
 
   async #deliver(notice: object): Promise<void> {
     const { scheduler, random, observer, post } = this.#ports
-    for (let retries = 0; !this.#closed.signal.aborted; retries++) {
+    for (let retries = 0; !this.#closeController.signal.aborted; retries++) {
       const attempt = new AbortController()
-      this.#attempt = attempt
-      const deadline = scheduler.after(DEADLINE_MS, () => attempt.abort())
-      const end = await post(this.#url, notice, attempt.signal).catch((error) => toCacheError(error).message)
-      deadline.cancel()
-      if (typeof end === 'number' && end >= 200 && end < 300) {
+      this.#attemptController = attempt
+      const timer = scheduler.after(ATTEMPT_TIMEOUT_MS, () => attempt.abort())
+      const statusOrError = await post(this.#url, notice, attempt.signal).catch(
+        (error) => toCacheError(error).message,
+      )
+      timer.cancel()
+      if (typeof statusOrError === 'number' && statusOrError >= 200 && statusOrError < 300) {
         observer.count('ringcache_webhook_calls_total', { result: 'done' })
         observer.settle('webhook.failed')
         return
       }
-      const isRetryable = typeof end === 'string' || end >= 500 || end === 408 || end === 429
+      const isRetryable =
+        typeof statusOrError === 'string' ||
+        statusOrError >= 500 ||
+        statusOrError === 408 ||
+        statusOrError === 429
       if (!isRetryable || retries + 1 === ATTEMPTS_MAX)
-        return this.#failed(typeof end === 'string' ? end : `it answered with status ${end}`)
-      await sleep(scheduler, backoffMs(RETRY, retries, random), this.#closed.signal)
+        return this.#reportFailure(
+          typeof statusOrError === 'string' ? statusOrError : `it answered with status ${statusOrError}`,
+        )
+      await sleep(scheduler, backoffMs(RETRY, retries, random), this.#closeController.signal)
     }
-    this.#failed('the node stops')
+    this.#reportFailure('the node stops')
   }
 
-  #failed(reason: string): void {
+  #reportFailure(reason: string): void {
     this.#ports.observer.count('ringcache_webhook_calls_total', { result: 'failed' })
     const message = `a notice did not reach the webhook at ${new URL(this.#url).host}: ${reason}`
     report(this.#ports, 'webhook.failed', { message })

@@ -1,8 +1,7 @@
 /**
- * Runs backup work on this node: create, read, verify, restore and remove. The caller polls for progress, and can ask
- * another node if this node stops.
- *
- * Limits: RUNNING_MAX runs at a time; RUNS_MAX are remembered.
+ * Runs backup operations on this node: create, list, verify, restore and delete. Each operation is called a run. The
+ * caller polls the run's progress, and can start again on another node if this node stops. A `place` is the location of
+ * the backups: a directory or an S3 bucket.
  */
 
 import { deleteBackup, listBackups, pruneBackups } from '../../backup/backup-catalog.ts'
@@ -49,6 +48,7 @@ export interface BackupControlPorts {
   readonly random: Random
   readonly log: Log
   readonly observer: Observer
+  /** Asks each node to write the partitions that it leads into the backup. */
   readonly parts: PartsPort
   readonly target: RestoreTarget
   /** @throws CacheError NOT_READY while the node knows no topology */
@@ -58,9 +58,9 @@ export interface BackupControlPorts {
 }
 
 /** Invalid requests and cancelled runs do not count as failures of backups. */
-const NOT_FAILED: readonly ErrorCode[] = ['INVALID_ARGUMENT', 'ABORTED', 'CLOSED']
-const RUNNING_MAX = 8
-const RUNS_MAX = 64
+const UNREPORTED_CODES: readonly ErrorCode[] = ['INVALID_ARGUMENT', 'ABORTED', 'CLOSED']
+const CONCURRENT_RUNS_MAX = 8
+const REMEMBERED_RUNS_MAX = 64
 
 type Action = 'create' | 'verify' | 'restore' | 'delete'
 
@@ -111,11 +111,11 @@ export class BackupControl implements ClusterBackups {
     options: RunOptions<RestoreProgress> = {},
   ): Promise<Verification> {
     return this.#withReporting('verify', { place, name }, async () => {
-      const found = await this.#withReader(place, name, bytesPerSecond, options, (reader) =>
+      const verification = await this.#withReader(place, name, bytesPerSecond, options, (reader) =>
         new VerifyRun(reader, this.#ports.clock, options).run(),
       )
-      this.#reportDamage(place, found)
-      return found
+      this.#reportDamage(place, verification)
+      return verification
     })
   }
 
@@ -146,12 +146,12 @@ export class BackupControl implements ClusterBackups {
 
   /** Starts a run; `getRun` returns its progress. @throws CacheError OVERLOADED, INVALID_ARGUMENT */
   start(request: api.StartBackupRunRequest): api.BackupRunMessage {
-    let running = 0
-    for (const { state } of this.#runs.values()) if (state === 'running') running++
-    if (running >= RUNNING_MAX)
+    let runningCount = 0
+    for (const { state } of this.#runs.values()) if (state === 'running') runningCount++
+    if (runningCount >= CONCURRENT_RUNS_MAX)
       throw new CacheError(
         'OVERLOADED',
-        `this node is already running ${running} backup operations: wait, or use another node`,
+        `this node is already running ${runningCount} backup operations: wait, or use another node`,
       )
     const run: Run = {
       id: randomHex(this.#ports.random, 16),
@@ -222,7 +222,7 @@ export class BackupControl implements ClusterBackups {
       return result
     } catch (error) {
       const { code, message } = toCacheError(error)
-      if (!NOT_FAILED.includes(code)) {
+      if (!UNREPORTED_CODES.includes(code)) {
         observer.count('ringcache_backup_runs_total', { action, result: 'failed' })
         observer.raise('backup.failed', {
           message: `${action} of backup ${name} failed: ${message}`,
@@ -248,7 +248,7 @@ export class BackupControl implements ClusterBackups {
 
   #remember(run: Run): void {
     for (const { id, state } of this.#runs.values()) {
-      if (this.#runs.size < RUNS_MAX) break
+      if (this.#runs.size < REMEMBERED_RUNS_MAX) break
       if (state !== 'running') this.#runs.delete(id)
     }
     this.#runs.set(run.id, run)
@@ -264,8 +264,8 @@ export class BackupControl implements ClusterBackups {
     }
     switch (action) {
       case 'CREATE': {
-        const pace = bytesPerSecond === 0 ? this.#ports.bytesPerSecond : bytesPerSecond
-        return this.create({ name, place, bytesPerSecond: pace, resume }, options)
+        const rateLimit = bytesPerSecond === 0 ? this.#ports.bytesPerSecond : bytesPerSecond
+        return this.create({ name, place, bytesPerSecond: rateLimit, resume }, options)
       }
       case 'LIST':
         return this.list(place, { signal: run.abort.signal })

@@ -1,8 +1,8 @@
 /**
  * Makes the scheduled backup, then removes the backups that the retention rules do not keep.
  *
- * The name follows from the scheduled time, so another node that takes over the job can continue an unfinished backup.
- * Manual backups have other names and are never removed.
+ * The backup is named after its scheduled time, so a node that takes over the job can find and continue an unfinished
+ * backup. Manual backups have other names and are never removed.
  */
 
 import type { ClusterBackups } from '../../backup/cluster-backups.ts'
@@ -10,7 +10,7 @@ import type { JobContext, JobKind, JobSpec } from '../../jobs/job-kind.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import { type Audit, NO_AUDIT } from '../../security/audit.ts'
 
-const BACKUP = 'backup'
+const JOB_KIND = 'backup'
 
 /** An empty place selects the backup location of cluster.yaml. */
 const CONFIGURED_PLACE = ''
@@ -21,11 +21,11 @@ export function backupJob(
   audit: Audit = NO_AUDIT,
 ): JobKind {
   return {
-    kind: BACKUP,
+    kind: JOB_KIND,
     async run(context: JobContext): Promise<string> {
       const { run, spec, isDryRun, signal } = context
       const name = backupNameOf(run.job, run.atMs)
-      if (isDryRun) return `would make the backup ${name}${rulesText(spec)}`
+      if (isDryRun) return `would make the backup ${name}${retentionText(spec)}`
       let entries = 0
       context.check()
       audit.record({ action: 'backup.created', outcome: 'done', details: { backup: name, job: run.job } })
@@ -40,17 +40,17 @@ export function backupJob(
           },
         },
       )
-      const { keep, retentionMs } = rulesOf(spec)
-      const made = `${name}: ${entries} entries`
-      if (keep === undefined && retentionMs === undefined) return made
+      const { keep, retentionMs } = retentionRulesOf(spec)
+      const summary = `${name}: ${entries} entries`
+      if (keep === undefined && retentionMs === undefined) return summary
       context.check()
       const rules = {
         prefix: `${run.job}-`,
         ...(keep === undefined ? {} : { keep }),
         ...(retentionMs === undefined ? {} : { keepForMs: retentionMs }),
       }
-      const removed = await backups.prune(CONFIGURED_PLACE, rules, { signal })
-      return removed.length === 0 ? made : `${made}; removed ${removed.join(', ')}`
+      const removedNames = await backups.prune(CONFIGURED_PLACE, rules, { signal })
+      return removedNames.length === 0 ? summary : `${summary}; removed ${removedNames.join(', ')}`
     },
   }
 }
@@ -60,7 +60,7 @@ function backupNameOf(job: string, atMs: number): string {
   return `${job}-${new Date(atMs).toISOString().replaceAll(/[:-]|\.\d+/g, '')}`
 }
 
-function rulesOf({ keep, retentionMs }: JobSpec): { keep?: number; retentionMs?: number } {
+function retentionRulesOf({ keep, retentionMs }: JobSpec): { keep?: number; retentionMs?: number } {
   for (const rule of [keep, retentionMs]) {
     if (rule !== undefined && !(typeof rule === 'number' && rule > 0))
       throw new CacheError('CONFIGURATION', 'keep and retention of a backup must be numbers above 0')
@@ -71,8 +71,8 @@ function rulesOf({ keep, retentionMs }: JobSpec): { keep?: number; retentionMs?:
   }
 }
 
-function rulesText(spec: JobSpec): string {
-  const { keep, retentionMs } = rulesOf(spec)
+function retentionText(spec: JobSpec): string {
+  const { keep, retentionMs } = retentionRulesOf(spec)
   const rules = [
     ...(keep === undefined ? [] : [`the newest ${keep}`]),
     ...(retentionMs === undefined ? [] : [`those younger than ${Math.round(retentionMs / 3_600_000)} h`]),

@@ -1,4 +1,7 @@
-/** Connects a node to the cluster's backups: the parts that it writes itself, and the runs that it coordinates. */
+/**
+ * Sets up backups on a node. The node writes its own partitions (its parts of a backup) when asked, and coordinates the
+ * backups and restores that are started on it.
+ */
 
 import { FolderWorker } from '../../adapters/backup/folder-worker.ts'
 import { AdminChannel } from '../../adapters/grpc/admin-channel.ts'
@@ -23,30 +26,30 @@ import { ClusterSecurity } from './security-target.ts'
 
 const PARTS_TIMEOUT_MS = 5000
 const RESTORE_TIMEOUT_MS = 30_000
-/** The longest time without a response from a backup store. */
-const STALL_MS = 60_000
+/** How long a backup store may stay silent before its call fails. */
+const STORE_TIMEOUT_MS = 60_000
 /** Extra connections that may stay open, for nodes that have joined but are not in the configuration. */
 const SPARE_CHANNELS = 16
 
 export function backupModule(node: NodeContext, host: ProcessContext): NodeModule {
   const { options, ports } = node
   const { storage, bytesPerSecond = 0 } = host.config.backup ?? {}
-  const folder =
+  const folderWorker =
     storage?.type === 'directory'
       ? new FolderWorker(storage.path, { idleMs: Number.POSITIVE_INFINITY })
       : undefined
   const open = (place: string, signal: AbortSignal | undefined): Promise<BackupStore> =>
-    WatchedStore.open(openPlace(host.config, place, folder), ports.scheduler, STALL_MS, signal)
-  const shared = { ...ports, compression: host.compression, open }
+    WatchedStore.open(openPlace(host.config, place, folderWorker), ports.scheduler, STORE_TIMEOUT_MS, signal)
+  const commonPorts = { ...ports, compression: host.compression, open }
   const client = host.openClient({ name: 'restore', token: host.tokens, timeoutMs: RESTORE_TIMEOUT_MS })
   const peers = new PeerChannels(host)
   const agent = new PartAgent({
-    ...shared,
+    ...commonPorts,
     nodeId: options.nodeId,
     source: (partitions) => partSourceOf(node.dataPlane, partitions),
   })
   const control = new BackupControl({
-    ...shared,
+    ...commonPorts,
     bytesPerSecond,
     target: restoreTarget(node, host.admin.api, client),
     parts: {
@@ -66,7 +69,7 @@ export function backupModule(node: NodeContext, host: ProcessContext): NodeModul
       })
       // Forking blocks a large process, so the worker starts while the node is small. A failure is ignored here,
       // because the calls that need the worker report it.
-      folder?.start().catch(() => {})
+      folderWorker?.start().catch(() => {})
       // Load the AWS SDK now, because loading it later would stall the node while it serves.
       if (storage?.type === 's3') await import('../../adapters/backup/s3/client.ts').catch(() => {})
     },
@@ -76,7 +79,7 @@ export function backupModule(node: NodeContext, host: ProcessContext): NodeModul
     },
     close: async () => {
       peers.close()
-      await folder?.close()
+      await folderWorker?.close()
       await client.close()
     },
   }
@@ -150,9 +153,14 @@ async function openPlace(
     if (storage.type === 'directory') return DirectoryStore.open({ path: storage.path, worker })
     return S3Store.open(storage)
   }
-  const found = parsePlace(place)
-  if (found.kind === 'directory') return DirectoryStore.open({ path: found.path, worker })
-  const { bucket, prefix, region, endpoint = storage?.type === 's3' ? storage.endpoint : undefined } = found
+  const location = parsePlace(place)
+  if (location.kind === 'directory') return DirectoryStore.open({ path: location.path, worker })
+  const {
+    bucket,
+    prefix,
+    region,
+    endpoint = storage?.type === 's3' ? storage.endpoint : undefined,
+  } = location
   return S3Store.open({
     bucket,
     prefix,

@@ -1,6 +1,6 @@
 /**
- * Writes restored entries through a client inside the node. Each goes to the primary of its key and counts once a
- * quorum holds it.
+ * Writes restored entries through a client inside the node. Each entry goes to the primary of its key, and counts as
+ * restored once a quorum of the replicas holds it.
  *
  * Temporary failures (a restarting node, a full queue) are retried with growing delays, for `RETRY_FOR_MS` in total.
  */
@@ -33,10 +33,10 @@ export interface RestoreTargetPorts {
 }
 
 const RETRY_FOR_MS = 120_000
-const NEW_REGION_MS = 10_000
+const UNKNOWN_REGION_RETRY_MS = 10_000
 const BACKOFF: Backoff = { firstMs: 50, maxMs: 2000 }
 /** How often a conditional write of one key is tried while other clients keep changing the key. */
-const RACES_MAX = 20
+const CONDITIONAL_WRITES_MAX = 20
 
 interface WriteOptions {
   readonly mode: RestoreMode
@@ -58,7 +58,10 @@ export class ClusterTarget implements RestoreTarget {
     return this.#ports.topology()?.regions ?? []
   }
 
-  /** A number that grows whenever a partition starts over, and may thus have lost restored entries. */
+  /**
+   * A number that grows whenever a partition restarts after losing its replicas. If the number changes during a
+   * restore, restored entries may be lost.
+   */
   losses(): number {
     return this.#ports.topology()?.partitions.reduce((sum, { recoveredAt }) => sum + recoveredAt, 0) ?? 0
   }
@@ -69,27 +72,31 @@ export class ClusterTarget implements RestoreTarget {
 
   write(region: string, entry: RestoredEntry, options: WriteOptions): Promise<WriteResult> {
     const { clock } = this.#ports
-    const begunMs = clock.monotonicMs()
-    const goesOn = (error: CacheError): boolean => clock.monotonicMs() - begunMs < retryForMs(error)
-    const attempt = (): Promise<WriteResult> => this.#attempt(region, entry, options)
+    const startMs = clock.monotonicMs()
+    const goesOn = (error: CacheError): boolean => clock.monotonicMs() - startMs < retryForMs(error)
+    const attempt = (): Promise<WriteResult> => this.#tryWrite(region, entry, options)
     return retrying(this.#ports, { ...BACKOFF, goesOn }, options.signal, attempt)
   }
 
-  async #attempt(region: string, entry: RestoredEntry, { mode, dryRun }: WriteOptions): Promise<WriteResult> {
+  async #tryWrite(
+    region: string,
+    entry: RestoredEntry,
+    { mode, dryRun }: WriteOptions,
+  ): Promise<WriteResult> {
     const client = await this.#client(region)
     const key = Buffer.from(entry.key.buffer, entry.key.byteOffset, entry.key.length).toString('utf8')
     if (dryRun) return this.#predictResult(client, key, entry, mode)
     if (mode === 'overwrite') {
-      const set = this.#setOptions(region, entry)
-      if (set === undefined) return 'expired'
-      await client.set(key, rawValueOf(entry), set as SetOptions & { when?: never })
+      const setOptions = this.#optionsForSet(region, entry)
+      if (setOptions === undefined) return 'expired'
+      await client.set(key, rawValueOf(entry), setOptions as SetOptions & { when?: never })
       return 'written'
     }
     let when: 'absent' | { readonly version: Version } = 'absent'
-    for (let race = 0; race < RACES_MAX; race++) {
-      const set = this.#setOptions(region, entry)
-      if (set === undefined) return 'expired'
-      const result: SetResult<RawValue> = await client.set(key, rawValueOf(entry), { ...set, when })
+    for (let tries = 0; tries < CONDITIONAL_WRITES_MAX; tries++) {
+      const setOptions = this.#optionsForSet(region, entry)
+      if (setOptions === undefined) return 'expired'
+      const result: SetResult<RawValue> = await client.set(key, rawValueOf(entry), { ...setOptions, when })
       if (result.ok) return 'written'
       const current: Entry<RawValue> | undefined = result.current
       if (current === undefined) {
@@ -113,14 +120,14 @@ export class ClusterTarget implements RestoreTarget {
     mode: RestoreMode,
   ): Promise<WriteResult> {
     if (mode === 'overwrite') return 'written'
-    const read = { read: 'primary' } as const
-    if (mode === 'absent') return (await client.has(key, read)) ? 'kept' : 'written'
-    const current = await client.getEntry(key, read)
+    const readOptions = { read: 'primary' } as const
+    if (mode === 'absent') return (await client.has(key, readOptions)) ? 'kept' : 'written'
+    const current = await client.getEntry(key, readOptions)
     return current !== undefined && current.createdAt >= createdAtMs ? 'kept' : 'written'
   }
 
   /** Returns the options with which the entry is written, or undefined if it has expired. */
-  #setOptions(
+  #optionsForSet(
     region: string,
     { expiresAtMs, graceMs, tags, roles }: RestoredEntry,
   ): Pick<SetOptions, 'ttl' | 'grace' | 'tags' | 'accessControl' | 'durability'> | undefined {
@@ -157,6 +164,6 @@ function rawValueOf({ codec, value }: RestoredEntry): RawValue {
 /** How long to keep retrying after this error. */
 function retryForMs(error: CacheError): number {
   // The client may not have received the new region yet.
-  if (error.code === 'UNKNOWN_REGION') return NEW_REGION_MS
+  if (error.code === 'UNKNOWN_REGION') return UNKNOWN_REGION_RETRY_MS
   return isOutage(error) ? RETRY_FOR_MS : 0
 }

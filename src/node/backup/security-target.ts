@@ -1,4 +1,4 @@
-/** Gives the cluster the access rules and the revocations of a backup. */
+/** Restores the access rules and the revoked credentials of a backup into the cluster. */
 
 import type { SavedSecurity, SecurityTarget } from '../../backup/restore-security.ts'
 import { CacheError } from '../../kernel/errors.ts'
@@ -24,6 +24,7 @@ export class ClusterSecurity implements SecurityTarget {
     return { clusterId, rules: this.#node.dataPlane?.access.rules ?? [], revoked: security?.revoked ?? [] }
   }
 
+  /** Why the security settings cannot be restored, or undefined if they can. */
   obstacle(): string | undefined {
     const topology = this.#node.admin.topology()
     if (topology !== undefined && !isSupported(topology, 'security'))
@@ -33,14 +34,15 @@ export class ClusterSecurity implements SecurityTarget {
       : 'this cluster does not authenticate callers'
   }
 
+  /** Adds the missing revocations. The rules are restored only if the topology has no rules yet. */
   async secure({ rules, revoked }: SavedSecurity): Promise<void> {
     const mistake = mistakeInAll(rules) ?? rules.map(mistakeIn).find((one) => one !== undefined)
     if (mistake !== undefined)
       throw new CacheError('DATA_LOSS', `the access rules in the backup are damaged: ${mistake}`)
     const { admin } = this.#node
-    for (let at = 0; at < revoked.length; at += CHANGES_MAX)
+    for (let offset = 0; offset < revoked.length; offset += CHANGES_MAX)
       await commitChanges(admin, (topology) =>
-        this.#missingRevocations(topology, revoked.slice(at, at + CHANGES_MAX)),
+        this.#missingRevocations(topology, revoked.slice(offset, offset + CHANGES_MAX)),
       )
     await commitChanges(admin, ({ security }) =>
       rules.length > 0 && (security?.rules.length ?? 0) === 0
@@ -51,9 +53,9 @@ export class ClusterSecurity implements SecurityTarget {
 
   #missingRevocations({ security }: Topology, revoked: SavedSecurity['revoked']): SecurityChange[] {
     const nowMs = Math.floor(this.#node.ports.clock.wallMs())
-    const ends = new Map(security?.revoked.map(({ id, untilMs }) => [id, untilMs]))
+    const expiryById = new Map(security?.revoked.map(({ id, untilMs }) => [id, untilMs]))
     return revoked
-      .filter(({ id, untilMs }) => ends.get(id) !== untilMs && (untilMs === 0 || untilMs > nowMs))
+      .filter(({ id, untilMs }) => expiryById.get(id) !== untilMs && (untilMs === 0 || untilMs > nowMs))
       .map((revocation) => ({ kind: 'CredentialRevoked', revocation, nowMs }))
   }
 }

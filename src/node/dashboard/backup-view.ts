@@ -1,4 +1,4 @@
-/** Gathers the jobs and the stored backups for the dashboard. As in the admin API, listing backups needs `admin`. */
+/** Gathers the jobs and the stored backups for the dashboard. Listing the backups needs the permission `admin`. */
 
 import { toCacheError } from '../../kernel/errors.ts'
 import { sleep } from '../../kernel/sleep.ts'
@@ -10,7 +10,7 @@ import type { NodeContext } from '../node-context.ts'
 const ROWS_MAX = 30
 const POLL_MS = 50
 const POLLS_MAX = 200
-const LIST = {
+const LIST_REQUEST = {
   action: 'LIST',
   name: '',
   place: '',
@@ -29,6 +29,7 @@ export async function backupsOf(node: NodeContext, admin: CalledAdmin, caller: C
   return { jobs, runs: runs.toSorted((a, b) => b.endedMs - a.endedMs).slice(0, ROWS_MAX), stored }
 }
 
+/** Returns the stored backups, or a message for the page that says why they cannot be listed. */
 async function storedBackups(
   node: NodeContext,
   admin: CalledAdmin,
@@ -38,7 +39,10 @@ async function storedBackups(
   const access = node.dataPlane?.access.of(caller.identity)
   if (access !== undefined && (access.cluster & May.admin) === 0)
     return 'The list of backups needs the permission admin.'
-  let run = await admin.startBackupRun({ ...LIST, resume: false, dryRun: false, skipDamaged: false }, caller)
+  let run = await admin.startBackupRun(
+    { ...LIST_REQUEST, resume: false, dryRun: false, skipDamaged: false },
+    caller,
+  )
   for (let polls = 1; run.state === 'running'; polls++) {
     await sleep(node.ports.scheduler, POLL_MS)
     run = await admin.getBackupRun({ runId: run.runId, cancel: polls === POLLS_MAX }, caller)

@@ -1,4 +1,4 @@
-/** Gathers the reports of all nodes, with the caller's permissions, and merges them into what the page shows. */
+/** Gathers the reports of all nodes, with the caller's permissions, and merges them into the views of the dashboard. */
 
 import type { Finding } from '../../control/rebalance/findings.ts'
 import { ClusterEventFilter } from '../../observability/cluster/cluster-events.ts'
@@ -38,7 +38,7 @@ import { type Answer, SharedAnswers } from './shared-answers.ts'
 /** After this time without an answer, a node counts as stalled. */
 const TIMEOUT_MS = 1_500
 /** For how long a report is reused. */
-const FRESH_MS: Readonly<Record<keyof Reports, number>> = {
+const REPORT_TTL_MS: Readonly<Record<keyof Reports, number>> = {
   summary: 500,
   history: 2_000,
   hot: 2_000,
@@ -49,14 +49,18 @@ const FRESH_MS: Readonly<Record<keyof Reports, number>> = {
   events: 1_500,
 }
 const ADVISED_REGIONS_MAX = 12
-const SURVEY_FRESH_MS = 10_000
-/** Nodes record a step of the load history within this time after its end, so newer steps are not shown yet. */
-const SETTLE_MS = 500
+const SURVEY_TTL_MS = 10_000
+/**
+ * The load history consists of fixed intervals (steps). Nodes may need this long to record a step that has ended, so
+ * the step is not shown earlier.
+ */
+const RECORDING_DELAY_MS = 500
 
-interface Gathering<Reply> {
+interface GatheredReports<Reply> {
   /** The answer of each node, by node id. */
   readonly answers: ReadonlyMap<string, Answer<Reply>>
   readonly replies: readonly Reply[]
+  /** The ids of the nodes without a reply. */
   readonly missing: readonly string[]
 }
 
@@ -64,59 +68,59 @@ export class ClusterViews {
   readonly #node: NodeContext
   readonly #admin: AdminApi
   readonly #survey: () => Promise<Finding[]>
-  readonly #shared: SharedAnswers
+  readonly #answerCache: SharedAnswers
 
   /** @param admin checks no permissions. The HTTP port has already checked that the caller has `monitor`. */
   constructor(node: NodeContext, admin: AdminApi, survey: () => Promise<Finding[]>) {
     this.#node = node
     this.#admin = admin
     this.#survey = survey
-    this.#shared = new SharedAnswers(node.ports)
+    this.#answerCache = new SharedAnswers(node.ports)
   }
 
   async overview(caller: Caller): Promise<Overview> {
     const { admin: control, ports } = this.#node
-    const [summaries, hot, big, surveyed, alerts] = await Promise.all([
+    const [summaries, hot, big, surveyAnswer, alerts] = await Promise.all([
       this.#gather('summary', caller),
       this.hot(caller),
       this.big(caller),
-      this.#shared.get('survey', SURVEY_FRESH_MS, this.#survey),
-      this.#shared.get(
+      this.#answerCache.get('survey', SURVEY_TTL_MS, this.#survey),
+      this.#answerCache.get(
         'alerts',
-        FRESH_MS.summary,
+        REPORT_TTL_MS.summary,
         async (): Promise<readonly AlertMessage[]> => (await this.#admin.listAlerts({})).alerts,
       ),
     ])
     const topology = requireTopology(control)
-    const [status, listed, { regions }, { groups }] = await Promise.all([
+    const [status, nodeList, { regions }, { groups }] = await Promise.all([
       this.#admin.status({}),
       this.#admin.listNodes({}),
       this.#admin.listRegions({}),
       this.#admin.listGroups({}),
     ])
     const silences = new Map(
-      listed.nodes.map(({ nodeId }) => [
+      nodeList.nodes.map(({ nodeId }) => [
         nodeId,
         this.#silenceOf(topology, nodeId, summaries.answers.get(nodeId)),
       ]),
     )
-    const silent = new Set([...silences].flatMap(([nodeId, silence]) => (silence ? nodeId : [])))
-    const nodes = listed.nodes
+    const silentNodeIds = new Set([...silences].flatMap(([nodeId, silence]) => (silence ? nodeId : [])))
+    const nodes = nodeList.nodes
       .map((view): NodeRow => {
         const { load, url } = summaries.answers.get(view.nodeId)?.reply ?? {}
         return {
           ...view,
-          ...partitionsOf(topology, view.nodeId, silent),
+          ...partitionsOf(topology, view.nodeId, silentNodeIds),
           silence: silences.get(view.nodeId),
           load,
           url,
-          version: versionOf(summaries.answers.get(view.nodeId)),
+          version: releaseOf(summaries.answers.get(view.nodeId)),
         }
       })
       .sort((a, b) => a.nodeId.localeCompare(b.nodeId, 'en', { numeric: true }))
-    const reported = summaries.replies.flatMap((summary) => summary.regions)
+    const regionReports = summaries.replies.flatMap((summary) => summary.regions)
     const rows = regions.map((region) => {
-      const parts = reported.filter(({ name }) => name === region.name)
+      const parts = regionReports.filter(({ name }) => name === region.name)
       return {
         ...region,
         entries: parts.reduce((sum, { entries }) => sum + entries, 0),
@@ -140,8 +144,8 @@ export class ClusterViews {
           topology.ring.nodes.filter((node) => node.nodeId !== nodeId),
         ) === undefined,
       findings: [
-        ...new Availability(control, topology, status.nodeId, silent).findings,
-        ...(surveyed.reply ?? []),
+        ...new Availability(control, topology, status.nodeId, silentNodeIds).findings,
+        ...(surveyAnswer.reply ?? []),
       ],
       hot: hot.rows,
       big: big.rows,
@@ -164,14 +168,14 @@ export class ClusterViews {
   }
 
   async history(caller: Caller, afterMs: number, regions: readonly string[]): Promise<History> {
-    const lastStep = Math.floor((this.#node.ports.clock.wallMs() - SETTLE_MS) / STEP_MS)
+    const lastStep = Math.floor((this.#node.ports.clock.wallMs() - RECORDING_DELAY_MS) / STEP_MS)
     const { replies, missing } = await this.#gather('history', caller, { afterMs, regions }, String(lastStep))
     const firstStep = Math.max(
       lastStep - HISTORY_STEPS + 1,
       Math.min(lastStep + 1, ...replies.map((reply) => reply.firstStep)),
     )
-    const steps = Array.from({ length: lastStep - firstStep + 1 }, (_, at) => {
-      const step = firstStep + at
+    const steps = Array.from({ length: lastStep - firstStep + 1 }, (_, offset) => {
+      const step = firstStep + offset
       const loads = regions.map((_, region) => {
         const parts = replies
           .map((reply) => reply.loads[region]?.[step - reply.firstStep])
@@ -184,33 +188,33 @@ export class ClusterViews {
   }
 
   hot(caller: Caller): Promise<DashboardRoutes['hot']> {
-    return this.#rows('hot', caller, KEYS_MAX, mergedHotKeys)
+    return this.#mergedRows('hot', caller, KEYS_MAX, mergedHotKeys)
   }
 
   big(caller: Caller): Promise<DashboardRoutes['big']> {
-    return this.#rows('big', caller, KEYS_MAX, mergedBigKeys)
+    return this.#mergedRows('big', caller, KEYS_MAX, mergedBigKeys)
   }
 
   slow(caller: Caller): Promise<DashboardRoutes['slow']> {
-    return this.#rows('slow', caller, ROWS_MAX, mergedSlowCalls)
+    return this.#mergedRows('slow', caller, ROWS_MAX, mergedSlowCalls)
   }
 
   clients(caller: Caller): Promise<DashboardRoutes['clients']> {
-    return this.#rows('clients', caller, ROWS_MAX, mergedClients)
+    return this.#mergedRows('clients', caller, ROWS_MAX, mergedClients)
   }
 
   /** Returns sizing advice for the regions with the most reads, in the order of their creation. */
   async advice(caller: Caller): Promise<DashboardRoutes['advice']> {
     const { regions } = await this.#admin.listRegions({})
-    return this.#rows('curves', caller, ADVISED_REGIONS_MAX, (replies) => {
-      const read = regionAdvice(regions, replies).filter(({ reads }) => reads > 0)
-      const busiest = read.toSorted((a, b) => b.reads - a.reads).slice(0, ADVISED_REGIONS_MAX)
-      return read.filter((advice) => busiest.includes(advice))
+    return this.#mergedRows('curves', caller, ADVISED_REGIONS_MAX, (replies) => {
+      const adviceWithReads = regionAdvice(regions, replies).filter(({ reads }) => reads > 0)
+      const busiest = adviceWithReads.toSorted((a, b) => b.reads - a.reads).slice(0, ADVISED_REGIONS_MAX)
+      return adviceWithReads.filter((advice) => busiest.includes(advice))
     })
   }
 
   events(caller: Caller): Promise<DashboardRoutes['events']> {
-    return this.#rows('events', caller, ROWS_MAX, (replies) => {
+    return this.#mergedRows('events', caller, ROWS_MAX, (replies) => {
       const filter = new ClusterEventFilter()
       return replies
         .flatMap(({ events }) => events)
@@ -220,7 +224,7 @@ export class ClusterViews {
     })
   }
 
-  async #rows<Report extends keyof Reports, Row>(
+  async #mergedRows<Report extends keyof Reports, Row>(
     report: Report,
     caller: Caller,
     limit: number,
@@ -232,17 +236,17 @@ export class ClusterViews {
 
   /**
    * Asks all nodes for a report, reusing recent replies.
-   * @param version is a part of the cache key, so a new value forces new calls
+   * @param cacheKeySuffix a new value prevents the reuse of earlier replies
    */
   async #gather<Report extends keyof Reports>(
     report: Report,
     { identity, address }: Caller,
     query: Pick<ReportRequest, 'afterMs' | 'regions'> = {},
-    version = '',
-  ): Promise<Gathering<Reports[Report]>> {
+    cacheKeySuffix = '',
+  ): Promise<GatheredReports<Reports[Report]>> {
     const { admin, callers, control } = this.#node
     const nodes = requireTopology(admin).nodes.filter(({ state }) => state !== 'gone')
-    const ask = async (nodeId: string): Promise<Reports[Report]> => {
+    const fetchReport = async (nodeId: string): Promise<Reports[Report]> => {
       const request: ReportRequest = { report, token: callers.tokensOf(identity)().token, address, ...query }
       // The cast is safe, because NodeReports answers with the requested kind of report.
       return (await control.calls.call(nodeId, DASHBOARD, request, {
@@ -251,8 +255,11 @@ export class ClusterViews {
     }
     const answers = await Promise.all(
       nodes.map(async ({ nodeId }) => {
-        const name = JSON.stringify([nodeId, report, query, version, identity.roles])
-        return [nodeId, await this.#shared.get(name, FRESH_MS[report], () => ask(nodeId))] as const
+        const cacheKey = JSON.stringify([nodeId, report, query, cacheKeySuffix, identity.roles])
+        return [
+          nodeId,
+          await this.#answerCache.get(cacheKey, REPORT_TTL_MS[report], () => fetchReport(nodeId)),
+        ] as const
       }),
     )
     return {
@@ -262,20 +269,21 @@ export class ClusterViews {
     }
   }
 
+  /** Why a node gave no answer, or undefined if it answered or its first call is still under way. */
   #silenceOf(topology: Topology, nodeId: string, answer: Answer<unknown> | undefined): Silence | undefined {
     if (answer?.error === undefined) return undefined
     if (answer.error.code === 'TIMEOUT') return 'stalled'
     // Any other error was sent by the node, for example by an older release, so the node is not silent.
     if (answer.error.code !== 'UNAVAILABLE') return undefined
     const { control } = this.#node
-    const at = topology.nodes.findIndex((node) => node.nodeId === nodeId && node.state !== 'gone')
-    const { reason = '' } = control.linkTo(nodeId, topology.nodes[at]?.address)
-    const isRefused = control.isProvenDead(at) || /refused/i.test(reason)
-    return topology.nodes[at]?.state === 'failed' && !isRefused ? 'stalled' : 'unreachable'
+    const nodeIndex = topology.nodes.findIndex((node) => node.nodeId === nodeId && node.state !== 'gone')
+    const { reason = '' } = control.linkTo(nodeId, topology.nodes[nodeIndex]?.address)
+    const isRefused = control.isProvenDead(nodeIndex) || /refused/i.test(reason)
+    return topology.nodes[nodeIndex]?.state === 'failed' && !isRefused ? 'stalled' : 'unreachable'
   }
 }
 
-function versionOf(answer: Answer<Reports['summary']> | undefined): string | undefined {
+function releaseOf(answer: Answer<Reports['summary']> | undefined): string | undefined {
   if (answer?.reply !== undefined) return answer.reply.version ?? UNREPORTED_VERSION
   return answer?.error?.code === 'UNSUPPORTED' ? UNREPORTED_VERSION : undefined
 }

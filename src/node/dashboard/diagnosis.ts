@@ -1,6 +1,6 @@
 /**
- * The problems that the page shows: the findings of `cluster check`, and what only the nodes' reports reveal. Causes
- * come before their effects.
+ * Builds the list of problems on the dashboard, from the findings of `cluster check` and from the nodes' reports. A
+ * cause, such as a node that is down, is listed before its effects, such as missing copies.
  */
 
 import { bySeverity, type Finding, messageOf, startCommand } from '../../control/rebalance/findings.ts'
@@ -23,11 +23,11 @@ export interface Symptoms {
   readonly hot: readonly OnNode<HotKeyMessage>[]
   readonly big: readonly OnNode<BigKeyMessage>[]
   readonly alerts: readonly AlertMessage[]
-  /** What the nodes have found themselves. */
+  /** The problems that the nodes have derived from their own event logs. */
   readonly reported: readonly Problem[]
 }
 
-const PAUSE_MS = 500
+const REPORTED_PAUSE_MIN_MS = 500
 /** A key is hot if it reaches both this rate and this share of all requests. */
 const HOT_PER_SECOND = 100
 const HOT_SHARE = 0.25
@@ -35,7 +35,7 @@ const HOT_SHARE = 0.25
 const ERRORS_PER_SECOND = 1
 const ERROR_SHARE = 0.01
 const BIG_BYTES = 2 ** 20
-const HUGE_BYTES = 4 * 2 ** 20
+const BIG_WARNING_BYTES = 4 * 2 ** 20
 const PROBLEMS_MAX = 6
 
 /** The advice and the suggested command for each alert metric. */
@@ -55,33 +55,33 @@ const ALERT_ADVICE: Readonly<Record<string, readonly [string, string]>> = {
 }
 
 export function diagnose(symptoms: Symptoms): Problem[] {
-  const absent = absentNodes(symptoms)
+  const absenceProblems = absentNodeProblems(symptoms)
   const problems = bySeverity([
-    ...absent,
-    ...pausedNodes(symptoms),
-    ...failingRegions(symptoms),
-    ...hotKey(symptoms),
-    ...bigKey(symptoms),
-    ...firingAlerts(symptoms, absent.length > 0),
+    ...absenceProblems,
+    ...pauseProblems(symptoms),
+    ...regionErrorProblems(symptoms),
+    ...hotKeyProblems(symptoms),
+    ...bigKeyProblems(symptoms),
+    ...alertProblems(symptoms, absenceProblems.length > 0),
     ...new Map(symptoms.reported.map((problem) => [problem.title, problem])).values(),
-    ...fromFindings(symptoms, absent.length > 0),
+    ...fromFindings(symptoms, absenceProblems.length > 0),
   ])
   if (problems.length <= PROBLEMS_MAX) return problems
-  const more = problems.splice(PROBLEMS_MAX - 1)
-  const advice = shortened(more.map(({ title }) => title).join('. '))
+  const overflow = problems.splice(PROBLEMS_MAX - 1)
+  const advice = shortened(overflow.map(({ title }) => title).join('. '))
   return [
     ...problems,
-    { severity: more[0]?.severity ?? 'info', title: `${more.length} more`, advice, commands: [] },
+    { severity: overflow[0]?.severity ?? 'info', title: `${overflow.length} more`, advice, commands: [] },
   ]
 }
 
-function absentNodes({ nodes, isAllServed, stopped, findings }: Symptoms): Problem[] {
-  const named = (silence: string): string[] =>
+function absentNodeProblems({ nodes, isAllServed, stopped, findings }: Symptoms): Problem[] {
+  const nodeIdsWith = (silence: string): string[] =>
     nodes.flatMap((node) => (node.silence === silence ? node.nodeId : []))
   const effect = findings.find(({ role, severity }) => role === 'effect' && severity === 'warning')
   const risk = effect === undefined ? '' : ` ${sentence(messageOf(effect))}`
   // Without a majority no node can be removed, so the advice is left to the finding `voters-lost`.
-  const isStuck = findings.some(({ code }) => code === 'voters-lost')
+  const lacksMajority = findings.some(({ code }) => code === 'voters-lost')
   const problem = (
     ids: readonly string[],
     state: string,
@@ -94,21 +94,21 @@ function absentNodes({ nodes, isAllServed, stopped, findings }: Symptoms): Probl
           {
             severity: 'warning',
             title: `${ids.join(', ')} ${ids.length > 1 ? 'are' : 'is'} ${state}`,
-            advice: isStuck
+            advice: lacksMajority
               ? ''
               : `${isAllServed ? 'The other nodes serve every partition. ' : ''}${advice}${risk}`,
-            commands: isStuck ? [] : commands(ids[0]),
+            commands: lacksMajority ? [] : commands(ids[0]),
           },
         ]
   return [
     ...problem(
-      named('unreachable'),
+      nodeIdsWith('unreachable'),
       'down',
       'Start the process again, or remove the node if it is gone for good.',
       (id) => [startCommand(id), `ringcache node remove ${shellWord(id)}`],
     ),
     ...problem(
-      named('stalled'),
+      nodeIdsWith('stalled'),
       'stalled',
       'No answer arrives, and no connection is refused. The process is frozen or lacks CPU or memory, or its machine or network has failed. Restart it if it stays so.',
       (id) => [`ringcache node info ${shellWord(id)}`, startCommand(id)],
@@ -122,9 +122,9 @@ function absentNodes({ nodes, isAllServed, stopped, findings }: Symptoms): Probl
   ]
 }
 
-function pausedNodes({ nodes, canDrain }: Symptoms): Problem[] {
+function pauseProblems({ nodes, canDrain }: Symptoms): Problem[] {
   return nodes.flatMap(({ nodeId, load, drained }) => {
-    if (load === undefined || load.pauseMs < PAUSE_MS) return []
+    if (load === undefined || load.pauseMs < REPORTED_PAUSE_MIN_MS) return []
     const mayDrain = !drained && nodes.every(({ silence }) => silence === undefined) && canDrain(nodeId)
     return {
       severity: 'warning',
@@ -135,7 +135,7 @@ function pausedNodes({ nodes, canDrain }: Symptoms): Problem[] {
   })
 }
 
-function failingRegions({ regions }: Symptoms): Problem[] {
+function regionErrorProblems({ regions }: Symptoms): Problem[] {
   return regions.flatMap(({ name, load: { hits, misses, writes, errors } }) => {
     const share = errors / (hits + misses + writes + errors)
     if (errors < ERRORS_PER_SECOND || share < ERROR_SHARE) return []
@@ -148,44 +148,45 @@ function failingRegions({ regions }: Symptoms): Problem[] {
   })
 }
 
-function hotKey({ hot, nodes }: Symptoms): Problem[] {
-  const near = hot.reduce((sum, key) => sum + key.nearHitsPerMinute / 60, 0)
-  const all = nodes.reduce((sum, { load }) => sum + (load?.perSecond ?? 0), near)
-  const atNodes = (key: HotKeyMessage): number => (key.perMinute - key.nearHitsPerMinute) / 60
-  const isHot = (perSecond: number, of: number): boolean =>
-    perSecond >= Math.max(HOT_PER_SECOND, HOT_SHARE * of)
-  const heavy = hot.find((key) => isHot(atNodes(key), all - near))
-  const key = heavy ?? hot.find(({ perMinute }) => isHot(perMinute / 60, all))
+function hotKeyProblems({ hot, nodes }: Symptoms): Problem[] {
+  const nearHitRate = hot.reduce((sum, key) => sum + key.nearHitsPerMinute / 60, 0)
+  const totalRate = nodes.reduce((sum, { load }) => sum + (load?.perSecond ?? 0), nearHitRate)
+  const rateAtNodes = (key: HotKeyMessage): number => (key.perMinute - key.nearHitsPerMinute) / 60
+  const isHot = (perSecond: number, baseRate: number): boolean =>
+    perSecond >= Math.max(HOT_PER_SECOND, HOT_SHARE * baseRate)
+  const hotKeyAtNodes = hot.find((key) => isHot(rateAtNodes(key), totalRate - nearHitRate))
+  const key = hotKeyAtNodes ?? hot.find(({ perMinute }) => isHot(perMinute / 60, totalRate))
   if (key === undefined) return []
   const perSecond = key.perMinute / 60
-  const from = key.client === '' ? '' : `, mainly from the client ${shortened(key.client, 80)}`
+  const clientText = key.client === '' ? '' : `, mainly from the client ${shortened(key.client, 80)}`
   const remedy =
-    heavy === undefined
+    hotKeyAtNodes === undefined
       ? `Near caches answer ${percentText(key.nearHitsPerMinute / key.perMinute)} of them, so ${key.nodeId} is not burdened.`
-      : key.writesPerMinute / 60 > atNodes(key) / 2
+      : key.writesPerMinute / 60 > rateAtNodes(key) / 2
         ? `Most are writes on ${key.nodeId}: spread them over several keys, or write less often.`
         : `${key.nodeId} serves them. Connect with nearCache: 'hot', so that clients keep the key.`
   return [
     {
-      severity: heavy === undefined ? 'info' : 'warning',
+      severity: hotKeyAtNodes === undefined ? 'info' : 'warning',
       title: `Hot key: ${nameOf(key)}`,
-      advice: `It gets ${countText(perSecond)} requests a second, ${percentText(Math.min(1, perSecond / all))} of all${from}. ${remedy}`,
+      advice: `It gets ${countText(perSecond)} requests a second, ${percentText(Math.min(1, perSecond / totalRate))} of all${clientText}. ${remedy}`,
       commands: [`ringcache key hot --region ${shellWord(key.region)}`],
     },
   ]
 }
 
-function bigKey({ big }: Symptoms): Problem[] {
+function bigKeyProblems({ big }: Symptoms): Problem[] {
   const [key, ...others] = big.filter(({ bytes }) => bytes >= BIG_BYTES)
   if (key === undefined) return []
   const region = `--region ${shellWord(key.region)}`
   const canBeTyped = !key.hidden && onOneLine(key.key) === key.key && !key.key.startsWith('-')
-  const more = others.length === 0 ? '' : ` At least ${others.length} more have over ${sizeText(BIG_BYTES)}.`
+  const othersText =
+    others.length === 0 ? '' : ` At least ${others.length} more have over ${sizeText(BIG_BYTES)}.`
   return [
     {
-      severity: key.bytes >= HUGE_BYTES ? 'warning' : 'info',
+      severity: key.bytes >= BIG_WARNING_BYTES ? 'warning' : 'info',
       title: `Big value: ${nameOf(key)} has ${sizeText(key.bytes)}`,
-      advice: `Each read and write of it delays other calls on ${key.nodeId}. Split the value, or keep it out of the cache.${more}`,
+      advice: `Each read and write of it delays other calls on ${key.nodeId}. Split the value, or keep it out of the cache.${othersText}`,
       commands: [
         `ringcache key big ${region}`,
         ...(canBeTyped ? [`ringcache key delete ${shellWord(key.key)} ${region}`] : []),
@@ -195,11 +196,11 @@ function bigKey({ big }: Symptoms): Problem[] {
 }
 
 /** Turns firing alerts into problems, except those that an absent or stalled node already explains. */
-function firingAlerts(symptoms: Symptoms, isNodeAbsent: boolean): Problem[] {
-  const isStalled = isNodeAbsent || pausedNodes(symptoms).length > 0
+function alertProblems(symptoms: Symptoms, isNodeAbsent: boolean): Problem[] {
+  const isStalled = isNodeAbsent || pauseProblems(symptoms).length > 0
   return symptoms.alerts.flatMap(({ firing, name, metric, message }) => {
-    const isOwnLag = metric === 'replicationLag' || metric === 'eventLoopLag'
-    if (!firing || (metric === 'nodesDown' && isNodeAbsent) || (isOwnLag && isStalled)) return []
+    const isNodeLag = metric === 'replicationLag' || metric === 'eventLoopLag'
+    if (!firing || (metric === 'nodesDown' && isNodeAbsent) || (isNodeLag && isStalled)) return []
     const [advice, command] = ALERT_ADVICE[metric] ?? ['', 'ringcache status']
     return {
       severity: 'warning',
@@ -212,7 +213,8 @@ function firingAlerts(symptoms: Symptoms, isNodeAbsent: boolean): Problem[] {
 
 /**
  * Turns findings into problems. While a node is absent, findings about the absence and its effects are left out,
- * because `absentNodes` explains more. Otherwise only the first effect is shown, since they share one cause.
+ * because `absentNodeProblems` covers them. Otherwise only the first effect is shown, because all effects share one
+ * cause.
  */
 function fromFindings({ findings, nodes }: Symptoms, isNodeAbsent: boolean): Problem[] {
   const effect = findings.find(({ role }) => role === 'effect')
@@ -220,12 +222,12 @@ function fromFindings({ findings, nodes }: Symptoms, isNodeAbsent: boolean): Pro
     .filter((one) => one.role === undefined || (!isNodeAbsent && (one.role === 'absence' || one === effect)))
     .map(({ severity, role, cause, advice, commands = ['ringcache cluster check'] }) => {
       const title = cause.replaceAll('`', '')
-      const waiting =
+      const defaultAdvice =
         role === 'effect' ? 'The cluster repairs this by itself. Stop no node until it has.' : ''
       return {
         severity,
         title: nodes.some(({ nodeId }) => title.startsWith(`${nodeId} `)) ? title : capitalized(title),
-        advice: advice === undefined ? waiting : sentence(advice),
+        advice: advice === undefined ? defaultAdvice : sentence(advice),
         commands,
       }
     })

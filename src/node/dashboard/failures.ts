@@ -1,17 +1,17 @@
-/** Turns the recent failures in the nodes' event logs into problems for the top of the page. */
+/** Turns the recent failures in the nodes' event logs into problems for the top of the dashboard. */
 
 import { EVENT_KINDS } from '../../observability/event-kinds.ts'
 import type { EventLog, NodeEvent } from '../../observability/event-log.ts'
 import type { Problem } from '../../wire/dashboard.ts'
 
-/** The recent failures of one node. The times show whether any node has made a good backup after a failed one. */
+/** The recent failures of one node. The backup times let `openProblems` hide a failure after a later success. */
 export interface Failures {
   readonly problems: readonly (Problem & { readonly backupFailedMs?: number })[]
   readonly backupCreatedMs?: number
 }
 
-/** Failures of these kinds are problems for some time, unless a later event of the kind reports the recovery. */
-const FAILURES = [
+/** Event kinds, or prefixes of kinds. The newest event of each is shown as a problem, unless its severity is `info`. */
+const FAILURE_KINDS = [
   'snapshot',
   'backup.failed',
   'backup.damaged',
@@ -23,26 +23,26 @@ const FAILURES = [
   'replicas.differed',
   'node.disbelieved',
 ]
-const FAILURE_MS = 15 * 60_000
+const SHOW_FAILURE_MS = 15 * 60_000
 
 export function failuresIn(log: EventLog, nowMs: number): Failures {
-  const newest = (kind: string): NodeEvent | undefined =>
+  const newestEventOf = (kind: string): NodeEvent | undefined =>
     log
-      .list({ sinceMs: nowMs - FAILURE_MS, kinds: [kind] })
+      .list({ sinceMs: nowMs - SHOW_FAILURE_MS, kinds: [kind] })
       .toSorted((a, b) => a.lastMs - b.lastMs)
       .at(-1)
-  const failures = FAILURES.flatMap((kind) => newest(kind) ?? []).filter(
+  const failures = FAILURE_KINDS.flatMap((kind) => newestEventOf(kind) ?? []).filter(
     ({ severity }) => severity !== 'info',
   )
-  return { problems: failures.map(problemOf), backupCreatedMs: newest('backup.created')?.lastMs ?? 0 }
+  return { problems: failures.map(problemOf), backupCreatedMs: newestEventOf('backup.created')?.lastMs ?? 0 }
 }
 
 /** The problems of all nodes, except backup failures after which a backup has succeeded. */
 export function openProblems(nodes: readonly Failures[]): Problem[] {
-  const createdMs = Math.max(...nodes.map(({ backupCreatedMs = 0 }) => backupCreatedMs))
+  const lastBackupMs = Math.max(...nodes.map(({ backupCreatedMs = 0 }) => backupCreatedMs))
   return nodes
     .flatMap(({ problems }) => problems)
-    .filter(({ backupFailedMs }) => backupFailedMs === undefined || backupFailedMs > createdMs)
+    .filter(({ backupFailedMs }) => backupFailedMs === undefined || backupFailedMs > lastBackupMs)
 }
 
 function problemOf({

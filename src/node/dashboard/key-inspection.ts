@@ -16,7 +16,7 @@ const PREVIEW_LENGTH_MAX = 8_000
 const DECODED_BYTES_MAX = 256 * 1024
 const ENCODINGS = ['bytes', 'msgpack', 'json', 'text', 'counter', 'custom', 'encrypted'] as const
 
-/** @param client has the caller's identity, so the key's primary decides whether the caller may read it */
+/** @param client has the caller's identity, so the key's primary decides whether the caller may read the key */
 export async function inspectKey(
   client: GatewayClient,
   topology: Topology,
@@ -55,15 +55,15 @@ function previewOf({ codec, bytes }: RawValue): string {
   if ((codec & Codec.mask) === Codec.custom)
     return 'The value has a schema or a serializer of the application.'
   try {
-    const rawBytes = rawBytesOf({ codec, bytes, start: 0, end: bytes.length })
-    if (rawBytes > DECODED_BYTES_MAX)
-      return `With ${sizeText(rawBytes)} the value is too large to show. Use: ringcache key get`
-    const values = new ValueCodec({
+    const uncompressedSize = rawBytesOf({ codec, bytes, start: 0, end: bytes.length })
+    if (uncompressedSize > DECODED_BYTES_MAX)
+      return `With ${sizeText(uncompressedSize)} the value is too large to show. Use: ringcache key get`
+    const valueCodec = new ValueCodec({
       serializer: 'msgpack',
       compressFromBytes: Infinity,
       rawBytesMax: DECODED_BYTES_MAX,
     })
-    const value = values.decode(codec, bytes, 0, bytes.length)
+    const value = valueCodec.decode(codec, bytes, 0, bytes.length)
     const text = typeof value === 'string' ? value : inspect(value, { depth: 6, customInspect: false })
     return shortened(text, PREVIEW_LENGTH_MAX)
   } catch (error) {

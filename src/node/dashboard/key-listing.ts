@@ -1,11 +1,11 @@
-/** Lists the keys with a prefix or a pattern. A page ends after about KEYS_PER_PAGE keys, or after SEARCH_MS. */
+/** Lists the keys that match a prefix or a pattern, in pages that are limited in both size and time. */
 
 import type { Cache } from '../../client/cache.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
 import { KEYS_PER_PAGE, type ListedKeys } from '../../wire/dashboard.ts'
 
 /** The time limit of a page. Without it, a pattern with few matches would make one request scan the whole region. */
-const SEARCH_MS = 3_000
+const PAGE_TIMEOUT_MS = 3_000
 
 /**
  * @param cache has the caller's identity, so each node leaves out the keys that the caller may not read
@@ -18,30 +18,30 @@ export async function listKeys(
   searchText: string,
   cursor: string,
 ): Promise<ListedKeys> {
-  const search = new AbortController()
+  const controller = new AbortController()
   const pattern = searchText.includes('*') ? searchText : `${searchText.replace(/[?[\]\\]/g, '\\$&')}*`
   const scan = cache.scan(pattern, {
     batchSize: KEYS_PER_PAGE,
-    signal: search.signal,
+    signal: controller.signal,
     ...(cursor !== '' && { cursor }),
   })
   const keys: string[] = []
-  const unfinished = (): ListedKeys => ({
+  const pageWithCursor = (): ListedKeys => ({
     keys,
     next: { cursor: scan.cursor, share: scan.share },
   })
-  const timer = scheduler.after(SEARCH_MS, () => search.abort())
+  const timer = scheduler.after(PAGE_TIMEOUT_MS, () => controller.abort())
   try {
-    let position = scan.cursor
+    let previousCursor = scan.cursor
     for await (const key of scan) {
       // End the page only where the cursor has just moved, because a scan cannot resume within a batch.
-      if (keys.length >= KEYS_PER_PAGE && scan.cursor !== position) return unfinished()
-      position = scan.cursor
+      if (keys.length >= KEYS_PER_PAGE && scan.cursor !== previousCursor) return pageWithCursor()
+      previousCursor = scan.cursor
       keys.push(key)
     }
     return { keys, next: undefined }
   } catch (error) {
-    if (search.signal.aborted) return unfinished()
+    if (controller.signal.aborted) return pageWithCursor()
     throw error
   } finally {
     timer.cancel()

@@ -1,14 +1,14 @@
 /**
- * The last hour of one node's load, by region, in steps of the wall clock, so that the steps of all nodes line up. Each
- * region has one array of a fixed size (26 kB). If a stalled node misses steps, each of them gets the average rate of
- * that period.
+ * Stores the last hour of one node's load, by region. Time is divided into intervals of STEP_MS (steps), aligned to the
+ * wall clock so that the steps of all nodes line up. Each region has a ring buffer of 26 kB. If a stalled node misses
+ * steps, each missed step gets the average rate during the stall.
  */
 
 import { HISTORY_STEPS, type RegionLoad, STEP_MS } from '../../wire/dashboard.ts'
 
 /** The totals of one region since the node started. */
 export interface RegionCounts extends Omit<RegionLoad, 'p99Ms'> {
-  /** The buckets of the latency histogram in ascending order: an upper bound, and the calls that took at most that. */
+  /** The cumulative latency histogram, in ascending order: each upper bound, with the number of calls within it. */
   readonly latencies: readonly (readonly [ms: number, calls: number])[]
 }
 
@@ -35,7 +35,7 @@ const FIELDS = [
   'nearHits',
   'nearAbsent',
 ] as const
-const NOTHING: RegionCounts = {
+const ZERO_COUNTS: RegionCounts = {
   hits: 0,
   misses: 0,
   writes: 0,
@@ -58,19 +58,19 @@ export class LoadHistory {
     this.#lastStep = this.#startStep = Math.floor(nowMs / STEP_MS)
   }
 
-  /** Call it at the end of each step. Regions that are not named are forgotten. */
+  /** Records the load of the step that has just ended. The history of a region that is not in `regions` is dropped. */
   record(nowMs: number, regions: ReadonlyMap<string, RegionCounts>): void {
     const step = Math.floor(nowMs / STEP_MS)
     if (step === this.#lastStep) return
     // The clock was set back, so the history starts again.
     if (step < this.#lastStep) this.#startStep = this.#lastStep = step
     const seconds = Math.max(1, (nowMs - this.#lastMs) / 1000)
-    const before = this.#regions
+    const previousRegions = this.#regions
     this.#regions = new Map()
     for (const [name, counts] of regions) {
-      const known = before.get(name)
-      const values = known?.values ?? new Float32Array(HISTORY_STEPS * FIELDS.length)
-      const load = loadBetween(known?.counts ?? NOTHING, counts, seconds)
+      const previousRecord = previousRegions.get(name)
+      const values = previousRecord?.values ?? new Float32Array(HISTORY_STEPS * FIELDS.length)
+      const load = loadBetween(previousRecord?.counts ?? ZERO_COUNTS, counts, seconds)
       const packed = FIELDS.map((field) => load[field])
       for (let at = Math.max(this.#lastStep, step - HISTORY_STEPS) + 1; at <= step; at++)
         values.set(packed, offsetOf(at))
@@ -81,17 +81,17 @@ export class LoadHistory {
   }
 
   newest(region: string): RegionLoad {
-    return unpacked(this.#at(region, this.#lastStep))
+    return unpacked(this.#loadAt(region, this.#lastStep))
   }
 
   after(afterMs: number, regions: readonly string[]): PackedHistory {
     const last = this.#lastStep
     const firstStep = Math.max(Math.floor(afterMs / STEP_MS), this.#startStep, last - HISTORY_STEPS) + 1
     const steps = Array.from({ length: last - firstStep + 1 }, (_, at) => firstStep + at)
-    return { firstStep, loads: regions.map((region) => steps.map((step) => this.#at(region, step))) }
+    return { firstStep, loads: regions.map((region) => steps.map((step) => this.#loadAt(region, step))) }
   }
 
-  #at(region: string, step: number): PackedLoad {
+  #loadAt(region: string, step: number): PackedLoad {
     const values = this.#regions.get(region)?.values.subarray(offsetOf(step), offsetOf(step) + FIELDS.length)
     return Array.from(values ?? [], (value) => Number(value.toPrecision(4)))
   }
@@ -141,12 +141,14 @@ function loadBetween(before: RegionCounts, now: RegionCounts, seconds: number): 
   ])
 }
 
-/** Interpolates within the bucket, as Prometheus does. */
+/** Estimates the 99th percentile by linear interpolation within its bucket, like Prometheus. */
 function p99Of(latencies: RegionCounts['latencies']): number {
   const rank = 0.99 * (latencies.at(-1)?.[1] ?? 0)
   if (rank <= 0) return 0
   const at = latencies.findIndex(([, calls]) => calls >= rank)
-  const [lowMs, below] = latencies[at - 1] ?? [0, 0]
-  const [highMs, upTo] = latencies[at] ?? [0, 0]
-  return Number.isFinite(highMs) ? lowMs + ((highMs - lowMs) * (rank - below)) / (upTo - below) : lowMs
+  const [lowMs, callsBelow] = latencies[at - 1] ?? [0, 0]
+  const [highMs, callsUpToHigh] = latencies[at] ?? [0, 0]
+  return Number.isFinite(highMs)
+    ? lowMs + ((highMs - lowMs) * (rank - callsBelow)) / (callsUpToHigh - callsBelow)
+    : lowMs
 }

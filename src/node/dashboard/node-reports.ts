@@ -1,6 +1,6 @@
 /**
- * What one node tells the node that serves a dashboard. Every node answers, with or without an HTTP port of its own.
- * While no page is open, the only work is to sample the metrics every STEP_MS for the load history.
+ * Produces this node's reports for whichever node serves the dashboard. Every node does so, even without an HTTP port.
+ * While no dashboard is open, the only work is to sample the metrics every STEP_MS for the load history.
  */
 
 import type { Timer } from '../../kernel/scheduler.ts'
@@ -52,8 +52,10 @@ export interface ReportRequest {
 export const KEYS_MAX = 15
 export const ROWS_MAX = 60
 const HOT_WINDOW_MS = 10_000
-/** The lag metric shows an event-loop pause for 15 s. Storing this many samples of it extends that to a minute. */
-const PAUSE_STEPS = 9
+/**
+ * The lag metric shows an event-loop pause for only 15 s. With this many samples, a pause stays visible for a minute.
+ */
+const PAUSE_SAMPLES = 9
 
 export class NodeReports {
   readonly #node: NodeContext
@@ -63,7 +65,7 @@ export class NodeReports {
   #pausesMs: readonly number[] = []
   #timer: Timer | undefined
 
-  /** @param admin checks the caller's permissions, and hides the keys that it may not read */
+  /** @param admin checks the caller's permissions, and hides the keys that the caller may not read */
   constructor(node: NodeContext, admin: CalledAdmin, url: string | undefined) {
     this.#node = node
     this.#admin = admin
@@ -74,20 +76,20 @@ export class NodeReports {
   start(): void {
     // The cast is safe, because only nodes of the cluster make these calls.
     this.#node.control.calls.serve(DASHBOARD, (request) => this.#answer(request as ReportRequest))
-    this.#planStep()
+    this.#scheduleSample()
   }
 
   close(): void {
     this.#timer?.cancel()
   }
 
-  #planStep(): void {
+  #scheduleSample(): void {
     const { clock, scheduler } = this.#node.ports
     this.#timer = scheduler.after(STEP_MS - (clock.wallMs() % STEP_MS), () => {
       const metrics = this.#node.metrics()
       this.#history.record(clock.wallMs(), countsOf(metrics))
-      this.#pausesMs = [...this.#pausesMs.slice(1 - PAUSE_STEPS), pauseMsOf(metrics)]
-      this.#planStep()
+      this.#pausesMs = [...this.#pausesMs.slice(1 - PAUSE_SAMPLES), pauseMsOf(metrics)]
+      this.#scheduleSample()
     })
   }
 
@@ -172,36 +174,40 @@ function pauseMsOf(metrics: readonly MetricFamily[]): number {
 
 function countsOf(metrics: readonly MetricFamily[]): Map<string, RegionCounts> {
   const counts = new Map<string, RegionCounts>()
-  const byRegion = new Map<string, MetricSample[]>()
+  const samplesByMetricAndRegion = new Map<string, MetricSample[]>()
   for (const { name, samples } of metrics)
     for (const sample of samples) {
       const id = `${name} ${sample.labels['region']}`
-      const known = byRegion.get(id)
-      if (known === undefined) byRegion.set(id, [sample])
-      else known.push(sample)
+      const earlierSamples = samplesByMetricAndRegion.get(id)
+      if (earlierSamples === undefined) samplesByMetricAndRegion.set(id, [sample])
+      else earlierSamples.push(sample)
     }
   for (const {
     labels: { region = '' },
     value: bytes,
   } of samplesOf(metrics, 'ringcache_region_bytes')) {
-    const own = (name: MetricName): readonly MetricSample[] => byRegion.get(`${name} ${region}`) ?? []
+    const regionSamples = (name: MetricName): readonly MetricSample[] =>
+      samplesByMetricAndRegion.get(`${name} ${region}`) ?? []
     // Merge the latency histograms of reads and writes.
     const latencies = new Map<number, number>()
     for (const {
       labels: { le },
       value,
-    } of own('ringcache_request_duration_seconds')) {
+    } of regionSamples('ringcache_request_duration_seconds')) {
       const ms = le === '+Inf' ? Infinity : Number(le) * 1000
       if (le !== undefined) latencies.set(ms, (latencies.get(ms) ?? 0) + value)
     }
     counts.set(region, {
-      hits: sumOf(own('ringcache_region_hits_total')),
-      misses: sumOf(own('ringcache_region_misses_total')),
-      writes: sumOf([...own('ringcache_region_sets_total'), ...own('ringcache_region_deletes_total')]),
-      evictions: sumOf(own('ringcache_region_evictions_total')),
-      errors: sumOf(own('ringcache_region_errors_total')),
-      nearHits: sumOf(own('ringcache_region_near_hits_total')),
-      nearAbsent: sumOf(own('ringcache_region_near_absent_total')),
+      hits: sumOf(regionSamples('ringcache_region_hits_total')),
+      misses: sumOf(regionSamples('ringcache_region_misses_total')),
+      writes: sumOf([
+        ...regionSamples('ringcache_region_sets_total'),
+        ...regionSamples('ringcache_region_deletes_total'),
+      ]),
+      evictions: sumOf(regionSamples('ringcache_region_evictions_total')),
+      errors: sumOf(regionSamples('ringcache_region_errors_total')),
+      nearHits: sumOf(regionSamples('ringcache_region_near_hits_total')),
+      nearAbsent: sumOf(regionSamples('ringcache_region_near_absent_total')),
       bytes,
       latencies: [...latencies],
     })

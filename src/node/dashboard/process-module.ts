@@ -23,14 +23,14 @@ import { inspectKey } from './key-inspection.ts'
 import { listKeys } from './key-listing.ts'
 import { NodeReports } from './node-reports.ts'
 
-const FILES = {
+const CONTENT_TYPES_BY_FILE = {
   'index.html': 'text/html',
   'main.js': 'text/javascript',
   'style.css': 'text/css',
   'icon.svg': 'image/svg+xml',
 } as const
 
-/** The page may load its own files and data, and its scripts cannot turn text into HTML. */
+/** The page may load only its own files and data. Trusted Types keep its scripts from inserting strings as HTML. */
 const CONTENT_SECURITY_POLICY = [
   ...['script', 'style', 'img', 'connect'].map((kind) => `${kind}-src 'self'`),
   ...['default-src', 'base-uri', 'form-action', 'frame-ancestors', 'trusted-types'].map(
@@ -39,8 +39,8 @@ const CONTENT_SECURITY_POLICY = [
   "require-trusted-types-for 'script'",
 ].join('; ')
 
-const INSPECTIONS_MAX = 4
-const INSPECTION_TIMEOUT_MS = 5_000
+const KEY_REQUESTS_MAX = 4
+const KEY_REQUEST_TIMEOUT_MS = 5_000
 
 type DataRoutes = {
   readonly [Route in keyof DashboardRoutes]: (
@@ -55,7 +55,7 @@ export function dashboardModule(node: NodeContext, host: ProcessContext): NodeMo
   const views = new ClusterViews(node, host.admin.api, async () =>
     survey(node, host, requireTopology(node.admin)),
   )
-  const data: DataRoutes = {
+  const dataRoutes: DataRoutes = {
     overview: (caller) => views.overview(caller),
     history: (caller, query) => {
       const [afterMs, regions] = [Number(query.get('after')), query.getAll('region')]
@@ -73,7 +73,7 @@ export function dashboardModule(node: NodeContext, host: ProcessContext): NodeMo
     ...keyRoutes(node, host),
   }
   const routes: HttpRoute[] = [
-    ...Object.entries(FILES).map(
+    ...Object.entries(CONTENT_TYPES_BY_FILE).map(
       ([name, type]): HttpRoute => ({
         path: name === 'index.html' ? '/' : `/dashboard/${name}`,
         access: 'page',
@@ -84,7 +84,7 @@ export function dashboardModule(node: NodeContext, host: ProcessContext): NodeMo
         }),
       }),
     ),
-    ...Object.entries(data).map(
+    ...Object.entries(dataRoutes).map(
       ([name, load]): HttpRoute => ({
         path: `/dashboard/${name}`,
         access: 'monitor',
@@ -103,8 +103,8 @@ export function dashboardModule(node: NodeContext, host: ProcessContext): NodeMo
 
 /** The routes that read from a region, each time with a client that has the caller's identity and permissions. */
 function keyRoutes(node: NodeContext, host: ProcessContext): Pick<DataRoutes, 'key' | 'keys'> {
-  let running = 0
-  const asCaller = async <Reply>(
+  let activeRequests = 0
+  const readAsCaller = async <Reply>(
     { identity }: Caller,
     query: URLSearchParams,
     read: (client: GatewayClient, region: RegionRecord, topology: Topology) => Promise<Reply>,
@@ -112,28 +112,28 @@ function keyRoutes(node: NodeContext, host: ProcessContext): Pick<DataRoutes, 'k
     const topology = requireTopology(node.admin)
     const region = topology.regions.find(({ name }) => name === query.get('region'))
     if (region === undefined) throw new CacheError('UNKNOWN_REGION', 'there is no such region')
-    if (running >= INSPECTIONS_MAX)
-      throw new CacheError('OVERLOADED', `${INSPECTIONS_MAX} requests for keys are under way: try again`)
+    if (activeRequests >= KEY_REQUESTS_MAX)
+      throw new CacheError('OVERLOADED', `${KEY_REQUESTS_MAX} requests for keys are under way: try again`)
     const client = host.openClient({
       name: 'dashboard',
       token: node.callers.tokensOf(identity),
-      timeoutMs: INSPECTION_TIMEOUT_MS,
+      timeoutMs: KEY_REQUEST_TIMEOUT_MS,
     })
-    running++
+    activeRequests++
     try {
       return await read(client, region, topology)
     } finally {
-      running--
+      activeRequests--
       await client.close()
     }
   }
   return {
     key: (caller, query) =>
-      asCaller(caller, query, (client, region, topology) =>
+      readAsCaller(caller, query, (client, region, topology) =>
         inspectKey(client, topology, region, query.get('key') ?? ''),
       ),
     keys: (caller, query) =>
-      asCaller(caller, query, async (client, { name }) =>
+      readAsCaller(caller, query, async (client, { name }) =>
         listKeys(
           await client.region(name),
           node.ports.scheduler,

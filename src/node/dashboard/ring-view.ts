@@ -1,4 +1,4 @@
-/** What the drawing of the ring needs from the topology. */
+/** Computes the partition counts and pending moves that the dashboard draws on the hash ring. */
 
 import { wantedPlacement } from '../../topology/placement/placement.ts'
 import { isUp, type Topology } from '../../topology/topology.ts'
@@ -6,45 +6,48 @@ import { isBlocked } from '../../topology/validity.ts'
 import type { Move, NodeRow } from '../../wire/dashboard.ts'
 
 /**
- * Counts the partitions led by this node that lack copies, and those that do not serve.
- * @param silent the nodes that do not answer. Their copies do not count, even if the topology lists them as up.
+ * Counts how many of the partitions led by `nodeId` lack copies (`incomplete`) or do not serve (`blocked`).
+ * @param silentNodeIds the nodes that do not answer. Their copies do not count, even if the nodes are listed as up.
  */
 export function partitionsOf(
   topology: Topology,
   nodeId: string,
-  silent: ReadonlySet<string>,
+  silentNodeIds: ReadonlySet<string>,
 ): Pick<NodeRow, 'incomplete' | 'blocked'> {
   const { nodes, partitions } = topology
-  const wanted = wantedPlacement(topology)
-  const answers = (node: number): boolean =>
-    isUp(nodes[node]?.state) && !silent.has(nodes[node]?.nodeId ?? '')
+  const placement = wantedPlacement(topology)
+  const isReachable = (node: number): boolean =>
+    isUp(nodes[node]?.state) && !silentNodeIds.has(nodes[node]?.nodeId ?? '')
   const counts = { incomplete: 0, blocked: 0 }
   partitions.forEach((record, partition) => {
     const primary = nodes[record.primary]
     if (primary?.nodeId !== nodeId || primary.state === 'gone') return
-    const isServed = !isBlocked(topology, record) && answers(record.primary)
+    const isServed = !isBlocked(topology, record) && isReachable(record.primary)
     if (!isServed) counts.blocked++
-    if (!isServed || !wanted[partition]?.every((node) => record.inSync.includes(node) && answers(node)))
+    if (
+      !isServed ||
+      !placement[partition]?.every((node) => record.inSync.includes(node) && isReachable(node))
+    )
       counts.incomplete++
   })
   return counts
 }
 
-/** The partitions that a primary still has to copy or hand over to another node. The largest moves first. */
+/** Counts the partitions still to be copied or handed over, for each pair of nodes, with the largest count first. */
 export function movesOf(topology: Topology): Move[] {
   const { nodes, partitions } = topology
-  const wanted = wantedPlacement(topology)
+  const placement = wantedPlacement(topology)
   const moves = new Map<string, Move>()
   partitions.forEach(({ primary, inSync, learners }, partition) => {
-    wanted[partition]?.forEach((node, place) => {
-      const isThere = place === 0 ? node === primary : inSync.includes(node)
-      if (isThere || !isUp(nodes[node]?.state)) return
-      const known = moves.get(`${primary} ${node}`)
+    placement[partition]?.forEach((node, rank) => {
+      const isInPlace = rank === 0 ? node === primary : inSync.includes(node)
+      if (isInPlace || !isUp(nodes[node]?.state)) return
+      const move = moves.get(`${primary} ${node}`)
       moves.set(`${primary} ${node}`, {
         from: nodes[primary]?.nodeId ?? '',
         to: nodes[node]?.nodeId ?? '',
-        partitions: (known?.partitions ?? 0) + 1,
-        running: (known?.running ?? 0) + Number(learners.some((learner) => learner.node === node)),
+        partitions: (move?.partitions ?? 0) + 1,
+        running: (move?.running ?? 0) + Number(learners.some((learner) => learner.node === node)),
       })
     })
   })

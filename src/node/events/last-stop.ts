@@ -1,16 +1,16 @@
 /**
- * Lets the only node of a cluster tell an orderly restart from a loss. Its partitions start over after each restart,
- * but lack nothing if the process that led them saved them at its stop, and this process has loaded that very snapshot.
+ * In a cluster of one node, every restart resets the partitions, which is normally reported as data loss. Nothing is
+ * lost, however, if the old process saved a snapshot when it stopped and the new process loaded that same snapshot.
  *
- * A stop therefore writes a note that names the process and its snapshot. The note decides only which event is raised.
- * Without it, a loss is reported.
+ * To recognize this case, a stopping process stores a note that identifies the process and its snapshot. The note
+ * decides only which event is raised. Without a note, a loss is reported.
  */
 
 import type { DurableStore } from '../../kernel/durable-store.ts'
 import type { NodeCore } from '../node-core.ts'
 import { isAlone, type LosslessCheck } from './topology-events.ts'
 
-const KEY = 'node/last-stop'
+const NOTE_KEY = 'node/last-stop'
 
 /** Writes the note. Call it after the final snapshot of a stop was saved. Never rejects. */
 export async function noteStop(store: DurableStore, core: NodeCore): Promise<void> {
@@ -18,12 +18,12 @@ export async function noteStop(store: DurableStore, core: NodeCore): Promise<voi
   const savesOnStop = core.options.snapshots?.onStop === true && core.snapshots?.status.state === 'running'
   if (!savesOnStop || topology === undefined || !isAlone(topology)) return
   const value = new TextEncoder().encode(noteOf(core.incarnation, core))
-  await store.write([{ key: KEY, value }], { sync: false }).catch(() => {})
+  await store.write([{ key: NOTE_KEY, value }], { sync: false }).catch(() => {})
 }
 
 /** Reads the note, and returns a check of whether a partition survived the restart without loss. Never rejects. */
 export async function readLastStop(store: DurableStore, core: NodeCore): Promise<LosslessCheck> {
-  const note = new TextDecoder().decode(await store.get(KEY).catch(() => undefined))
+  const note = new TextDecoder().decode(await store.get(NOTE_KEY).catch(() => undefined))
   return (partition, incarnation) =>
     note === noteOf(incarnation, core) &&
     core.dataPlane?.replicator.replica(partition)?.restartedAt !== undefined &&

@@ -1,4 +1,4 @@
-/** Raises an event and writes it to the log, which outlives the process. */
+/** Raises an event and also logs it, because events are held only in memory and end with the process. */
 
 import type { Log } from '../../kernel/log.ts'
 import { EVENT_KINDS, type EventKind } from '../../observability/event-kinds.ts'

@@ -9,12 +9,15 @@ import type { DataPlane } from '../../server/data-plane.ts'
 import { EMPTYING_CAUSES, LAGGING_MS, type SiteDelivery, type SiteEmptying } from '../../wire/site-status.ts'
 import { type ReportPorts, report } from './report.ts'
 
-/** Counts cover a minute, if `check` is called every two seconds. */
+/** Counts are taken over this many checks, which is a minute if `check` is called every two seconds. */
 const WINDOW_CHECKS = 30
 
 export interface NodeLinks {
+  /** The replication from other sites into this cluster. */
   readonly links: readonly SiteLink[]
+  /** How long the changes of this cluster have waited for other sites to take them. */
   readonly deliveries: readonly SiteDelivery[]
+  /** How many partitions of each region were emptied, by cause. */
   readonly emptyings: readonly SiteEmptying[]
 }
 
@@ -43,34 +46,34 @@ export class SiteWatch {
   readonly #ports: ReportPorts
   /** The links at the last checks, the oldest first. */
   readonly #history: (readonly SiteLink[])[] = [[]]
-  #last: NodeLinks = linksOf(undefined)
+  #previousState: NodeLinks = linksOf(undefined)
 
   constructor(ports: ReportPorts) {
     this.#ports = ports
   }
 
-  /** The present lags, with the counts of the last minute. */
+  /** The incoming links, each with its current lag and its counts of the last minute. */
   get recent(): SiteLink[] {
-    return this.#history.at(-1)?.map((link) => since(link, find(this.#history[0], link))) ?? []
+    return this.#history.at(-1)?.map((link) => countsSince(link, findSameLink(this.#history[0], link))) ?? []
   }
 
-  check(now: NodeLinks): void {
-    const { links, deliveries, emptyings } = now
+  check(current: NodeLinks): void {
+    const { links, deliveries, emptyings } = current
     for (const delivery of deliveries) this.#announceDelivery(delivery)
     for (const emptying of emptyings) this.#announceEmptying(emptying)
-    this.#last = now
-    const before = this.#history.at(-1)
+    this.#previousState = current
+    const previousLinks = this.#history.at(-1)
     if (this.#history.push(links) > WINDOW_CHECKS + 1) this.#history.shift()
     for (const link of links) {
-      const was = find(before, link)
-      this.#announce(since(link, was), (was?.lagMs ?? 0) > LAGGING_MS)
+      const previous = findSameLink(previousLinks, link)
+      this.#announceLink(countsSince(link, previous), (previous?.lagMs ?? 0) > LAGGING_MS)
     }
   }
 
   #announceDelivery({ region, site, waitedMs }: SiteDelivery): void {
-    const was = this.#last.deliveries.find((one) => one.region === region && one.site === site)
+    const previous = this.#previousState.deliveries.find((one) => one.region === region && one.site === site)
     const isLagging = waitedMs > LAGGING_MS
-    if (isLagging === (was?.waitedMs ?? 0) > LAGGING_MS) return
+    if (isLagging === (previous?.waitedMs ?? 0) > LAGGING_MS) return
     const message = isLagging
       ? `the site ${site} has not taken the changes of the region ${region} for ${durationText(waitedMs)}`
       : `the site ${site} takes the changes of the region ${region} again`
@@ -79,8 +82,8 @@ export class SiteWatch {
   }
 
   #announceEmptying({ region, cause, partitions: total }: SiteEmptying): void {
-    const was = this.#last.emptyings.find((one) => one.region === region && one.cause === cause)
-    const partitions = total - (was?.partitions ?? 0)
+    const previous = this.#previousState.emptyings.find((one) => one.region === region && one.cause === cause)
+    const partitions = total - (previous?.partitions ?? 0)
     if (partitions <= 0) return
     report(this.#ports, 'site.gap', {
       message: `the region ${region} was emptied in ${partitions} partitions, because ${EMPTYING_CAUSES[cause]}`,
@@ -89,38 +92,48 @@ export class SiteWatch {
     })
   }
 
-  #announce({ region, site, lagMs, gaps, conflicts, dropped }: SiteLink, wasLagging: boolean): void {
+  #announceLink({ region, site, lagMs, gaps, conflicts, dropped }: SiteLink, wasLagging: boolean): void {
     const ports = this.#ports
     const subject = `${region} ${site}`
-    const about = (text: string) => ({ message: `the region ${region} ${text}`, details: { region, site } })
+    const eventWith = (text: string) => ({
+      message: `the region ${region} ${text}`,
+      details: { region, site },
+    })
     if (lagMs > LAGGING_MS && !wasLagging)
-      report(ports, 'site.lagging', { ...about(`is ${durationText(lagMs)} behind ${site}`), cause: subject })
+      report(ports, 'site.lagging', {
+        ...eventWith(`is ${durationText(lagMs)} behind ${site}`),
+        cause: subject,
+      })
     if (lagMs <= LAGGING_MS && wasLagging)
-      report(ports, 'site.recovered', { ...about(`has caught up with ${site}`), cause: subject })
-    if (gaps > 0) report(ports, 'site.gap', { ...about(`has missed changes of ${site}`), subject })
+      report(ports, 'site.recovered', { ...eventWith(`has caught up with ${site}`), cause: subject })
+    if (gaps > 0) report(ports, 'site.gap', { ...eventWith(`has missed changes of ${site}`), subject })
     // Conflicts and dropped values may occur all day, so they raise events but are not logged.
     if (conflicts > 0)
       ports.observer.raise('site.conflict', {
-        ...about(`has keys that ${site} set at the same time`),
+        ...eventWith(`has keys that ${site} set at the same time`),
         subject,
       })
     if (dropped > 0)
       ports.observer.raise('site.dropped', {
-        ...about(`got deletes instead of some values of ${site}`),
+        ...eventWith(`got deletes instead of some values of ${site}`),
         subject,
       })
   }
 }
 
-function find(links: readonly SiteLink[] | undefined, { region, site }: SiteLink): SiteLink | undefined {
+function findSameLink(
+  links: readonly SiteLink[] | undefined,
+  { region, site }: SiteLink,
+): SiteLink | undefined {
   return links?.find((one) => one.region === region && one.site === site)
 }
 
 /**
- * Returns the growth of the counts since `was`. It is at least 0, because counts restart when a site is added again.
+ * Returns the link with the growth of each count since `previous`. Counts restart when a site is added again, so
+ * negative growth becomes 0.
  */
-function since(now: SiteLink, was: SiteLink | undefined): SiteLink {
-  const link = { ...now }
-  for (const [count] of SITE_COUNTS) link[count] = Math.max(0, now[count] - (was?.[count] ?? 0))
+function countsSince(current: SiteLink, previous: SiteLink | undefined): SiteLink {
+  const link = { ...current }
+  for (const [count] of SITE_COUNTS) link[count] = Math.max(0, current[count] - (previous?.[count] ?? 0))
   return link
 }

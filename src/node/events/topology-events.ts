@@ -1,6 +1,7 @@
 /**
- * Finds the events of the cluster by comparing each topology with the one before, and counts this node's takeovers and
- * moves. A node reports only while it is a member: after an absence, it would report old news.
+ * Derives cluster events by comparing each topology with the previous topology, and counts the partitions that this
+ * node takes over or receives. A node reports only while it is a member. Otherwise it would, on rejoining, report
+ * changes that happened long ago.
  */
 
 import { progressOf, stepsLeft } from '../../control/rebalance/progress.ts'
@@ -9,7 +10,7 @@ import { wantedPlacement } from '../../topology/placement/placement.ts'
 import { isUp, type NodeIndex, type NodeRecord, type Topology } from '../../topology/topology.ts'
 import { type ReportPorts, report } from './report.ts'
 
-/** Whether a partition that has just started over holds all that the process with this incarnation wrote to it. */
+/** Whether a partition that was just reset still holds every write of its former primary, given by `incarnation`. */
 export type LosslessCheck = (partition: number, incarnation: string) => boolean
 
 export class TopologyEvents {
@@ -18,14 +19,14 @@ export class TopologyEvents {
   /** The last adopted topology. Undefined while this process is not a member. */
   #topology: Topology | undefined
   #rebalanceSteps = 0
-  #countedTopology: Topology | undefined
+  #lastCheckedTopology: Topology | undefined
   /**
    * How many partitions were taken over from each node. A failover takes several commits, so it is reported only after
    * a whole tick without a further change.
    */
   readonly #failovers = new Map<string, { partitions: number; hasJustChanged: boolean }>()
-  #resets = 0
-  #resumed = 0
+  #resetPartitionCount = 0
+  #resumedPartitionCount = 0
 
   constructor(ports: ReportPorts, isLossless: LosslessCheck = () => false) {
     this.#ports = ports
@@ -52,25 +53,25 @@ export class TopologyEvents {
       const message = `other nodes took over ${partitions} partitions from ${nodeId}`
       report(this.#ports, 'cluster.failover', { message, details: { nodeId, partitions }, cause: nodeId })
     }
-    if (this.#resets > 0) {
+    if (this.#resetPartitionCount > 0) {
       const message =
         this.#topology !== undefined && isAlone(this.#topology)
-          ? `${this.#resets} partitions have no other node, and continue with what this one holds: after a restart, its last snapshot or nothing`
-          : `${this.#resets} partitions lost a majority of their copies, and continue with what is left`
+          ? `${this.#resetPartitionCount} partitions have no other node, and continue with what this one holds: after a restart, its last snapshot or nothing`
+          : `${this.#resetPartitionCount} partitions lost a majority of their copies, and continue with what is left`
       report(this.#ports, 'cluster.reset', {
         message,
-        details: { partitions: this.#resets },
+        details: { partitions: this.#resetPartitionCount },
         cause: 'copies',
       })
-      this.#resets = 0
+      this.#resetPartitionCount = 0
     }
-    if (this.#resumed > 0) {
+    if (this.#resumedPartitionCount > 0) {
       report(this.#ports, 'cluster.resumed', {
-        message: `${this.#resumed} partitions continue from the snapshot of an orderly stop, and have lost no write`,
-        details: { partitions: this.#resumed },
+        message: `${this.#resumedPartitionCount} partitions continue from the snapshot of an orderly stop, and have lost no write`,
+        details: { partitions: this.#resumedPartitionCount },
         cause: 'copies',
       })
-      this.#resumed = 0
+      this.#resumedPartitionCount = 0
     }
     this.#checkRebalance()
   }
@@ -81,8 +82,8 @@ export class TopologyEvents {
 
   #checkRebalance(): void {
     const topology = this.#topology
-    if (topology === undefined || topology === this.#countedTopology) return
-    this.#countedTopology = topology
+    if (topology === undefined || topology === this.#lastCheckedTopology) return
+    this.#lastCheckedTopology = topology
     const steps = isAlone(topology) ? 0 : stepsLeft(progressOf(topology))
     const cause = 'placement'
     if (steps > 0 && this.#rebalanceSteps === 0)
@@ -97,42 +98,50 @@ export class TopologyEvents {
   }
 
   #compareNodes(before: Topology, after: Topology): void {
-    for (const was of before.nodes) {
-      const { nodeId, address } = was
-      const now = after.nodes.find((one) => one.nodeId === nodeId && one.state !== 'gone')
+    for (const previous of before.nodes) {
+      const { nodeId, address } = previous
+      const current = after.nodes.find((one) => one.nodeId === nodeId && one.state !== 'gone')
       // A node that is no longer in the topology was removed on purpose, so it is not reported as down.
-      if (was.state === 'gone' || now === undefined) continue
-      const isRestarted = now.incarnation !== was.incarnation
+      if (previous.state === 'gone' || current === undefined) continue
+      const isRestarted = current.incarnation !== previous.incarnation
       const event = { details: { nodeId, address }, cause: nodeId }
-      if (isUp(was.state) && (isRestarted || !isUp(now.state)))
+      if (isUp(previous.state) && (isRestarted || !isUp(current.state)))
         report(this.#ports, 'node.down', { ...event, message: `${nodeId} is down` })
-      if (isUp(now.state) && (isRestarted || !isUp(was.state)))
+      if (isUp(current.state) && (isRestarted || !isUp(previous.state)))
         report(this.#ports, 'node.recovered', { ...event, message: `${nodeId} is up again` })
     }
   }
 
   #comparePartitions(before: Topology, after: Topology, self: NodeIndex): void {
     const { observer } = this.#ports
-    after.partitions.forEach((now, p) => {
-      const was = before.partitions[p]
-      if (was === undefined || was === now) return
-      const former = before.nodes[was.primary]
-      if (now.recoveredAt > was.recoveredAt) {
-        if (former !== undefined && this.#isLossless(p, former.incarnation)) this.#resumed++
-        else this.#resets++
+    after.partitions.forEach((current, partition) => {
+      const previous = before.partitions[partition]
+      if (previous === undefined || previous === current) return
+      const formerPrimary = before.nodes[previous.primary]
+      if (current.recoveredAt > previous.recoveredAt) {
+        if (formerPrimary !== undefined && this.#isLossless(partition, formerPrimary.incarnation))
+          this.#resumedPartitionCount++
+        else this.#resetPartitionCount++
       }
       // A restarted node that leads its own partitions again counts as neither a failover nor a move.
-      if (now.primary !== was.primary && former?.nodeId === after.nodes[now.primary]?.nodeId) return
-      if (now.inSync.includes(self) && !was.inSync.includes(self))
+      if (
+        current.primary !== previous.primary &&
+        formerPrimary?.nodeId === after.nodes[current.primary]?.nodeId
+      )
+        return
+      if (current.inSync.includes(self) && !previous.inSync.includes(self))
         observer.count('ringcache_moves_total', { kind: 'copy' })
-      if (now.primary === was.primary || former === undefined) return
-      // A planned move keeps the former primary in sync if the ring still wants it, so its removal means a failover.
-      const isExpelled = !now.inSync.includes(was.primary) && wantedPlacement(after)[p]?.includes(was.primary)
-      if (isExpelled || !isStillUp(former, after.nodes[was.primary])) {
-        const partitions = (this.#failovers.get(former.nodeId)?.partitions ?? 0) + 1
-        this.#failovers.set(former.nodeId, { partitions, hasJustChanged: true })
-        if (now.primary === self) observer.count('ringcache_takeovers_total')
-      } else if (now.primary === self) observer.count('ringcache_moves_total', { kind: 'primary' })
+      if (current.primary === previous.primary || formerPrimary === undefined) return
+      // A planned move leaves the former primary in the in-sync set if the placement still includes that node. If the
+      // node was removed nevertheless, this was a failover.
+      const isExpelled =
+        !current.inSync.includes(previous.primary) &&
+        wantedPlacement(after)[partition]?.includes(previous.primary)
+      if (isExpelled || !isStillUp(formerPrimary, after.nodes[previous.primary])) {
+        const partitions = (this.#failovers.get(formerPrimary.nodeId)?.partitions ?? 0) + 1
+        this.#failovers.set(formerPrimary.nodeId, { partitions, hasJustChanged: true })
+        if (current.primary === self) observer.count('ringcache_takeovers_total')
+      } else if (current.primary === self) observer.count('ringcache_moves_total', { kind: 'primary' })
     })
   }
 }
@@ -142,6 +151,6 @@ export function isAlone({ nodes }: Topology): boolean {
   return new Set(nodes.flatMap(({ nodeId, state }) => (state === 'gone' ? [] : nodeId))).size === 1
 }
 
-function isStillUp(was: NodeRecord, now: NodeRecord | undefined): boolean {
-  return now?.incarnation === was.incarnation && isUp(now.state)
+function isStillUp(previous: NodeRecord, current: NodeRecord | undefined): boolean {
+  return current?.incarnation === previous.incarnation && isUp(current.state)
 }

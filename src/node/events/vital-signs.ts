@@ -12,14 +12,14 @@ import { report } from './report.ts'
 
 export const VITALS_MS = 250
 /** The metrics show the worst lag of this period. It is a usual scrape interval, so a short stall is not missed. */
-const WORST_OF_MS = 15_000
+const LAG_WINDOW_MS = 15_000
 /**
  * The majority is reported as lost after this many checks. Counting checks instead of time gives a node that was itself
  * stalled the chance to reach the voters first.
  */
 const LOST_AFTER_CHECKS = 8
 /** Scanning all partitions is the most expensive part, so it is done only once in this many checks. */
-const SCAN_EVERY = 4
+const CHECKS_PER_SCAN = 4
 /**
  * Memory pressure ends below this share of the watermark at which eviction begins. A full cache hovers around the
  * watermark, and would otherwise raise events all the time.
@@ -28,12 +28,15 @@ const RELIEVED_SHARE = 0.9
 
 export class VitalSigns {
   readonly #node: NodeContext
-  readonly #loopLag = new LoopLag(WORST_OF_MS)
-  readonly #replicationLag = new LoopLag(WORST_OF_MS)
-  /** Where each log ended at an earlier check. Until all followers confirm that position, its age is their lag. */
-  readonly #unconfirmedEnds = new Map<Replica, { sequence: number; epoch: number; atMs: number }>()
-  #checks = 0
-  #dueMs: number | undefined
+  readonly #loopLag = new LoopLag(LAG_WINDOW_MS)
+  readonly #replicationLag = new LoopLag(LAG_WINDOW_MS)
+  /**
+   * The end of each partition's log at an earlier check. Until all followers acknowledge that position, the time since
+   * that check is the replication lag.
+   */
+  readonly #unackedPositions = new Map<Replica, { sequence: number; epoch: number; atMs: number }>()
+  #checkCount = 0
+  #nextCheckMs: number | undefined
   #checksWithoutMajority = 0
   #hasMemoryPressure = false
 
@@ -55,11 +58,11 @@ export class VitalSigns {
   check(): void {
     const { clock, scheduler } = this.#node.ports
     const nowMs = clock.monotonicMs()
-    this.#loopLag.note(nowMs - (this.#dueMs ?? nowMs), nowMs)
-    this.#checkLag(nowMs)
+    this.#loopLag.note(nowMs - (this.#nextCheckMs ?? nowMs), nowMs)
+    this.#checkReplicationLag(nowMs)
     this.#checkMajority()
     this.#checkMemory()
-    this.#dueMs = clock.monotonicMs() + alignedMs(scheduler, VITALS_MS)
+    this.#nextCheckMs = clock.monotonicMs() + alignedMs(scheduler, VITALS_MS)
   }
 
   metrics(families: FamilyBuilder): void {
@@ -68,17 +71,17 @@ export class VitalSigns {
     families.set('ringcache_majority_reached', Number(this.hasMajority))
   }
 
-  #checkLag(nowMs: number): void {
-    for (const [replica, { sequence, epoch, atMs }] of this.#unconfirmedEnds) {
-      if (replica.partitionEpoch === epoch && confirmedOf(replica) < sequence)
+  #checkReplicationLag(nowMs: number): void {
+    for (const [replica, { sequence, epoch, atMs }] of this.#unackedPositions) {
+      if (replica.partitionEpoch === epoch && ackedSequenceOf(replica) < sequence)
         this.#replicationLag.note(nowMs - atMs, nowMs)
-      else this.#unconfirmedEnds.delete(replica)
+      else this.#unackedPositions.delete(replica)
     }
-    if (this.#checks++ % SCAN_EVERY !== 0) return
+    if (this.#checkCount++ % CHECKS_PER_SCAN !== 0) return
     for (const replica of this.#node.dataPlane?.replicator.primaries ?? []) {
       const { lastSequence: sequence, partitionEpoch: epoch } = replica
-      if (confirmedOf(replica) < sequence && !this.#unconfirmedEnds.has(replica))
-        this.#unconfirmedEnds.set(replica, { sequence, epoch, atMs: nowMs })
+      if (ackedSequenceOf(replica) < sequence && !this.#unackedPositions.has(replica))
+        this.#unackedPositions.set(replica, { sequence, epoch, atMs: nowMs })
     }
   }
 
@@ -91,9 +94,11 @@ export class VitalSigns {
         report(ports, 'majority.regained', { message: 'a majority of the voters answers again', cause })
       this.#checksWithoutMajority = 0
     } else if (++this.#checksWithoutMajority === LOST_AFTER_CHECKS) {
-      const others = control.topology.voters.map(({ nodeId }) => nodeId).filter((id) => id !== options.nodeId)
-      const unlinked = others.filter((id) => !control.linkTo(id).linked)
-      const voters = (unlinked.length > 0 ? unlinked : others).join(', ')
+      const otherVoters = control.topology.voters
+        .map(({ nodeId }) => nodeId)
+        .filter((id) => id !== options.nodeId)
+      const disconnectedVoters = otherVoters.filter((id) => !control.linkTo(id).linked)
+      const voters = (disconnectedVoters.length > 0 ? disconnectedVoters : otherVoters).join(', ')
       const message = `no majority of the voters answers: check ${voters}`
       report(ports, 'majority.lost', { message, details: { voters }, cause })
     }
@@ -114,9 +119,10 @@ export class VitalSigns {
   }
 }
 
-/** How far all members have confirmed the log. */
-function confirmedOf({ lastSequence, members }: Replica): number {
-  let confirmed = lastSequence
-  for (const { state, acked } of members) if (state !== 'probing') confirmed = Math.min(confirmed, acked)
-  return confirmed
+/** The highest sequence number that all followers have acknowledged, ignoring followers that are still being probed. */
+function ackedSequenceOf({ lastSequence, members }: Replica): number {
+  let ackedSequence = lastSequence
+  for (const { state, acked } of members)
+    if (state !== 'probing') ackedSequence = Math.min(ackedSequence, acked)
+  return ackedSequence
 }

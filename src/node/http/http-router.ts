@@ -1,11 +1,11 @@
 /**
- * Checks each request to the HTTP port and passes it to its route: encryption, the Host header, credentials and the
- * permission `monitor`, in this order. Refusals are audited.
+ * Checks each request to the HTTP port, and then passes the request to its route. The checks are, in order: encryption,
+ * the Host header, credentials and the permission `monitor`. Refusals are audited.
  *
- * The Host header stops DNS rebinding, by which a foreign web page reaches a port on the visitor's machine under its
- * own name. An IP address cannot be rebound, so every address is accepted.
+ * Checking the Host header prevents DNS rebinding, in which a foreign web page points its own domain name at a port
+ * that the visitor can reach. That attack needs a domain name, so every IP address is accepted.
  *
- * A proxy with basic authentication passes its own Authorization header on. That header grants nothing here.
+ * A reverse proxy with basic authentication forwards its own Authorization header, which grants nothing here.
  */
 
 import { CacheError, type ErrorCode, toCacheError } from '../../kernel/errors.ts'
@@ -29,7 +29,7 @@ export interface HttpRouterPorts {
   table(): AccessTable | undefined
 }
 
-const STATUS: Partial<Record<ErrorCode, number>> = {
+const STATUS_BY_CODE: Partial<Record<ErrorCode, number>> = {
   INVALID_ARGUMENT: 400,
   KEY_TOO_LARGE: 400,
   UNAUTHENTICATED: 401,
@@ -38,7 +38,7 @@ const STATUS: Partial<Record<ErrorCode, number>> = {
   INTERNAL: 500,
 }
 const IP_ADDRESS = /^(?:\d{1,3}(?:\.\d{1,3}){3}|\[[0-9a-f:.]+\])$/
-const BASIC = /^Basic /i
+const BASIC_AUTH = /^Basic /i
 
 export async function answerHttp(request: HttpRequest, ports: HttpRouterPorts): Promise<HttpReply> {
   const { method, target, remote, refusal } = request
@@ -48,11 +48,11 @@ export async function answerHttp(request: HttpRequest, ports: HttpRouterPorts): 
   let identity: Identity | undefined
   try {
     if (method !== 'GET' && method !== 'HEAD')
-      return failure(405, 'UNSUPPORTED', 'this port answers only GET and HEAD', { allow: 'GET, HEAD' })
+      return errorReply(405, 'UNSUPPORTED', 'this port answers only GET and HEAD', { allow: 'GET, HEAD' })
     if (route?.access === 'probe') return await route.answer()
     if (refusal !== undefined) throw new CacheError('UNAUTHENTICATED', refusal)
     checkHost(request.host, ports.names)
-    if (route === undefined) return failure(404, 'INVALID_ARGUMENT', 'there is no such page: try /metrics')
+    if (route === undefined) return errorReply(404, 'INVALID_ARGUMENT', 'there is no such page: try /metrics')
     if (route.access !== 'monitor') return await route.answer()
     identity = await ports.callers.identify(remote, tokenOf(request))
     requirePermission(identity, 'monitor', `the page ${path}`, ports.table())
@@ -60,14 +60,15 @@ export async function answerHttp(request: HttpRequest, ports: HttpRouterPorts): 
   } catch (error) {
     const { code, message } = toCacheError(error)
     // Behind a proxy with basic authentication, answer 403: a 401 would make the browser forget the proxy's password.
-    const isProxied = code === 'UNAUTHENTICATED' && request.authorization.some((value) => BASIC.test(value))
-    const status = isProxied ? 403 : (STATUS[code] ?? 503)
+    const isProxied =
+      code === 'UNAUTHENTICATED' && request.authorization.some((value) => BASIC_AUTH.test(value))
+    const status = isProxied ? 403 : (STATUS_BY_CODE[code] ?? 503)
     if (status === 500) ports.log.error('an HTTP request failed unexpectedly', { path, error })
     if (status === 401 || status === 403) {
       const details = { path: route?.path, code, reason: message }
       ports.audit.record({ action: 'http.requested', outcome: 'refused', caller: identity, address, details })
     }
-    return failure(status, code, message, status === 401 ? { 'www-authenticate': 'Bearer' } : {})
+    return errorReply(status, code, message, status === 401 ? { 'www-authenticate': 'Bearer' } : {})
   }
 }
 
@@ -76,7 +77,7 @@ function tokenOf({ token, authorization }: HttpRequest): string {
   const values =
     token.length > 0
       ? token.map((one) => `Bearer ${one}`)
-      : authorization.filter((value) => !BASIC.test(value))
+      : authorization.filter((value) => !BASIC_AUTH.test(value))
   return bearerTokenOf(values, 'header')
 }
 
@@ -90,6 +91,6 @@ function checkHost(header: string, names: readonly string[]): void {
   )
 }
 
-function failure(status: number, code: ErrorCode, message: string, headers = {}): HttpReply {
+function errorReply(status: number, code: ErrorCode, message: string, headers = {}): HttpReply {
   return { ...jsonReply({ code, message }), status, headers }
 }

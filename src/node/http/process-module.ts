@@ -9,16 +9,16 @@ import { findNode } from '../process/node-setup.ts'
 import type { ProcessContext } from '../process/process-context.ts'
 import { answerHttp } from './http-router.ts'
 
-const EXPOSITION = 'text/plain; version=0.0.4; charset=utf-8'
+const PROMETHEUS_CONTENT_TYPE = 'text/plain; version=0.0.4; charset=utf-8'
 
 export function httpModule(node: NodeContext, host: ProcessContext): NodeModule {
-  const { http, httpUrl, host: name } = findNode(host.config, node.options.nodeId)
+  const { http, httpUrl, host: hostName } = findNode(host.config, node.options.nodeId)
   if (http === undefined) return {}
-  const publicHost = httpUrl?.replace(/^https?:\/\/|(:\d+)?(\/.*)?$/g, '') ?? name
+  const publicHost = httpUrl?.replace(/^https?:\/\/|(:\d+)?(\/.*)?$/g, '') ?? hostName
   const ports = {
     ...node.ports,
     routes: host.httpRoutes,
-    names: [name, http.host, publicHost, ...(host.config.httpHosts ?? [])],
+    names: [hostName, http.host, publicHost, ...(host.config.httpHosts ?? [])],
     callers: node.callers,
     table: () => node.dataPlane?.access,
   }
@@ -30,12 +30,12 @@ export function httpModule(node: NodeContext, host: ProcessContext): NodeModule 
   return {
     async start() {
       host.serveHttp([
-        { path: '/healthz', access: 'probe', answer: () => probe(whyDead()) },
-        { path: '/readyz', access: 'probe', answer: () => probe(whyDead() ?? whyUnready()) },
+        { path: '/healthz', access: 'probe', answer: () => probeReply(whyDead()) },
+        { path: '/readyz', access: 'probe', answer: () => probeReply(whyDead() ?? whyUnready()) },
         {
           path: '/metrics',
           access: 'monitor',
-          answer: () => ({ type: EXPOSITION, body: prometheusText(node.metrics()) }),
+          answer: () => ({ type: PROMETHEUS_CONTENT_TYPE, body: prometheusText(node.metrics()) }),
         },
       ])
       const { HttpPort } = await import('../../adapters/http/http-port.ts')
@@ -50,7 +50,7 @@ export function httpModule(node: NodeContext, host: ProcessContext): NodeModule 
 }
 
 /** Builds the reply to a probe. Probes need no credentials, so `cause` must not name any node. */
-function probe(cause: string | undefined): HttpReply {
+function probeReply(cause: string | undefined): HttpReply {
   const body = cause === undefined ? 'ok\n' : `unavailable: ${cause}\n`
   return { status: cause === undefined ? 200 : 503, type: 'text/plain', body }
 }

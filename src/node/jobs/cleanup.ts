@@ -1,7 +1,7 @@
 /**
  * Removes entries that have not been written for a long time, whatever their time to live. Each node scans the
- * partitions of which it is primary and replicates the removals in the same way as expiries. A partition that changes
- * its primary meanwhile is left for the next run.
+ * partitions of which it is primary, and replicates the removals like expiries. A partition whose primary changes
+ * during the scan is left for the next run.
  */
 
 import type { CallHandler } from '../../control/node-calls.ts'
@@ -27,28 +27,31 @@ interface CleanupPorts {
   plane(): DataPlane | undefined
 }
 
-interface Request {
+interface CleanupRequest {
   readonly beforeMs: number
   readonly regions: readonly string[]
   readonly isDryRun: boolean
-  readonly state?: State
+  readonly state?: ScanState
 }
 
-interface State {
+interface ScanState {
   /** The scan continues at this partition and `hash`. */
   readonly partition: number
   readonly hash: number
+  /** `seen` and `removed` count entries, and `skipped` counts partitions. */
   readonly seen: number
   readonly removed: number
   readonly skipped: number
 }
 
-const START: State = { partition: 0, hash: 0, seen: 0, removed: 0, skipped: 0 }
+const INITIAL_STATE: ScanState = { partition: 0, hash: 0, seen: 0, removed: 0, skipped: 0 }
 const HASH_END = 2 ** 32
 /** The number of entries examined per event-loop turn, which takes some tenths of a millisecond. */
-const PER_TURN = 256
-/** Limits removals to some ten thousand per second, because they are replicated. */
-const PAUSE_MS = 5
+const ENTRIES_PER_TURN = 256
+/**
+ * The pause after a batch of removals. Removals are replicated, so they are limited to tens of thousands per second.
+ */
+const REMOVAL_PAUSE_MS = 5
 
 export function cleanupJob(ports: SharedWorkPorts, clock: Clock): JobKind {
   return {
@@ -57,31 +60,34 @@ export function cleanupJob(ports: SharedWorkPorts, clock: Clock): JobKind {
       const { olderThanMs, regions } = cleanupSpec(context.spec)
       const { isDryRun } = context
       const beforeMs = clock.wallMs() - olderThanMs
-      const known = ports.topology()?.regions.map(({ name }) => name) ?? []
-      const unknown = regions.find((name) => !known.includes(name))
-      if (unknown !== undefined)
-        throw new CacheError('UNKNOWN_REGION', `there is no region ${unknown}; there are ${known.join(', ')}`)
-      const shares = await shareOut<State>(ports, context, CLEANUP, { beforeMs, regions, isDryRun })
+      const regionNames = ports.topology()?.regions.map(({ name }) => name) ?? []
+      const unknownRegion = regions.find((name) => !regionNames.includes(name))
+      if (unknownRegion !== undefined)
+        throw new CacheError(
+          'UNKNOWN_REGION',
+          `there is no region ${unknownRegion}; there are ${regionNames.join(', ')}`,
+        )
+      const statesByNode = await shareOut<ScanState>(ports, context, CLEANUP, { beforeMs, regions, isDryRun })
       const sum = { seen: 0, removed: 0, skipped: 0 }
-      for (const { seen, removed, skipped } of shares.values()) {
+      for (const { seen, removed, skipped } of statesByNode.values()) {
         sum.seen += seen
         sum.removed += removed
         sum.skipped += skipped
       }
       const verb = isDryRun ? 'would remove' : 'removed'
-      const left =
+      const skippedText =
         sum.skipped === 0 ? '' : `; ${sum.skipped} partitions were moving and wait for the next run`
-      return `${verb} ${sum.removed} of ${sum.seen} entries on ${shares.size} nodes${left}`
+      return `${verb} ${sum.removed} of ${sum.seen} entries on ${statesByNode.size} nodes${skippedText}`
     },
   }
 }
 
-/** Creates the handler that cleans this node's partitions when the job's owner calls it. */
+/** Creates the handler that cleans this node's partitions. The node that runs the job calls it. */
 export function cleanupShare({ clock, scheduler, plane }: CleanupPorts): CallHandler {
-  return async (asked, signal): Promise<Share<State>> => {
-    const { beforeMs, regions, isDryRun, state = START } = asked as Request
-    const { engine, replicator, topology } = plane() ?? notReady()
-    const ids = new Set(
+  return async (request, signal): Promise<Share<ScanState>> => {
+    const { beforeMs, regions, isDryRun, state = INITIAL_STATE } = request as CleanupRequest
+    const { engine, replicator, topology } = plane() ?? throwNotReady()
+    const regionIds = new Set(
       topology.regions
         .filter(({ name }) => regions.length === 0 || regions.includes(name))
         .map(({ regionId }) => regionId as number),
@@ -96,12 +102,12 @@ export function cleanupShare({ clock, scheduler, plane }: CleanupPorts): CallHan
           return { isDone: false, state: { partition, hash, seen, removed, skipped } }
         let work = 0
         let removals = 0
-        while (work < PER_TURN && hash < HASH_END) {
+        while (work < ENTRIES_PER_TURN && hash < HASH_END) {
           const page = replicator.expiryAndEviction.removeOlder(
             partition,
             hash,
             beforeMs,
-            (id) => ids.has(id),
+            (id) => regionIds.has(id),
             isDryRun,
           )
           if (page === undefined) {
@@ -115,7 +121,7 @@ export function cleanupShare({ clock, scheduler, plane }: CleanupPorts): CallHan
           removals += page.removed
         }
         removed += removals
-        await (removals > 0 && !isDryRun ? sleep(scheduler, PAUSE_MS) : nextTurn(scheduler))
+        await (removals > 0 && !isDryRun ? sleep(scheduler, REMOVAL_PAUSE_MS) : nextTurn(scheduler))
         // The engine may have dropped the partition.
         if (!engine.hasPartition(partition)) break
       }
@@ -132,6 +138,6 @@ function cleanupSpec(spec: JobSpec): CleanupSpec {
   return { olderThanMs, regions: names }
 }
 
-function notReady(): never {
+function throwNotReady(): never {
   throw new CacheError('NOT_READY', 'the node is still starting')
 }

@@ -1,7 +1,7 @@
 /**
- * Frees the memory of dead (overwritten or deleted) records, on each node where they exceed a given share of the log. A
- * node compacts by itself once the dead bytes exceed a tenth of the log plus two segments. This job goes further, and
- * releases the emptied segments.
+ * The engine stores entries in a log of memory segments, where overwritten and deleted records remain as dead bytes. A
+ * node compacts its log automatically once the dead bytes exceed a tenth of the log plus two segments. This job
+ * compacts on each node where they exceed a configured share, and also releases the emptied segments.
  */
 
 import type { CallHandler } from '../../control/node-calls.ts'
@@ -15,13 +15,13 @@ import { SHARE_MS, type Share, type SharedWorkPorts, shareOut } from './fan-out.
 
 export const COMPACT = 'compact'
 
-interface Request {
+interface CompactRequest {
   readonly threshold: number
   readonly isDryRun: boolean
-  readonly state?: State
+  readonly state?: CompactState
 }
 
-interface State {
+interface CompactState {
   readonly deadBytesBefore: number
   readonly deadBytes: number
   readonly logBytesBefore: number
@@ -30,10 +30,10 @@ interface State {
   readonly isWorking: boolean
 }
 
-/** Bytes examined or copied per turn of the event loop: below a millisecond. */
+/** The bytes examined or copied per turn of the event loop, which takes less than a millisecond. */
 const BYTES_PER_TURN = 256 * 1024
-/** Compaction continues down to this fraction of the threshold, so that the next write does not exceed it again. */
-const GOAL = 0.5
+/** Compaction continues down to this fraction of the threshold, so that the next writes stay below the threshold. */
+const TARGET_FRACTION = 0.5
 
 export function compactJob(ports: SharedWorkPorts): JobKind {
   return {
@@ -41,51 +41,57 @@ export function compactJob(ports: SharedWorkPorts): JobKind {
     async run(context: JobContext): Promise<string> {
       const threshold = thresholdOf(context.spec)
       const { isDryRun } = context
-      const shares = await shareOut<State>(ports, context, COMPACT, { threshold, isDryRun })
-      const texts = [...shares].map(([nodeId, state]) => `${nodeId} ${textOf(state, isDryRun)}`)
+      const statesByNode = await shareOut<CompactState>(ports, context, COMPACT, { threshold, isDryRun })
+      const texts = [...statesByNode].map(([nodeId, state]) => `${nodeId} ${textOf(state, isDryRun)}`)
       return texts.join('; ')
     },
   }
 }
 
-/** Creates the handler that compacts this node's memory when the job's owner calls it. */
+/** Creates the handler that compacts this node's memory. The node that runs the job calls it. */
 export function compactShare(
   clock: Clock,
   scheduler: Scheduler,
   plane: () => DataPlane | undefined,
 ): CallHandler {
-  return async (asked, signal): Promise<Share<State>> => {
-    const { threshold, isDryRun, state } = asked as Request
+  return async (request, signal): Promise<Share<CompactState>> => {
+    const { threshold, isDryRun, state } = request as CompactRequest
     const engine = plane()?.engine
     if (engine === undefined) throw new CacheError('NOT_READY', 'the node is still starting')
-    const dead = (): number => engine.deadBytes / Math.max(1, engine.stats.logBytes)
-    const before = state ?? {
+    const deadRatio = (): number => engine.deadBytes / Math.max(1, engine.stats.logBytes)
+    const initialState = state ?? {
       deadBytesBefore: engine.deadBytes,
       logBytesBefore: engine.stats.logBytes,
-      isWorking: dead() > threshold,
+      isWorking: deadRatio() > threshold,
     }
-    const { deadBytesBefore, logBytesBefore } = before
-    let isDone = isDryRun || !before.isWorking
+    const { deadBytesBefore, logBytesBefore } = initialState
+    let isDone = isDryRun || !initialState.isWorking
     const untilMs = clock.monotonicMs() + SHARE_MS
     while (!isDone && clock.monotonicMs() < untilMs && !signal.aborted) {
-      isDone = engine.compact(BYTES_PER_TURN) === 0 || dead() <= threshold * GOAL
+      isDone = engine.compact(BYTES_PER_TURN) === 0 || deadRatio() <= threshold * TARGET_FRACTION
       await nextTurn(scheduler)
     }
     // The engine keeps emptied segments for later writes. Unless they are released, the job may free no memory.
-    if (before.isWorking && !isDryRun) engine.releaseIdle()
+    if (initialState.isWorking && !isDryRun) engine.releaseIdle()
     const { deadBytes } = engine
     const { logBytes } = engine.stats
-    const now = { deadBytesBefore, logBytesBefore, deadBytes, logBytes, isWorking: before.isWorking }
-    return { isDone, state: now }
+    const newState = {
+      deadBytesBefore,
+      logBytesBefore,
+      deadBytes,
+      logBytes,
+      isWorking: initialState.isWorking,
+    }
+    return { isDone, state: newState }
   }
 }
 
-function textOf(state: State, isDryRun: boolean): string {
+function textOf(state: CompactState, isDryRun: boolean): string {
   const { deadBytesBefore, logBytesBefore, deadBytes, logBytes, isWorking } = state
-  const before = percent(deadBytesBefore, logBytesBefore)
-  if (!isWorking) return `${before} dead: nothing to do`
-  if (isDryRun) return `${before} dead: would compact`
-  return `${before} dead, now ${percent(deadBytes, logBytes)}`
+  const initialPercent = percent(deadBytesBefore, logBytesBefore)
+  if (!isWorking) return `${initialPercent} dead: nothing to do`
+  if (isDryRun) return `${initialPercent} dead: would compact`
+  return `${initialPercent} dead, now ${percent(deadBytes, logBytes)}`
 }
 
 function percent(part: number, whole: number): string {

@@ -1,11 +1,12 @@
 /**
- * Distributes a job over the nodes, each working on its part of the data. The job's owner calls one node after the
- * other. Each works for a short time, returns its position and is called again.
+ * Distributes a maintenance job over the nodes, so that each node works on its own data. The node that runs the job
+ * (the owner) calls the nodes one after the other. A called node works for a short time, returns its position and is
+ * called again.
  *
- * Only the caller keeps state between two calls. A node or owner that dies leaves nothing behind, and another owner can
+ * Only the owner holds state between two calls. A crash therefore leaves nothing to clean up, and a new owner can
  * safely start from the beginning.
  *
- * A node that fails its share is named at the end; the other nodes still complete theirs.
+ * If a node fails, the other nodes still complete their work, and the final error names the failed node.
  */
 
 import type { NodeCalls } from '../../control/node-calls.ts'
@@ -31,16 +32,16 @@ export interface SharedWorkPorts {
 /** How long a node works before it replies. */
 export const SHARE_MS: number = 200
 const CALL_TIMEOUT_MS = 10_000
-/** The attempts per call. They last long enough for a node that hangs to be declared dead. */
-const TRIES = 20
-const PAUSE_MS = 500
+/** The attempts per call. Together they last long enough for a node that hangs to be declared dead. */
+const TRIES_MAX = 20
+const RETRY_PAUSE_MS = 500
 const ROUNDS_MAX = 3
 /** The pause after a node was lost, during which new primaries wait for the dead primary's lease to expire. */
-const TAKEOVER_MS = 1500
+const TAKEOVER_WAIT_MS = 1500
 
 /**
- * Has each node that is up do its share. If one goes down meanwhile, all remaining nodes are called once more, because
- * they now lead its partitions.
+ * Has each running node do its share of the work. If a node goes down before it is done, all remaining nodes are called
+ * again, because they have taken over its partitions.
  * @returns the result of each node
  * @throws CacheError of the first node that failed, after all others have finished; ABORTED
  */
@@ -53,26 +54,26 @@ export async function shareOut<State extends object>(
   for (let round = 1; ; round++) {
     const states = new Map<string, State>()
     const failures: string[] = []
-    let isAnyLost = false
+    let hasLostNode = false
     let cause: CacheError | undefined
     const nodes = nodesUp(ports)
     for (const [done, nodeId] of nodes.entries()) {
       context.report({ done, total: nodes.length, text: nodeId })
       try {
-        states.set(nodeId, await askNode<State>(ports, context, nodeId, topic, request))
+        states.set(nodeId, await callUntilDone<State>(ports, context, nodeId, topic, request))
       } catch (error) {
         const failure = toCacheError(error)
         if (context.signal.aborted) throw failure
         if (!nodesUp(ports).includes(nodeId)) {
-          isAnyLost = true
+          hasLostNode = true
           continue
         }
         cause ??= failure
         failures.push(`${nodeId}: ${failure.message}`)
       }
     }
-    if (isAnyLost && round < ROUNDS_MAX) {
-      await sleep(ports.scheduler, TAKEOVER_MS)
+    if (hasLostNode && round < ROUNDS_MAX) {
+      await sleep(ports.scheduler, TAKEOVER_WAIT_MS)
       continue
     }
     if (cause === undefined) return states
@@ -84,7 +85,7 @@ export async function shareOut<State extends object>(
  * Calls a node until its share is complete. Retries for a while if it does not answer, but not once it is declared
  * dead.
  */
-async function askNode<State extends object>(
+async function callUntilDone<State extends object>(
   ports: SharedWorkPorts,
   { signal, check }: JobContext,
   nodeId: string,
@@ -95,17 +96,17 @@ async function askNode<State extends object>(
   for (let tries = 0; ; ) {
     check()
     try {
-      const asked = { ...request, state }
-      const limits = { timeoutMs: CALL_TIMEOUT_MS, signal }
-      const reply = (await ports.calls.call(nodeId, topic, asked, limits)) as Share<State>
+      const requestWithState = { ...request, state }
+      const callOptions = { timeoutMs: CALL_TIMEOUT_MS, signal }
+      const reply = (await ports.calls.call(nodeId, topic, requestWithState, callOptions)) as Share<State>
       if (reply.isDone) return reply.state
       state = reply.state
       tries = 0
     } catch (error) {
       const failure = toCacheError(error)
-      if (signal.aborted || !failure.retryable || ++tries >= TRIES || !nodesUp(ports).includes(nodeId))
+      if (signal.aborted || !failure.retryable || ++tries >= TRIES_MAX || !nodesUp(ports).includes(nodeId))
         throw failure
-      await sleep(ports.scheduler, PAUSE_MS)
+      await sleep(ports.scheduler, RETRY_PAUSE_MS)
     }
   }
 }

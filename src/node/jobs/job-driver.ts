@@ -1,6 +1,6 @@
 /**
- * Schedules jobs on the coordinator: turns scheduled times into runs or reports them as missed, and moves a run to
- * another node when its owner is gone.
+ * Schedules recurring jobs, such as backups, on the coordinator. When a job is due, the driver creates a run and
+ * assigns it to a node (its owner), or records the time as missed. If an owner is gone, its run is reassigned.
  *
  * All decisions follow from the topology and the clock, so a new coordinator continues seamlessly. If two nodes both
  * act as coordinator, the consensus accepts only one of their changes.
@@ -32,21 +32,21 @@ export interface JobDriverPorts {
   /** The jobs that the configuration defines. */
   readonly jobs: readonly JobDefinition[]
   isAlive(process: ProcessName): boolean
-  /** Whether that process is certain to serve no more. */
+  /** Whether the process has certainly stopped serving, and is not merely unreachable. */
   isProvenDead(topology: Topology, process: ProcessName): boolean
   /** Called when this node cannot parse the schedule of a job in the topology. */
   unreadable(job: JobRecord, error: unknown): void
 }
 
 /** How long to wait before a run is reassigned. By then an owner that is only disconnected has aborted the run. */
-const TAKEOVER_MS = 1.25 * OWNERSHIP_MS
+const REASSIGN_AFTER_MS = 1.25 * OWNERSHIP_MS
 /** A run that its owner has not ended this long after its time limit is recorded as failed. */
 const OVERDUE_MS = 30_000
 /** A proposed change that has not taken effect is proposed again after this time, with a new timestamp. */
-const REPEAT_MS = 2000
-/** Longest wait between two checks of the schedule, because the clock may be set. */
+const REPROPOSE_MS = 2000
+/** The longest wait between two checks of the schedule. It is limited because the wall clock may jump. */
 const WAIT_MAX_MS = 60_000
-const RETRY_MS = 500
+const BUSY_CHECK_MS = 500
 
 export interface DriverStep {
   readonly changes: readonly TopologyChange[]
@@ -57,7 +57,7 @@ export interface DriverStep {
 export class JobDriver {
   readonly #ports: JobDriverPorts
   readonly #schedules = new Map<string, Schedule | undefined>()
-  /** Since when an owner has been considered gone, or a run has been open, by run and attempt. */
+  /** When each attempt was first seen running (keys `open/…`), and when its owner was first seen gone (`gone/…`). */
   readonly #sinceMs = new Map<string, number>()
   readonly #proposedMs = new Map<string, number>()
 
@@ -72,93 +72,93 @@ export class JobDriver {
     const wallMs = Math.max(0, Math.floor(this.#ports.clock.wallMs()))
     const changes: TopologyChange[] = []
     const propose = (key: string, change: TopologyChange): void => {
-      const beforeMs = this.#proposedMs.get(key)
-      if (!isCoordinator || (beforeMs !== undefined && nowMs - beforeMs < REPEAT_MS)) return
+      const lastProposedMs = this.#proposedMs.get(key)
+      if (!isCoordinator || (lastProposedMs !== undefined && nowMs - lastProposedMs < REPROPOSE_MS)) return
       this.#proposedMs.set(key, nowMs)
       changes.push(change)
     }
     let waitMs = WAIT_MAX_MS
     for (const job of this.#ports.jobs) {
       if (jobs.some(({ name }) => name === job.name)) continue
-      waitMs = Math.min(waitMs, RETRY_MS)
+      waitMs = Math.min(waitMs, BUSY_CHECK_MS)
       propose(`define/${job.name}`, { kind: 'JobDefined', job, sinceMs: wallMs })
     }
     for (const job of jobs) {
       if (job.schedule === '' || runs.some((run) => run.job === job.name)) continue
-      const schedule = this.#schedule(job)
+      const schedule = this.#parsedSchedule(job)
       if (schedule === undefined) continue
       const due = nextDue(job, schedule, wallMs)
       if (due.kind === 'wait') {
         if (due.untilMs !== undefined) waitMs = Math.min(waitMs, Math.max(1, due.untilMs - wallMs))
         continue
       }
-      waitMs = Math.min(waitMs, RETRY_MS)
-      const at = { job: job.name, after: job.accountedMs }
+      waitMs = Math.min(waitMs, BUSY_CHECK_MS)
+      const jobFields = { job: job.name, after: job.accountedMs }
       const key = `due/${job.name}/${job.accountedMs}/${due.kind}`
       if (due.kind === 'missed') {
         const { fromMs, toMs, count, reason } = due
-        propose(key, { kind: 'JobMissed', ...at, fromMs, toMs, count, reason })
+        propose(key, { kind: 'JobMissed', ...jobFields, fromMs, toMs, count, reason })
         continue
       }
       const owner = this.chooseOwner(topology, { job: job.name, atMs: due.atMs, isManual: false }, 1)
       if (owner !== undefined)
-        propose(key, { kind: 'JobClaimed', ...at, atMs: due.atMs, owner, startedMs: wallMs })
+        propose(key, { kind: 'JobClaimed', ...jobFields, atMs: due.atMs, owner, startedMs: wallMs })
     }
     for (const run of runs) {
-      waitMs = Math.min(waitMs, RETRY_MS)
+      waitMs = Math.min(waitMs, BUSY_CHECK_MS)
       const change = this.#supervise(topology, run, nowMs, wallMs)
       if (change !== undefined) propose(`${change.kind}/${runKey(run)}`, change)
     }
-    this.#forget(runs, nowMs)
+    this.#dropOldTimes(runs, nowMs)
     return { changes, waitMs }
   }
 
   /** Chooses the owner of a run. Returns undefined if no node is available. */
   chooseOwner(topology: Topology, run: RunName, attempt: number): ProcessName | undefined {
-    const able = topology.nodes
+    const candidates = topology.nodes
       .filter((node) => node.state === 'active' && this.#ports.isAlive(node))
       .sort((a, b) => (a.nodeId < b.nodeId ? -1 : 1))
     const name = Buffer.from(`${run.job}/${run.atMs}`)
-    const chosen = able[(xxh32(name, 0, name.length, 0) + attempt) % Math.max(1, able.length)]
-    return chosen && { nodeId: chosen.nodeId, incarnation: chosen.incarnation }
+    const chosenNode = candidates[(xxh32(name, 0, name.length, 0) + attempt) % Math.max(1, candidates.length)]
+    return chosenNode && { nodeId: chosenNode.nodeId, incarnation: chosenNode.incarnation }
   }
 
   /** Returns the change that ends an overdue run, or that reassigns or ends a run whose owner is gone. */
   #supervise(topology: Topology, run: OpenRun, nowMs: number, wallMs: number): TopologyChange | undefined {
     const { job, atMs, isManual, attempt, owner, timeLimitMs } = run
     const name = { job, atMs, isManual }
-    const openMs = nowMs - this.#since(`open/${runKey(run)}`, nowMs)
-    const ended = (outcome: 'failed' | 'cancelled', result: string): TopologyChange => {
+    const openMs = nowMs - this.#firstSeenMs(`open/${runKey(run)}`, nowMs)
+    const endChange = (outcome: 'failed' | 'cancelled', result: string): TopologyChange => {
       return { kind: 'JobEnded', run: name, attempt, outcome, result, endedMs: wallMs }
     }
     if (isProcessUp(topology, owner)) {
       this.#sinceMs.delete(`gone/${runKey(run)}`)
       return openMs > timeLimitMs + OVERDUE_MS
-        ? ended('failed', `${owner.nodeId} did not finish the run within its time limit`)
+        ? endChange('failed', `${owner.nodeId} did not finish the run within its time limit`)
         : undefined
     }
-    const goneMs = nowMs - this.#since(`gone/${runKey(run)}`, nowMs)
-    if (goneMs < TAKEOVER_MS && !this.#ports.isProvenDead(topology, owner)) return undefined
-    if (run.isCancelled) return ended('cancelled', `${owner.nodeId}, which ran it, is gone`)
-    if (attempt >= ATTEMPTS_MAX) return ended('failed', `${attempt} nodes that ran it are gone`)
-    const next = this.chooseOwner(topology, name, attempt + 1)
-    if (next === undefined) return undefined
-    return { kind: 'JobTaken', run: name, attempt: attempt + 1, owner: next, startedMs: wallMs }
+    const goneMs = nowMs - this.#firstSeenMs(`gone/${runKey(run)}`, nowMs)
+    if (goneMs < REASSIGN_AFTER_MS && !this.#ports.isProvenDead(topology, owner)) return undefined
+    if (run.isCancelled) return endChange('cancelled', `${owner.nodeId}, which ran it, is gone`)
+    if (attempt >= ATTEMPTS_MAX) return endChange('failed', `${attempt} nodes that ran it are gone`)
+    const nextOwner = this.chooseOwner(topology, name, attempt + 1)
+    if (nextOwner === undefined) return undefined
+    return { kind: 'JobTaken', run: name, attempt: attempt + 1, owner: nextOwner, startedMs: wallMs }
   }
 
-  #since(key: string, nowMs: number): number {
+  #firstSeenMs(key: string, nowMs: number): number {
     const sinceMs = this.#sinceMs.get(key) ?? nowMs
     this.#sinceMs.set(key, sinceMs)
     return sinceMs
   }
 
-  #forget(runs: readonly OpenRun[], nowMs: number): void {
-    const open = new Set(runs.flatMap((run) => [`open/${runKey(run)}`, `gone/${runKey(run)}`]))
-    for (const key of this.#sinceMs.keys()) if (!open.has(key)) this.#sinceMs.delete(key)
-    for (const [key, atMs] of this.#proposedMs) if (nowMs - atMs >= REPEAT_MS) this.#proposedMs.delete(key)
+  #dropOldTimes(runs: readonly OpenRun[], nowMs: number): void {
+    const liveKeys = new Set(runs.flatMap((run) => [`open/${runKey(run)}`, `gone/${runKey(run)}`]))
+    for (const key of this.#sinceMs.keys()) if (!liveKeys.has(key)) this.#sinceMs.delete(key)
+    for (const [key, atMs] of this.#proposedMs) if (nowMs - atMs >= REPROPOSE_MS) this.#proposedMs.delete(key)
   }
 
-  #schedule(job: JobRecord): Schedule | undefined {
+  #parsedSchedule(job: JobRecord): Schedule | undefined {
     const key = `${job.name} ${job.timeZone} ${job.schedule}`
     if (this.#schedules.has(key)) return this.#schedules.get(key)
     // Only a few schedules are in use at a time, so clearing the whole cache is a cheap way to bound it.

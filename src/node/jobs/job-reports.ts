@@ -1,8 +1,8 @@
 /**
- * Reports how runs ended, by comparing the job history of a new topology with that of the previous one.
+ * Reports the results of job runs, by comparing the job history of each topology with that of the previous topology.
  *
- * Each end is reported once in the cluster: by the node that ran it, or by the coordinator if that node is gone or no
- * node ran it. If the coordinator dies before it reports, the end is only in the history.
+ * Each result is reported once in the cluster, normally by the node that executed the run. The coordinator reports
+ * missed runs, and runs whose node is gone. If the coordinator dies first, the result appears only in the history.
  */
 
 import type { Log } from '../../kernel/log.ts'
@@ -23,7 +23,7 @@ export class JobReports {
     this.#self = self
   }
 
-  /** Starts the counters of a kind at 0. Prometheus sees no increase in a series that begins with the first failure. */
+  /** Sets the counters of a job kind to 0. Otherwise Prometheus would not see the first failure as an increase. */
   registered(kind: string): void {
     for (const result of METRICS.ringcache_job_runs_total.labels['result'] ?? [])
       this.#observer.count('ringcache_job_runs_total', { kind, result }, 0)
@@ -37,31 +37,32 @@ export class JobReports {
   adopted(before: JobsRecord | undefined, topology: Topology, coordinator: string | undefined): void {
     if (before === undefined) return
     const isCoordinator = coordinator === this.#self.nodeId
-    // Consecutive missed times are one entry with a growing count.
-    const known = new Map(before.history.map((run) => [entryKey(run), run.count]))
+    // The history merges consecutive missed runs into one entry with a growing count.
+    const previousCounts = new Map(before.history.map((run) => [entryKey(run), run.count]))
     for (const run of topology.jobs?.history ?? []) {
-      const count = run.count - (known.get(entryKey(run)) ?? 0)
+      const count = run.count - (previousCounts.get(entryKey(run)) ?? 0)
       if (count <= 0 || run.isDryRun) continue
       if (run.outcome === 'missed') {
-        if (isCoordinator) this.#missed(run, count)
+        if (isCoordinator) this.#reportMissed(run, count)
         continue
       }
       if (run.outcome === 'done') this.#clearProblems(run)
-      const isOurs = run.nodeId === this.#self.nodeId || (isCoordinator && !isNodeUp(topology, run.nodeId))
-      if (isOurs) this.#ended(run)
+      const isReporter =
+        run.nodeId === this.#self.nodeId || (isCoordinator && !isNodeUp(topology, run.nodeId))
+      if (isReporter) this.#reportEnd(run)
     }
   }
 
-  /** Clears the job's problem on any node, because this node may have reported the earlier failure. */
+  /** Marks the job's failure events as resolved. Every node does this, because any node may have raised them. */
   #clearProblems({ job }: EndedRun): void {
     this.#observer.settle('job.failed', job)
     this.#observer.settle('job.missed', job)
   }
 
-  #missed(run: EndedRun, times: number): void {
+  #reportMissed(run: EndedRun, newMisses: number): void {
     const { job, kind, atMs, endedMs, count, result } = run
     this.#log.warn('job missed', { job, fromMs: atMs, toMs: endedMs, count, reason: result })
-    this.#observer.count('ringcache_job_runs_missed_total', { kind }, times)
+    this.#observer.count('ringcache_job_runs_missed_total', { kind }, newMisses)
     this.#observer.raise('job.missed', {
       message: `${job} did not run when it was due: ${result}`,
       subject: job,
@@ -69,7 +70,7 @@ export class JobReports {
     })
   }
 
-  #ended(run: EndedRun): void {
+  #reportEnd(run: EndedRun): void {
     const { job, kind, atMs, attempt, nodeId, outcome, result } = run
     this.#observer.count('ringcache_job_runs_total', { kind, result: outcome })
     if (outcome !== 'failed') return

@@ -1,13 +1,13 @@
 /**
- * Executes the runs that the topology record assigns to this process, and commits their results.
+ * Executes the job runs that the topology assigns to this process (their owner), and commits their results.
  *
- * A run starts when a record names this process as its owner. It ends here when a later record reassigns it, when it is
- * cancelled or exceeds its time limit, when the node stops, or when ownership is no longer certain: after
- * `OWNERSHIP_MS` without contact with a majority of the voters, another process may have taken it over. Others wait
- * longer than that before they take over (job-driver.ts), so two processes never execute one run at the same time. If
- * contact returns and no other process took the run, it starts again here as another attempt.
+ * A run is aborted when it is reassigned or cancelled, when it exceeds its time limit, or when the node stops. It is
+ * also aborted after `OWNERSHIP_MS` without contact with a majority of the voters, because this process would not learn
+ * of a reassignment. The coordinator waits longer than that before it reassigns a run (job-driver.ts), so two processes
+ * never execute a run at the same time. If contact returns and the run was not reassigned, it starts again here as a
+ * new attempt.
  *
- * A result is proposed until a record shows it, or shows that the run belongs to another process.
+ * A result is proposed repeatedly, until the topology contains the result or names another owner.
  */
 
 import type { JobContext, JobKind, JobSpec, RunProgress } from '../../jobs/job-kind.ts'
@@ -35,26 +35,27 @@ export interface JobRunnerPorts {
 export const OWNERSHIP_MS: number = 3000
 const CHECK_MS = 500
 
+/** A run is `lost` if it was reassigned, `uncertain` if it may have been, and `late` if it exceeded its time limit. */
 type StopReason = 'lost' | 'uncertain' | 'cancelled' | 'late' | 'stopping'
 
-interface Running {
+interface Execution {
   readonly run: OpenRun
   readonly abort: AbortController
   readonly startedMs: number
-  limit: Timer | undefined
+  timeoutTimer: Timer | undefined
   stop: StopReason | undefined
   progress: RunProgress | undefined
   /** The result; undefined while the run continues. */
   end: { readonly outcome: 'done' | 'failed'; readonly result: string } | undefined
-  /** The change that commits the result; identical on each attempt. */
-  ending: TopologyChange | undefined
+  /** The topology change that commits the result. It is built once, so that repeated proposals are identical. */
+  endChange: TopologyChange | undefined
 }
 
 export class JobRunner {
   readonly #ports: JobRunnerPorts
   readonly #kinds = new Map<string, JobKind>()
   /** The runs on this node, by job name. */
-  readonly #running = new Map<string, Running>()
+  readonly #executions = new Map<string, Execution>()
   readonly #timer: SleepingTimer
   #isStopping = false
 
@@ -69,29 +70,29 @@ export class JobRunner {
 
   /** Progress of a run on this node. */
   progress(job: string): RunProgress | undefined {
-    return this.#running.get(job)?.progress
+    return this.#executions.get(job)?.progress
   }
 
   /** Starts and stops runs to match the newest topology. */
   adopted(): void {
     const runs = this.#ports.topology()?.jobs?.runs
-    if (runs === undefined || (runs.length === 0 && this.#running.size === 0)) return
-    for (const [job, running] of this.#running) {
-      const open = runs.find((one) => isSameRun(one, running.run))
-      const isOurs = open !== undefined && this.#owns(open) && open.attempt === running.run.attempt
-      if (!isOurs) this.#stop(running, 'lost')
-      else if (open.isCancelled) this.#stop(running, 'cancelled')
-      if (!isOurs && running.end !== undefined) this.#running.delete(job)
+    if (runs === undefined || (runs.length === 0 && this.#executions.size === 0)) return
+    for (const [job, execution] of this.#executions) {
+      const openRun = runs.find((one) => isSameRun(one, execution.run))
+      const isOurs = openRun !== undefined && this.#owns(openRun) && openRun.attempt === execution.run.attempt
+      if (!isOurs) this.#stop(execution, 'lost')
+      else if (openRun.isCancelled) this.#stop(execution, 'cancelled')
+      if (!isOurs && execution.end !== undefined) this.#executions.delete(job)
     }
     if (this.#isStopping) return
-    for (const run of runs) if (this.#owns(run) && !this.#running.has(run.job)) this.#begin(run)
+    for (const run of runs) if (this.#owns(run) && !this.#executions.has(run.job)) this.#begin(run)
   }
 
-  /** The node stops; other nodes continue its runs. */
+  /** Aborts all runs because this node is stopping. Other nodes will take them over. */
   stop(): void {
     this.#isStopping = true
     this.#timer.cancel()
-    for (const running of this.#running.values()) this.#stop(running, 'stopping')
+    for (const execution of this.#executions.values()) this.#stop(execution, 'stopping')
   }
 
   #owns({ owner }: OpenRun): boolean {
@@ -111,91 +112,95 @@ export class JobRunner {
       return
     }
     const { job, atMs, attempt, isManual, kind, isDryRun, timeLimitMs } = run
-    const running: Running = {
+    const execution: Execution = {
       run,
       abort: new AbortController(),
       startedMs: clock.monotonicMs(),
-      limit: undefined,
+      timeoutTimer: undefined,
       stop: undefined,
       progress: undefined,
       end: undefined,
-      ending: undefined,
+      endChange: undefined,
     }
-    this.#running.set(job, running)
-    running.limit = scheduler.after(timeLimitMs, () => this.#stop(running, 'late'))
+    this.#executions.set(job, execution)
+    execution.timeoutTimer = scheduler.after(timeLimitMs, () => this.#stop(execution, 'late'))
     this.#timer.wake()
     log.info('job begins', { job, atMs, attempt, kind })
-    if (run.isCancelled) this.#stop(running, 'cancelled')
+    if (run.isCancelled) this.#stop(execution, 'cancelled')
     const context: JobContext = {
       run: { job, atMs, attempt, isManual, kind },
       spec: specOf(run.spec),
       isDryRun,
-      signal: running.abort.signal,
+      signal: execution.abort.signal,
       check: () => {
-        if (running.stop === undefined && !this.#isOwnershipCertain()) this.#stop(running, 'uncertain')
-        if (running.stop !== undefined) throw running.abort.signal.reason as CacheError
+        if (execution.stop === undefined && !this.#isOwnershipCertain()) this.#stop(execution, 'uncertain')
+        if (execution.stop !== undefined) throw execution.abort.signal.reason as CacheError
       },
       report: (progress) => {
-        running.progress = progress
+        execution.progress = progress
       },
     }
-    this.#work(context).then(
-      (result) => this.#settled(running, 'done', result),
-      (error: unknown) => this.#settled(running, 'failed', toCacheError(error).message),
+    this.#execute(context).then(
+      (result) => this.#onFinished(execution, 'done', result),
+      (error: unknown) => this.#onFinished(execution, 'failed', toCacheError(error).message),
     )
   }
 
-  async #work(context: JobContext): Promise<string> {
+  async #execute(context: JobContext): Promise<string> {
     const { kind } = context.run
-    const known = this.#kinds.get(kind)
-    if (known === undefined)
+    const jobKind = this.#kinds.get(kind)
+    if (jobKind === undefined)
       throw new CacheError(
         'UNSUPPORTED',
         `this node does not support jobs of kind ${kind}: it may run an older release`,
       )
     context.check()
-    return known.run(context)
+    return jobKind.run(context)
   }
 
-  #stop(running: Running, why: StopReason): void {
+  #stop(execution: Execution, stopReason: StopReason): void {
     // A finished run keeps its result, whoever owns it now.
-    if (running.end !== undefined || running.stop !== undefined) return
-    running.stop = why
-    running.limit?.cancel()
-    running.abort.abort(new CacheError('ABORTED', reasonOf(why, running.run)))
+    if (execution.end !== undefined || execution.stop !== undefined) return
+    execution.stop = stopReason
+    execution.timeoutTimer?.cancel()
+    execution.abort.abort(new CacheError('ABORTED', reasonOf(stopReason, execution.run)))
   }
 
-  #settled(running: Running, outcome: 'done' | 'failed', result: string): void {
-    running.limit?.cancel()
-    running.end = { outcome, result: oneLine(result) }
-    const { job, atMs, attempt } = running.run
-    const ms = Math.round(this.#ports.clock.monotonicMs() - running.startedMs)
-    const logFields = { job, atMs, attempt, outcome, result: running.end.result, ms }
+  #onFinished(execution: Execution, outcome: 'done' | 'failed', result: string): void {
+    execution.timeoutTimer?.cancel()
+    execution.end = { outcome, result: oneLine(result) }
+    const { job, atMs, attempt } = execution.run
+    const ms = Math.round(this.#ports.clock.monotonicMs() - execution.startedMs)
+    const logFields = { job, atMs, attempt, outcome, result: execution.end.result, ms }
     if (outcome === 'failed') this.#ports.log.warn('job ends', logFields)
     else this.#ports.log.info('job ends', logFields)
     if (this.#isStopping && outcome === 'failed') return
-    if (running.stop === 'lost') {
-      this.#running.delete(job)
+    if (execution.stop === 'lost') {
+      this.#executions.delete(job)
       this.adopted()
     } else {
-      this.#commitEnd(running)
+      this.#commitEnd(execution)
       this.#timer.wake()
     }
   }
 
-  #commitEnd(running: Running): void {
-    const { run, end, stop } = running
+  #commitEnd(execution: Execution): void {
+    const { run, end, stop } = execution
     if (end === undefined) return
-    running.ending ??= this.#ending(run, end, stop)
-    this.#ports.propose(running.ending)
+    execution.endChange ??= this.#buildEndChange(run, end, stop)
+    this.#ports.propose(execution.endChange)
   }
 
-  #ending(run: OpenRun, end: NonNullable<Running['end']>, stop: StopReason | undefined): TopologyChange {
+  #buildEndChange(
+    run: OpenRun,
+    end: NonNullable<Execution['end']>,
+    stop: StopReason | undefined,
+  ): TopologyChange {
     const { job, atMs, isManual, attempt } = run
     const name = { job, atMs, isManual }
     const nowMs = Math.max(0, Math.round(this.#ports.clock.wallMs()))
-    const wasGivenUp = stop === 'uncertain' && end.outcome === 'failed'
-    if (wasGivenUp && attempt < ATTEMPTS_MAX)
+    const wasAbandoned = stop === 'uncertain' && end.outcome === 'failed'
+    if (wasAbandoned && attempt < ATTEMPTS_MAX)
       return { kind: 'JobTaken', run: name, attempt: attempt + 1, owner: this.#ports.self, startedMs: nowMs }
     const isCancelled = stop === 'cancelled' && end.outcome === 'failed'
     const outcome = isCancelled ? 'cancelled' : end.outcome
@@ -205,19 +210,19 @@ export class JobRunner {
   /** The periodic check of ownership and uncommitted results. @returns whether another check is needed */
   #check(): boolean {
     const isCertain = this.#isOwnershipCertain()
-    for (const running of this.#running.values()) {
-      if (running.end !== undefined) {
-        if (isCertain) this.#commitEnd(running)
-      } else if (!isCertain) this.#stop(running, 'uncertain')
+    for (const execution of this.#executions.values()) {
+      if (execution.end !== undefined) {
+        if (isCertain) this.#commitEnd(execution)
+      } else if (!isCertain) this.#stop(execution, 'uncertain')
     }
     this.adopted()
     const runs = this.#ports.topology()?.jobs?.runs ?? []
-    return !this.#isStopping && (this.#running.size > 0 || runs.some((run) => this.#owns(run)))
+    return !this.#isStopping && (this.#executions.size > 0 || runs.some((run) => this.#owns(run)))
   }
 }
 
-function reasonOf(why: StopReason, { job, timeLimitMs }: OpenRun): string {
-  switch (why) {
+function reasonOf(stopReason: StopReason, { job, timeLimitMs }: OpenRun): string {
+  switch (stopReason) {
     case 'lost':
       return `${job} continues on another node`
     case 'uncertain':
@@ -236,7 +241,7 @@ function specOf(text: string): JobSpec {
   return typeof value === 'object' && value !== null ? (value as JobSpec) : {}
 }
 
-/** Normalizes text for the record: all nodes must read the same bytes. */
+/** Makes a result one short line of valid Unicode, so that all nodes decode the same text from the topology. */
 function oneLine(text: string): string {
   // The round trip through a Buffer replaces lone surrogates, which have no UTF-8 encoding.
   const clean = Buffer.from(text.replace(/\s+/g, ' ').trim()).toString()

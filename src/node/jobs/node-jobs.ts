@@ -1,6 +1,7 @@
 /**
- * Manages jobs on one node: schedules them while it is the coordinator (job-driver.ts), executes its own runs
- * (job-runner.ts), and lets operators start more. A cluster without jobs needs no timer and no commit.
+ * Manages jobs, such as backups and cleanups, on one node. One execution of a job is a run. The node schedules runs
+ * while it is the coordinator (job-driver.ts), executes the runs assigned to it (job-runner.ts), and lets operators
+ * start runs by hand. A cluster without jobs needs no timer and no commit.
  */
 
 import type { ProposalEnd } from '../../consensus/pending-proposals.ts'
@@ -47,8 +48,8 @@ export interface JobControl {
   readonly calls: NodeCalls
   voterContactMs(): number
   isProvenDead(node: number): boolean
-  propose(transform: TopologyChange): void
-  submit(transform: TopologyChange): Promise<ProposalEnd>
+  propose(change: TopologyChange): void
+  submit(change: TopologyChange): Promise<ProposalEnd>
 }
 
 /** A requested run. */
@@ -60,7 +61,7 @@ export interface RunRequest {
   readonly isDryRun?: boolean
 }
 
-const ATTEMPTS = 5
+const SUBMIT_ATTEMPTS_MAX = 5
 const PROGRESS_TOPIC = 'progress'
 const PROGRESS_TIMEOUT_MS = 1000
 
@@ -70,9 +71,9 @@ export class NodeJobs implements NodeModule {
   readonly #runner: JobRunner
   readonly #reports: JobReports
   #timer: Timer | undefined
-  #seen: JobsRecord | undefined
+  #lastJobsRecord: JobsRecord | undefined
   readonly #endWaiters = new Set<() => void>()
-  #closed = false
+  #isClosed = false
 
   constructor(ports: NodeJobsPorts) {
     this.#ports = ports
@@ -100,7 +101,7 @@ export class NodeJobs implements NodeModule {
     })
   }
 
-  /** Lets other nodes query the progress of runs on this one. */
+  /** Lets other nodes query the progress of the runs on this node. */
   start(): void {
     this.calls.serve(PROGRESS_TOPIC, async (request) => {
       const progress = this.#runner.progress(String((request as { job?: unknown }).job))
@@ -141,41 +142,41 @@ export class NodeJobs implements NodeModule {
   }
 
   onTopology(): void {
-    if (this.#closed) return
+    if (this.#isClosed) return
     const { jobs } = this.#ports.control.topology ?? {}
-    if (jobs !== this.#seen) {
+    if (jobs !== this.#lastJobsRecord) {
       const { topology, coordinator } = this.#ports.control
-      if (topology !== undefined) this.#reports.adopted(this.#seen, topology, coordinator)
-      this.#seen = jobs
-      for (const ended of [...this.#endWaiters]) ended()
+      if (topology !== undefined) this.#reports.adopted(this.#lastJobsRecord, topology, coordinator)
+      this.#lastJobsRecord = jobs
+      for (const notifyWaiter of [...this.#endWaiters]) notifyWaiter()
     }
     this.#runner.adopted()
-    this.#step()
+    this.#runDriver()
   }
 
   /**
    * Starts a run now, on this node.
-   * @returns its name, once it is committed
+   * @returns the identity of the run, once its start is committed
    * @throws CacheError INVALID_ARGUMENT when there is no such job or it runs already, NOT_READY, UNAVAILABLE,
    *    OUTCOME_UNKNOWN
    */
   async run({ job, work, isDryRun = false }: RunRequest): Promise<RunName> {
-    const known = this.record.jobs.find(({ name }) => name === job)
-    const { kind, spec, timeLimitMs } = known ?? definitionOf(job, work)
+    const definedJob = this.record.jobs.find(({ name }) => name === job)
+    const { kind, spec, timeLimitMs } = definedJob ?? definitionOf(job, work)
     let atMs = this.#wallMs()
-    for (let attempt = 0; attempt < ATTEMPTS; attempt++, atMs++) {
-      const open = this.record.runs.find((run) => run.job === job)
-      if (open !== undefined)
+    for (let attempt = 0; attempt < SUBMIT_ATTEMPTS_MAX; attempt++, atMs++) {
+      const openRun = this.record.runs.find((run) => run.job === job)
+      if (openRun !== undefined)
         throw invalidArgument(
-          `${job} is running on ${open.owner.nodeId} since ${new Date(open.startedMs).toISOString()}: wait for it, or cancel it with \`ringcache jobs cancel ${job}\``,
+          `${job} is running on ${openRun.owner.nodeId} since ${new Date(openRun.startedMs).toISOString()}: wait for it, or cancel it with \`ringcache jobs cancel ${job}\``,
         )
       const name = { job, atMs, isManual: true }
       if (this.record.history.some((run) => isSameRun(run, name))) continue
-      const at = { ...name, kind, spec, timeLimitMs, isDryRun }
-      const run = { ...at, owner: this.#ports.self, startedMs: this.#wallMs() }
-      const end = await this.#submit({ kind: 'JobStarted', run })
-      if (end.kind === 'committed' || this.#find(name) !== undefined) return name
-      if (end.kind === 'expired') throw unknownOutcome()
+      const runFields = { ...name, kind, spec, timeLimitMs, isDryRun }
+      const run = { ...runFields, owner: this.#ports.self, startedMs: this.#wallMs() }
+      const outcome = await this.#submit({ kind: 'JobStarted', run })
+      if (outcome.kind === 'committed' || this.#findRun(name) !== undefined) return name
+      if (outcome.kind === 'expired') throw unknownOutcome()
     }
     throw new CacheError('UNAVAILABLE', `the run of ${job} was refused: try again`)
   }
@@ -188,46 +189,46 @@ export class NodeJobs implements NodeModule {
     return new Promise((resolve, reject) => {
       const unsubscribe = (): void => {
         this.#endWaiters.delete(checkEnded)
-        signal?.removeEventListener('abort', giveUp)
+        signal?.removeEventListener('abort', onAbort)
       }
-      const giveUp = (): void => {
+      const onAbort = (): void => {
         unsubscribe()
         reject(signal?.reason as Error)
       }
       const checkEnded = (): void => {
         const { runs, history } = this.record
-        const ended = history.find((run) => isSameRun(run, name))
-        if (ended === undefined && runs.some((run) => isSameRun(run, name))) return
+        const endedRun = history.find((run) => isSameRun(run, name))
+        if (endedRun === undefined && runs.some((run) => isSameRun(run, name))) return
         unsubscribe()
-        if (ended !== undefined) resolve(ended)
+        if (endedRun !== undefined) resolve(endedRun)
         else reject(new CacheError('INVALID_ARGUMENT', `that run of ${name.job} is not in the job history`))
       }
       this.#endWaiters.add(checkEnded)
-      signal?.addEventListener('abort', giveUp, { once: true })
+      signal?.addEventListener('abort', onAbort, { once: true })
       checkEnded()
     })
   }
 
   /** @throws CacheError INVALID_ARGUMENT if the job is not running, NOT_READY, UNAVAILABLE, OUTCOME_UNKNOWN */
   async cancel(job: string): Promise<void> {
-    const open = this.record.runs.find((run) => run.job === job)
-    if (open === undefined) throw invalidArgument(`${job} is not running`)
-    const { atMs, isManual, isCancelled } = open
+    const openRun = this.record.runs.find((run) => run.job === job)
+    if (openRun === undefined) throw invalidArgument(`${job} is not running`)
+    const { atMs, isManual, isCancelled } = openRun
     if (isCancelled) return
-    const end = await this.#submit({ kind: 'JobCancelled', run: { job, atMs, isManual } })
-    if (end.kind === 'expired') throw unknownOutcome()
+    const outcome = await this.#submit({ kind: 'JobCancelled', run: { job, atMs, isManual } })
+    if (outcome.kind === 'expired') throw unknownOutcome()
   }
 
   /** Adds this job to the cluster, or replaces the one of the same name. */
   async define(job: JobDefinition): Promise<void> {
-    for (let attempt = 0; attempt < ATTEMPTS; attempt++) {
-      const known = this.record.jobs.some(({ name }) => name === job.name)
+    for (let attempt = 0; attempt < SUBMIT_ATTEMPTS_MAX; attempt++) {
+      const isDefined = this.record.jobs.some(({ name }) => name === job.name)
       const sinceMs = this.#wallMs()
-      const end = await this.#submit({ kind: known ? 'JobAltered' : 'JobDefined', job, sinceMs })
-      if (end.kind === 'expired') throw unknownOutcome()
-      if (end.kind === 'committed') return
+      const outcome = await this.#submit({ kind: isDefined ? 'JobAltered' : 'JobDefined', job, sinceMs })
+      if (outcome.kind === 'expired') throw unknownOutcome()
+      if (outcome.kind === 'committed') return
       // A refused alteration is not retried: the job already has this definition, or a concurrent change won.
-      if (known) return
+      if (isDefined) return
     }
     throw new CacheError('UNAVAILABLE', `the job ${job.name} could not be changed: try again`)
   }
@@ -235,20 +236,20 @@ export class NodeJobs implements NodeModule {
   /** @throws CacheError INVALID_ARGUMENT if the job is running */
   async drop(name: string): Promise<void> {
     if (!this.record.jobs.some((job) => job.name === name)) return
-    const end = await this.#submit({ kind: 'JobDropped', name })
-    if (end.kind === 'expired') throw unknownOutcome()
-    if (end.kind === 'refused' && this.record.jobs.some((job) => job.name === name))
+    const outcome = await this.#submit({ kind: 'JobDropped', name })
+    if (outcome.kind === 'expired') throw unknownOutcome()
+    if (outcome.kind === 'refused' && this.record.jobs.some((job) => job.name === name))
       throw invalidArgument(`${name} is running: wait, or \`ringcache jobs cancel ${name}\` first`)
   }
 
-  /** The node stops: it starts no more runs, and other nodes continue its own. */
+  /** Stops scheduling and aborts this node's runs, because the node is stopping. Other nodes take the runs over. */
   drain(): void {
-    this.#closed = true
+    this.#isClosed = true
     this.#timer?.cancel()
     this.#runner.stop()
   }
 
-  #find(name: RunName): object | undefined {
+  #findRun(name: RunName): object | undefined {
     const { runs, history } = this.record
     return runs.find((run) => isSameRun(run, name)) ?? history.find((run) => isSameRun(run, name))
   }
@@ -261,12 +262,12 @@ export class NodeJobs implements NodeModule {
     return this.#ports.control.submit(change)
   }
 
-  #step(): void {
+  #runDriver(): void {
     const { control, scheduler, jobs, self } = this.#ports
     const { topology, coordinator } = control
     this.#timer?.cancel()
     this.#timer = undefined
-    if (this.#closed || topology === undefined) return
+    if (this.#isClosed || topology === undefined) return
     const record = topology.jobs ?? NO_JOBS
     if (record.jobs.length === 0 && record.runs.length === 0 && jobs.length === 0) return
     const isMember = topology.nodes.some(
@@ -275,7 +276,7 @@ export class NodeJobs implements NodeModule {
     )
     const { changes, waitMs } = this.#driver.step(topology, isMember && coordinator === self.nodeId)
     for (const change of changes) control.propose(change)
-    this.#timer = scheduler.after(waitMs, () => this.#step())
+    this.#timer = scheduler.after(waitMs, () => this.#runDriver())
   }
 
   #wallMs(): number {
@@ -293,10 +294,10 @@ function definitionOf(
 }
 
 function isProvenDead(control: JobControl, topology: Topology, process: ProcessName): boolean {
-  const at = topology.nodes.findIndex(
+  const nodeIndex = topology.nodes.findIndex(
     ({ nodeId, incarnation }) => nodeId === process.nodeId && incarnation === process.incarnation,
   )
-  if (at >= 0) return control.isProvenDead(at)
+  if (nodeIndex >= 0) return control.isProvenDead(nodeIndex)
   return topology.nodes.some(({ nodeId, state }) => nodeId === process.nodeId && state !== 'gone')
 }
 

@@ -12,7 +12,7 @@ import type { TopologyChange } from '../../topology/changes.ts'
 import type { Topology } from '../../topology/topology.ts'
 import { copiesToBuild, plannedPlacement } from '../admin/views.ts'
 
-const REBALANCE = 'rebalance'
+const JOB_KIND = 'rebalance'
 
 export interface RebalanceJobPorts {
   topology(): Topology | undefined
@@ -21,28 +21,29 @@ export interface RebalanceJobPorts {
 
 export function rebalanceJob({ topology, submit }: RebalanceJobPorts): JobKind {
   return {
-    kind: REBALANCE,
+    kind: JOB_KIND,
     async run({ spec, isDryRun, check }: JobContext): Promise<string> {
       const threshold = thresholdOf(spec)
-      const now = topology()
-      if (now === undefined) throw new CacheError('NOT_READY', 'the node is still starting')
-      const excess = excessOf(now)
-      const found = `the fullest node holds ${Math.round(100 * excess)} % more than its share`
-      const { state, copiesLeft, handoversLeft } = progressOf(now)
-      if (state === 'paused') return `${found}; the rebalance is paused: nothing was started`
-      if (copiesLeft + handoversLeft > 0) return `${found}; a rebalance is under way`
-      if (excess <= threshold) return `${found}: nothing to do`
-      const target = fullRing(now, 'keep')
-      const change = ringChange(now, target)
-      if (change === undefined) return `${found}, which matches the ring: nothing to do`
-      const copies = copiesToBuild(now, plannedPlacement(now, target))
-      if (isDryRun) return `${found}; would copy ${copies} partitions`
+      const currentTopology = topology()
+      if (currentTopology === undefined) throw new CacheError('NOT_READY', 'the node is still starting')
+      const excess = excessOf(currentTopology)
+      const summary = `the fullest node holds ${Math.round(100 * excess)} % more than its share`
+      const { state, copiesLeft, handoversLeft } = progressOf(currentTopology)
+      if (state === 'paused') return `${summary}; the rebalance is paused: nothing was started`
+      if (copiesLeft + handoversLeft > 0) return `${summary}; a rebalance is under way`
+      if (excess <= threshold) return `${summary}: nothing to do`
+      const targetRing = fullRing(currentTopology, 'keep')
+      const change = ringChange(currentTopology, targetRing)
+      if (change === undefined) return `${summary}, which matches the ring: nothing to do`
+      const copies = copiesToBuild(currentTopology, plannedPlacement(currentTopology, targetRing))
+      if (isDryRun) return `${summary}; would copy ${copies} partitions`
       check()
-      const end = await submit(change)
-      if (end.kind === 'committed') return `${found}; a rebalance was started: ${copies} partitions to copy`
+      const outcome = await submit(change)
+      if (outcome.kind === 'committed')
+        return `${summary}; a rebalance was started: ${copies} partitions to copy`
       throw new CacheError(
-        end.kind === 'expired' ? 'OUTCOME_UNKNOWN' : 'UNAVAILABLE',
-        `a rebalance could not be started: ${end.kind === 'refused' ? end.reason : 'no majority of the voters answered'}`,
+        outcome.kind === 'expired' ? 'OUTCOME_UNKNOWN' : 'UNAVAILABLE',
+        `a rebalance could not be started: ${outcome.kind === 'refused' ? outcome.reason : 'no majority of the voters answered'}`,
       )
     },
   }
@@ -50,19 +51,19 @@ export function rebalanceJob({ topology, submit }: RebalanceJobPorts): JobKind {
 
 /** By how much the fullest active node exceeds its weighted share of all copies: 0.2 is a fifth more. */
 function excessOf({ nodes, partitions, ring }: Topology): number {
-  const drained = new Set(ring.nodes.filter(({ weight }) => weight === 0).map(({ nodeId }) => nodeId))
+  const drainedIds = new Set(ring.nodes.filter(({ weight }) => weight === 0).map(({ nodeId }) => nodeId))
   const copies = nodes.map(() => 0)
   for (const { inSync } of partitions) for (const node of inSync) copies[node] = (copies[node] ?? 0) + 1
-  let held = 0
-  let weights = 0
-  let fullest = 0
-  nodes.forEach(({ nodeId, state, weight }, at) => {
-    if (state !== 'active' || drained.has(nodeId)) return
-    held += copies[at] ?? 0
-    weights += weight
-    fullest = Math.max(fullest, (copies[at] ?? 0) / weight)
+  let totalCopies = 0
+  let totalWeight = 0
+  let maxCopiesPerWeight = 0
+  nodes.forEach(({ nodeId, state, weight }, nodeIndex) => {
+    if (state !== 'active' || drainedIds.has(nodeId)) return
+    totalCopies += copies[nodeIndex] ?? 0
+    totalWeight += weight
+    maxCopiesPerWeight = Math.max(maxCopiesPerWeight, (copies[nodeIndex] ?? 0) / weight)
   })
-  return held === 0 ? 0 : fullest / (held / weights) - 1
+  return totalCopies === 0 ? 0 : maxCopiesPerWeight / (totalCopies / totalWeight) - 1
 }
 
 function thresholdOf({ threshold }: JobSpec): number {

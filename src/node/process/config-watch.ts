@@ -14,25 +14,25 @@ import { within } from '../../kernel/sleep.ts'
 import type { Topology } from '../../topology/topology.ts'
 import type { NodeContext } from '../node-context.ts'
 
-/** The log waits this long after a change, since a command is often followed by another, or by an edit of the file. */
+/** Logging is delayed after a topology change, because the operator often goes on to edit the file or change more. */
 const LOG_AFTER_MS = 2000
-const READ_MS_MAX = 2000
+const READ_TIMEOUT_MS = 2000
 const FINDINGS_MAX = 20
-const COMPARED = ['groups', 'regions', 'ring', 'security', 'alerts', 'jobs'] as const
+const COMPARED_FIELDS = ['groups', 'regions', 'ring', 'security', 'alerts', 'jobs'] as const
 
 export class ConfigWatch {
   readonly #node: NodeContext
   readonly #configAtStart: ClusterConfig
   readonly #path: string
   /** The running read of the file. Callers share it, so that a disk that hangs blocks only one thread. */
-  #reading: Promise<ClusterConfig | undefined> | undefined
-  #seen: Topology | undefined
-  #logged = new Set<string>()
+  #pendingRead: Promise<ClusterConfig | undefined> | undefined
+  #lastTopology: Topology | undefined
+  #loggedDifferences = new Set<string>()
   #timer: Timer | undefined
 
-  constructor(node: NodeContext, started: ClusterConfig, path: string) {
+  constructor(node: NodeContext, configAtStart: ClusterConfig, path: string) {
     this.#node = node
-    this.#configAtStart = started
+    this.#configAtStart = configAtStart
     this.#path = path
   }
 
@@ -44,12 +44,12 @@ export class ConfigWatch {
   }
 
   adopted(topology: Topology): void {
-    const seen = this.#seen
-    this.#seen = topology
-    if (COMPARED.every((part) => seen?.[part] === topology[part])) return
+    const previousTopology = this.#lastTopology
+    this.#lastTopology = topology
+    if (COMPARED_FIELDS.every((part) => previousTopology?.[part] === topology[part])) return
     this.#timer ??= this.#node.ports.scheduler.after(
       LOG_AFTER_MS,
-      () => void this.#log(this.#seen ?? topology),
+      () => void this.#logDifferences(this.#lastTopology ?? topology),
     )
   }
 
@@ -58,24 +58,24 @@ export class ConfigWatch {
   }
 
   /** Logs each difference once while it lasts. */
-  async #log(topology: Topology): Promise<void> {
+  async #logDifferences(topology: Topology): Promise<void> {
     this.#timer = undefined
     const findings = await this.findings(topology)
     const { log } = this.#node.ports
     for (const { severity, cause } of findings)
-      if (!this.#logged.has(cause)) log[severity === 'info' ? 'info' : 'warn'](cause)
-    this.#logged = new Set(findings.map(({ cause }) => cause))
+      if (!this.#loggedDifferences.has(cause)) log[severity === 'info' ? 'info' : 'warn'](cause)
+    this.#loggedDifferences = new Set(findings.map(({ cause }) => cause))
   }
 
   async #compare(topology: Topology): Promise<Difference[]> {
     const { ports, options } = this.#node
-    this.#reading ??= loadClusterConfig(this.#path)
+    this.#pendingRead ??= loadClusterConfig(this.#path)
       // The error is dropped, because it may quote a secret and the caller may have only the permission `monitor`.
       .catch(() => undefined)
       .finally(() => {
-        this.#reading = undefined
+        this.#pendingRead = undefined
       })
-    const config = await within(ports.scheduler, READ_MS_MAX, this.#reading, () => undefined)
+    const config = await within(ports.scheduler, READ_TIMEOUT_MS, this.#pendingRead, () => undefined)
     if (config !== undefined)
       return [...differences(config, topology), ...edits(config, this.#configAtStart, options.nodeId)]
     const text =

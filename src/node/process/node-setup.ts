@@ -25,8 +25,8 @@ const KEYS_TIMEOUT_MS = 10_000
 export function findNode(config: ClusterConfig, nodeId: string): NodeConfig {
   const node = config.nodes.find(({ id }) => id === nodeId)
   if (node === undefined) {
-    const known = config.nodes.map(({ id }) => id).join(', ')
-    throw new CacheError('CONFIGURATION', `the configuration has no node ${nodeId}; it has ${known}`)
+    const nodeIds = config.nodes.map(({ id }) => id).join(', ')
+    throw new CacheError('CONFIGURATION', `the configuration has no node ${nodeId}; it has ${nodeIds}`)
   }
   return node
 }
@@ -41,8 +41,11 @@ export async function compressionOf({ encryption }: ClusterConfig, log: Log): Pr
     log.warn('the encryption keys could not be reloaded; the current keys stay in use', { why: message })
   const ports = { clock: systemClock, scheduler: systemScheduler, failed }
   const provider = keysFrom(encryption)
-  const ring = await KeyRing.open({ provider, timeoutMs: KEYS_TIMEOUT_MS, refreshMs: KEYS_TIMEOUT_MS }, ports)
-  return withKeys(threadedCompression, new StorageKeys(ring, systemRandom))
+  const keyRing = await KeyRing.open(
+    { provider, timeoutMs: KEYS_TIMEOUT_MS, refreshMs: KEYS_TIMEOUT_MS },
+    ports,
+  )
+  return withKeys(threadedCompression, new StorageKeys(keyRing, systemRandom))
 }
 
 /** Returns the folder of the audit log, or undefined if the node keeps no audit log. */
@@ -81,7 +84,7 @@ export function nodeOptions(
     nodeId: self.id,
     address: self.address,
     zone: self.zone,
-    // A joining node founds no cluster.
+    // Only a node that helps to create a new cluster needs the list of initial nodes.
     nodes:
       join === undefined
         ? config.nodes.map(({ id, address, zone, weight }) => ({ nodeId: id, address, zone, weight }))
@@ -122,7 +125,7 @@ export async function tlsOf(
 }
 
 /**
- * Whether this node must present its certificate when it connects to other nodes. `later` means that it is alone, and
+ * When this node must present its certificate on connecting to other nodes. `later` means that the node is alone, and
  * needs the certificate only once another node joins.
  */
 function provesToPeers(

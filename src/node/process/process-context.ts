@@ -15,7 +15,7 @@ import type { ConfigWatch } from './config-watch.ts'
 
 export interface ProcessContext {
   readonly config: ClusterConfig
-  /** Compares the file of `config` with the cluster. Undefined if `config` was given as an object. */
+  /** Compares cluster.yaml with the settings that the cluster uses. Undefined if `config` did not come from a file. */
   readonly configWatch: ConfigWatch | undefined
   readonly tls: NodeTls | undefined
   /** Compresses the records of snapshots and backups, and encrypts them if the configuration has keys. */

@@ -15,11 +15,16 @@ export async function survey(
   host: ProcessContext,
   topology: Topology,
 ): Promise<Finding[]> {
-  const [conditions, reports, replicas, config = []] = await Promise.all([
+  const [conditionFindings, memoryReports, replicaFindings, configFindings = []] = await Promise.all([
     node.conditions.findings(topology),
     gatherMemoryReports(node.control.calls, topology),
     node.replicaChecks.findings(topology),
     host.configWatch?.findings(topology),
   ])
-  return [...conditions, ...checkMemory(topology, reports), ...replicas, ...config]
+  return [
+    ...conditionFindings,
+    ...checkMemory(topology, memoryReports),
+    ...replicaFindings,
+    ...configFindings,
+  ]
 }

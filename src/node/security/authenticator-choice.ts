@@ -23,7 +23,7 @@ export async function authenticatorOf(
 ): Promise<Authenticator | undefined> {
   const { tokens, jwt } = auth
   if (!asksForTokens(auth) && tls === undefined) return undefined
-  // An optional certificate still identifies its owner.
+  // With optional client certificates and no tokens, anybody may call, but a certificate still identifies its owner.
   const mode = asksForTokens(auth) || tls?.clients === 'required' ? auth.mode : 'optional'
   const verifier = jwt && (await openVerifier(jwt))
   return new ConfiguredAuthenticator({ mode, tokens, verifier })

@@ -1,6 +1,6 @@
 /**
- * Asks the other nodes who a caller is. A joining node uses this if its own configuration has no authentication
- * settings, as is usual for an embedded node. Its port is then as well protected as those of the other nodes.
+ * A joining node, typically an embedded node, may have no authentication settings of its own. To protect its port like
+ * the ports of the other nodes, it asks those nodes who each caller is.
  *
  * - If no node has ever asked for credentials, the topology has no `callerKey`, and every caller is accepted.
  * - The first answering node that authenticates callers itself decides. Nodes without authentication, and nodes of
@@ -39,8 +39,8 @@ interface CachedIdentity {
 export const IDENTIFY = 'identify'
 /** The timeout of the call to each node. It grows if no node has answered in time. */
 const TIMEOUT: Backoff = { firstMs: 1_000, maxMs: 4_000 }
-const CACHED_MS = 10_000
-const CACHED_MAX = 1_000
+const CACHE_TTL_MS = 10_000
+const CACHE_ENTRIES_MAX = 1_000
 /**
  * The limit of concurrent lookups. A node serves only 64 calls of other nodes at a time, and needs some for other work.
  */
@@ -49,11 +49,11 @@ const LOOKUPS_MAX = 32
 export class ClusterAuthenticator implements Authenticator {
   readonly #ports: ClusterAuthenticatorPorts
   /** The cached identities by the hash of their token, oldest first. */
-  readonly #cached = new Map<string, CachedIdentity>()
+  readonly #identities = new Map<string, CachedIdentity>()
   readonly #lookups = new Map<string, Promise<Identity>>()
-  /** The node that gave the last verdict. It is asked first next time. */
+  /** The node that last accepted or refused a token. It is asked first next time. */
   #preferredNodeId = ''
-  readonly #limit = new GrowingLimit(TIMEOUT)
+  readonly #timeout = new GrowingLimit(TIMEOUT)
 
   constructor(ports: ClusterAuthenticatorPorts) {
     this.#ports = ports
@@ -68,45 +68,45 @@ export class ClusterAuthenticator implements Authenticator {
     const { clock, own, topology } = this.#ports
     if (token === '' && own !== undefined && remote.tls?.certificate !== undefined)
       return own.identify(remote, token)
-    const record = topology()
-    if (record === undefined)
+    const currentTopology = topology()
+    if (currentTopology === undefined)
       throw new CacheError(
         'NOT_READY',
         'this node does not know yet whether its cluster asks for credentials',
       )
-    if (record.security?.callerKey === undefined) return ANYONE
+    if (currentTopology.security?.callerKey === undefined) return ANYONE
     const hash = createHash('sha256').update(token).digest('base64')
-    const known = this.#cached.get(hash)
-    if (known !== undefined && clock.monotonicMs() < known.untilMs) return known.identity
-    const asked = this.#lookups.get(hash)
-    if (asked !== undefined) return asked
+    const cacheEntry = this.#identities.get(hash)
+    if (cacheEntry !== undefined && clock.monotonicMs() < cacheEntry.untilMs) return cacheEntry.identity
+    const pendingLookup = this.#lookups.get(hash)
+    if (pendingLookup !== undefined) return pendingLookup
     if (this.#lookups.size >= LOOKUPS_MAX)
       throw new CacheError('OVERLOADED', 'the credentials of many callers are being checked: try again')
-    const answer = this.#ask(record, token)
+    const lookup = this.#askOtherNodes(currentTopology, token)
       .then((identity) => {
-        this.#cache(hash, identity)
+        this.#cacheIdentity(hash, identity)
         return identity
       })
       .finally(() => this.#lookups.delete(hash))
-    this.#lookups.set(hash, answer)
-    return answer
+    this.#lookups.set(hash, lookup)
+    return lookup
   }
 
   /** @throws CacheError UNAUTHENTICATED; UNAVAILABLE if no node gives a verdict */
-  async #ask({ nodes }: Topology, token: string): Promise<Identity> {
+  async #askOtherNodes({ nodes }: Topology, token: string): Promise<Identity> {
     const { call, clock, nodeId: self } = this.#ports
     const others = nodes
       .filter(({ nodeId, state }) => nodeId !== self && isUp(state))
       .map(({ nodeId }) => nodeId)
       .sort((a, b) => Number(b === this.#preferredNodeId) - Number(a === this.#preferredNodeId))
-    let isOpen = false
-    let isAnyLate = false
-    const timeoutMs = this.#limit.ms
+    let hasUnsupportedReply = false
+    let hasTimeout = false
+    const timeoutMs = this.#timeout.ms
     for (const nodeId of others) {
-      const askedMs = clock.monotonicMs()
+      const startMs = clock.monotonicMs()
       try {
         const identity = readIdentity(await call(nodeId, IDENTIFY, { token }, { timeoutMs }))
-        this.#limit.succeeded(clock.monotonicMs() - askedMs)
+        this.#timeout.succeeded(clock.monotonicMs() - startMs)
         this.#preferredNodeId = nodeId
         return identity
       } catch (cause) {
@@ -115,24 +115,24 @@ export class ClusterAuthenticator implements Authenticator {
           this.#preferredNodeId = nodeId
           throw error
         }
-        isOpen ||= error.code === 'UNSUPPORTED'
-        isAnyLate ||= error.code === 'TIMEOUT'
+        hasUnsupportedReply ||= error.code === 'UNSUPPORTED'
+        hasTimeout ||= error.code === 'TIMEOUT'
       }
     }
-    if (isOpen) return ANYONE
-    if (isAnyLate) this.#limit.timedOut(timeoutMs)
+    if (hasUnsupportedReply) return ANYONE
+    if (hasTimeout) this.#timeout.timedOut(timeoutMs)
     throw new CacheError(
       'UNAVAILABLE',
       'no other node could authenticate this caller: try again, or give this node the `auth` section of the cluster (`embedded.auth`)',
     )
   }
 
-  #cache(hash: string, identity: Identity): void {
-    this.#cached.delete(hash)
-    this.#cached.set(hash, { identity, untilMs: this.#ports.clock.monotonicMs() + CACHED_MS })
-    for (const oldest of this.#cached.keys()) {
-      if (this.#cached.size <= CACHED_MAX) break
-      this.#cached.delete(oldest)
+  #cacheIdentity(hash: string, identity: Identity): void {
+    this.#identities.delete(hash)
+    this.#identities.set(hash, { identity, untilMs: this.#ports.clock.monotonicMs() + CACHE_TTL_MS })
+    for (const oldest of this.#identities.keys()) {
+      if (this.#identities.size <= CACHE_ENTRIES_MAX) break
+      this.#identities.delete(oldest)
     }
   }
 }

@@ -1,4 +1,4 @@
-/** Tells operators that another node of the cluster sent something that can't be true. */
+/** Reports that another node sent invalid cluster state (a false claim), in an event, the audit log and the log. */
 
 import type { Clock } from '../../kernel/clock.ts'
 import type { Log } from '../../kernel/log.ts'
@@ -16,16 +16,16 @@ interface FalseClaimPorts {
  * The least time between two log lines, so that bad frames cannot flood the log. Events and the audit log need no such
  * limit, because they merge repetitions.
  */
-const LOG_PAUSE_MS = 60_000
+const LOG_INTERVAL_MS = 60_000
 
 export function falseClaimReporter(ports: FalseClaimPorts): (node: string, reason: string) => void {
   const { clock, log, observer, audit } = ports
-  let loggedMs = Number.NEGATIVE_INFINITY
+  let lastLogMs = Number.NEGATIVE_INFINITY
   return (node, reason) => {
     observer.raise('node.disbelieved', { subject: node, message: `${node} sent ${reason}` })
     audit.record({ action: 'node.claimed', outcome: 'refused', details: { node, reason } })
-    if (clock.monotonicMs() - loggedMs < LOG_PAUSE_MS) return
-    loggedMs = clock.monotonicMs()
+    if (clock.monotonicMs() - lastLogMs < LOG_INTERVAL_MS) return
+    lastLogMs = clock.monotonicMs()
     log.warn('another node sent invalid cluster state: see `ringcache events tail`', {
       node,
       reason,
