@@ -1,5 +1,6 @@
 /**
- * The error of one call: it names the method and the key, and its stack leads to the line that awaits the call.
+ * Builds the error that a failed call gives the application. The error names the method and the key, and its stack
+ * trace leads to the line that awaits the call.
  *
  * Calls that succeed pay nothing for this. One failure may end many calls, so each call gets an error of its own.
  */
@@ -7,19 +8,23 @@
 import { CacheError } from '../../kernel/errors.ts'
 
 /** Extra stack frames for the client's own functions, which would otherwise push out the application's frames. */
-const OWN_FRAMES = 10
+const CLIENT_STACK_FRAMES = 10
 
 /** What an error says about its call. */
 export interface CallDetails {
   readonly operation: string
   readonly key?: string | undefined
+  /** How many keys a call of many keys had processed before it failed. */
   readonly done?: number | undefined
 }
 
-/** Copies the error and adds the details of the call, unless it has its own. The copy has no stack trace yet. */
+/**
+ * Copies the error and adds the details of the call. A method or key that the error already names is kept. The copy has
+ * no stack trace yet.
+ */
 export function errorOfCall(error: CacheError, { operation, key, done }: CallDetails): CacheError {
   const { code, message, cause, node, failure } = error
-  const depth = Error.stackTraceLimit
+  const originalLimit = Error.stackTraceLimit
   Error.stackTraceLimit = 0
   try {
     return new CacheError(code, message, {
@@ -31,16 +36,16 @@ export function errorOfCall(error: CacheError, { operation, key, done }: CallDet
       done: done ?? error.done,
     })
   } finally {
-    Error.stackTraceLimit = depth
+    Error.stackTraceLimit = originalLimit
   }
 }
 
-/** Sets the error's stack trace to the callers of `below`, which must be on the current stack. */
-export function withStackAbove(error: CacheError, below: (...args: never[]) => unknown): CacheError {
-  const depth = Error.stackTraceLimit
-  if (depth > 0) Error.stackTraceLimit += OWN_FRAMES
-  Error.captureStackTrace(error, below)
-  Error.stackTraceLimit = depth
+/** Sets the error's stack trace to the callers of `topFunction`, which must be on the current stack. */
+export function withStackAbove(error: CacheError, topFunction: (...args: never[]) => unknown): CacheError {
+  const originalLimit = Error.stackTraceLimit
+  if (originalLimit > 0) Error.stackTraceLimit += CLIENT_STACK_FRAMES
+  Error.captureStackTrace(error, topFunction)
+  Error.stackTraceLimit = originalLimit
   return error
 }
 

@@ -33,7 +33,7 @@ export interface Deadline {
   readonly timeoutMs: number
 }
 
-/** A call of one operation. */
+/** The base class of calls. It tracks one operation, and subclasses with several override the methods for slots. */
 export abstract class OneCall<T> {
   readonly promise: Promise<T>
   readonly deadlineMs: number
@@ -41,7 +41,7 @@ export abstract class OneCall<T> {
   #resolve: ((value: T | Promise<never>) => void) | undefined
   #reject: ((error: unknown) => void) | undefined
   #attempts = 0
-  #lost = false
+  #wasLost = false
   /** Runs when the call has settled. */
   onSettled: (() => void) | undefined
   /**
@@ -104,11 +104,11 @@ export abstract class OneCall<T> {
   }
 
   lost(_slot: number): void {
-    this.#lost = true
+    this.#wasLost = true
   }
 
   wasLost(_slot: number): boolean {
-    return this.#lost
+    return this.#wasLost
   }
 
   resolve(value: T): void {
@@ -129,16 +129,16 @@ export abstract class OneCall<T> {
     this.#resolve = undefined
     this.#reject = undefined
     this.leaveOrder(0, error)
-    const own = errorOfCall(error, { operation: this.operation, key: this.keyOf(slot) })
-    if (this.isAwaited) resolve(rejectWithCallers(own))
-    else reject(withStackAbove(own, this.reject))
+    const callError = errorOfCall(error, { operation: this.operation, key: this.keyOf(slot) })
+    if (this.isAwaited) resolve(rejectWithCallers(callError))
+    else reject(withStackAbove(callError, this.reject))
     this.onSettled?.()
   }
 }
 
 /** A call that reads one key. */
 export abstract class OneRead<T> extends OneCall<T> {
-  /** Stands in for `pending`, which costs more, while the read conflicts with no other operation on its key. */
+  /** The read's place in the call order while nothing conflicts with it. A ticket is cheaper than `pending`. */
   protected ticket: ReadTicket | undefined
   protected abstract get order(): CallOrder
 
@@ -155,9 +155,10 @@ export abstract class OneRead<T> extends OneCall<T> {
     return 1
   }
 
-  promote(_slot: number, make: () => PendingOperation): PendingOperation {
+  /** Replaces the ticket with a pending operation, because the read has to join its key's queue. */
+  promote(_slot: number, createOperation: () => PendingOperation): PendingOperation {
     this.ticket = undefined
-    this.pending ??= make()
+    this.pending ??= createOperation()
     return this.pending
   }
 

@@ -1,6 +1,6 @@
 /**
- * Reads of many keys behind one promise. One object serves all keys; values are in the order of the keys. The first
- * failure rejects the call. If an argument is wrong, nothing is sent. A `slot` is the index of a key.
+ * A call that reads many keys, such as `mget`. It resolves with the values in the order of the keys, and rejects at the
+ * first failure. If an argument is invalid, nothing is sent. A `slot` is the index of a key.
  */
 
 import type { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
@@ -34,9 +34,9 @@ export class ManyReads extends OneCall<unknown[]> implements Reader {
   /**
    * Each key's place in the call order: a pending operation, or a cheaper ticket while nothing conflicts with the read.
    */
-  readonly #places: (PendingOperation | ReadTicket | undefined)[]
+  readonly #orderEntries: (PendingOperation | ReadTicket | undefined)[]
   #unansweredCount: number
-  /** Bytes of all results. */
+  /** The total size of the results received so far. */
   bytes = 0
   /** Retries per slot; allocated at the first retry. */
   #attempts: Uint16Array | undefined
@@ -61,9 +61,9 @@ export class ManyReads extends OneCall<unknown[]> implements Reader {
     this.#flags = flags | (readKind << 2)
     this.#timeoutMs = deadline.timeoutMs
     this.#tags = tags
-    // Every hole is filled before the promise resolves.
+    // The array starts sparse, but every element is set before the promise resolves.
     this.#values = new Array<unknown>(keys.length)
-    this.#places = new Array<PendingOperation | ReadTicket | undefined>(keys.length)
+    this.#orderEntries = new Array<PendingOperation | ReadTicket | undefined>(keys.length)
     this.#unansweredCount = keys.length
     if (near !== undefined) {
       this.#near = near
@@ -125,31 +125,33 @@ export class ManyReads extends OneCall<unknown[]> implements Reader {
 
   enqueue(order: CallOrder, slot: number): void {
     const ticket = order.enterRead(this, slot, this.#region, this.#keys[slot] as string)
-    if (ticket !== undefined) this.#places[slot] = ticket
+    if (ticket !== undefined) this.#orderEntries[slot] = ticket
   }
 
-  promote(slot: number, make: () => PendingOperation): PendingOperation {
-    const place = make()
-    this.#places[slot] = place
-    return place
+  promote(slot: number, createOperation: () => PendingOperation): PendingOperation {
+    const orderEntry = createOperation()
+    this.#orderEntries[slot] = orderEntry
+    return orderEntry
   }
 
   override leaveOrder(slot: number, outcome: unknown): void {
-    const place = this.#places[slot]
-    if (place instanceof PendingOperation) place.end(outcome)
-    else if (place !== undefined) {
-      this.#services.router.order.leave(place)
-      this.#places[slot] = undefined
+    const orderEntry = this.#orderEntries[slot]
+    if (orderEntry instanceof PendingOperation) orderEntry.end(outcome)
+    else if (orderEntry !== undefined) {
+      this.#services.router.order.leave(orderEntry)
+      this.#orderEntries[slot] = undefined
     }
   }
 
   override pendingOf(slot: number): PendingOperation | undefined {
-    const place = this.#places[slot]
-    return place instanceof PendingOperation ? place : undefined
+    const orderEntry = this.#orderEntries[slot]
+    return orderEntry instanceof PendingOperation ? orderEntry : undefined
   }
 
   override reject(slot: number, error: CacheError): void {
-    if (!this.settled) for (let each = 0; each < this.#places.length; each++) this.leaveOrder(each, error)
+    if (!this.settled)
+      for (let otherSlot = 0; otherSlot < this.#orderEntries.length; otherSlot++)
+        this.leaveOrder(otherSlot, error)
     super.reject(slot, error)
   }
 
@@ -173,11 +175,11 @@ export class ManyReads extends OneCall<unknown[]> implements Reader {
   result(slot: number, status: number, r: ByteReader, link: Link, requestId: number): void {
     const start = r.at
     this.#nearReads?.[slot]?.answered(link, requestId)
-    this.#read(slot, status, r)
+    this.#readResult(slot, status, r)
     this.bytes += r.at - start
   }
 
-  #read(slot: number, status: number, r: ByteReader): void {
+  #readResult(slot: number, status: number, r: ByteReader): void {
     const near = this.#nearReads?.[slot]
     if (status === Status.absent) {
       if (!this.settled) near?.store(undefined)

@@ -57,7 +57,7 @@ export class ManyWrites extends OneCall<readonly ManyWritesItem[]> implements Ca
     this.#unansweredCount = items.length
   }
 
-  /** The base class needs this name for its errors, but it never shows, because each item carries its own error. */
+  /** The base class requires a method name for its errors. It is unused here, because the call never rejects. */
   get operation(): string {
     return 'mset'
   }
@@ -105,8 +105,8 @@ export class ManyWrites extends OneCall<readonly ManyWritesItem[]> implements Ca
     item.mutation.encode(w, this.#timeoutMs, target, item.counter, session, -1, link)
   }
 
-  forget(near: NearCaches, slot: number, by: NearStream | undefined): void {
-    near.wrote(this.#region, this.#item(slot).key, by)
+  forget(near: NearCaches, slot: number, answeringStream: NearStream | undefined): void {
+    near.wrote(this.#region, this.#item(slot).key, answeringStream)
   }
 
   result(slot: number, status: number, r: ByteReader): void {
@@ -118,7 +118,7 @@ export class ManyWrites extends OneCall<readonly ManyWritesItem[]> implements Ca
       return
     }
     ;(outcome as LateValue<WriteOutcome>).later().then(
-      (late) => this.#settle(item, late),
+      (decodedOutcome) => this.#settle(item, decodedOutcome),
       (error: unknown) => this.#settle(item, toCacheError(error)),
     )
   }

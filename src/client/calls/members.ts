@@ -1,5 +1,6 @@
 /**
- * Reads the members of the list that the application passed to a call such as `mset`, one portion at a time.
+ * A call such as `mset` may get a list that is too long to send at once. This class validates the list's items, called
+ * members, and hands them out in portions (portions.ts).
  *
  * If a later call uses the key of an unsent member, that member is sent early, ahead of its portion, so that the calls
  * on the key stay in order. `T` is the type of a member, and `R` is the result of sending a member early.
@@ -15,7 +16,7 @@ import { PORTION_MAX } from './portions.ts'
 import type { RegionCalls } from './region-calls.ts'
 
 /** The most members that are validated in one event-loop turn. */
-const CHECKED_MAX = 8192
+const CHECKS_PER_TURN_MAX = 8192
 
 /** What a call does with the members of its list. */
 export interface MemberHandling<T, R> {
@@ -39,22 +40,23 @@ export class Members<T, R> implements ReservedList {
   readonly length: number
   readonly isWrite: boolean
   readonly prefix: string
+  /** How many members `take` has handed out. */
   taken = 0
   readonly #calls: RegionCalls
   readonly #list: Iterable<T> | AsyncIterable<T>
   /** The members, if they are known in advance. */
-  readonly #known: readonly T[]
+  readonly #knownMembers: readonly T[]
   readonly #handling: MemberHandling<T, R>
   /** How many of the known members have passed the check. */
-  #checked = 0
+  #checkedCount = 0
   #state: 'open' | 'taken' | 'stopped' = 'open'
   #failure: CacheError | undefined
   #iterator: Iterator<T> | AsyncIterator<T> | undefined
   #reservation: KeyReservation | undefined
-  #end: Promise<unknown> | undefined
+  #callEnd: Promise<unknown> | undefined
   /** The results of `sendEarly` by the member's position, until `take` reaches that member. */
-  readonly #early = new Map<number, R>()
-  #undroppable: (StoredEntry & { readonly position: number })[] | undefined
+  readonly #earlyResults = new Map<number, R>()
+  #undroppableEntries: (StoredEntry & { readonly position: number })[] | undefined
 
   constructor(calls: RegionCalls, list: Iterable<T> | AsyncIterable<T>, handling: MemberHandling<T, R>) {
     this.#calls = calls
@@ -62,15 +64,15 @@ export class Members<T, R> implements ReservedList {
     this.isWrite = handling.isWrite
     this.prefix = calls.region.prefix
     // An array, set or map is copied, so that later changes by the application do not affect the call.
-    const isKnown = Array.isArray(list) || list instanceof Set || list instanceof Map
-    this.#known = isKnown ? [...(list as Iterable<T>)] : []
-    this.#list = isKnown ? this.#known : list
-    this.length = this.#known.length
+    const isCollection = Array.isArray(list) || list instanceof Set || list instanceof Map
+    this.#knownMembers = isCollection ? [...(list as Iterable<T>)] : []
+    this.#list = isCollection ? this.#knownMembers : list
+    this.length = this.#knownMembers.length
   }
 
-  /** What was returned for the members that were sent early, and that `take` has not come to. */
+  /** The results of `sendEarly` for the members that `take` has not reached yet. */
   get early(): Iterable<R> {
-    return this.#early.values()
+    return this.#earlyResults.values()
   }
 
   /** Whether the members that are not submitted yet may store entries. */
@@ -85,12 +87,12 @@ export class Members<T, R> implements ReservedList {
    */
   reserve(end: Promise<unknown>): void {
     const { core, region, near } = this.#calls
-    if (this.#state !== 'open' || (this.#list === this.#known && this.taken === this.length)) return
+    if (this.#state !== 'open' || (this.#list === this.#knownMembers && this.taken === this.length)) return
     this.#reservation = core.order.reserve(region, this, end)
-    this.#end = end.catch(() => {})
+    this.#callEnd = end.catch(() => {})
     // The keys leave the near cache now. Otherwise it would answer later reads with the values that this call replaces.
     if (!this.isWrite || near === undefined) return
-    if (this.length > CHECKED_MAX) core.near?.wroteMany(region)
+    if (this.length > CHECKS_PER_TURN_MAX) core.near?.wroteMany(region)
     else
       for (let position = this.taken; position < this.length; position++) {
         const key = this.keyAt(position)
@@ -98,13 +100,13 @@ export class Members<T, R> implements ReservedList {
       }
   }
 
-  /** Runs code that submits members, so that they get the place of this call in the order. */
+  /** Runs code that submits members, so that their operations are ordered as if issued when this call was made. */
   submit<S>(run: () => S): S {
     const reservation = this.#reservation
     return reservation === undefined ? run() : this.#calls.core.order.asOf(reservation.number, run)
   }
 
-  /** After a failure, no member is sent early any more. */
+  /** Stops sending members early, because the call has failed. */
   stop(): void {
     this.#state = 'stopped'
   }
@@ -116,17 +118,17 @@ export class Members<T, R> implements ReservedList {
   }
 
   keyAt(position: number): unknown {
-    return this.#handling.keyOf(this.#known[position] as T)
+    return this.#handling.keyOf(this.#knownMembers[position] as T)
   }
 
   sendEarly(position: number): void {
-    if (position < this.taken || this.#early.has(position) || !this.#isValid()) return
+    if (position < this.taken || this.#earlyResults.has(position) || !this.#maySend()) return
     const { pending } = this.#calls.core
     // Throwing here refuses the later call that needs the key, instead of failing a member of this list.
     if (pending.count >= pending.max) throw overloaded(pending)
-    this.#early.set(
+    this.#earlyResults.set(
       position,
-      this.submit(() => this.#handling.sendEarly(this.#known[position] as T)),
+      this.submit(() => this.#handling.sendEarly(this.#knownMembers[position] as T)),
     )
   }
 
@@ -134,17 +136,20 @@ export class Members<T, R> implements ReservedList {
    * Submits the undroppable members that an invalidation applies to, because it has to wait for their writes.
    * @returns undefined if they were few enough to be sent early, and otherwise a promise for the end of the whole call
    */
-  submitUndroppable(isConcerned: (entry: StoredEntry) => boolean): Promise<unknown> | undefined {
-    if (!this.#isValid()) return undefined
+  submitUndroppable(isAffected: (entry: StoredEntry) => boolean): Promise<unknown> | undefined {
+    if (!this.#maySend()) return undefined
     const { core, region } = this.#calls
-    this.#undroppable ??= this.#known.flatMap((member, position) => {
+    this.#undroppableEntries ??= this.#knownMembers.flatMap((member, position) => {
       const [key, tags] = [this.keyAt(position), this.#handling.undroppableTags?.(member)]
       if (tags === undefined || typeof key !== 'string') return []
       const isVersionless = this.#handling.isVersionless?.(member) === true
       return { region, key, tags: [tags].flat() as string[], position, isVersionless }
     })
-    const unsent = this.#undroppable.filter((entry) => entry.position >= this.taken && isConcerned(entry))
-    if (unsent.length > Math.min(PORTION_MAX, (core.pending.max - core.pending.count) / 2)) return this.#end
+    const unsent = this.#undroppableEntries.filter(
+      (entry) => entry.position >= this.taken && isAffected(entry),
+    )
+    if (unsent.length > Math.min(PORTION_MAX, (core.pending.max - core.pending.count) / 2))
+      return this.#callEnd
     for (const { key } of unsent) this.#reservation?.send(this.prefix + key)
     return undefined
   }
@@ -155,8 +160,10 @@ export class Members<T, R> implements ReservedList {
    * once
    */
   checkAll(scheduler: Scheduler): Promise<void> | undefined {
-    this.#checkUpTo(Math.min(this.length, this.#checked + CHECKED_MAX))
-    return this.#checked < this.length ? nextTurn(scheduler).then(() => this.checkAll(scheduler)) : undefined
+    this.#checkUpTo(Math.min(this.length, this.#checkedCount + CHECKS_PER_TURN_MAX))
+    return this.#checkedCount < this.length
+      ? nextTurn(scheduler).then(() => this.checkAll(scheduler))
+      : undefined
   }
 
   /**
@@ -175,9 +182,9 @@ export class Members<T, R> implements ReservedList {
       try {
         step = iterator.next()
       } catch (cause) {
-        throw failureOfList(cause)
+        throw iteratorError(cause)
       }
-      if (!this.#add(step, add)) return undefined
+      if (!this.#passMember(step, add)) return undefined
     }
   }
 
@@ -192,11 +199,12 @@ export class Members<T, R> implements ReservedList {
   }
 
   #checkUpTo(end: number): void {
-    for (; this.#checked < end; this.#checked++) this.#handling.check?.(this.#known[this.#checked] as T)
+    for (; this.#checkedCount < end; this.#checkedCount++)
+      this.#handling.check?.(this.#knownMembers[this.#checkedCount] as T)
   }
 
   /** Whether members may be sent. A list with an invalid member sends none, and fails when `checkAll` comes to it. */
-  #isValid(): boolean {
+  #maySend(): boolean {
     try {
       if (this.#state === 'open') this.#checkUpTo(this.length)
     } catch {
@@ -212,28 +220,28 @@ export class Members<T, R> implements ReservedList {
       try {
         step = await this.#iterator.next()
       } catch (cause) {
-        throw failureOfList(cause)
+        throw iteratorError(cause)
       }
-      if (!this.#add(step, add as (member: T, early: R | undefined) => boolean)) return
+      if (!this.#passMember(step, add as (member: T, early: R | undefined) => boolean)) return
     }
   }
 
-  /** Returns whether to go on. */
-  #add(step: IteratorResult<T>, add: (member: T, early: R | undefined) => boolean): boolean {
+  /** Passes the iterator's next member to `add`. Returns whether to take another member. */
+  #passMember(step: IteratorResult<T>, add: (member: T, early: R | undefined) => boolean): boolean {
     if (this.#failure !== undefined) throw this.#failure
     if (step.done === true) {
       this.#state = 'taken'
       return false
     }
     const position = this.taken++
-    if (position >= this.#checked) this.#handling.check?.(step.value)
-    const early = this.#early.size === 0 ? undefined : this.#early.get(position)
-    if (early !== undefined) this.#early.delete(position)
+    if (position >= this.#checkedCount) this.#handling.check?.(step.value)
+    const early = this.#earlyResults.size === 0 ? undefined : this.#earlyResults.get(position)
+    if (early !== undefined) this.#earlyResults.delete(position)
     return add(step.value, early)
   }
 }
 
-function failureOfList(cause: unknown): CacheError {
+function iteratorError(cause: unknown): CacheError {
   if (cause instanceof CacheError) return cause
   return new CacheError('INVALID_ARGUMENT', 'the list threw an error in place of its next member', { cause })
 }

@@ -1,7 +1,7 @@
 /**
- * One write of one key: how it is encoded, again for each retry, and how its result is read. `Mutation` has the part
- * that all writes share, which is all there is to EXPIRE and TOUCH. The other writes extend it in
- * src/client/operations.
+ * A mutation describes a write of one key: it encodes the request for each attempt, and decodes the result. This base
+ * class handles the fields that all writes share. EXPIRE and TOUCH need no more than that, and the other writes have
+ * subclasses in src/client/operations.
  */
 
 import { type ByteReader, ByteWriter } from '../../kernel/bytes.ts'
@@ -35,7 +35,7 @@ import { durabilityFor, replicationOf } from './replication.ts'
 import type { SetResult } from './shown-entry.ts'
 import type { RegionHandle, Target } from './target.ts'
 
-/** Wraps what a write returns, where that could be mistaken for another outcome: a stored `true`, or `undefined`. */
+/** Wraps a value that a write returns, so that a stored `true` or `undefined` is not mistaken for a status. */
 export class Answer {
   readonly value: unknown
 
@@ -63,9 +63,10 @@ export class Mutation {
    * Whether a SET leaves the entry's expiry unchanged. `ttlMs` is then a fallback for older nodes that cannot do that.
    */
   keepsExpiry = false
+  /** This field and the next hold the entry version that a conditional write expects. */
   conditionEpoch = 0
   conditionSequence = 0
-  /** The cluster that gave the version of the condition, if that is known. */
+  /** The id of the cluster that issued the expected version, if it is known. */
   conditionCluster: string | undefined
   /** The pooled buffer that holds the value; released when the write has finished. */
   copy: PooledCopy | undefined
@@ -80,7 +81,7 @@ export class Mutation {
     this.replication = replicationOf(options)
   }
 
-  /** The value, if it has to be uploaded. */
+  /** The value, if it is too large for the request frame and has to be uploaded beforehand. */
   get upload(): PooledCopy | undefined {
     return this.isInline ? undefined : this.copy
   }
@@ -127,12 +128,12 @@ export class Mutation {
   setCondition(when: SetOptions['when']): void {
     if (when === undefined) return
     if (typeof when === 'object' && when !== null) {
-      const isOfValue = 'valueVersion' in when && when.valueVersion !== undefined
-      const name: string = isOfValue ? 'valueVersion' : 'version'
-      const version: unknown = isOfValue ? when.valueVersion : (when as { version?: unknown }).version
+      const isValueVersion = 'valueVersion' in when && when.valueVersion !== undefined
+      const name: string = isValueVersion ? 'valueVersion' : 'version'
+      const version: unknown = isValueVersion ? when.valueVersion : (when as { version?: unknown }).version
       if (!isVersion(version)) throw invalidArgument(`when.${name} must be a version that a call returned`)
       warnOfUnknown(when, [name], 'a condition')
-      this.conditionEpoch = version.partitionEpoch + (isOfValue ? OF_VALUE : 0)
+      this.conditionEpoch = version.partitionEpoch + (isValueVersion ? OF_VALUE : 0)
       this.conditionSequence = version.sequence
       this.conditionCluster = clusterOf(version)
       this.flags |= ConditionCode.version << 4
@@ -144,7 +145,9 @@ export class Mutation {
   }
 
   /**
-   * @param session given if the operation id belongs to another session
+   * Encodes one attempt of the write.
+   * @param counter the counter of the operation id, by which a node recognizes a retry
+   * @param session the session of the operation id, or undefined if that is the session of `link`
    * @param uploadId the upload that holds the value, or −1 if nothing was uploaded
    */
   encode(
@@ -220,10 +223,10 @@ export function epochFor(
  * @param roles the roles that may access the entry, which are stored as tags
  */
 export function encodeTags(
-  given: string | readonly string[],
+  tagOrTags: string | readonly string[],
   roles: readonly Uint8Array[] = [],
 ): Uint8Array | undefined {
-  const tags = listOfTags(given)
+  const tags = listOfTags(tagOrTags)
   if (tags.length + roles.length === 0) return undefined
   const unique = new Set(tags)
   if (unique.size + roles.length > TAGS_MAX)
@@ -239,9 +242,9 @@ export function encodeTags(
 }
 
 /** @throws CacheError INVALID_ARGUMENT */
-export function listOfTags(given: string | readonly string[]): readonly string[] {
-  if (typeof given === 'string') return [given]
-  if (Array.isArray(given)) return given
+export function listOfTags(tagOrTags: string | readonly string[]): readonly string[] {
+  if (typeof tagOrTags === 'string') return [tagOrTags]
+  if (Array.isArray(tagOrTags)) return tagOrTags
   throw invalidArgument('tags must be a string or an array of strings')
 }
 
@@ -255,9 +258,9 @@ export function checkTag(tag: unknown): void {
 function isVersion(version: unknown): version is { partitionEpoch: number; sequence: number } {
   if (typeof version !== 'object' || version === null) return false
   const { partitionEpoch, sequence } = version as { partitionEpoch?: unknown; sequence?: unknown }
-  return isCount(partitionEpoch) && isCount(sequence)
+  return isNonNegativeInteger(partitionEpoch) && isNonNegativeInteger(sequence)
 }
 
-function isCount(value: unknown): boolean {
+function isNonNegativeInteger(value: unknown): boolean {
   return Number.isSafeInteger(value) && (value as number) >= 0
 }

@@ -1,21 +1,23 @@
 /**
- * The operation ids of one session (as in RIFL, Lee et al., SOSP 2015): a counter per write, and a watermark below
- * which every write has finished. Nodes discard outcomes below the watermark, so it must rise steadily. Each write
- * takes constant time.
+ * A retried write must take effect only once. So each write gets an operation id, made of a session and a counter, and
+ * nodes remember the outcome for each id (as in RIFL, Lee et al., SOSP 2015).
+ *
+ * This class allocates the counters of one session, and tracks the watermark below which every write has finished.
+ * Nodes discard the outcomes below the watermark. The bookkeeping takes constant time per write.
  */
 
 import { CacheError } from '../../kernel/errors.ts'
 
 /** The most writes that may lie between the oldest unfinished write and the newest write. */
-const SPAN_MAX = 1 << 22
+const COUNTER_SPAN_MAX = 1 << 22
 
 export class OperationIds {
   /** 64 random bits as 16 hex digits. */
   readonly session: string
-  #next = 1
+  #nextCounter = 1
   #firstIncomplete = 1
   /** A ring over [firstIncomplete, next): 1 where the write has finished. Its length is a power of two. */
-  #finished: Uint8Array = new Uint8Array(1024)
+  #finishedFlags: Uint8Array = new Uint8Array(1024)
 
   constructor(session: string) {
     this.session = session
@@ -28,33 +30,35 @@ export class OperationIds {
 
   /** Allocates the counter of a new write. Each must be passed to `finish` once, whatever the outcome. */
   next(): number {
-    if (this.#next - this.#firstIncomplete === this.#finished.length) this.#grow()
-    const counter = this.#next++
-    this.#finished[counter & (this.#finished.length - 1)] = 0
+    if (this.#nextCounter - this.#firstIncomplete === this.#finishedFlags.length) this.#grow()
+    const counter = this.#nextCounter++
+    this.#finishedFlags[counter & (this.#finishedFlags.length - 1)] = 0
     return counter
   }
 
   /** Marks a write that will never be sent again. */
   finish(counter: number): void {
-    if (counter < this.#firstIncomplete || counter >= this.#next) return
-    const finished = this.#finished
+    if (counter < this.#firstIncomplete || counter >= this.#nextCounter) return
+    const finished = this.#finishedFlags
     const mask = finished.length - 1
     finished[counter & mask] = 1
-    while (this.#firstIncomplete < this.#next && finished[this.#firstIncomplete & mask] === 1)
+    while (this.#firstIncomplete < this.#nextCounter && finished[this.#firstIncomplete & mask] === 1)
       this.#firstIncomplete++
   }
 
   #grow(): void {
-    const old = this.#finished
-    if (old.length === SPAN_MAX) {
+    const oldFlags = this.#finishedFlags
+    if (oldFlags.length === COUNTER_SPAN_MAX) {
       throw new CacheError(
         'OVERLOADED',
         'one write has been pending while millions followed it; wait for it to end',
       )
     }
-    this.#finished = new Uint8Array(old.length * 2)
-    for (let counter = this.#firstIncomplete; counter < this.#next; counter++) {
-      this.#finished[counter & (this.#finished.length - 1)] = old[counter & (old.length - 1)] as number
+    this.#finishedFlags = new Uint8Array(oldFlags.length * 2)
+    for (let counter = this.#firstIncomplete; counter < this.#nextCounter; counter++) {
+      this.#finishedFlags[counter & (this.#finishedFlags.length - 1)] = oldFlags[
+        counter & (oldFlags.length - 1)
+      ] as number
     }
   }
 }

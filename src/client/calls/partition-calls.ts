@@ -34,7 +34,7 @@ export class ScanCall extends OneCall<ScanPage> implements Call {
   readonly #bucket: number
   readonly #bytesMax: number
   readonly #pattern: Uint8Array
-  /** Set if stale entries and keys that are being loaded are listed, too. */
+  /** If set, the scan also lists stale entries and keys that are being loaded, and needs this protocol version. */
   readonly #thorough: { readonly versionMin: number } | undefined
   readonly #timeoutMs: number
 
@@ -111,8 +111,8 @@ abstract class PartitionWrite<T> extends PrimaryCall<T> implements Call {
   }
 
   /** The opcode and flags with which the operation starts. */
-  protected abstract readonly head: readonly [opcode: Opcode, flags: number]
-  protected abstract writeRest(w: ByteWriter): void
+  protected abstract readonly opcodeAndFlags: readonly [opcode: Opcode, flags: number]
+  protected abstract writeFields(w: ByteWriter): void
   protected abstract readResult(r: ByteReader): T
 
   locate(_slot: number, target: Target): void {
@@ -125,13 +125,13 @@ abstract class PartitionWrite<T> extends PrimaryCall<T> implements Call {
       this.#ids = link.ids
     }
     const session = this.#ids === link.ids ? undefined : this.#ids.session
-    const [opcode, flags] = this.head
+    const [opcode, flags] = this.opcodeAndFlags
     writeOperationStart(w, opcode, flags | (session === undefined ? 0 : Flag.session), this.#timeoutMs)
     w.varint(target.regionId)
     w.varint(target.partitionEpoch)
     w.varint(this.#partition)
     writeOperationId(w, this.#counter, session)
-    this.writeRest(w)
+    this.writeFields(w)
   }
 
   result(_slot: number, status: number, r: ByteReader): void {
@@ -150,7 +150,7 @@ abstract class PartitionWrite<T> extends PrimaryCall<T> implements Call {
 /** Deletes the entries under the region's prefix from one partition. */
 export class ClearCall extends PartitionWrite<number> {
   readonly operation = 'clear'
-  protected head: readonly [Opcode, number] = [Opcode.clear, 0]
+  protected opcodeAndFlags: readonly [Opcode, number] = [Opcode.clear, 0]
   readonly #prefix: Uint8Array
   readonly #durability: number
   readonly #replication: number
@@ -172,14 +172,14 @@ export class ClearCall extends PartitionWrite<number> {
   }
 
   override encode(slot: number, w: ByteWriter, target: Target, link: Link): void {
-    this.head = [
+    this.opcodeAndFlags = [
       Opcode.clear,
       (durabilityFor(this.#replication, this.#durability, target) << 2) | this.#flags,
     ]
     super.encode(slot, w, target, link)
   }
 
-  protected writeRest(w: ByteWriter): void {
+  protected writeFields(w: ByteWriter): void {
     w.blob(this.#prefix)
   }
 
@@ -191,7 +191,7 @@ export class ClearCall extends PartitionWrite<number> {
 /** Hides the entries of one partition that carry one of the tags. */
 export class InvalidateCall extends PartitionWrite<void> {
   readonly operation = 'invalidateTags'
-  protected readonly head: readonly [Opcode, number] = [Opcode.invalidate, Flag.tags]
+  protected readonly opcodeAndFlags: readonly [Opcode, number] = [Opcode.invalidate, Flag.tags]
   readonly #tags: Uint8Array
   readonly #graceMs: number
 
@@ -216,7 +216,7 @@ export class InvalidateCall extends PartitionWrite<void> {
     super.encode(slot, w, target, link)
   }
 
-  protected writeRest(w: ByteWriter): void {
+  protected writeFields(w: ByteWriter): void {
     w.varint(this.#graceMs)
     w.raw(this.#tags)
   }

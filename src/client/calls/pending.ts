@@ -1,8 +1,8 @@
 /**
- * The pending operations of one stream, by request id.
+ * Defines calls, the limits on a client's pending operations, and the table of one stream's pending operations.
  *
- * Ids rise by one per operation, so the table is a ring, which is faster than a map.
- * One call (what the application awaits) may have many operations, told apart by slot number.
+ * A call is what the application awaits. It may consist of many operations, and a `slot` is the index of one of them.
+ * Request ids rise by one per operation, so the table is a ring buffer, which is faster than a map.
  */
 
 import type { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
@@ -27,7 +27,7 @@ export interface Link {
   readonly address: string
   /** Whether the node is considered down, so that nothing should be sent to it. */
   readonly isDown: boolean
-  /** The session that numbers writes to this node. */
+  /** Allocates the operation ids of writes to this node. */
   readonly ids: OperationIds
   /** The protocol version of the last stream; 0 before the first WELCOME. */
   readonly protocolVersion: number
@@ -79,10 +79,10 @@ export interface Call {
   isSettled(slot: number): boolean
   /**
    * Removes the keys of a write from the near caches.
-   * @param by the stream on which the write was answered, or undefined before it is sent
+   * @param answeringStream the stream on which the write was answered, or undefined before it is sent
    */
-  forget?(near: NearCaches, slot: number, by: NearStream | undefined): void
-  /** The operation was sent and not answered. It may have taken effect, whatever a retry returns. */
+  forget?(near: NearCaches, slot: number, answeringStream: NearStream | undefined): void
+  /** Records that an attempt got no answer. That attempt may have taken effect, whatever a retry returns. */
   lost(slot: number): void
   wasLost(slot: number): boolean
 }
@@ -115,13 +115,13 @@ export function reserve(budget: PendingBudget): void {
   budget.count++
 }
 
-/** The values of pending writes are limited to this size times `maxPending`, or to BYTES_MIN if that is more. */
+/** The values of pending writes may take this size times `maxPending`, but at least VALUE_BUDGET_BYTES_MIN. */
 const BYTES_PER_OPERATION = 16 * 1024
-const BYTES_MIN = 1024 ** 3
+const VALUE_BUDGET_BYTES_MIN = 1024 ** 3
 
 /** Counts the value of a write until the caller subtracts it. @throws CacheError OVERLOADED at the limit. */
 export function reserveBytes(budget: PendingBudget, bytes: number): void {
-  const bytesMax = Math.max(BYTES_MIN, budget.max * BYTES_PER_OPERATION)
+  const bytesMax = Math.max(VALUE_BUDGET_BYTES_MIN, budget.max * BYTES_PER_OPERATION)
   if (budget.bytes + bytes > bytesMax)
     throw new CacheError(
       'OVERLOADED',
@@ -142,7 +142,7 @@ export class Frame {
   readonly number: number
   readonly firstId: number
   count = 0
-  /** Operations neither answered, cancelled nor failed. */
+  /** How many of the frame's operations have not finished yet. */
   live = 0
   hasOnlyWrites = true
   /** The earliest deadline of its operations. */
@@ -199,16 +199,16 @@ export class Request implements CallSlot {
   }
 }
 
-const SLOTS_MIN = 1024
-const SLOTS_MAX = 1 << 20
+const RING_LENGTH_MIN = 1024
+const RING_LENGTH_MAX = 1 << 20
 /**
  * The most operations in the overflow map, which holds long waits (such as for a lock) so that the ring need not grow.
  */
 const OVERFLOW_MAX = 1024
 
 export class PendingRing {
-  #ring = new Array<Request | undefined>(SLOTS_MIN).fill(undefined)
-  #mask = SLOTS_MIN - 1
+  #ring = new Array<Request | undefined>(RING_LENGTH_MIN).fill(undefined)
+  #mask = RING_LENGTH_MIN - 1
   /** Old operations whose position in the ring was needed for a newer one, by request id. */
   readonly #overflow = new Map<number, Request>()
   size = 0
@@ -231,14 +231,14 @@ export class PendingRing {
 
   /** @returns false if it was removed before */
   remove(request: Request): boolean {
-    const at = request.id & this.#mask
-    if (this.#ring[at] === request) this.#ring[at] = undefined
+    const index = request.id & this.#mask
+    if (this.#ring[index] === request) this.#ring[index] = undefined
     else if (!this.#overflow.delete(request.id)) return false
     this.size--
     return true
   }
 
-  /** Yields the operations in no particular order. Those that are added or removed meanwhile are left out. */
+  /** Yields the operations in no particular order, except those that are added or removed during the iteration. */
   *all(): Generator<Request> {
     for (const request of [...this.#ring, ...this.#overflow.values()])
       if (request !== undefined && this.find(request.id) === request) yield request
@@ -258,7 +258,7 @@ export class PendingRing {
   }
 
   #grow(): void {
-    if (this.#ring.length === SLOTS_MAX) {
+    if (this.#ring.length === RING_LENGTH_MAX) {
       throw new CacheError(
         'OVERLOADED',
         'an operation has been pending while a million followed it; wait for it to end',

@@ -17,7 +17,7 @@ const CONCURRENT_MAX = 4
 /** The size of a portion is adjusted so that its results take about this many bytes. */
 const PORTION_BYTES = 512 * 1024
 /** How often to look for room among the pending operations, in milliseconds. */
-const ROOM_CHECK_MS = 5
+const ROOM_POLL_INTERVAL_MS = 5
 
 /** A portion that was sent. */
 export interface Portion {
@@ -36,51 +36,51 @@ export interface Pace {
 }
 
 /**
- * @param next sends at most `countMax` operations; returns undefined when nothing is left
- * @param hasResults whether results may be large: then the first portion is sent alone, to learn their size
- * @throws CacheError OVERLOADED when there is no room, or what `next` or a portion rejects with
+ * @param sendNext sends at most `countMax` operations; returns undefined when nothing is left
+ * @param mayHaveLargeResults whether results may be large: then the first portion is sent alone, to learn their size
+ * @throws CacheError OVERLOADED when there is no room, or what `sendNext` or a portion rejects with
  */
 export async function sendInPortions(
   { pending, scheduler, timeoutMs }: Pace,
-  next: (countMax: number) => Promise<Portion | undefined>,
-  hasResults = true,
+  sendNext: (countMax: number) => Promise<Portion | undefined>,
+  mayHaveLargeResults = true,
 ): Promise<void> {
-  const underWay: Portion[] = []
-  let ahead = hasResults ? 1 : CONCURRENT_MAX
+  const inFlight: Portion[] = []
+  let concurrency = mayHaveLargeResults ? 1 : CONCURRENT_MAX
   let countMax = PORTION_MAX
   let hasNext = true
   let waitLeftMs = 0
   try {
-    while (hasNext || underWay.length > 0) {
-      // Portions that are sent ahead leave room for other calls, also when `maxPending` is small.
-      const room = pending.max - pending.count - (underWay.length > 0 ? PORTION_MAX : 0)
-      if (hasNext && underWay.length < ahead && room > 0) {
-        const portion = await next(Math.min(countMax, room))
+    while (hasNext || inFlight.length > 0) {
+      // While other portions are in flight, keep one portion's worth of `maxPending` free for other calls.
+      const room = pending.max - pending.count - (inFlight.length > 0 ? PORTION_MAX : 0)
+      if (hasNext && inFlight.length < concurrency && room > 0) {
+        const portion = await sendNext(Math.min(countMax, room))
         if (portion === undefined) {
           hasNext = false
           continue
         }
         // The failure is reported when the portion is awaited below. Until then it must not count as unhandled.
         portion.end.catch(() => {})
-        underWay.push(portion)
+        inFlight.push(portion)
         waitLeftMs = timeoutMs
         hasNext = !portion.isLast
         // A node in this process answers synchronously, so without this pause the call would block the event loop.
         if (hasNext) await nextTurn(scheduler)
         continue
       }
-      const first = underWay.shift()
-      if (first !== undefined) {
-        const bytesPerOperation = Math.max(1, (await first.end) / first.count)
+      const oldestPortion = inFlight.shift()
+      if (oldestPortion !== undefined) {
+        const bytesPerOperation = Math.max(1, (await oldestPortion.end) / oldestPortion.count)
         countMax = Math.min(PORTION_MAX, Math.max(1, Math.floor(PORTION_BYTES / bytesPerOperation)))
-        ahead = CONCURRENT_MAX
+        concurrency = CONCURRENT_MAX
         continue
       }
       if (waitLeftMs <= 0) throw overloaded(pending)
-      waitLeftMs -= ROOM_CHECK_MS
-      await sleep(scheduler, ROOM_CHECK_MS)
+      waitLeftMs -= ROOM_POLL_INTERVAL_MS
+      await sleep(scheduler, ROOM_POLL_INTERVAL_MS)
     }
   } finally {
-    await Promise.allSettled(underWay.map(({ end }) => end))
+    await Promise.allSettled(inFlight.map(({ end }) => end))
   }
 }

@@ -21,12 +21,12 @@ export const SECURITY_VERSION: number = 5
 export const REWRITE_VERSION: number = 6
 /** From this version on a load that found nothing removes the entry. */
 export const NOT_FOUND_VERSION: number = 7
-/** From this version on a node reports its times for an operation that asks for them. */
+/** From this version on a node reports, on request, how long an operation was queued and how long it ran. */
 export const TIMED_VERSION: number = 7
 /** From this version on a request may have the frame number 0, which spares the node an empty response. */
 export const UNNUMBERED_VERSION = 7
 
-/** Checks that the node supports the operation, and throws the errors of `needVersion` otherwise. */
+/** Checks that the node supports the operation, and throws the errors of `requireProtocolVersion` otherwise. */
 export function needOperation(opcode: Opcode, link: Link): void {
   needVersion(specOf(opcode).since, link)
 }

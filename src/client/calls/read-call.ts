@@ -1,6 +1,6 @@
 /**
- * Reads of one key. A value too large for an operations stream is requested again on the bulk stream, for the same
- * promise.
+ * Reads of one key. If the node answers that the value is too large for the ordinary stream, the read is repeated on
+ * the bulk stream, which carries large values. The application sees only one call.
  *
  * `get` is the hottest path: a call allocates one promise and this object, nothing else.
  */
@@ -23,7 +23,7 @@ import type { RegionHandle, Target } from './target.ts'
 
 export type ReadOpcode = typeof Opcode.get | typeof Opcode.getEntry | typeof Opcode.has | typeof Opcode.ttl
 
-const NAMES: Readonly<Record<ReadOpcode, string>> = {
+const METHOD_NAMES: Readonly<Record<ReadOpcode, string>> = {
   [Opcode.get]: 'get',
   [Opcode.getEntry]: 'getEntry',
   [Opcode.has]: 'has',
@@ -54,7 +54,8 @@ export class ReadCall extends OneRead<unknown> implements Reader, ValueReceiver 
    * The encoded tags that the read names. An entry that is older than an invalidation of one of them counts as absent.
    */
   readonly #tags: Uint8Array | undefined
-  readonly #near: NearRead | undefined
+  /** Stores the node's answer in the near cache, if the read has missed there. */
+  readonly #nearRead: NearRead | undefined
 
   constructor(
     services: CallServices,
@@ -77,11 +78,11 @@ export class ReadCall extends OneRead<unknown> implements Reader, ValueReceiver 
     this.#flags = flags | (readKind << 2)
     this.#timeoutMs = deadline.timeoutMs
     this.#tags = tags
-    this.#near = near
+    this.#nearRead = near
   }
 
   get operation(): string {
-    return NAMES[this.#opcode]
+    return METHOD_NAMES[this.#opcode]
   }
 
   get region(): RegionHandle {
@@ -108,35 +109,35 @@ export class ReadCall extends OneRead<unknown> implements Reader, ValueReceiver 
   describe(_slot: number, op: Operation): boolean {
     op.opcode = this.#opcode
     op.flags = this.#flags
-    return this.#tags === undefined && this.#near === undefined
+    return this.#tags === undefined && this.#nearRead === undefined
   }
 
   encode(_slot: number, w: ByteWriter, target: Target, link: Link): void {
-    const flags = this.#flags | (this.#near?.flags(link, target.regionId) ?? 0)
+    const flags = this.#flags | (this.#nearRead?.flags(link, target.regionId) ?? 0)
     if (this.#tags === undefined) writeRead(w, this.#opcode, flags, this.#timeoutMs, target)
     else writeTaggedRead(w, this.#opcode, this.#flags, this.#timeoutMs, target, this.#tags, link)
   }
 
   result(slot: number, status: number, r: ByteReader, link: Link, requestId: number): void {
-    this.#near?.answered(link, requestId)
+    this.#nearRead?.answered(link, requestId)
     switch (this.#opcode) {
       case Opcode.has:
         expectStatus(status, Status.ok, Status.absent)
         this.resolve(status === Status.ok)
         return
       case Opcode.ttl:
-        this.resolve(status === Status.ok ? readRemaining(r) : undefined)
+        this.resolve(status === Status.ok ? readRemainingTtlMs(r) : undefined)
         return
       default:
         if (status === Status.absent) {
-          if (!this.settled) this.#near?.store(undefined)
+          if (!this.settled) this.#nearRead?.store(undefined)
           this.resolve(undefined)
         } else if (status === Status.large) {
           r.varint()
           if (!this.settled) this.#readOnBulkStream(slot)
         } else {
           expectStatus(status, Status.ok)
-          readValue(this, slot, r, this.#opcode, this.#services, this.#region, this.#key, this.#near)
+          readValue(this, slot, r, this.#opcode, this.#services, this.#region, this.#key, this.#nearRead)
         }
     }
   }
@@ -248,7 +249,7 @@ export class LargeRead implements BulkCall {
       this.#codec = r.uint8()
       this.downloadBytes = r.varint()
     } else {
-      // The value was replaced by a smaller one in the meantime.
+      // Since the first request, the large value was replaced by one that fits into the result.
       expectStatus(status, Status.ok)
       readValue(this.#receiver, this.#receiverSlot, r, this.#opcode, this.#services, this.#region, this.#key)
     }
@@ -263,7 +264,7 @@ export class LargeRead implements BulkCall {
   }
 
   downloaded(bytes: Uint8Array): void {
-    deliver(
+    decodeAndDeliver(
       this.#receiver,
       this.#receiverSlot,
       this.#services,
@@ -301,14 +302,14 @@ export class LargeRead implements BulkCall {
 export function expectStatus(
   status: number,
   expected: number,
-  other: number = expected,
+  second: number = expected,
   third: number = expected,
 ): void {
-  if (status !== expected && status !== other && status !== third)
+  if (status !== expected && status !== second && status !== third)
     throw new CacheError('PROTOCOL_ERROR', `a result has the unexpected status ${status}`)
 }
 
-function readRemaining(r: ByteReader): number {
+function readRemainingTtlMs(r: ByteReader): number {
   const remainingMs = r.float64()
   return remainingMs < 0 ? Number.POSITIVE_INFINITY : remainingMs
 }
@@ -356,10 +357,23 @@ export function readValue(
   const length = r.varint()
   const start = r.skip(length)
   if (receiver.isSettled(slot)) return
-  deliver(receiver, slot, services, region, key, head, codec, r.bytes, start, start + length, false, near)
+  decodeAndDeliver(
+    receiver,
+    slot,
+    services,
+    region,
+    key,
+    head,
+    codec,
+    r.bytes,
+    start,
+    start + length,
+    false,
+    near,
+  )
 }
 
-function deliver(
+function decodeAndDeliver(
   receiver: ValueReceiver,
   slot: number,
   services: CallServices,
@@ -370,23 +384,23 @@ function deliver(
   bytes: Uint8Array,
   start: number,
   end: number,
-  owned: boolean,
+  ownsBytes: boolean,
   near?: NearRead,
 ): void {
   const { values } = services
   let value: unknown
   try {
-    value = values.decode(codec, bytes, start, end, owned, region, key)
+    value = values.decode(codec, bytes, start, end, ownsBytes, region, key)
     near?.store(value, values.plainOf(codec, bytes, start, end), head)
   } catch (error) {
-    deliverFailure(receiver, slot, services, region, key, head, error)
+    handleDecodeError(receiver, slot, services, region, key, head, error)
     return
   }
   receiver.receive(slot, head === undefined ? value : makeEntry(head, value, services.wallMs()))
 }
 
 /** Handles a decoding error: waits for a missing encryption key, reports a schema mismatch, or rejects the read. */
-function deliverFailure(
+function handleDecodeError(
   receiver: ValueReceiver,
   slot: number,
   services: CallServices,
@@ -404,7 +418,7 @@ function deliverFailure(
       (failure: unknown) => {
         // Decoding is retried only once, so that the read cannot wait for ever.
         if (failure instanceof LateValue) receiver.reject(slot, failure)
-        else deliverFailure(receiver, slot, services, region, key, head, failure)
+        else handleDecodeError(receiver, slot, services, region, key, head, failure)
       },
     )
   } else if (error instanceof ValueMismatch) {

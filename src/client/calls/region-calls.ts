@@ -1,7 +1,7 @@
 /**
- * The entry point for the calls of one region. Every method of `Cache` that returns a promise goes through `enter`,
- * once. It counts the call, shows it to the observer, checks its options, waits for the first topology if the call
- * needs one, and names the call in its errors. The steps of a call reach the router through `send`.
+ * The entry point for the calls of one region. Every method of `Cache` that returns a promise calls `enter` exactly
+ * once. `enter` records metrics and traces, checks the options, waits for the first topology if necessary, and adds the
+ * method and key to errors. Each request of a call, called a step, then reaches the router through `send`.
  *
  * The one exception is a `get` without options while no tracer observes calls: `CacheClient` sends that itself.
  */
@@ -61,11 +61,11 @@ export class RegionCalls {
   enter<T, O extends CallOptions>(
     method: Method,
     key: string | undefined,
-    given: O | null | undefined,
+    uncheckedOptions: O | null | undefined,
     run: Run<T, O>,
   ): Promise<T> {
-    if (!this.isObserved && this.meter.skips()) return this.#run(method, key, given, run)
-    return this.#runWatched(method, key, given, run)
+    if (!this.isObserved && this.meter.skips()) return this.#run(method, key, uncheckedOptions, run)
+    return this.#runInstrumented(method, key, uncheckedOptions, run)
   }
 
   /**
@@ -74,10 +74,10 @@ export class RegionCalls {
   enterSteps<T, O extends CallOptions>(
     method: Method,
     key: string | undefined,
-    given: O | null | undefined,
+    uncheckedOptions: O | null | undefined,
     run: Run<T, O>,
   ): Promise<T> {
-    return this.enter(method, key, given, async (options) => {
+    return this.enter(method, key, uncheckedOptions, async (options) => {
       try {
         return await run(options)
       } catch (error) {
@@ -100,7 +100,7 @@ export class RegionCalls {
   /** Resolves once the client has a topology. Rejects like any step that could not be sent in time. */
   async locate(method: Method, options: CallOptions | undefined): Promise<void> {
     if (this.core.router.hasTopology) return
-    await this.send(new LocateCall(method, this.region, this.core.deadline(options).deadlineMs), options)
+    await this.send(new TopologyWait(method, this.region, this.core.deadline(options).deadlineMs), options)
   }
 
   /** Returns the limits for sending a call of many keys in portions. @throws CacheError INVALID_ARGUMENT */
@@ -114,37 +114,37 @@ export class RegionCalls {
     return errorOfCall(toCacheError(error), { operation: method, key })
   }
 
-  #runWatched<T, O extends CallOptions>(
+  #runInstrumented<T, O extends CallOptions>(
     method: Method,
     key: string | undefined,
-    given: O | null | undefined,
+    uncheckedOptions: O | null | undefined,
     run: Run<T, O>,
   ): Promise<T> {
-    const plain = (): Promise<T> => this.#run(method, key, given, run)
-    const observed = (): Promise<T> =>
-      this.#observer?.call({ method, region: this.region.name, key }, plain) ?? plain()
-    return this.meter.skips() ? observed() : this.meter.time(method, observed)
+    const runCall = (): Promise<T> => this.#run(method, key, uncheckedOptions, run)
+    const runWithObserver = (): Promise<T> =>
+      this.#observer?.call({ method, region: this.region.name, key }, runCall) ?? runCall()
+    return this.meter.skips() ? runWithObserver() : this.meter.time(method, runWithObserver)
   }
 
   #run<T, O extends CallOptions>(
     method: Method,
     key: string | undefined,
-    given: O | null | undefined,
+    uncheckedOptions: O | null | undefined,
     run: Run<T, O>,
   ): Promise<T> {
     try {
-      const options = this.core.options.check(method, given)
+      const options = this.core.options.check(method, uncheckedOptions)
       if (this.core.router.hasTopology || !NEEDS_TOPOLOGY.has(method)) return run(options)
-      return this.#runLocated(method, key, options, run)
+      return this.#runAfterTopology(method, key, options, run)
     } catch (error) {
       const done = COUNTS_PROGRESS.has(method) ? 0 : undefined
-      const own = errorOfCall(toCacheError(error), { operation: method, key, done })
-      this.core.meter.failed(own.code)
-      return Promise.reject(withStackAbove(own, this.#run))
+      const callError = errorOfCall(toCacheError(error), { operation: method, key, done })
+      this.core.meter.failed(callError.code)
+      return Promise.reject(withStackAbove(callError, this.#run))
     }
   }
 
-  async #runLocated<T, O extends CallOptions>(
+  async #runAfterTopology<T, O extends CallOptions>(
     method: Method,
     key: string | undefined,
     options: O | undefined,
@@ -160,7 +160,7 @@ export class RegionCalls {
 }
 
 /** A step that sends nothing and only waits for a topology. The router retries and refuses it like any other step. */
-class LocateCall extends PrimaryCall<void> implements Call {
+class TopologyWait extends PrimaryCall<void> implements Call {
   readonly isWrite = false
   readonly operation: string
   readonly #region: RegionHandle

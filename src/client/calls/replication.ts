@@ -1,9 +1,9 @@
 /**
  * The option `replication: n` of a write: the write is acknowledged once at least n replicas hold it.
  *
- * Copies belong to partitions, so a write cannot have its own number of them. For each attempt, the client picks the
- * lowest durability that reaches n members of the partition's in-sync set. The attempt names the epoch of that set, and
- * the primary refuses it under any other epoch.
+ * The replication factor is fixed per partition, so the option can only choose how many replicas to wait for. For each
+ * attempt, the client picks the lowest durability that reaches n members of the partition's in-sync set. The attempt
+ * carries the partition's epoch, so the primary refuses it if that set has changed.
  */
 
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
@@ -23,28 +23,29 @@ export function replicationOf(options: WriteOptions | undefined): number {
 }
 
 /**
- * Returns the DurabilityCode for one attempt. `copies` can only raise it above `given` and the region's durability.
+ * Returns the DurabilityCode for one attempt: the highest of the requested durability, the region's durability, and the
+ * one that reaches `copies` replicas. If `copies` is 0, the requested durability is returned unchanged.
  * @throws CacheError INVALID_ARGUMENT if `copies` exceeds the replication factor, NOT_ENOUGH_REPLICAS if it exceeds the
  * size of the in-sync set
  */
 export function durabilityFor(
   copies: number,
-  given: number,
+  requestedDurability: number,
   { topology, regionId, partition }: Target,
 ): number {
-  const region = copies === 0 ? undefined : topology.regions.find((one) => one.regionId === regionId)
-  if (region === undefined) return given
+  const region = copies === 0 ? undefined : topology.regions.find((record) => record.regionId === regionId)
+  if (region === undefined) return requestedDurability
   const { name, replicationFactor } = groupOf(topology, region)
   if (copies > replicationFactor)
     throw invalidArgument(
       `replication is ${copies}, and the factor of the region ${region.name} is ${replicationFactor}: ask for fewer copies, or run \`ringcache group alter ${name} --factor ${copies}\``,
     )
-  const members = topology.partitions[partition]?.inSync.length ?? 0
-  if (copies > members)
+  const inSyncCount = topology.partitions[partition]?.inSync.length ?? 0
+  if (copies > inSyncCount)
     throw new CacheError(
       'NOT_ENOUGH_REPLICAS',
-      `replication needs ${copies} replicas in sync, and the partition has ${members}: bring nodes back, or ask for fewer copies`,
+      `replication needs ${copies} replicas in sync, and the partition has ${inSyncCount}: bring nodes back, or ask for fewer copies`,
     )
-  const needed = copies === 1 ? 'one' : copies <= majorityOf(members) ? 'quorum' : 'all'
-  return Math.max(given, DurabilityCode[region.durability], DurabilityCode[needed])
+  const neededDurability = copies === 1 ? 'one' : copies <= majorityOf(inSyncCount) ? 'quorum' : 'all'
+  return Math.max(requestedDurability, DurabilityCode[region.durability], DurabilityCode[neededDurability])
 }

@@ -20,12 +20,12 @@ import type { Call } from './pending.ts'
 export type RetryPolicy = (attempt: number, error: CacheError) => number | false
 
 const BACKOFF: Backoff = { firstMs: 10, maxMs: 500 }
-const MOVED_BACKOFF: Backoff = { firstMs: 10, maxMs: 100 }
+const TOPOLOGY_BACKOFF: Backoff = { firstMs: 10, maxMs: 100 }
 /** In milliseconds. Retries due within this time of each other run together. */
-const GRAIN_MS = 5
+const TIMER_RESOLUTION_MS = 5
 
 /** Errors that a newer topology may resolve. */
-const MOVED: ReadonlySet<ErrorCode> = new Set([
+const TOPOLOGY_CODES: ReadonlySet<ErrorCode> = new Set([
   'NOT_PRIMARY',
   'NO_ROLE',
   'STALE_EPOCH',
@@ -35,7 +35,7 @@ const MOVED: ReadonlySet<ErrorCode> = new Set([
   'CLOSED',
   'OUTCOME_UNKNOWN',
 ])
-const TRANSIENT: ReadonlySet<ErrorCode> = new Set([
+const TRANSIENT_CODES: ReadonlySet<ErrorCode> = new Set([
   'NOT_PRIMARY',
   'NO_ROLE',
   'STALE_EPOCH',
@@ -53,14 +53,15 @@ const TRANSIENT_FROM_NODES: ReadonlySet<ErrorCode> = new Set(['CLOSED', 'OUTCOME
 
 /** Whether the failure may be temporary. */
 export function isTransient(error: CacheError): boolean {
-  return TRANSIENT.has(error.code) || (TRANSIENT_FROM_NODES.has(error.code) && error.node !== undefined)
+  return TRANSIENT_CODES.has(error.code) || (TRANSIENT_FROM_NODES.has(error.code) && error.node !== undefined)
 }
 
 export function defaultRetryPolicy(random: Random): RetryPolicy {
-  return (attempt, error) => backoffMs(MOVED.has(error.code) ? MOVED_BACKOFF : BACKOFF, attempt - 1, random)
+  return (attempt, error) =>
+    backoffMs(TOPOLOGY_CODES.has(error.code) ? TOPOLOGY_BACKOFF : BACKOFF, attempt - 1, random)
 }
 
-interface Waiting {
+interface ScheduledRetry {
   readonly call: Call
   readonly slot: number
   readonly dueMs: number
@@ -72,9 +73,9 @@ interface Waiting {
 export class RetryQueue {
   readonly #scheduler: Scheduler
   readonly #submit: (call: Call, slot: number) => void
-  #waiting: Waiting[] = []
+  #waiting: ScheduledRetry[] = []
   #timer: Timer | undefined
-  #timerMs = Number.POSITIVE_INFINITY
+  #timerDueMs = Number.POSITIVE_INFINITY
 
   constructor(scheduler: Scheduler, submit: (call: Call, slot: number) => void) {
     this.#scheduler = scheduler
@@ -83,16 +84,16 @@ export class RetryQueue {
 
   add(call: Call, slot: number, nowMs: number, delayMs: number, error: CacheError): void {
     const dueMs = nowMs + delayMs
-    this.#waiting.push({ call, slot, dueMs, awaitsTopology: MOVED.has(error.code) })
-    if (dueMs < this.#timerMs) this.#arm(nowMs, dueMs)
+    this.#waiting.push({ call, slot, dueMs, awaitsTopology: TOPOLOGY_CODES.has(error.code) })
+    if (dueMs < this.#timerDueMs) this.#setTimer(nowMs, dueMs)
   }
 
   /** Retries the operations that wait for another primary. */
   topologyChanged(): void {
-    const moved = this.#waiting.filter((entry) => entry.awaitsTopology)
-    if (moved.length === 0) return
+    const unblockedRetries = this.#waiting.filter((entry) => entry.awaitsTopology)
+    if (unblockedRetries.length === 0) return
     this.#waiting = this.#waiting.filter((entry) => !entry.awaitsTopology)
-    for (const { call, slot } of moved) this.#submit(call, slot)
+    for (const { call, slot } of unblockedRetries) this.#submit(call, slot)
   }
 
   takeAll(): readonly { readonly call: Call; readonly slot: number }[] {
@@ -100,32 +101,32 @@ export class RetryQueue {
     this.#waiting = []
     this.#timer?.cancel()
     this.#timer = undefined
-    this.#timerMs = Number.POSITIVE_INFINITY
+    this.#timerDueMs = Number.POSITIVE_INFINITY
     return waiting
   }
 
-  #arm(nowMs: number, dueMs: number): void {
+  #setTimer(nowMs: number, dueMs: number): void {
     this.#timer?.cancel()
-    this.#timerMs = dueMs
-    this.#timer = this.#scheduler.after(Math.max(0, dueMs - nowMs), () => this.#run(dueMs))
+    this.#timerDueMs = dueMs
+    this.#timer = this.#scheduler.after(Math.max(0, dueMs - nowMs), () => this.#submitDue(dueMs))
   }
 
-  #run(nowMs: number): void {
+  #submitDue(nowMs: number): void {
     this.#timer = undefined
-    this.#timerMs = Number.POSITIVE_INFINITY
+    this.#timerDueMs = Number.POSITIVE_INFINITY
     const waiting = this.#waiting
     this.#waiting = []
-    const due: Waiting[] = []
+    const due: ScheduledRetry[] = []
     let nextMs = Number.POSITIVE_INFINITY
     for (const entry of waiting) {
-      if (entry.dueMs <= nowMs + GRAIN_MS) {
+      if (entry.dueMs <= nowMs + TIMER_RESOLUTION_MS) {
         due.push(entry)
       } else {
         this.#waiting.push(entry)
         nextMs = Math.min(nextMs, entry.dueMs)
       }
     }
-    if (nextMs < Number.POSITIVE_INFINITY) this.#arm(nowMs, nextMs)
+    if (nextMs < Number.POSITIVE_INFINITY) this.#setTimer(nowMs, nextMs)
     for (const { call, slot } of due) this.#submit(call, slot)
   }
 }

@@ -1,4 +1,8 @@
-/** INVALIDATE_TAGS, FIND_PATTERN, FIND_PREFIX and FIND_PENDING: one operation for many partitions of one node. */
+/**
+ * One request of a search, which is an operation on all partitions of a region: INVALIDATE_TAGS, FIND_PATTERN,
+ * FIND_PREFIX or FIND_PENDING. The request lists many partitions of one node. The node answers which of them it has
+ * processed ("covered"), and which are left to request again.
+ */
 
 import { type ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import type { Topology } from '../../topology/topology.ts'
@@ -18,11 +22,11 @@ export interface SearchOperation {
   /** The encoded fields of the request that follow the list of partitions. */
   readonly rest: Uint8Array
   /**
-   * Receives the invalidation stamp (a Lamport timestamp) that a node gave the tags. The stamp applies to the
-   * partitions in `asked`, except those in `left`, which the node did not cover.
+   * Receives the invalidation stamp (a Lamport timestamp) that a node gave the tags. The stamp applies to the requested
+   * partitions, except those in `left`, which the node did not cover.
    */
   readonly onStamp?:
-    | ((invalidationStamp: number, asked: readonly number[], left: readonly number[]) => void)
+    | ((invalidationStamp: number, requestedPartitions: readonly number[], left: readonly number[]) => void)
     | undefined
 }
 
@@ -30,7 +34,7 @@ export interface SearchOperation {
 export class PartitionList {
   /** The list is in ascending order, and never empty. */
   readonly partitions: readonly number[]
-  #encoded: { readonly topology: Topology; readonly bytes: Uint8Array } | undefined
+  #cachedEncoding: { readonly topology: Topology; readonly bytes: Uint8Array } | undefined
 
   constructor(partitions: readonly number[]) {
     this.partitions = partitions
@@ -38,15 +42,17 @@ export class PartitionList {
 
   /** Encodes only the partitions that have the same primary as the first, because the request goes to that node. */
   encode(topology: Topology): Uint8Array {
-    if (this.#encoded?.topology !== topology) {
+    if (this.#cachedEncoding?.topology !== topology) {
       const { partitions } = topology
       const primary = partitions[this.partitions[0] as number]?.primary
-      const led = this.partitions.filter((partition) => partitions[partition]?.primary === primary)
-      const w = new ByteWriter(16 + 2 * led.length)
-      writeAsked(w, led, (partition) => partitions[partition]?.partitionEpoch ?? 0)
-      this.#encoded = { topology, bytes: w.toBytes() }
+      const primaryPartitions = this.partitions.filter(
+        (partition) => partitions[partition]?.primary === primary,
+      )
+      const w = new ByteWriter(16 + 2 * primaryPartitions.length)
+      writeAsked(w, primaryPartitions, (partition) => partitions[partition]?.partitionEpoch ?? 0)
+      this.#cachedEncoding = { topology, bytes: w.toBytes() }
     }
-    return this.#encoded.bytes
+    return this.#cachedEncoding.bytes
   }
 }
 
@@ -85,8 +91,8 @@ export class SearchCall extends PrimaryCall<SearchAnswer> implements Call {
     expectStatus(status, Status.ok)
     const { partitions } = this.#list
     // An invalidation does not need to know where entries were found.
-    const isDone = this.isWrite && skipIfAllCovered(r, partitions.length)
-    const answer = isDone ? { found: [], left: [] } : readCovered(r, partitions)
+    const isFullyCovered = this.isWrite && skipIfAllCovered(r, partitions.length)
+    const answer = isFullyCovered ? { found: [], left: [] } : readCovered(r, partitions)
     const invalidationStamp = this.isWrite && link.protocolVersion >= RECORD_VERSION ? r.varint() : 0
     if (!this.settled) this.#search.onStamp?.(invalidationStamp, partitions, answer.left)
     this.resolve(answer)

@@ -22,7 +22,7 @@ export type SetResult<V> =
 
 /** The value of the entry is too large to be part of the result. */
 export const SHOWN_IS_LARGE: unique symbol = Symbol('large')
-/** Recognized by identity: the condition failed, and the current entry has to be read separately. */
+/** A sentinel result, compared with `===`: the condition failed, and the current entry must be read separately. */
 export const CURRENT_IS_LARGE: SetResult<unknown> = { ok: false, current: undefined }
 
 /** Reads the current entry after a failed condition; without `services`, skips it. */

@@ -5,45 +5,45 @@
 
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 
-/** Aborts a call. `reason` is the signal's. */
+/** Aborts a call with the `reason` of its signal. */
 export type Abort = (reason: unknown) => void
 
-interface Watched {
+interface Subscription {
   readonly aborts: Set<Abort>
   readonly listener: () => void
 }
 
 export class Signals {
-  readonly #watched = new Map<AbortSignal, Watched>()
+  readonly #subscriptions = new Map<AbortSignal, Subscription>()
 
   /**
    * Calls `abort` when the signal fires. The signal must not have fired yet. @returns a function that stops watching.
    */
   watch(signal: AbortSignal, abort: Abort): () => void {
-    const watched = this.#watched.get(signal) ?? this.#listen(signal)
-    watched.aborts.add(abort)
+    const subscription = this.#subscriptions.get(signal) ?? this.#listen(signal)
+    subscription.aborts.add(abort)
     return () => {
-      watched.aborts.delete(abort)
-      if (watched.aborts.size === 0) this.#forget(signal, watched)
+      subscription.aborts.delete(abort)
+      if (subscription.aborts.size === 0) this.#removeListener(signal, subscription)
     }
   }
 
-  #listen(signal: AbortSignal): Watched {
+  #listen(signal: AbortSignal): Subscription {
     const aborts = new Set<Abort>()
     const listener = (): void => {
-      this.#forget(signal, watched)
+      this.#removeListener(signal, subscription)
       for (const abort of [...aborts]) abort(signal.reason)
     }
-    const watched = { aborts, listener }
-    this.#watched.set(signal, watched)
+    const subscription = { aborts, listener }
+    this.#subscriptions.set(signal, subscription)
     signal.addEventListener('abort', listener, { once: true })
-    return watched
+    return subscription
   }
 
-  #forget(signal: AbortSignal, watched: Watched): void {
-    if (this.#watched.get(signal) !== watched) return
-    this.#watched.delete(signal)
-    signal.removeEventListener('abort', watched.listener)
+  #removeListener(signal: AbortSignal, subscription: Subscription): void {
+    if (this.#subscriptions.get(signal) !== subscription) return
+    this.#subscriptions.delete(signal)
+    signal.removeEventListener('abort', subscription.listener)
   }
 }
 
@@ -53,12 +53,12 @@ export function checkSignal(signal: unknown): void {
   throw invalidArgument('signal must be an AbortSignal')
 }
 
-/** Stops waiting when the signal fires. The work goes on: others may wait for it. */
-export function untilAborted<T>(value: Promise<T>, signal: AbortSignal, signals: Signals): Promise<T> {
+/** Settles like the promise, or rejects when the signal fires. The work is not cancelled, since others may await it. */
+export function untilAborted<T>(promise: Promise<T>, signal: AbortSignal, signals: Signals): Promise<T> {
   return new Promise((resolve, reject) => {
     const abort = (cause: unknown): void =>
       reject(new CacheError('ABORTED', 'the call was aborted by its signal', { cause }))
     const stop = signals.watch(signal, abort)
-    value.then(resolve, reject).finally(stop)
+    promise.then(resolve, reject).finally(stop)
   })
 }

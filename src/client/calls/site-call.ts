@@ -18,11 +18,14 @@ import type { RegionHandle, Target } from './target.ts'
 export interface SiteOperation<T> {
   readonly opcode: Opcode
   /**
-   * Where the operation goes: to the primary of a change stream (a number) or of a key (a string), or to a given node.
+   * Where the operation goes. A string is a key, and selects the key's primary. A number identifies one of the streams
+   * in which changes travel to other sites, and selects the primary of that stream's partition. A link selects its
+   * node.
    */
   readonly at: number | string | Link
   /** Encodes the request. It is called again for each attempt, because the topology may have changed. */
   request(topology: Topology, partition: number, link: Link): Uint8Array
+  /** Decodes the node's answer. */
   answer(r: ByteReader): T
 }
 

@@ -20,7 +20,7 @@ import type { ValueFormat } from '../codecs/value-format.ts'
  * A key over KEY_BYTES_MAX is stored as this many of its first bytes, then "~" and the SHA-256 of the whole key.
  * Patterns and hash tags still work on those first bytes.
  */
-const HASHED_HEAD_BYTES = 200
+const LONG_KEY_HEAD_BYTES = 200
 const DIGEST_BYTES = 43
 
 /** A region as this client addresses it: its name, the prefix of every key, and the format of its values. */
@@ -63,7 +63,7 @@ export class RegionHandle {
     return new RegionHandle(name, this.prefix, this.hashesLongKeys, format)
   }
 
-  /** @throws CacheError UNKNOWN_REGION naming the existing regions. */
+  /** Looks the region up in the topology. @throws CacheError UNKNOWN_REGION, which lists the existing regions */
   record(topology: Topology): RegionRecord {
     if (topology === this.#topology && this.#record !== undefined) return this.#record
     const record = topology.regions.find((region) => region.name === this.name)
@@ -80,6 +80,7 @@ export class RegionHandle {
     return record
   }
 
+  /** Returns the region's placement group, which owns the partitions that hold the region's keys. */
   group(topology: Topology): GroupRecord {
     this.record(topology)
     return this.#group as GroupRecord
@@ -123,15 +124,16 @@ export class Target {
   }
 }
 
-/** Room that `storedKey` needs, in bytes. */
+/** The size of the buffer that `writeStoredKey` needs. */
 export const KEY_BYTES_ROOM: number = KEY_BYTES_MAX * 4
 
 /**
- * Writes a key as it is stored, at `at`. @returns the number of bytes. @throws CacheError INVALID_ARGUMENT or
- * KEY_TOO_LARGE.
+ * Writes the key in its stored form, with the prefix, into the buffer.
+ * @returns the number of bytes written
+ * @throws CacheError INVALID_ARGUMENT or KEY_TOO_LARGE
  */
-export function storedKey(region: RegionHandle, key: string, target: Uint8Array, at: number): number {
-  return encodeStoredKey(region, key, target, at)
+export function storedKey(region: RegionHandle, key: string, buffer: Uint8Array, offset: number): number {
+  return encodeStoredKey(region, key, buffer, offset)
 }
 
 /** Checks a key without sending it. @throws CacheError INVALID_ARGUMENT or KEY_TOO_LARGE. */
@@ -142,14 +144,14 @@ export function checkKey(region: RegionHandle, key: string): void {
 }
 
 /** Writes prefix and key. @returns the number of bytes. @throws CacheError INVALID_ARGUMENT or KEY_TOO_LARGE. */
-function encodeStoredKey(region: RegionHandle, key: string, target: Uint8Array, at = 0): number {
+function encodeStoredKey(region: RegionHandle, key: string, buffer: Uint8Array, offset = 0): number {
   if (typeof key !== 'string' || key.length === 0) {
-    throw invalidArgument(`a key must be a string of at least one character, not ${describe(key)}`)
+    throw invalidArgument(`a key must be a string of at least one character, not ${describeInvalidKey(key)}`)
   }
   const { prefixBytes } = region
-  const prefixEnd = at + prefixBytes.length
-  if (prefixEnd > at) target.set(prefixBytes, at)
-  const bytes = key.length > KEY_BYTES_MAX ? key.length : encodeKey(key, target, prefixEnd)
+  const prefixEnd = offset + prefixBytes.length
+  if (prefixEnd > offset) buffer.set(prefixBytes, offset)
+  const bytes = key.length > KEY_BYTES_MAX ? key.length : encodeKey(key, buffer, prefixEnd)
   if (bytes < 0) {
     throw new CacheError('INVALID_ARGUMENT', `the key ${quoteKey(key)} contains an unpaired surrogate`, {
       key,
@@ -157,8 +159,10 @@ function encodeStoredKey(region: RegionHandle, key: string, target: Uint8Array, 
   }
   const total = bytes + prefixBytes.length
   if (total > KEY_BYTES_MAX) {
-    const hashed = region.hashesLongKeys ? encodeHashedKey(key, target, prefixEnd, prefixBytes.length) : 0
-    if (hashed > 0) return hashed
+    const hashedLength = region.hashesLongKeys
+      ? encodeHashedKey(key, buffer, prefixEnd, prefixBytes.length)
+      : 0
+    if (hashedLength > 0) return hashedLength
     throw new CacheError(
       'KEY_TOO_LARGE',
       `the key ${quoteKey(key)} takes more than ${KEY_BYTES_MAX} bytes of UTF-8, prefix included: shorten it, or connect with longKeys: 'hash'`,
@@ -171,20 +175,20 @@ function encodeStoredKey(region: RegionHandle, key: string, target: Uint8Array, 
  * Writes the short form of a long key behind the prefix.
  * @returns the length including the prefix, or 0 if the prefix leaves no room
  */
-function encodeHashedKey(key: string, target: Uint8Array, prefixEnd: number, prefixBytes: number): number {
-  if (prefixBytes + HASHED_HEAD_BYTES + 1 + DIGEST_BYTES > KEY_BYTES_MAX) return 0
+function encodeHashedKey(key: string, buffer: Uint8Array, prefixEnd: number, prefixBytes: number): number {
+  if (prefixBytes + LONG_KEY_HEAD_BYTES + 1 + DIGEST_BYTES > KEY_BYTES_MAX) return 0
   if (!isWellFormed(key))
     throw new CacheError('INVALID_ARGUMENT', `the key ${quoteKey(key)} contains an unpaired surrogate`, {
       key,
     })
   const { written } = new TextEncoder().encodeInto(
     key,
-    target.subarray(prefixEnd, prefixEnd + HASHED_HEAD_BYTES),
+    buffer.subarray(prefixEnd, prefixEnd + LONG_KEY_HEAD_BYTES),
   )
   const digest = `~${createHash('sha256').update(key).digest('base64url')}`
-  return prefixBytes + written + encodeKey(digest, target, prefixEnd + written)
+  return prefixBytes + written + encodeKey(digest, buffer, prefixEnd + written)
 }
 
-function describe(key: unknown): string {
+function describeInvalidKey(key: unknown): string {
   return typeof key === 'string' ? 'an empty one' : key === null ? 'null' : `of type ${typeof key}`
 }

@@ -31,13 +31,13 @@ export function write<O extends WriteOptions>(
   calls: RegionCalls,
   method: Method,
   key: string,
-  given: O | undefined,
-  make: (options: O | undefined) => Mutation,
+  uncheckedOptions: O | undefined,
+  createMutation: (options: O | undefined) => Mutation,
 ): Promise<WriteOutcome> {
-  return calls.enter(method, key, given, (options) => {
+  return calls.enter(method, key, uncheckedOptions, (options) => {
     const { core, region } = calls
     return calls.send(
-      new WriteCall(core, region, key, make(options), core.deadline(options), method),
+      new WriteCall(core, region, key, createMutation(options), core.deadline(options), method),
       options,
     )
   })
@@ -45,7 +45,7 @@ export function write<O extends WriteOptions>(
 
 /** A write of one key. The operation determines the type of the outcome. */
 export class WriteCall extends OneCall<WriteOutcome> implements Call, ValueReceiver {
-  /** False once the write is known to have changed nothing, while the current entry is being read. */
+  /** Becomes false when the condition has failed and the call only reads the current entry, which changes nothing. */
   isWrite = true
   readonly readKind: number = ReadCode.primary
   readonly slots = 1
@@ -57,11 +57,11 @@ export class WriteCall extends OneCall<WriteOutcome> implements Call, ValueRecei
   readonly #key: string
   readonly #mutation: Mutation
   readonly #timeoutMs: number
-  readonly #showsCurrent: boolean
+  readonly #returnsCurrent: boolean
   #counter = 0
   #ids: OperationIds | undefined
 
-  /** @param showsCurrent whether to read a large current entry when the condition fails */
+  /** @param returnsCurrent whether to read a large current entry when the condition fails */
   constructor(
     services: CallServices,
     region: RegionHandle,
@@ -69,7 +69,7 @@ export class WriteCall extends OneCall<WriteOutcome> implements Call, ValueRecei
     mutation: Mutation,
     deadline: Deadline,
     operation: string,
-    showsCurrent = true,
+    returnsCurrent = true,
   ) {
     super(deadline.deadlineMs, undefined)
     this.operation = operation
@@ -78,7 +78,7 @@ export class WriteCall extends OneCall<WriteOutcome> implements Call, ValueRecei
     this.#key = key
     this.#mutation = mutation
     this.#timeoutMs = deadline.timeoutMs
-    this.#showsCurrent = showsCurrent
+    this.#returnsCurrent = returnsCurrent
   }
 
   get lane(): 'operations' | 'bulk' {
@@ -137,16 +137,16 @@ export class WriteCall extends OneCall<WriteOutcome> implements Call, ValueRecei
     this.#mutation.encode(w, this.#timeoutMs, target, this.#counter, session, uploadId, link)
   }
 
-  forget(near: NearCaches, _slot: number, by: NearStream | undefined): void {
-    near.wrote(this.#region, this.#key, by)
+  forget(near: NearCaches, _slot: number, answeringStream: NearStream | undefined): void {
+    near.wrote(this.#region, this.#key, answeringStream)
   }
 
   result(_slot: number, status: number, r: ByteReader): void {
     const outcome = this.#mutation.readResult(status, r, this.#services, this.#region, this.#key)
-    this.#finish()
+    this.#finishOperationId()
     if (outcome instanceof LateValue) settleLater(outcome, this)
     else if (outcome instanceof CacheError) this.reject(0, outcome)
-    else if (outcome === CURRENT_IS_LARGE && this.#showsCurrent && !this.settled) this.#readCurrent()
+    else if (outcome === CURRENT_IS_LARGE && this.#returnsCurrent && !this.settled) this.#readCurrent()
     else this.resolve(outcome)
   }
 
@@ -156,13 +156,13 @@ export class WriteCall extends OneCall<WriteOutcome> implements Call, ValueRecei
   }
 
   override resolve(value: WriteOutcome): void {
-    this.#release()
+    this.#releaseValueBuffer()
     super.resolve(value)
   }
 
   override reject(slot: number, error: CacheError): void {
-    this.#finish()
-    this.#release()
+    this.#finishOperationId()
+    this.#releaseValueBuffer()
     super.reject(slot, error)
   }
 
@@ -180,19 +180,19 @@ export class WriteCall extends OneCall<WriteOutcome> implements Call, ValueRecei
     this.#services.router.submit(read, 0)
   }
 
-  #release(): void {
+  #releaseValueBuffer(): void {
     if (!this.settled) this.#mutation.copy?.release()
   }
 
-  #finish(): void {
+  #finishOperationId(): void {
     if (!this.isLate) this.#ids?.finish(this.#counter)
   }
 }
 
 /** Settles a call whose result contains a value that can be decoded only once its encryption key has been fetched. */
-function settleLater(late: LateValue, call: WriteCall): void {
+function settleLater(pendingValue: LateValue, call: WriteCall): void {
   call.leaveOrder(0, undefined)
-  late.later().then(
+  pendingValue.later().then(
     (outcome) => call.resolve(outcome as WriteOutcome),
     (error: unknown) => call.reject(0, toCacheError(error)),
   )

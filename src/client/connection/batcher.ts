@@ -1,14 +1,15 @@
 /**
  * Packs operations into request frames.
  *
- * An operation is written into the open frame when it is issued, and the frame is sent at the end of the event-loop
- * turn, whatever is in flight. The frame keeps filling until the next response only if the node is nearby and busy, or
- * if its answer is overdue (kernel/round-trips.ts). So batches grow with the load, and no call waits for the network
- * twice. Results that wait at the node (for a quorum) arrive later, in any order.
+ * An operation is written into the open frame when it is issued. Normally that frame is sent at the end of the
+ * event-loop turn, even if earlier frames are unanswered. It keeps filling until the next response in two cases
+ * (kernel/round-trips.ts): the node has more than a round trip's worth of work, or its answer is overdue. So batches
+ * grow with the load without adding a round trip to any call.
  *
- * A node responds to each numbered frame at once. For a frame of writes that wait for a quorum, that response would be
- * empty. Unless the node is near and busy, such a frame has no number and gets only its results. It does not count as
- * in flight. If no result arrives for a while, an empty frame follows, to tell a slow quorum from a node that hangs.
+ * Frames are numbered, and a node responds to each numbered frame at once. Results that wait for a quorum follow later,
+ * in any order. For a frame of only writes, the immediate response would often be empty. So if the node is nearby and
+ * not busy, such a frame is sent without a number: it gets only its results, and does not count as in flight. If no
+ * result arrives for a while, an empty frame probes the node, to tell a slow quorum from a node that hangs.
  *
  * One timer watches all deadlines. An operation abandoned before its frame was sent is overwritten by a no-op; one that
  * was sent is cancelled at the node.
@@ -45,20 +46,21 @@ import type { TurnClock } from './turn-clock.ts'
 /** Largest body of a frame. With its framing it fits into an HTTP/2 window of 64 KiB. */
 const FRAME_BODY_BYTES_MAX = 60 * 1024
 /** Deadlines closer together than this are handled together. */
-const DEADLINE_GRAIN_MS = 10
+const TIMER_RESOLUTION_MS = 10
 /** A frame without an answer for this long, in milliseconds, means that the node hangs. */
 const ANSWER_TIMEOUT: Backoff = { firstMs: 5_000, maxMs: 30_000 }
 /**
- * How long a raised answer timeout stays in force. Quick answers do not lower it, since only large frames may be slow.
+ * The answer timeout grows each time it expires, and is reset after this long. Quick answers do not reset it, because a
+ * slow network may delay only the large frames.
  */
-const RAISED_LIMIT_MS = 60_000
+const RAISED_TIMEOUT_DURATION_MS = 60_000
 /**
  * How long an unnumbered frame may go without results before the node is probed. It is also the interval of that check.
  */
 const UNNUMBERED_CHECK_MS = 10
 /** Above this latency all frames get numbers, because the results of unnumbered frames would always seem late. */
 const UNNUMBERED_LATENCY_MS_MAX = 5
-const FIRST_FRAME_BYTES = 1024
+const INITIAL_BUFFER_BYTES = 1024
 
 export interface BatcherOptions {
   readonly link: Link
@@ -80,29 +82,30 @@ export class Batcher {
    */
   leftUnansweredMs: number = Number.POSITIVE_INFINITY
   readonly #options: BatcherOptions
-  readonly #writer = new ByteWriter(FIRST_FRAME_BYTES)
+  readonly #writer = new ByteWriter(INITIAL_BUFFER_BYTES)
   #stream: FrameStream | undefined
+  /** The node's flow control limits the unanswered requests to this many bytes, and to `#operationsMax` operations. */
   #creditBytes = 0
   #operationsMax = 0
   /** Unfinished frames, by number; the last one may be open. */
   #frames: Frame[] = []
-  #framesDone = 0
+  #finishedFrameCount = 0
   readonly #queue: Frame[] = []
-  #open: Frame | undefined
+  #openFrame: Frame | undefined
   /** The last frame that was sent, if it has no number. */
-  #unnumbered: Frame | undefined
+  #unnumberedFrame: Frame | undefined
   /** Since when unnumbered frames have waited without any response from the node. */
   #noResponseSinceMs = 0
   readonly #unnumberedCheck: SleepingTimer
   #sentBytes = 0
-  #sentLive = 0
+  #unansweredCount = 0
   #nextId = 1
-  #nextFrame = 1
+  #nextFrameNumber = 1
   #flushScheduled = false
   #timer: Timer | undefined
-  #timerMs = Number.POSITIVE_INFINITY
-  readonly #answerLimit = new GrowingLimit(ANSWER_TIMEOUT)
-  #limitRaisedAtMs = 0
+  #timerDueMs = Number.POSITIVE_INFINITY
+  readonly #answerTimeout = new GrowingLimit(ANSWER_TIMEOUT)
+  #timeoutRaisedAtMs = 0
   readonly #flush = (): void => {
     this.#flushScheduled = false
     this.#sendFrames()
@@ -111,24 +114,24 @@ export class Batcher {
   constructor(options: BatcherOptions) {
     this.#options = options
     this.#unnumberedCheck = onDemand(options.scheduler, UNNUMBERED_CHECK_MS, () => {
-      if (this.#unnumbered === undefined || this.#unnumbered.live === 0) return false
+      if (this.#unnumberedFrame === undefined || this.#unnumberedFrame.live === 0) return false
       if (options.clock.nowMs() - this.#noResponseSinceMs < UNNUMBERED_CHECK_MS) return true
       this.ask()
-      // `ask` sends no probe while a numbered frame is in flight. In that case the check has to run again.
-      return this.#unnumbered !== undefined
+      // `probe` sends no probe while a numbered frame is in flight. In that case the check has to run again.
+      return this.#unnumberedFrame !== undefined
     })
   }
 
   /** Operations sent and not answered. */
   get sentLive(): number {
-    return this.#sentLive
+    return this.#unansweredCount
   }
 
   /** Writes the operation into the open frame. @throws CacheError OVERLOADED, or what encoding it throws. */
   add(call: OrderedCall, slot: number, target: Target): void {
     const { budget, link } = this.#options
     reserve(budget)
-    const frame = this.#open ?? this.#begin()
+    const frame = this.#openFrame ?? this.#beginFrame()
     const w = this.#writer
     const start = w.length
     const id = this.#nextId
@@ -138,16 +141,16 @@ export class Batcher {
       if (call.timed !== undefined && this.#needsTimings(call, frame)) w.uint8(TIMED)
       call.encode(slot, w, target, link)
       if (w.length - FRAME_HEADROOM > FRAME_BODY_BYTES_MAX && frame.count > 0)
-        this.#move(call, slot, target.partition, start)
+        this.#moveToNextFrame(call, slot, target.partition, start)
       else this.#register(call, slot, target.partition, frame, start)
     } catch (error) {
       budget.count--
-      if (frame === this.#open) w.length = start
+      if (frame === this.#openFrame) w.length = start
       throw error
     }
     pending?.queued(link, this.ring, id, target)
     if (this.#flushScheduled || this.#stream === undefined) return
-    if (this.#queue.length > 0 || !this.inFlight.isBusy) this.#schedule()
+    if (this.#queue.length > 0 || !this.inFlight.isBusy) this.#scheduleFlush()
   }
 
   /** The stream is ready: sends what is queued. */
@@ -155,7 +158,7 @@ export class Batcher {
     this.#stream = stream
     this.#creditBytes = creditBytes
     this.#operationsMax = operationsMax
-    this.#schedule()
+    this.#scheduleFlush()
   }
 
   /** Stops sending frames until `start` is called again. Frames already sent are still answered. */
@@ -168,7 +171,7 @@ export class Batcher {
     this.hold()
     this.leftUnansweredMs = this.inFlight.unansweredSinceMs
     this.inFlight.clear()
-    this.#report(
+    this.#reportFailures(
       this.#takeAll((frame) => frame.state === 'sent'),
       error,
       'lost',
@@ -179,19 +182,20 @@ export class Batcher {
   failUnsent(error: CacheError): void {
     const failures = this.#takeAll((frame) => frame.state !== 'sent')
     this.#queue.length = 0
-    if (this.#open !== undefined) {
-      this.#open.state = 'queued'
-      this.#open = undefined
+    if (this.#openFrame !== undefined) {
+      this.#openFrame.state = 'queued'
+      this.#openFrame = undefined
       this.#writer.clear()
     }
-    this.#report(failures, error, 'unsent')
+    this.#reportFailures(failures, error, 'unsent')
   }
 
   /** The response to a frame has been read. */
   answered(frameNumber: number): void {
     this.#noResponseSinceMs = this.#options.clock.nowMs()
     this.inFlight.received(frameNumber, this.#noResponseSinceMs)
-    if (this.#stream !== undefined && (this.#queue.length > 0 || this.#open !== undefined)) this.#schedule()
+    if (this.#stream !== undefined && (this.#queue.length > 0 || this.#openFrame !== undefined))
+      this.#scheduleFlush()
   }
 
   /** Probes the node with an empty frame, to learn whether it answers. Does nothing if a frame is in flight anyway. */
@@ -201,31 +205,32 @@ export class Batcher {
     beginRequest(w, this.#takeFrameNumber(), this.#nextId, this.#options.link.ids.firstIncomplete)
     const nowMs = this.#options.clock.nowMs()
     this.inFlight.sent(0, nowMs)
-    this.#unnumbered = undefined
+    this.#unnumberedFrame = undefined
     this.#stream.send(finishFrame(w))
-    const stuckMs = nowMs + this.#answerLimit.ms
-    if (this.#timerMs > stuckMs) this.#arm(stuckMs)
+    const answerDeadlineMs = nowMs + this.#answerTimeout.ms
+    if (this.#timerDueMs > answerDeadlineMs) this.#setTimer(answerDeadlineMs)
   }
 
-  /** Releases a finished operation's slot. */
+  /** Removes a finished operation, and returns its share of the pending budget and of the flow control credit. */
   finish(request: Request): void {
     if (!this.ring.remove(request)) return
     const { frame, state } = request
-    if (state !== 'rerouted') this.#release(request)
+    if (state !== 'rerouted') this.#releaseBudget(request)
     if (frame.state === 'sent' && state === 'awaited') {
       // The operation's credit is returned now, because others in its frame may wait for hours, such as for a lock.
       const bytes = request.end - request.start
       frame.bytes -= bytes
       this.#sentBytes -= bytes
     }
-    this.#retire(frame)
+    this.#onOperationFinished(frame)
   }
 
   /** Abandons every operation of a call: removes the unsent ones and cancels the others at the node. */
   abandon(call: Call, error: CacheError): void {
-    const cancelled: number[] = []
-    for (const request of this.ring.all()) if (request.call === call) this.#giveUp(request, error, cancelled)
-    this.cancel(cancelled)
+    const cancelledIds: number[] = []
+    for (const request of this.ring.all())
+      if (request.call === call) this.#giveUp(request, error, cancelledIds)
+    this.cancel(cancelledIds)
   }
 
   /**
@@ -234,7 +239,7 @@ export class Batcher {
    */
   takeMoved(isMoved: (call: Call, slot: number) => boolean): Moved[] {
     const moved: Moved[] = []
-    const cancelled: number[] = []
+    const cancelledIds: number[] = []
     for (const request of this.ring.all()) {
       const { call, slot, frame } = request
       if (request.state !== 'awaited' || !isMoved(call, slot)) continue
@@ -242,11 +247,11 @@ export class Batcher {
       moved.push({ call, slot, wasSent })
       if (wasSent) {
         request.state = 'rerouted'
-        this.#release(request)
-        cancelled.push(request.id)
+        this.#releaseBudget(request)
+        cancelledIds.push(request.id)
       } else this.#withdraw(request)
     }
-    this.cancel(cancelled)
+    this.cancel(cancelledIds)
     return moved
   }
 
@@ -266,7 +271,7 @@ export class Batcher {
     return frame.count === 0 || this.ring.find((this.#nextId - 1) >>> 0)?.call !== call
   }
 
-  #release({ partition }: Request): void {
+  #releaseBudget({ partition }: Request): void {
     const { budget } = this.#options
     budget.count--
     budget.places?.remove(partition)
@@ -281,42 +286,42 @@ export class Batcher {
     if (!call.isWrite) frame.hasOnlyWrites = false
     if (call.deadlineMs < frame.deadlineMs) {
       frame.deadlineMs = call.deadlineMs
-      if (call.deadlineMs < this.#timerMs) this.#arm(call.deadlineMs)
+      if (call.deadlineMs < this.#timerDueMs) this.#setTimer(call.deadlineMs)
     }
   }
 
   /** Moves the operation just written at `start` into the next frame, because it does not fit. */
-  #move(call: Call, slot: number, partition: number, start: number): void {
+  #moveToNextFrame(call: Call, slot: number, partition: number, start: number): void {
     const w = this.#writer
     const operation = this.#options.copies.copy(w.bytes.subarray(start, w.length))
     w.length = start
-    this.#close()
-    const frame = this.#begin()
+    this.#closeFrame()
+    const frame = this.#beginFrame()
     const moved = w.length
     w.raw(operation.bytes)
     operation.release()
     this.#register(call, slot, partition, frame, moved)
   }
 
-  #begin(): Frame {
+  #beginFrame(): Frame {
     const frame = new Frame(this.#takeFrameNumber(), this.#nextId)
     beginRequest(this.#writer, frame.number, frame.firstId, this.#options.link.ids.firstIncomplete)
-    this.#open = frame
+    this.#openFrame = frame
     this.#frames.push(frame)
     return frame
   }
 
   #takeFrameNumber(): number {
-    const number = this.#nextFrame
-    this.#nextFrame = number === 0xffff_ffff ? 1 : number + 1
+    const number = this.#nextFrameNumber
+    this.#nextFrameNumber = number === 0xffff_ffff ? 1 : number + 1
     return number
   }
 
   /** Closes the open frame and queues it. */
-  #close(): void {
-    const frame = this.#open
+  #closeFrame(): void {
+    const frame = this.#openFrame
     if (frame === undefined) return
-    this.#open = undefined
+    this.#openFrame = undefined
     frame.state = 'queued'
     frame.bytes = this.#writer.length
     if (frame.bytes >= POOLED_FROM_BYTES) frame.copy = this.#options.copies.copy(this.#writer.lend())
@@ -326,13 +331,13 @@ export class Batcher {
     this.#queue.push(frame)
   }
 
-  #schedule(): void {
+  #scheduleFlush(): void {
     if (this.#flushScheduled) return
     this.#flushScheduled = true
     const { scheduler } = this.#options
     // Responses of several nodes may be ready to read. Waiting a turn lets the operations they trigger share a frame. A
     // turn can be long in a CPU-heavy application, so the frame waits only if the node is the bottleneck.
-    if (this.inFlight.isBusyWith(this.#sentLive)) scheduler.nextTurn(this.#flush)
+    if (this.inFlight.isBusyWith(this.#unansweredCount)) scheduler.nextTurn(this.#flush)
     else scheduler.endOfTurn(this.#flush)
   }
 
@@ -341,20 +346,20 @@ export class Batcher {
     const nowMs = this.#options.clock.nowMs()
     if (inFlight.isOverdue(nowMs)) return
     const isFilling = inFlight.isBusy
-    const open = this.#open
+    const open = this.#openFrame
     if (this.#stream !== undefined && this.#queue.length === 0 && !isFilling && open !== undefined) {
       open.bytes = this.#writer.length
       // Most frames need not wait, so they are sent from the writer, without a copy for the queue.
       if (open.live > 0 && this.#hasCredit(open)) {
         const message = this.#stream.copies === true ? this.#writer.lend() : this.#writer.take()
         sealFrame(message)
-        this.#open = undefined
+        this.#openFrame = undefined
         this.#send(this.#stream, open, message, nowMs)
         return
       }
     }
     for (let stream = this.#stream; stream !== undefined; stream = this.#stream) {
-      if (this.#queue.length === 0 && !isFilling) this.#close()
+      if (this.#queue.length === 0 && !isFilling) this.#closeFrame()
       const frame = this.#queue[0]
       if (frame === undefined || (frame.live > 0 && !this.#hasCredit(frame))) return
       this.#queue.shift()
@@ -372,46 +377,45 @@ export class Batcher {
     frame.state = 'sent'
     if (this.#needsNumber(frame)) {
       this.inFlight.sent(frame.count, nowMs)
-      this.#unnumbered = undefined
+      this.#unnumberedFrame = undefined
     } else {
       unnumberRequest(message)
-      if ((this.#unnumbered?.live ?? 0) === 0) this.#noResponseSinceMs = nowMs
-      this.#unnumbered = frame
+      if ((this.#unnumberedFrame?.live ?? 0) === 0) this.#noResponseSinceMs = nowMs
+      this.#unnumberedFrame = frame
       this.#unnumberedCheck.wake()
     }
     this.#sentBytes += frame.bytes
-    this.#sentLive += frame.live
+    this.#unansweredCount += frame.live
     stream.send(message)
   }
 
   #needsNumber(frame: Frame): boolean {
     if (this.inFlight.latencyMs > UNNUMBERED_LATENCY_MS_MAX) return true
-    const isBusy = this.inFlight.isBusyWith(this.#sentLive)
+    const isBusy = this.inFlight.isBusyWith(this.#unansweredCount)
     return !frame.hasOnlyWrites || isBusy || this.#options.link.protocolVersion < UNNUMBERED_VERSION
   }
 
   #hasCredit(frame: Frame): boolean {
-    if (this.#sentLive === 0) return true
+    if (this.#unansweredCount === 0) return true
     return (
       this.#sentBytes + frame.bytes <= this.#creditBytes &&
-      this.#sentLive + frame.count <= this.#operationsMax
+      this.#unansweredCount + frame.count <= this.#operationsMax
     )
   }
 
   /** Records that one operation of the frame has finished, and releases the frame after its last operation. */
-  #retire(frame: Frame): void {
+  #onOperationFinished(frame: Frame): void {
     frame.live--
-    if (frame.state === 'sent') this.#sentLive--
+    if (frame.state === 'sent') this.#unansweredCount--
     if (frame.live > 0) return
-    // Further operations may be written into an open frame: the timer must not wait for the deadlines of those that
-    // left.
+    // An open frame may get further operations, so it must forget the deadlines of the finished ones.
     if (frame.state === 'open') frame.deadlineMs = Number.POSITIVE_INFINITY
     if (frame.state === 'sent') this.#sentBytes -= frame.bytes
     if (frame.state !== 'open') frame.message = frame.copy = undefined
     if (frame.state === 'sent' && this.#frames.at(-1) === frame) this.#frames.pop()
-    else if (++this.#framesDone >= 64 && this.#framesDone * 2 >= this.#frames.length) {
+    else if (++this.#finishedFrameCount >= 64 && this.#finishedFrameCount * 2 >= this.#frames.length) {
       this.#frames = this.#frames.filter((other) => other.live > 0 || other.state === 'open')
-      this.#framesDone = 0
+      this.#finishedFrameCount = 0
     }
   }
 
@@ -430,16 +434,16 @@ export class Batcher {
     return failures
   }
 
-  #report(failures: readonly CallSlot[], error: CacheError, stage: FailureStage): void {
+  #reportFailures(failures: readonly CallSlot[], error: CacheError, stage: FailureStage): void {
     for (const { call, slot } of failures) this.#options.failed(call, slot, error, stage)
   }
 
-  #giveUp(request: Request, error: CacheError, cancelled: number[]): void {
+  #giveUp(request: Request, error: CacheError, cancelledIds: number[]): void {
     if (request.state !== 'awaited') return
     const wasSent = request.frame.state === 'sent'
     if (wasSent) {
       request.state = 'abandoned'
-      cancelled.push(request.id)
+      cancelledIds.push(request.id)
     } else this.#withdraw(request)
     this.#options.failed(request.call, request.slot, error, wasSent ? 'lost' : 'unsent')
   }
@@ -456,12 +460,12 @@ export class Batcher {
     for (const frame of cancelFrames(ids)) this.#stream.send(frame)
   }
 
-  #arm(deadlineMs: number): void {
+  #setTimer(deadlineMs: number): void {
     this.#timer?.cancel()
     const nowMs = this.#options.clock.nowMs()
-    const dueMs = Math.min(deadlineMs, nowMs + this.#answerLimit.ms)
-    this.#timerMs = dueMs
-    this.#timer = this.#options.scheduler.after(Math.max(0, dueMs - nowMs) + DEADLINE_GRAIN_MS, () => {
+    const dueMs = Math.min(deadlineMs, nowMs + this.#answerTimeout.ms)
+    this.#timerDueMs = dueMs
+    this.#timer = this.#options.scheduler.after(Math.max(0, dueMs - nowMs) + TIMER_RESOLUTION_MS, () => {
       this.#timer = undefined
       // After a stall of the event loop, timers run before pending input is read. Read it first.
       const { scheduler } = this.#options
@@ -470,27 +474,27 @@ export class Batcher {
   }
 
   #expire(): void {
-    this.#timerMs = Number.POSITIVE_INFINITY
+    this.#timerDueMs = Number.POSITIVE_INFINITY
     const nowMs = this.#options.clock.nowMs()
-    const cancelled: number[] = []
+    const cancelledIds: number[] = []
     let nextMs = Number.POSITIVE_INFINITY
     for (const frame of [...this.#frames]) {
       if (frame.live === 0) continue
-      if (frame.deadlineMs <= nowMs) this.#expireFrame(frame, nowMs, cancelled)
+      if (frame.deadlineMs <= nowMs) this.#expireFrame(frame, nowMs, cancelledIds)
       nextMs = Math.min(nextMs, frame.deadlineMs)
     }
-    this.cancel(cancelled)
-    if (nowMs - this.#limitRaisedAtMs > RAISED_LIMIT_MS) this.#answerLimit.reset()
-    const stuckMs = this.inFlight.dueSinceMs + this.#answerLimit.ms
-    if (nowMs >= stuckMs) {
-      this.#answerLimit.timedOut()
-      this.#limitRaisedAtMs = nowMs
+    this.cancel(cancelledIds)
+    if (nowMs - this.#timeoutRaisedAtMs > RAISED_TIMEOUT_DURATION_MS) this.#answerTimeout.reset()
+    const answerDeadlineMs = this.inFlight.dueSinceMs + this.#answerTimeout.ms
+    if (nowMs >= answerDeadlineMs) {
+      this.#answerTimeout.timedOut()
+      this.#timeoutRaisedAtMs = nowMs
       this.#options.stuck()
-    } else nextMs = Math.min(nextMs, stuckMs)
-    if (nextMs < this.#timerMs) this.#arm(nextMs)
+    } else nextMs = Math.min(nextMs, answerDeadlineMs)
+    if (nextMs < this.#timerDueMs) this.#setTimer(nextMs)
   }
 
-  #expireFrame(frame: Frame, nowMs: number, cancelled: number[]): void {
+  #expireFrame(frame: Frame, nowMs: number, cancelledIds: number[]): void {
     const { link } = this.#options
     let nextMs = Number.POSITIVE_INFINITY
     for (let n = 0; n < frame.count; n++) {
@@ -501,9 +505,9 @@ export class Batcher {
         nextMs = Math.min(nextMs, deadlineMs)
         continue
       }
-      const what = frame.state === 'sent' ? 'did not answer in time' : 'could not be asked in time'
-      const error = new CacheError('TIMEOUT', `node ${link.name} ${what}`, { node: link.name })
-      this.#giveUp(request, error, cancelled)
+      const reason = frame.state === 'sent' ? 'did not answer in time' : 'could not be asked in time'
+      const error = new CacheError('TIMEOUT', `node ${link.name} ${reason}`, { node: link.name })
+      this.#giveUp(request, error, cancelledIds)
     }
     frame.deadlineMs = nextMs
   }

@@ -4,7 +4,8 @@
  * A value to store is uploaded in chunks, alternating with other uploads; a write on the same stream then refers to it.
  * A value to read arrives in chunks after its result. A few transfers run at a time per node; the others wait.
  *
- * Medium values are uploaded in the same way on the stream of operations, all at once.
+ * A second instance of `BulkTransfers` uploads medium-sized values on the ordinary operations stream, with no limit on
+ * the number of concurrent transfers.
  */
 
 import { type ByteReader, ByteWriter } from '../../kernel/bytes.ts'
@@ -57,36 +58,36 @@ export class BulkTransfers {
   uploadBytes = 0
   readonly #link: BulkHost
   readonly #activeMax: number
-  readonly #open: (transfers: BulkTransfers) => Connection
+  readonly #openConnection: (transfers: BulkTransfers) => Connection
   #connection: Connection | undefined
   readonly #queue: Transfer[] = []
   readonly #active = new Set<Transfer>()
   /** Uploads with bytes left to send, in round-robin order. */
   #uploading: Transfer[] = []
   readonly #downloads = new Map<number, Transfer>()
-  #uploadIds = 0
+  #lastUploadId = 0
   /** When the node last answered or sent a part of a value, in monotonic milliseconds. */
   #lastReceivedMs = Number.NEGATIVE_INFINITY
-  #blocked = false
+  #isStreamFull = false
 
   /** @param activeMax the most transfers that run at a time */
   constructor(link: BulkHost, activeMax: number, open: (transfers: BulkTransfers) => Connection) {
     this.#link = link
     this.#activeMax = activeMax
-    this.#open = open
+    this.#openConnection = open
   }
 
   /** @throws CacheError UNAVAILABLE when the node is down, OVERLOADED when too many operations are pending. */
   submit(call: Call, slot: number, target: Target): void {
     const connection = this.#connect()
     const transfer = new Transfer(call as BulkCall, slot, target, this.#link)
-    transfer.onAnswer = (status, requestId) => this.#answered(transfer, status, requestId)
+    transfer.onAnswer = (status, requestId) => this.#onAnswer(transfer, status, requestId)
     this.#link.reserve(transfer.partition)
-    if (this.#active.size >= this.#activeMax) transfer.queuedMs = this.#link.clock.nowMs()
+    if (this.#active.size >= this.#activeMax) transfer.queuedAtMs = this.#link.clock.nowMs()
     this.uploadBytes += transfer.uploadBytes
     this.#queue.push(transfer)
     transfer.timer = this.#link.scheduler.after(Math.max(0, call.deadlineMs - this.#link.clock.nowMs()), () =>
-      this.#giveUp(transfer, this.#timeoutOf(transfer)),
+      this.#giveUp(transfer, this.#timeoutError(transfer)),
     )
     if (connection.isReady) this.#startQueued()
   }
@@ -103,10 +104,10 @@ export class BulkTransfers {
     for (const transfer of [...this.#queue, ...this.#active]) {
       const { call, slot, stage, requestId } = transfer
       if (!isMoved(call, slot)) continue
-      const taken = this.#connection?.batcher.takeMoved((other) => other === transfer)
+      const withdrawnRequests = this.#connection?.batcher.takeMoved((other) => other === transfer)
       if (stage === 'downloading') this.#connection?.batcher.cancel([requestId])
-      const wasSent = stage === 'downloading' || taken?.[0]?.wasSent === true
-      if (!wasSent && transfer.sent > 0) this.#dropUpload(transfer)
+      const wasSent = stage === 'downloading' || withdrawnRequests?.[0]?.wasSent === true
+      if (!wasSent && transfer.sentBytes > 0) this.#dropUpload(transfer)
       this.#finish(transfer)
       moved.push({ call, slot, wasSent })
     }
@@ -135,19 +136,19 @@ export class BulkTransfers {
 
   /** The stream is open. */
   ready(): void {
-    this.#blocked = false
+    this.#isStreamFull = false
     this.#startQueued()
   }
 
   /** The stream's buffer has room again. */
   drained(): void {
-    this.#blocked = false
+    this.#isStreamFull = false
     this.#sendChunks()
   }
 
   /** The stream is lost: reports all its transfers as failed. */
   lost(error: CacheError): void {
-    this.#blocked = false
+    this.#isStreamFull = false
     for (const transfer of [...this.#active, ...this.#queue]) {
       // An unsent operation must not go out on the next stream, where its upload does not exist.
       if (transfer.stage === 'asked') this.#connection?.batcher.abandon(transfer, error)
@@ -161,12 +162,12 @@ export class BulkTransfers {
     const transfer = this.#downloads.get(requestId)
     if (transfer === undefined) return
     const { buffer } = transfer
-    if (buffer === undefined || bytes.length === 0 || transfer.received + bytes.length > buffer.length) {
+    if (buffer === undefined || bytes.length === 0 || transfer.receivedBytes + bytes.length > buffer.length) {
       throw new CacheError('PROTOCOL_ERROR', `node ${this.#link.name} sent more of a value than it announced`)
     }
-    buffer.set(bytes, transfer.received)
-    transfer.received += bytes.length
-    if (transfer.received < buffer.length) return
+    buffer.set(bytes, transfer.receivedBytes)
+    transfer.receivedBytes += bytes.length
+    if (transfer.receivedBytes < buffer.length) return
     this.#finish(transfer)
     transfer.call.downloaded(buffer)
   }
@@ -176,14 +177,14 @@ export class BulkTransfers {
     if (!(call instanceof Transfer)) return
     // The batcher's timer may fire just before the transfer's. The transfer's error is better, since it explains the
     // wait.
-    const isOwnTimeout = error.code === 'TIMEOUT' && stage !== 'answered' && call.queuedMs !== undefined
-    this.#fail(call, isOwnTimeout ? this.#timeoutOf(call) : error, stage)
+    const isQueueTimeout = error.code === 'TIMEOUT' && stage !== 'answered' && call.queuedAtMs !== undefined
+    this.#fail(call, isQueueTimeout ? this.#timeoutError(call) : error, stage)
   }
 
   #connect(): Connection {
-    this.#connection ??= this.#open(this)
-    const down = this.#connection.downError
-    if (down !== undefined) throw down
+    this.#connection ??= this.#openConnection(this)
+    const downError = this.#connection.downError
+    if (downError !== undefined) throw downError
     this.#connection.connect()
     return this.#connection
   }
@@ -195,10 +196,10 @@ export class BulkTransfers {
       this.#active.add(transfer)
       const { upload } = transfer.call
       if (upload === undefined) {
-        this.#request(transfer)
+        this.#sendRequest(transfer)
       } else {
-        this.#uploadIds = (this.#uploadIds + 1) >>> 0
-        transfer.call.uploadId = this.#uploadIds
+        this.#lastUploadId = (this.#lastUploadId + 1) >>> 0
+        transfer.call.uploadId = this.#lastUploadId
         transfer.stage = 'uploading'
         this.#uploading.push(transfer)
       }
@@ -208,7 +209,7 @@ export class BulkTransfers {
 
   #sendChunks(): void {
     const connection = this.#connection
-    while (!this.#blocked && connection?.isReady === true) {
+    while (!this.#isStreamFull && connection?.isReady === true) {
       const transfer = this.#uploading.shift()
       if (transfer === undefined) return
       const copy = transfer.call.upload
@@ -218,18 +219,18 @@ export class BulkTransfers {
         continue
       }
       const upload = copy.bytes
-      const end = Math.min(upload.length, transfer.sent + UPLOAD_CHUNK_BYTES)
-      const head = uploadHead(transfer.call.uploadId, upload.length, transfer.sent, end)
-      const part = upload.subarray(transfer.sent, end)
+      const end = Math.min(upload.length, transfer.sentBytes + UPLOAD_CHUNK_BYTES)
+      const head = uploadHead(transfer.call.uploadId, upload.length, transfer.sentBytes, end)
+      const part = upload.subarray(transfer.sentBytes, end)
       copy.retain()
-      this.#blocked = !connection.sendPart(head, part, () => copy.release())
-      transfer.sent = end
+      this.#isStreamFull = !connection.sendPart(head, part, () => copy.release())
+      transfer.sentBytes = end
       if (end < upload.length) this.#uploading.push(transfer)
-      else this.#request(transfer)
+      else this.#sendRequest(transfer)
     }
   }
 
-  #request(transfer: Transfer): void {
+  #sendRequest(transfer: Transfer): void {
     transfer.stage = 'asked'
     try {
       transfer.locate(transfer.slot, transfer.target)
@@ -243,15 +244,15 @@ export class BulkTransfers {
    * Builds the timeout error. It blames the load instead of the node if the transfer was queued behind others and the
    * node still answered in the second half of that wait.
    */
-  #timeoutOf({ call, slot, queuedMs }: Transfer): CacheError {
+  #timeoutError({ call, slot, queuedAtMs }: Transfer): CacheError {
     const node = this.#link.name
-    if (queuedMs === undefined || this.#lastReceivedMs < (queuedMs + call.deadlineMs) / 2)
+    if (queuedAtMs === undefined || this.#lastReceivedMs < (queuedAtMs + call.deadlineMs) / 2)
       return new CacheError('TIMEOUT', `node ${node} did not answer in time`, { node })
     const text = `the value of ${quoteKey(call.keyOf(slot))} waited behind other large values, of which ${this.#activeMax} travel to or from a node at a time: transfer them less often, make them smaller, or raise timeout`
     return new CacheError('TIMEOUT', text, { node })
   }
 
-  #answered(transfer: Transfer, status: number, requestId: number): void {
+  #onAnswer(transfer: Transfer, status: number, requestId: number): void {
     this.#lastReceivedMs = this.#link.clock.nowMs()
     if (status !== Status.chunked) {
       this.#finish(transfer)
@@ -282,7 +283,8 @@ export class BulkTransfers {
   }
 
   #fail(transfer: Transfer, error: CacheError, stage: FailureStage): void {
-    if (transfer.sent > 0 && stage === 'unsent' && transfer.stage !== 'finished') this.#dropUpload(transfer)
+    if (transfer.sentBytes > 0 && stage === 'unsent' && transfer.stage !== 'finished')
+      this.#dropUpload(transfer)
     if (this.#finish(transfer)) this.#link.report(transfer.call, transfer.slot, error, stage)
   }
 
@@ -290,15 +292,15 @@ export class BulkTransfers {
   #dropUpload(transfer: Transfer): void {
     const connection = this.#connection
     if (connection?.isReady === true)
-      this.#blocked = !connection.send(uploadDropFrame(transfer.call.uploadId))
+      this.#isStreamFull = !connection.send(uploadDropFrame(transfer.call.uploadId))
   }
 
   /** @returns false when it was already finished. */
   #finish(transfer: Transfer): boolean {
     if (transfer.stage === 'finished') return false
     this.#downloads.delete(transfer.requestId)
-    const queued = this.#queue.indexOf(transfer)
-    if (queued >= 0) this.#queue.splice(queued, 1)
+    const queueIndex = this.#queue.indexOf(transfer)
+    if (queueIndex >= 0) this.#queue.splice(queueIndex, 1)
     if (transfer.stage === 'uploading')
       this.#uploading = this.#uploading.filter((other) => other !== transfer)
     this.#active.delete(transfer)
@@ -311,7 +313,7 @@ export class BulkTransfers {
   }
 }
 
-/** One transfer. It is the batcher's call, and forwards results to the call that the application awaits. */
+/** One upload or download. It wraps the original call, so that it learns when the node has answered. */
 class Transfer implements Call {
   readonly call: BulkCall
   readonly slot: number
@@ -320,13 +322,14 @@ class Transfer implements Call {
   readonly lane = 'bulk'
   readonly partition: number
   readonly uploadBytes: number
+  /** In the stage 'asked', the operation has been handed to the batcher and waits for its result. */
   stage: 'queued' | 'uploading' | 'asked' | 'downloading' | 'finished' = 'queued'
   timer: Timer | undefined
   /** When the transfer was queued behind others, or undefined if it did not have to wait. */
-  queuedMs: number | undefined
-  sent = 0
+  queuedAtMs: number | undefined
+  sentBytes = 0
   requestId = -1
-  received = 0
+  receivedBytes = 0
   buffer: Uint8Array | undefined
   onAnswer: (status: number, requestId: number) => void = () => {}
 

@@ -5,7 +5,7 @@ import { beginFrame, FrameType, finishFrame } from '../../wire/frames.ts'
 import { Opcode } from '../../wire/operations.ts'
 
 /** The most request ids in one CANCEL frame. */
-const CANCEL_MAX = 4096
+const IDS_PER_FRAME_MAX = 4096
 
 /**
  * Overwrites an operation with a no-op of the same length. A no-op is an opcode, a flags byte, and the number of bytes
@@ -19,17 +19,17 @@ export function blank(bytes: Uint8Array, start: number, end: number): void {
     bytes[start + 2] = length - 3
     return
   }
-  const rest = length - 5
-  bytes[start + 2] = (rest & 0x7f) | 0x80
-  bytes[start + 3] = ((rest >>> 7) & 0x7f) | 0x80
-  bytes[start + 4] = rest >>> 14
+  const skippedBytes = length - 5
+  bytes[start + 2] = (skippedBytes & 0x7f) | 0x80
+  bytes[start + 3] = ((skippedBytes >>> 7) & 0x7f) | 0x80
+  bytes[start + 4] = skippedBytes >>> 14
 }
 
 export function* cancelFrames(ids: readonly number[]): Generator<Uint8Array> {
-  for (let from = 0; from < ids.length; from += CANCEL_MAX) {
-    const w = new ByteWriter(16 + 4 * Math.min(CANCEL_MAX, ids.length - from))
+  for (let from = 0; from < ids.length; from += IDS_PER_FRAME_MAX) {
+    const w = new ByteWriter(16 + 4 * Math.min(IDS_PER_FRAME_MAX, ids.length - from))
     beginFrame(w, FrameType.cancel)
-    for (const id of ids.slice(from, from + CANCEL_MAX)) w.uint32(id)
+    for (const id of ids.slice(from, from + IDS_PER_FRAME_MAX)) w.uint32(id)
     yield finishFrame(w)
   }
 }

@@ -1,8 +1,10 @@
 /**
- * Decides when a client leaves its cluster for one that was created in its place.
+ * An operator may delete a cluster and create a new one at the same addresses, which then has another cluster id. This
+ * class decides when a running client switches to the new cluster.
  *
- * A node refuses a HELLO that names another cluster. The next HELLO on that link names none, so that the node shows its
- * topology; no operation is sent on such a stream unless it leads to the client's cluster after all.
+ * The client opens each stream with a HELLO frame that carries its cluster id, and a node of another cluster refuses
+ * it. The next HELLO on that link carries no id, so that the node sends its topology. The client sends operations on
+ * that stream only if the topology turns out to be that of its own cluster.
  *
  * The new cluster is adopted if it has the same name, answers at an address that the client was given, and every node
  * of the old one has failed to answer *since the new one was seen*. So a single node that was set up wrongly never
@@ -25,15 +27,15 @@ export interface ClusterSwitchOptions {
 /**
  * How long failed connections count as evidence that the old cluster is gone. After that, its nodes are tried again.
  */
-const EVIDENCE_MS = 10_000
+const PROBE_VALIDITY_MS = 10_000
 
 export class ClusterSwitch {
   readonly #options: ClusterSwitchOptions
   readonly #links: LinkTable
   /** Links that last led to another cluster. */
-  readonly #foreign = new WeakSet<NodeLink>()
-  /** When the nodes of the old cluster were asked because a new one was seen. */
-  #askedMs = Number.NEGATIVE_INFINITY
+  readonly #foreignLinks = new WeakSet<NodeLink>()
+  /** When the client last began to probe the old cluster's nodes, after seeing a new cluster. */
+  #probedAtMs = Number.NEGATIVE_INFINITY
 
   constructor(options: ClusterSwitchOptions, links: LinkTable) {
     this.#options = options
@@ -41,7 +43,7 @@ export class ClusterSwitch {
   }
 
   isForeign(link: NodeLink): boolean {
-    return this.#foreign.has(link)
+    return this.#foreignLinks.has(link)
   }
 
   /**
@@ -50,15 +52,15 @@ export class ClusterSwitch {
    */
   refused(link: NodeLink, error: CacheError): CacheError {
     if (!this.#options.adoptsNewCluster) return error
-    if (!this.#foreign.has(link)) this.#options.scheduler.endOfTurn(() => link.operations.tryNow())
-    this.#foreign.add(link)
-    return notAdoptedUntil('it has seen the name of that cluster')
+    if (!this.#foreignLinks.has(link)) this.#options.scheduler.endOfTurn(() => link.operations.tryNow())
+    this.#foreignLinks.add(link)
+    return notYetAdoptedError('it has seen the name of that cluster')
   }
 
   /** The node belongs to the client's cluster. */
   confirmed(link: NodeLink): void {
-    this.#foreign.delete(link)
-    this.#askedMs = Number.NEGATIVE_INFINITY
+    this.#foreignLinks.delete(link)
+    this.#probedAtMs = Number.NEGATIVE_INFINITY
   }
 
   /**
@@ -66,41 +68,41 @@ export class ClusterSwitch {
    * @throws CacheError if HELLO named no cluster, because the node might then turn out to belong to any cluster
    */
   starting(link: NodeLink): void {
-    if (this.#foreign.delete(link)) throw new CacheError('UNAVAILABLE', 'is still starting')
+    if (this.#foreignLinks.delete(link)) throw new CacheError('UNAVAILABLE', 'is still starting')
   }
 
   /**
-   * Handles a node that belongs to another cluster than `own`.
+   * Handles a node that belongs to another cluster than `ownTopology`.
    * @throws CacheError unless the client should adopt it now
    */
-  admit(link: NodeLink, other: Topology, own: Topology): void {
+  admit(link: NodeLink, otherTopology: Topology, ownTopology: Topology): void {
     const { adoptsNewCluster, clock, scheduler } = this.#options
-    if (!adoptsNewCluster || other.clusterName !== own.clusterName) {
+    if (!adoptsNewCluster || otherTopology.clusterName !== ownTopology.clusterName) {
       const advice = adoptsNewCluster
         ? 'correct the address'
         : 'if it was created anew, close this client and connect again'
       throw new CacheError(
         'WRONG_CLUSTER',
-        `belongs to the cluster ${other.clusterName} (${other.clusterId}), this client to ${own.clusterName} (${own.clusterId}): ${advice}`,
+        `belongs to the cluster ${otherTopology.clusterName} (${otherTopology.clusterId}), this client to ${ownTopology.clusterName} (${ownTopology.clusterId}): ${advice}`,
       )
     }
-    this.#foreign.add(link)
+    this.#foreignLinks.add(link)
     const { all, given, ofNodes } = this.#links
     if (!given.includes(link.address))
-      throw notAdoptedUntil('it answers at an address that the client was given')
-    const others = all.filter((one) => one !== link)
-    if (others.some((one) => one.operations.isReady && ofNodes.includes(one))) {
-      this.#askedMs = Number.NEGATIVE_INFINITY
-    } else if (clock.nowMs() - this.#askedMs > EVIDENCE_MS) {
-      this.#askedMs = clock.nowMs()
-      for (const one of others) one.retryNow()
+      throw notYetAdoptedError('it answers at an address that the client was given')
+    const others = all.filter((otherLink) => otherLink !== link)
+    if (others.some((otherLink) => otherLink.operations.isReady && ofNodes.includes(otherLink))) {
+      this.#probedAtMs = Number.NEGATIVE_INFINITY
+    } else if (clock.nowMs() - this.#probedAtMs > PROBE_VALIDITY_MS) {
+      this.#probedAtMs = clock.nowMs()
+      for (const otherLink of others) otherLink.retryNow()
       scheduler.endOfTurn(() => link.retryNow())
-    } else if (others.every((one) => one.isDown || one.operations.isReady)) return
-    throw notAdoptedUntil('no node of its present cluster answers')
+    } else if (others.every((otherLink) => otherLink.isDown || otherLink.operations.isReady)) return
+    throw notYetAdoptedError('no node of its present cluster answers')
   }
 }
 
-function notAdoptedUntil(condition: string): CacheError {
+function notYetAdoptedError(condition: string): CacheError {
   return new CacheError(
     'UNAVAILABLE',
     `belongs to another cluster, which this client may adopt once ${condition}`,

@@ -49,7 +49,7 @@ export interface ClusterViewEvents {
   clusterReplaced(error: CacheError): void
 }
 
-const EMPTY: Topology = {
+const EMPTY_TOPOLOGY: Topology = {
   clusterId: '' as Topology['clusterId'],
   clusterName: '',
   epoch: 0 as Topology['epoch'],
@@ -72,7 +72,7 @@ export class ClusterView {
   isClosed = false
   readonly reachability: Reachability
   /** Holds the current topology. The router reuses this object to locate each operation. */
-  readonly target: Target = new Target(EMPTY)
+  readonly target: Target = new Target(EMPTY_TOPOLOGY)
   readonly #options: ClusterViewOptions
   readonly #events: ClusterViewEvents
   readonly #clusterSwitch: ClusterSwitch
@@ -128,7 +128,7 @@ export class ClusterView {
         return this.#clientId
       },
       wrongCluster: (from, error) => this.#clusterSwitch.refused(from, error),
-      welcomed: (from, welcome) => this.#welcomed(from, welcome),
+      welcomed: (from, welcome) => this.#onWelcome(from, welcome),
       topology: (from, bytes) => this.#onTopology(from, from.name, this.#topologyCache.decode(bytes)),
       topologyChange: (from, r) =>
         this.#onTopology(from, from.name, readPartitionChanges(r, this.topology, 'client')),
@@ -137,18 +137,18 @@ export class ClusterView {
         this.#events.streamLost(from)
         this.reachability.lost()
         this.#onContact?.(error, from.address)
-        this.#relink()
+        this.#reassignLinks()
       },
     })
   }
 
-  #welcomed(link: NodeLink, welcome: Welcome): void {
+  #onWelcome(link: NodeLink, welcome: Welcome): void {
     if (welcome.topology.length > 0) {
       this.#onTopology(link, welcome.nodeId, this.#topologyCache.decode(welcome.topology))
       return
     }
     this.#clusterSwitch.starting(link)
-    // A node without a topology may still receive one that names it. It answers NOT_READY until then.
+    // The node is still starting, and may yet get a role. Sending to it is safe, since it answers NOT_READY until then.
     link.hasRole = true
     this.#reportContact()
   }
@@ -165,7 +165,7 @@ export class ClusterView {
     link.name = nodeId
     if (isNewlyIdentified) link.answersAs = nodeId
     this.#adopt(topology)
-    if (isNewlyIdentified) this.#relink()
+    if (isNewlyIdentified) this.#reassignLinks()
     this.#updateRole(link)
     // A cluster that restarted as a whole has no roles at first, and serves nothing.
     if (!link.hasRole || !this.links.ofNodes.includes(link)) return
@@ -179,7 +179,7 @@ export class ClusterView {
     this.links.clear(error)
     this.links.ofNodes = []
     this.primaries = []
-    this.#setTopology(topology, EMPTY)
+    this.#setTopology(topology, EMPTY_TOPOLOGY)
     this.#events.clusterReplaced(error)
   }
 
@@ -187,7 +187,7 @@ export class ClusterView {
    * Reassigns links to nodes after a link was lost or has identified its node, since another link may now be the better
    * one.
    */
-  #relink(): void {
+  #reassignLinks(): void {
     if (!this.hasTopology || this.isClosed) return
     const { topology } = this
     if (this.links.assign(topology.nodes)) {
@@ -215,18 +215,19 @@ export class ClusterView {
    */
   #updateRole(link: NodeLink): void {
     const { nodes } = this.topology
-    const isNamed = (node: NodeRecord, index: number): boolean =>
+    const isLinkedProcess = (node: NodeRecord, index: number): boolean =>
       this.links.ofNodes[index] === link && node.incarnation === link.incarnation
-    link.hasRole = link.incarnation === '' || !this.links.ofNodes.includes(link) || nodes.some(isNamed)
+    link.hasRole =
+      link.incarnation === '' || !this.links.ofNodes.includes(link) || nodes.some(isLinkedProcess)
   }
 
   #adopt(topology: Topology): void {
     const former = this.topology
     if (topology === former || this.isClosed) return
-    // A topology that disproves the current one is adopted even if its epoch is not higher. `mayGoBack` is false only
-    // in tests that break this rule.
-    const mayGoBack = keeps(this.#options.brokenRules, 'client-drops-disproved-record')
-    if (topology.epoch <= former.epoch && !(mayGoBack && disproves(topology, former))) return
+    // A topology whose epoch is not higher is adopted only if it proves a record of the current topology wrong
+    // (partition-changes.ts). `acceptsOlderEpoch` is false only in tests that break this rule.
+    const acceptsOlderEpoch = keeps(this.#options.brokenRules, 'client-drops-disproved-record')
+    if (topology.epoch <= former.epoch && !(acceptsOlderEpoch && disproves(topology, former))) return
     this.#setTopology(topology, former)
     this.#events.topologyChanged()
     this.#reportContact()
@@ -250,8 +251,8 @@ export class ClusterView {
 
   /** Sets the primary of a partition. @param replaced receives the link to the former primary */
   #setPrimary(partition: number, link: NodeLink | undefined, replaced: Set<NodeLink>): void {
-    const before = this.primaries[partition]
-    if (before !== undefined && before !== link) replaced.add(before)
+    const formerPrimary = this.primaries[partition]
+    if (formerPrimary !== undefined && formerPrimary !== link) replaced.add(formerPrimary)
     this.primaries[partition] = link
   }
 

@@ -1,4 +1,4 @@
-/** What a connection needs of its client, and what it tells its owner. */
+/** The dependencies of a connection to a node, and the events that it reports to its `NodeLink`. */
 
 import type { ByteReader } from '../../kernel/bytes.ts'
 import type { SlowAddresses } from '../../kernel/connect-limit.ts'
@@ -21,6 +21,7 @@ export interface ConnectionPorts {
   readonly copies: CopyPool
   /** The initial time limit of an attempt to connect, in milliseconds. The limit grows after attempts that time out. */
   readonly firstAttemptMs: number
+  /** Remembers the addresses that need a longer time limit to connect. */
   readonly slowAddresses: SlowAddresses
 }
 
@@ -32,11 +33,11 @@ export interface ConnectionEvents {
   token(): string | CacheError | undefined
   /** The node did not accept the token. @returns whether another token is available or being fetched */
   tokenRefused(token: string): boolean
-  /** The HELLO for the next stream. */
+  /** Encodes the HELLO frame, which opens the next stream. */
   hello(lane: 'operations' | 'bulk', token: string): Uint8Array
   /** The node has refused the cluster that HELLO named. @returns the error with which the stream ends */
   wrongCluster(error: CacheError): CacheError
-  /** @throws CacheError when the node must not be used (it belongs to another cluster). */
+  /** The node has accepted the stream. @throws CacheError if the node belongs to another cluster */
   welcomed(welcome: Welcome): void
   /** The stream is open and accepts frames. */
   ready(): void

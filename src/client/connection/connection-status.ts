@@ -1,8 +1,9 @@
 /**
- * What a client knows about its connection to the cluster, and the events that report a change of it or a failed load.
+ * Holds the state of a client's connection to the cluster, and emits the events of `cache.on`.
  *
- * Listeners run at the end of the turn of the change, in the order of the changes, so they may call the client. An
- * exception of a listener is uncaught, as with EventTarget: the other listeners and the client are not affected.
+ * Listeners run in order at the end of the event-loop turn, so they can safely call the client. An exception that a
+ * listener throws becomes an uncaught exception, as with EventTarget, and affects neither other listeners nor the
+ * client.
  */
 
 import { type CacheError, invalidArgument, quoteKey } from '../../kernel/errors.ts'
@@ -78,7 +79,7 @@ const EVENTS: readonly string[] = [
   'newCluster',
 ] satisfies (keyof EventDetails)[]
 /** More listeners of one event than this are probably a leak. The same number as EventEmitter's. */
-const LISTENERS_EXPECTED = 10
+const LISTENER_WARNING_THRESHOLD = 10
 
 interface Registration {
   readonly listener: (detail: unknown) => void
@@ -90,11 +91,11 @@ const EVENTS_AFTER_CLOSE: ReadonlySet<string> = new Set(['storeError', 'notStore
 export class ConnectionStatus {
   readonly #listeners = new Map<string, Set<Registration>>()
   /** How many stored values did not fit their schema or version, by region name. */
-  readonly #mismatches = new Map<string, number>()
+  readonly #mismatchCounts = new Map<string, number>()
   readonly #scheduler: Scheduler
   #hasWarnedOfLeak = false
   /** The failure events that have already caused a process warning, which is emitted only once for each. */
-  readonly #warnedOf = new Set<string>()
+  readonly #warnedEvents = new Set<string>()
   #state: ConnectionState = 'connecting'
 
   constructor(scheduler: Scheduler) {
@@ -115,7 +116,7 @@ export class ConnectionStatus {
     this.#listeners.set(event, listeners)
     const registration = { listener: listener as Registration['listener'], removed: false }
     listeners.add(registration)
-    if (listeners.size > LISTENERS_EXPECTED && !this.#hasWarnedOfLeak) {
+    if (listeners.size > LISTENER_WARNING_THRESHOLD && !this.#hasWarnedOfLeak) {
       this.#hasWarnedOfLeak = true
       process.emitWarning(
         `${listeners.size} listeners wait for '${event}' of one ringcache client, probably a leak: call the function that cache.on returns when you no longer need a listener`,
@@ -144,7 +145,7 @@ export class ConnectionStatus {
 
   loaderFailed(detail: LoaderError): void {
     const { key, error } = detail
-    this.#failed(
+    this.#emitFailure(
       'loaderError',
       detail,
       error,
@@ -154,7 +155,7 @@ export class ConnectionStatus {
 
   storeFailed(detail: StoreError): void {
     const { region, error } = detail
-    this.#failed(
+    this.#emitFailure(
       'storeError',
       detail,
       error,
@@ -167,7 +168,7 @@ export class ConnectionStatus {
   }
 
   mismatched(detail: Mismatch): void {
-    this.#mismatches.set(detail.region, this.mismatchesOf(detail.region) + 1)
+    this.#mismatchCounts.set(detail.region, this.mismatchesOf(detail.region) + 1)
     this.#emit('mismatch', detail)
   }
 
@@ -175,11 +176,11 @@ export class ConnectionStatus {
    * How many stored values of the region this client treated as misses, because they did not fit its schema or version.
    */
   mismatchesOf(region: string): number {
-    return this.#mismatches.get(region) ?? 0
+    return this.#mismatchCounts.get(region) ?? 0
   }
 
   tokenFailed(error: unknown): void {
-    this.#failed(
+    this.#emitFailure(
       'tokenError',
       error,
       error,
@@ -189,24 +190,24 @@ export class ConnectionStatus {
 
   /** The function that emits `invalidation` events of the near cache, or undefined while they have no listener. */
   get invalidationListener(): ((event: Invalidation) => void) | undefined {
-    return (this.#listeners.get('invalidation')?.size ?? 0) > 0 ? this.#invalidated : undefined
+    return (this.#listeners.get('invalidation')?.size ?? 0) > 0 ? this.#emitInvalidation : undefined
   }
 
-  readonly #invalidated = (event: Invalidation): void => this.#emit('invalidation', event)
+  readonly #emitInvalidation = (event: Invalidation): void => this.#emit('invalidation', event)
 
   /** Emits a failure event. If it has no listener, its first occurrence becomes a process warning instead. */
-  #failed(
+  #emitFailure(
     event: keyof EventDetails,
     detail: unknown,
     error: unknown,
-    what: (reason: string) => string,
+    describeFailure: (reason: string) => string,
   ): void {
     if ((this.#listeners.get(event)?.size ?? 0) > 0) this.#emit(event, detail)
-    else if (!this.#warnedOf.has(event)) {
-      this.#warnedOf.add(event)
+    else if (!this.#warnedEvents.has(event)) {
+      this.#warnedEvents.add(event)
       const reason = error instanceof Error ? error.message : String(error)
       process.emitWarning(
-        `${what(reason)}: listen to cache.on('${event}') to learn of such failures`,
+        `${describeFailure(reason)}: listen to cache.on('${event}') to learn of such failures`,
         'CacheWarning',
       )
     }

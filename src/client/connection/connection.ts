@@ -2,11 +2,11 @@
  * One stream to one node, reopened whenever it is lost.
  *
  * States: idle → connecting → ready → (draining) → waiting → connecting …, and closed from any state. A node counts as
- * down after two refusals at least 200 ms apart. Operations that wait for it then fail, and new ones are rejected at
- * once, until it answers again. Reconnecting continues in the background, every 50 ms to 2 s with jitter.
+ * down once two attempts to connect have failed and 200 ms have passed. Operations that wait for the node then fail,
+ * and new ones are rejected at once. Reconnecting continues in the background, every 50 ms to 2 s with jitter.
  *
- * An attempt to connect may wait 1 to 8 s for the node's WELCOME frame (connect-limit.ts). Each second of it counts as
- * a refusal, so a higher limit does not make operations wait longer for a node that is silent.
+ * An attempt to connect may wait 1 to 8 s for the node's WELCOME frame (connect-limit.ts). Each second of waiting
+ * counts as a failed attempt, so a higher limit does not make operations wait longer for a silent node.
  *
  * A malformed frame closes the stream and fails its unanswered operations.
  */
@@ -35,13 +35,13 @@ import type { OrderedCall } from '../order/pending-operation.ts'
 import { Batcher } from './batcher.ts'
 import type { ConnectionEvents, ConnectionPorts } from './connection-ports.ts'
 
-const RECONNECT: Backoff = { firstMs: 50, maxMs: 2_000 }
+const RECONNECT_BACKOFF: Backoff = { firstMs: 50, maxMs: 2_000 }
 /** A node counts as down after this many failed attempts to connect, once DOWN_AFTER_MS has passed. */
-const DOWN_FAILURES = 2
+const DOWN_AFTER_FAILURES = 2
 /** The least time from the first failure until a node counts as down. */
 const DOWN_AFTER_MS = 200
 /** A stream that lasted this long, in milliseconds, is reopened without delay. */
-const STABLE_MS = 1_000
+const STABLE_STREAM_MS = 1_000
 
 type State =
   | { readonly kind: 'idle' }
@@ -50,8 +50,8 @@ type State =
   | { readonly kind: 'waiting'; readonly timer: Timer }
   | { readonly kind: 'closed' }
 
-/** The last result of a traced call. The node's times follow it. */
-interface Traced {
+/** The last result that was read for a traced call. The node's timings for it come next in the response. */
+interface TracedResult {
   readonly requestId: number
   readonly timed: (part: NodePart) => void
   readonly part: Omit<NodePart, 'queueMs' | 'workMs'>
@@ -66,9 +66,9 @@ export class Connection {
   readonly #ports: ConnectionPorts
   readonly #events: ConnectionEvents
   readonly #reader = new ByteReader(new Uint8Array(0))
-  readonly #limit: ConnectLimit
+  readonly #connectTimeout: ConnectLimit
   #state: State = { kind: 'idle' }
-  #failures = 0
+  #failedAttempts = 0
   #firstFailureMs = 0
   /** Consecutive streams lost soon after connecting; determines the next delay. */
   #backoffStep = 0
@@ -83,7 +83,7 @@ export class Connection {
     this.#lane = lane
     this.#ports = ports
     this.#events = events
-    this.#limit = new ConnectLimit(ports.slowAddresses, ports.firstAttemptMs)
+    this.#connectTimeout = new ConnectLimit(ports.slowAddresses, ports.firstAttemptMs)
     this.batcher = new Batcher({
       link,
       clock: ports.clock,
@@ -91,7 +91,7 @@ export class Connection {
       budget: ports.budget,
       copies: ports.copies,
       failed: (call, slot, error, stage) => events.failed(call, slot, error, stage),
-      stuck: () => this.#reset(this.#unavailable('stopped answering')),
+      stuck: () => this.#reset(this.#unavailableError('stopped answering')),
     })
   }
 
@@ -106,11 +106,11 @@ export class Connection {
 
   /** The reason why the node counts as down, if it does. */
   get downError(): CacheError | undefined {
-    if (this.#failures === 0 || this.#state.kind === 'ready' || this.#state.kind === 'draining')
+    if (this.#failedAttempts === 0 || this.#state.kind === 'ready' || this.#state.kind === 'draining')
       return undefined
     const error = this.#lastError
     if (error !== undefined && !error.retryable) return error
-    if (this.#failures < DOWN_FAILURES) return undefined
+    if (this.#failedAttempts < DOWN_AFTER_FAILURES) return undefined
     return this.#ports.clock.nowMs() - this.#firstFailureMs >= DOWN_AFTER_MS ? error : undefined
   }
 
@@ -121,7 +121,7 @@ export class Connection {
 
   /** @throws CacheError UNAVAILABLE when the node is down, OVERLOADED when too many operations are pending. */
   submit(call: Call, slot: number, target: Target): void {
-    if (this.#state.kind !== 'ready') this.#makeReady()
+    if (this.#state.kind !== 'ready') this.#connectOrThrow()
     this.batcher.add(call, slot, target)
   }
 
@@ -134,9 +134,9 @@ export class Connection {
    * backoff, and restarts a long attempt that may have begun while the node was down.
    */
   retryNow(): void {
-    this.#failures = 0
+    this.#failedAttempts = 0
     const state = this.#state
-    if (state.kind === 'connecting' && this.#limit.peerReturned(this.#ports.clock.nowMs())) {
+    if (state.kind === 'connecting' && this.#connectTimeout.peerReturned(this.#ports.clock.nowMs())) {
       this.#state = { kind: 'idle' }
       state.stream.close(true)
     } else if (state.kind !== 'waiting') return
@@ -163,17 +163,17 @@ export class Connection {
     }
   }
 
-  /** Sends a frame other than a request. @returns false when the caller must wait for `drained`. */
+  /** Sends a frame other than a request. @returns false when the caller must wait for `onDrained`. */
   send(message: Uint8Array): boolean {
     const state = this.#state
     return state.kind === 'ready' ? state.stream.send(message) : true
   }
 
-  /** Like `send`, for a frame of `head` and `part`. Neither may change until `sent` is called. */
-  sendPart(head: Uint8Array, part: Uint8Array, sent: () => void): boolean {
+  /** Like `send`, for a frame of `head` and `part`. Neither may change until `onSent` is called. */
+  sendPart(head: Uint8Array, part: Uint8Array, onSent: () => void): boolean {
     const state = this.#state
-    if (state.kind === 'ready') return state.stream.sendParts(head, [part], sent)
-    sent()
+    if (state.kind === 'ready') return state.stream.sendParts(head, [part], onSent)
+    onSent()
     return true
   }
 
@@ -195,23 +195,23 @@ export class Connection {
     this.#events.replaced(this.batcher.ring)
   }
 
-  #makeReady(): void {
-    const down = this.downError
-    if (down !== undefined) throw down
+  #connectOrThrow(): void {
+    const downError = this.downError
+    if (downError !== undefined) throw downError
     if (this.#state.kind === 'closed') throw new CacheError('CLOSED', 'the client is closed')
-    if (this.#state.kind === 'draining') throw this.#unavailable('is going away')
+    if (this.#state.kind === 'draining') throw this.#unavailableError('is going away')
     this.connect()
   }
 
   #open(): void {
     const token = this.#events.token()
     if (typeof token !== 'string') {
-      this.#lackToken(token)
+      this.#onMissingToken(token)
       return
     }
     this.#token = token
     this.#openedAtMs = this.#ports.clock.nowMs()
-    const connectTimeoutMs = this.#limit.begin(this.#link.address, this.#openedAtMs)
+    const connectTimeoutMs = this.#connectTimeout.begin(this.#link.address, this.#openedAtMs)
     const timer = this.#awaitWelcome(0, connectTimeoutMs)
     const handler = new StreamHandler(this)
     const options = { service: 'cache', lane: this.#lane, connectTimeoutMs } as const
@@ -221,24 +221,24 @@ export class Connection {
     stream.send(this.#events.hello(this.#lane, token))
   }
 
-  /** Counts a failure for each `firstAttemptMs` of the attempt, and ends it at its limit. */
+  /** Waits for the WELCOME frame. Counts a failure every `firstAttemptMs`, and closes the stream after `limitMs`. */
   #awaitWelcome(waitedMs: number, limitMs: number): Timer {
     const { scheduler, firstAttemptMs } = this.#ports
     const untilMs = Math.min(limitMs, waitedMs + firstAttemptMs)
     return scheduler.after(untilMs - waitedMs, () => {
       const state = this.#state
       if (state.kind !== 'connecting') return
-      const error = this.#unavailable(`did not answer within ${untilMs} ms`)
+      const error = this.#unavailableError(`did not answer within ${untilMs} ms`)
       if (untilMs === limitMs) {
-        this.#limit.timedOut()
+        this.#connectTimeout.timedOut()
         this.#reset(error)
         return
       }
       this.#state = { ...state, timer: this.#awaitWelcome(untilMs, limitMs) }
       this.#countFailure()
       this.#lastError = error
-      const down = this.downError
-      if (down !== undefined) this.batcher.failUnsent(down)
+      const downError = this.downError
+      if (downError !== undefined) this.batcher.failUnsent(downError)
     })
   }
 
@@ -253,7 +253,7 @@ export class Connection {
       )
       const type = r.uint8()
       if (type === FrameType.response && state.kind !== 'connecting') this.#onResponse(r)
-      else this.#onOther(type, r, state.kind)
+      else this.#onOtherFrame(type, r, state.kind)
     } catch (error) {
       this.#reset(toCacheError(error))
     }
@@ -267,17 +267,17 @@ export class Connection {
   onClosed(stream: FrameStream, error: CacheError | undefined): void {
     const state = this.#state
     if (!('stream' in state) || state.stream !== stream) return
-    if (state.kind === 'connecting' && error?.failure === 'timeout') this.#limit.timedOut()
-    this.#lose(error ?? this.#unavailable('closed the stream'))
+    if (state.kind === 'connecting' && error?.failure === 'timeout') this.#connectTimeout.timedOut()
+    this.#onStreamLost(error ?? this.#unavailableError('closed the stream'))
   }
 
   #onResponse(r: ByteReader): void {
-    const answers = r.uint32()
+    const frameNumber = r.uint32()
     const { ring } = this.batcher
     const link = this.#link
     const { near } = this
     near?.begin(this.batcher.inFlight.askedMs)
-    let traced: Traced | undefined
+    let traced: TracedResult | undefined
     while (r.at < r.end) {
       const requestId = r.uint32()
       const status = r.uint8()
@@ -298,22 +298,22 @@ export class Connection {
         )
       const call: OrderedCall = request.call
       const { slot } = request
-      const abandoned = request.state !== 'awaited'
-      if (abandoned) this.#events.answeredLate(ring, requestId)
+      const isAbandoned = request.state !== 'awaited'
+      if (isAbandoned) this.#events.answeredLate(ring, requestId)
       if (status === Status.early) {
         const pending = call.pendingOf?.(slot)
         if (pending === undefined)
           throw new CacheError('PROTOCOL_ERROR', `node ${link.name} sent request ${requestId} back`)
         this.batcher.finish(request)
-        if (!abandoned) pending.sentBack()
+        if (!isAbandoned) pending.sentBack()
         continue
       }
       if (call.timed !== undefined)
-        traced = { requestId, timed: call.timed, part: partOf(link, call, status) }
+        traced = { requestId, timed: call.timed, part: traceDetailsOf(link, call, status) }
       if (status >= Status.error) {
         const error = readErrorResult(r, status, link.name)
         this.batcher.finish(request)
-        if (!abandoned) this.#events.failed(call, slot, error, 'answered')
+        if (!isAbandoned) this.#events.failed(call, slot, error, 'answered')
         continue
       }
       if (request.state === 'rerouted') call.lateResult(slot, status, r, link, requestId)
@@ -322,22 +322,22 @@ export class Connection {
       this.batcher.finish(request)
     }
     if (near !== undefined) {
-      if (answers !== 0) near.answered()
+      if (frameNumber !== 0) near.answered()
       const acknowledgement = near.takeAcknowledgement()
       if (acknowledgement !== undefined) this.send(acknowledgement)
     }
-    this.batcher.answered(answers)
+    this.batcher.answered(frameNumber)
     if (this.#state.kind === 'draining' && this.batcher.sentLive === 0)
-      this.#reset(this.#unavailable('went away'))
+      this.#reset(this.#unavailableError('went away'))
   }
 
-  #onOther(type: number, r: ByteReader, kind: State['kind']): void {
+  #onOtherFrame(type: number, r: ByteReader, kind: State['kind']): void {
     if (type === FrameType.welcome && kind === 'connecting') {
       this.#onWelcome(decodeWelcome(r))
       return
     }
     if (type === FrameType.error) {
-      this.#reset(this.#refusal(decodeError(r), kind))
+      this.#reset(this.#interpretRefusal(decodeError(r), kind))
       return
     }
     if (kind !== 'connecting') {
@@ -369,11 +369,11 @@ export class Connection {
   }
 
   /** Interprets the error with which the node ends the stream. It becomes retryable if a new token may resolve it. */
-  #refusal(error: CacheError, kind: State['kind']): CacheError {
+  #interpretRefusal(error: CacheError, kind: State['kind']): CacheError {
     if (error.code === 'WRONG_CLUSTER') return this.#events.wrongCluster(error)
     if (error.code !== 'UNAUTHENTICATED') return error
-    const isReplaced = this.#events.tokenRefused(this.#token)
-    if (kind === 'connecting' && !isReplaced) return error
+    const hasOtherToken = this.#events.tokenRefused(this.#token)
+    if (kind === 'connecting' && !hasOtherToken) return error
     return new CacheError('UNAVAILABLE', `ended the stream: ${error.message}`, { cause: error })
   }
 
@@ -381,13 +381,13 @@ export class Connection {
     const state = this.#state
     if (state.kind !== 'connecting') return
     // This comes first, because the topology in the welcome may lead to `retryNow`.
-    this.#limit.succeeded(this.#ports.clock.nowMs())
+    this.#connectTimeout.succeeded(this.#ports.clock.nowMs())
     this.#events.welcomed(welcome)
     // The calls above may have closed this connection.
     if (this.#state !== state) return
     state.timer.cancel()
     this.#state = { kind: 'ready', stream: state.stream }
-    this.#failures = 0
+    this.#failedAttempts = 0
     this.#lastError = undefined
     this.#readyAtMs = this.#ports.clock.nowMs()
     this.batcher.inFlight.begin(this.#readyAtMs - this.#openedAtMs)
@@ -401,8 +401,8 @@ export class Connection {
     if (state.kind !== 'ready') return
     this.#state = { kind: 'draining', stream: state.stream }
     this.batcher.hold()
-    this.batcher.failUnsent(this.#unavailable('is going away'))
-    if (this.batcher.sentLive === 0) this.#reset(this.#unavailable('went away'))
+    this.batcher.failUnsent(this.#unavailableError('is going away'))
+    if (this.batcher.sentLive === 0) this.#reset(this.#unavailableError('went away'))
   }
 
   /** Closes the stream from this side. */
@@ -410,51 +410,51 @@ export class Connection {
     const state = this.#state
     if (!('stream' in state)) return
     state.stream.close(true)
-    this.#lose(error)
+    this.#onStreamLost(error)
   }
 
-  #lose(cause: CacheError): void {
+  #onStreamLost(cause: CacheError): void {
     const state = this.#state
     if (!('stream' in state)) return
-    const error = cause.node === this.#link.name ? cause : this.#named(cause)
+    const error = cause.node === this.#link.name ? cause : this.#withNodeName(cause)
     if (state.kind === 'connecting') {
       state.timer.cancel()
       this.#countFailure()
-    } else if (this.#ports.clock.nowMs() - this.#readyAtMs >= STABLE_MS) {
+    } else if (this.#ports.clock.nowMs() - this.#readyAtMs >= STABLE_STREAM_MS) {
       this.#backoffStep = 0
     }
-    this.#failed(error)
+    this.#failAndReconnect(error)
   }
 
   /**
    * Fails an attempt to connect for lack of a token. That counts towards the node being down only if fetching the token
    * has failed, not while it is still under way.
    */
-  #lackToken(error: CacheError | undefined): void {
+  #onMissingToken(error: CacheError | undefined): void {
     if (error !== undefined) this.#countFailure()
-    this.#failed(
-      this.#named(error ?? new CacheError('UNAVAILABLE', 'the client is still fetching its token')),
+    this.#failAndReconnect(
+      this.#withNodeName(error ?? new CacheError('UNAVAILABLE', 'the client is still fetching its token')),
     )
   }
 
   #countFailure(): void {
-    if (this.#failures === 0) this.#firstFailureMs = this.#ports.clock.nowMs()
-    this.#failures++
+    if (this.#failedAttempts === 0) this.#firstFailureMs = this.#ports.clock.nowMs()
+    this.#failedAttempts++
   }
 
-  #failed(error: CacheError): void {
+  #failAndReconnect(error: CacheError): void {
     this.#lastError = error
-    this.#wait()
+    this.#scheduleReconnect()
     this.batcher.stop(error)
-    const down = this.downError
-    if (down !== undefined) this.batcher.failUnsent(down)
+    const downError = this.downError
+    if (downError !== undefined) this.batcher.failUnsent(downError)
     this.#events.lost(error)
   }
 
-  #wait(): void {
+  #scheduleReconnect(): void {
     const { scheduler, random } = this.#ports
     const step = this.#backoffStep++
-    const delayMs = backoffMs(RECONNECT, step - 1, random)
+    const delayMs = backoffMs(RECONNECT_BACKOFF, step - 1, random)
     // The first attempt follows at once.
     const timer = scheduler.after(step === 0 ? 0 : delayMs, () => {
       if (this.#state.kind === 'waiting') this.#open()
@@ -462,20 +462,20 @@ export class Connection {
     this.#state = { kind: 'waiting', timer }
   }
 
-  #named(error: CacheError): CacheError {
+  #withNodeName(error: CacheError): CacheError {
     return new CacheError(error.code, `node ${this.#link.name}: ${error.message}`, {
       node: this.#link.name,
       cause: error,
     })
   }
 
-  #unavailable(what: string): CacheError {
+  #unavailableError(what: string): CacheError {
     const { name, address } = this.#link
     return new CacheError('UNAVAILABLE', `node ${name} (${address}) ${what}`, { node: name })
   }
 }
 
-function partOf({ name, address }: Link, { isWrite }: Call, status: number): Traced['part'] {
+function traceDetailsOf({ name, address }: Link, { isWrite }: Call, status: number): TracedResult['part'] {
   const refusal = status >= Status.error ? errorCodeFromWire(status - Status.error) : undefined
   return { node: name, address, isWrite, refusal }
 }

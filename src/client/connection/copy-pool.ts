@@ -13,9 +13,9 @@ import type { Scheduler, Timer } from '../../kernel/scheduler.ts'
 
 /** The limit fits four values of the default maximum size, because four uploads to a node run at a time. */
 const FREE_BYTES_MAX = 64 * 1024 * 1024
-/** Smaller copies bypass the pool, because slicing them from a shared buffer of Node.js or of a writer costs less. */
+/** Smaller copies bypass the pool, because a slice of an existing shared buffer is cheaper for them. */
 export const POOLED_FROM_BYTES: number = 4 * 1024
-const IDLE_MS = 2_000
+const CLEAR_AFTER_IDLE_MS = 2_000
 
 export class CopyPool {
   readonly #scheduler: Scheduler
@@ -59,16 +59,16 @@ export class CopyPool {
 
   #recycle(buffer: Uint8Array): void {
     if (this.#closed || this.#freeBytes + buffer.length > FREE_BYTES_MAX) return
-    const ofSize = this.#free.get(buffer.length)
-    if (ofSize === undefined) this.#free.set(buffer.length, [buffer])
-    else ofSize.push(buffer)
+    const sameSizeBuffers = this.#free.get(buffer.length)
+    if (sameSizeBuffers === undefined) this.#free.set(buffer.length, [buffer])
+    else sameSizeBuffers.push(buffer)
     this.#freeBytes += buffer.length
     if (this.#timer === undefined) this.#clearWhenIdle()
   }
 
   #clearWhenIdle(): void {
     this.#isIdle = true
-    this.#timer = this.#scheduler.after(IDLE_MS, () => {
+    this.#timer = this.#scheduler.after(CLEAR_AFTER_IDLE_MS, () => {
       if (this.#isIdle) this.#clear()
       else this.#clearWhenIdle()
     })

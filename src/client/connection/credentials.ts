@@ -39,15 +39,13 @@ interface Token {
 }
 
 /** Share of its life after which a token is replaced. */
-const RENEW_AFTER = 0.8
+const RENEW_AT_LIFETIME_SHARE = 0.8
 /** A token is renewed earlier by a random share up to this one, so that clients do not all ask the issuer at once. */
 const RENEW_JITTER = 0.05
-const RENEW_MS_MIN = 1_000
-const RETRY: Backoff = { firstMs: 100, maxMs: 30_000 }
+const RENEW_DELAY_MS_MIN = 1_000
+const RETRY_BACKOFF: Backoff = { firstMs: 100, maxMs: 30_000 }
 const FUNCTION_TIMEOUT_MS = 30_000
-/**
- * Before the first token, calls keep waiting this long after the token function began to fail. Then they get its error.
- */
+/** If the token function fails before it has ever returned a token, calls wait this long before they get its error. */
 const FIRST_TOKEN_WAIT_MS = 1_000
 /** Nodes accept a token for this long after its expiry, because clocks differ. */
 const CLOCK_SKEW_MS = 30_000
@@ -62,7 +60,7 @@ export class Credentials {
   #token: Token | undefined
   #isFetching = false
   /** Counts the calls of the token function, so that a late result of an earlier call can be ignored. */
-  #fetches = 0
+  #fetchCount = 0
   #timer: Timer | undefined
   #failures = 0
   #failingSinceMs = 0
@@ -81,14 +79,14 @@ export class Credentials {
 
   /**
    * The token for a new stream, or the reason why there is none. While a token is being fetched, this is undefined, and
-   * `changed` is called afterwards.
+   * `onChange` is called afterwards.
    */
   get current(): string | CacheError | undefined {
     const token = this.#token
     if (typeof this.#source === 'string') return this.#source
     const nowMs = this.#ports.clock.wallMs()
-    const isOver = token?.expiresMs !== undefined && token.expiresMs + CLOCK_SKEW_MS <= nowMs
-    if (token !== undefined && !isOver && !(this.#isFetching && token.text === this.#refusedToken))
+    const isExpired = token?.expiresMs !== undefined && token.expiresMs + CLOCK_SKEW_MS <= nowMs
+    if (token !== undefined && !isExpired && !(this.#isFetching && token.text === this.#refusedToken))
       return token.text
     // After a failure, the retry timer starts the next fetch.
     if (this.#failures === 0) this.#fetch()
@@ -108,11 +106,11 @@ export class Credentials {
     if (text !== this.#token?.text) return true
     this.#refusedToken = text
     if (this.#isFetching) return true
-    const isFirst = !this.#wasRefused
+    const isFirstRefusal = !this.#wasRefused
     this.#wasRefused = true
-    if (isFirst) this.#fetch()
-    else if (this.#failures === 0) this.#retry()
-    return isFirst
+    if (isFirstRefusal) this.#fetch()
+    else if (this.#failures === 0) this.#scheduleRetry()
+    return isFirstRefusal
   }
 
   close(): void {
@@ -125,34 +123,34 @@ export class Credentials {
     this.#timer?.cancel()
     this.#timer = undefined
     this.#isFetching = true
-    const settle = (result: () => void): void => {
-      if (!this.#isFetching || number !== this.#fetches || this.#closed) return
+    const settle = (handleResult: () => void): void => {
+      if (!this.#isFetching || fetchNumber !== this.#fetchCount || this.#closed) return
       this.#isFetching = false
-      limit.cancel()
-      result()
+      timeoutTimer.cancel()
+      handleResult()
     }
-    const number = ++this.#fetches
-    const failed = (error: unknown): void => settle(() => this.#failed(error))
-    const limit = this.#ports.scheduler.after(FUNCTION_TIMEOUT_MS, () =>
+    const fetchNumber = ++this.#fetchCount
+    const failed = (error: unknown): void => settle(() => this.#onFetchFailed(error))
+    const timeoutTimer = this.#ports.scheduler.after(FUNCTION_TIMEOUT_MS, () =>
       failed(new Error(`it did not return within ${FUNCTION_TIMEOUT_MS / 1000} s`)),
     )
     const source = this.#source
     // Also catches what the function throws before it returns a promise.
-    new Promise<GivenToken>((resolve) => resolve(source())).then((given) => {
+    new Promise<GivenToken>((resolve) => resolve(source())).then((tokenResult) => {
       try {
-        const token = this.#read(given)
-        settle(() => this.#received(token))
+        const token = this.#parseToken(tokenResult)
+        settle(() => this.#onTokenFetched(token))
       } catch (error) {
         failed(error)
       }
     }, failed)
   }
 
-  #received(token: Token): void {
+  #onTokenFetched(token: Token): void {
     const isRefusedToken = this.#wasRefused && token.text === this.#refusedToken
     this.#token = token
     this.#error = undefined
-    if (isRefusedToken) this.#retry()
+    if (isRefusedToken) this.#scheduleRetry()
     else {
       this.#failures = 0
       if (token.renewMs !== undefined) this.#scheduleRenewal(token.renewMs)
@@ -160,7 +158,7 @@ export class Credentials {
     this.changed()
   }
 
-  #failed(cause: unknown): void {
+  #onFetchFailed(cause: unknown): void {
     if (this.#failures === 0) this.#failingSinceMs = this.#ports.clock.monotonicMs()
     const reason = cause instanceof Error ? cause.message : String(cause)
     this.#error = new CacheError(
@@ -168,22 +166,22 @@ export class Credentials {
       `there is no valid token, because the function \`auth.token\` failed (${reason}): it is called again until it returns one`,
       { cause },
     )
-    this.#retry()
+    this.#scheduleRetry()
     this.#ports.failed(cause)
     this.changed()
   }
 
-  #retry(): void {
-    this.#wait(backoffMs(RETRY, this.#failures++, this.#ports.random), () => this.#fetch())
+  #scheduleRetry(): void {
+    this.#setTimer(backoffMs(RETRY_BACKOFF, this.#failures++, this.#ports.random), () => this.#fetch())
   }
 
   #scheduleRenewal(renewMs: number): void {
     const leftMs = renewMs - this.#ports.clock.wallMs()
-    if (leftMs > TIMER_MS_MAX) this.#wait(TIMER_MS_MAX, () => this.#scheduleRenewal(renewMs))
-    else this.#wait(Math.max(RENEW_MS_MIN, leftMs), () => this.#fetch())
+    if (leftMs > TIMER_MS_MAX) this.#setTimer(TIMER_MS_MAX, () => this.#scheduleRenewal(renewMs))
+    else this.#setTimer(Math.max(RENEW_DELAY_MS_MIN, leftMs), () => this.#fetch())
   }
 
-  #wait(ms: number, then: () => void): void {
+  #setTimer(ms: number, then: () => void): void {
     this.#timer?.cancel()
     this.#timer = this.#ports.scheduler.after(ms, () => {
       this.#timer = undefined
@@ -191,13 +189,14 @@ export class Credentials {
     })
   }
 
-  #read(given: GivenToken): Token {
-    const { token: text, expiresAt } = typeof given === 'string' ? { token: given } : (given ?? {})
-    // An embedded node provides an empty token with an expiry until it knows its cluster, and requires no token till
-    // then.
+  #parseToken(tokenResult: GivenToken): Token {
+    const { token: text, expiresAt } =
+      typeof tokenResult === 'string' ? { token: tokenResult } : (tokenResult ?? {})
+    // An empty token is allowed if it has an expiry. An embedded node gives its own client such a token until the node
+    // knows its cluster.
     if (text !== '' || expiresAt === undefined) checkToken(text, 'the token')
-    if (typeof given === 'object') warnOfUnknown(given, ['token', 'expiresAt'], 'auth.token')
-    const { iat, exp } = timesOf(text)
+    if (typeof tokenResult === 'object') warnOfUnknown(tokenResult, ['token', 'expiresAt'], 'auth.token')
+    const { iat, exp } = jwtTimesOf(text)
     const expiresMs = expiresAt === undefined ? exp : Number(expiresAt)
     if (expiresMs === undefined) return { text, expiresMs, renewMs: undefined }
     if (!Number.isFinite(expiresMs)) throw new TypeError('expiresAt is not a valid time')
@@ -205,31 +204,32 @@ export class Credentials {
       throw new TypeError('the token that it returned has expired')
     const issuedMs = expiresAt === undefined && iat !== undefined ? iat : this.#ports.clock.wallMs()
     const lifeMs = Math.max(0, expiresMs - issuedMs)
-    const after = RENEW_AFTER - RENEW_JITTER * uniform(this.#ports.random)
-    return { text, expiresMs, renewMs: expiresMs - lifeMs * (1 - after) }
+    const renewalShare = RENEW_AT_LIFETIME_SHARE - RENEW_JITTER * uniform(this.#ports.random)
+    return { text, expiresMs, renewMs: expiresMs - lifeMs * (1 - renewalShare) }
   }
 }
 
 /** @throws TypeError if the value is not a valid token. The message leaves the value out, because it is a secret. */
-export function checkToken(token: unknown, what: string): asserts token is string {
-  if (typeof token !== 'string' || token === '') throw new TypeError(`${what} is not a string`)
+export function checkToken(token: unknown, subject: string): asserts token is string {
+  if (typeof token !== 'string' || token === '') throw new TypeError(`${subject} is not a string`)
   if (!/^[\x21-\x7e]+$/.test(token))
-    throw new TypeError(`${what} has spaces or other characters that tokens never have`)
-  if (token.length > TOKEN_BYTES_MAX) throw new TypeError(`${what} is longer than ${TOKEN_BYTES_MAX} bytes`)
+    throw new TypeError(`${subject} has spaces or other characters that tokens never have`)
+  if (token.length > TOKEN_BYTES_MAX)
+    throw new TypeError(`${subject} is longer than ${TOKEN_BYTES_MAX} bytes`)
 }
 
 /** Reads when a JSON Web Token was issued and when it expires, in milliseconds since the Unix epoch. */
-function timesOf(token: string): { iat?: number | undefined; exp?: number | undefined } {
+function jwtTimesOf(token: string): { iat?: number | undefined; exp?: number | undefined } {
   const [, payload, signature] = token.split('.')
   if (payload === undefined || signature === undefined) return {}
   try {
     const { iat, exp } = JSON.parse(Buffer.from(payload, 'base64url').toString()) as Record<string, unknown>
-    return { iat: inMs(iat), exp: inMs(exp) }
+    return { iat: secondsToMs(iat), exp: secondsToMs(exp) }
   } catch {
     return {}
   }
 }
 
-function inMs(seconds: unknown): number | undefined {
+function secondsToMs(seconds: unknown): number | undefined {
   return typeof seconds === 'number' && Number.isFinite(seconds) ? seconds * 1000 : undefined
 }

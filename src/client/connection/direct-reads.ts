@@ -1,5 +1,5 @@
 /**
- * Reads that the node in this process answers at once, while they are issued, instead of through frames.
+ * If a node runs in the client's process, a read can call that node synchronously instead of sending it a frame.
  *
  * - The node decides by the same rules as for a request. A read that it cannot answer at once is sent in a frame.
  * - A read overtakes no operation of this client in the same partition: while an operation is pending there, reads are
@@ -54,8 +54,8 @@ export class DirectReads {
 
   /** Tries to answer the operation directly. Returns false, without any effect, if it has to be sent in a frame. */
   answer(call: Call, slot: number, target: Target): boolean {
-    if (!isReading(call) || call.link !== undefined || !call.describe(slot, this.#op)) return false
-    const r = this.#ask(target)
+    if (!isReadingCall(call) || call.link !== undefined || !call.describe(slot, this.#op)) return false
+    const r = this.#readFromNode(target)
     if (r === undefined) return false
     call.result(slot, r.uint8(), r)
     return true
@@ -74,7 +74,7 @@ export class DirectReads {
     }
     this.#op.opcode = Opcode.get
     this.#op.flags = readKind << 2
-    const r = this.#ask(target)
+    const r = this.#readFromNode(target)
     if (r === undefined) return undefined
     if (r.uint8() === Status.absent) return Promise.resolve(undefined)
     try {
@@ -85,10 +85,12 @@ export class DirectReads {
         this.#ports.values.decodeOrMiss(codec, r.bytes, start, start + length, region, key),
       )
     } catch (error) {
-      const named = (one: unknown): CacheError => errorOfCall(toCacheError(one), { operation: 'get', key })
-      if (error instanceof LateValue) return error.later().catch((one) => Promise.reject(named(one)))
-      const own = named(error)
-      return Promise.reject(withStackAbove(own, this.get))
+      const toCallError = (cause: unknown): CacheError =>
+        errorOfCall(toCacheError(cause), { operation: 'get', key })
+      if (error instanceof LateValue)
+        return error.later().catch((cause) => Promise.reject(toCallError(cause)))
+      const callError = toCallError(error)
+      return Promise.reject(withStackAbove(callError, this.get))
     }
   }
 
@@ -96,7 +98,7 @@ export class DirectReads {
    * Runs `#op` on the node. Returns a reader positioned at the result's status, or undefined if the read has to be
    * sent.
    */
-  #ask(target: Target): ByteReader | undefined {
+  #readFromNode(target: Target): ByteReader | undefined {
     const { node, clock, budget, turns } = this.#ports
     if (budget.places?.isFree(target.partition, budget.count) !== true) return undefined
     const nowMs = clock.monotonicMs()
@@ -122,6 +124,6 @@ export class DirectReads {
   }
 }
 
-function isReading(call: Call): call is ReadingCall {
+function isReadingCall(call: Call): call is ReadingCall {
   return 'describe' in call
 }

@@ -1,6 +1,6 @@
 /**
- * The request frames of one stream that wait for their response. A node answers them in the order in which they were
- * sent.
+ * Tracks the numbered request frames of one stream that wait for their response, to measure latency and to notice a
+ * node that is busy or hangs. A node answers numbered frames in the order in which they were sent.
  */
 
 import { RoundTrips } from '../../kernel/round-trips.ts'
@@ -19,12 +19,12 @@ export class FramesInFlight {
    */
   #oldest: SentFrame | undefined
   #newest: SentFrame | undefined
-  #operations = 0
+  #operationCount = 0
   #lastSentMs = 0
   /** When the last response of any kind was read. All times here are monotonic milliseconds. */
   #lastReceivedMs = 0
   /** When the last response to a numbered frame was read. */
-  #answeredMs = 0
+  #lastAnsweredAtMs = 0
   #roundTrips = new RoundTrips()
 
   get isEmpty(): boolean {
@@ -36,9 +36,11 @@ export class FramesInFlight {
     return this.#oldest?.sentMs ?? this.#lastSentMs
   }
 
-  /** Since when the oldest frame has been the next to be answered. `Infinity` if there is none. */
+  /**
+   * When the oldest frame was sent or its predecessor was answered, whichever is later. `Infinity` if there is none.
+   */
   get dueSinceMs(): number {
-    return Math.max(this.#oldest?.sentMs ?? Number.POSITIVE_INFINITY, this.#answeredMs)
+    return Math.max(this.#oldest?.sentMs ?? Number.POSITIVE_INFINITY, this.#lastAnsweredAtMs)
   }
 
   /** Since when a frame has been due without any response from the node. `Infinity` if no frame is in flight. */
@@ -53,7 +55,7 @@ export class FramesInFlight {
 
   /** Whether the node is still busy with the frames in flight, so that holding back the next frame delays nothing. */
   get isBusy(): boolean {
-    return this.#roundTrips.isBusy(this.#operations)
+    return this.#roundTrips.isBusy(this.#operationCount)
   }
 
   /**
@@ -76,7 +78,7 @@ export class FramesInFlight {
     if (this.#newest === undefined) this.#oldest = frame
     else this.#newest.next = frame
     this.#newest = frame
-    this.#operations += operations
+    this.#operationCount += operations
     this.#lastSentMs = nowMs
   }
 
@@ -90,8 +92,8 @@ export class FramesInFlight {
     frame.next = undefined
     this.#oldest = next
     if (next === undefined) this.#newest = undefined
-    this.#operations -= frame.operations
-    this.#answeredMs = nowMs
+    this.#operationCount -= frame.operations
+    this.#lastAnsweredAtMs = nowMs
     this.#roundTrips.measured(nowMs - sentMs)
     this.latencyMs += (nowMs - sentMs - this.latencyMs) / 16
   }
@@ -99,6 +101,6 @@ export class FramesInFlight {
   /** The stream has ended. */
   clear(): void {
     this.#oldest = this.#newest = undefined
-    this.#operations = 0
+    this.#operationCount = 0
   }
 }

@@ -5,7 +5,7 @@
  * mapping, a proxy, a load balancer. Only the node's answer tells who is behind a given address. So while a node is not
  * connected, all addresses that may lead to it are tried, and the first link on which it answers is used.
  *
- * Invariants: a link on which its node answers is never replaced. While all nodes answer, there is one link for each.
+ * Invariants: a node keeps its link for as long as it answers there. While all nodes answer, each has exactly one link.
  */
 
 import { CacheError } from '../../kernel/errors.ts'
@@ -34,9 +34,9 @@ export class LinkTable {
    * Whether an unassigned link is still making its first attempt, and so may yet reach a node that is not connected.
    */
   get isExploring(): boolean {
-    const isNew = (link: NodeLink): boolean =>
+    const isOnFirstAttempt = (link: NodeLink): boolean =>
       link.incarnation === '' && link.operations.lastError === undefined
-    return this.all.some((link) => isNew(link) && !this.ofNodes.includes(link))
+    return this.all.some((link) => isOnFirstAttempt(link) && !this.ofNodes.includes(link))
   }
 
   to(address: string): NodeLink {
@@ -47,33 +47,37 @@ export class LinkTable {
 
   /** Chooses a link for each node. @returns whether the link of any node has changed */
   assign(nodes: readonly NodeRecord[]): boolean {
-    const before = this.ofNodes
-    const used = before.filter((link) => link !== undefined)
-    const candidates = [...used, ...this.all]
+    const formerLinks = this.ofNodes
+    const assignedLinks = formerLinks.filter((link) => link !== undefined)
+    const candidates = [...assignedLinks, ...this.all]
     this.ofNodes = nodes.map(({ nodeId, address, state }) => {
       if (state === 'gone') return undefined
       const link =
         candidates.find(({ answersAs }) => answersAs === nodeId) ??
-        used.find((one) => one.name === nodeId && this.given.includes(one.address)) ??
+        assignedLinks.find(
+          (candidate) => candidate.name === nodeId && this.given.includes(candidate.address),
+        ) ??
         this.to(address)
       link.name = link.answersAs ?? nodeId
       return link
     })
-    return this.ofNodes.some((link, i) => link !== before[i])
+    return this.ofNodes.some((link, i) => link !== formerLinks[i])
   }
 
   /** Opens the further links that may lead to a node that is not connected, and closes those that nobody needs. */
   explore(nodes: readonly NodeRecord[]): void {
-    const missing = nodes.filter(
+    const unconnectedNodes = nodes.filter(
       ({ nodeId, state }, i) => isUp(state) && this.ofNodes[i]?.answersAs !== nodeId,
     )
-    const wanted = missing.length === 0 ? [] : [...this.given, ...missing.map(({ address }) => address)]
+    const addressesToTry =
+      unconnectedNodes.length === 0 ? [] : [...this.given, ...unconnectedNodes.map(({ address }) => address)]
     for (const link of this.all) {
-      if (this.ofNodes.includes(link) || wanted.includes(link.address)) continue
+      if (this.ofNodes.includes(link) || addressesToTry.includes(link.address)) continue
       this.#byAddress.delete(link.address)
       link.close(new CacheError('UNAVAILABLE', `node ${link.name} left the cluster`, { node: link.name }))
     }
-    for (const address of wanted) if (!this.#byAddress.has(address)) this.to(address).operations.connect()
+    for (const address of addressesToTry)
+      if (!this.#byAddress.has(address)) this.to(address).operations.connect()
   }
 
   /**
@@ -83,11 +87,11 @@ export class LinkTable {
   explain(error: CacheError, topology: Topology): CacheError {
     const { code, message, node } = error
     if ((code !== 'UNAVAILABLE' && code !== 'TIMEOUT') || node === undefined) return error
-    if (isAwaited(topology, node)) {
+    if (isFailedPrimary(topology, node)) {
       const advice = `${node} is down, and no other node can serve its partitions: start it again, or ${RECOVERY_ADVICE} the entries that only it has`
       return new CacheError(code, `${message}. ${advice}`, { node, cause: error })
     }
-    const link = this.ofNodes.find((one) => one?.name === node)
+    const link = this.ofNodes.find((candidate) => candidate?.name === node)
     if (link === undefined || link.incarnation !== '' || this.given.includes(link.address)) return error
     const advice = `This client has never reached ${link.address}, which ${node} advertises (\`address\` in cluster.yaml): if the node runs, add an address that forwards to it to the client's nodes`
     return new CacheError(code, `${message}. ${advice}`, { node, cause: error })
@@ -103,9 +107,11 @@ export class LinkTable {
 
 /** Builds the error for a partition without a primary. It names the failed nodes, which may still hold its replicas. */
 export function noPrimary({ nodes }: Topology, partition: number): CacheError {
-  const down = nodes.flatMap(({ nodeId, state }) => (state === 'failed' ? nodeId : []))
+  const failedNodeIds = nodes.flatMap(({ nodeId, state }) => (state === 'failed' ? nodeId : []))
   const advice =
-    down.length === 0 ? '' : `. Start ${down.join(', ')} again, or ${RECOVERY_ADVICE} those copies`
+    failedNodeIds.length === 0
+      ? ''
+      : `. Start ${failedNodeIds.join(', ')} again, or ${RECOVERY_ADVICE} those copies`
   return new CacheError(
     'NO_ROLE',
     `partition ${partition} has no primary: too many of its copies are lost${advice}`,
@@ -113,7 +119,7 @@ export function noPrimary({ nodes }: Topology, partition: number): CacheError {
 }
 
 /** Whether partitions wait for this failed node. It remains their primary only if no other node can take over. */
-function isAwaited({ nodes, partitions }: Topology, nodeId: string): boolean {
+function isFailedPrimary({ nodes, partitions }: Topology, nodeId: string): boolean {
   const index = nodes.findIndex((node) => node.nodeId === nodeId && node.state === 'failed')
   return index >= 0 && partitions.some(({ primary }) => primary === index)
 }

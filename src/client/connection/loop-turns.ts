@@ -5,13 +5,13 @@
 
 import type { LoopScheduler } from '../../kernel/loop-scheduler.ts'
 
-/** How often to ask how long the turn has lasted, in milliseconds. */
+/** The least time between two checks of the current event-loop turn's duration. */
 const CHECK_INTERVAL_MS = 1
 
 export class LoopTurns {
   readonly #scheduler: LoopScheduler
   #nextCheckMs = 0
-  #next: Promise<void> | undefined
+  #nextTurn: Promise<void> | undefined
 
   constructor(scheduler: LoopScheduler) {
     this.#scheduler = scheduler
@@ -28,12 +28,12 @@ export class LoopTurns {
   /** Resolves to the answer: at once, or in the next turn if this one has lasted too long. */
   answer<T>(answer: T | Promise<T>, nowMs: number): Promise<T> {
     if (!this.isHeld(nowMs)) return Promise.resolve(answer)
-    this.#next ??= new Promise((resolve) =>
+    this.#nextTurn ??= new Promise((resolve) =>
       this.#scheduler.nextTurn(() => {
-        this.#next = undefined
+        this.#nextTurn = undefined
         resolve()
       }),
     )
-    return Promise.allSettled([answer, this.#next]).then(() => answer)
+    return Promise.allSettled([answer, this.#nextTurn]).then(() => answer)
   }
 }

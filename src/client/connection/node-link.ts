@@ -1,6 +1,6 @@
 /**
- * The client's link to one node: a stream for operations, one for large values (opened on first use), and the session
- * that numbers its writes. The link outlives its streams.
+ * The client's link to one node. It has an operations stream for ordinary requests, and a bulk stream for large values
+ * that is opened on first use. It also allocates the operation ids of writes. The link outlives its streams.
  */
 
 import type { ByteReader } from '../../kernel/bytes.ts'
@@ -22,7 +22,7 @@ import type { Credentials } from './credentials.ts'
 import type { TurnClock } from './turn-clock.ts'
 
 /** UNAVAILABLE answers that are further apart than this count as separate outages. */
-const REFUSALS_APART_MS = 60_000
+const OUTAGE_GAP_MS = 60_000
 /** Concurrent transfers on the bulk stream. */
 const BULK_TRANSFERS_MAX = 4
 
@@ -60,7 +60,7 @@ export class NodeLink implements BulkHost {
   readonly bulk: BulkTransfers
   /** The node's configured name; its address until the name is known. */
   name: string
-  /** The id of the node of the client's cluster that answers on the present stream of operations, if any. */
+  /** The id of the node on the open operations stream, once that node has proved to be in the client's cluster. */
   answersAs: string | undefined
   /**
    * Identifies the run of the node's process, as given in its last WELCOME frame. It is '' before the first WELCOME.
@@ -78,22 +78,22 @@ export class NodeLink implements BulkHost {
    * Uploads of medium-sized values, up to `#mediumBytesMax`, which use the operations stream instead of the bulk
    * stream.
    */
-  readonly #medium: BulkTransfers
+  readonly #mediumUploads: BulkTransfers
   #mediumBytesMax = 0
   readonly #options: LinkOptions
   readonly #events: LinkEvents
-  #streams = 0
-  #formerNear: NearStream | undefined
+  #streamCount = 0
+  #previousNearStream: NearStream | undefined
   /**
-   * Since when this link has had no stream to a node with a role in the cluster. It is undefined while there is such a
-   * stream.
+   * Since when the node has been disconnected or without a role in the cluster. Undefined while it has both a stream
+   * and a role.
    */
   #absentSinceMs: number | undefined
   /** Since when the node has served no calls, if it has said that it refuses them. */
   #refusingSinceMs = Number.POSITIVE_INFINITY
   /** When the node began to answer operations with UNAVAILABLE, and when it last did. */
   #firstRefusedMs = 0
-  #refusedMs = Number.NEGATIVE_INFINITY
+  #lastRefusedMs = Number.NEGATIVE_INFINITY
 
   constructor(address: string, options: LinkOptions, events: LinkEvents) {
     this.address = address
@@ -102,10 +102,10 @@ export class NodeLink implements BulkHost {
     this.#events = events
     this.#absentSinceMs = options.ports.clock.nowMs()
     this.ids = new OperationIds(randomHex(options.ports.random, 16))
-    this.#medium = new BulkTransfers(this, Number.POSITIVE_INFINITY, () => this.operations)
-    this.operations = this.#connection('operations', this.#medium)
+    this.#mediumUploads = new BulkTransfers(this, Number.POSITIVE_INFINITY, () => this.operations)
+    this.operations = this.#createConnection('operations', this.#mediumUploads)
     this.bulk = new BulkTransfers(this, BULK_TRANSFERS_MAX, (transfers) =>
-      this.#connection('bulk', transfers),
+      this.#createConnection('bulk', transfers),
     )
   }
 
@@ -149,15 +149,15 @@ export class NodeLink implements BulkHost {
       return
     }
     // The operations stream decides whether the node is down. The bulk stream may be unopened, or not have noticed yet.
-    const down = this.operations.downError
-    if (down !== undefined) throw down
-    const transfers = this.#isMedium(call as BulkCall) ? this.#medium : this.bulk
+    const downError = this.operations.downError
+    if (downError !== undefined) throw downError
+    const transfers = this.#isMedium(call as BulkCall) ? this.#mediumUploads : this.bulk
     transfers.submit(call, slot, target)
   }
 
   abandon(call: Call, error: CacheError): void {
     this.operations.batcher.abandon(call, error)
-    this.#medium.abandon(call, error)
+    this.#mediumUploads.abandon(call, error)
     this.bulk.abandon(call, error)
   }
 
@@ -183,14 +183,14 @@ export class NodeLink implements BulkHost {
   /** The node sent a topology in which it has a role. */
   present(): void {
     this.#absentSinceMs = undefined
-    this.#refusedMs = Number.NEGATIVE_INFINITY
+    this.#lastRefusedMs = Number.NEGATIVE_INFINITY
   }
 
   /** The node answered UNAVAILABLE. @returns for how long it has done so, in milliseconds. */
   refused(): number {
     const nowMs = this.clock.nowMs()
-    if (nowMs - this.#refusedMs > REFUSALS_APART_MS) this.#firstRefusedMs = nowMs
-    this.#refusedMs = nowMs
+    if (nowMs - this.#lastRefusedMs > OUTAGE_GAP_MS) this.#firstRefusedMs = nowMs
+    this.#lastRefusedMs = nowMs
     return nowMs - this.#firstRefusedMs
   }
 
@@ -212,9 +212,10 @@ export class NodeLink implements BulkHost {
 
   /** Takes back the unanswered operations for which another node is responsible. */
   takeMoved(isMoved: (call: Call, slot: number) => boolean): Moved[] {
-    const ofCall = (call: Call, slot: number): boolean => call.lane === 'operations' && isMoved(call, slot)
-    const small = this.operations.batcher.takeMoved(ofCall)
-    return [...small, ...this.#medium.takeMoved(isMoved), ...this.bulk.takeMoved(isMoved)]
+    const isMovedInline = (call: Call, slot: number): boolean =>
+      call.lane === 'operations' && isMoved(call, slot)
+    const inlineOperations = this.operations.batcher.takeMoved(isMovedInline)
+    return [...inlineOperations, ...this.#mediumUploads.takeMoved(isMoved), ...this.bulk.takeMoved(isMoved)]
   }
 
   /** Fails all unanswered operations, as if the streams had broken, and reopens the streams. */
@@ -225,7 +226,7 @@ export class NodeLink implements BulkHost {
 
   close(error: CacheError): void {
     this.operations.close(error)
-    this.#medium.lost(error)
+    this.#mediumUploads.lost(error)
     this.bulk.close(error)
   }
 
@@ -233,14 +234,16 @@ export class NodeLink implements BulkHost {
   #isMedium({ upload }: BulkCall): boolean {
     if (upload === undefined || !this.operations.isReady) return false
     const { length } = upload.bytes
-    return length <= this.#mediumBytesMax && this.#medium.uploadBytes + length <= MEDIUM_UNDER_WAY_BYTES_MAX
+    return (
+      length <= this.#mediumBytesMax && this.#mediumUploads.uploadBytes + length <= MEDIUM_UNDER_WAY_BYTES_MAX
+    )
   }
 
-  #connection(lane: 'operations' | 'bulk', transfers: BulkTransfers): Connection {
+  #createConnection(lane: 'operations' | 'bulk', transfers: BulkTransfers): Connection {
     return new Connection(this, lane, this.#options.ports, {
       token: () => this.#options.credentials.current,
       tokenRefused: (token) => this.#options.credentials.refused(token),
-      hello: (_, token) => this.#hello(lane, token),
+      hello: (_, token) => this.#encodeHello(lane, token),
       wrongCluster: (error) => this.#events.wrongCluster(this, error),
       welcomed: (welcome) => {
         if (lane === 'bulk') this.#requireSameNode(welcome)
@@ -262,7 +265,7 @@ export class NodeLink implements BulkHost {
       messages: (r) => this.#events.messages(r),
       ready: () => {
         transfers.ready()
-        if (lane === 'operations') this.#openNear()
+        if (lane === 'operations') this.#openNearStream()
       },
       wrote: (call, slot, stream) => {
         const { near } = this.#options
@@ -283,7 +286,7 @@ export class NodeLink implements BulkHost {
         transfers.lost(error)
         if (lane !== 'operations') return
         this.answersAs = undefined
-        this.#closeNear()
+        this.#closeNearStream()
         this.#absentSinceMs ??= Math.min(this.clock.nowMs(), this.operations.batcher.leftUnansweredMs)
         this.#events.lost(this, error)
       },
@@ -296,7 +299,7 @@ export class NodeLink implements BulkHost {
   #setRefusing(isRefusing: boolean): void {
     const sinceMs = Math.min(this.clock.nowMs(), this.unansweredSinceMs)
     this.#refusingSinceMs = isRefusing ? sinceMs : Number.POSITIVE_INFINITY
-    if (!isRefusing) this.#refusedMs = Number.NEGATIVE_INFINITY
+    if (!isRefusing) this.#lastRefusedMs = Number.NEGATIVE_INFINITY
   }
 
   /**
@@ -310,7 +313,7 @@ export class NodeLink implements BulkHost {
     throw new CacheError('UNAVAILABLE', why)
   }
 
-  #openNear(): void {
+  #openNearStream(): void {
     const { near } = this.#options
     if (near === undefined || this.protocolVersion < NOTICES_VERSION) return
     const { operations } = this
@@ -323,24 +326,24 @@ export class NodeLink implements BulkHost {
         ask: () => operations.batcher.ask(),
         send: (message) => operations.send(message),
       },
-      this.#formerNear,
+      this.#previousNearStream,
     )
   }
 
-  #closeNear(): void {
+  #closeNearStream(): void {
     const { near } = this.operations
     if (near !== undefined) this.#options.near?.closed(near)
-    this.#formerNear = near ?? this.#formerNear
+    this.#previousNearStream = near ?? this.#previousNearStream
     this.operations.near = undefined
   }
 
-  #hello(lane: 'operations' | 'bulk', token: string): Uint8Array {
+  #encodeHello(lane: 'operations' | 'bulk', token: string): Uint8Array {
     return encodeHello({
       versionMin: PROTOCOL_VERSION_MIN,
       versionMax: PROTOCOL_VERSION_MAX,
       lane,
       session: this.ids.session,
-      streamNumber: ++this.#streams,
+      streamNumber: ++this.#streamCount,
       clusterId: this.#events.clusterId(this, lane),
       clientName: this.#options.clientName,
       token,

@@ -11,15 +11,15 @@ export class PendingCount implements PendingBudget, ProcessHold {
   bytes = 0
   readonly max: number
   readonly places: PendingPlaces | undefined
-  readonly #hold: ProcessHold | undefined
+  readonly #processHold: ProcessHold | undefined
   #count = 0
-  #holds = 0
+  #waitingCallCount = 0
 
   /** @param hold undefined for a client whose sockets keep the process alive until it is closed */
   constructor(max: number, hold: ProcessHold | undefined, places?: PendingPlaces) {
     this.max = max
     this.places = places
-    this.#hold = hold
+    this.#processHold = hold
   }
 
   get count(): number {
@@ -27,25 +27,25 @@ export class PendingCount implements PendingBudget, ProcessHold {
   }
 
   set count(count: number) {
-    const before = this.#count
+    const previousCount = this.#count
     this.#count = count
-    if (this.#hold === undefined) return
-    if (before === 0 && count > 0) this.#hold.hold()
-    else if (before > 0 && count === 0) this.#hold.release()
+    if (this.#processHold === undefined) return
+    if (previousCount === 0 && count > 0) this.#processHold.hold()
+    else if (previousCount > 0 && count === 0) this.#processHold.release()
   }
 
   get isIdle(): boolean {
-    return this.#count === 0 && this.#holds === 0
+    return this.#count === 0 && this.#waitingCallCount === 0
   }
 
-  /** A call waits for something other than an operation, until `release`. */
+  /** Keeps the process alive until `release`, for a call that waits for something other than an operation. */
   hold(): void {
-    this.#holds++
-    this.#hold?.hold()
+    this.#waitingCallCount++
+    this.#processHold?.hold()
   }
 
   release(): void {
-    this.#holds--
-    this.#hold?.release()
+    this.#waitingCallCount--
+    this.#processHold?.release()
   }
 }

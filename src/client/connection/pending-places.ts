@@ -24,9 +24,9 @@ export class PendingPlaces {
 
   /**
    * Whether no pending operation concerns the partition.
-   * @param pending the number of all pending operations of the client
+   * @param pendingCount the number of all pending operations of the client
    */
-  isFree(partition: number, pending: number): boolean {
-    return pending === 0 || (pending === this.#total && (this.#counts[partition] ?? 0) === 0)
+  isFree(partition: number, pendingCount: number): boolean {
+    return pendingCount === 0 || (pendingCount === this.#total && (this.#counts[partition] ?? 0) === 0)
   }
 }

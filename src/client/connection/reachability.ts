@@ -1,18 +1,19 @@
 /**
- * Knows whether the cluster answers, and refuses calls at once while it does not.
+ * During an outage, every call would wait for its whole timeout. This class detects outages, so that calls fail at
+ * once.
  *
  * Once every node has left the client without an answer for a whole timeout (silence.ts), the cluster counts as *away*:
  * further calls fail without being sent, until a node answers an attempt to connect. While only some nodes are silent,
  * calls go on as before: the cluster replaces them.
  *
- * A node that says that it refuses calls, as one without a majority does, counts as silent until it serves again. The
- * cluster is also away once no partition has had a primary that serves for longer than a takeover by new primaries
- * lasts. In both cases some nodes still respond, and may serve a read that accepts stale values or a follower's answer.
- * So calls are sent to those nodes, but not retried.
+ * A node that announces that it refuses calls, for example because it reaches no majority, also counts as silent. And
+ * the cluster also counts as away if no primary has served for longer than a failover takes. In these two cases some
+ * nodes still respond, and may serve a read that accepts stale values or a follower's answer. So calls are sent to
+ * those nodes, but not retried.
  *
  * The cluster is back as soon as one primary serves. Nodes announce that, so no call is needed to find out.
  *
- * Cost: one timer while an answer is outstanding, none in an idle client. A call only reads `isAlert`.
+ * Cost: one timer while an answer is outstanding, none in an idle client. A call only reads `needsAdmission`.
  */
 
 import { CacheError } from '../../kernel/errors.ts'
@@ -44,20 +45,20 @@ export interface ReachabilityOptions {
 export const TAKEOVER_MS_MAX = 10_000
 
 /** Attempts to connect are at most this far apart, in milliseconds, while calls are refused. */
-const ATTEMPT_MS = 500
+const RECONNECT_INTERVAL_MS = 500
 /** Once a node has not answered for this share of the timeout, the client probes the other nodes. */
 const PROBE_AFTER_SHARE = 1 / 8
 /** A tolerance that exceeds the floating-point errors in sums of clock readings. */
-const ROUNDING_MS = 0.01
+const ROUNDING_TOLERANCE_MS = 0.01
 /** The most nodes that an error message lists. */
-const NAMED_MAX = 5
+const LISTED_NODES_MAX = 5
 
 /**
  * Whether a call has more time left than the client's default timeout, which shows that its caller wants to wait out an
  * outage. The comparison has a tolerance, because `leftMs` is computed from a floating-point deadline.
  */
 export function exceedsTimeout(leftMs: number, timeoutMs: number): boolean {
-  return leftMs > timeoutMs + ROUNDING_MS
+  return leftMs > timeoutMs + ROUNDING_TOLERANCE_MS
 }
 
 export class Reachability {
@@ -75,10 +76,10 @@ export class Reachability {
   #awaySinceMs: number | undefined
   /** Since when the primaries of all partitions have been silent or missing. */
   #noPrimarySinceMs: number | undefined
-  #triedMs = 0
+  #lastReconnectMs = 0
   /** The error for refused calls. It is built on demand and shared by all of them. */
   #error: CacheError | undefined
-  #closed: CacheError | undefined
+  #closedError: CacheError | undefined
 
   constructor(options: ReachabilityOptions) {
     this.#options = options
@@ -87,10 +88,10 @@ export class Reachability {
 
   /** Checks a new call before it is sent. Returns the error to refuse it with, or undefined if it may be sent. */
   admit(deadlineMs: number): CacheError | undefined {
-    if (this.#closed !== undefined) return this.#closed
+    if (this.#closedError !== undefined) return this.#closedError
     this.watch()
     if (this.#awaySinceMs === undefined) return undefined
-    this.#tryAgain(this.#options.clock.nowMs())
+    this.#reconnectIfDue(this.#options.clock.nowMs())
     return this.#mayWait(deadlineMs, true) || this.#anyResponds() ? undefined : this.error
   }
 
@@ -101,26 +102,24 @@ export class Reachability {
   admitAgain(deadlineMs: number): CacheError | undefined {
     this.watch()
     if (this.#awaySinceMs === undefined) return undefined
-    this.#tryAgain(this.#options.clock.nowMs())
+    this.#reconnectIfDue(this.#options.clock.nowMs())
     return this.#mayWait(deadlineMs, false) || this.#anyResponds() ? undefined : this.error
   }
 
   /** A call that was admitted is about to be sent to this node. @throws CacheError if it would wait there in vain */
   require(link: Link, deadlineMs: number, isNew: boolean): void {
     if (this.#mayWait(deadlineMs, isNew)) return
-    if (!this.#options.nodes().some((one) => one === link && this.#responds(one))) throw this.error
+    if (!this.#options.nodes().some((node) => node === link && this.#responds(node))) throw this.error
   }
 
-  /**
-   * Whether a failed call gets no retry, because the cluster is away and it was admitted only since some node responds.
-   */
+  /** Whether a failed call gets no retry. While the cluster is away, a call gets one attempt at a responding node. */
   isLastAttempt(deadlineMs: number, isNew: boolean): boolean {
     return !this.#mayWait(deadlineMs, isNew) && this.#anyResponds()
   }
 
-  /** Something is sent, or a connection is lost: watches until every node has answered or is known to be silent. */
+  /** Starts periodic checks, which continue until every node has answered or is known to be silent. */
   watch(): void {
-    if (this.#timer !== undefined || this.#closed !== undefined) return
+    if (this.#timer !== undefined || this.#closedError !== undefined) return
     this.#silence.resume(this.#options.clock.nowMs())
     this.#scheduleCheck(this.#silence.intervalMs)
   }
@@ -130,7 +129,7 @@ export class Reachability {
     this.#error = undefined
     this.watch()
     // If every node refuses this client permanently, calls fail now instead of after a timeout.
-    if (this.#awaySinceMs === undefined && this.#refusal() !== undefined) this.#markAway()
+    if (this.#awaySinceMs === undefined && this.#permanentRefusal() !== undefined) this.#markAway()
   }
 
   /** A node with a role in the cluster sent a topology, or said whether it refuses calls. */
@@ -139,7 +138,7 @@ export class Reachability {
     this.#error = undefined
     const nowMs = this.#options.clock.nowMs()
     const wasAway = this.#awaySinceMs !== undefined
-    if (wasAway && this.#isBack()) {
+    if (wasAway && this.#hasServingPrimary()) {
       this.#awaySinceMs = undefined
       this.#noPrimarySinceMs = undefined
       this.returnedMs = nowMs
@@ -148,18 +147,18 @@ export class Reachability {
     }
     if (wasAway) for (const link of this.#options.nodes()) link.operations.tryNow()
     this.watch()
-    this.#report()
+    this.#updateStatus()
   }
 
   /** The error that explains why the cluster is away or has not been reached yet. */
   get error(): CacheError {
-    this.#error ??= this.#refusal() ?? this.#describe()
+    this.#error ??= this.#permanentRefusal() ?? this.#buildOutageError()
     return this.#error
   }
 
   /** Refuses all further calls with this error. */
   close(error: CacheError): void {
-    this.#closed = error
+    this.#closedError = error
     this.#timer?.cancel()
     this.#timer = undefined
     this.isAlert = true
@@ -184,11 +183,11 @@ export class Reachability {
     return this.#options.nodes().some((link) => this.#responds(link))
   }
 
-  #isBack(): boolean {
+  #hasServingPrimary(): boolean {
     return this.#options.primaries().some((link) => link?.isRefusing === false && this.#responds(link))
   }
 
-  /** Notes whether any primary may serve. @returns whether none has for longer than a takeover lasts */
+  /** Updates `#noPrimarySinceMs`. Returns whether all primaries have been silent for longer than a failover takes. */
   #lacksPrimaries(nowMs: number): boolean {
     const primaries = this.#options.primaries()
     const hasPrimary = primaries.some((link) => link !== undefined && !this.#silence.isSilent(link))
@@ -207,7 +206,7 @@ export class Reachability {
   }
 
   #check(): void {
-    if (this.#closed !== undefined) return
+    if (this.#closedError !== undefined) return
     const { clock, timeoutMs } = this.#options
     const nodes = this.#options.nodes()
     const silence = this.#silence
@@ -217,11 +216,11 @@ export class Reachability {
     if (this.#awaySinceMs === undefined) {
       if (this.#lacksPrimaries(clock.nowMs()) || nodes.every((link) => silence.isSilent(link)))
         this.#markAway()
-    } else if (this.#isBack()) {
+    } else if (this.#hasServingPrimary()) {
       this.answered()
       return
     }
-    this.#report()
+    this.#updateStatus()
     // Idle nodes are probed too, to tell a silent cluster from a single silent node.
     const shouldProbe = nodes.some(
       (link) => !silence.isSilent(link) && silence.silentMs(link) >= timeoutMs * PROBE_AFTER_SHARE,
@@ -240,12 +239,12 @@ export class Reachability {
     this.#awaySinceMs = this.#options.clock.nowMs()
     this.#error = undefined
     this.isAlert = true
-    this.#report()
+    this.#updateStatus()
     for (const link of this.#options.nodes())
       if (!this.#responds(link)) link.operations.batcher.failUnsent(this.error)
   }
 
-  #report(): void {
+  #updateStatus(): void {
     const { status } = this.#options
     const nodes = this.#options.nodes()
     if (this.#awaySinceMs !== undefined) status.change('disconnected')
@@ -255,28 +254,28 @@ export class Reachability {
     else status.change('connected')
   }
 
-  #tryAgain(nowMs: number): void {
-    if (nowMs - this.#triedMs < ATTEMPT_MS) return
-    this.#triedMs = nowMs
+  #reconnectIfDue(nowMs: number): void {
+    if (nowMs - this.#lastReconnectMs < RECONNECT_INTERVAL_MS) return
+    this.#lastReconnectMs = nowMs
     for (const link of this.#options.nodes()) link.operations.tryNow()
   }
 
   /** The error of the first node, if every node refuses this client and waiting does not help. */
-  #refusal(): CacheError | undefined {
+  #permanentRefusal(): CacheError | undefined {
     const errors = this.#options.nodes().map((link) => link.operations.downError)
     return errors.every((error) => error?.retryable === false) ? errors[0] : undefined
   }
 
-  #describe(): CacheError {
+  #buildOutageError(): CacheError {
     const nodes = this.#options.nodes()
     const { clock, timeoutMs } = this.#options
     const sinceMs = Math.max(...nodes.map((link) => link.unansweredSinceMs))
     const agoMs = Number.isFinite(sinceMs) ? clock.nowMs() - sinceMs : 0
     const since = new Date(this.#options.wallMs() - agoMs).toISOString()
     const reasons = nodes
-      .slice(0, NAMED_MAX)
+      .slice(0, LISTED_NODES_MAX)
       .map((link) => `${link.address}: ${reasonOf(link, this.#responds(link))}`)
-    if (nodes.length > NAMED_MAX) reasons.push(`and ${nodes.length - NAMED_MAX} more`)
+    if (nodes.length > LISTED_NODES_MAX) reasons.push(`and ${nodes.length - LISTED_NODES_MAX} more`)
     const isStarting = nodes.some((link) => link.operations.isReady && !link.isPresent)
     const details = nodes.length === 1 && nodes[0] !== undefined ? { node: nodes[0].name } : {}
     if (this.#anyResponds())

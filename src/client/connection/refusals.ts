@@ -8,11 +8,11 @@ import type { LoopScheduler } from '../../kernel/loop-scheduler.ts'
 import type { Call } from '../calls/pending.ts'
 
 /**
- * On virtual time, one rejection in this many waits for 1 ms. Otherwise a loop of calls would never let time advance.
+ * In a simulation, one rejection in this many waits for 1 ms. Otherwise a loop of calls would stop the virtual clock.
  */
 const REJECTIONS_PER_PAUSE = 1_000
 /** The most rejections that are deferred at a time. Further calls are rejected at once. */
-const WAITING_MAX = 65_536
+const DEFERRED_MAX = 65_536
 
 interface Refusal {
   readonly call: Call
@@ -22,32 +22,32 @@ interface Refusal {
 
 export class Refusals {
   readonly #scheduler: LoopScheduler
-  #waiting: Refusal[] = []
-  #count = 0
+  #deferredRefusals: Refusal[] = []
+  #rejectionCount = 0
 
   constructor(scheduler: LoopScheduler) {
     this.#scheduler = scheduler
   }
 
   refuse(call: Call, slot: number, error: CacheError): void {
-    const isFirst = this.#waiting.length === 0
-    if ((isFirst && !this.#isTimeToWait()) || this.#waiting.length >= WAITING_MAX) {
+    const isFirst = this.#deferredRefusals.length === 0
+    if ((isFirst && !this.#shouldYield()) || this.#deferredRefusals.length >= DEFERRED_MAX) {
       call.reject(slot, error)
       return
     }
-    this.#waiting.push({ call, slot, error })
+    this.#deferredRefusals.push({ call, slot, error })
     if (!isFirst) return
     const flush = (): void => {
-      const waiting = this.#waiting
-      this.#waiting = []
-      for (const refusal of waiting) refusal.call.reject(refusal.slot, refusal.error)
+      const refusals = this.#deferredRefusals
+      this.#deferredRefusals = []
+      for (const refusal of refusals) refusal.call.reject(refusal.slot, refusal.error)
     }
     if (this.#scheduler.isLoopHeld === undefined) this.#scheduler.after(1, flush)
     else this.#scheduler.nextTurn(flush)
   }
 
-  #isTimeToWait(): boolean {
+  #shouldYield(): boolean {
     if (this.#scheduler.isLoopHeld !== undefined) return this.#scheduler.isLoopHeld()
-    return ++this.#count % REJECTIONS_PER_PAUSE === 0
+    return ++this.#rejectionCount % REJECTIONS_PER_PAUSE === 0
   }
 }

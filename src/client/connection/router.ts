@@ -38,7 +38,7 @@ export interface RouterOptions extends ClusterViewOptions {
 export interface RouterListener {
   /** A newer topology was adopted. */
   topologyChanged(): void
-  /** The operations stream to a node has ended, and with it all that the node does for this client. */
+  /** The operations stream to a node has ended, so the node has dropped this client's subscriptions. */
   streamLost(link: NodeLink): void
   messages(r: ByteReader): void
 }
@@ -52,13 +52,13 @@ export class Router {
   readonly #target: Target
   readonly #reachability: Reachability
   readonly #retries: RetryQueue
-  readonly #retry: RetryPolicy
+  readonly #retryPolicy: RetryPolicy
   readonly #refusals: Refusals
-  #rotation = 0
+  #roundRobinCounter = 0
 
   constructor(options: RouterOptions) {
     this.#options = options
-    this.#retry = options.retry ?? defaultRetryPolicy(options.random)
+    this.#retryPolicy = options.retry ?? defaultRetryPolicy(options.random)
     this.#retries = new RetryQueue(options.scheduler, (call, slot) => this.#submitAgain(call, slot))
     this.order = new CallOrder({
       ...options.ports,
@@ -77,7 +77,7 @@ export class Router {
         messages: (r) => this.listener?.messages(r),
       },
       streamLost: (link) => this.listener?.streamLost(link),
-      primariesUpdated: () => this.order.unconfirmed.endWhere(this.#isRuledOut),
+      primariesUpdated: () => this.order.unconfirmed.endWhere(this.#isFencedByTopology),
       primaryReplaced: (former) => this.#moveUnanswered(former),
       topologyChanged: () => {
         this.#retries.topologyChanged()
@@ -135,7 +135,7 @@ export class Router {
     if (this.#reachability.isAlert) {
       const refusal = this.#reachability.admit(call.deadlineMs)
       if (refusal !== undefined) {
-        this.#refuse(call, slot, refusal)
+        this.#rejectUnsent(call, slot, refusal)
         return
       }
     }
@@ -165,7 +165,7 @@ export class Router {
       if (isNew && order.reservingWrites === 0 && this.#options.direct?.answer(call, slot, target) === true)
         return
       const readKind = readKindOf(call.readKind, target.regionRead)
-      const link = call.link ?? this.#choose(target, readKind)
+      const link = call.link ?? this.#chooseLink(target, readKind)
       if (this.#reachability.isAlert) this.#reachability.require(link, call.deadlineMs, isNew)
       const pending = call.pendingOf?.(slot)
       // A link that is down throws at once, which is better than holding the operation behind earlier calls.
@@ -178,10 +178,12 @@ export class Router {
     } catch (error) {
       const reason = toCacheError(error)
       // Before the first contact no region is known.
-      const isEarly = reason.code === 'UNKNOWN_REGION' && !this.hasTopology
-      const isLast = isNew && isTransient(reason) && this.#reachability.isLastAttempt(call.deadlineMs, true)
-      if (isLast || (isNew && this.#shouldFailFast(call, reason, 'unsent'))) this.#refuse(call, slot, reason)
-      else this.failed(call, slot, isEarly ? this.#reachability.error : reason, 'unsent')
+      const lacksTopology = reason.code === 'UNKNOWN_REGION' && !this.hasTopology
+      const isLastAttempt =
+        isNew && isTransient(reason) && this.#reachability.isLastAttempt(call.deadlineMs, true)
+      if (isLastAttempt || (isNew && this.#shouldFailFast(call, reason, 'unsent')))
+        this.#rejectUnsent(call, slot, reason)
+      else this.failed(call, slot, lacksTopology ? this.#reachability.error : reason, 'unsent')
     }
   }
 
@@ -194,25 +196,26 @@ export class Router {
     const nowMs = this.#options.clock.nowMs()
     const { timeoutMs } = this.#options
     const link = node === undefined ? undefined : this.link(node)
-    // A cluster that has just returned or changed is about to serve its keys again.
+    // Count the outage only from the last recovery or topology change, after which the keys may soon be served again.
     const changedMs = Math.max(this.#view.adoptedMs, this.#reachability.returnedMs)
-    let awayMs = nowMs - Math.max(changedMs, link?.unansweredSinceMs ?? 0)
+    let outageMs = nowMs - Math.max(changedMs, link?.unansweredSinceMs ?? 0)
     // An isolated node does answer, but refuses everything, so its outage counts from its first refusal.
-    if (stage === 'answered') awayMs = link?.refused() ?? 0
+    if (stage === 'answered') outageMs = link?.refused() ?? 0
     return (
-      awayMs >= Math.max(TAKEOVER_MS_MAX, timeoutMs) && !exceedsTimeout(call.deadlineMs - nowMs, timeoutMs)
+      outageMs >= Math.max(TAKEOVER_MS_MAX, timeoutMs) && !exceedsTimeout(call.deadlineMs - nowMs, timeoutMs)
     )
   }
 
+  /** Handles a failed attempt: schedules a retry if that may help, and otherwise rejects the operation. */
   failed(call: OrderedCall, slot: number, error: CacheError, stage: FailureStage): void {
     if (call.isSettled(slot)) return
     if (stage === 'lost' || error.code === 'OUTCOME_UNKNOWN') call.lost(slot)
     const pending = call.pendingOf?.(slot)
     if (stage === 'lost') this.#recordUnconfirmed(pending)
     if (isTransient(error) && !this.#view.isClosed && this.#retryLater(call, slot, error, stage)) return
-    const explained =
+    const busyKeyError =
       error.code === 'TIMEOUT' && pending !== undefined ? this.order.explainTimeout(pending) : undefined
-    this.#reject(call, slot, finalError(call, slot, explained ?? error, stage))
+    this.#reject(call, slot, finalError(call, slot, busyKeyError ?? error, stage))
   }
 
   /** Tells all links that the client's authentication token has changed, or that it no longer has a valid one. */
@@ -244,11 +247,12 @@ export class Router {
    * wait.
    */
   #recordUnconfirmed(operation: PendingOperation | undefined): void {
-    if (operation?.access === 'write' && !this.#isRuledOut(operation)) this.order.unconfirmed.add(operation)
+    if (operation?.access === 'write' && !this.#isFencedByTopology(operation))
+      this.order.unconfirmed.add(operation)
   }
 
   /** Whether the present topology keeps this attempt of a write from taking effect later. */
-  readonly #isRuledOut = ({
+  readonly #isFencedByTopology = ({
     link,
     partition,
     partitionEpoch,
@@ -256,7 +260,7 @@ export class Router {
     this.#view.primaries[partition] !== link ||
     this.topology.partitions[partition]?.partitionEpoch !== partitionEpoch
 
-  #refuse(call: Call, slot: number, error: CacheError): void {
+  #rejectUnsent(call: Call, slot: number, error: CacheError): void {
     this.#options.countError(error.code)
     this.#refusals.refuse(call, slot, this.#view.links.explain(error, this.topology))
   }
@@ -274,7 +278,7 @@ export class Router {
     const attempt = call.nextAttempt(slot)
     if (attempt === 1 && stage === 'answered' && this.#shouldFailFast(call, error, stage)) return false
     if (this.#reachability.isLastAttempt(call.deadlineMs, attempt === 1)) return false
-    const delayMs = this.#delayMs(attempt, error)
+    const delayMs = this.#retryDelayMs(attempt, error)
     if (delayMs === false || !(delayMs >= 0) || nowMs + delayMs >= call.deadlineMs) return false
     const { budget } = this.#options.ports
     if (budget.count >= budget.max) return false
@@ -284,44 +288,44 @@ export class Router {
   }
 
   /** The retry policy's answer. A custom policy that throws counts as giving up, so that the call always settles. */
-  #delayMs(attempt: number, error: CacheError): number | false {
+  #retryDelayMs(attempt: number, error: CacheError): number | false {
     try {
-      return this.#retry(attempt, error)
+      return this.#retryPolicy(attempt, error)
     } catch {
       return false
     }
   }
 
-  /** @param ended if given, a write that may have been applied fails with this error instead of being sent again */
-  #submitAgain(call: Call, slot: number, ended?: CacheError): void {
+  /** @param lostWriteError if given, a write that may have been applied fails with it instead of being sent again */
+  #submitAgain(call: Call, slot: number, lostWriteError?: CacheError): void {
     this.#options.ports.budget.count--
     if (call.isSettled(slot)) return
-    const isEnded = ended !== undefined && call.isWrite && call.wasLost(slot)
-    const refusal = isEnded ? ended : this.#reachability.admitAgain(call.deadlineMs)
+    const mustFail = lostWriteError !== undefined && call.isWrite && call.wasLost(slot)
+    const refusal = mustFail ? lostWriteError : this.#reachability.admitAgain(call.deadlineMs)
     if (refusal === undefined) this.#send(call, slot, false)
     else this.#reject(call, slot, finalError(call, slot, refusal, 'unsent'))
   }
 
-  #choose(target: Target, readKind: number): NodeLink {
+  #chooseLink(target: Target, readKind: number): NodeLink {
     const { topology } = target
     const primary = this.#view.primaries[target.partition]
     if (primary === undefined) {
       if (this.#view.isClosed) throw new CacheError('CLOSED', 'the client was closed')
       throw noPrimary(topology, target.partition)
     }
-    if (isOfPrimary(readKind)) return withRole(primary)
+    if (isOfPrimary(readKind)) return requireRole(primary)
     const inSync = topology.partitions[target.partition]?.inSync ?? []
     if (readKind === ReadCode.replica)
-      return this.#anyOf(inSync.length > 1 ? inSync.slice(1) : inSync) ?? withRole(primary)
-    return this.#nearestOf(inSync) ?? withRole(primary)
+      return this.#nextRoundRobin(inSync.length > 1 ? inSync.slice(1) : inSync) ?? requireRole(primary)
+    return this.#nearestOf(inSync) ?? requireRole(primary)
   }
 
   /** Round-robin over the nodes, connected ones first. */
-  #anyOf(indexes: readonly number[]): NodeLink | undefined {
-    const first = this.#rotation++
+  #nextRoundRobin(nodeIndexes: readonly number[]): NodeLink | undefined {
+    const first = this.#roundRobinCounter++
     let fallback: NodeLink | undefined
-    for (let i = 0; i < indexes.length; i++) {
-      const link = this.#view.links.ofNodes[indexes[(first + i) % indexes.length] as number]
+    for (let i = 0; i < nodeIndexes.length; i++) {
+      const link = this.#view.links.ofNodes[nodeIndexes[(first + i) % nodeIndexes.length] as number]
       if (link?.hasRole !== true) continue
       if (link.operations.isReady) return link
       if (link.operations.downError === undefined) fallback ??= link
@@ -329,13 +333,13 @@ export class Router {
     return fallback
   }
 
-  #nearestOf(indexes: readonly number[]): NodeLink | undefined {
-    let best = this.#anyOf(indexes)
+  #nearestOf(nodeIndexes: readonly number[]): NodeLink | undefined {
+    let best = this.#nextRoundRobin(nodeIndexes)
     if (best === undefined || !best.operations.isReady) return best
-    for (const index of indexes) {
+    for (const index of nodeIndexes) {
       const link = this.#view.links.ofNodes[index]
       if (link?.hasRole !== true || !link.operations.isReady) continue
-      // Smaller differences are noise; round-robin decides then.
+      // Prefer a node only if it is at least 25 % faster, because smaller differences are noise.
       if (link.operations.batcher.inFlight.latencyMs < best.operations.batcher.inFlight.latencyMs * 0.75)
         best = link
     }
@@ -358,7 +362,9 @@ export class Router {
    * off from its cluster, and never answer. Writes keep their operation ids, so they take effect once (R67).
    */
   #moveUnanswered(link: NodeLink): void {
-    for (const { call, slot, wasSent } of link.takeMoved((...one) => !this.#isResponsible(link, ...one))) {
+    for (const { call, slot, wasSent } of link.takeMoved(
+      (...operation) => !this.#isResponsible(link, ...operation),
+    )) {
       if (wasSent) call.lost(slot)
       this.#send(call, slot, false)
     }
@@ -375,10 +381,10 @@ export class Router {
       return true
     }
     if (this.#view.primaries[target.partition] === link) return true
-    const members = isOfPrimary(readKindOf(call.readKind, target.regionRead))
+    const replicaIndexes = isOfPrimary(readKindOf(call.readKind, target.regionRead))
       ? []
       : target.topology.partitions[target.partition]?.inSync
-    return members?.some((node) => this.#view.links.ofNodes[node] === link) ?? false
+    return replicaIndexes?.some((node) => this.#view.links.ofNodes[node] === link) ?? false
   }
 }
 
@@ -390,10 +396,10 @@ function readKindOf(readKind: number, regionRead: Target['regionRead'] = 'primar
  * @throws CacheError NO_ROLE when the node's process is not the one in the topology, or the reason why it cannot be
  * reached.
  */
-function withRole(link: NodeLink): NodeLink {
+function requireRole(link: NodeLink): NodeLink {
   if (link.hasRole) return link
-  const down = link.operations.downError
-  if (down !== undefined) throw down
+  const downError = link.operations.downError
+  if (downError !== undefined) throw downError
   throw new CacheError(
     'NO_ROLE',
     `node ${link.name} restarted and holds no replicas: its partitions wait for the cluster to choose other primaries`,

@@ -1,9 +1,9 @@
 /**
- * Decides which nodes do not answer: a pure state machine, which is given the time.
+ * Decides which nodes have stopped answering. The class has no clock or timer: its owner calls `check` periodically.
  *
- * A node is silent once the client has waited for its answer for a whole timeout. Only time during which the event loop
- * turned counts: after a stall, the answers may wait unread, and a paused process knows nothing about the cluster. So a
- * check that comes late counts as if it had come soon after it was due.
+ * A node is silent once the client has waited for its answer for a whole timeout. Time during which the client's own
+ * event loop was stalled does not count, because the answer may have arrived unread. So a late check counts only the
+ * time until shortly after it was due.
  *
  * Invariants: a node with no unanswered request is never silent. A silent node has not answered for at least the
  * timeout, by the clock and by the counted time. A stall of any length counts as at most one interval between checks.
@@ -19,21 +19,22 @@ export interface MonitoredNode {
 }
 
 /** The number of checks per timeout while an answer is outstanding. */
-const CHECKS = 4
+const CHECKS_PER_TIMEOUT = 4
 /** A check may be this late, in milliseconds, before the event loop counts as stalled. */
-const LATE_MS = 50
+const STALL_THRESHOLD_MS = 50
 
 interface Wait {
   /** When the wait for the node's answer began. */
   readonly sinceMs: number
+  /** How long the wait has lasted, without stalls of the event loop. */
   countedMs: number
 }
 
 export class SilenceMeter<N extends MonitoredNode> {
   readonly #timeoutMs: number
   #waits = new Map<N, Wait>()
-  #checkedMs = 0
-  #dueMs = 0
+  #lastCheckAtMs = 0
+  #checkDueAtMs = 0
   /** The time of the last `reset`. Waits that began earlier count from this time. */
   #resetMs = Number.NEGATIVE_INFINITY
 
@@ -41,31 +42,31 @@ export class SilenceMeter<N extends MonitoredNode> {
     this.#timeoutMs = timeoutMs
   }
 
-  /** Checks begin again after a pause. Until the first one, no time has been counted. */
+  /** Restarts the checks after an idle period, which does not count as waiting time. */
   resume(nowMs: number): void {
-    this.#checkedMs = nowMs
-    this.#dueMs = nowMs + this.intervalMs
+    this.#lastCheckAtMs = nowMs
+    this.#checkDueAtMs = nowMs + this.intervalMs
   }
 
   get intervalMs(): number {
-    return this.#timeoutMs / CHECKS
+    return this.#timeoutMs / CHECKS_PER_TIMEOUT
   }
 
   /** Counts the time since the last check. Call it after pending input was read. */
   check(nowMs: number, nodes: Iterable<N>): void {
-    const turnedMs = Math.min(nowMs, this.#dueMs + LATE_MS) - this.#checkedMs
-    const before = this.#waits
+    const runningMs = Math.min(nowMs, this.#checkDueAtMs + STALL_THRESHOLD_MS) - this.#lastCheckAtMs
+    const previousWaits = this.#waits
     this.#waits = new Map()
     for (const node of nodes) {
       const sinceMs = Math.max(node.unansweredSinceMs, this.#resetMs)
       if (node.unansweredSinceMs === Number.POSITIVE_INFINITY) continue
-      const known = before.get(node)
-      const earlierMs = known?.sinceMs === sinceMs ? known.countedMs : 0
-      const countedMs = Math.min(earlierMs + Math.max(0, turnedMs), Math.max(0, nowMs - sinceMs))
+      const previousWait = previousWaits.get(node)
+      const earlierMs = previousWait?.sinceMs === sinceMs ? previousWait.countedMs : 0
+      const countedMs = Math.min(earlierMs + Math.max(0, runningMs), Math.max(0, nowMs - sinceMs))
       this.#waits.set(node, { sinceMs, countedMs })
     }
-    this.#checkedMs = nowMs
-    this.#dueMs = nowMs + (this.nextCheckMs ?? this.intervalMs)
+    this.#lastCheckAtMs = nowMs
+    this.#checkDueAtMs = nowMs + (this.nextCheckMs ?? this.intervalMs)
   }
 
   /**

@@ -1,7 +1,7 @@
 /**
- * Caches the last decoded topology. Every node pushes each change in the same bytes, so only the first copy is decoded,
- * which takes milliseconds with thousands of partitions. Partitions that did not change stay the same objects in the
- * next topology.
+ * When the topology changes, every node sends the client an identical encoding of it. Decoding takes milliseconds with
+ * thousands of partitions, so this cache decodes the first message and reuses the result for the others. A new topology
+ * shares the objects of unchanged partitions with the previous one.
  */
 
 import { decodeTopology } from '../../topology/codec.ts'

@@ -2,15 +2,16 @@
  * Lets a burst of calls share readings of the clock, because a reading costs up to a tenth of the CPU time of a batched
  * call.
  *
- * The first readings of each event-loop turn are exact: the application may compute for seconds between two calls, and
- * the second must not begin with a deadline that has passed. A burst reads the clock again from time to time.
+ * The first readings of each event-loop turn are not shared. The application may compute for seconds between two calls,
+ * and an old reading would give the later call a deadline that has already passed. After those first readings, each
+ * reading is reused a limited number of times.
  */
 
 import type { Clock } from '../../kernel/clock.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
 
-const EXACT_READINGS = 16
-const USES_MAX = 64
+const EXACT_READINGS_PER_TURN = 16
+const REUSES_PER_READING_MAX = 64
 
 export class TurnClock {
   readonly #clock: Clock
@@ -19,7 +20,7 @@ export class TurnClock {
   #usesLeft = 0
   /** How often the underlying clock was read in this event-loop turn. */
   #readings = 0
-  readonly #expire = (): void => {
+  readonly #resetForNextTurn = (): void => {
     this.#readings = 0
     this.#usesLeft = 0
   }
@@ -38,8 +39,8 @@ export class TurnClock {
   nowMs(): number {
     if (this.#usesLeft-- > 0) return this.#nowMs
     this.#nowMs = this.#clock.monotonicMs()
-    if (this.#readings++ === 0) this.#scheduler.endOfTurn(this.#expire)
-    this.#usesLeft = this.#readings < EXACT_READINGS ? 0 : USES_MAX
+    if (this.#readings++ === 0) this.#scheduler.endOfTurn(this.#resetForNextTurn)
+    this.#usesLeft = this.#readings < EXACT_READINGS_PER_TURN ? 0 : REUSES_PER_READING_MAX
     return this.#nowMs
   }
 }

@@ -25,7 +25,7 @@ import { UnconfirmedWrites } from './unconfirmed-writes.ts'
 import { type UncontendedRead, UncontendedReads } from './uncontended-reads.ts'
 
 /** Deadlines closer together than this, in milliseconds, are handled together. */
-const DEADLINE_GRAIN_MS = 10
+const TIMER_RESOLUTION_MS = 10
 const NO_EARLIER_CALL = Number.POSITIVE_INFINITY
 
 export interface QueuedCall extends OrderedCall {
@@ -58,31 +58,31 @@ export interface CallOrderParts {
 
 export class CallOrder implements QueueEvents<PendingOperation> {
   readonly unconfirmed: UnconfirmedWrites = new UnconfirmedWrites((queue, isAnswered) =>
-    this.#changed(queue, isAnswered),
+    this.#onQueueChanged(queue, isAnswered),
   )
   /** The number of long calls that have reserved keys for writing, in all regions. */
   reservingWrites = 0
   readonly #parts: CallOrderParts
   readonly #regions = new Map<string, RegionQueues<PendingOperation>>()
   readonly #uncontendedReads = new UncontendedReads<Reader>(({ call, slot, number }) => {
-    this.#promote(call, slot, number).readKind = this.#parts.readKindOf(call)
+    this.#moveReadToQueue(call, slot, number).readKind = this.#parts.readKindOf(call)
   })
   /**
    * The held operations, in any order. This is not a `Set`, because V8 links each hash table that a `Set` discards to
    * the next. Once one table is in the old generation, it keeps all later tables alive, with their operations and
    * values.
    */
-  readonly #held: PendingOperation[] = []
+  readonly #heldOperations: PendingOperation[] = []
   /** The queues that have changed in this event-loop turn, so that their first held operation may be ready to send. */
-  #due: KeyQueue<PendingOperation>[] = []
-  /** False only in tests that break the rule. */
+  #queuesToCheck: KeyQueue<PendingOperation>[] = []
+  /** False only in tests that switch the ordering off, to show that the checkers notice. */
   readonly #keepsOrder: boolean
   #lastRegion: RegionQueues<PendingOperation> | undefined
-  #count = 0
+  #lastSequenceNumber = 0
   /** The number of the earlier call for which operations are being submitted (`asOf`). */
-  #submitter = NO_EARLIER_CALL
+  #submittingCallNumber = NO_EARLIER_CALL
   #timer: Timer | undefined
-  #timerMs = Number.POSITIVE_INFINITY
+  #timerDueMs = Number.POSITIVE_INFINITY
 
   constructor(parts: CallOrderParts) {
     this.#parts = parts
@@ -138,12 +138,12 @@ export class CallOrder implements QueueEvents<PendingOperation> {
   /** @returns the ticket for `leave`, or undefined if the read has joined a queue. @throws CacheError OVERLOADED */
   enterRead(call: Reader, slot: number, handle: RegionHandle, key: string): ReadTicket | undefined {
     if (this.reservingWrites > 0) this.sendReserved(handle, key, false)
-    const number = ++this.#count
-    const prefixed = withPrefix(handle, key)
-    const keySlot = slotOf(prefixed)
-    if (this.of(handle).isFree(prefixed, keySlot))
+    const number = ++this.#lastSequenceNumber
+    const prefixedKey = withPrefix(handle, key)
+    const keySlot = slotOf(prefixedKey)
+    if (this.of(handle).isFree(prefixedKey, keySlot))
       return this.#uncontendedReads.add(call, slot, number, keySlot)
-    this.#promote(call, slot, number)
+    this.#moveReadToQueue(call, slot, number)
     return undefined
   }
 
@@ -159,7 +159,7 @@ export class CallOrder implements QueueEvents<PendingOperation> {
     access: Access,
     handle: RegionHandle,
     key: string | undefined,
-    number: number = ++this.#count,
+    number: number = ++this.#lastSequenceNumber,
   ): PendingOperation {
     return new PendingOperation(this.of(handle), withPrefix(handle, key), call, slot, access, number)
   }
@@ -171,14 +171,14 @@ export class CallOrder implements QueueEvents<PendingOperation> {
   /** Reserves the keys of a long call that is being made, until `end` has settled. */
   reserve<L extends ReservedList>(handle: RegionHandle, list: L, end: Promise<unknown>): KeyReservation<L> {
     const { reservations } = this.of(handle)
-    const reservation = new KeyReservation(++this.#count, list)
-    const change = list.isWrite && list.length > 0 ? 1 : 0
+    const reservation = new KeyReservation(++this.#lastSequenceNumber, list)
+    const writerCount = list.isWrite && list.length > 0 ? 1 : 0
     const release = (): void => {
       reservations.splice(reservations.indexOf(reservation), 1)
-      this.reservingWrites -= change
+      this.reservingWrites -= writerCount
     }
     reservations.push(reservation)
-    this.reservingWrites += change
+    this.reservingWrites += writerCount
     end.then(release, release)
     return reservation
   }
@@ -191,7 +191,7 @@ export class CallOrder implements QueueEvents<PendingOperation> {
     const { reservations } = this.of(handle)
     for (let i = 0; i < reservations.length; i++) {
       const reservation = reservations[i] as KeyReservation
-      if (reservation.number >= this.#submitter) return
+      if (reservation.number >= this.#submittingCallNumber) return
       if (isWrite || reservation.list.isWrite) reservation.send(withPrefix(handle, key))
     }
   }
@@ -199,24 +199,29 @@ export class CallOrder implements QueueEvents<PendingOperation> {
   /** Whether a long call has yet to send a write of the key. */
   isReserved(handle: RegionHandle, key: string): boolean {
     if (this.reservingWrites === 0) return false
-    return this.of(handle).reservations.some((one) => one.list.isWrite && one.has(withPrefix(handle, key)))
+    return this.of(handle).reservations.some(
+      (reservation) => reservation.list.isWrite && reservation.has(withPrefix(handle, key)),
+    )
   }
 
-  /** The number of the call that is being made, for `asOf`. */
+  /** Returns the sequence number of the current call, with which `asOf` can submit operations for it later. */
   callNumber(): number {
-    return this.#submitter === NO_EARLIER_CALL ? ++this.#count : this.#submitter
+    return this.#submittingCallNumber === NO_EARLIER_CALL
+      ? ++this.#lastSequenceNumber
+      : this.#submittingCallNumber
   }
 
   /**
-   * Submits operations for an earlier call. They go ahead of the unsent members of the long calls that were made since.
+   * Runs `submit` on behalf of the earlier call with this sequence number. The submitted operations go ahead of the
+   * unsent keys of any long call that was made after that call.
    */
   asOf<T>(number: number, submit: () => T): T {
-    const before = this.#submitter
-    this.#submitter = number
+    const previousNumber = this.#submittingCallNumber
+    this.#submittingCallNumber = number
     try {
       return submit()
     } finally {
-      this.#submitter = before
+      this.#submittingCallNumber = previousNumber
     }
   }
 
@@ -228,7 +233,7 @@ export class CallOrder implements QueueEvents<PendingOperation> {
     if (this.#keepsOrder && !mayBeSent(operation, { link, partitionEpoch })) {
       const { budget } = this.#parts
       if (budget.count >= budget.max)
-        throw tooBusy('OVERLOADED', operation, `${budget.max} operations are pending (maxPending)`)
+        throw busyKeyError('OVERLOADED', operation, `${budget.max} operations are pending (maxPending)`)
       this.#hold(operation)
       return false
     }
@@ -239,7 +244,7 @@ export class CallOrder implements QueueEvents<PendingOperation> {
     ) {
       entry.round = entry.queue.round
       operation.isRecorded ||= needsRecord(entry)
-      this.#changed(entry.queue)
+      this.#onQueueChanged(entry.queue)
     }
     return true
   }
@@ -252,15 +257,16 @@ export class CallOrder implements QueueEvents<PendingOperation> {
     const { heldSinceMs, call } = operation
     for (let entry = operation.entry; entry !== undefined && heldSinceMs >= 0; entry = entry.sibling)
       if (entry.queue.advancedMs > (heldSinceMs + call.deadlineMs) / 2)
-        return tooBusy('TIMEOUT', entry.queue, 'the call timed out behind earlier calls of this client')
+        return busyKeyError('TIMEOUT', entry.queue, 'the call timed out behind earlier calls of this client')
     return undefined
   }
 
+  /** Holds an operation again, which the node returned unexecuted because it could not guarantee the order. */
   sentBack(operation: PendingOperation): void {
     this.#hold(operation)
     for (let entry = operation.entry; entry !== undefined; entry = entry.sibling) {
       entry.queue.sentBack(entry)
-      this.#changed(entry.queue)
+      this.#onQueueChanged(entry.queue)
     }
   }
 
@@ -274,7 +280,7 @@ export class CallOrder implements QueueEvents<PendingOperation> {
       operation.region.removeUncontended(operation)
     for (let entry = operation.entry; entry !== undefined; entry = entry.sibling) {
       entry.queue.remove(entry)
-      this.#changed(entry.queue, !(operation.outcome instanceof CacheError))
+      this.#onQueueChanged(entry.queue, !(operation.outcome instanceof CacheError))
     }
     operation.entry = undefined
     operation.follows = undefined
@@ -290,7 +296,7 @@ export class CallOrder implements QueueEvents<PendingOperation> {
     void end.then(() => {
       queue.backgroundStores--
       region.backgroundStores.delete(end)
-      this.#changed(queue)
+      this.#onQueueChanged(queue)
     })
   }
 
@@ -306,7 +312,7 @@ export class CallOrder implements QueueEvents<PendingOperation> {
         if (isOver) return
         isOver = true
         queue.watchers--
-        this.#changed(queue)
+        this.#onQueueChanged(queue)
       },
     }
   }
@@ -320,11 +326,11 @@ export class CallOrder implements QueueEvents<PendingOperation> {
 
   #track(write: PendingWrite, { writes, reservations }: RegionQueues<PendingOperation>): void {
     writes.add(write)
-    if (this.#submitter !== NO_EARLIER_CALL)
-      reservations.find(({ number }) => number === this.#submitter)?.submitted?.(write)
+    if (this.#submittingCallNumber !== NO_EARLIER_CALL)
+      reservations.find(({ number }) => number === this.#submittingCallNumber)?.submitted?.(write)
   }
 
-  #promote(call: Reader, slot: number, number: number): PendingOperation {
+  #moveReadToQueue(call: Reader, slot: number, number: number): PendingOperation {
     const read = call.promote(slot, () =>
       this.newOperation(call, slot, 'read', call.region, call.keyOf(slot), number),
     )
@@ -333,14 +339,14 @@ export class CallOrder implements QueueEvents<PendingOperation> {
   }
 
   #heldInOrder(): PendingOperation[] {
-    return this.#held.toSorted((a, b) => a.number - b.number)
+    return this.#heldOperations.toSorted((a, b) => a.number - b.number)
   }
 
   /**
    * Schedules a check of the queue's held operations, or drops the queue if it is idle.
    * @param isAnswered whether a node has answered one of the queue's operations
    */
-  #changed(queue: KeyQueue<PendingOperation>, isAnswered = false): void {
+  #onQueueChanged(queue: KeyQueue<PendingOperation>, isAnswered = false): void {
     if (queue.firstHeld === undefined) {
       queue.region.drop(queue)
       return
@@ -348,11 +354,11 @@ export class CallOrder implements QueueEvents<PendingOperation> {
     if (isAnswered) queue.advancedMs = this.#parts.clock.nowMs()
     if (queue.isDue) return
     queue.isDue = true
-    if (this.#due.push(queue) === 1) this.#parts.scheduler.endOfTurn(this.#proceed)
+    if (this.#queuesToCheck.push(queue) === 1) this.#parts.scheduler.endOfTurn(this.#resumeReadyOperations)
   }
 
-  readonly #proceed = (): void => {
-    for (const queue of this.#due) {
+  readonly #resumeReadyOperations = (): void => {
+    for (const queue of this.#queuesToCheck) {
       for (let first = queue.firstHeld; first !== undefined; first = queue.firstHeld) {
         const { operation } = first
         if (!mayBeSent(operation, undefined)) break
@@ -361,7 +367,7 @@ export class CallOrder implements QueueEvents<PendingOperation> {
       }
       queue.isDue = false
     }
-    this.#due = []
+    this.#queuesToCheck = []
   }
 
   #resume(operation: PendingOperation): void {
@@ -371,38 +377,38 @@ export class CallOrder implements QueueEvents<PendingOperation> {
 
   #hold(operation: PendingOperation): void {
     this.#parts.budget.count++
-    operation.heldAt = this.#held.push(operation) - 1
+    operation.heldAt = this.#heldOperations.push(operation) - 1
     if (operation.heldSinceMs < 0) operation.heldSinceMs = this.#parts.clock.nowMs()
     for (let entry = operation.entry; entry !== undefined; entry = entry.sibling) entry.queue.held(entry)
-    if (operation.call.deadlineMs < this.#timerMs) this.#arm(operation.call.deadlineMs)
+    if (operation.call.deadlineMs < this.#timerDueMs) this.#setTimer(operation.call.deadlineMs)
   }
 
   #release(operation: PendingOperation): void {
-    const last = this.#held.pop()
+    const last = this.#heldOperations.pop()
     if (last !== undefined && last !== operation) {
-      this.#held[operation.heldAt] = last
+      this.#heldOperations[operation.heldAt] = last
       last.heldAt = operation.heldAt
     }
     operation.heldAt = -1
     for (let entry = operation.entry; entry !== undefined; entry = entry.sibling) entry.queue.released(entry)
-    if (this.#held.length > 0) return
+    if (this.#heldOperations.length > 0) return
     this.#timer?.cancel()
-    this.#timerMs = Number.POSITIVE_INFINITY
+    this.#timerDueMs = Number.POSITIVE_INFINITY
   }
 
-  #arm(deadlineMs: number): void {
+  #setTimer(deadlineMs: number): void {
     const { clock, scheduler } = this.#parts
     this.#timer?.cancel()
-    this.#timerMs = deadlineMs
-    this.#timer = scheduler.after(Math.max(0, deadlineMs - clock.nowMs()) + DEADLINE_GRAIN_MS, () => {
-      this.#timerMs = Number.POSITIVE_INFINITY
+    this.#timerDueMs = deadlineMs
+    this.#timer = scheduler.after(Math.max(0, deadlineMs - clock.nowMs()) + TIMER_RESOLUTION_MS, () => {
+      this.#timerDueMs = Number.POSITIVE_INFINITY
       const nowMs = clock.nowMs()
       let nextMs = Number.POSITIVE_INFINITY
       for (const operation of this.#heldInOrder()) {
         if (operation.call.deadlineMs > nowMs) nextMs = Math.min(nextMs, operation.call.deadlineMs)
         else if (operation.isHeld) this.#expire(operation)
       }
-      if (this.#held.length > 0 && nextMs < this.#timerMs) this.#arm(nextMs)
+      if (this.#heldOperations.length > 0 && nextMs < this.#timerDueMs) this.#setTimer(nextMs)
     })
   }
 
@@ -425,13 +431,13 @@ function withPrefix({ prefix }: RegionHandle, key: string | undefined): string {
   return typeof key === 'string' ? prefix + key : ''
 }
 
-function tooBusy(
+function busyKeyError(
   code: 'TIMEOUT' | 'OVERLOADED',
   { key }: { readonly key: string },
-  what: string,
+  consequence: string,
 ): CacheError {
   return new CacheError(
     code,
-    `the key ${quoteKey(key)} is too busy, and ${what}. Calls on it take a round trip each if its value is over 32 KiB or its node is older than 1.1: write it less often, make the value smaller, or spread it over several keys`,
+    `the key ${quoteKey(key)} is too busy, and ${consequence}. Calls on it take a round trip each if its value is over 32 KiB or its node is older than 1.1: write it less often, make the value smaller, or spread it over several keys`,
   )
 }

@@ -17,6 +17,7 @@ export interface Queued<O extends Queued<O>> {
   readonly keySlot: number
   readonly isHeld: boolean
   entry: QueueEntry<O> | undefined
+  /** Whether the client has issued a write of the key after this read. */
   isOvertaken: boolean
 }
 
@@ -70,18 +71,19 @@ export class KeyQueue<O extends Queued<O>> {
   backgroundStores = 0
   writesEntered = 0
   /**
-   * Rises when the node sends an operation back unexecuted, because it cannot guarantee its order. Operations that were
-   * sent behind it will come back too, so nothing is sent behind an attempt of an earlier round. From round 1 on,
-   * writes ask the node to log their answers, which lets it guarantee the order (pipelining.ts).
+   * Counts how often pipelining on this key had to start again. A node sends an operation back unexecuted if it cannot
+   * guarantee the order, and that starts a new round. The attempts that were pipelined behind that operation will come
+   * back too, so nothing may follow an attempt of an earlier round. From round 1 on, writes ask the node to log their
+   * answers, which lets the node guarantee the order (pipelining.ts).
    */
   round = 0
   /** When a node last answered an operation while others were held, in monotonic milliseconds. */
   advancedMs = -1
-  #last: QueueEntry<O> | undefined
+  #lastEntry: QueueEntry<O> | undefined
   #heldCount = 0
   #writesRemoved = 0
   /** How many writes may be in flight, or 0 for no limit. */
-  #window = 0
+  #writeWindow = 0
 
   constructor(region: RegionQueues<O>, key: string, slot: number) {
     this.slot = slot
@@ -90,7 +92,7 @@ export class KeyQueue<O extends Queued<O>> {
   }
 
   get isIdle(): boolean {
-    return this.#last === undefined && this.unconfirmed + this.backgroundStores + this.watchers === 0
+    return this.#lastEntry === undefined && this.unconfirmed + this.backgroundStores + this.watchers === 0
   }
 
   /** Whether a new read has anything to wait for. */
@@ -104,11 +106,11 @@ export class KeyQueue<O extends Queued<O>> {
     const entry = new QueueEntry(operation, this)
     entry.sibling = operation.entry
     operation.entry = entry
-    const previous = this.#last
+    const previous = this.#lastEntry
     entry.previous = previous
     entry.earlierWrite = previous?.operation.access === 'write' ? previous : previous?.earlierWrite
     if (previous !== undefined) previous.next = entry
-    this.#last = entry
+    this.#lastEntry = entry
     if (operation.access !== 'write') return
     this.writesEntered++
     for (
@@ -125,13 +127,13 @@ export class KeyQueue<O extends Queued<O>> {
     // collection.
     entry.previous = entry.next = entry.earlierWrite = undefined
     if (previous !== undefined) previous.next = next
-    if (next === undefined) this.#last = previous
+    if (next === undefined) this.#lastEntry = previous
     else next.previous = previous
     if (operation.access !== 'write') return
     for (let later = next; later?.earlierWrite === entry; later = later.next)
       later.earlierWrite = earlierWrite
     this.#writesRemoved++
-    if (this.#window > 0) this.#window++
+    if (this.#writeWindow > 0) this.#writeWindow++
   }
 
   held(entry: QueueEntry<O>): void {
@@ -154,11 +156,11 @@ export class KeyQueue<O extends Queued<O>> {
    * trip. Without it, a thousand writes that keep coming back would be sent half a million times.
    */
   sentBack(entry: QueueEntry<O>): void {
-    if (entry.round === this.round && this.round++ > 0) this.#window = 1
+    if (entry.round === this.round && this.round++ > 0) this.#writeWindow = 1
   }
 
   hasRoomFor({ writesBefore }: QueueEntry<O>): boolean {
-    return this.#window === 0 || writesBefore - this.#writesRemoved < this.#window
+    return this.#writeWindow === 0 || writesBefore - this.#writesRemoved < this.#writeWindow
   }
 }
 
@@ -174,7 +176,7 @@ export class RegionQueues<O extends Queued<O>> {
   /** Each slot holds at most one uncontended write, which then needs no queue. */
   readonly #uncontendedWrites = new Array<O | undefined>(SLOTS).fill(undefined)
   /** For each slot, how many keys have an uncontended write or a queue. Most reads find 0 and look no further. */
-  readonly #busyKeys = new Int32Array(SLOTS)
+  readonly #busyKeyCounts = new Int32Array(SLOTS)
   readonly #queues = new KeyTable<KeyQueue<O>>()
 
   constructor(name: string, events: QueueEvents<O>) {
@@ -184,7 +186,7 @@ export class RegionQueues<O extends Queued<O>> {
 
   /** Whether a read of the key has nothing to wait for. It then joins the queue only if a write follows. */
   isFree(key: string, slot: number): boolean {
-    if (this.#busyKeys[slot] === 0) return true
+    if (this.#busyKeyCounts[slot] === 0) return true
     return this.#uncontendedWrites[slot]?.key !== key && this.#queues.get(key, slot)?.blocksReads !== true
   }
 
@@ -196,10 +198,10 @@ export class RegionQueues<O extends Queued<O>> {
       return
     }
     this.#uncontendedWrites[keySlot] = write
-    this.#count(keySlot, 1)
+    this.#adjustBusyKeys(keySlot, 1)
   }
 
-  /** Adds an atomic group to the queue of a further key. */
+  /** Adds a write of several keys (an atomic group) to the queue of a key other than its first. */
   join(write: O, key: string): void {
     const queue = this.queueOf(key)
     this.events.promoteReads(queue.slot)
@@ -209,16 +211,16 @@ export class RegionQueues<O extends Queued<O>> {
   /** Removes an uncontended write, because it has ended or moves into a queue. */
   removeUncontended({ keySlot }: O): void {
     this.#uncontendedWrites[keySlot] = undefined
-    this.#count(keySlot, -1)
+    this.#adjustBusyKeys(keySlot, -1)
   }
 
   /** Returns the key's queue, and creates it if needed. `key` includes the client's prefix. */
   queueOf(key: string, slot: number = slotOf(key)): KeyQueue<O> {
-    const known = this.#queues.get(key, slot)
-    if (known !== undefined) return known
+    const existingQueue = this.#queues.get(key, slot)
+    if (existingQueue !== undefined) return existingQueue
     const queue = new KeyQueue(this, key, slot)
     this.#queues.add(queue)
-    this.#count(slot, 1)
+    this.#adjustBusyKeys(slot, 1)
     const write = this.#uncontendedWrites[slot]
     if (write?.key === key) {
       this.removeUncontended(write)
@@ -232,10 +234,10 @@ export class RegionQueues<O extends Queued<O>> {
   drop(queue: KeyQueue<O>): void {
     if (!queue.isIdle || this.#queues.get(queue.key, queue.slot) !== queue) return
     this.#queues.delete(queue)
-    this.#count(queue.slot, -1)
+    this.#adjustBusyKeys(queue.slot, -1)
   }
 
-  #count(slot: number, change: number): void {
-    this.#busyKeys[slot] = (this.#busyKeys[slot] ?? 0) + change
+  #adjustBusyKeys(slot: number, delta: number): void {
+    this.#busyKeyCounts[slot] = (this.#busyKeyCounts[slot] ?? 0) + delta
   }
 }

@@ -1,7 +1,8 @@
 /**
- * The keys that a long `mget`, `mset`, `mdelete` or batch has not sent yet. When a later call comes for one of them,
- * the long call sends its members with that key at once, ahead of their portion. So the order holds, and the later call
- * does not wait for the other keys.
+ * A long `mget`, `mset`, `mdelete` or batch sends its list in portions, so a later call could overtake an unsent item
+ * (a *member*) of the list. To prevent that, the long call reserves its unsent keys. When a later call uses one of
+ * them, the members with that key are sent at once. So the order holds, and the later call does not wait for the other
+ * keys.
  *
  * The keys are indexed when another call of the region first asks for one. The index is a chained hash table in two
  * typed arrays, because a `Map` of a million keys would hold the event loop several times as long.
@@ -38,40 +39,40 @@ export class KeyReservation<L extends ReservedList = ReservedList> {
     this.list = list
   }
 
-  /** Sends the unsent members that have the key, in their order. @param prefixed the key with its prefix */
-  send(prefixed: string): void {
+  /** Sends the unsent members that have the key, in their order. @param prefixedKey the key with its prefix */
+  send(prefixedKey: string): void {
     const { list } = this
-    if (list.length === 0 || !prefixed.startsWith(list.prefix)) return
-    const key = prefixed.slice(list.prefix.length)
-    this.#heads ??= this.#index()
+    if (list.length === 0 || !prefixedKey.startsWith(list.prefix)) return
+    const key = prefixedKey.slice(list.prefix.length)
+    this.#heads ??= this.#buildIndex()
     const [heads, next] = [this.#heads, this.#next]
     const bucket = hashOf(key) & (heads.length - 1)
-    let before = -1
+    let previousPosition = -1
     for (let position = (heads[bucket] ?? 0) - 1; position >= 0; position = (next[position] ?? 0) - 1) {
       if (position >= list.taken && list.keyAt(position) !== key) {
-        before = position
+        previousPosition = position
         continue
       }
       if (position >= list.taken) list.sendEarly(position)
       // A member that was sent leaves the chain, so that a key which is listed often is not slow to look up.
-      if (before < 0) heads[bucket] = next[position] ?? 0
-      else next[before] = next[position] ?? 0
+      if (previousPosition < 0) heads[bucket] = next[position] ?? 0
+      else next[previousPosition] = next[position] ?? 0
     }
   }
 
-  /** Whether a member with the key may still be unsent. @param prefixed the key with its prefix */
-  has(prefixed: string): boolean {
+  /** Whether a member with the key may still be unsent. @param prefixedKey the key with its prefix */
+  has(prefixedKey: string): boolean {
     const { list } = this
-    if (list.length === 0 || !prefixed.startsWith(list.prefix)) return false
-    const key = prefixed.slice(list.prefix.length)
-    this.#heads ??= this.#index()
+    if (list.length === 0 || !prefixedKey.startsWith(list.prefix)) return false
+    const key = prefixedKey.slice(list.prefix.length)
+    this.#heads ??= this.#buildIndex()
     const first = this.#heads[hashOf(key) & (this.#heads.length - 1)] ?? 0
     for (let position = first - 1; position >= 0; position = (this.#next[position] ?? 0) - 1)
       if (position >= list.taken && list.keyAt(position) === key) return true
     return false
   }
 
-  #index(): Int32Array {
+  #buildIndex(): Int32Array {
     const { list } = this
     const heads = new Int32Array(2 ** Math.ceil(Math.log2(list.length)))
     const next = new Int32Array(list.length)

@@ -13,43 +13,44 @@ const KEYS_MAX = 65_536
 
 export class LateEntries {
   /** The stored versions. Above KEYS_MAX keys the map is discarded, and every key reads as 'unknown'. */
-  #byKey: Map<string, Stored> | undefined = new Map()
-  readonly #watched = new WeakSet<PendingWrite>()
+  #versionsByKey: Map<string, Stored> | undefined = new Map()
+  readonly #watchedWrites = new WeakSet<PendingWrite>()
 
   /**
-   * Assigns one shared table to the writes that are overtaken for the first time. The table watches only the writes of
-   * their keys. Otherwise a burst would hold memory for each pair of a write and an invalidation.
+   * Gives one shared table to all pending writes that have none yet. The table watches only writes to the same keys. If
+   * it watched all writes, a burst would need memory for each pair of a write and an invalidation.
    */
-  static assign(pending: readonly PendingWrite[]): void {
-    const late = new LateEntries()
+  static assign(pendingWrites: readonly PendingWrite[]): void {
+    const table = new LateEntries()
     const keys = new Set<string>()
-    for (const write of pending) {
+    for (const write of pendingWrites) {
       if (write.lateEntries !== undefined) continue
-      write.lateEntries = late
+      write.lateEntries = table
       for (const entry of write.entries) keys.add(keyOf(entry))
     }
     if (keys.size === 0) return
-    for (const write of pending) if (write.entries.some((entry) => keys.has(keyOf(entry)))) late.watch(write)
+    for (const write of pendingWrites)
+      if (write.entries.some((entry) => keys.has(keyOf(entry)))) table.watch(write)
   }
 
   /** Records what the write stores, unless it is certain to take effect before an invalidation that is sent now. */
   watch(write: PendingWrite): void {
-    if (this.#watched.has(write)) return
-    this.#watched.add(write)
+    if (this.#watchedWrites.has(write)) return
+    this.#watchedWrites.add(write)
     const { attempts } = write
     write.observe(() => {
       if (!write.isLate(attempts)) return
       for (const entry of write.entries) {
-        const stored = write.stored(entry)
-        if (stored !== undefined) this.#byKey?.set(keyOf(entry), stored)
+        const version = write.stored(entry)
+        if (version !== undefined) this.#versionsByKey?.set(keyOf(entry), version)
       }
-      if ((this.#byKey?.size ?? 0) > KEYS_MAX) this.#byKey = undefined
+      if ((this.#versionsByKey?.size ?? 0) > KEYS_MAX) this.#versionsByKey = undefined
     })
   }
 
   /** Returns the version that an overtaken write stored under the key, which must include the client's prefix. */
   get(key: string): Stored | undefined {
-    return this.#byKey === undefined ? 'unknown' : this.#byKey.get(key)
+    return this.#versionsByKey === undefined ? 'unknown' : this.#versionsByKey.get(key)
   }
 }
 

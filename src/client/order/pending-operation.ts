@@ -31,16 +31,15 @@ export interface OrderedCall extends Call {
 export interface Reader extends OrderedCall {
   readonly region: RegionHandle
   keyOf(slot: number): string | undefined
-  /** Replaces the read's ticket with a PendingOperation. @param make creates the operation if the read has none yet */
-  promote(slot: number, make: () => PendingOperation): PendingOperation
+  /** Replaces the read's ticket with a PendingOperation, which is created only if the read has none yet. */
+  promote(slot: number, createOperation: () => PendingOperation): PendingOperation
 }
 
 /** `fetch` is a read that may wait at the node for a loader. */
 export type Access = 'read' | 'fetch' | 'write'
 
 /**
- * Reads use this class too. They need only the outcome and attempts of `PendingWrite`, and invalidations never see
- * them.
+ * Despite the name of the base class, reads use this class too. They use only its outcome and its count of attempts.
  */
 export class PendingOperation extends PendingWrite {
   /** The call that sends the operation. In a write of several steps, it changes with each step. */
@@ -54,8 +53,8 @@ export class PendingOperation extends PendingWrite {
   readonly key: string
   readonly keySlot: number
   /**
-   * The operation's entry in its key's queue, or undefined while the key is uncontended. An atomic group has an entry
-   * for each key, linked by `sibling`.
+   * The operation's entry in its key's queue, or undefined while nothing else is pending for the key. A write of
+   * several keys has an entry for each, linked by `nextKeyEntry`.
    */
   entry: QueueEntry<PendingOperation> | undefined
   /** The bytes that the operation's values count against the client's limit for pending writes. */
@@ -82,8 +81,10 @@ export class PendingOperation extends PendingWrite {
   requestId = 0
   partition = 0
   partitionEpoch = 0
-  /** The operation id of a recorded read. */
-  #id: { readonly ids: OperationIds; readonly session: string; readonly counter: number } | undefined
+  /** The operation id under which the node logs a read's answer, if `isRecorded` is set. */
+  #readOperationId:
+    | { readonly ids: OperationIds; readonly session: string; readonly counter: number }
+    | undefined
 
   constructor(
     region: RegionQueues<PendingOperation>,
@@ -118,8 +119,8 @@ export class PendingOperation extends PendingWrite {
   }
 
   /**
-   * Turns the write into a deletion if a later invalidation has made its value obsolete and no node can have received
-   * it (R158).
+   * Turns the write into a deletion if a later invalidation has made its value obsolete. This is safe only while no
+   * node can have applied the write (R158).
    */
   dropIfInvalidated(): void {
     const invalidation = this.concernedBy?.find(({ hasTakenEffect }) => hasTakenEffect)
@@ -142,11 +143,12 @@ export class PendingOperation extends PendingWrite {
     for (const earlier of this.follows ?? NO_OPERATIONS) writeFollows(w, requestId, earlier.requestId)
     this.follows = undefined
     if (!this.isRecorded && this.overtakenBy === undefined && this.droppedBy === undefined) return
-    // Clear the version that an earlier attempt set. If the prefix is left out now, the node would read it as a
-    // condition.
+    // An earlier attempt may have put a version into the deletion (`#limitDeletion`). Clear that version, because
+    // without the BEFORE prefix the node would take it for a condition.
     if (this.droppedBy !== undefined) this.call.mutationOf?.(this.slot).drop()
-    // Without its id, the retry of a recorded read could show a later write.
-    if (link.streamVersion === 0 && this.#id !== undefined)
+    // While the node's protocol version is unknown, the read's operation id cannot be sent. A retry without the id
+    // could return the value of a later write.
+    if (link.streamVersion === 0 && this.#readOperationId !== undefined)
       throw new CacheError('UNAVAILABLE', `${link.name} has not answered yet`, { node: link.name })
     if (link.streamVersion < RECORD_VERSION) {
       this.isRecorded = false
@@ -154,13 +156,13 @@ export class PendingOperation extends PendingWrite {
     }
     if (this.isRecorded) {
       if (this.access === 'read')
-        this.#id ??= { ids: link.ids, session: link.ids.session, counter: link.ids.next() }
-      writeRecord(w, this.#id)
+        this.#readOperationId ??= { ids: link.ids, session: link.ids.session, counter: link.ids.next() }
+      writeRecord(w, this.#readOperationId)
     }
     const { droppedBy, overtakenBy } = this
-    const before =
+    const stampOrTag =
       droppedBy === undefined ? overtakenBy?.stampOrTag(partition) : this.#limitDeletion(droppedBy, partition)
-    if (before !== undefined) writeBefore(w, before)
+    if (stampOrTag !== undefined) writeBefore(w, stampOrTag)
   }
 
   /** Records an answer that arrived after the call had given up, so that an invalidation learns what was stored. */
@@ -190,7 +192,7 @@ export class PendingOperation extends PendingWrite {
   override end(outcome: unknown): void {
     if (this.hasEnded) return
     super.end(outcome)
-    this.#id?.ids.finish(this.#id.counter)
+    this.#readOperationId?.ids.finish(this.#readOperationId.counter)
     this.region.events.ended(this)
   }
 
@@ -201,14 +203,14 @@ export class PendingOperation extends PendingWrite {
    * @returns the lowest write stamp (a Lamport timestamp) that the deletion spares
    */
   #limitDeletion(invalidation: LaterInvalidation, partition: number): number | undefined {
-    const unanswered = this.entry?.earlierWrite?.operation
-    const own =
-      unanswered !== undefined && unanswered.droppedBy === undefined
+    const earlierWrite = this.entry?.earlierWrite?.operation
+    const ownVersion =
+      earlierWrite !== undefined && earlierWrite.droppedBy === undefined
         ? 'unknown'
         : this.lateEntries?.get(this.key)
-    if (own === 'unknown') return BEFORE_ALL
+    if (ownVersion === 'unknown') return BEFORE_ALL
     const lowestSparedStamp = invalidation.sparesFrom(partition)
-    if (lowestSparedStamp !== undefined) this.call.mutationOf?.(this.slot).drop(own)
+    if (lowestSparedStamp !== undefined) this.call.mutationOf?.(this.slot).drop(ownVersion)
     return lowestSparedStamp
   }
 }

@@ -21,7 +21,7 @@ export interface StoredEntry {
 /** The version that a write has stored, or 'unknown' if it may have stored an entry whose version the client lacks. */
 export type Stored = Version | 'unknown'
 
-/** What an invalidation means for the attempts of earlier writes that are sent after it (R158). */
+/** An invalidation, as seen by a write that was called before it but is sent after it (R158). */
 export interface LaterInvalidation {
   readonly hasTakenEffect: boolean
   /**
@@ -31,8 +31,8 @@ export interface LaterInvalidation {
    */
   stampOrTag(partition: number): number | string | undefined
   /**
-   * Returns the lowest write stamp of entries that are newer than this invalidation, or undefined if the nodes reported
-   * none.
+   * Returns the lowest write stamp (an entry's Lamport timestamp) that counts as newer than this invalidation. Returns
+   * undefined if the nodes reported no stamps.
    */
   sparesFrom(partition: number): number | undefined
 }
@@ -41,6 +41,7 @@ export abstract class PendingWrite {
   /** The write's index in `PendingWrites.all`, or −1 if it is not listed. */
   index = -1
   attempts = 0
+  /** Whether the call has its result or error. An attempt may still be on its way to a node: see `isOver`. */
   hasEnded = false
   /** The result or error with which the call ended. An answer that arrives later replaces the error. */
   outcome: unknown
@@ -53,10 +54,10 @@ export abstract class PendingWrite {
   /** The versions stored by the writes that were overtaken together with this one (late-entries.ts). */
   lateEntries: { get(key: string): Stored | undefined } | undefined
   readonly #writes: PendingWrites
-  #unconfirmed = 0
+  #unconfirmedAttempts = 0
   #entries: readonly StoredEntry[] | undefined
   #observers: (() => void)[] | undefined
-  #waiting: (() => void)[] | undefined
+  #waiters: (() => void)[] | undefined
 
   constructor(writes: PendingWrites) {
     this.#writes = writes
@@ -78,7 +79,7 @@ export abstract class PendingWrite {
 
   /** Whether the write has ended, and no node can still receive one of its attempts. */
   get isOver(): boolean {
-    return this.hasEnded && this.#unconfirmed === 0
+    return this.hasEnded && this.#unconfirmedAttempts === 0
   }
 
   /** Returns the version that the ended write has stored for the entry, or undefined if it stored nothing. */
@@ -108,25 +109,26 @@ export abstract class PendingWrite {
   end(outcome: unknown): void {
     this.hasEnded = true
     this.setOutcome(outcome)
-    this.#changed()
+    this.#onStateChanged()
   }
 
-  countUnconfirmed(change: 1 | -1): void {
-    this.#unconfirmed += change
-    this.#changed()
+  /** Adjusts the number of attempts that the client has given up, but that a node may still receive. */
+  countUnconfirmed(delta: 1 | -1): void {
+    this.#unconfirmedAttempts += delta
+    this.#onStateChanged()
   }
 
   async until(state: 'hasEnded' | 'isOver'): Promise<void> {
     while (!this[state])
       await new Promise<void>((resolve) => {
-        this.#waiting ??= []
-        this.#waiting.push(resolve)
+        this.#waiters ??= []
+        this.#waiters.push(resolve)
       })
   }
 
-  #changed(): void {
+  #onStateChanged(): void {
     if (this.index >= 0 && this.isOver) this.#writes.remove(this)
-    if (this.#waiting !== undefined) for (const resolve of this.#waiting.splice(0)) resolve()
+    if (this.#waiters !== undefined) for (const resolve of this.#waiters.splice(0)) resolve()
   }
 }
 

@@ -2,9 +2,10 @@
  * Decides whether an operation may be sent while earlier ones of its key are unanswered
  * (docs/internals/decisions/0039-the-order-of-a-clients-calls.md).
  *
- * It may if it goes on the same stream, and names the earlier operations that it conflicts with. The node carries it
- * out only if it has logged their outcomes, so that their retries cannot come out differently. Otherwise it sends the
- * operation back.
+ * Such pipelining is allowed if the operation uses the same stream as the earlier operations that it conflicts with,
+ * and lists their request ids. The node executes the operation only after it has logged the outcomes of those earlier
+ * operations, so that their retries cannot come out differently. Otherwise the node sends the operation back
+ * unexecuted.
  *
  * The outcome of a write that changes something is always logged. Other answers are logged only on request, because
  * that costs as much as a write: a read asks for it if several writes wait behind it, and a write once its queue has
@@ -38,7 +39,7 @@ export interface Route {
 export function mayBeSent(operation: PendingOperation, route: Route | undefined): boolean {
   operation.follows = undefined
   for (let entry = operation.entry; entry !== undefined; entry = entry.sibling)
-    if (!isFree(entry, route)) return false
+    if (!queueAllowsSending(entry, route)) return false
   return true
 }
 
@@ -51,22 +52,22 @@ export function needsRecord({ operation, queue, writesBefore }: QueueEntry<Pendi
   return waitingWrites >= WAITING_WRITES_MIN && operation.access === 'read' && isOfPrimary(operation.readKind)
 }
 
-function isFree(entry: QueueEntry<PendingOperation>, route: Route | undefined): boolean {
+function queueAllowsSending(entry: QueueEntry<PendingOperation>, route: Route | undefined): boolean {
   const { operation, queue, earlierWrite } = entry
   if (queue.backgroundStores > 0) return false
-  // A follower may lag, so its reads have no place in the order.
+  // A read that a follower may answer can be stale anyway, so it need not wait for earlier operations.
   if (!isOfPrimary(operation.readKind)) return true
   if (queue.firstHeld !== undefined && queue.firstHeld.operation.number < operation.number) return false
   if (operation.access === 'write') {
     if (queue.unconfirmed > 0 || (earlierWrite !== undefined && !queue.hasRoomFor(entry))) return false
     for (let read = entry.previous; read !== undefined && read !== earlierWrite; read = read.previous)
-      if (!mayPassRead(operation, read, route)) return false
+      if (!maySendBehindRead(operation, read, route)) return false
   }
-  return earlierWrite === undefined || follow(operation, earlierWrite, route)
+  return earlierWrite === undefined || tryPipelineBehind(operation, earlierWrite, route)
 }
 
 /** Whether the write may be sent before the read is answered. */
-function mayPassRead(
+function maySendBehindRead(
   write: PendingOperation,
   entry: QueueEntry<PendingOperation>,
   route: Route | undefined,
@@ -74,15 +75,15 @@ function mayPassRead(
   const read = entry.operation
   if (!isOfPrimary(read.readKind)) return true
   const hasRoom = (write.follows?.length ?? 0) < FOLLOWED_READS_MAX
-  if (read.access === 'read') return read.isRecorded && hasRoom && follow(write, entry, route)
-  // A fetch may wait at the node for a loader, and no write should wait that long. The write names the fetch only so
-  // that the node sends the write back if the fetch has yet to read a large value.
-  if (hasRoom && !write.wasSentBack) follow(write, entry, route)
+  if (read.access === 'read') return read.isRecorded && hasRoom && tryPipelineBehind(write, entry, route)
+  // A fetch (the read of `getOrSet`) may wait at the node for a loader, and no write should wait that long. The write
+  // lists the fetch only so that the node sends the write back if the fetch has yet to read a large value.
+  if (hasRoom && !write.wasSentBack) tryPipelineBehind(write, entry, route)
   return read.isUnderWay
 }
 
 /** Adds the earlier operation to `operation.follows`. Returns false if the node could not keep the two in order. */
-function follow(
+function tryPipelineBehind(
   operation: PendingOperation,
   entry: QueueEntry<PendingOperation>,
   route: Route | undefined,

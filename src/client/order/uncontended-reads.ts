@@ -1,7 +1,7 @@
 /**
- * The pending reads of keys for which the client has nothing else pending. That is true of most reads. They only have
- * to be found if another operation comes for their key, so they get no queue. The reads of all keys with the same hash
- * bucket (`keySlot`) form a linked list.
+ * The client keeps the calls on a key in order with a queue per key. Most reads are uncontended: nothing conflicts with
+ * them, so a queue would be wasted. This cheaper table only lets the client find such a read when a write of its key
+ * follows. The reads of all keys with the same hash bucket (`keySlot`) form a linked list.
  */
 
 import { SLOTS } from '../../kernel/key-table.ts'
@@ -25,21 +25,21 @@ export class UncontendedRead<C> {
 }
 
 export class UncontendedReads<C> {
-  readonly #receive: (read: UncontendedRead<C>) => void
+  readonly #onTaken: (read: UncontendedRead<C>) => void
   /** The newest read in each hash bucket. */
-  readonly #newest = new Array<UncontendedRead<C> | undefined>(SLOTS).fill(undefined)
+  readonly #newestByBucket = new Array<UncontendedRead<C> | undefined>(SLOTS).fill(undefined)
 
-  /** @param receive is called with each read that `take` removes */
-  constructor(receive: (read: UncontendedRead<C>) => void) {
-    this.#receive = receive
+  /** @param onTaken is called with each read that `take` removes */
+  constructor(onTaken: (read: UncontendedRead<C>) => void) {
+    this.#onTaken = onTaken
   }
 
   add(call: C, slot: number, number: number, keySlot: number): UncontendedRead<C> {
-    const older = this.#newest[keySlot]
+    const older = this.#newestByBucket[keySlot]
     const read = new UncontendedRead(call, slot, number, keySlot)
     read.older = older
     if (older !== undefined) older.newer = read
-    this.#newest[keySlot] = read
+    this.#newestByBucket[keySlot] = read
     return read
   }
 
@@ -47,20 +47,20 @@ export class UncontendedReads<C> {
   remove(read: UncontendedRead<C>): void {
     const { older, newer } = read
     if (older !== undefined) older.newer = newer
-    if (newer === undefined) this.#newest[read.keySlot] = older
+    if (newer === undefined) this.#newestByBucket[read.keySlot] = older
     else newer.older = older
     // Unlink the read. In V8's old generation, a dead read would keep all later reads alive until a full collection.
     read.older = read.newer = undefined
   }
 
   /**
-   * Passes all reads of a hash bucket to `receive`, oldest first. Emptying the whole bucket ensures that no read is
+   * Passes all reads of a hash bucket to `onTaken`, oldest first. Emptying the whole bucket ensures that no read is
    * visited twice.
    */
   take(keySlot: number): void {
-    let read = this.#newest[keySlot]
-    this.#newest[keySlot] = undefined
+    let read = this.#newestByBucket[keySlot]
+    this.#newestByBucket[keySlot] = undefined
     while (read?.older !== undefined) read = read.older
-    for (; read !== undefined; read = read.newer) this.#receive(read)
+    for (; read !== undefined; read = read.newer) this.#onTaken(read)
   }
 }

@@ -19,20 +19,27 @@ import { SiteCall } from '../calls/site-call.ts'
 import type { CallOptions } from '../options/client-options.ts'
 import { search } from './search.ts'
 
-/** @returns false, and does nothing, if the node says that the region's changes are not sent to other sites */
+/**
+ * Announces the invalidation to the other sites, and then carries it out in this site.
+ * @param staleMs the longest time for which the entries stay available as stale entries
+ * @returns false, and does nothing, if the node says that the region's changes are not sent to other sites
+ */
 export async function announceAndInvalidate(
   calls: RegionCalls,
-  names: readonly string[],
+  tagNames: readonly string[],
   staleMs: number,
   options: CallOptions | undefined,
   onStamp: SearchOperation['onStamp'],
 ): Promise<boolean> {
-  const tags = names.map((name) => Buffer.from(name))
+  const tags = tagNames.map((name) => Buffer.from(name))
   const request = (): Uint8Array => encode(ANNOUNCE_REQUEST, { tags, staleMs })
-  const what = { opcode: Opcode.announce, at: 0, request, answer: readAnswer(ANNOUNCEMENT) }
+  const announceOperation = { opcode: Opcode.announce, at: 0, request, answer: readAnswer(ANNOUNCEMENT) }
   let announcement: Announcement
   try {
-    announcement = await calls.send(new SiteCall(calls.region, what, calls.core.deadline(options)), options)
+    announcement = await calls.send(
+      new SiteCall(calls.region, announceOperation, calls.core.deadline(options)),
+      options,
+    )
   } catch (error) {
     if (toCacheError(error).code === 'UNSUPPORTED') return false
     throw error

@@ -2,9 +2,10 @@
  * Makes an invalidation or a `clear` apply to the writes that its client made before it, even if nobody has awaited
  * them (R158).
  *
- * The invalidation runs once. It first waits for the counters and rate limits that it concerns, because their writes
- * return no version. The order on the streams puts it behind most other writes. But it may overtake a write that waits
- * in the client, is retried or uploaded, or belongs to a long call (a list that is sent in portions):
+ * Most earlier writes reach their node before the invalidation, because streams keep their order. Affected counters and
+ * rate limits are awaited first, because their writes return no version by which to remove the entry afterwards. But
+ * the invalidation may overtake a write that waits in the client, is retried or uploaded, or belongs to a long call (a
+ * list that is sent in portions):
  *
  * - If the invalidation does not apply to the write, nothing waits. The entry is stored as older than the invalidation,
  *   which matters to reads that name tags.
@@ -49,12 +50,12 @@ export type Scope =
 /**
  * The most invalidated tags and patterns that are remembered during an `mset` from an iterator, which may never end.
  */
-const REMEMBERED_MAX = 16_384
+const REMEMBERED_SCOPES_MAX = 16_384
 
-type List = Members<unknown, unknown>
+type LongCallList = Members<unknown, unknown>
 
 /** An earlier write that the invalidation concerns. */
-interface Concerned {
+interface AffectedWrite {
   readonly write: PendingWrite
   readonly entries: readonly StoredEntry[]
   readonly attemptsBefore: number
@@ -77,16 +78,17 @@ export async function invalidateAfterWrites(
 ): Promise<number> {
   const { core } = calls
   const { writes, reservations } = core.order.of(calls.region)
-  const isAlone = writes.all.length === 0 && reservations.length === 0
-  const invalidation = isAlone ? undefined : new Invalidation(calls, scope)
-  // A store's write function must not wait for earlier writes, because they may be waiting for that function.
+  const hasNoEarlierWrites = writes.all.length === 0 && reservations.length === 0
+  const invalidation = hasNoEarlierWrites ? undefined : new Invalidation(calls, scope)
+  // The caller may be inside the write function of a backing store. Earlier writes may be waiting for that function, so
+  // waiting for them could deadlock.
   const mayWait = !core.ownWaits.mayBeWithinStore
   const lists = invalidation?.begin(core.features.get(invalidationsOfLists)) ?? []
   try {
     const versionlessWrites = mayWait ? invalidation?.awaitVersionless(lists, options) : undefined
     if (versionlessWrites !== undefined) await versionlessWrites
     const invalidationStamps = await invalidate()
-    invalidation?.tookEffect(invalidationStamps)
+    invalidation?.markEffective(invalidationStamps)
     return invalidation === undefined || !mayWait ? 0 : await invalidation.removeOvertaken(lists, options)
   } finally {
     invalidation?.end()
@@ -102,7 +104,7 @@ class Invalidation implements LaterInvalidation {
   #hasWarned = false
   #invalidationStamps: GivenStamps | undefined
   /** The earlier writes to wait for. It is undefined once the invalidation accepts no further writes. */
-  #concerned: Concerned[] | undefined = []
+  #affectedWrites: AffectedWrite[] | undefined = []
   #matcher: { readonly glob: Glob; readonly key: Uint8Array } | undefined
 
   constructor(calls: RegionCalls, scope: Scope) {
@@ -114,85 +116,90 @@ class Invalidation implements LaterInvalidation {
   stampOrTag(partition: number): number | string | undefined {
     if (this.#tag === undefined) return undefined
     if (this.hasTakenEffect) return this.#invalidationStamps?.of(partition)?.lowest
-    return this.#concerned === undefined ? undefined : this.#tag
+    return this.#affectedWrites === undefined ? undefined : this.#tag
   }
 
   sparesFrom(partition: number): number | undefined {
-    // A pattern or a prefix has removed the old value of the key by itself, so every entry is spared.
+    // An invalidation by pattern or prefix has already deleted the key's old value, so stamp 0 spares every entry.
     return 'tags' in this.scope ? this.#invalidationStamps?.of(partition)?.highest : 0
   }
 
-  /** Looks at the pending writes, and at those that long calls submit from now on. @returns the lists of these calls */
-  begin(ofLists: WeakMap<KeyReservation, ListInvalidations>): List[] {
+  /** Registers the pending writes, and those that running long calls submit later. Returns the lists of those calls. */
+  begin(byReservation: WeakMap<KeyReservation, ListInvalidations>): LongCallList[] {
     const { writes, reservations } = this.#calls.core.order.of(this.#calls.region)
-    for (const write of writes.all) this.overtakes(write)
+    for (const write of writes.all) this.addEarlierWrite(write)
     LateEntries.assign(writes.all)
     return reservations.flatMap((reservation) => {
       const { list } = reservation
       if (!list.isWrite || !(list instanceof Members) || !list.mayStore) return []
-      const later = ofLists.get(reservation) ?? new ListInvalidations(list)
-      ofLists.set(reservation, later)
-      later.add(this, writes.all)
-      reservation.submitted ??= (write) => later.overtake(write)
+      const listInvalidations = byReservation.get(reservation) ?? new ListInvalidations(list)
+      byReservation.set(reservation, listInvalidations)
+      listInvalidations.add(this, writes.all)
+      reservation.submitted ??= (write) => listInvalidations.applyTo(write)
       return [list]
     })
   }
 
   /** Registers a write that was called before this invalidation and may take effect after it. */
-  overtakes(write: PendingWrite): void {
+  addEarlierWrite(write: PendingWrite): void {
     if (write.entries.length === 0) return
     if ('tags' in this.scope) write.overtakenBy ??= this
-    const entries = write.entries.filter((entry) => this.#concerns(entry))
+    const entries = write.entries.filter((entry) => this.#appliesTo(entry))
     if (entries.length === 0) return
     write.concernedBy ??= []
     write.concernedBy.push(this)
     // The write will be sent as a deletion, so there is nothing to wait for.
     if (this.hasTakenEffect && write.isDroppable) return
-    const concerned = { write, entries, attemptsBefore: write.attempts }
-    if (this.#concerned !== undefined) this.#concerned.push(concerned)
-    else if (this.hasTakenEffect) this.#removeAll([concerned]).catch((error) => this.#warn(entries, error))
+    const affected = { write, entries, attemptsBefore: write.attempts }
+    if (this.#affectedWrites !== undefined) this.#affectedWrites.push(affected)
+    else if (this.hasTakenEffect) this.#removeAll([affected]).catch((error) => this.#warn(entries, error))
   }
 
   /**
    * Waits for the affected counters and rate limits, whose entries could not be removed by version afterwards.
    * @returns undefined if there are none, so that the invalidation is sent synchronously and stays ahead of later calls
    */
-  awaitVersionless(lists: readonly List[], options: CallOptions | undefined): Promise<void> | undefined {
+  awaitVersionless(
+    lists: readonly LongCallList[],
+    options: CallOptions | undefined,
+  ): Promise<void> | undefined {
     // Counters and rate limits carry no tags.
     if ('tags' in this.scope) return undefined
-    const isAwaited = (entry: StoredEntry): boolean => entry.isVersionless === true && this.#concerns(entry)
-    const ends = lists.flatMap((list) => list.submitUndroppable(isAwaited) ?? [])
-    for (const { write, entries } of this.#concerned ?? [])
-      if (entries.some(isAwaited)) ends.push(write.until('hasEnded'))
-    if (ends.length === 0) return undefined
-    return this.#wait(Promise.all(ends), options).then(() => {
-      this.#concerned = this.#concerned?.filter(({ write }) => !write.isOver)
+    const isAwaited = (entry: StoredEntry): boolean => entry.isVersionless === true && this.#appliesTo(entry)
+    const completions = lists.flatMap((list) => list.submitUndroppable(isAwaited) ?? [])
+    for (const { write, entries } of this.#affectedWrites ?? [])
+      if (entries.some(isAwaited)) completions.push(write.until('hasEnded'))
+    if (completions.length === 0) return undefined
+    return this.#awaitOrAbort(Promise.all(completions), options).then(() => {
+      this.#affectedWrites = this.#affectedWrites?.filter(({ write }) => !write.isOver)
     })
   }
 
-  tookEffect(invalidationStamps: GivenStamps | undefined): void {
+  markEffective(invalidationStamps: GivenStamps | undefined): void {
     this.hasTakenEffect = true
     this.#invalidationStamps = invalidationStamps
   }
 
-  async removeOvertaken(lists: readonly List[], options: CallOptions | undefined): Promise<number> {
-    const ends = lists.flatMap((list) => list.submitUndroppable((entry) => this.#concerns(entry)) ?? [])
-    if (lists.length > 0) await this.#wait(Promise.all(ends), options)
-    const concerned = this.#concerned ?? []
+  async removeOvertaken(lists: readonly LongCallList[], options: CallOptions | undefined): Promise<number> {
+    const completions = lists.flatMap(
+      (list) => list.submitUndroppable((entry) => this.#appliesTo(entry)) ?? [],
+    )
+    if (lists.length > 0) await this.#awaitOrAbort(Promise.all(completions), options)
+    const affected = this.#affectedWrites ?? []
     this.end()
-    return this.#removeAll(concerned, options)
+    return this.#removeAll(affected, options)
   }
 
   /** Whether the invalidation still waits for the answers of the nodes. */
   get isUnanswered(): boolean {
-    return !this.hasTakenEffect && this.#concerned !== undefined
+    return !this.hasTakenEffect && this.#affectedWrites !== undefined
   }
 
   end(): void {
-    this.#concerned = undefined
+    this.#affectedWrites = undefined
   }
 
-  #concerns({ region, key, tags }: StoredEntry): boolean {
+  #appliesTo({ region, key, tags }: StoredEntry): boolean {
     const { scope } = this
     if ('tags' in scope) return tags.some((tag) => scope.tags.has(tag))
     if ('prefix' in scope) return (region.prefix + key).startsWith(scope.prefix)
@@ -205,7 +212,7 @@ class Invalidation implements LaterInvalidation {
     }
   }
 
-  #wait<T>(end: Promise<T>, options: CallOptions | undefined): Promise<T> {
+  #awaitOrAbort<T>(end: Promise<T>, options: CallOptions | undefined): Promise<T> {
     const signal = options?.signal
     // The signal also rejects `end`. Nobody will await it, so it must not become an unhandled rejection.
     if (signal?.aborted === true) end.catch(() => {})
@@ -213,26 +220,30 @@ class Invalidation implements LaterInvalidation {
     return signal === undefined ? end : untilAborted(end, signal, this.#calls.core.signals)
   }
 
-  async #removeAll(concerned: readonly Concerned[], options?: CallOptions): Promise<number> {
-    const unknown: StoredEntry[] = []
-    let removed = 0
-    const remove = async ({ write, entries, attemptsBefore }: Concerned): Promise<void> => {
+  async #removeAll(affected: readonly AffectedWrite[], options?: CallOptions): Promise<number> {
+    const uncertainEntries: StoredEntry[] = []
+    let removedCount = 0
+    const remove = async ({ write, entries, attemptsBefore }: AffectedWrite): Promise<void> => {
       await write.until('hasEnded')
       if (write.outcome instanceof CacheError && write.outcome.outcome === 'unknown')
         await this.#awaitAttempts(write, options)
       for (const entry of write.isLate(attemptsBefore) ? entries : []) {
-        const stored = write.stored(entry)
-        if (stored === 'unknown') unknown.push(entry)
-        else if (stored !== undefined && (await this.#removeEntry(entry, stored, options))) removed++
+        const storedVersion = write.stored(entry)
+        if (storedVersion === 'unknown') uncertainEntries.push(entry)
+        else if (storedVersion !== undefined && (await this.#removeEntry(entry, storedVersion, options)))
+          removedCount++
       }
     }
-    const inPortions = async <T>(all: readonly T[], each: (one: T) => Promise<void>): Promise<void> => {
-      for (let from = 0; from < all.length; from += PORTION_MAX)
-        await this.#wait(Promise.all(all.slice(from, from + PORTION_MAX).map(each)), options)
+    const inPortions = async <T>(
+      items: readonly T[],
+      handleItem: (item: T) => Promise<void>,
+    ): Promise<void> => {
+      for (let from = 0; from < items.length; from += PORTION_MAX)
+        await this.#awaitOrAbort(Promise.all(items.slice(from, from + PORTION_MAX).map(handleItem)), options)
     }
-    await inPortions(concerned, remove)
-    await inPortions(unknown, (entry) => this.#expectRemoved(entry, options))
-    return removed
+    await inPortions(affected, remove)
+    await inPortions(uncertainEntries, (entry) => this.#expectRemoved(entry, options))
+    return removedCount
   }
 
   /** @throws CacheError OUTCOME_UNKNOWN if a node may still receive the write after the timeout of the invalidation */
@@ -255,7 +266,7 @@ class Invalidation implements LaterInvalidation {
     const { region, key } = entry
     const calls = this.#callsOf(region)
     const { core, defaults } = calls
-    const deletion = new Removal(defaults, valueVersion, mayRead)
+    const deletion = new OvertakenEntryDeletion(defaults, valueVersion, mayRead)
     if ('tags' in this.scope && this.scope.leavesStale) deletion.setMode('stale')
     const call = new WriteCall(core, region, key, deletion, core.deadline(options), 'delete')
     try {
@@ -268,14 +279,17 @@ class Invalidation implements LaterInvalidation {
 
   /** @throws CacheError OUTCOME_UNKNOWN if the key has an entry that a write without an answer may have stored */
   async #expectRemoved({ region, key }: StoredEntry, options?: CallOptions): Promise<void> {
-    const own = {
+    const readOptions = {
       timeout: this.#calls.core.timeoutMs(options),
       ...(options?.signal && { signal: options.signal }),
     }
     try {
-      const read = readChecked(this.#callsOf(region), 'getEntry', key, { ...own, read: 'linearizable' })
-      const found = (await read) as Entry<unknown> | undefined
-      if (found === undefined || !this.#concerns({ region, key, tags: found.tags })) return
+      const read = readChecked(this.#callsOf(region), 'getEntry', key, {
+        ...readOptions,
+        read: 'linearizable',
+      })
+      const currentEntry = (await read) as Entry<unknown> | undefined
+      if (currentEntry === undefined || !this.#appliesTo({ region, key, tags: currentEntry.tags })) return
     } catch (error) {
       if (toCacheError(error).code !== 'PERMISSION_DENIED') throw error
     }
@@ -303,34 +317,34 @@ class Invalidation implements LaterInvalidation {
 
 /** The invalidations that were made while a long call was running. They are indexed, because there may be thousands. */
 class ListInvalidations {
-  #firstOfTags: Invalidation | undefined
+  #firstTagInvalidation: Invalidation | undefined
   readonly #byTag = new Map<string, Invalidation[]>()
-  readonly #ofPatterns: Invalidation[] = []
-  readonly #unanswered: Invalidation[] = []
-  readonly #late = new LateEntries()
-  readonly #list: List
+  readonly #patternInvalidations: Invalidation[] = []
+  readonly #unansweredInvalidations: Invalidation[] = []
+  readonly #lateEntries = new LateEntries()
+  readonly #list: LongCallList
   /** For each scope, the first invalidation that has not failed. It is used only if the list is an iterator. */
   readonly #byScope = new Map<string, Invalidation>()
   #rememberedCount = 0
 
-  constructor(list: List) {
+  constructor(list: LongCallList) {
     this.#list = list
   }
 
   add(invalidation: Invalidation, pending: readonly PendingWrite[]): void {
     const { scope } = invalidation
     if (this.#list.length === 0 && !this.#remember(invalidation)) return
-    this.#unanswered.push(invalidation)
-    for (const write of pending) this.#late.watch(write)
+    this.#unansweredInvalidations.push(invalidation)
+    for (const write of pending) this.#lateEntries.watch(write)
     if (!('tags' in scope)) {
-      this.#ofPatterns.push(invalidation)
+      this.#patternInvalidations.push(invalidation)
       return
     }
-    this.#firstOfTags ??= invalidation
+    this.#firstTagInvalidation ??= invalidation
     for (const tag of scope.tags) {
-      const ofTag = this.#byTag.get(tag)
-      if (ofTag === undefined) this.#byTag.set(tag, [invalidation])
-      else ofTag.push(invalidation)
+      const tagInvalidations = this.#byTag.get(tag)
+      if (tagInvalidations === undefined) this.#byTag.set(tag, [invalidation])
+      else tagInvalidations.push(invalidation)
     }
   }
 
@@ -338,16 +352,20 @@ class ListInvalidations {
    * Applies the invalidations to a write that the long call has just submitted, since that call came before all of
    * them.
    */
-  overtake(write: PendingWrite): void {
-    write.lateEntries = this.#late
-    while (this.#unanswered.at(-1)?.isUnanswered === false) this.#unanswered.pop()
-    if (this.#unanswered.length > 0 || (this.#ofPatterns.length > 0 && !write.isDroppable))
-      this.#late.watch(write)
+  applyTo(write: PendingWrite): void {
+    write.lateEntries = this.#lateEntries
+    while (this.#unansweredInvalidations.at(-1)?.isUnanswered === false) this.#unansweredInvalidations.pop()
+    if (
+      this.#unansweredInvalidations.length > 0 ||
+      (this.#patternInvalidations.length > 0 && !write.isDroppable)
+    )
+      this.#lateEntries.watch(write)
     const tags = write.entries.flatMap((entry) => entry.tags)
-    if (write.entries.length > 0 && this.#firstOfTags !== undefined) write.overtakenBy = this.#firstOfTags
-    for (const candidates of [this.#ofPatterns, ...tags.map((tag) => this.#byTag.get(tag) ?? [])])
+    if (write.entries.length > 0 && this.#firstTagInvalidation !== undefined)
+      write.overtakenBy = this.#firstTagInvalidation
+    for (const candidates of [this.#patternInvalidations, ...tags.map((tag) => this.#byTag.get(tag) ?? [])])
       for (const invalidation of candidates) {
-        invalidation.overtakes(write)
+        invalidation.addEarlierWrite(write)
         if (write.isDroppable && write.concernedBy?.at(-1)?.hasTakenEffect === true) return
       }
   }
@@ -358,12 +376,12 @@ class ListInvalidations {
    */
   #remember(invalidation: Invalidation): boolean {
     const { scope } = invalidation
-    const name = JSON.stringify('tags' in scope ? [scope.leavesStale, ...scope.tags] : scope)
-    if (this.#byScope.get(name)?.hasTakenEffect === true) return false
-    if (this.#byScope.get(name)?.isUnanswered !== true) this.#byScope.set(name, invalidation)
+    const scopeKey = JSON.stringify('tags' in scope ? [scope.leavesStale, ...scope.tags] : scope)
+    if (this.#byScope.get(scopeKey)?.hasTakenEffect === true) return false
+    if (this.#byScope.get(scopeKey)?.isUnanswered !== true) this.#byScope.set(scopeKey, invalidation)
     this.#rememberedCount += 'tags' in scope ? scope.tags.size : 1
-    if (this.#rememberedCount > REMEMBERED_MAX) {
-      const text = `this client has invalidated over ${REMEMBERED_MAX} tags or patterns during one mset from an iterator: split the entries over several calls`
+    if (this.#rememberedCount > REMEMBERED_SCOPES_MAX) {
+      const text = `this client has invalidated over ${REMEMBERED_SCOPES_MAX} tags or patterns during one mset from an iterator: split the entries over several calls`
       this.#list.fail(new CacheError('OVERLOADED', text))
     }
     return true
@@ -374,7 +392,7 @@ class ListInvalidations {
  * Removes the entry of an overtaken write. The BEFORE prefix (`writeBefore`) lets the node accept this deletion with no
  * other permission than the write needed.
  */
-class Removal extends DeleteMutation {
+class OvertakenEntryDeletion extends DeleteMutation {
   readonly #valueVersion: Version
   readonly #mayRead: boolean
 

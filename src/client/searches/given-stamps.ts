@@ -1,6 +1,8 @@
 /**
- * The invalidation stamps (Lamport timestamps) that the primaries gave the tags of one invalidation. Each node chooses
- * its own stamp, which applies only to the partitions that the node covered.
+ * When a node invalidates tags, it gives them an invalidation stamp (a Lamport timestamp), and older entries with those
+ * tags count as absent. Each node chooses its own stamp for the partitions that it has processed ("covered"). This
+ * class collects the stamps of one invalidation, so that a delayed earlier write can be stored as older than the
+ * invalidation.
  */
 
 /** The range of a partition's stamps. There are several stamps if the tags were sent in several requests. */
@@ -10,7 +12,11 @@ export interface StampRange {
 }
 
 export class GivenStamps {
-  readonly #answers: { invalidationStamp: number; asked: readonly number[]; left: readonly number[] }[] = []
+  readonly #answers: {
+    invalidationStamp: number
+    requestedPartitions: readonly number[]
+    uncoveredPartitions: readonly number[]
+  }[] = []
   #byPartition: Map<number, StampRange> | undefined
 
   /** Whether every node has reported its stamp. Nodes of earlier releases do not report it. */
@@ -20,10 +26,14 @@ export class GivenStamps {
 
   /**
    * @param invalidationStamp 0 if the node did not report a stamp
-   * @param left the partitions that the node was asked for, but has not covered
+   * @param uncoveredPartitions the partitions that the node was asked for, but has not covered
    */
-  readonly add = (invalidationStamp: number, asked: readonly number[], left: readonly number[]): void => {
-    this.#answers.push({ invalidationStamp, asked, left })
+  readonly add = (
+    invalidationStamp: number,
+    requestedPartitions: readonly number[],
+    uncoveredPartitions: readonly number[],
+  ): void => {
+    this.#answers.push({ invalidationStamp, requestedPartitions, uncoveredPartitions })
   }
 
   /**
@@ -31,15 +41,15 @@ export class GivenStamps {
    * stamps, so the index is built only here.
    */
   of(partition: number): StampRange | undefined {
-    this.#byPartition ??= this.#index()
+    this.#byPartition ??= this.#buildIndex()
     return this.#byPartition.get(partition)
   }
 
-  #index(): Map<number, StampRange> {
+  #buildIndex(): Map<number, StampRange> {
     const ranges = new Map<number, StampRange>()
-    for (const { invalidationStamp, asked, left } of this.#answers) {
-      const uncovered = new Set(left)
-      for (const partition of asked) {
+    for (const { invalidationStamp, requestedPartitions, uncoveredPartitions } of this.#answers) {
+      const uncovered = new Set(uncoveredPartitions)
+      for (const partition of requestedPartitions) {
         if (uncovered.has(partition)) continue
         const { lowest = invalidationStamp, highest = invalidationStamp } = ranges.get(partition) ?? {}
         ranges.set(partition, {

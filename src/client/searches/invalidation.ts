@@ -1,4 +1,7 @@
-/** `invalidate`: deletes what a named strategy chooses. */
+/**
+ * Implements `cache.invalidate(strategy, ...args)`. The strategy decides which entries to delete. It is 'cascade',
+ * 'pattern', 'tag', or a function that the application has registered.
+ */
 
 import { invalidArgument } from '../../kernel/errors.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
@@ -19,9 +22,9 @@ export type InvalidationStrategy = (...args: readonly never[]) => unknown
 
 /** Deletes the entry of `key`, and all entries whose keys begin with `key:`. */
 async function cascade(calls: RegionCalls, [key]: readonly unknown[]): Promise<void> {
-  const name = nonEmpty(key, "the key: invalidate('cascade', 'user:1')")
+  const name = requireNonEmpty(key, "the key: invalidate('cascade', 'user:1')")
   const { core, region, defaults } = calls
-  const own = new WriteCall(
+  const deleteCall = new WriteCall(
     core,
     region,
     name,
@@ -30,13 +33,17 @@ async function cascade(calls: RegionCalls, [key]: readonly unknown[]): Promise<v
     'delete',
   )
   await Promise.all([
-    calls.send(own, undefined),
+    calls.send(deleteCall, undefined),
     byPattern(calls, [`${name.replaceAll(/[*?[\]\\]/g, '\\$&')}:*`]),
   ])
 }
 
 async function byPattern(calls: RegionCalls, [pattern]: readonly unknown[]): Promise<void> {
-  await deleteMatching(calls, nonEmpty(pattern, "the pattern: invalidate('pattern', 'user:*')"), undefined)
+  await deleteMatching(
+    calls,
+    requireNonEmpty(pattern, "the pattern: invalidate('pattern', 'user:*')"),
+    undefined,
+  )
 }
 
 /**
@@ -49,53 +56,53 @@ export async function deleteMatching(
   glob: string,
   options: CallOptions | undefined,
 ): Promise<number> {
-  let deleted = 0
+  let deletedCount = 0
   if (sendsToOtherSites(calls)) {
     // A scan misses keys that only other sites (linked clusters) hold. So those sites remove every key that begins with
     // the literal start of the pattern (X1).
     const { prefix, isWhole } = literalStart(glob)
-    if (isWhole) deleted = await deleteMany(calls, [prefix], options)
+    if (isWhole) deletedCount = await deleteMany(calls, [prefix], options)
     else await clearElsewhere(calls, prefix, options)
   }
   const pattern = encodePattern(calls.region.prefix, glob)
-  const overtaken = await invalidateAfterWrites(calls, { pattern }, options, async () => {
-    deleted += await deleteMany(calls, keysToDelete(calls, glob), options)
+  const overtakenCount = await invalidateAfterWrites(calls, { pattern }, options, async () => {
+    deletedCount += await deleteMany(calls, keysToDelete(calls, glob), options)
     return undefined
   })
-  return deleted + overtaken
+  return deletedCount + overtakenCount
 }
 
 async function byTag(calls: RegionCalls, tags: readonly unknown[]): Promise<void> {
-  const list = tags.flat().map((tag) => nonEmpty(tag, "tags: invalidate('tag', 'users')"))
+  const list = tags.flat().map((tag) => requireNonEmpty(tag, "tags: invalidate('tag', 'users')"))
   await invalidateTags(calls, list, undefined)
 }
 
-const BUILT_IN = new Map([
+const BUILT_IN_STRATEGIES = new Map([
   ['cascade', cascade],
   ['pattern', byPattern],
   ['tag', byTag],
 ])
 
 /** The strategies of the application, by name. */
-function ownStrategies(): Map<string, InvalidationStrategy> {
+function customStrategies(): Map<string, InvalidationStrategy> {
   return new Map()
 }
 
 export function invalidate(calls: RegionCalls, strategy: string, args: readonly unknown[]): Promise<void> {
-  const own = calls.core.features.get(ownStrategies)
-  const named = own.get(strategy)
+  const strategies = calls.core.features.get(customStrategies)
+  const customStrategy = strategies.get(strategy)
   // Unlike `enterSteps`, `enter` passes on the errors of the application's strategy unchanged.
-  if (named !== undefined)
+  if (customStrategy !== undefined)
     return calls.enter(
       'invalidate',
       undefined,
       undefined,
-      async () => void (await named(...(args as readonly never[]))),
+      async () => void (await customStrategy(...(args as readonly never[]))),
     )
   return calls.enterSteps('invalidate', undefined, undefined, async () => {
-    const builtIn = BUILT_IN.get(strategy)
+    const builtIn = BUILT_IN_STRATEGIES.get(strategy)
     if (builtIn === undefined) {
-      const names = [...BUILT_IN.keys(), ...own.keys()].join(', ')
+      const names = [...BUILT_IN_STRATEGIES.keys(), ...strategies.keys()].join(', ')
       throw invalidArgument(`there is no strategy ${JSON.stringify(strategy)}; there are: ${names}`)
     }
     if (!calls.core.router.hasTopology) await calls.locate('invalidate', undefined)
@@ -106,11 +113,12 @@ export function invalidate(calls: RegionCalls, strategy: string, args: readonly 
 /** @throws CacheError INVALID_ARGUMENT */
 export function registerStrategy({ core }: RegionCalls, name: string, strategy: InvalidationStrategy): void {
   if (typeof strategy !== 'function') throw invalidArgument('an invalidation strategy must be a function')
-  if (BUILT_IN.has(name)) throw invalidArgument(`the strategy ${name} is built in: choose another name`)
-  core.features.get(ownStrategies).set(name, strategy)
+  if (BUILT_IN_STRATEGIES.has(name))
+    throw invalidArgument(`the strategy ${name} is built in: choose another name`)
+  core.features.get(customStrategies).set(name, strategy)
 }
 
-function nonEmpty(given: unknown, what: string): string {
-  if (typeof given === 'string' && given !== '') return given
-  throw invalidArgument(`invalidate needs ${what}`)
+function requireNonEmpty(argument: unknown, usage: string): string {
+  if (typeof argument === 'string' && argument !== '') return argument
+  throw invalidArgument(`invalidate needs ${usage}`)
 }

@@ -18,10 +18,10 @@ import type { ScanOptions } from '../options/client-options.ts'
 
 /** Pages requested concurrently. */
 const CONCURRENT_PAGES = 8
-const BATCH_DEFAULT = 500
+const BATCH_SIZE_DEFAULT = 500
 /** Assumed length of a key in bytes, to convert `batchSize` into a page size. */
 const KEY_BYTES_GUESS = 32
-const CURSOR = /^1:([^:]+):(\d{1,6}):(\d{1,2})$/
+const CURSOR_FORMAT = /^1:([^:]+):(\d{1,6}):(\d{1,2})$/
 
 /** Requests one page. */
 export type FetchPage = (
@@ -31,22 +31,22 @@ export type FetchPage = (
   bytesMax: number,
 ) => Promise<ScanPage>
 
-interface Request {
+interface PageRequest {
   readonly partition: number
   readonly page: Promise<ScanPage>
 }
 
 /**
- * Starts a scan. It returns no promise, so metrics and traces count each page as a call.
+ * Starts a scan. A scan has no single promise to measure, so metrics and traces count each page as a call.
  * @throws CacheError INVALID_ARGUMENT
  */
-export function scan(calls: RegionCalls, pattern: string, given: ScanOptions | undefined): Scan {
+export function scan(calls: RegionCalls, pattern: string, uncheckedOptions: ScanOptions | undefined): Scan {
   try {
-    const options = calls.core.options.check('scan', given)
-    const fetch = pages(calls, 'scan', options)
+    const options = calls.core.options.check('scan', uncheckedOptions)
+    const fetchPage = pages(calls, 'scan', options)
     return new Scan(
       calls,
-      (...page) => calls.enter('scan', undefined, options, () => fetch(...page)),
+      (...args) => calls.enter('scan', undefined, options, () => fetchPage(...args)),
       pattern,
       options,
     )
@@ -77,7 +77,7 @@ export function pages(
 ): FetchPage {
   const { core, region } = calls
   const { readKind } = thorough ?? calls
-  const fetch: FetchPage = (partition, bucket, bytes, bytesMax) => {
+  const fetchPage: FetchPage = (partition, bucket, bytes, bytesMax) => {
     const deadline = core.deadline(options)
     return calls.send(
       new ScanCall(region, partition, bucket, bytesMax, bytes, readKind, deadline, method, thorough),
@@ -87,9 +87,9 @@ export function pages(
   // Wait for values that `getOrSet` with `returnEarly` is still storing, because their keys belong in the result. A
   // thorough scan need not wait, since it lists keys that are being loaded.
   const { backgroundStores: stores } = core.order.of(region)
-  if (thorough !== undefined || stores.size === 0) return fetch
-  const stored = Promise.all(stores)
-  return (...page) => stored.then(() => fetch(...page))
+  if (thorough !== undefined || stores.size === 0) return fetchPage
+  const storesDone = Promise.all(stores)
+  return (...args) => storesDone.then(() => fetchPage(...args))
 }
 
 /** The keys that match a pattern. Iterate once, with `for await`. */
@@ -97,22 +97,22 @@ export class Scan implements AsyncIterable<string> {
   readonly #region: RegionHandle
   readonly #calls: RegionCalls
   readonly #options: ScanOptions | undefined
-  readonly #fetch: FetchPage
+  readonly #fetchPage: FetchPage
   readonly #pattern: Uint8Array
   readonly #bytesMax: number
-  /** The start of the current page: a partition, relative to the group's first, and a bucket. */
+  /** Where the current page starts. Partitions are counted from the first partition of the region's placement group. */
   #partition = 0
   #bucket = 0
 
   /** @throws CacheError INVALID_ARGUMENT when the pattern or an option is invalid. */
-  constructor(calls: RegionCalls, fetch: FetchPage, pattern: string, options: ScanOptions | undefined) {
+  constructor(calls: RegionCalls, fetchPage: FetchPage, pattern: string, options: ScanOptions | undefined) {
     const { region } = calls
     this.#region = region
     this.#calls = calls
     this.#options = options
-    this.#fetch = fetch
+    this.#fetchPage = fetchPage
     this.#pattern = encodePattern(region.prefix, pattern)
-    const batchSize = integerIn(options?.batchSize ?? BATCH_DEFAULT, 'batchSize', 1, 10_000)
+    const batchSize = integerIn(options?.batchSize ?? BATCH_SIZE_DEFAULT, 'batchSize', 1, 10_000)
     this.#bytesMax = batchSize * KEY_BYTES_GUESS
     if (options?.cursor !== undefined) this.#setCursor(options.cursor)
   }
@@ -131,13 +131,13 @@ export class Scan implements AsyncIterable<string> {
   async *[Symbol.asyncIterator](): AsyncIterator<string> {
     if (!this.#calls.core.router.hasTopology) await this.#calls.locate('scan', this.#options)
     const group = this.#group()
-    if (this.#partition > group.partitionCount) throw wrongCursor()
-    const requests: Request[] = []
-    let next = this.#partition
+    if (this.#partition > group.partitionCount) throw invalidCursorError()
+    const requests: PageRequest[] = []
+    let nextPartition = this.#partition
     let bucket = this.#bucket
     for (;;) {
-      while (requests.length < CONCURRENT_PAGES && next < group.partitionCount) {
-        requests.push(this.#ask(group, next++, bucket))
+      while (requests.length < CONCURRENT_PAGES && nextPartition < group.partitionCount) {
+        requests.push(this.#requestPage(group, nextPartition++, bucket))
         bucket = 0
       }
       const request = requests.shift()
@@ -145,10 +145,10 @@ export class Scan implements AsyncIterable<string> {
       // The request may have failed before anything awaited it, so the error gets the caller's stack trace here.
       const page = await request.page.catch((error: unknown) => toCacheError(error))
       if (page instanceof CacheError) return await rejectWithCallers(page)
-      for (const stored of page.keys) yield stored.slice(this.#region.prefix.length)
+      for (const storedKey of page.keys) yield storedKey.slice(this.#region.prefix.length)
       if (page.nextBucket < SCAN_BUCKETS) {
         this.#bucket = page.nextBucket
-        requests.unshift(this.#ask(group, request.partition, page.nextBucket))
+        requests.unshift(this.#requestPage(group, request.partition, page.nextBucket))
       } else {
         this.#partition = request.partition + 1
         this.#bucket = 0
@@ -160,18 +160,18 @@ export class Scan implements AsyncIterable<string> {
     return this.#region.group(this.#calls.core.router.topology)
   }
 
-  #ask(group: GroupRecord, partition: number, bucket: number): Request {
-    const page = this.#fetch(group.firstPartition + partition, bucket, this.#pattern, this.#bytesMax)
+  #requestPage(group: GroupRecord, partition: number, bucket: number): PageRequest {
+    const page = this.#fetchPage(group.firstPartition + partition, bucket, this.#pattern, this.#bytesMax)
     // A page that is never read must not cause an unhandled rejection.
     page.catch(() => {})
     return { partition, page }
   }
 
   #setCursor(cursor: string): void {
-    const match = CURSOR.exec(cursor)
+    const match = CURSOR_FORMAT.exec(cursor)
     const bucket = Number(match?.[3])
     if (match === null || match[1] !== encodeURIComponent(this.#region.name) || bucket >= SCAN_BUCKETS) {
-      throw wrongCursor()
+      throw invalidCursorError()
     }
     this.#partition = Number(match[2])
     this.#bucket = bucket
@@ -183,14 +183,14 @@ export function encodePattern(prefix: string, pattern: string): Uint8Array {
   if (typeof pattern !== 'string' || pattern === '') {
     throw invalidArgument("a pattern must be a string such as 'user:*'")
   }
-  const full = prefix.replace(/[*?[\]\\]/g, '\\$&') + pattern
-  const bytes = Buffer.from(full, 'utf8')
+  const prefixedPattern = prefix.replace(/[*?[\]\\]/g, '\\$&') + pattern
+  const bytes = Buffer.from(prefixedPattern, 'utf8')
   if (bytes.length > KEY_BYTES_MAX) {
     throw invalidArgument(`the pattern takes more than ${KEY_BYTES_MAX} bytes, prefix included`)
   }
   return bytes
 }
 
-function wrongCursor(): CacheError {
+function invalidCursorError(): CacheError {
   return invalidArgument('cursor is not one that a scan of this region returned')
 }

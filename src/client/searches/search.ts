@@ -1,7 +1,7 @@
 /**
- * A search runs one operation on all partitions of a region, with one request for each node. Each node says which
- * partitions it has covered, and the client asks again for the rest: a partition may move from a node that was not
- * asked yet to one that was (R58).
+ * A search runs one operation on all partitions of a region, with one request for each node. A partition that moves
+ * between nodes during the search could be missed by both. So each node reports which partitions it has processed
+ * ("covered"), and the client asks again for those that are left (R58).
  */
 
 import { ByteWriter } from '../../kernel/bytes.ts'
@@ -16,7 +16,7 @@ import type { CallOptions } from '../options/client-options.ts'
 
 /**
  * Runs the operation until every partition is covered. Each request gets the whole timeout of the call.
- * @param failed if given, receives the errors of nodes, whose partitions are then skipped instead of failing the search
+ * @param onNodeError if given, receives the errors of nodes, and the search then skips their partitions
  * @returns the partitions with a match, or undefined if a node is too old for the operation
  * @throws the error of one node. Other nodes may have carried out the operation.
  */
@@ -24,16 +24,16 @@ export async function search(
   calls: RegionCalls,
   operation: SearchOperation,
   options: CallOptions | undefined,
-  failed?: (error: CacheError) => void,
+  onNodeError?: (error: CacheError) => void,
 ): Promise<number[] | undefined> {
   const { core, region } = calls
   const found: number[] = []
-  for (let lists = wholeRegion(calls); ; ) {
+  for (let lists = regionPartitionLists(calls); ; ) {
     const requests = lists.map((list): Promise<SearchAnswer> => {
       const request = calls.send(new SearchCall(region, list, operation, core.deadline(options)), options)
-      if (failed === undefined) return request
+      if (onNodeError === undefined) return request
       return request.catch((error: unknown) => {
-        failed(toCacheError(error))
+        onNodeError(toCacheError(error))
         return { found: [], left: [] }
       })
     })
@@ -52,7 +52,7 @@ export async function search(
     if (left.length === 0 || !keeps(core.brokenRules, 'invalidation-by-partition')) return found
     if (left.length === lists.reduce((sum, list) => sum + list.partitions.length, 0))
       throw new CacheError('PROTOCOL_ERROR', 'a search covered none of its partitions')
-    lists = byPrimary(
+    lists = groupByPrimary(
       core.router.topology,
       left.sort((a, b) => a - b),
     )
@@ -67,22 +67,26 @@ export async function search(
 export async function partitionsWithKeys(
   calls: RegionCalls,
   method: 'clear' | 'scan',
-  wanted: Uint8Array,
+  prefixOrPattern: Uint8Array,
   durability: number,
   options?: CallOptions,
 ): Promise<number[]> {
   const { router, settings } = calls.core
-  const all = partitionsOf(calls)
-  // A search relies on retries until it knows a node's protocol version, and a custom retry policy may not allow them.
+  const allPartitions = partitionsOf(calls)
+  // A search fails and is retried until the node's protocol version is known. A custom retry policy may forbid those
+  // retries, so skip the search.
   if (
     settings.retry !== undefined &&
-    all.some((partition) => router.primaryOf(partition)?.protocolVersion === 0)
+    allPartitions.some((partition) => router.primaryOf(partition)?.protocolVersion === 0)
   )
-    return all
-  const w = new ByteWriter(8 + wanted.length)
-  w.blob(wanted)
+    return allPartitions
+  const w = new ByteWriter(8 + prefixOrPattern.length)
+  w.blob(prefixOrPattern)
   const opcode = method === 'clear' ? Opcode.findPrefix : Opcode.findPattern
-  return (await search(calls, { method, opcode, flags: durability << 2, rest: w.toBytes() }, options)) ?? all
+  return (
+    (await search(calls, { method, opcode, flags: durability << 2, rest: w.toBytes() }, options)) ??
+    allPartitions
+  )
 }
 
 export function partitionsOf({ core, region }: RegionCalls): number[] {
@@ -108,30 +112,28 @@ export async function allAnswers<T>(requests: readonly Promise<T>[]): Promise<T[
   throw failures.find((failure) => toCacheError(failure).outcome === 'unknown') ?? failures[0]
 }
 
-/**
- * Caches the results of `wholeRegion` by topology and placement group. A group is identified by its first partition.
- */
-function knownLists(): WeakMap<Topology, Map<number, readonly PartitionList[]>> {
+/** Creates the cache of `regionPartitionLists`, keyed by topology and by the first partition of a placement group. */
+function partitionListCache(): WeakMap<Topology, Map<number, readonly PartitionList[]>> {
   return new WeakMap()
 }
 
 /** Returns the region's partitions, grouped by primary. The grouping is computed once for each topology. */
-function wholeRegion(calls: RegionCalls): readonly PartitionList[] {
+function regionPartitionLists(calls: RegionCalls): readonly PartitionList[] {
   const { topology } = calls.core.router
   const { firstPartition } = calls.region.group(topology)
-  const known = calls.core.features.get(knownLists)
-  const groups = known.get(topology) ?? new Map<number, readonly PartitionList[]>()
+  const cache = calls.core.features.get(partitionListCache)
+  const groups = cache.get(topology) ?? new Map<number, readonly PartitionList[]>()
   let lists = groups.get(firstPartition)
   if (lists === undefined) {
-    lists = byPrimary(topology, partitionsOf(calls))
-    known.set(topology, groups.set(firstPartition, lists))
+    lists = groupByPrimary(topology, partitionsOf(calls))
+    cache.set(topology, groups.set(firstPartition, lists))
   }
   return lists
 }
 
-function byPrimary({ partitions, nodes }: Topology, wanted: readonly number[]): PartitionList[] {
+function groupByPrimary({ partitions, nodes }: Topology, partitionIds: readonly number[]): PartitionList[] {
   // Index 0 collects the partitions without a primary.
   const groups = Array.from({ length: nodes.length + 1 }, (): number[] => [])
-  for (const partition of wanted) groups[(partitions[partition]?.primary ?? -1) + 1]?.push(partition)
+  for (const partition of partitionIds) groups[(partitions[partition]?.primary ?? -1) + 1]?.push(partition)
   return groups.filter((group) => group.length > 0).map((group) => new PartitionList(group))
 }

@@ -1,5 +1,6 @@
 /**
- * `invalidateTags`. Calls of one event-loop turn share their requests, and long lists of tags are sent in portions.
+ * Implements `cache.invalidateTags`. Calls in the same event-loop turn are batched into shared requests, and a long
+ * list of tags is split over several requests.
  */
 
 import { ByteWriter } from '../../kernel/bytes.ts'
@@ -18,12 +19,12 @@ import { GivenStamps } from './given-stamps.ts'
 import { partitionsOf, search } from './search.ts'
 
 /** A request with more bytes of tags would not fit into one frame. */
-const PORTION_BYTES = 32 * 1024
+const TAG_BYTES_PER_REQUEST = 32 * 1024
 /**
  * Paces the fallback that sends INVALIDATE to each partition. Each request logs a small record, and more requests at
  * once would keep a node so busy that other calls wait.
  */
-const INVALIDATION_STEPS: Steps = { partitions: 8, isGrouped: true, restMsMax: 2, aimMs: 700 }
+const FALLBACK_PACING: Steps = { partitions: 8, isGrouped: true, restMsMax: 2, aimMs: 700 }
 
 /** Invalidates the tags. Once the promise has resolved, no read sees an older entry that carries one of them. */
 export async function invalidateTags(
@@ -32,23 +33,24 @@ export async function invalidateTags(
   options: InvalidateTagsOptions | undefined,
 ): Promise<void> {
   const { core, region } = calls
-  const unique = new Set(listOfTags(tags))
-  const list = [...unique]
+  const uniqueTags = new Set(listOfTags(tags))
+  const list = [...uniqueTags]
   if (list.length === 0) return
   for (const tag of list) checkTag(tag)
   const staleMs = staleMsOf(options)
-  // With few partitions, sharing a request saves little, and would put this call behind later writes of this turn.
-  const isAlone =
+  // A batch is sent at the end of the turn, behind later writes. With few partitions, it saves too little to justify
+  // that.
+  const shouldSendNow =
     options?.signal !== undefined ||
     list.length > TAGS_MAX ||
-    region.group(core.router.topology).partitionCount <= INVALIDATION_STEPS.partitions
+    region.group(core.router.topology).partitionCount <= FALLBACK_PACING.partitions
   await invalidateAfterWrites(
     calls,
-    { tags: unique, leavesStale: staleMs === TTL_MS_MAX },
+    { tags: uniqueTags, leavesStale: staleMs === TTL_MS_MAX },
     options,
     async () => {
       core.near?.invalidated(region, list)
-      const invalidationStamps = await (isAlone ? send : share)(calls, list, staleMs, options)
+      const invalidationStamps = await (shouldSendNow ? sendNow : sendBatched)(calls, list, staleMs, options)
       core.near?.invalidated(region, list)
       return invalidationStamps
     },
@@ -58,7 +60,7 @@ export async function invalidateTags(
 /**
  * The invalidations to send at the end of this event-loop turn. Calls that differ only in their tags share an entry.
  */
-function sharedCalls(): Map<
+function pendingBatches(): Map<
   string,
   { readonly tags: Set<string>; readonly done: Promise<GivenStamps | undefined> }
 > {
@@ -69,32 +71,32 @@ function sharedCalls(): Map<
  * Sends the tags at the end of this event-loop turn, together with those of other calls with the same region and
  * options.
  */
-async function share(
+async function sendBatched(
   calls: RegionCalls,
   tags: readonly string[],
   staleMs: number,
   options: CallOptions | undefined,
 ): Promise<GivenStamps | undefined> {
   const { core } = calls
-  const name = `${staleMs} ${core.deadline(options).timeoutMs} ${calls.region.name}`
-  const waiting = core.features.get(sharedCalls)
-  let shared = waiting.get(name)
-  if (shared === undefined) {
-    const all = new Set<string>()
+  const batchKey = `${staleMs} ${core.deadline(options).timeoutMs} ${calls.region.name}`
+  const batches = core.features.get(pendingBatches)
+  let batch = batches.get(batchKey)
+  if (batch === undefined) {
+    const batchTags = new Set<string>()
     const done = new Promise<void>((resolve) => core.scheduler.endOfTurn(resolve)).then(() => {
-      waiting.delete(name)
-      return send(calls, [...all], staleMs, options)
+      batches.delete(batchKey)
+      return sendNow(calls, [...batchTags], staleMs, options)
     })
-    shared = { tags: all, done }
-    waiting.set(name, shared)
+    batch = { tags: batchTags, done }
+    batches.set(batchKey, batch)
   }
-  for (const tag of tags) shared.tags.add(tag)
+  for (const tag of tags) batch.tags.add(tag)
   try {
-    return await shared.done
+    return await batch.done
   } catch (error) {
     // The refused tag may belong to another call, so this call tries again with only its own tags.
-    if (toCacheError(error).code !== 'PERMISSION_DENIED' || shared.tags.size === tags.length) throw error
-    return send(calls, tags, staleMs, options)
+    if (toCacheError(error).code !== 'PERMISSION_DENIED' || batch.tags.size === tags.length) throw error
+    return sendNow(calls, tags, staleMs, options)
   }
 }
 
@@ -102,7 +104,7 @@ async function share(
  * Sends the invalidation now. Returns the nodes' invalidation stamps (Lamport timestamps), or undefined if any is
  * missing.
  */
-async function send(
+async function sendNow(
   calls: RegionCalls,
   tags: readonly string[],
   staleMs: number,
@@ -145,7 +147,7 @@ async function sendToEachPartition(
     const w = new ByteWriter(64)
     writeTags(w, portion)
     const encoded = w.toBytes()
-    await onPartitions(calls, partitionsOf(calls), INVALIDATION_STEPS, (partition) =>
+    await onPartitions(calls, partitionsOf(calls), FALLBACK_PACING, (partition) =>
       calls.send(new InvalidateCall(region, partition, encoded, staleMs, core.deadline(options)), options),
     )
   }
@@ -153,7 +155,7 @@ async function sendToEachPartition(
 
 function* portionsOf(tags: readonly string[], countMax: number): Generator<readonly string[]> {
   for (let from = 0, to = 0; from < tags.length; from = to) {
-    for (let bytes = 0; to < tags.length && to - from < countMax && bytes < PORTION_BYTES; to++)
+    for (let bytes = 0; to < tags.length && to - from < countMax && bytes < TAG_BYTES_PER_REQUEST; to++)
       bytes += 2 + Buffer.byteLength(tags[to] as string)
     yield tags.slice(from, to)
   }

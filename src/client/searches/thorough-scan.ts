@@ -1,4 +1,7 @@
-/** Scans that leave nothing out: they ask the primaries, and list stale entries and keys that are being loaded, too. */
+/**
+ * An ordinary scan lists only fresh entries, and may ask a follower that lags. Deleting or rewriting entries must miss
+ * no key, so these scans ask the primaries, and also list stale entries and keys that are being loaded.
+ */
 
 import { DurabilityCode, ReadCode } from '../../wire/operations.ts'
 import { SCAN_BUCKETS } from '../calls/partition-calls.ts'
@@ -28,12 +31,16 @@ export function thoroughScan(
  */
 export async function* keysToDelete(calls: RegionCalls, pattern: string): AsyncGenerator<string> {
   const { core, region, defaults } = calls
-  const wanted = encodePattern(region.prefix, pattern)
-  const found = new Set(await partitionsWithKeys(calls, 'scan', wanted, defaults.durability))
+  const encodedPattern = encodePattern(region.prefix, pattern)
+  const matchingPartitions = new Set(
+    await partitionsWithKeys(calls, 'scan', encodedPattern, defaults.durability),
+  )
   const durability = defaults.durability || DurabilityCode[region.record(core.router.topology).durability]
   const readKind = durability === DurabilityCode.one ? ReadCode.primary : ReadCode.linearizable
-  const read = pages(calls, 'scan', undefined, { readKind, versionMin: 0 })
+  const fetchFromNode = pages(calls, 'scan', undefined, { readKind, versionMin: 0 })
   const fetch: FetchPage = async (partition, ...rest) =>
-    found.has(partition) ? read(partition, ...rest) : { nextBucket: SCAN_BUCKETS, keys: [] }
+    matchingPartitions.has(partition)
+      ? fetchFromNode(partition, ...rest)
+      : { nextBucket: SCAN_BUCKETS, keys: [] }
   yield* new Scan(calls, fetch, pattern, undefined)
 }
