@@ -1,8 +1,8 @@
 /**
- * Decides what the caller of one stream may do at the moment. It follows changes of the rules and of the caller's
- * credentials, so operations that wait, watches and subscriptions obey them, too.
+ * Decides what the caller of one stream may do. Each check uses the current access rules and credentials, so a change
+ * also applies to watches, subscriptions and waiting operations that began earlier.
  *
- * A caller without limits costs two comparisons per operation.
+ * An entry can also be reserved for some roles (the option `accessControl`), which hides it from other callers.
  */
 
 import { ByteReader } from '../kernel/bytes.ts'
@@ -23,7 +23,7 @@ export interface CallerAccessPorts {
   /** Whether callers have to prove who they are. */
   readonly requiresAuthentication: boolean
   identity(): Identity
-  /** Undefined until a topology is committed. */
+  /** Returns the access rules, or undefined until a topology is committed. */
   table(): AccessTable | undefined
   /** Called when the caller's permissions have changed. */
   changed(): void
@@ -34,14 +34,15 @@ const AUDIT_INTERVAL_MS = 10_000
 
 export class CallerAccess {
   readonly #ports: CallerAccessPorts
-  readonly #member = new Operation()
+  readonly #atomicMember = new Operation()
   #identity: Identity | undefined
   #table: AccessTable | undefined
-  #version = -1
+  #tableVersion = -1
+  /** The caller's permissions, or undefined if it is unrestricted. */
   #access: Access | undefined
   #roles: RoleTags
   #unauditedRefusals = 0
-  #recordedMs = Number.NEGATIVE_INFINITY
+  #lastAuditMs = Number.NEGATIVE_INFINITY
 
   constructor(ports: CallerAccessPorts) {
     this.#ports = ports
@@ -66,22 +67,22 @@ export class CallerAccess {
   }
 
   /**
-   * Checks an operation, and notes in it which reserved entries it may see.
+   * Checks that the caller may run the operation. Also sets `op.roles`, which decides the reserved entries it sees.
    * @throws CacheError PERMISSION_DENIED
    */
   check(op: Operation, body: Uint8Array): void {
     this.#update()
     op.roles = this.#roles
     if (op.roleCount > 0) this.#checkReservation(op, body)
-    if (this.#access !== undefined) this.#require(this.#access, specOf(op.opcode), op, body)
+    if (this.#access !== undefined) this.#requirePermissions(this.#access, specOf(op.opcode), op, body)
   }
 
-  /** Calls `changed` now if the rules or the caller's credentials are new. */
+  /** Recomputes the permissions now, so that a change is reported without waiting for the next operation. */
   refresh(): void {
     this.#update()
   }
 
-  /** An entry can be reserved for roles only where callers have proved theirs, and every node respects it. */
+  /** Refuses to reserve an entry for roles unless callers are authenticated and every node enforces reservations. */
   #checkReservation(op: Operation, body: Uint8Array): void {
     if (!this.#ports.requiresAuthentication || this.#identity?.proof === 'open')
       throw invalidArgument(
@@ -95,28 +96,32 @@ export class CallerAccess {
     if (op.opcode === Opcode.atomic) {
       const reader = new ByteReader(body, op.valueStart, op.valueEnd)
       for (let left = op.count; left > 0; left--) {
-        readAtomicMember(reader, this.#member)
-        if (this.#member.roleCount > 0) checkReserved(this.#member)
+        readAtomicMember(reader, this.#atomicMember)
+        if (this.#atomicMember.roleCount > 0) checkReservable(this.#atomicMember)
       }
-    } else checkReserved(op)
+    } else checkReservable(op)
   }
 
-  #require(access: Access, spec: OperationSpec, op: Operation, body: Uint8Array): void {
+  #requirePermissions(access: Access, spec: OperationSpec, op: Operation, body: Uint8Array): void {
     const { regionId, keyStart, keyEnd } = op
     let needs = 0
     for (const permission of spec.needs) needs |= May[permission]
     switch (spec.subject) {
       case 'key': {
         // A failed condition returns the current entry, so a conditional write also needs the permission to read.
-        const asked = op.condition !== ConditionCode.none && spec.isConditional ? needs | May.read : needs
-        // A delete with the prefix BEFORE only completes a write of the caller and returns nothing, so the permission
-        // to write is enough (R158).
-        const all = op.opcode === Opcode.delete && op.beforeStamp >= 0 ? May.write : asked
-        if (!access.keys(regionId).allow(all, body, keyStart, keyEnd)) this.#refuse(op, all, 'key', body)
+        const needsWithCondition =
+          op.condition !== ConditionCode.none && spec.isConditional ? needs | May.read : needs
+        // A delete with a `beforeStamp` only completes an earlier write of the caller and returns nothing, so the
+        // permission to write is enough (R158).
+        const effectiveNeeds =
+          op.opcode === Opcode.delete && op.beforeStamp >= 0 ? May.write : needsWithCondition
+        if (!access.keys(regionId).allow(effectiveNeeds, body, keyStart, keyEnd))
+          this.#refuse(op, effectiveNeeds, 'key', body)
         return
       }
       case 'some-keys': {
         const grants = access.keys(regionId)
+        // WATCH shares its modes with SUBSCRIBE, so `channel` means an exact name instead of a pattern.
         const isOneKey = op.opcode === Opcode.watch && op.mode === Name.channel
         const isAllowed = isOneKey
           ? grants.allow(needs, body, keyStart, keyEnd)
@@ -142,10 +147,10 @@ export class CallerAccess {
       }
       case 'members': {
         const reader = new ByteReader(body, op.valueStart, op.valueEnd)
-        const member = this.#member
+        const member = this.#atomicMember
         for (let left = op.count; left > 0; left--) {
           readAtomicMember(reader, member)
-          this.#require(access, specOf(member.opcode), member, body)
+          this.#requirePermissions(access, specOf(member.opcode), member, body)
         }
         return
       }
@@ -171,8 +176,8 @@ export class CallerAccess {
     const { identity, audit, address, clock } = this.#ports
     this.#unauditedRefusals++
     const nowMs = clock.monotonicMs()
-    if (nowMs - this.#recordedMs >= AUDIT_INTERVAL_MS) {
-      this.#recordedMs = nowMs
+    if (nowMs - this.#lastAuditMs >= AUDIT_INTERVAL_MS) {
+      this.#lastAuditMs = nowMs
       const details = { reason: error.message, operations: this.#unauditedRefusals }
       audit.record({ action: 'client.called', outcome: 'refused', caller: identity(), address, details })
       this.#unauditedRefusals = 0
@@ -190,21 +195,21 @@ export class CallerAccess {
   #update(): void {
     const identity = this.#ports.identity()
     const table = this.#ports.table()
-    if (identity === this.#identity && table === this.#table && table?.version === this.#version) return
+    if (identity === this.#identity && table === this.#table && table?.version === this.#tableVersion) return
     const isFirst = this.#identity === undefined
-    const before = this.#access
+    const previousAccess = this.#access
     if (identity !== this.#identity)
       this.#roles = identity.roles.includes(ADMIN_ROLE) ? undefined : identity.roles.map(roleTag)
     this.#identity = identity
     this.#table = table
-    this.#version = table?.version ?? -1
+    this.#tableVersion = table?.version ?? -1
     this.#access = table?.of(identity)
-    if (!isFirst && this.#access !== before) this.#ports.changed()
+    if (!isFirst && this.#access !== previousAccess) this.#ports.changed()
   }
 }
 
 /** @throws CacheError INVALID_ARGUMENT */
-function checkReserved({ opcode, codec }: Operation): void {
+function checkReservable({ opcode, codec }: Operation): void {
   // Roles are stored as tags. A counter loses its tags when it is incremented, so it cannot be reserved.
   if (specOf(opcode).setsTags && codec !== Codec.counter) return
   throw invalidArgument('only entries that are stored as values can be reserved for roles')

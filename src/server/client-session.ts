@@ -1,6 +1,6 @@
 /**
- * One client's stream at a node: the handshake, the topology that the client is sent, and the end of the stream.
- * Between them request-runner.ts runs its requests.
+ * Manages one client's stream at a node: performs the handshake, sends topology updates, and closes the stream. The
+ * client's requests are passed to request-runner.ts.
  */
 
 import { ByteReader, ByteWriter } from '../kernel/bytes.ts'
@@ -41,7 +41,10 @@ export interface SessionPorts extends RunnerPorts {
   readonly callers: Callers
   /** Whether the node has lately reached a majority of the voters. */
   hasMajority(): boolean
-  /** The session sent HELLO. Closes the streams that it replaces. @throws CacheError when the session is refused */
+  /**
+   * Registers a session after its HELLO, and closes older streams that it replaces.
+   * @throws CacheError when the session is refused
+   */
   admitted(session: ClientSession, hello: Hello): void
   ended(session: ClientSession): void
 }
@@ -61,11 +64,11 @@ export class ClientSession implements FrameHandler {
   readonly #caller: SessionCaller
   #state: State = 'greeting'
   hello: Hello | undefined
-  #timer: Timer | undefined
+  #handshakeTimer: Timer | undefined
   readonly #openedMs: number
   /** What the client may do. */
   readonly #access: CallerAccess
-  readonly #topology: TopologyPush
+  readonly #topologyPush: TopologyPush
   /** Set by the handshake. */
   #runner: RequestRunner | undefined
   /** Whether this node refuses calls, as last reported to the client. Undefined if the stream gets no such reports. */
@@ -79,7 +82,7 @@ export class ClientSession implements FrameHandler {
     this.#caller = new SessionCaller(ports.callers, remote, {
       known: () => this.#welcome(),
       refused: (error) => this.#refuse(error),
-      unchanged: (error) => this.#report(error),
+      unchanged: (error) => this.#logRefusal(error),
     })
     this.#access = new CallerAccess({
       clock: ports.clock,
@@ -92,8 +95,8 @@ export class ClientSession implements FrameHandler {
       changed: () => this.#runner?.near.feed?.end(),
     })
     this.#openedMs = ports.clock.monotonicMs()
-    this.#topology = new TopologyPush(stream, ports)
-    this.#timer = ports.scheduler.after(HELLO_TIMEOUT_MS, () =>
+    this.#topologyPush = new TopologyPush(stream, ports)
+    this.#handshakeTimer = ports.scheduler.after(HELLO_TIMEOUT_MS, () =>
       this.#refuse(
         this.#state === 'greeting'
           ? new CacheError('PROTOCOL_ERROR', `no HELLO within ${HELLO_TIMEOUT_MS} ms`)
@@ -128,7 +131,7 @@ export class ClientSession implements FrameHandler {
     if (this.#state === 'closed') return
     try {
       if (this.#state === 'open') this.#receive(body)
-      else if (this.#state === 'greeting') this.#greet(body)
+      else if (this.#state === 'greeting') this.#receiveHello(body)
       else this.#caller.keep(body)
     } catch (error) {
       this.#refuse(toCacheError(error))
@@ -146,15 +149,15 @@ export class ClientSession implements FrameHandler {
   /** Called when the topology is committed for the first time, and after each change. */
   pushTopology(plane: DataPlane): void {
     if (this.#state !== 'open') return
-    const expected = this.hello?.clusterId ?? ''
-    if (expected !== '' && expected !== plane.clusterId) {
-      this.#refuse(wrongCluster(plane.clusterId, expected))
+    const expectedClusterId = this.hello?.clusterId ?? ''
+    if (expectedClusterId !== '' && expectedClusterId !== plane.clusterId) {
+      this.#refuse(wrongCluster(plane.clusterId, expectedClusterId))
       return
     }
     this.#access.refresh()
-    this.#reportRefusing()
-    // The client receives the topology on its operations stream.
-    if (this.hello?.lane !== 'bulk') this.#topology.push(plane)
+    this.#sendRefusingState()
+    // A bulk stream carries only large values. The client receives the topology on its operations stream.
+    if (this.hello?.lane !== 'bulk') this.#topologyPush.push(plane)
     this.#runner?.proceed()
   }
 
@@ -167,16 +170,16 @@ export class ClientSession implements FrameHandler {
   }
 
   /**
-   * Drops uploads that have stalled. Tells the client whether the node refuses calls. Ends the stream of a caller whose
-   * credentials do not hold any more.
+   * Does the periodic checks: drops stalled uploads, tells the client whether the node refuses calls, and ends the
+   * stream if the caller's credentials have expired or were revoked.
    */
   sweep(): void {
-    this.#reportRefusing()
+    this.#sendRefusingState()
     this.#runner?.sweep()
     if (this.#state === 'open') this.#caller.check()
   }
 
-  /** Whether every operation has its outcome. */
+  /** Whether no operation is waiting for its result. */
   get isSettled(): boolean {
     return this.#runner?.isSettled ?? true
   }
@@ -188,7 +191,7 @@ export class ClientSession implements FrameHandler {
 
   /** Whether a large value or a topology is still to be sent. */
   get isSending(): boolean {
-    return this.#runner?.isSending === true || this.#topology.isDue
+    return this.#runner?.isSending === true || this.#topologyPush.isDue
   }
 
   close(): void {
@@ -198,7 +201,7 @@ export class ClientSession implements FrameHandler {
     this.#end()
   }
 
-  #greet(body: Uint8Array): void {
+  #receiveHello(body: Uint8Array): void {
     const r = new ByteReader(body)
     if (r.uint8() !== FrameType.hello) {
       throw new CacheError('PROTOCOL_ERROR', 'the first frame is not HELLO: is this a ringcache client?')
@@ -219,10 +222,12 @@ export class ClientSession implements FrameHandler {
       throw wrongCluster(plane.clusterId, hello.clusterId)
     }
     this.#ports.admitted(this, hello)
-    this.#timer?.cancel()
+    this.#handshakeTimer?.cancel()
     const version = negotiate(hello.versionMin, hello.versionMax)
-    const hasMedium = hello.lane === 'operations' && version >= MEDIUM_VALUES_VERSION
-    const mediumBytesMax = hasMedium ? (options.mediumBytesMax ?? MEDIUM_VALUE_BYTES_MAX) : undefined
+    const carriesMediumValues = hello.lane === 'operations' && version >= MEDIUM_VALUES_VERSION
+    const mediumBytesMax = carriesMediumValues
+      ? (options.mediumBytesMax ?? MEDIUM_VALUE_BYTES_MAX)
+      : undefined
     this.#runner = new RequestRunner(
       {
         stream: this.#stream,
@@ -238,8 +243,8 @@ export class ClientSession implements FrameHandler {
     )
     this.#state = 'open'
     if (hello.lane === 'operations' && version >= REFUSING_VERSION) this.#isRefusing = this.#refusesCalls()
-    if (hello.lane === 'bulk' || hasMedium) this.#stream.widen?.(hello.lane)
-    this.#topology.greeted(version, plane?.topology)
+    if (hello.lane === 'bulk' || carriesMediumValues) this.#stream.widen?.(hello.lane)
+    this.#topologyPush.greeted(version, plane?.topology)
     this.#stream.send(
       encodeWelcome({
         version,
@@ -264,7 +269,7 @@ export class ClientSession implements FrameHandler {
     return ports.dataPlane() !== undefined && (ports.isStopping() || !ports.hasMajority())
   }
 
-  #reportRefusing(): void {
+  #sendRefusingState(): void {
     if (this.#state !== 'open' || this.#isRefusing === undefined) return
     const isRefusing = this.#refusesCalls()
     if (isRefusing !== this.#isRefusing) this.#stream.send(encodeRefusing(isRefusing))
@@ -273,13 +278,13 @@ export class ClientSession implements FrameHandler {
 
   #receive(body: Uint8Array): void {
     // If the node serves again, an active client learns it now instead of at the next `sweep`.
-    if (this.#isRefusing === true) this.#reportRefusing()
+    if (this.#isRefusing === true) this.#sendRefusingState()
     this.#runner?.near.feed?.frameReceived()
     if (body[0] === FrameType.token) this.#caller.renew(decodeToken(new ByteReader(body, 1)))
     else this.#runner?.receive(body)
   }
 
-  #report({ code, message }: CacheError): void {
+  #logRefusal({ code, message }: CacheError): void {
     const { address } = this.#remote
     this.#ports.log.warn('a client stream was refused', { code, reason: message, remoteAddress: address })
     if (code !== 'UNAUTHENTICATED' && code !== 'PERMISSION_DENIED') return
@@ -296,7 +301,7 @@ export class ClientSession implements FrameHandler {
   /** Sends the client the reason, then closes the stream. */
   #refuse(error: CacheError): void {
     if (this.#state === 'closed') return
-    this.#report(error)
+    this.#logRefusal(error)
     this.#runner?.flush()
     this.#stream.send(encodeError(error.code, error.message))
     this.#stream.close()
@@ -307,16 +312,16 @@ export class ClientSession implements FrameHandler {
     if (this.#state === 'closed') return
     this.#state = 'closed'
     this.#caller.close()
-    this.#timer?.cancel()
-    this.#topology.close()
+    this.#handshakeTimer?.cancel()
+    this.#topologyPush.close()
     this.#runner?.close()
     this.#ports.ended(this)
   }
 }
 
-function wrongCluster(own: string, expected: string): CacheError {
+function wrongCluster(ownClusterId: string, expectedClusterId: string): CacheError {
   return new CacheError(
     'WRONG_CLUSTER',
-    `this node belongs to cluster ${own}, the client expects ${expected}: the cluster was created again, or the address is wrong; connect again`,
+    `this node belongs to cluster ${ownClusterId}, the client expects ${expectedClusterId}: the cluster was created again, or the address is wrong; connect again`,
   )
 }

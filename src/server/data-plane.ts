@@ -35,7 +35,7 @@ import { SiteRequests } from './sites/site-requests.ts'
 import { UploadRoom } from './uploads.ts'
 import { Watches } from './watches.ts'
 
-const MAINTENANCE_MS = 50
+const MAINTENANCE_INTERVAL_MS = 50
 /** Limits of one maintenance slice. The pauses that benchmarks report are the lengths of such slices. */
 export const EXPIRIES_PER_SLICE: number = 500
 export const EVICTIONS_PER_SLICE: number = 500
@@ -72,6 +72,7 @@ export class DataPlane {
   readonly locks: LockRequests
   readonly scans: ScanRequests
   readonly searches: SearchRequests
+  /** Lists the write-behinds that have not reached the database. */
   readonly pending: PendingRequests
   readonly sites: SiteRequests
   /** The access rules of the cluster. */
@@ -84,11 +85,11 @@ export class DataPlane {
   readonly #maintenance: SleepingTimer
   readonly #handovers: Handovers
   readonly #foreseenRing: ForeseenRing
-  #self: NodeIndex
+  #selfIndex: NodeIndex
   #slicesLeft = 0
   #isBuildingIndexes = false
-  /** Whether the last slices found work. */
-  #isBusy = false
+  /** Whether the latest maintenance run found work. */
+  #foundWork = false
   #closed = false
 
   /** @param self this node's position in the topology, or −1 if it has no role. */
@@ -97,7 +98,7 @@ export class DataPlane {
     this.#ports = ports
     const { clock, scheduler, log, memory, uncompress, options } = ports
     this.#topology = topology
-    this.#self = self
+    this.#selfIndex = self
     this.clusterId = topology.clusterId
     this.engine = new Engine({
       hashKey: topology.hashKey,
@@ -105,7 +106,7 @@ export class DataPlane {
       buildIndexesSoon: () => this.#buildIndexesSoon(),
       brokenRules: ports.brokenRules,
     })
-    this.#maintenance = onDemand(scheduler, MAINTENANCE_MS, () => this.maintain())
+    this.#maintenance = onDemand(scheduler, MAINTENANCE_INTERVAL_MS, () => this.maintain())
     this.replicator = new Replicator(
       {
         engine: this.engine,
@@ -134,7 +135,7 @@ export class DataPlane {
     )
     this.uploadRoom = new UploadRoom(Math.max(4 * options.valueBytesMax, options.memoryLimitBytes / 8))
     this.replicator.adopt(topology, self)
-    this.#adoptRules(topology)
+    this.#adoptAccessRules(topology)
     this.dispatcher = new Dispatcher(
       {
         engine: this.engine,
@@ -191,7 +192,7 @@ export class DataPlane {
       clock,
       scheduler,
       topology: () => this.#topology,
-      self: () => this.#self,
+      self: () => this.#selfIndex,
       isServing: () => this.replicator.pace.isShared,
       move: (partition, node) =>
         ports.cluster?.isStopping?.(node) !== true && this.replicator.movePrimary(partition, node),
@@ -252,17 +253,17 @@ export class DataPlane {
   adopt(topology: Topology, self: NodeIndex): void {
     if (topology.epoch <= this.#topology.epoch) return
     this.#topology = topology
-    this.#self = self
+    this.#selfIndex = self
     this.#clientTopology = undefined
     this.#topologyFrame = undefined
     this.#changeFrames.clear()
-    this.#adoptRules(topology)
+    this.#adoptAccessRules(topology)
     this.replicator.adopt(topology, self)
     this.#handovers.adopted()
     this.#foreseenRing.adopted(topology, self)
   }
 
-  #adoptRules(topology: Topology): void {
+  #adoptAccessRules(topology: Topology): void {
     const { security, regions } = topology
     this.access.hasReservations = isSupported(topology, 'security')
     const { rules } = security ?? NO_SECURITY
@@ -284,21 +285,25 @@ export class DataPlane {
   }
 
   /**
-   * Runs due expiry, eviction and compaction. Runs by itself after each change; must also be called periodically, for
-   * work caused by time or by the memory of the process. @returns whether to call it again soon
+   * Runs the expiry, eviction and compaction that are due. Changes of the data trigger a run automatically. The owner
+   * must also call this periodically, because entries expire and memory runs short without any change.
+   * @returns whether to call it again soon
    */
   maintain(): boolean {
     if (this.#slicesLeft > 0) return true
-    this.#isBusy = false
+    this.#foundWork = false
     this.#slicesLeft = SLICES_PER_RUN
     this.engine.trim()
     this.replicator.curves.tick()
-    this.#slice()
-    if (this.#isBusy) this.#maintenance.wake()
-    return this.#isBusy
+    this.#runMaintenanceSlice()
+    if (this.#foundWork) this.#maintenance.wake()
+    return this.#foundWork
   }
 
-  /** Ends the requests that wait for another client. A node that stops accepts nothing that would end them. */
+  /**
+   * Ends the requests that wait for another client's action, such as an unlock. A stopping node refuses those actions,
+   * so the requests would wait in vain.
+   */
   endWaits(): void {
     this.replicator.locks.endWaits()
     this.replicator.fillLeases.endWaits()
@@ -328,18 +333,19 @@ export class DataPlane {
     })
   }
 
-  #slice(): void {
+  #runMaintenanceSlice(): void {
     if (this.#closed) return
     const { expiryAndEviction: removals } = this.replicator
     const nowMs = this.#ports.clock.monotonicMs()
     const expired = removals.expireDue(EXPIRIES_PER_SLICE)
     const evicted = removals.evict(EVICTIONS_PER_SLICE)
     const compacting = this.engine.maintain(COMPACTION_BYTES_PER_SLICE)
-    // Entries that expire together first have to move down the timing wheel, which takes slices without a removal.
+    // When many entries expire together, whole slices only move them between levels of the timing wheel. So the number
+    // of removals does not show whether work remains.
     const isBehind = this.engine.isExpiryBehind(nowMs)
-    const more = isBehind || evicted === EVICTIONS_PER_SLICE || compacting
-    this.#slicesLeft = more ? this.#slicesLeft - 1 : 0
-    this.#isBusy ||= isBehind || expired > 0 || evicted > 0 || compacting
-    if (this.#slicesLeft > 0) this.#ports.scheduler.nextTurn(() => this.#slice())
+    const hasMoreWork = isBehind || evicted === EVICTIONS_PER_SLICE || compacting
+    this.#slicesLeft = hasMoreWork ? this.#slicesLeft - 1 : 0
+    this.#foundWork ||= isBehind || expired > 0 || evicted > 0 || compacting
+    if (this.#slicesLeft > 0) this.#ports.scheduler.nextTurn(() => this.#runMaintenanceSlice())
   }
 }

@@ -1,4 +1,4 @@
-/** Answers the reads of clients in the node's own process, by the rules that hold for requests in frames. */
+/** Answers reads from clients in the node's own process by a direct call, with the same consistency as on a stream. */
 
 import { ByteWriter } from '../kernel/bytes.ts'
 import { OWN_PROCESS } from '../security/identity.ts'
@@ -26,25 +26,32 @@ export class DirectReads implements LocalNode {
     const plane = this.#ports.dataPlane()
     if (plane === undefined || this.#ports.isStopping()) return undefined
     const { pace, selfFencing } = plane.replicator
+    // Transfers of large values slow down while small requests arrive.
     pace.sawSmall(nowMs)
     // The process may have been paused since the last request, so check whether the node is isolated by now.
     selfFencing.refresh(nowMs)
     const w = this.#result
     w.clear()
     if (!plane.dispatcher.readAtOnce(op, body, nowMs, w)) return undefined
-    const weight = this.#ports.calls.sampler.next()
-    if (weight > 0) this.#sampled(plane, op, body, weight, nowMs)
+    const sampleWeight = this.#ports.calls.sampler.next()
+    if (sampleWeight > 0) this.#recordSample(plane, op, body, sampleWeight, nowMs)
     return w
   }
 
-  #sampled({ engine }: DataPlane, op: Operation, body: Uint8Array, weight: number, sinceMs: number): void {
+  #recordSample(
+    { engine }: DataPlane,
+    op: Operation,
+    body: Uint8Array,
+    sampleWeight: number,
+    startMs: number,
+  ): void {
     const { calls } = this.#ports
     const { regionId, opcode } = op
     const nowMs = calls.clock.monotonicMs()
     calls.timed(
-      { regionId, opcode, kind: 'read', durationMs: nowMs - sinceMs, weight, error: undefined },
+      { regionId, opcode, kind: 'read', durationMs: nowMs - startMs, weight: sampleWeight, error: undefined },
       nowMs,
     )
-    calls.requested(engine, op, body, 'reads', weight, OWN_PROCESS.name)
+    calls.requested(engine, op, body, 'reads', sampleWeight, OWN_PROCESS.name)
   }
 }

@@ -1,9 +1,13 @@
 /**
  * Runs one client operation: finds the partition, checks this node's role in it, and reads from memory or passes the
- * write to the primary. Results of reads are written at once, those of writes when they are durable.¶¶Some reads wait
- * too. They need an assurance that this node is still primary: its lease, or a confirmation round with a quorum. In a
- * coherent region, a read also waits until all near caches have dropped the key's previous value.¶¶A read that names
- * tags compares two Lamport timestamps: the entry's write stamp and each tag's invalidation stamp.
+ * write to the primary. Most reads are answered at once, and writes when they are durable. An `Outcome` holds a result
+ * that has to wait.
+ *
+ * A strongly consistent read waits for an assurance that this node is still primary: its lease, or a confirmation round
+ * with a quorum. In a coherent region, a read also waits until all near caches have dropped the key's previous value.
+ *
+ * A read can name tags, and then ignores an entry that was written before one of them was invalidated. The Lamport
+ * timestamp of a tag's invalidation is called its invalidation stamp.
  */
 
 import { type Engine, type EntryIndex, NO_ENTRY } from '../engine/engine.ts'
@@ -62,7 +66,7 @@ export interface DispatcherPorts {
 
 export class Dispatcher {
   readonly #ports: DispatcherPorts
-  readonly #access: ReplicaAccess
+  readonly #replicas: ReplicaAccess
   readonly #lookup: EntryLookup
   readonly #scratch: ByteWriter
   /** This is false only in tests that break the rule. */
@@ -72,7 +76,7 @@ export class Dispatcher {
 
   constructor(ports: DispatcherPorts, scratch: ByteWriter) {
     this.#ports = ports
-    this.#access = new ReplicaAccess(ports.replicator, ports.nodeId)
+    this.#replicas = new ReplicaAccess(ports.replicator, ports.nodeId)
     this.#lookup = new EntryLookup(ports)
     this.#scratch = scratch
     this.#confirmsInvalidationStamps = keeps(ports.brokenRules, 'marked-read-confirmed')
@@ -80,32 +84,32 @@ export class Dispatcher {
 
   /**
    * GET, GET_ENTRY, HAS, TTL: answers from memory.
-   * @param near tracks the key, if the client wants the answer for its near cache
+   * @param nearFeed tracks the key, if the client wants the answer for its near cache
    * @throws CacheError when the read is refused
    */
-  read(context: OperationContext, near: NearFeed | undefined): void {
+  read(context: OperationContext, nearFeed: NearFeed | undefined): void {
     const { op, body, requestId } = context
     const { engine, clock, limits } = this.#ports
     checkKey(op, limits.keyBytesMax)
-    const replica = this.#access.readable(op, body)
-    const isCoherent = this.#access.isCoherent(op)
+    const replica = this.#replicas.readable(op, body)
+    const isCoherent = this.#replicas.isCoherent(op)
     if (!isCoherent && this.#lacksAssurance(op, replica)) {
-      this.#readLater(replica, context)
+      this.#readAndDeferAnswer(replica, context)
       return
     }
     const nowMs = replica.clock.nowMs(clock.monotonicMs())
     const hash = engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd)
     const entry = this.#lookup.visible(replica, op, body, hash, nowMs)
-    const isUnsettled =
-      isCoherent && (!this.#isSettled(replica, hash, entry) || this.#lacksAssurance(op, replica))
-    if (isUnsettled || this.#mustConfirmStamp(op)) {
-      this.#readLater(replica, context)
+    const mustWaitForCoherence =
+      isCoherent && (!this.#canAnswerCoherently(replica, hash, entry) || this.#lacksAssurance(op, replica))
+    if (mustWaitForCoherence || this.#mustConfirmStamp(op)) {
+      this.#readAndDeferAnswer(replica, context)
       return
     }
-    if (near !== undefined && !(op.flags & Flag.allowStale))
-      this.#track(near, replica, op, hash, requestId, entry, nowMs)
+    if (nearFeed !== undefined && !(op.flags & Flag.allowStale))
+      this.#track(nearFeed, replica, op, hash, requestId, entry, nowMs)
     this.#ports.replicator.curves.read(replica, op.regionId, hash, entry)
-    this.#answer(op, entry, nowMs, requestId, context.results, context.large)
+    this.#writeReadResult(op, entry, nowMs, requestId, context.results, context.large)
   }
 
   /**
@@ -119,15 +123,16 @@ export class Dispatcher {
     const { engine, limits, replicator } = this.#ports
     const { recorded } = replicator.primary
     checkKey(op, limits.keyBytesMax)
-    const replica = this.#access.readable(op, body)
+    const replica = this.#replicas.readable(op, body)
     const hash = engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd)
-    const outcome = this.#newRead(replica, hash, context)
+    const outcome = this.#newReadOutcome(replica, hash, context)
     let isRecorded = session !== undefined && recorded.repeat(replica, session, op.counter, outcome)
     // The recorded answer may depend on an invalidation stamp, so assume that it does if the read names tags.
     if (isRecorded) op.hasInvalidationStamp = op.tagCount > 0
     else {
       const entry = this.#readInto(outcome, replica, hash, context)
-      if (entry === NO_ENTRY && this.#access.isCoherent(op)) replicator.tracker.ended(replica.partition, hash)
+      if (entry === NO_ENTRY && this.#replicas.isCoherent(op))
+        replicator.tracker.ended(replica.partition, hash)
       isRecorded = session !== undefined && recorded.record(replica, session, op.counter, outcome)
     }
     this.#sendWhenCurrent(replica, op, outcome)
@@ -141,21 +146,24 @@ export class Dispatcher {
   readAtOnce(op: Operation, body: Uint8Array, monotonicMs: number, w: ByteWriter): boolean {
     const { engine, limits } = this.#ports
     if (op.keyEnd - op.keyStart > limits.keyBytesMax) return false
-    const replica = this.#access.readableNow(op, body)
+    const replica = this.#replicas.readableNow(op, body)
     if (replica === undefined || this.#lacksAssurance(op, replica)) return false
     const nowMs = replica.clock.nowMs(monotonicMs)
     const hash = engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd)
     const entry = this.#lookup.visible(replica, op, body, hash, nowMs)
-    if ((this.#access.isCoherent(op) && !this.#isSettled(replica, hash, entry)) || this.#mustConfirmStamp(op))
+    if (
+      (this.#replicas.isCoherent(op) && !this.#canAnswerCoherently(replica, hash, entry)) ||
+      this.#mustConfirmStamp(op)
+    )
       return false
     // A large value can only be sent on a stream.
     if (entry !== NO_ENTRY && engine.valueBytes(entry) > INLINE_VALUE_BYTES_MAX) return false
     this.#ports.replicator.curves.read(replica, op.regionId, hash, entry)
-    this.#answer(op, entry, nowMs, 0, w, undefined)
+    this.#writeReadResult(op, entry, nowMs, 0, w, undefined)
     return true
   }
 
-  #answer(
+  #writeReadResult(
     op: Operation,
     entry: EntryIndex,
     nowMs: number,
@@ -177,11 +185,11 @@ export class Dispatcher {
    * FETCH: returns the entry, or grants this client the lease to load it, or waits for the client that has it.
    * @throws CacheError when it is refused
    */
-  fetch(context: OperationContext, near: NearFeed | undefined): void {
+  fetch(context: OperationContext, nearFeed: NearFeed | undefined): void {
     const { op, body, requestId, results: w, sink, timeoutMs } = context
     const { engine, clock, limits, replicator } = this.#ports
     checkKey(op, limits.keyBytesMax)
-    const replica = this.#access.primaryOf(this.#access.partitionOf(op, body), op)
+    const replica = this.#replicas.primaryOf(this.#replicas.partitionOf(op, body), op)
     const hash = engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd)
     this.#requireNotReserved(replica, op, body, hash)
     const result = this.#scratch
@@ -190,29 +198,31 @@ export class Dispatcher {
     const status = this.#runFetch(replica, hash, context, result)
     const entry = this.#fetchedEntry
     const large = entry === NO_ENTRY ? undefined : engine.largeValue(entry)
-    const isCoherent = this.#access.isCoherent(op)
-    const isHeld = isCoherent && replicator.unacknowledged.waitsForAcknowledgements
-    const shown = isHeld
+    const isCoherent = this.#replicas.isCoherent(op)
+    const needsBarrier = isCoherent && replicator.unacknowledged.waitsForAcknowledgements
+    const resultSink = needsBarrier
       ? new InvalidationBarrier(sink, replicator.unacknowledged, replica.partition, hash)
       : sink
-    const waiting = (): Outcome => new Outcome(shown, requestId, op.opcode, clock.monotonicMs() + timeoutMs)
+    const newOutcome = (): Outcome =>
+      new Outcome(resultSink, requestId, op.opcode, clock.monotonicMs() + timeoutMs)
     if (status === Status.passed) return
     if (status === Status.again) {
-      this.#awaitLoad(replica, hash, context, waiting())
+      this.#awaitLoad(replica, hash, context, newOutcome())
       return
     }
     // An isolated primary may have been replaced, so a FETCH always needs at least the primary's lease.
-    const assurance = this.#mustConfirmStamp(op) ? 'round' : this.#assurance(op)
-    const isSettled = !isCoherent || this.#isSettled(replica, hash, this.#freshEntry(replica, op, body, hash))
-    const isNow =
-      isSettled &&
+    const assurance = this.#mustConfirmStamp(op) ? 'round' : this.#requiredAssurance(op)
+    const isCoherenceMet =
+      !isCoherent || this.#canAnswerCoherently(replica, hash, this.#freshEntry(replica, op, body, hash))
+    const canAnswerNow =
+      isCoherenceMet &&
       (assurance === undefined
         ? replicator.reads.hasLease(replica)
         : replicator.reads.isCurrent(replica, assurance))
-    if (isNow) {
-      if (near !== undefined && status === Status.ok) {
+    if (canAnswerNow) {
+      if (nearFeed !== undefined && status === Status.ok) {
         const nowMs = replica.clock.nowMs(clock.monotonicMs())
-        this.#track(near, replica, op, hash, requestId, this.#freshEntry(replica, op, body, hash), nowMs)
+        this.#track(nearFeed, replica, op, hash, requestId, this.#freshEntry(replica, op, body, hash), nowMs)
       }
       writeResult(w, requestId, status)
       w.raw(result.bytes, 0, result.length)
@@ -220,7 +230,7 @@ export class Dispatcher {
       else if (entry !== NO_ENTRY) engine.copyValue(entry, w)
       return
     }
-    const outcome = waiting()
+    const outcome = newOutcome()
     outcome.shows(replica.lastSequence)
     outcome.status = status
     if (large !== undefined) outcome.large = large.retain()
@@ -229,18 +239,21 @@ export class Dispatcher {
     replicator.reads.admit(replica, outcome, assurance ?? 'lease')
   }
 
-  /** Tells the caller to ask again: when the present load ends, or at once if it cannot wait here. */
+  /**
+   * Handles a FETCH of a key that another client is loading. The caller is told to ask again when that load ends, or at
+   * once if the request cannot wait at this node.
+   */
   #awaitLoad({ partition }: Replica, hash: number, context: OperationContext, outcome: Outcome): void {
     const { op, requestId, results, timeoutMs, canWait } = context
     const { fillLeases } = this.#ports.replicator
     const isRefresh = op.mode === FetchMode.refresh
-    const hasTicket = op.clientVersion >= RECORD_VERSION
+    const supportsTickets = op.clientVersion >= RECORD_VERSION
     const ticket =
-      hasTicket && !isRefresh ? fillLeases.ticketFor(partition, hash, op.ticket, outcome.deadlineMs) : 0
+      supportsTickets && !isRefresh ? fillLeases.ticketFor(partition, hash, op.ticket, outcome.deadlineMs) : 0
     const waits = canWait && timeoutMs >= FETCH_WAIT_MS_MIN && !isRefresh
     const payload = this.#scratch
     payload.clear()
-    if (hasTicket) {
+    if (supportsTickets) {
       payload.varint(ticket)
       payload.uint8(waits ? 1 : 0)
     }
@@ -253,12 +266,14 @@ export class Dispatcher {
     }
   }
 
-  /** Answers with a value that another client has loaded, if there is one that is new enough (R159). */
-  #answerWithLoaded({ partition }: Replica, hash: number, context: OperationContext): boolean {
+  /**
+   * Answers with a value that another client has loaded and passed on to waiting clients, if it is new enough (R159).
+   */
+  #answerWithLoadedValue({ partition }: Replica, hash: number, context: OperationContext): boolean {
     const { op, body, requestId, results: w, large } = context
-    const passed = this.#ports.replicator.fillLeases.passed.find(partition, hash, op, body)
-    if (passed === undefined) return false
-    const { codec, value, bytes } = passed
+    const loadedValue = this.#ports.replicator.fillLeases.passed.find(partition, hash, op, body)
+    if (loadedValue === undefined) return false
+    const { codec, value, bytes } = loadedValue
     if (!(value instanceof Uint8Array) && large.statusFor(bytes) !== Status.ok) return false
     writeResult(w, requestId, Status.passed)
     w.uint8(codec)
@@ -290,20 +305,20 @@ export class Dispatcher {
     const { op, body } = context
     const { engine, clock, counters, replicator } = this.#ports
     const nowMs = replica.clock.nowMs(clock.monotonicMs())
-    const fresh = this.#lookup.visible(replica, op, body, hash, nowMs, false)
-    if (fresh === NO_ENTRY || op.mode === FetchMode.load)
-      replicator.curves.read(replica, op.regionId, hash, fresh)
-    if (fresh !== NO_ENTRY) {
-      engine.touch(fresh)
+    const freshEntry = this.#lookup.visible(replica, op, body, hash, nowMs, false)
+    if (freshEntry === NO_ENTRY || op.mode === FetchMode.load)
+      replicator.curves.read(replica, op.regionId, hash, freshEntry)
+    if (freshEntry !== NO_ENTRY) {
+      engine.touch(freshEntry)
       if (op.mode === FetchMode.load) {
-        const status = this.#writeFetched(fresh, context, w)
+        const status = this.#writeFetched(freshEntry, context, w)
         if (status !== Status.large) counters.hit(op.regionId)
         return status
       }
     }
-    const status = this.#tryFillLease(replica, hash, fresh, nowMs, context, w)
-    // A client that waits asks again, and only its last answer counts.
-    if (fresh === NO_ENTRY && status !== Status.again) counters.miss(op.regionId)
+    const status = this.#tryFillLease(replica, hash, freshEntry, nowMs, context, w)
+    // After `again` the client repeats the FETCH, so the miss is counted only for the final answer.
+    if (freshEntry === NO_ENTRY && status !== Status.again) counters.miss(op.regionId)
     return status
   }
 
@@ -314,7 +329,7 @@ export class Dispatcher {
   #tryFillLease(
     replica: Replica,
     hash: number,
-    fresh: EntryIndex,
+    freshEntry: EntryIndex,
     nowMs: number,
     context: OperationContext,
     w: ByteWriter,
@@ -323,11 +338,11 @@ export class Dispatcher {
     const { replicator } = this.#ports
     // A write-behind of this key has not reached the database, so a load could return an outdated row (R135).
     if (this.#lookup.pendingRecord(replica, op, body) !== NO_ENTRY) {
-      if (fresh !== NO_ENTRY) return this.#writeFetched(fresh, context, w)
+      if (freshEntry !== NO_ENTRY) return this.#writeFetched(freshEntry, context, w)
       if (op.clientVersion >= STORES_VERSION) return Status.absent
       throw new CacheError('UNSUPPORTED', 'the key was deleted by a write-behind: upgrade this client')
     }
-    if (this.#answerWithLoaded(replica, hash, context)) return Status.passed
+    if (this.#answerWithLoadedValue(replica, hash, context)) return Status.passed
     const token = replicator.fillLeases.grant(
       replica.partition,
       replica.partitionEpoch,
@@ -338,55 +353,58 @@ export class Dispatcher {
       body.subarray(op.keyStart, op.keyEnd),
       replicator.sites.get(op.regionId)?.tagsSeen,
     )
-    const held = fresh !== NO_ENTRY ? fresh : this.#lookup.visible(replica, op, body, hash, nowMs, true)
-    const shown = held === NO_ENTRY ? undefined : held
+    const freshOrStaleEntry =
+      freshEntry !== NO_ENTRY ? freshEntry : this.#lookup.visible(replica, op, body, hash, nowMs, true)
+    const currentEntry = freshOrStaleEntry === NO_ENTRY ? undefined : freshOrStaleEntry
     if (token !== undefined) {
       w.varint(token)
-      this.#writeCurrent(shown, context, w)
+      this.#writeCurrent(currentEntry, context, w)
       return Status.granted
     }
-    if (shown === undefined || !(op.flags & Flag.allowStale) || op.mode !== FetchMode.load)
+    if (currentEntry === undefined || !(op.flags & Flag.allowStale) || op.mode !== FetchMode.load)
       return Status.again
-    this.#writeCurrent(shown, context, w)
+    this.#writeCurrent(currentEntry, context, w)
     return Status.stale
   }
 
   #writeFetched(entry: EntryIndex, context: OperationContext, w: ByteWriter): number {
     const { engine } = this.#ports
-    const isSent = this.#isInResult(entry, context)
-    if (isSent) {
+    const includesValue = this.#fitsInResult(entry, context)
+    if (includesValue) {
       writeEntryHead(engine, entry, w, context.op.clientVersion)
       this.#fetchedEntry = entry
     }
     w.varint(engine.valueBytes(entry))
-    return isSent ? Status.ok : Status.large
+    return includesValue ? Status.ok : Status.large
   }
 
-  /** Writes the current entry like `writeCurrent`, but also includes a medium value if it fits into the result. */
+  /**
+   * Writes the current entry, if any. Unlike `writeCurrent`, it includes a value above the inline limit if that fits.
+   */
   #writeCurrent(entry: EntryIndex | undefined, context: OperationContext, w: ByteWriter): void {
-    if (entry !== undefined && this.#isInResult(entry, context)) {
+    if (entry !== undefined && this.#fitsInResult(entry, context)) {
       w.uint8(1)
       this.#writeFetched(entry, context, w)
     } else writeCurrent(this.#ports.engine, entry, w, context.op.clientVersion)
   }
 
-  #isInResult(entry: EntryIndex, { large }: OperationContext): boolean {
+  #fitsInResult(entry: EntryIndex, { large }: OperationContext): boolean {
     const bytes = this.#ports.engine.valueBytes(entry)
     return bytes <= INLINE_VALUE_BYTES_MAX || large.statusFor(bytes) === Status.ok
   }
 
-  /** LEASE: renews the lease to load an entry, or ends it. The result is `absent` if the client has it no more. */
+  /** LEASE: renews or releases the lease to load an entry. The result is `absent` if the client has lost the lease. */
   lease({ op, body, requestId, results }: OperationContext): void {
     const { engine, replicator } = this.#ports
-    const { partition } = this.#access.primaryOf(this.#access.partitionOf(op, body), op)
+    const { partition } = this.#replicas.primaryOf(this.#replicas.partitionOf(op, body), op)
     const hash = engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd)
     const { fillLeases } = replicator
     if (op.leaseMs === 0 && op.flags & Flag.foundNothing) fillLeases.loaded(partition, hash, op, body)
-    const isHeld =
+    const heldLease =
       op.leaseMs > 0
         ? fillLeases.renew(partition, hash, op.token)
         : fillLeases.release(partition, hash, op.token, tagViews(op, body))
-    writeResult(results, requestId, isHeld ? Status.ok : Status.absent)
+    writeResult(results, requestId, heldLease ? Status.ok : Status.absent)
   }
 
   /**
@@ -395,7 +413,7 @@ export class Dispatcher {
    * tracked, because their result also depends on those tags.
    */
   #track(
-    near: NearFeed,
+    nearFeed: NearFeed,
     replica: Replica,
     op: Operation,
     hash: number,
@@ -416,7 +434,7 @@ export class Dispatcher {
       return
     // The partition is being handed over, and the next primary must not have to wait for new near cache leases.
     if (isCoherent && replica.frozen) return
-    if (this.#access.readKind(op) !== 'primary') return
+    if (this.#replicas.readKind(op) !== 'primary') return
     let freshMs = 0
     if (entry !== NO_ENTRY) {
       // Large values are not tracked. Neither are pending records of write-behinds, which lie in another region: they
@@ -427,18 +445,18 @@ export class Dispatcher {
       if (expiresAtMs !== 0) freshMs = Math.floor(expiresAtMs - engine.graceMs(entry) - nowMs)
       if (expiresAtMs !== 0 && freshMs < 1) return
     }
-    near.track(replica, hash, requestId, entry, freshMs, isCoherent ? op.regionId : undefined)
+    nearFeed.track(replica, hash, requestId, entry, freshMs, isCoherent ? op.regionId : undefined)
   }
 
   /**
    * Whether a strongly consistent answer depends on an invalidation stamp. A confirmation round must then bring the
-   * stamp to a quorum first, so that a failover cannot undo the answer (R127). Call this after `#lookup.visible`.
+   * stamp to a quorum first, so that a failover cannot undo the answer (R127). Call this after `findVisible`.
    */
   #mustConfirmStamp(op: Operation): boolean {
     return (
       op.hasInvalidationStamp &&
       this.#confirmsInvalidationStamps &&
-      (this.#assurance(op) !== undefined || this.#access.isCoherent(op))
+      (this.#requiredAssurance(op) !== undefined || this.#replicas.isCoherent(op))
     )
   }
 
@@ -474,7 +492,7 @@ export class Dispatcher {
    * Whether an answer about a key of a coherent region may be sent at once: this node has its lease, a quorum holds the
    * state, and every tracking client has acknowledged the last change (R77).
    */
-  #isSettled(replica: Replica, hash: number, entry: EntryIndex): boolean {
+  #canAnswerCoherently(replica: Replica, hash: number, entry: EntryIndex): boolean {
     const { engine, replicator } = this.#ports
     const { partition, commitSequence } = replica
     // The entry may have expired or been invalidated since a near cache got it, which also counts as a change.
@@ -491,36 +509,40 @@ export class Dispatcher {
   /** Whether the answer needs a proof of being current that is not available yet. */
   #lacksAssurance(op: Operation, replica: Replica): boolean {
     if (op.readKind < ReadCode.majority && op.readKind !== ReadCode.region) return false
-    const assurance = this.#assurance(op)
+    const assurance = this.#requiredAssurance(op)
     return assurance !== undefined && !this.#ports.replicator.reads.isCurrent(replica, assurance)
   }
 
   /** The required proof that the answer is current, if any. */
-  #assurance(op: Operation): Assurance | undefined {
-    const kind = this.#access.readKind(op)
+  #requiredAssurance(op: Operation): Assurance | undefined {
+    const kind = this.#replicas.readKind(op)
     return kind === 'linearizable' ? 'round' : kind === 'majority' ? 'lease' : undefined
   }
 
   /** Reads the value now, and sends it once it is proven current. */
-  #readLater(replica: Replica, context: OperationContext): void {
+  #readAndDeferAnswer(replica: Replica, context: OperationContext): void {
     const { op, body } = context
     const hash = this.#ports.engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd)
-    const outcome = this.#newRead(replica, hash, context)
+    const outcome = this.#newReadOutcome(replica, hash, context)
     this.#readInto(outcome, replica, hash, context)
     this.#sendWhenCurrent(replica, op, outcome)
   }
 
   /** The outcome of a read whose answer may have to wait. @throws CacheError unless this node is the primary */
-  #newRead(replica: Replica, hash: number, { op, requestId, sink, timeoutMs }: OperationContext): Outcome {
+  #newReadOutcome(
+    replica: Replica,
+    hash: number,
+    { op, requestId, sink, timeoutMs }: OperationContext,
+  ): Outcome {
     // With `allowStale`, other replicas get here too. A replica that is taking over must not go on, because it would
     // later confirm a value that it read before its log was complete.
-    this.#access.requirePrimary(replica)
+    this.#replicas.requirePrimary(replica)
     const { clock, replicator } = this.#ports
-    const isHeld = this.#access.isCoherent(op) && replicator.unacknowledged.waitsForAcknowledgements
-    const shown = isHeld
+    const needsBarrier = this.#replicas.isCoherent(op) && replicator.unacknowledged.waitsForAcknowledgements
+    const resultSink = needsBarrier
       ? new InvalidationBarrier(sink, replicator.unacknowledged, replica.partition, hash)
       : sink
-    const outcome = new Outcome(shown, requestId, op.opcode, clock.monotonicMs() + timeoutMs)
+    const outcome = new Outcome(resultSink, requestId, op.opcode, clock.monotonicMs() + timeoutMs)
     outcome.shows(replica.lastSequence)
     return outcome
   }
@@ -546,14 +568,15 @@ export class Dispatcher {
         outcome.large = value.retain()
       },
     })
+    // A result begins with 4 bytes of request id and 1 byte of status.
     outcome.status = w.bytes[4] as number
     outcome.payload = w.bytes.slice(5, w.length)
     return entry
   }
 
   #sendWhenCurrent(replica: Replica, op: Operation, outcome: Outcome): void {
-    const asked = this.#mustConfirmStamp(op) ? 'round' : this.#assurance(op)
-    const assurance = asked ?? (this.#access.isCoherent(op) ? 'lease' : undefined)
+    const readAssurance = this.#mustConfirmStamp(op) ? 'round' : this.#requiredAssurance(op)
+    const assurance = readAssurance ?? (this.#replicas.isCoherent(op) ? 'lease' : undefined)
     if (assurance === undefined) outcome.complete()
     else this.#ports.replicator.reads.admit(replica, outcome, assurance)
   }
@@ -562,7 +585,7 @@ export class Dispatcher {
   writable(op: Operation, body: Uint8Array): Replica {
     const { replicator, limits } = this.#ports
     if (op.opcode === Opcode.clear || op.opcode === Opcode.invalidate) {
-      this.#access.checkPartition(op)
+      this.#replicas.checkPartition(op)
       const { topology } = replicator
       if (
         op.opcode === Opcode.invalidate &&
@@ -574,10 +597,10 @@ export class Dispatcher {
           'tags can be invalidated once every node runs a release that supports it: finish the upgrade',
         )
       }
-      return this.#access.primaryOf(op.partition, op)
+      return this.#replicas.primaryOf(op.partition, op)
     }
     checkWrite(op, limits)
-    return this.#access.primaryOf(this.#access.partitionOf(op, body), op)
+    return this.#replicas.primaryOf(this.#replicas.partitionOf(op, body), op)
   }
 
   /**
@@ -587,16 +610,16 @@ export class Dispatcher {
   channel(op: Operation, body: Uint8Array): Replica {
     checkKey(op, this.#ports.limits.keyBytesMax)
     const isPattern = op.opcode === Opcode.subscribe && op.mode === NameKind.pattern
-    if (isPattern) this.#access.checkPartition(op)
-    return this.#access.primaryOf(isPattern ? op.partition : this.#access.partitionOf(op, body), op)
+    if (isPattern) this.#replicas.checkPartition(op)
+    return this.#replicas.primaryOf(isPattern ? op.partition : this.#replicas.partitionOf(op, body), op)
   }
 
   /**
-   * The replica that WATCH or an operation of a synchronizer names. @throws CacheError when this node is not its
-   * primary
+   * Returns the replica of the partition whose number the operation gives.
+   * @throws CacheError when this node is not its primary
    */
   watched(op: Operation): Replica {
-    return this.#access.namedPrimary(op)
+    return this.#replicas.namedPrimary(op)
   }
 
   /**
@@ -610,8 +633,8 @@ export class Dispatcher {
     const { lastSequence } = replica
     const effect = replicator.primary.write(replica, request)
     if (effect === 'undone' || replicator.primary.answeredFromTable > answeredFromTable) return effect
-    // A write to a store that logged nothing was not granted. It usually waits for another write and is sent again, so
-    // it is not counted yet.
+    // Some writes ask for a grant to update the backing database. If nothing was logged, the grant was not given. The
+    // client usually asks again, so this attempt is not counted.
     if (replica.lastSequence > lastSequence || specOf(opcode).result !== 'grant')
       counters.written(regionId, opcode)
     return effect

@@ -11,7 +11,7 @@ import { beginFrame, DOWNLOAD_CHUNK_BYTES, FrameType, finishFrame } from '../wir
 import type { FrameStream } from '../wire/transport.ts'
 
 const DOWNLOADS_MAX = 64
-const HEAD_BYTES = 32
+const HEADER_BYTES = 32
 
 interface Download {
   readonly requestId: number
@@ -21,15 +21,15 @@ interface Download {
 
 export class Downloads {
   readonly #stream: FrameStream
-  readonly #sent: ((requestId: number) => void) | undefined
-  readonly #writer = new ByteWriter(HEAD_BYTES)
+  readonly #onSent: ((requestId: number) => void) | undefined
+  readonly #writer = new ByteWriter(HEADER_BYTES)
   readonly #active: Download[] = []
   /** Whether the stream's buffer is full. Nothing more is written until it drains. */
   #isFull = false
 
-  /** @param sent called when the stream has taken the last chunk of a value */
-  constructor(stream: FrameStream, sent?: (requestId: number) => void) {
-    this.#sent = sent
+  /** @param onSent called when the stream has taken the last chunk of a value */
+  constructor(stream: FrameStream, onSent?: (requestId: number) => void) {
+    this.#onSent = onSent
     this.#stream = stream
   }
 
@@ -49,8 +49,8 @@ export class Downloads {
   }
 
   cancel(requestId: number): void {
-    const at = this.#active.findIndex((one) => one.requestId === requestId)
-    if (at >= 0) for (const one of this.#active.splice(at, 1)) one.value.release()
+    const at = this.#active.findIndex((download) => download.requestId === requestId)
+    if (at >= 0) for (const download of this.#active.splice(at, 1)) download.value.release()
   }
 
   drained(): void {
@@ -66,22 +66,22 @@ export class Downloads {
       const { value } = download
       const bytes = Math.min(DOWNLOAD_CHUNK_BYTES, value.totalBytes - download.offset)
       const views = value.views(download.offset, bytes)
-      const head = this.#head(download.requestId, bytes)
+      const head = this.#chunkHeader(download.requestId, bytes)
       download.offset += bytes
       if (download.offset < value.totalBytes) {
         value.retain()
         this.#active.push(download)
       }
       this.#isFull = !this.#stream.sendParts(head, views, () => value.release())
-      if (download.offset === value.totalBytes) this.#sent?.(download.requestId)
+      if (download.offset === value.totalBytes) this.#onSent?.(download.requestId)
     }
   }
 
   close(): void {
-    for (const one of this.#active.splice(0)) one.value.release()
+    for (const download of this.#active.splice(0)) download.value.release()
   }
 
-  #head(requestId: number, bytes: number): Uint8Array {
+  #chunkHeader(requestId: number, bytes: number): Uint8Array {
     const w = this.#writer
     beginFrame(w, FrameType.value)
     w.uint32(requestId)

@@ -2,8 +2,9 @@
  * Finds the entry that a read may see, given its expiry, the roles that it is reserved for, the tags that the read
  * names, and write-behinds that have not reached the database.
  *
- * Tags are checked by comparing two Lamport timestamps: the entry's write stamp and the tag's invalidation stamp. The
- * look-up notes in the operation whether a tag affected the result (`hasInvalidationStamp`, `isStaleByTag`).
+ * A read that names a tag must not see an entry that was written before the tag was invalidated. So the Lamport
+ * timestamp of the write (its write stamp) is compared with that of the invalidation (the invalidation stamp). The
+ * look-up sets `op.hasInvalidationStamp` and `op.isStaleByTag` if a tag affected the result.
  */
 
 import { type Engine, type EntryIndex, Freshness, NO_ENTRY } from '../engine/engine.ts'
@@ -25,15 +26,15 @@ export class EntryLookup {
   readonly #ports: EntryLookupPorts
   // The following flags are false only in tests that break their rules.
   readonly #checksInvalidationStamps: boolean
-  readonly #seesRecords: boolean
+  readonly #seesPendingRecords: boolean
 
   constructor(ports: EntryLookupPorts) {
     this.#ports = ports
     this.#checksInvalidationStamps = keeps(ports.brokenRules, 'read-checks-marks')
-    this.#seesRecords = keeps(ports.brokenRules, 'read-sees-record')
+    this.#seesPendingRecords = keeps(ports.brokenRules, 'read-sees-record')
   }
 
-  /** What the operation finds: the entry of its key, or else the value of a write that is not flushed yet. */
+  /** Returns the key's cached entry, or else its write-behind that has not reached the database, or else NO_ENTRY. */
   visible(
     replica: Replica,
     op: Operation,
@@ -49,14 +50,15 @@ export class EntryLookup {
     const entry = this.#cachedEntry(replica, op, body, hash, nowMs, isStaleAccepted)
     if (entry !== NO_ENTRY) return entry
     const record = this.pendingRecord(replica, op, body)
+    // A record without a codec stands for a pending delete.
     return record === NO_ENTRY || engine.codec(record) === Codec.none ? NO_ENTRY : record
   }
 
   /** The record of a write-behind of the operation's key that has not reached the database yet, or NO_ENTRY. */
   pendingRecord({ partition }: Replica, op: Operation, body: Uint8Array): EntryIndex {
     const { engine, replicator } = this.#ports
-    const isBehind = replicator.region(op.regionId)?.write === 'behind' && this.#seesRecords
-    return isBehind ? findRecord(engine, partition, op, body) : NO_ENTRY
+    const isWriteBehind = replicator.region(op.regionId)?.write === 'behind' && this.#seesPendingRecords
+    return isWriteBehind ? findRecord(engine, partition, op, body) : NO_ENTRY
   }
 
   /** The entry of the operation's key, if the operation may see it. */

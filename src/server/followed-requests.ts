@@ -1,63 +1,68 @@
 /**
- * Remembers which recent requests of a stream were not logged. A client can declare that an operation follows earlier
- * requests. If one of them was not logged, its retry could take effect after the operation, so the operation is sent
- * back to the client (docs/internals/wire-format.md, "Order").
+ * A client can require that an operation takes effect after certain earlier requests of its stream, which the operation
+ * then "follows". If one of those requests did not enter the replication log, its retry could take effect too late. The
+ * node then does not run the operation, and the client sends it again (docs/internals/wire-format.md, "Order").
+ *
+ * This file remembers which recent requests of a stream were not logged.
  */
 
 /** `unchanged` is a write that had nothing to do. `undone` is a request that was refused, cancelled or postponed. */
 export type Unlogged = 'unchanged' | 'undone'
 
 /**
- * At this many unlogged requests, the older half is forgotten and counts as undone. That only costs the operations that
- * follow them a round trip.
+ * When this many unlogged requests are remembered, the older half is forgotten and treated as `undone`. That is safe:
+ * an operation that follows a forgotten request only has to be sent again.
  */
 const REMEMBERED_MAX = 16_384
 
 export class FollowedRequests {
   /** The unlogged requests by id, in the order of their arrival. */
-  readonly #unlogged = new Map<number, Unlogged>()
+  readonly #unloggedRequests = new Map<number, Unlogged>()
   #nextId = -1
   /** How many requests just before the present one arrived on this stream, and are remembered. */
-  #known = 0
-  /** Whether `#unlogged` has reached its limit. The flag saves each operation from reading the size of the map. */
+  #rememberedCount = 0
+  /** Whether `#unloggedRequests` is at its limit. The flag saves each operation from reading the size of the map. */
   #isFull = false
 
   /** Makes this request the present one. After a gap in the ids, all earlier requests are forgotten. */
   begin(requestId: number): void {
-    if (requestId === this.#nextId) this.#known++
+    if (requestId === this.#nextId) this.#rememberedCount++
     else {
-      this.#known = 0
-      if (this.#unlogged.size > 0) this.#unlogged.clear()
+      this.#rememberedCount = 0
+      if (this.#unloggedRequests.size > 0) this.#unloggedRequests.clear()
     }
     this.#nextId = (requestId + 1) >>> 0
     if (this.#isFull) this.#forgetOlderHalf(requestId)
   }
 
-  note(requestId: number, what: Unlogged): void {
-    this.#unlogged.set(requestId, what)
-    this.#isFull = this.#unlogged.size >= REMEMBERED_MAX
+  note(requestId: number, reason: Unlogged): void {
+    this.#unloggedRequests.set(requestId, reason)
+    this.#isFull = this.#unloggedRequests.size >= REMEMBERED_MAX
   }
 
   /**
-   * The worst state among the requests whose ids lie `distances` before the present one, where `undone` is worse than
-   * `unchanged`. Undefined if all of them were logged.
+   * Looks up earlier requests, each given as its distance from the current request id. Returns `undone` if any of them
+   * is undone, otherwise `unchanged` if any is unchanged, and undefined if all were logged.
    */
   worstOf(distances: readonly number[]): Unlogged | undefined {
     let worst: Unlogged | undefined
     for (const distance of distances) {
-      const what = distance > this.#known ? 'undone' : this.#unlogged.get((this.#nextId - 1 - distance) >>> 0)
-      if (what === 'undone') return what
-      worst ??= what
+      const reason =
+        distance > this.#rememberedCount
+          ? 'undone'
+          : this.#unloggedRequests.get((this.#nextId - 1 - distance) >>> 0)
+      if (reason === 'undone') return reason
+      worst ??= reason
     }
     return worst
   }
 
-  #forgetOlderHalf(presentId: number): void {
+  #forgetOlderHalf(currentId: number): void {
     this.#isFull = false
-    for (const requestId of this.#unlogged.keys()) {
-      if (this.#unlogged.size <= REMEMBERED_MAX / 2) return
-      this.#unlogged.delete(requestId)
-      this.#known = ((presentId - requestId) >>> 0) - 1
+    for (const requestId of this.#unloggedRequests.keys()) {
+      if (this.#unloggedRequests.size <= REMEMBERED_MAX / 2) return
+      this.#unloggedRequests.delete(requestId)
+      this.#rememberedCount = ((currentId - requestId) >>> 0) - 1
     }
   }
 }

@@ -1,4 +1,4 @@
-/** LOCK, UNLOCK, EXTEND_LOCK and LOCKS: checks them, finds the replica, and passes them to its locks. */
+/** Validates LOCK, UNLOCK, EXTEND_LOCK and LOCKS requests, and runs them on the primary replica of the partition. */
 
 import type { Clock } from '../kernel/clock.ts'
 import { CacheError, invalidArgument } from '../kernel/errors.ts'
@@ -21,15 +21,15 @@ export interface LockRequestsPorts {
 }
 
 /** The part of a LOCK's timeout that is not spent waiting, so that a granted lock has time to reach a quorum. */
-const ANSWER_MS = 2000
+const REPLICATION_MARGIN_MS = 2000
 
 export class LockRequests {
   readonly #ports: LockRequestsPorts
-  readonly #access: ReplicaAccess
+  readonly #replicas: ReplicaAccess
 
   constructor(ports: LockRequestsPorts) {
     this.#ports = ports
-    this.#access = new ReplicaAccess(ports.replicator, ports.options.nodeId)
+    this.#replicas = new ReplicaAccess(ports.replicator, ports.options.nodeId)
   }
 
   /** @throws CacheError when the operation is refused: nothing happened */
@@ -44,21 +44,21 @@ export class LockRequests {
       )
     }
     if (op.opcode === Opcode.locks) {
-      const replica = this.#access.namedPrimary(op)
+      const replica = this.#replicas.namedPrimary(op)
       const grants = access.keys(op.regionId)
       writeResult(w, requestId, Status.ok)
-      const isShown = (key: Uint8Array): boolean => grants?.allow(May.read, key, 0, key.length) !== false
-      locks.list(replica, op.regionId, op.count, w, isShown, op.clientVersion >= HOLDER_NAMES_VERSION)
+      const mayRead = (key: Uint8Array): boolean => grants?.allow(May.read, key, 0, key.length) !== false
+      locks.list(replica, op.regionId, op.count, w, mayRead, op.clientVersion >= HOLDER_NAMES_VERSION)
       return
     }
     checkKey(op, this.#ports.options.keyBytesMax)
-    const replica = this.#access.primaryOf(this.#access.partitionOf(op, body), op)
+    const replica = this.#replicas.primaryOf(this.#replicas.partitionOf(op, body), op)
     // The key is copied, so that the lock does not keep the frame in memory.
     const name: LockName = { regionId: op.regionId, key: body.slice(op.keyStart, op.keyEnd) }
     // A client waits for a lock with a single request, so the node's limit on timeouts does not apply. If the client
     // goes away, the end of its stream ends the wait.
-    const lastsMs = op.opcode === Opcode.lock ? Math.max(op.timeoutMs, timeoutMs) : timeoutMs
-    const outcome = new Outcome(sink, requestId, op.opcode, clock.monotonicMs() + lastsMs)
+    const requestTimeoutMs = op.opcode === Opcode.lock ? Math.max(op.timeoutMs, timeoutMs) : timeoutMs
+    const outcome = new Outcome(sink, requestId, op.opcode, clock.monotonicMs() + requestTimeoutMs)
     const token = { epoch: op.conditionEpoch, sequence: op.conditionSequence }
     if (op.opcode === Opcode.extendLock) {
       locks.extend(replica, name, token, outcome)
@@ -66,18 +66,21 @@ export class LockRequests {
     }
     const attempt = { client: op.session, number: op.counter }
     if (op.opcode === Opcode.unlock) {
-      const isBroken = locks.unlock(replica, name, attempt, token, outcome)
-      if (isBroken) access.brokeLock(replicator.region(op.regionId)?.name, name.key)
+      const brokeOthersLock = locks.unlock(replica, name, attempt, token, outcome)
+      if (brokeOthersLock) access.brokeLock(replicator.region(op.regionId)?.name, name.key)
       return
     }
-    const { ttlMs, leaseMs } = op
+    const { ttlMs, leaseMs: requestedWaitMs } = op
     if (ttlMs < 1 || ttlMs > LOCK_TTL_MS_MAX)
       throw invalidArgument(
         `a lock is granted for 1 to ${LOCK_TTL_MS_MAX} ms, not ${ttlMs}: extend it while you need it`,
       )
-    if (leaseMs > 0 && !canWait)
+    if (requestedWaitMs > 0 && !canWait)
       throw new CacheError('OVERLOADED', 'too many operations of this client wait: try again later')
-    const waitMs = Math.min(leaseMs, Math.max(lastsMs / 2, lastsMs - ANSWER_MS))
+    const waitMs = Math.min(
+      requestedWaitMs,
+      Math.max(requestTimeoutMs / 2, requestTimeoutMs - REPLICATION_MARGIN_MS),
+    )
     const { stream: client, client: clientName } = context
     locks.lock(replica, name, { attempt, ttlMs, waitMs, outcome, client, clientName })
   }

@@ -3,8 +3,8 @@
  * by a record number. In a coherent region the client holds a lease, and a write waits until the client has
  * acknowledged its change or the lease has ended.
  *
- * Changes are written between the results of the client's stream, in the event-loop turn in which they happen. So they
- * arrive after the answers that they concern, and before every later one (R71).
+ * Each change is written as a notice between the results of the client's stream, in the event-loop turn of the change.
+ * So a notice arrives after every answer with the old value, and before every later answer (R71).
  *
  * A client that sends nothing while UNREAD_BYTES_MAX of changes are written to it is ordered to empty its near cache,
  * and the feed ends.
@@ -44,42 +44,43 @@ export interface NearFeedPorts {
 
 const UNREAD_BYTES_MAX = 64 * 1024
 /** The largest new value that is sent along with a change. For a larger value, the client only drops the key. */
-const REPLACED_BYTES_MAX = 1024
+const PUSHED_VALUE_BYTES_MAX = 1024
 /** The most records that are read from one report of used keys. */
-const USED_MAX = 1024
+const REPORTED_KEYS_MAX = 1024
 /** If a write had to wait for a client's lease to end, the client may not cache coherent keys for this long. */
-const LATE_MS = 10_000
+const PENALTY_MS = 10_000
 /** Stands for every partition. */
 const ALL_PARTITIONS = 0xffff_ffff
 
 export class NearFeed implements TrackingClient {
+  /** Whether the client wants the new value with each change, instead of only dropping the key. */
   takesValues = false
   /** The number of changes that were written to the stream. */
   noticeCount: number
   readonly #ports: NearFeedPorts
-  /** Changes that happen while a result is being written. */
-  readonly #held = new ByteWriter(64)
-  #isHeld = false
+  /** The notices of changes that happened while a result was being written. */
+  readonly #deferredNotices = new ByteWriter(64)
+  #isDeferring = false
   #unreadBytes = 0
-  #begunAt = 0
+  #noticeOffset = 0
   #tracksTaggedKeys = false
   /** The number of changes that the client has acknowledged. */
-  #acknowledged = 0
+  #acknowledgedCount = 0
   #leaseUntilMs = Number.NEGATIVE_INFINITY
   /** The coherent regions of which the client has cached keys. */
   readonly #leasedRegions = new Set<number>()
   /** Whether the feed has ended, because the stream has closed or the client has to empty its near cache. */
   #isOver = false
-  /** Until this time the client may not cache keys of coherent regions (see LATE_MS). */
-  #lateUntilMs = Number.NEGATIVE_INFINITY
+  /** Until this time the client may not cache keys of coherent regions (see PENALTY_MS). */
+  #penaltyUntilMs = Number.NEGATIVE_INFINITY
 
   /** The previous feed of the same stream, until the client has acknowledged all its changes. */
-  #former: NearFeed | undefined
+  #previousFeed: NearFeed | undefined
 
-  constructor(ports: NearFeedPorts, former?: NearFeed) {
+  constructor(ports: NearFeedPorts, previousFeed?: NearFeed) {
     this.#ports = ports
-    this.#former = former
-    this.noticeCount = former?.noticeCount ?? 0
+    this.#previousFeed = previousFeed
+    this.noticeCount = previousFeed?.noticeCount ?? 0
     // The client counts its lease from earlier responses of the stream too, so assume that a lease is running.
     this.renewLease()
   }
@@ -88,7 +89,7 @@ export class NearFeed implements TrackingClient {
    * Tracks the key whose answer is about to be written, and permits the client to cache that answer.
    * @param entry NO_ENTRY if the key is absent
    * @param freshMs how long the entry stays fresh, or 0 if it does not expire
-   * @param coherentRegion the id of the region, if it is coherent
+   * @param coherentRegionId the id of the region, if it is coherent
    */
   track(
     replica: Replica,
@@ -96,14 +97,14 @@ export class NearFeed implements TrackingClient {
     requestId: number,
     entry: EntryIndex,
     freshMs: number,
-    coherentRegion: number | undefined,
+    coherentRegionId: number | undefined,
   ): void {
     const { clock, engine, tracker, results } = this.#ports
-    const isCoherent = coherentRegion !== undefined
-    if (this.#isOver || (isCoherent && clock.monotonicMs() < this.#lateUntilMs)) return
+    const isCoherent = coherentRegionId !== undefined
+    if (this.#isOver || (isCoherent && clock.monotonicMs() < this.#penaltyUntilMs)) return
     const record = tracker.track(replica.partition, hash, this, entry >= 0, isCoherent)
     if (record === 0) return
-    if (isCoherent) this.#leasedRegions.add(coherentRegion)
+    if (isCoherent) this.#leasedRegions.add(coherentRegionId)
     writeResult(results, requestId, Status.tracked)
     writeTracked(results, replica.partition, record, freshMs, isCoherent ? NEAR_LEASE_MS : 0)
     this.#writeTags(results, engine, entry)
@@ -111,16 +112,16 @@ export class NearFeed implements TrackingClient {
 
   /** A result is about to be written: changes wait until it is complete. */
   hold(): void {
-    this.#isHeld = true
+    this.#isDeferring = true
   }
 
   release(): void {
     if (!this.#ports.tracker.notifiesInOrder) return
-    this.#isHeld = false
-    const held = this.#held
-    if (held.length === 0) return
-    this.#ports.results.raw(held.bytes, 0, held.length)
-    held.clear()
+    this.#isDeferring = false
+    const notices = this.#deferredNotices
+    if (notices.length === 0) return
+    this.#ports.results.raw(notices.bytes, 0, notices.length)
+    notices.clear()
   }
 
   /** Called for each frame from the client, which is taken as a sign that it still reads its stream. */
@@ -136,16 +137,16 @@ export class NearFeed implements TrackingClient {
   used(records: ByteReader): boolean {
     const { engine, tracker, curves } = this.#ports
     const entries: EntryIndex[] = []
-    for (let left = USED_MAX; records.remaining > 0; left--) {
+    for (let left = REPORTED_KEYS_MAX; records.remaining > 0; left--) {
       const record = records.varint()
       if (record === HITS_FOLLOW) return true
       if (left === 0) break
-      const found = tracker.find(record, this)
-      if (found === undefined || !engine.isPrimary(found.partition)) continue
+      const trackedKey = tracker.find(record, this)
+      if (trackedKey === undefined || !engine.isPrimary(trackedKey.partition)) continue
       entries.length = 0
-      engine.collectFrom(found.partition, found.hash >>> 0, entries)
+      engine.collectFrom(trackedKey.partition, trackedKey.hash >>> 0, entries)
       for (const entry of entries) {
-        if (engine.hash(entry) >>> 0 !== found.hash >>> 0) continue
+        if (engine.hash(entry) >>> 0 !== trackedKey.hash >>> 0) continue
         engine.touch(entry)
         curves?.touched(entry)
       }
@@ -160,7 +161,7 @@ export class NearFeed implements TrackingClient {
 
   get leaseUntilMs(): number {
     // A client that has acknowledged the end of the feed caches nothing, so its lease no longer matters.
-    return this.#isOver && this.#acknowledged >= this.noticeCount
+    return this.#isOver && this.#acknowledgedCount >= this.noticeCount
       ? Number.NEGATIVE_INFINITY
       : this.#leaseUntilMs
   }
@@ -173,35 +174,37 @@ export class NearFeed implements TrackingClient {
     return this.#isOver
   }
 
-  /** Notes that the client has applied the first `item` changes. KEEPS_NOTHING means that it has emptied its cache. */
-  acknowledged(item: number): void {
-    const known = item === TRACKS_NOTHING ? Number.POSITIVE_INFINITY : item
-    if (this.#former !== undefined) {
-      this.#former.acknowledged(item)
-      if (known >= this.#former.noticeCount) this.#former = undefined
+  /**
+   * Notes that the client has applied the first `count` changes. TRACKS_NOTHING means that it has emptied its cache.
+   */
+  acknowledged(count: number): void {
+    const appliedCount = count === TRACKS_NOTHING ? Number.POSITIVE_INFINITY : count
+    if (this.#previousFeed !== undefined) {
+      this.#previousFeed.acknowledged(count)
+      if (appliedCount >= this.#previousFeed.noticeCount) this.#previousFeed = undefined
     }
-    this.#acknowledged = known
-    this.#ports.unacknowledged.acknowledge(this, known)
-    if (item !== TRACKS_NOTHING || this.#isOver) return
+    this.#acknowledgedCount = appliedCount
+    this.#ports.unacknowledged.acknowledge(this, appliedCount)
+    if (count !== TRACKS_NOTHING || this.#isOver) return
     this.#isOver = true
     this.#leaseUntilMs = Number.NEGATIVE_INFINITY
     this.#leaveTracker()
   }
 
   late(): void {
-    this.#lateUntilMs = this.#ports.clock.monotonicMs() + LATE_MS
+    this.#penaltyUntilMs = this.#ports.clock.monotonicMs() + PENALTY_MS
   }
 
   changed(record: number): void {
-    const w = this.#begin(Status.changed, record)
-    if (w !== undefined) this.#written(w)
+    const w = this.#beginNotice(Status.changed, record)
+    if (w !== undefined) this.#finishNotice(w)
   }
 
   replaced(record: number, entry: EntryIndex): boolean {
     const { clock, engine } = this.#ports
-    if (!this.takesValues || engine.valueBytes(entry) > REPLACED_BYTES_MAX) return false
+    if (!this.takesValues || engine.valueBytes(entry) > PUSHED_VALUE_BYTES_MAX) return false
     if (!this.#mayRead(entry)) return false
-    const w = this.#begin(Status.replaced, record)
+    const w = this.#beginNotice(Status.replaced, record)
     if (w === undefined) return false
     w.varint(engine.regionId(entry))
     w.varint(engine.keyBytes(entry))
@@ -213,15 +216,15 @@ export class NearFeed implements TrackingClient {
     this.#writeTags(w, engine, entry)
     w.uint8(engine.codec(entry))
     writeEntryValue(engine, entry, w)
-    this.#written(w)
+    this.#finishNotice(w)
     return true
   }
 
   forgotten(partition: number, regionId: number | undefined): void {
-    const w = this.#begin(Status.forgotten, partition)
+    const w = this.#beginNotice(Status.forgotten, partition)
     if (w === undefined) return
     w.varint(regionId === undefined ? 0 : regionId + 1)
-    this.#written(w)
+    this.#finishNotice(w)
   }
 
   invalidated(partition: number, regionId: number, tag: Uint8Array): void {
@@ -232,11 +235,11 @@ export class NearFeed implements TrackingClient {
       if (this.#tracksTaggedKeys) this.forgotten(partition, regionId)
       return
     }
-    const w = this.#tracksTaggedKeys ? this.#begin(Status.invalidated, partition) : undefined
+    const w = this.#tracksTaggedKeys ? this.#beginNotice(Status.invalidated, partition) : undefined
     if (w === undefined) return
     w.varint(regionId)
     w.blob(tag)
-    this.#written(w)
+    this.#finishNotice(w)
   }
 
   /** Orders the client to drop all keys of this feed, and tracks no further keys. */
@@ -247,23 +250,25 @@ export class NearFeed implements TrackingClient {
     this.#leaveTracker()
   }
 
-  /** The stream has ended. The client may use answers of coherent regions until its lease is over. */
+  /**
+   * Called when the stream has ended. The client may still use cached keys of coherent regions until its lease ends.
+   */
   close(): void {
-    this.#former = undefined
+    this.#previousFeed = undefined
     if (this.#isOver) return
     this.#isOver = true
     // No acknowledgement can arrive any more, so the lease has to run out.
-    this.#acknowledged = Number.NEGATIVE_INFINITY
+    this.#acknowledgedCount = Number.NEGATIVE_INFINITY
     this.#leaveTracker()
   }
 
   #leaveTracker(): void {
     const { clock, tracker, scheduler } = this.#ports
     const leftMs = this.#leaseUntilMs - clock.monotonicMs()
-    const gone = (): void => tracker.gone(this)
-    if (leftMs > 0 && tracker.hasLeases && tracker.leasesOutlastStreams) scheduler.after(leftMs, gone)
+    const unregister = (): void => tracker.gone(this)
+    if (leftMs > 0 && tracker.hasLeases && tracker.leasesOutlastStreams) scheduler.after(leftMs, unregister)
     // Wait for the next turn, because the tracker may be iterating over the clients of a key right now.
-    else scheduler.nextTurn(gone)
+    else scheduler.nextTurn(unregister)
   }
 
   /**
@@ -288,20 +293,21 @@ export class NearFeed implements TrackingClient {
     engine.copyShownTags(entry, w)
   }
 
-  /** Begins to write a change. @returns undefined if none are written any more */
-  #begin(status: number, id: number): ByteWriter | undefined {
+  /** Writes the header of a notice. @returns the writer for the rest, or undefined if the feed has ended */
+  #beginNotice(status: number, id: number): ByteWriter | undefined {
     if (this.#isOver) return undefined
     this.noticeCount++
-    const w = this.#isHeld ? this.#held : this.#ports.results
-    this.#begunAt = w.length
+    const w = this.#isDeferring ? this.#deferredNotices : this.#ports.results
+    this.#noticeOffset = w.length
     writeResult(w, id, status)
     return w
   }
 
-  #written(w: ByteWriter): void {
-    this.#unreadBytes += w.length - this.#begunAt
-    if (!this.#isHeld) this.#ports.flushSoon()
+  #finishNotice(w: ByteWriter): void {
+    this.#unreadBytes += w.length - this.#noticeOffset
+    if (!this.#isDeferring) this.#ports.flushSoon()
     if (this.#unreadBytes <= UNREAD_BYTES_MAX) return
+    // `end` writes one more notice, which must not trigger this limit again.
     this.#unreadBytes = Number.NEGATIVE_INFINITY
     this.end()
   }

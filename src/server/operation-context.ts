@@ -1,4 +1,4 @@
-/** What a part of the node gets in order to carry out one operation of a client. */
+/** The arguments that a request handler receives for one operation of a client. */
 
 import type { LargeValue } from '../engine/engine.ts'
 import type { ByteWriter } from '../kernel/bytes.ts'
@@ -8,7 +8,7 @@ import type { Operation } from '../wire/operations.ts'
 import type { CallerAccess } from './caller-access.ts'
 import type { MessageOutbox } from './messages/message-outbox.ts'
 
-/** Sends a stream the values that are too large to be copied into a result. */
+/** Sends the client the values that are too large to be copied into a result. */
 export interface LargeResults {
   /**
    * The status of a result with a value of this size. With `ok`, the value is part of the result. With `chunked`, it
@@ -19,14 +19,16 @@ export interface LargeResults {
   send(requestId: number, value: LargeValue): void
 }
 
-/** A session has one context and fills it for each operation. A part that answers later must copy what it needs. */
+/** A session reuses one context for all its operations, so a handler that answers later must copy what it needs. */
 export interface OperationContext {
   readonly op: Operation
   /** The frame that the offsets of `op` refer to. */
   body: Uint8Array
   requestId: number
   timeoutMs: number
-  /** Whether the stream has room for operations that wait for other clients. */
+  /**
+   * Whether the operation may wait for another client. It is false if too many operations of the stream wait already.
+   */
   canWait: boolean
   readonly large: LargeResults
   /** Receives a result that is ready at once. */
@@ -34,8 +36,8 @@ export interface OperationContext {
   /** Receives a result that has to wait. */
   readonly sink: OutcomeSink
   /**
-   * Identifies the client's stream. When it ends, the client loses its leases to load keys and its places in lock
-   * queues.
+   * Identifies the client's stream as the owner of leases to load keys and of places in lock queues. Both are released
+   * when the stream ends.
    */
   readonly stream: object
   /** The client's name and address, as shown to operators. */

@@ -2,9 +2,9 @@
  * PENDING and FIND_PENDING: list the pending records of a region for the clients that flush them, and for operators. A
  * pending record is a write-behind that has not reached the database yet.
  *
- * Both operations answer once a quorum holds what they show: a record that is rolled back must not reach the database
- * (R136). Pages follow the hashes of the keys, so a key that is written often neither holds up the others nor waits for
- * them.
+ * Both operations answer only after a quorum holds the listed records, because a record that is rolled back must not
+ * reach the database (R136). Records are listed in the order of their key hashes, so a key keeps its position however
+ * often it is written.
  */
 
 import { type Engine, type EntryIndex, HASH_END } from '../engine/engine.ts'
@@ -39,10 +39,10 @@ const PAGE_BYTES = 64 * 1024
  * If a partition has more pending records than this, a page scans about this many entries of the index instead of
  * collecting all records.
  */
-const RECORDS_AT_ONCE = 4096
+const RECORDS_PER_SCAN = 4096
 
 /** The records that an operation asks for. */
-interface Wanted {
+interface RecordSelection {
   readonly records: readonly EntryIndex[]
   /** Records from this hash on were not looked at. */
   readonly endHash: number
@@ -50,14 +50,14 @@ interface Wanted {
 
 export class PendingRequests {
   readonly #ports: PendingRequestsPorts
-  readonly #access: ReplicaAccess
-  readonly #records = new ByteWriter(4096)
+  readonly #replicas: ReplicaAccess
+  readonly #recordWriter = new ByteWriter(4096)
   /** This is false only in tests that break the rule. */
   readonly #waitsForCommit: boolean
 
   constructor(ports: PendingRequestsPorts) {
     this.#ports = ports
-    this.#access = new ReplicaAccess(ports.replicator, ports.nodeId)
+    this.#replicas = new ReplicaAccess(ports.replicator, ports.nodeId)
     this.#waitsForCommit = keeps(ports.brokenRules, 'flush-committed')
   }
 
@@ -70,7 +70,7 @@ export class PendingRequests {
     if (region === undefined || topology === undefined) throw unknownRegion(op.regionId)
     requireStore(region)
     const outcome = new Outcome(sink, requestId, op.opcode, clock.monotonicMs() + timeoutMs)
-    const wanted = this.#wanted(op)
+    const selectRecords = this.#recordSelector(op)
     if (op.opcode === Opcode.findPending) {
       const partitions = readAsked(op, body, topology.partitions.length)
       // Flushing must go on even while too few replicas are in sync for new writes, so `minInSync` is lowered.
@@ -81,80 +81,86 @@ export class PendingRequests {
         outcome,
       } as const
       replicator.keySearches.add(request, (replica) => {
-        const { records, endHash } = wanted(replica, undefined)
+        const { records, endHash } = selectRecords(replica, undefined)
         return records.length > 0 || endHash < HASH_END ? 'found' : 'none'
       })
       return
     }
-    const replica = this.#access.namedPrimary(op)
-    outcome.payload = this.#page(context, replica, wanted(replica, op.bucket))
+    const replica = this.#replicas.namedPrimary(op)
+    outcome.payload = this.#encodePage(context, replica, selectRecords(replica, op.bucket))
     outcome.shows(replica.lastSequence)
     if (this.#waitsForCommit) replicator.reads.admit(replica, outcome)
     else outcome.complete()
   }
 
   /**
-   * Returns a function that selects the records with the states and the minimum age that the operation names. It stays
-   * valid after the operation is reused. Without `fromHash`, its caller only asks whether any record exists.
+   * Returns a function that selects the records with the requested states and minimum age. The function holds no
+   * reference to the `Operation`, which is reused. If `fromHash` is undefined, the selection only has to show whether
+   * any record exists.
    */
-  #wanted({
+  #recordSelector({
     regionId,
     mode,
-    leaseMs: ageMs,
-  }: Operation): (replica: Replica, fromHash: number | undefined) => Wanted {
+    leaseMs: minAgeMs,
+  }: Operation): (replica: Replica, fromHash: number | undefined) => RecordSelection {
     const { engine, replicator } = this.#ports
     const states = RECORD_STATES.filter((_, bit) => mode & (1 << bit))
-    const pendingId = pendingRegionOf(regionId)
+    const pendingRegionId = pendingRegionOf(regionId)
     const isInState = (e: EntryIndex): boolean =>
-      engine.regionId(e) === pendingId && states.some((state) => engine.carries(e, STATE_TAGS[state]))
+      engine.regionId(e) === pendingRegionId && states.some((state) => engine.carries(e, STATE_TAGS[state]))
     return (replica, fromHash) => {
       const { partition } = replica
-      const limit = fromHash === undefined && ageMs === 0 ? 1 : undefined
-      let all: EntryIndex[] = []
+      const limit = fromHash === undefined && minAgeMs === 0 ? 1 : undefined
+      let candidates: EntryIndex[] = []
       let endHash = HASH_END
-      if (limit === undefined && engine.regionEntries(partition, pendingId) > RECORDS_AT_ONCE) {
-        for (endHash = fromHash ?? 0; endHash < HASH_END && all.length < RECORDS_AT_ONCE; )
-          endHash = engine.collectFrom(partition, endHash, all)
-        all = all.filter(isInState)
-      } else all = states.flatMap((state) => recordsOf(engine, partition, regionId, state, limit))
-      const beforeMs = ageMs === 0 ? Number.POSITIVE_INFINITY : replicator.timeMs(replica) - ageMs
-      return { records: all.filter((record) => engine.createdAtMs(record) <= beforeMs), endHash }
+      if (limit === undefined && engine.regionEntries(partition, pendingRegionId) > RECORDS_PER_SCAN) {
+        for (endHash = fromHash ?? 0; endHash < HASH_END && candidates.length < RECORDS_PER_SCAN; )
+          endHash = engine.collectFrom(partition, endHash, candidates)
+        candidates = candidates.filter(isInState)
+      } else candidates = states.flatMap((state) => recordsOf(engine, partition, regionId, state, limit))
+      const beforeMs = minAgeMs === 0 ? Number.POSITIVE_INFINITY : replicator.timeMs(replica) - minAgeMs
+      return { records: candidates.filter((record) => engine.createdAtMs(record) <= beforeMs), endHash }
     }
   }
 
   /**
-   * Encodes a page as `lostAt:varint nextHash:varint count:varint (key:blob record)*`. The next hash is 0 after the
-   * last page.
+   * Encodes a page as `lostAt:varint nextHash:varint count:varint (key:blob record)*`. `lostAt` is the epoch in which
+   * the partition last recovered from a data loss, or 0. `nextHash` is 0 on the last page.
    */
-  #page({ op, access }: OperationContext, replica: Replica, { records, endHash }: Wanted): Uint8Array {
+  #encodePage(
+    { op, access }: OperationContext,
+    replica: Replica,
+    { records, endHash }: RecordSelection,
+  ): Uint8Array {
     const { engine, replicator } = this.#ports
     const grants = access.keys(op.regionId)
-    const left = records.filter((record) => engine.hash(record) >= op.bucket)
-    left.sort((a, b) => engine.hash(a) - engine.hash(b))
-    const listed = this.#records
-    listed.clear()
+    const remainingRecords = records.filter((record) => engine.hash(record) >= op.bucket)
+    remainingRecords.sort((a, b) => engine.hash(a) - engine.hash(b))
+    const encodedRecords = this.#recordWriter
+    encodedRecords.clear()
     let [count, lastHash, nextHash] = [0, -1, endHash < HASH_END ? endHash : 0]
-    for (const record of left) {
-      if (listed.length >= PAGE_BYTES && engine.hash(record) > lastHash) {
+    for (const record of remainingRecords) {
+      if (encodedRecords.length >= PAGE_BYTES && engine.hash(record) > lastHash) {
         nextHash = engine.hash(record)
         break
       }
       lastHash = engine.hash(record)
-      const before = listed.length
-      listed.varint(engine.keyBytes(record))
-      const keyStart = listed.length
-      engine.copyKey(record, listed)
-      if (grants?.allow(May.read, listed.bytes, keyStart, listed.length) === false) listed.length = before
+      const recordStart = encodedRecords.length
+      encodedRecords.varint(engine.keyBytes(record))
+      const keyStart = encodedRecords.length
+      engine.copyKey(record, encodedRecords)
+      if (grants?.allow(May.read, encodedRecords.bytes, keyStart, encodedRecords.length) === false)
+        encodedRecords.length = recordStart
       else {
-        writeCurrent(engine, record, listed, op.clientVersion)
+        writeCurrent(engine, record, encodedRecords, op.clientVersion)
         count++
       }
     }
-    const page = new ByteWriter(listed.length + 32)
+    const page = new ByteWriter(encodedRecords.length + 32)
     page.varint(replicator.topology?.partitions[replica.partition]?.recoveredAt ?? 0)
     page.varint(nextHash)
     page.varint(count)
-    page.raw(listed.bytes, 0, listed.length)
+    page.raw(encodedRecords.bytes, 0, encodedRecords.length)
     return page.bytes.subarray(0, page.length)
   }
 }

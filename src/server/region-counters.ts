@@ -15,7 +15,7 @@ export interface RegionCounts {
   nearAbsent: number
 }
 
-const NONE: Readonly<RegionCounts> = {
+const ZERO_COUNTS: Readonly<RegionCounts> = {
   hits: 0,
   misses: 0,
   sets: 0,
@@ -31,37 +31,37 @@ export class RegionCounters {
   readonly #counts: (RegionCounts | undefined)[] = []
 
   hit(regionId: number): void {
-    this.#of(regionId).hits++
+    this.#countsOf(regionId).hits++
   }
 
   miss(regionId: number): void {
-    this.#of(regionId).misses++
+    this.#countsOf(regionId).misses++
   }
 
   answeredNear(regionId: number, hits: number, absent: number): void {
-    const counts = this.#of(regionId)
+    const counts = this.#countsOf(regionId)
     counts.nearHits += hits
     counts.nearAbsent += absent
   }
 
   written(regionId: number, opcode: number): void {
     const { statistic } = specOf(opcode)
-    if (statistic !== undefined) this.#of(regionId)[statistic]++
+    if (statistic !== undefined) this.#countsOf(regionId)[statistic]++
   }
 
-  removed(regionId: number, why: 'evicted' | 'expired'): void {
-    if (why === 'evicted') this.#of(regionId).evictions++
-    else this.#of(regionId).expirations++
+  removed(regionId: number, reason: 'evicted' | 'expired'): void {
+    if (reason === 'evicted') this.#countsOf(regionId).evictions++
+    else this.#countsOf(regionId).expirations++
   }
 
   counts(regionId: number): Readonly<RegionCounts> {
-    return this.#counts[regionId] ?? NONE
+    return this.#counts[regionId] ?? ZERO_COUNTS
   }
 
-  #of(regionId: number): RegionCounts {
+  #countsOf(regionId: number): RegionCounts {
     let counts = this.#counts[regionId]
     if (counts === undefined) {
-      counts = { ...NONE }
+      counts = { ...ZERO_COUNTS }
       this.#counts[regionId] = counts
     }
     return counts

@@ -1,6 +1,6 @@
 /**
- * Finds the replica of this node that an operation concerns, and decides whether it may answer: by its role, the epoch
- * that the client knows, and the node's contact with its cluster.
+ * Finds this node's replica for an operation, and checks that the replica may answer. That depends on the replica's
+ * role, on the partition epoch in the request, and on whether the node is isolated from its cluster.
  */
 
 import { CacheError, invalidArgument } from '../kernel/errors.ts'
@@ -57,7 +57,10 @@ export class ReplicaAccess {
     return READ_KINDS[op.readKind] ?? this.#replicator.region(op.regionId)?.read ?? 'primary'
   }
 
-  /** Whether the read must be coherent. In a coherent region, only reads that a follower may answer need not be. */
+  /**
+   * Whether the read must agree with all near caches. That applies in a coherent region, except to the kinds of read
+   * that a follower may answer.
+   */
   isCoherent(op: Operation): boolean {
     if (this.#replicator.region(op.regionId)?.coherent !== true) return false
     const kind = this.readKind(op)
@@ -67,17 +70,17 @@ export class ReplicaAccess {
   /** The replica that answers the read of a key. @throws CacheError when there is none */
   readable(op: Operation, body: Uint8Array): Replica {
     const replica = this.#checkEpoch(this.#replicator.replica(this.partitionOf(op, body)), op)
-    const refusal = this.#refusal(replica, op)
-    if (refusal !== undefined) throw this.#refused(refusal, replica)
+    const refusal = this.#readRefusal(replica, op)
+    if (refusal !== undefined) throw this.#refusalError(refusal, replica)
     return replica
   }
 
-  /** The replica that answers the read of a key, or undefined where `readable` would throw. */
+  /** The replica that answers the read of a key, or undefined if the read would be refused. */
   readableNow(op: Operation, body: Uint8Array): Replica | undefined {
     const partition = this.#replicator.locate(op.regionId, body, op.keyStart, op.keyEnd)
     const replica = partition < 0 ? undefined : this.#replicator.replica(partition)
-    if (replica === undefined || !isOfEpoch(replica, op)) return undefined
-    return this.#refusal(replica, op) === undefined ? replica : undefined
+    if (replica === undefined || !matchesEpoch(replica, op)) return undefined
+    return this.#readRefusal(replica, op) === undefined ? replica : undefined
   }
 
   /** The replica that answers a SCAN. @throws CacheError when there is none */
@@ -86,7 +89,7 @@ export class ReplicaAccess {
     const replica = this.#checkEpoch(this.#replicator.replica(op.partition), op)
     if (selfFencing.isIsolated && !(op.flags & Flag.allowStale)) throw this.#isolationError()
     const refusal = this.#refusalOfRole(replica, op)
-    if (refusal !== undefined) throw this.#refused(refusal, replica)
+    if (refusal !== undefined) throw this.#refusalError(refusal, replica)
     return replica
   }
 
@@ -100,10 +103,10 @@ export class ReplicaAccess {
 
   /** @throws CacheError unless the replica serves as primary */
   requirePrimary(replica: Replica): void {
-    if (replica.role !== 'primary') throw this.#notPrimary(replica)
+    if (replica.role !== 'primary') throw this.#notPrimaryError(replica)
   }
 
-  #refusal(replica: Replica, op: Operation): Refusal | undefined {
+  #readRefusal(replica: Replica, op: Operation): Refusal | undefined {
     if (!this.#replicator.selfFencing.isIsolated) return this.#refusalOfRole(replica, op)
     return !(op.flags & Flag.allowStale) || replica.role === 'learner' ? 'isolated' : undefined
   }
@@ -129,9 +132,9 @@ export class ReplicaAccess {
         ? new CacheError('NO_ROLE', `${this.#nodeId} restarted and holds no replicas: use another node`, {
             node: this.#nodeId,
           })
-        : this.#notPrimary()
+        : this.#notPrimaryError()
     }
-    if (!isOfEpoch(replica, op)) {
+    if (!matchesEpoch(replica, op)) {
       throw new CacheError(
         'STALE_EPOCH',
         `the request has epoch ${op.partitionEpoch} of partition ${replica.partition}, this node has ${replica.partitionEpoch}`,
@@ -140,8 +143,8 @@ export class ReplicaAccess {
     return replica
   }
 
-  #refused(refusal: Refusal, replica: Replica): CacheError {
-    return refusal === 'isolated' ? this.#isolationError() : this.#notPrimary(replica)
+  #refusalError(refusal: Refusal, replica: Replica): CacheError {
+    return refusal === 'isolated' ? this.#isolationError() : this.#notPrimaryError(replica)
   }
 
   #isolationError(): CacheError {
@@ -152,7 +155,7 @@ export class ReplicaAccess {
     )
   }
 
-  #notPrimary(replica?: Replica): CacheError {
+  #notPrimaryError(replica?: Replica): CacheError {
     const node = this.#nodeId
     return replica?.role === 'taking-over'
       ? new CacheError('UNAVAILABLE', `${node} is taking over this key's partition: try again`, { node })
@@ -161,7 +164,7 @@ export class ReplicaAccess {
 }
 
 /** Whether the client knows the replica's epoch, or named none. */
-function isOfEpoch(replica: Replica, op: Operation): boolean {
+function matchesEpoch(replica: Replica, op: Operation): boolean {
   return op.partitionEpoch === 0 || op.partitionEpoch === replica.partitionEpoch
 }
 

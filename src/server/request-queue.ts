@@ -1,12 +1,12 @@
 /**
  * The queue of frames that one client sent, with a cursor over the operations of the current REQUEST.
  *
- * Chunks of uploads are queued with the requests, because a set follows the chunks it refers to. The requests of a
- * frame have consecutive numbers. A cancellation that arrives before its request runs is kept until the frame is
- * finished.
+ * Chunks of uploads share the queue, because a set must run after the chunks of its value. The operations of a frame
+ * have consecutive request ids. A cancellation that arrives before its operation runs is remembered until the current
+ * frame is finished.
  *
- * `op` is reused for each operation, and keys and values stay in `body`, so an operation allocates no object. The
- * reader of the stream limits the size of the queue.
+ * `op` is reused for each operation, and keys and values stay in `body`, so an operation allocates no object. The queue
+ * has no limit of its own, because request-runner.ts pauses the stream while frames wait.
  *
  * A frame arrives in the buffer of the socket, and is usually finished at once. Only a frame that has to wait is copied
  * and queued.
@@ -28,13 +28,13 @@ import {
   TIMED,
 } from '../wire/operations.ts'
 
-interface Queued {
+interface QueuedFrame {
   readonly bytes: Uint8Array
   readonly arrivedMs: number
 }
 
 export class RequestQueue {
-  /** The operation that `next` has read. */
+  /** The operation that was read last. */
   readonly op: Operation = new Operation()
   requestId = 0
   /** Whether the client wants the queueing and running times of `op`, for tracing. */
@@ -50,14 +50,14 @@ export class RequestQueue {
   /** Positioned in the current frame, after the part already read. */
   readonly reader: ByteReader = new ByteReader(new Uint8Array(0))
   readonly #cancelledMax: number
-  readonly #frames: Queued[] = []
+  readonly #frames: QueuedFrame[] = []
   /** Whether the current REQUEST is still in the buffer of the socket. */
-  #isLent = false
-  readonly #member: Operation = new Operation()
+  #isBorrowed = false
+  readonly #atomicMember: Operation = new Operation()
   #body: Uint8Array | undefined
   #nextRequestId = 0
   /** Requests cancelled before they ran. */
-  #cancelled: Set<number> | undefined
+  #cancelledIds: Set<number> | undefined
 
   constructor(cancelledMax: number) {
     this.#cancelledMax = cancelledMax
@@ -82,25 +82,24 @@ export class RequestQueue {
   }
 
   /**
-   * Makes a REQUEST the current frame of an empty queue. Its bytes need to be valid only until the caller has called
-   * `keep`.
+   * Makes a REQUEST the current frame of an empty queue, without copying it. Call `copyIfBorrowed` before the frame's
+   * buffer is reused.
    */
   lend(frame: Uint8Array, arrivedMs: number): void {
     this.#begin(frame, arrivedMs)
-    this.#isLent = true
+    this.#isBorrowed = true
   }
 
-  /** Copies the frame that was lent, unless it is finished. */
+  /** Copies the current frame out of the socket's buffer, unless the frame is finished or already copied. */
   keep(): void {
-    if (!this.#isLent || this.#body === undefined) return
-    this.#isLent = false
+    if (!this.#isBorrowed || this.#body === undefined) return
+    this.#isBorrowed = false
     this.#body = new Uint8Array(this.#body)
     this.reader.reset(this.#body, this.reader.at)
   }
 
   /**
-   * Moves to the next frame. @returns its type. Read the operations of a REQUEST with `next`, other frames with
-   * `reader`
+   * Moves to the next frame, and returns its type. Read a REQUEST with `nextOperation`, and other frames with `reader`.
    */
   take(): number | undefined {
     const queued = this.#frames.shift()
@@ -128,20 +127,20 @@ export class RequestQueue {
 
   /** Cancels a request that has not run yet. */
   cancel(requestId: number): void {
-    this.#cancelled ??= new Set()
-    if (this.#cancelled.size < this.#cancelledMax) this.#cancelled.add(requestId)
+    this.#cancelledIds ??= new Set()
+    if (this.#cancelledIds.size < this.#cancelledMax) this.#cancelledIds.add(requestId)
   }
 
   /** Whether the operation just read was cancelled. Clears the cancellation. */
   takeCancellation(): boolean {
-    return this.#cancelled?.delete(this.requestId) === true
+    return this.#cancelledIds?.delete(this.requestId) === true
   }
 
   /** Ends the current REQUEST. */
   finish(): void {
-    this.#isLent = false
+    this.#isBorrowed = false
     this.#body = undefined
-    this.#cancelled = undefined
+    this.#cancelledIds = undefined
   }
 
   clear(): void {
@@ -168,6 +167,7 @@ export class RequestQueue {
     op.ticket = 0
     while (reader.remaining > 0) {
       const prefix = reader.bytes[reader.at] as number
+      // Optional prefixes precede the opcode. Their codes range from TICKET to TIMED.
       if (prefix < TICKET || prefix > TIMED) return
       reader.skip(1)
       if (prefix === FOLLOWS) this.follows.push(reader.varint())
@@ -181,8 +181,8 @@ export class RequestQueue {
   #skipMembers(op: Operation): void {
     op.valueStart = this.reader.at
     for (let i = 0; i < op.count; i++) {
-      readAtomicMember(this.reader, this.#member)
-      op.roleCount += this.#member.roleCount
+      readAtomicMember(this.reader, this.#atomicMember)
+      op.roleCount += this.#atomicMember.roleCount
     }
     op.valueEnd = this.reader.at
   }

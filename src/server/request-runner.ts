@@ -45,7 +45,7 @@ export interface RunnerPorts {
   readonly scheduler: Scheduler
   readonly log: Log
   readonly options: NodeOptions
-  /** Runs the further slices of busy streams in order. All sessions share it. */
+  /** A stream that has used up its time slice waits in this queue for the next slice. All sessions share the queue. */
   readonly taskQueue: TaskQueue
   readonly sends: Sends
   readonly calls: CallMonitor
@@ -88,65 +88,66 @@ export class RequestRunner implements SessionParts {
   readonly calls: CallTimer
   readonly near: SessionNear
   readonly #ports: RunnerPorts
-  readonly #greeted: GreetedStream
+  readonly #connection: GreetedStream
   readonly #stream: FrameStream
   readonly #isBulk: boolean
   readonly #defaultTimeoutMs: number
   /** The client's name, or else its host. */
-  readonly #name: string
+  readonly #clientName: string
   readonly #access: CallerAccess
   readonly #requests: RequestQueue
   readonly #responses: ResponseWriter
   /** The open frame of `#responses`, where results are written. */
   readonly #out: ByteWriter
   readonly #slice: TimeSlice
-  readonly #traced: TracedCalls
+  readonly #tracedCalls: TracedCalls
   readonly #results: SessionResults
   readonly #writes: SessionWrites
-  readonly #uploaded: UploadedWrites
+  readonly #uploadedWrites: UploadedWrites
   /** Messages of the channels that the client has subscribed to. */
   readonly #messages: MessageOutbox
-  readonly #followed = new FollowedRequests()
+  readonly #followedRequests = new FollowedRequests()
   /**
-   * False if the current write follows a write that was not logged. It may then complete only if it changes nothing.
+   * False if the current write must take effect after an earlier write that was not logged. The current write may then
+   * complete only if it changes nothing.
    */
-  #mayChange = true
+  #mayChangeData = true
   readonly #context: OperationContext
-  #sliceDue = false
-  /** Whether operations are running. A completion in the meantime must not start the next ones. */
+  #isSliceScheduled = false
+  /** Whether operations are running. It keeps a completion callback from running the queue re-entrantly. */
   #isBusy = false
   #paused = false
   #isClosed = false
 
-  constructor(greeted: GreetedStream, ports: RunnerPorts) {
-    const { stream, hello, address, host, access } = greeted
+  constructor(connection: GreetedStream, ports: RunnerPorts) {
+    const { stream, hello, address, host, access } = connection
     const { clock, scheduler, options, sends } = ports
     this.#ports = ports
-    this.#greeted = greeted
+    this.#connection = connection
     this.#stream = stream
     this.#isBulk = hello.lane === 'bulk'
     this.#defaultTimeoutMs = hello.timeoutMs
-    this.#name = hello.clientName || host
+    this.#clientName = hello.clientName || host
     this.#access = access
     this.#slice = new TimeSlice(clock)
     this.calls = new CallTimer({
       monitor: ports.calls,
       address,
-      name: this.#name,
+      name: this.#clientName,
       dataPlane: () => ports.dataPlane(),
     })
     this.#requests = new RequestQueue(options.operationsMax)
-    this.#requests.op.clientVersion = greeted.version
+    this.#requests.op.clientVersion = connection.version
     this.#responses = new ResponseWriter(stream, sends)
     this.#out = this.#responses.results
-    this.#traced = new TracedCalls(clock, this.#out)
+    this.#tracedCalls = new TracedCalls(clock, this.#out)
     this.#results = new SessionResults({
       stream,
       responses: this.#responses,
       calls: this.calls,
-      traced: this.#traced,
+      traced: this.#tracedCalls,
       isBulk: this.#isBulk,
-      mediumBytesMax: greeted.mediumBytesMax ?? 0,
+      mediumBytesMax: connection.mediumBytesMax ?? 0,
       runner: this,
     })
     this.#writes = new SessionWrites(clock, this.#results, host, hello.session)
@@ -166,7 +167,7 @@ export class RequestRunner implements SessionParts {
       access,
       outbox: this.#messages,
     }
-    this.#uploaded = new UploadedWrites({
+    this.#uploadedWrites = new UploadedWrites({
       clock,
       scheduler,
       valueBytesMax: options.valueBytesMax,
@@ -179,7 +180,7 @@ export class RequestRunner implements SessionParts {
       },
       refused: (requestId, error) => this.#results.refused(requestId, error),
       uploadUsed: (requestId, bytes, sinceMs) => this.calls.transfers(requestId, bytes, sinceMs),
-      rested: () => this.#throttle(),
+      rested: () => this.#pauseOrResumeStream(),
     })
   }
 
@@ -188,7 +189,7 @@ export class RequestRunner implements SessionParts {
    * cannot conflict with the next primary.
    */
   get isSettled(): boolean {
-    return this.#results.waiting === 0 && this.#uploaded.waiting === 0
+    return this.#results.waiting === 0 && this.#uploadedWrites.waiting === 0
   }
 
   /** Whether a large value is still to be sent. */
@@ -199,9 +200,9 @@ export class RequestRunner implements SessionParts {
   get pending(): PendingOfStream {
     return {
       hasQueuedFrames: !this.#requests.isEmpty,
-      operations: this.#results.waiting + this.#uploaded.waiting,
+      operations: this.#results.waiting + this.#uploadedWrites.waiting,
       resultBytes: this.#results.heldBytes,
-      uploads: this.#uploaded.uploadCount,
+      uploads: this.#uploadedWrites.uploadCount,
       downloads: this.#results.downloads.count,
     }
   }
@@ -209,10 +210,10 @@ export class RequestRunner implements SessionParts {
   /** @throws CacheError PROTOCOL_ERROR */
   receive(body: Uint8Array): void {
     switch (body[0]) {
-      // Uploads are queued with the requests, because a set follows the chunks it refers to.
+      // Uploads are queued with the requests, because a set must run after the chunks of its value.
       case FrameType.upload:
-        if (this.#isFree()) {
-          this.#upload(this.#requests.reader.reset(body, 1))
+        if (this.#canRunAtOnce()) {
+          this.#receiveChunk(this.#requests.reader.reset(body, 1))
           return
         }
         this.#requests.push(body.slice())
@@ -240,7 +241,7 @@ export class RequestRunner implements SessionParts {
       case FrameType.used: {
         const plane = this.#ports.dataPlane()
         if (plane !== undefined)
-          this.near.used(plane, new ByteReader(body, 1), this.#name, this.#requests.op.clientVersion)
+          this.near.used(plane, new ByteReader(body, 1), this.#clientName, this.#requests.op.clientVersion)
         return
       }
       case FrameType.noticesAck:
@@ -259,32 +260,32 @@ export class RequestRunner implements SessionParts {
 
   /** Runs the queue until it is empty or blocked, or the slice is used up. */
   proceed(nowMs: number = this.#ports.clock.monotonicMs()): void {
-    if (this.#isClosed || this.#sliceDue || this.#isBusy) return
+    if (this.#isClosed || this.#isSliceScheduled || this.#isBusy) return
     this.calls.begin(nowMs)
     this.#slice.begin(nowMs)
     this.#isBusy = true
     try {
       while (!this.#requests.isEmpty && !this.#isBlocked()) {
         if (this.#requests.body === undefined && !this.#nextRequest()) break
-        this.#carryOut()
+        this.#runOperations()
         if (this.#slice.isOver) {
-          this.#sliceDue = true
+          this.#isSliceScheduled = true
           this.#ports.dataPlane()?.replicator.pace.sawWait()
           this.#ports.taskQueue.await(() => {
-            this.#sliceDue = false
+            this.#isSliceScheduled = false
             this.proceed()
           })
           break
         }
       }
     } catch (error) {
-      this.#greeted.refuse(toCacheError(error))
+      this.#connection.refuse(toCacheError(error))
       return
     } finally {
       this.#isBusy = false
     }
     this.#results.downloads.pump()
-    this.#throttle()
+    this.#pauseOrResumeStream()
   }
 
   /** Continues with the queue if the stream was paused. */
@@ -301,7 +302,7 @@ export class RequestRunner implements SessionParts {
   sweep(): void {
     const { clock, options } = this.#ports
     const nowMs = clock.monotonicMs()
-    this.#uploaded.sweep(nowMs - options.timeoutMaxMs)
+    this.#uploadedWrites.sweep(nowMs - options.timeoutMaxMs)
     this.calls.sweep(nowMs)
   }
 
@@ -310,7 +311,7 @@ export class RequestRunner implements SessionParts {
     this.#results.close()
     this.calls.close()
     this.#requests.clear()
-    this.#uploaded.close()
+    this.#uploadedWrites.close()
     this.#messages.close()
     this.#ports.dataPlane()?.messages.gone(this.#messages)
     this.near.feed?.close()
@@ -325,15 +326,23 @@ export class RequestRunner implements SessionParts {
   readAndRecord(plane: DataPlane): void {
     const { op, requestId } = this.#context
     const isRecorded = plane.dispatcher.readAndRecord(this.#context, this.#writes.sessionOfRead(plane, op))
-    if (!isRecorded) this.#followed.note(requestId, 'undone')
+    if (!isRecorded) this.#followedRequests.note(requestId, 'undone')
   }
 
   write({ dispatcher }: DataPlane): void {
     const { op, body, requestId, timeoutMs } = this.#context
-    const effect = this.#writes.write(dispatcher, op, body, requestId, timeoutMs, undefined, this.#mayChange)
-    if (effect === 'undone') this.#sendBack(requestId)
-    else if (effect === 'unchanged') this.#followed.note(requestId, effect)
-    else if (effect === 'postponed') this.#followed.note(requestId, 'undone')
+    const effect = this.#writes.write(
+      dispatcher,
+      op,
+      body,
+      requestId,
+      timeoutMs,
+      undefined,
+      this.#mayChangeData,
+    )
+    if (effect === 'undone') this.#askToResend(requestId)
+    else if (effect === 'unchanged') this.#followedRequests.note(requestId, effect)
+    else if (effect === 'postponed') this.#followedRequests.note(requestId, 'undone')
   }
 
   widen(): void {
@@ -342,24 +351,24 @@ export class RequestRunner implements SessionParts {
 
   uploadedWrite(plane: DataPlane): void {
     const { op, body, requestId } = this.#context
-    this.#uploaded.set(plane, op, body, requestId)
+    this.#uploadedWrites.set(plane, op, body, requestId)
   }
 
   /** Whether a frame that arrives now can run at once. */
-  #isFree(): boolean {
-    return this.#requests.isEmpty && !this.#sliceDue && !this.#isBusy && !this.#isBlocked()
+  #canRunAtOnce(): boolean {
+    return this.#requests.isEmpty && !this.#isSliceScheduled && !this.#isBusy && !this.#isBlocked()
   }
 
   #isBlocked(): boolean {
     const { options } = this.#ports
     return (
-      this.#results.waiting + this.#uploaded.waiting >= options.operationsMax ||
+      this.#results.waiting + this.#uploadedWrites.waiting >= options.operationsMax ||
       this.#results.heldBytes + this.#stream.queuedBytes > options.creditBytes
     )
   }
 
-  #throttle(): void {
-    const paused = this.#uploaded.isResting || !this.#requests.isEmpty
+  #pauseOrResumeStream(): void {
+    const paused = this.#uploadedWrites.isResting || !this.#requests.isEmpty
     if (paused === this.#paused) return
     this.#paused = paused
     if (paused) this.#stream.pause()
@@ -377,10 +386,10 @@ export class RequestRunner implements SessionParts {
           this.#beginRequest()
           return true
         case FrameType.upload:
-          this.#upload(requests.reader)
+          this.#receiveChunk(requests.reader)
           break
         default:
-          while (requests.hasNext) this.#uploaded.drop(requests.reader.uint32())
+          while (requests.hasNext) this.#uploadedWrites.drop(requests.reader.uint32())
       }
     }
   }
@@ -393,7 +402,7 @@ export class RequestRunner implements SessionParts {
   }
 
   /** Runs operations of the present request until the slice is over. */
-  #carryOut(): void {
+  #runOperations(): void {
     const requests = this.#requests
     const { op } = requests
     this.#ports.dataPlane()?.replicator.selfFencing.refresh()
@@ -401,19 +410,19 @@ export class RequestRunner implements SessionParts {
       const isOperation = requests.next()
       this.#slice.counts()
       const { requestId } = requests
-      this.#followed.begin(requestId)
+      this.#followedRequests.begin(requestId)
       if (!isOperation) {
-        this.#followed.note(requestId, 'undone')
+        this.#followedRequests.note(requestId, 'undone')
         continue
       }
       if (requests.takeCancellation()) {
         this.#dropUploadOf(op)
         writeErrorResult(this.#out, requestId, 'ABORTED', 'cancelled before it was carried out')
-        this.#followed.note(requestId, 'undone')
+        this.#followedRequests.note(requestId, 'undone')
         continue
       }
       if (!this.#mayRun(op)) {
-        this.#sendBack(requestId)
+        this.#askToResend(requestId)
         continue
       }
       if (specOf(op.opcode).keepsFrame) requests.keep()
@@ -443,27 +452,27 @@ export class RequestRunner implements SessionParts {
   }
 
   /**
-   * Whether the operation may run. If it follows a request that was not logged, a retry of that request could take
-   * effect after it, so it is usually sent back instead (R155).
+   * Whether the operation may run now. A client can require it to take effect after earlier requests. If one of those
+   * was not logged, its retry could break that order, so the client usually has to resend the operation (R155).
    */
   #mayRun(op: Operation): boolean {
     const { follows } = this.#requests
-    const worst = follows.length === 0 ? undefined : this.#followed.worstOf(follows)
-    this.#mayChange = worst === undefined || !keeps(this.#ports.brokenRules, 'follows-logged')
-    return this.#mayChange || (worst === 'unchanged' && specOf(op.opcode).kind === 'write')
+    const unloggedReason = follows.length === 0 ? undefined : this.#followedRequests.worstOf(follows)
+    this.#mayChangeData = unloggedReason === undefined || !keeps(this.#ports.brokenRules, 'follows-logged')
+    return this.#mayChangeData || (unloggedReason === 'unchanged' && specOf(op.opcode).kind === 'write')
   }
 
-  #sendBack(requestId: number): void {
+  #askToResend(requestId: number): void {
     writeResult(this.#out, requestId, Status.early)
-    this.#followed.note(requestId, 'undone')
+    this.#followedRequests.note(requestId, 'undone')
   }
 
   #execute(op: Operation, body: Uint8Array, requestId: number): void {
-    const before = this.#out.length
+    const resultStart = this.#out.length
     const { waiting, tooLarge } = this.#results
     const downloads = this.#results.downloads.count
     const { isTimed, arrivedMs } = this.#requests
-    if (isTimed) this.#traced.begin(requestId, arrivedMs)
+    if (isTimed) this.#tracedCalls.begin(requestId, arrivedMs)
     let refusal: ErrorCode | undefined
     try {
       const plane = this.#ports.dataPlane()
@@ -481,7 +490,7 @@ export class RequestRunner implements SessionParts {
       route(plane, context, this)
     } catch (error) {
       // Removes a partly written result before the error.
-      this.#out.length = before
+      this.#out.length = resultStart
       const cacheError = toCacheError(error)
       if (cacheError.code === 'INTERNAL') {
         this.#ports.log.error('an operation failed unexpectedly', { error: cacheError })
@@ -490,35 +499,36 @@ export class RequestRunner implements SessionParts {
       refusal = cacheError.code
       this.#dropUploadOf(op)
     }
-    if (refusal !== undefined || this.#results.tooLarge > tooLarge) this.#followed.note(requestId, 'undone')
+    if (refusal !== undefined || this.#results.tooLarge > tooLarge)
+      this.#followedRequests.note(requestId, 'undone')
     // New output alone does not show that the result is written: a waiting write may have added near cache notices.
-    const isOpen = this.#results.waiting > waiting || this.#out.length === before
-    if (isTimed && !isOpen) this.#traced.answered(requestId)
-    const waits = isOpen || this.#results.downloads.count > downloads
+    const isUnanswered = this.#results.waiting > waiting || this.#out.length === resultStart
+    if (isTimed && !isUnanswered) this.#tracedCalls.answered(requestId)
+    const waits = isUnanswered || this.#results.downloads.count > downloads
     this.calls.ran(op, body, requestId, refusal, waits, !this.#requests.hasNext)
   }
 
-  /** A write that does not run must not leave its value in the node. */
+  /** Frees the uploaded value of a write that will not run. */
   #dropUploadOf(op: Operation): void {
-    if (specOf(op.opcode).kind === 'uploaded-write') this.#uploaded.drop(op.uploadId)
+    if (specOf(op.opcode).kind === 'uploaded-write') this.#uploadedWrites.drop(op.uploadId)
   }
 
   #timeoutMs(op: Operation): number {
-    const asked = op.timeoutMs > 0 ? op.timeoutMs : this.#defaultTimeoutMs
+    const requestedMs = op.timeoutMs > 0 ? op.timeoutMs : this.#defaultTimeoutMs
     const { timeoutMaxMs } = this.#ports.options
-    return asked > 0 ? Math.min(asked, timeoutMaxMs) : timeoutMaxMs
+    return requestedMs > 0 ? Math.min(requestedMs, timeoutMaxMs) : timeoutMaxMs
   }
 
-  #upload(r: ByteReader): void {
-    this.#uploaded.chunk(r, this.#isBulk)
-    if (this.#uploaded.isResting) this.#throttle()
+  #receiveChunk(r: ByteReader): void {
+    this.#uploadedWrites.chunk(r, this.#isBulk)
+    if (this.#uploadedWrites.isResting) this.#pauseOrResumeStream()
   }
 
   #cancel(r: ByteReader): void {
     const hasQueued = !this.#requests.isEmpty
     while (r.remaining > 0) {
       const requestId = r.uint32()
-      this.#uploaded.cancel(requestId)
+      this.#uploadedWrites.cancel(requestId)
       this.#results.downloads.cancel(requestId)
       this.calls.forget(requestId)
       if (hasQueued) this.#requests.cancel(requestId)

@@ -1,6 +1,6 @@
 /**
- * Writes the results of one client's stream. The immediate results of a request frame share one RESPONSE that answers
- * it; delayed results share one with others that are ready in the same event-loop turn.
+ * Writes the results of one client's stream. The immediate results of a request frame are sent together in one RESPONSE
+ * frame. Delayed results share a RESPONSE frame if they become ready in the same event-loop turn.
  *
  * Every result is appended to the open frame, `results`, and sent from there without copying. A frame that reaches its
  * target size is sent at once. Medium values (over 64 KiB) are not copied into the frame, and stay pinned until the
@@ -23,8 +23,8 @@ import { specOf } from '../wire/operation-specs.ts'
 import { Status, writeResult } from '../wire/results.ts'
 import type { FrameStream } from '../wire/transport.ts'
 
-const ANSWERS_OFFSET = FRAME_HEADROOM + 1
-const EMPTY_BYTES = ANSWERS_OFFSET + 4
+const FRAME_NUMBER_OFFSET = FRAME_HEADROOM + 1
+const EMPTY_FRAME_BYTES = FRAME_NUMBER_OFFSET + 4
 /** Initial size; grows as needed. */
 const WRITER_BYTES = 1024
 
@@ -34,9 +34,9 @@ export class ResponseWriter {
   readonly #stream: FrameStream
   readonly #scheduler: Pick<Scheduler, 'nextTurn'>
   /** Values that belong into the open frame, each at an offset of `results`. */
-  readonly #attached: { readonly at: number; readonly value: LargeValue }[] = []
+  readonly #attachments: { readonly at: number; readonly value: LargeValue }[] = []
   #attachedBytes = 0
-  #flushDue = false
+  #isFlushScheduled = false
   #closed = false
 
   constructor(stream: FrameStream, scheduler: Pick<Scheduler, 'nextTurn'>) {
@@ -57,7 +57,7 @@ export class ResponseWriter {
 
   /** Appends the bytes of a value to the results. */
   attach(value: LargeValue): void {
-    this.#attached.push({ at: this.results.length, value: value.retain() })
+    this.#attachments.push({ at: this.results.length, value: value.retain() })
     this.#attachedBytes += value.totalBytes
   }
 
@@ -81,27 +81,27 @@ export class ResponseWriter {
       w.varint(outcome.partitionEpoch)
       w.varint(outcome.sequence)
     }
-    // A retry's number is NaN if the log does not hold the original number. It is then sent as 0.
+    // `outcome.number` is NaN for a retried write whose original count is not in the log. The count is then sent as 0.
     if (result === 'count' || result === 'grant') w.varint(outcome.number || 0)
     if (result === 'float') w.float64(outcome.number)
   }
 
-  /** Sends the results written so far. `answers` is the request frame that they complete, or 0. */
-  flush(answers: number): void {
+  /** Sends the results written so far. `frameNumber` names the request frame that they complete, or is 0. */
+  flush(frameNumber: number): void {
     const w = this.results
-    if (answers === 0 && w.length === EMPTY_BYTES) return
-    w.patchUint32(ANSWERS_OFFSET, answers)
+    if (frameNumber === 0 && w.length === EMPTY_FRAME_BYTES) return
+    w.patchUint32(FRAME_NUMBER_OFFSET, frameNumber)
     if (this.#attachedBytes === 0) sendFrame(this.#stream, w)
-    else this.#sendWithAttached()
+    else this.#sendWithAttachments()
     this.#begin()
   }
 
   flushSoon(): void {
-    if (this.#flushDue) return
-    this.#flushDue = true
+    if (this.#isFlushScheduled) return
+    this.#isFlushScheduled = true
     // Acknowledgements of several replicas may be ready to read. Waiting a turn lets their results share a frame.
     this.#scheduler.nextTurn(() => {
-      this.#flushDue = false
+      this.#isFlushScheduled = false
       if (!this.#closed) this.flush(0)
     })
   }
@@ -109,23 +109,23 @@ export class ResponseWriter {
   /** Disables delayed sending. */
   close(): void {
     this.#closed = true
-    for (const { value } of this.#attached.splice(0)) value.release()
+    for (const { value } of this.#attachments.splice(0)) value.release()
     this.#attachedBytes = 0
   }
 
-  #sendWithAttached(): void {
-    const attached = this.#attached.splice(0)
+  #sendWithAttachments(): void {
+    const attachments = this.#attachments.splice(0)
     const message = this.results.take()
     sealFrame(message, this.#attachedBytes)
     this.#attachedBytes = 0
     const parts: Uint8Array[] = []
-    for (const [i, { at, value }] of attached.entries()) {
+    for (const [i, { at, value }] of attachments.entries()) {
       parts.push(...value.views(0, value.totalBytes))
-      const between = message.subarray(at, attached[i + 1]?.at)
-      if (between.length > 0) parts.push(between)
+      const resultsAfterValue = message.subarray(at, attachments[i + 1]?.at)
+      if (resultsAfterValue.length > 0) parts.push(resultsAfterValue)
     }
-    this.#stream.sendParts(message.subarray(0, attached[0]?.at), parts, () => {
-      for (const { value } of attached) value.release()
+    this.#stream.sendParts(message.subarray(0, attachments[0]?.at), parts, () => {
+      for (const { value } of attachments) value.release()
     })
   }
 

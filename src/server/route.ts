@@ -7,14 +7,16 @@ import type { DataPlane } from './data-plane.ts'
 import type { NearFeed } from './near-feed.ts'
 import type { OperationContext } from './operation-context.ts'
 
-/** The parts that belong to the client's session. They act on the operation in the context. */
+/** The handlers that need the state of the client's session. They act on the session's current operation. */
 export interface SessionParts {
   /** @returns undefined unless the client wants the answer for its near cache */
   nearFeed(plane: DataPlane): NearFeed | undefined
+  /** Runs a read and logs its answer, so that a retry gets the same answer. */
   readAndRecord(plane: DataPlane): void
   write(plane: DataPlane): void
   /** Enlarges the stream's flow control window, for a client with a long round trip. */
   widen(): void
+  /** Runs a write whose value the client has uploaded in chunks. */
   uploadedWrite(plane: DataPlane): void
 }
 
@@ -48,10 +50,13 @@ const ROUTES: Readonly<Record<OperationKind, Route>> = {
 }
 
 /** The routes by opcode, because a look-up by number is faster than a look-up by name. */
-const BY_OPCODE: readonly Route[] = Array.from({ length: 256 }, (_, opcode) => ROUTES[specOf(opcode).kind])
+const ROUTE_BY_OPCODE: readonly Route[] = Array.from(
+  { length: 256 },
+  (_, opcode) => ROUTES[specOf(opcode).kind],
+)
 
 /** @throws CacheError when the operation is refused: nothing happened */
 export function route(plane: DataPlane, context: OperationContext, session: SessionParts): void {
-  const run = BY_OPCODE[context.op.opcode] ?? ROUTES.none
+  const run = ROUTE_BY_OPCODE[context.op.opcode] ?? ROUTES.none
   run(plane, context, session)
 }

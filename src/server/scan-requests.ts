@@ -16,9 +16,9 @@ import type { OperationContext } from './operation-context.ts'
 import { ReplicaAccess, unknownRegion } from './replica-access.ts'
 
 const SCAN_BYTES_MAX = 128 * 1024
-/** A page of a scan ends after the bucket in which this much time has passed: other requests wait meanwhile. */
+/** After this time, a page ends with the current bucket, because a scan blocks all other requests. */
 const SCAN_MS_MAX = 5
-const BUCKETS = 64
+const BUCKET_COUNT = 64
 const BUCKET_SHIFT = 26
 
 export interface ScanRequestsPorts {
@@ -31,14 +31,14 @@ export interface ScanRequestsPorts {
 
 export class ScanRequests {
   readonly #ports: ScanRequestsPorts
-  readonly #access: ReplicaAccess
+  readonly #replicas: ReplicaAccess
   readonly #keys = new ByteWriter(4096)
   /** This is false only in tests that break the rule. */
   readonly #confirmsPages: boolean
 
   constructor(ports: ScanRequestsPorts) {
     this.#ports = ports
-    this.#access = new ReplicaAccess(ports.replicator, ports.nodeId)
+    this.#replicas = new ReplicaAccess(ports.replicator, ports.nodeId)
     this.#confirmsPages = keeps(ports.brokenRules, 'scan-page-confirmed')
   }
 
@@ -46,11 +46,11 @@ export class ScanRequests {
   execute({ op, body, requestId, results: w, sink, timeoutMs, access }: OperationContext): void {
     const grants = access.keys(op.regionId)
     const { engine, replicator, clock } = this.#ports
-    this.#access.checkPartition(op)
-    if (op.bucket >= BUCKETS) {
-      throw invalidArgument(`bucket ${op.bucket}; a partition has buckets 0 to ${BUCKETS - 1}`)
+    this.#replicas.checkPartition(op)
+    if (op.bucket >= BUCKET_COUNT) {
+      throw invalidArgument(`bucket ${op.bucket}; a partition has buckets 0 to ${BUCKET_COUNT - 1}`)
     }
-    const replica = this.#access.scannable(op)
+    const replica = this.#replicas.scannable(op)
     if (replicator.region(op.regionId) === undefined) throw unknownRegion(op.regionId)
     const bytesMax = Math.min(Math.max(1, op.bytesMax), SCAN_BYTES_MAX)
     const begunMs = clock.monotonicMs()
@@ -58,42 +58,43 @@ export class ScanRequests {
     const keys = this.#keys
     keys.clear()
     const glob = new Glob(body, op.patternStart, op.patternEnd)
-    const oldest = op.flags & Flag.stale ? Freshness.stale : Freshness.fresh
+    const worstFreshness = op.flags & Flag.stale ? Freshness.stale : Freshness.fresh
     let count = 0
     let bucket = op.bucket
-    for (let isDue = false; bucket < BUCKETS && keys.length < bytesMax && !isDue; bucket++) {
+    for (let isOutOfTime = false; bucket < BUCKET_COUNT && keys.length < bytesMax && !isOutOfTime; bucket++) {
       engine.forEachInBucket(op.partition, bucket, (entry) => {
-        if (engine.regionId(entry) !== op.regionId || engine.freshness(entry, nowMs) > oldest) return
-        const before = keys.length
+        if (engine.regionId(entry) !== op.regionId || engine.freshness(entry, nowMs) > worstFreshness) return
+        const lengthBeforeKey = keys.length
         keys.varint(engine.keyBytes(entry))
         const start = keys.length
         engine.copyKey(entry, keys)
-        const isShown =
+        const mayRead =
           engine.admits(entry, op.roles) && grants?.allow(May.read, keys.bytes, start, keys.length) !== false
-        if (isShown && glob.matches(keys.bytes, start, keys.length)) count++
-        else keys.length = before
+        if (mayRead && glob.matches(keys.bytes, start, keys.length)) count++
+        else keys.length = lengthBeforeKey
       })
-      isDue = clock.monotonicMs() - begunMs >= SCAN_MS_MAX
+      isOutOfTime = clock.monotonicMs() - begunMs >= SCAN_MS_MAX
     }
+    // A scan that includes stale entries also lists the keys that are being loaded, so that they can be invalidated.
     const loads = op.flags & Flag.stale ? replicator.fillLeases.loading(op.partition, op.regionId) : []
     for (const { hash, key } of loads) {
-      const at = hash >>> BUCKET_SHIFT
-      if (at < op.bucket || at >= bucket || !glob.matches(key, 0, key.length)) continue
+      const loadBucket = hash >>> BUCKET_SHIFT
+      if (loadBucket < op.bucket || loadBucket >= bucket || !glob.matches(key, 0, key.length)) continue
       if (grants?.allow(May.read, key, 0, key.length) === false) continue
       keys.blob(key)
       count++
     }
     // A client that scans in order to delete relies on the page being complete, so the page waits until a quorum has
     // confirmed this primary (R124).
-    const waits =
+    const needsConfirmation =
       (op.flags & Flag.stale) !== 0 && op.readKind === ReadCode.linearizable && this.#confirmsPages
     const start = w.length
-    if (!waits) writeResult(w, requestId, Status.ok)
+    if (!needsConfirmation) writeResult(w, requestId, Status.ok)
     w.varint(bucket)
     w.varint(count)
     w.raw(keys.bytes, 0, keys.length)
-    if (!waits) return
-    const pageSink = this.#access.isCoherent(op)
+    if (!needsConfirmation) return
+    const pageSink = this.#replicas.isCoherent(op)
       ? new InvalidationBarrier(sink, replicator.unacknowledged, replica.partition, undefined)
       : sink
     const outcome = new Outcome(pageSink, requestId, op.opcode, begunMs + timeoutMs)

@@ -1,7 +1,10 @@
 /**
- * Turns INVALIDATE_TAGS, INVALIDATE_ANNOUNCED, FIND_PATTERN and FIND_PREFIX into searches
- * (replication/primary/searches.ts), within what their caller may do. A search is one request that visits many
- * partitions of the node. It outlasts its frame and its `Operation`, so it gets copies of their data.
+ * Handles the requests that visit many partitions of a node: INVALIDATE_TAGS, INVALIDATE_ANNOUNCED, FIND_PATTERN and
+ * FIND_PREFIX. Each becomes a search (replication/primary/searches.ts) that is limited by the caller's permissions. A
+ * search goes on after the request's frame and `Operation` are reused, so it gets copies of their data.
+ *
+ * If a region is shared with other sites (clusters), a client first announces an invalidation to them, and then sends
+ * the announcement along with INVALIDATE_ANNOUNCED.
  */
 
 import { type Engine, type EntryIndex, Freshness } from '../engine/engine.ts'
@@ -26,22 +29,22 @@ import type { OperationContext } from './operation-context.ts'
 import { unknownRegion } from './replica-access.ts'
 
 /**
- * An announced invalidation stamp (a Lamport timestamp) that is further ahead of this node's highest is refused,
- * because nodes never differ that much.
+ * How far an announced invalidation stamp (a Lamport timestamp) may exceed the highest stamp of this node. Nodes never
+ * differ that much, so a higher stamp is refused as invalid.
  */
 const STAMP_LEAD_MAX = 2 ** 24
-const HASHES = 2 ** 32
-/** A visit ends after the page of the index in which it has seen this many entries. */
+const HASH_END = 2 ** 32
+/** One step of a search reads whole pages of the index until it has this many entries. */
 const ENTRIES_PER_VISIT = 512
 
 export class SearchRequests {
   readonly #engine: Engine
   readonly #replicator: Replicator
   readonly #clock: Clock
-  readonly #key = new ByteWriter(256)
-  readonly #lists = new AskedLists()
+  readonly #keyBuffer = new ByteWriter(256)
+  readonly #partitionLists = new AskedLists()
   // The following flags are false only in tests that break their rules.
-  readonly #needsLevel: boolean
+  readonly #checksFeatureLevel: boolean
   readonly #checksGrants: boolean
   readonly #scopesInvalidationStamps: boolean
 
@@ -49,7 +52,7 @@ export class SearchRequests {
     this.#engine = engine
     this.#replicator = replicator
     this.#clock = clock
-    this.#needsLevel = keeps(brokenRules, 'marks-need-level')
+    this.#checksFeatureLevel = keeps(brokenRules, 'marks-need-level')
     this.#checksGrants = keeps(brokenRules, 'invalidation-within-grants')
     this.#scopesInvalidationStamps = keeps(brokenRules, 'mark-within-grants')
   }
@@ -62,17 +65,17 @@ export class SearchRequests {
     const request: SearchRequest = {
       region,
       durability: durabilityOf(op.durability, region),
-      partitions: this.#lists.read(op, body, topology.partitions.length),
+      partitions: this.#partitionLists.read(op, body, topology.partitions.length),
       outcome: new Outcome(sink, requestId, op.opcode, this.#clock.monotonicMs() + timeoutMs),
     }
     const link = this.#replicator.sites.get(op.regionId)
-    const sends = link?.sends === true
+    const sendsToSites = link?.sends === true
     if (op.opcode === Opcode.findPattern || op.opcode === Opcode.findPrefix) {
       // Other sites may hold matching keys in any partition, so every partition is reported as a match (X1).
-      const isEverywhere = sends && op.opcode === Opcode.findPrefix
+      const matchesAllPartitions = sendsToSites && op.opcode === Opcode.findPrefix
       this.#replicator.keySearches.add(
         request,
-        isEverywhere ? () => 'found' : this.#keyVisitor(op, body, access),
+        matchesAllPartitions ? () => 'found' : this.#keyVisitor(op, body, access),
       )
       return
     }
@@ -81,16 +84,17 @@ export class SearchRequests {
       op.opcode === Opcode.invalidateAnnounced
         ? decode(ANNOUNCEMENT, body.subarray(op.patternStart, op.patternEnd))
         : undefined
-    const isImported = announcement !== undefined && this.#announced(op, announcement, access)
+    const isImported = announcement !== undefined && this.#adoptAnnouncement(op, announcement, access)
     if (isImported && op.tagCount === 0) {
       const { keySearches, tagStream, sites } = this.#replicator
       keySearches.add(request, tagStream.clearing(sites.require(op.regionId)))
       return
     }
-    // A client that does not know of the other sites yet falls back on INVALIDATE, which each partition sends to them.
-    if (op.opcode === Opcode.invalidateTags && sends)
+    // This client does not know of the other sites yet. The error makes it fall back on INVALIDATE, which each
+    // partition forwards to those sites.
+    if (op.opcode === Opcode.invalidateTags && sendsToSites)
       throw new CacheError('UNSUPPORTED', 'the region has other sites: use ANNOUNCE or INVALIDATE')
-    if (!isSupported(topology, 'tagMarks') && this.#needsLevel)
+    if (!isSupported(topology, 'tagMarks') && this.#checksFeatureLevel)
       throw new CacheError('UNSUPPORTED', 'not every node knows this operation yet: use INVALIDATE')
     if (op.tagCount === 0) throw invalidArgument('no tag to invalidate')
     this.#replicator.tagInvalidator.invalidate({
@@ -103,8 +107,8 @@ export class SearchRequests {
       tags: Array.from(tagViews(op, body), (tag) => new Uint8Array(tag)),
       staleMs: Math.min(op.graceMs, TTL_MS_MAX),
       scopes: this.#scopesInvalidationStamps ? access.keys(op.regionId)?.where(May.delete) : undefined,
-      require: isImported ? undefined : this.#deletable(op, access),
-      announcement: sends ? announcement : undefined,
+      require: isImported ? undefined : this.#deletePermissionCheck(op, access),
+      announcement: sendsToSites ? announcement : undefined,
     })
   }
 
@@ -112,7 +116,7 @@ export class SearchRequests {
    * Adopts the invalidation stamp and the position with which an invalidation was announced to the sites (X11).
    * @returns whether the invalidation comes from another site
    */
-  #announced(
+  #adoptAnnouncement(
     op: Operation,
     { site, position, invalidationStamp }: Announcement,
     access: CallerAccess,
@@ -132,7 +136,7 @@ export class SearchRequests {
   }
 
   /** The check that the caller may delete an entry (R131); undefined if it may delete all. */
-  #deletable(
+  #deletePermissionCheck(
     { regionId, roles }: Operation,
     access: CallerAccess,
   ): ((entry: EntryIndex) => void) | undefined {
@@ -156,25 +160,26 @@ export class SearchRequests {
   }
 
   /**
-   * Looks for a key that a SCAN of stale entries and loads would list, or for one that a CLEAR would concern. Running
-   * loads are checked first, because a load that ends later leaves an entry, perhaps on a page that was already read.
+   * Returns a function that checks whether a partition has a matching key, so that the client can skip the other
+   * partitions in its SCAN or CLEAR. Keys that are being loaded count too. They are checked first, because a load that
+   * ends during the search could store its entry on a page that was already read.
    */
   #keyVisitor(op: Operation, body: Uint8Array, access: CallerAccess): Visit {
     const engine = this.#engine
     const { regionId, roles } = op
     const isPattern = op.opcode === Opcode.findPattern
     const matches = keyMatcher(op, body, access)
-    let [visited, hash] = [-1, 0]
+    let [currentPartition, hash] = [-1, 0]
     return (replica, isLate) => {
-      if (replica.partition !== visited) {
-        visited = replica.partition
+      if (replica.partition !== currentPartition) {
+        currentPartition = replica.partition
         hash = 0
-        const loads = this.#replicator.fillLeases.loading(visited, regionId)
+        const loads = this.#replicator.fillLeases.loading(currentPartition, regionId)
         if (loads.some(({ key }) => matches(key, key.length))) return 'found'
       }
       const entries: EntryIndex[] = []
-      while (hash < HASHES && entries.length < ENTRIES_PER_VISIT)
-        hash = engine.collectFrom(visited, hash, entries)
+      while (hash < HASH_END && entries.length < ENTRIES_PER_VISIT)
+        hash = engine.collectFrom(currentPartition, hash, entries)
       const nowMs = this.#replicator.timeMs(replica)
       for (const entry of entries) {
         if (engine.regionId(entry) !== regionId) continue
@@ -184,15 +189,15 @@ export class SearchRequests {
           return 'found'
       }
       // A partition that takes too long is reported as a match. The client then reads it page by page.
-      return hash >= HASHES ? 'none' : isLate ? 'found' : 'again'
+      return hash >= HASH_END ? 'none' : isLate ? 'found' : 'again'
     }
   }
 
   /** Copies the entry's key into a shared buffer, which is valid until the next call. */
   #keyOf(entry: EntryIndex): ByteWriter {
-    this.#key.clear()
-    this.#engine.copyKey(entry, this.#key)
-    return this.#key
+    this.#keyBuffer.clear()
+    this.#engine.copyKey(entry, this.#keyBuffer)
+    return this.#keyBuffer
   }
 }
 
@@ -201,10 +206,11 @@ function keyMatcher(
   body: Uint8Array,
   access: CallerAccess,
 ): (key: Uint8Array, length: number) => boolean {
-  const wanted = new Uint8Array(body.subarray(op.patternStart, op.patternEnd))
+  const patternOrPrefix = new Uint8Array(body.subarray(op.patternStart, op.patternEnd))
   if (op.opcode === Opcode.findPrefix)
-    return (key, length) => length >= wanted.length && wanted.every((byte, at) => key[at] === byte)
-  const glob = new Glob(wanted)
+    return (key, length) =>
+      length >= patternOrPrefix.length && patternOrPrefix.every((byte, at) => key[at] === byte)
+  const glob = new Glob(patternOrPrefix)
   const grants = access.keys(op.regionId)
   return (key, length) => glob.matches(key, 0, length) && grants?.allow(May.read, key, 0, length) !== false
 }

@@ -2,8 +2,8 @@
  * Authenticates the caller of a client's stream: in the handshake, and again when the client sends a new token, while
  * its operations go on.
  *
- * The name and the roles of a stream never change, so that what was allowed when it began, such as a subscription, is
- * allowed until it ends.
+ * A new token must have the same name and roles as the first, because subscriptions and other long-running requests
+ * were authorized for that identity.
  */
 
 import { CacheError, toCacheError } from '../kernel/errors.ts'
@@ -27,12 +27,12 @@ export class SessionCaller {
   readonly #callers: Callers
   readonly #remote: Remote
   readonly #events: SessionCallerEvents
-  #early: Uint8Array[] = []
+  #earlyFrames: Uint8Array[] = []
   #earlyBytes = 0
   #isRenewing = false
   /** The newest token that arrived while another token was being checked. */
   #nextToken: string | undefined
-  #isOver = false
+  #isClosed = false
 
   constructor(callers: Callers, remote: Remote, events: SessionCallerEvents) {
     this.#callers = callers
@@ -40,19 +40,19 @@ export class SessionCaller {
     this.#events = events
   }
 
-  /** Checks the token, and calls `known` or `refused`. If the check is synchronous, a refusal is thrown instead. */
+  /** Checks the token, and reports the result as an event. If the check is synchronous, a refusal is thrown instead. */
   identify(token: string): void {
-    const settled = (identity: Identity): void => {
-      if (this.#isOver) return
+    const accept = (identity: Identity): void => {
+      if (this.#isClosed) return
       this.identity = identity
       this.#events.known()
     }
-    const found = this.#callers.identify(this.#remote, token)
-    if (found instanceof Promise)
-      found.then(settled).catch((error: unknown) => {
-        if (!this.#isOver) this.#events.refused(toCacheError(error))
+    const identityOrPromise = this.#callers.identify(this.#remote, token)
+    if (identityOrPromise instanceof Promise)
+      identityOrPromise.then(accept).catch((error: unknown) => {
+        if (!this.#isClosed) this.#events.refused(toCacheError(error))
       })
-    else settled(found)
+    else accept(identityOrPromise)
   }
 
   /** Keeps a frame that arrived before the caller was known. @throws CacheError PROTOCOL_ERROR if there are too many */
@@ -60,13 +60,13 @@ export class SessionCaller {
     this.#earlyBytes += body.length
     if (this.#earlyBytes > EARLY_BYTES_MAX)
       throw new CacheError('PROTOCOL_ERROR', `more than ${EARLY_BYTES_MAX} bytes before WELCOME`)
-    this.#early.push(body.slice())
+    this.#earlyFrames.push(body.slice())
   }
 
   takeEarly(): readonly Uint8Array[] {
-    const early = this.#early
-    this.#early = []
-    return early
+    const frames = this.#earlyFrames
+    this.#earlyFrames = []
+    return frames
   }
 
   /** Checks a new token of the client. Only one check runs at a time. */
@@ -76,11 +76,11 @@ export class SessionCaller {
       return
     }
     this.#isRenewing = true
-    void this.#renewed(token).then(() => {
+    void this.#checkNewToken(token).then(() => {
       this.#isRenewing = false
       const next = this.#nextToken
       this.#nextToken = undefined
-      if (next !== undefined && !this.#isOver) this.renew(next)
+      if (next !== undefined && !this.#isClosed) this.renew(next)
     })
   }
 
@@ -91,14 +91,14 @@ export class SessionCaller {
   }
 
   close(): void {
-    this.#isOver = true
-    this.#early = []
+    this.#isClosed = true
+    this.#earlyFrames = []
   }
 
-  async #renewed(token: string): Promise<void> {
+  async #checkNewToken(token: string): Promise<void> {
     try {
       const identity = await this.#callers.identify(this.#remote, token)
-      if (this.#isOver) return
+      if (this.#isClosed) return
       if (isSameCaller(identity, this.identity)) {
         this.identity = identity
         return
@@ -110,7 +110,7 @@ export class SessionCaller {
         ),
       )
     } catch (error) {
-      if (!this.#isOver) this.#events.unchanged(toCacheError(error))
+      if (!this.#isClosed) this.#events.unchanged(toCacheError(error))
     }
   }
 }

@@ -39,8 +39,8 @@ export class SessionNear {
   /** @returns the feed that tracks the operation's key, or undefined if the client is not to cache the answer */
   feedFor(op: Operation, body: Uint8Array, { engine, replicator }: DataPlane): NearFeed | undefined {
     if (!(op.flags & (Flag.track | Flag.trackIfHot))) return undefined
-    const isTracked = (op.flags & Flag.track) !== 0
-    if (!isTracked && !this.#isHot(op, body, engine)) return undefined
+    const isAlwaysTracked = (op.flags & Flag.track) !== 0
+    if (!isAlwaysTracked && !this.#isHot(op, body, engine)) return undefined
     if (this.feed === undefined || this.feed.isOver) {
       const flushSoon = (): void => this.#responses.flushSoon()
       const { clock, scheduler } = this.#ports
@@ -50,7 +50,7 @@ export class SessionNear {
       this.feed = new NearFeed(ports, this.feed)
       this.feed.hold()
     }
-    if (isTracked && op.flags & Flag.update) this.feed.takesValues = true
+    if (isAlwaysTracked && op.flags & Flag.update) this.feed.takesValues = true
     return this.feed
   }
 
@@ -64,10 +64,17 @@ export class SessionNear {
       plane.counters.answeredNear(regionId, Math.min(hits, HITS_MAX), Math.min(absent, hits, HITS_MAX))
     }
     for (const { regionId, key, hits } of keys) {
-      const isKey = key.length <= this.#ports.options.keyBytesMax && plane.replicator.region(regionId)
-      if (!isKey || this.#access.keys(regionId)?.allow(May.read, key, 0, key.length) === false) continue
-      const place = { regionId, keyStart: 0, keyEnd: key.length }
-      this.#ports.calls.requested(plane.engine, place, key, 'nearHits', Math.min(hits, HITS_MAX), clientName)
+      const isValidKey = key.length <= this.#ports.options.keyBytesMax && plane.replicator.region(regionId)
+      if (!isValidKey || this.#access.keys(regionId)?.allow(May.read, key, 0, key.length) === false) continue
+      const keyRange = { regionId, keyStart: 0, keyEnd: key.length }
+      this.#ports.calls.requested(
+        plane.engine,
+        keyRange,
+        key,
+        'nearHits',
+        Math.min(hits, HITS_MAX),
+        clientName,
+      )
     }
   }
 

@@ -29,11 +29,13 @@ export interface SessionResultsParts {
 }
 
 export class SessionResults implements OutcomeSink, LargeResults {
-  /** Operations without an outcome yet. A write is counted before it runs, a read once it waits. */
+  /**
+   * The number of operations without a result yet. A write is counted before it runs, a read when it starts to wait.
+   */
   waiting = 0
   /** Bytes held by results that wait. */
   heldBytes = 0
-  /** How often a value was too large for its result. */
+  /** How often the client was told to ask for a large value again on a bulk stream. */
   tooLarge = 0
   readonly downloads: Downloads
   /** Receives the results of reads that had to wait. */
@@ -43,6 +45,7 @@ export class SessionResults implements OutcomeSink, LargeResults {
       this.waits(outcome)
     },
     completed: (outcome) => {
+      // A read that never waited was not counted, so balance the decrement that follows.
       if (!outcome.waits) this.waiting++
       this.completed(outcome)
     },
@@ -54,14 +57,14 @@ export class SessionResults implements OutcomeSink, LargeResults {
   readonly #parts: SessionResultsParts
   readonly #responses: ResponseWriter
   readonly #out: ByteWriter
-  readonly #calls: CallTimer
+  readonly #callTimer: CallTimer
   #isClosed = false
 
   constructor(parts: SessionResultsParts) {
     this.#parts = parts
     this.#responses = parts.responses
     this.#out = parts.responses.results
-    this.#calls = parts.calls
+    this.#callTimer = parts.calls
     this.downloads = new Downloads(parts.stream, (requestId) => parts.calls.answered(requestId))
   }
 
@@ -70,11 +73,11 @@ export class SessionResults implements OutcomeSink, LargeResults {
     if (this.#isClosed) return
     this.heldBytes -= outcome.heldBytes
     // A FETCH with the status `again` has waited for another client's load, which does not make it a slow call.
-    if (outcome.status === Status.again) this.#calls.forget(outcome.requestId)
-    else if (outcome.status !== Status.chunked) this.#calls.answered(outcome.requestId)
+    if (outcome.status === Status.again) this.#callTimer.forget(outcome.requestId)
+    else if (outcome.status !== Status.chunked) this.#callTimer.answered(outcome.requestId)
     this.#writeOutcome(outcome)
     this.#parts.traced.answered(outcome.requestId)
-    this.#written()
+    this.#flushAndResume()
     if (outcome.status !== Status.chunked) return
     // The result must precede the chunks.
     this.#responses.flush(0)
@@ -95,15 +98,15 @@ export class SessionResults implements OutcomeSink, LargeResults {
     if (this.#isClosed) return
     writeErrorResult(this.#out, requestId, error.code, error.message)
     this.#parts.traced.answered(requestId)
-    this.#calls.answered(requestId, error.code)
-    this.#written()
+    this.#callTimer.answered(requestId, error.code)
+    this.#flushAndResume()
   }
 
   statusFor(bytes: number): number {
     const { stream, isBulk, mediumBytesMax } = this.#parts
     if (isBulk) return Status.chunked
-    const underWay = stream.queuedBytes + this.#responses.bytes + this.heldBytes + bytes
-    if (bytes <= mediumBytesMax && underWay <= MEDIUM_UNDER_WAY_BYTES_MAX) return Status.ok
+    const unsentBytes = stream.queuedBytes + this.#responses.bytes + this.heldBytes + bytes
+    if (bytes <= mediumBytesMax && unsentBytes <= MEDIUM_UNDER_WAY_BYTES_MAX) return Status.ok
     this.tooLarge++
     return Status.large
   }
@@ -111,11 +114,11 @@ export class SessionResults implements OutcomeSink, LargeResults {
   send(requestId: number, value: LargeValue): void {
     if (this.#parts.isBulk) {
       this.downloads.start(requestId, value)
-      this.#calls.transfers(requestId, value.totalBytes)
+      this.#callTimer.transfers(requestId, value.totalBytes)
     } else this.#responses.attach(value)
   }
 
-  /** Stops sending. Outcomes that complete later still lower `waiting`. */
+  /** Stops sending. Operations that complete later still lower `waitingCount`. */
   close(): void {
     this.#isClosed = true
     this.#responses.close()
@@ -130,7 +133,7 @@ export class SessionResults implements OutcomeSink, LargeResults {
       } catch (error) {
         const { code, message } = toCacheError(error)
         writeErrorResult(this.#out, outcome.requestId, code, message)
-        this.#calls.answered(outcome.requestId, code)
+        this.#callTimer.answered(outcome.requestId, code)
         return
       }
     }
@@ -138,7 +141,7 @@ export class SessionResults implements OutcomeSink, LargeResults {
     if (large !== undefined && status !== Status.chunked) this.#responses.attach(large)
   }
 
-  #written(): void {
+  #flushAndResume(): void {
     if (this.#responses.isFull) this.#responses.flush(0)
     else this.#responses.flushSoon()
     this.#parts.runner.resume()

@@ -1,4 +1,7 @@
-/** Hands the writes of one client's stream to their primaries, with the ids by which a retry is recognised. */
+/**
+ * Passes the writes of one client's stream to their primaries. Each write has an operation id, made of a session id and
+ * a counter. The node's session table stores results by that id, so that a retry is not applied twice.
+ */
 
 import type { Clock } from '../kernel/clock.ts'
 import { invalidArgument } from '../kernel/errors.ts'
@@ -19,19 +22,19 @@ export class SessionWrites {
   readonly #sessionLow: number
   readonly #sessionHigh: number
   /** Other sessions whose operation ids the stream has used. */
-  readonly #foreign = new Set<string>()
+  readonly #foreignSessions = new Set<string>()
   /**
    * Caches the stream's own session to save a look-up per frame. The session table releases it after a long time
    * without writes.
    */
-  #session: SessionOutcomes | undefined
+  #ownSession: SessionOutcomes | undefined
 
   constructor(clock: Clock, results: SessionResults, host: string, session: string) {
     this.#clock = clock
     this.#results = results
     this.#host = host
-    this.#sessionLow = sessionWord(session, 0)
-    this.#sessionHigh = sessionWord(session, 1)
+    this.#sessionLow = sessionIdHalf(session, 0)
+    this.#sessionHigh = sessionIdHalf(session, 1)
   }
 
   /** @throws CacheError when the write is refused */
@@ -45,14 +48,14 @@ export class SessionWrites {
     mayChange = true,
   ): WriteEffect {
     const replica = dispatcher.writable(op, body)
-    const own = op.session === ''
-    if (!own) this.#checkForeign(op.session)
+    const isOwnSession = op.session === ''
+    if (!isOwnSession) this.#admitForeignSession(op.session)
     const request: WriteRequest = {
       host: this.#host,
       op,
       body,
-      sessionLow: own ? this.#sessionLow : sessionWord(op.session, 0),
-      sessionHigh: own ? this.#sessionHigh : sessionWord(op.session, 1),
+      sessionLow: isOwnSession ? this.#sessionLow : sessionIdHalf(op.session, 0),
+      sessionHigh: isOwnSession ? this.#sessionHigh : sessionIdHalf(op.session, 1),
       requestId,
       sink: this.#results,
       deadlineMs: this.#clock.monotonicMs() + timeoutMs,
@@ -70,21 +73,25 @@ export class SessionWrites {
     }
   }
 
-  /** The session that holds the answer of a recorded read. Undefined if the read has no id, or the table is full. */
+  /**
+   * Returns the session in which to store a read's answer for retries, or undefined if the read has no operation id or
+   * the session table is full.
+   */
   sessionOfRead({ replicator }: DataPlane, { counter, session }: Operation): SessionOutcomes | undefined {
     if (counter === 0) return undefined
-    const [low, high] = [sessionWord(session, 0), sessionWord(session, 1)]
-    if (low !== this.#sessionLow || high !== this.#sessionHigh) this.#checkForeign(session)
+    const [low, high] = [sessionIdHalf(session, 0), sessionIdHalf(session, 1)]
+    if (low !== this.#sessionLow || high !== this.#sessionHigh) this.#admitForeignSession(session)
     return replicator.operations.open(low, high, this.#host)
   }
 
   /** Lets the nodes forget the results of operations below `firstIncomplete`, which the client will not retry. */
   advanceWatermark(plane: DataPlane, firstIncomplete: number): void {
-    // When the session table is full, each write is refused on its own; reads continue.
-    if (this.#session?.isReleased !== false)
-      this.#session = plane.replicator.operations.open(this.#sessionLow, this.#sessionHigh, this.#host)
-    const session = this.#session
-    // Only progress keeps a session alive: otherwise it would outlive its copies on the other replicas.
+    // A full session table is no error here, because the frame's reads must still run. Its writes are refused later.
+    if (this.#ownSession?.isReleased !== false)
+      this.#ownSession = plane.replicator.operations.open(this.#sessionLow, this.#sessionHigh, this.#host)
+    const session = this.#ownSession
+    // The session's lifetime is extended only when the watermark advances. The other replicas learn only of advances,
+    // and the session must not live longer here than there.
     if (session !== undefined && firstIncomplete > session.watermark) {
       session.lastWriteMs = this.#clock.monotonicMs()
       plane.replicator.advanceWatermark(session, firstIncomplete)
@@ -94,18 +101,18 @@ export class SessionWrites {
   /**
    * Limits the number of other sessions that a stream uses, so that one client cannot fill the shared session table.
    */
-  #checkForeign(session: string): void {
-    if (this.#foreign.has(session)) return
-    if (this.#foreign.size >= FOREIGN_SESSIONS_MAX) {
+  #admitForeignSession(session: string): void {
+    if (this.#foreignSessions.has(session)) return
+    if (this.#foreignSessions.size >= FOREIGN_SESSIONS_MAX) {
       throw invalidArgument(
         `ids of more than ${FOREIGN_SESSIONS_MAX} other sessions on one stream; use the stream's own`,
       )
     }
-    this.#foreign.add(session)
+    this.#foreignSessions.add(session)
   }
 }
 
 /** The low (0) or high (1) half of a session's 64 bits. */
-function sessionWord(session: string, half: 0 | 1): number {
+function sessionIdHalf(session: string, half: 0 | 1): number {
   return Number.parseInt(session.slice(8 * half, 8 * half + 8), 16) >>> 0
 }

@@ -1,5 +1,5 @@
 /**
- * Limits how long a node works for one client before it serves others: OPERATIONS_MAX operations or MS_MAX. Most
+ * Limits how long a node works for one client before it serves others: OPERATIONS_MAX operations or SLICE_MS_MAX. Most
  * operations take microseconds, so the clock is read only after operations that may take longer.
  */
 
@@ -11,35 +11,35 @@ import { specOf } from '../wire/operation-specs.ts'
 type TurnScheduler = Pick<Scheduler, 'nextTurn' | 'endOfTurn'>
 
 const OPERATIONS_MAX = 2048
-const MS_MAX = 5
+const SLICE_MS_MAX = 5
 /** The most streams that send in one event-loop turn. Each write takes up to 50 µs, most of it in the kernel. */
 export const STREAMS_PER_TURN = 256
 
 export class TimeSlice {
   readonly #clock: Clock
-  #left = 0
-  #endsMs = 0
+  #operationsLeft = 0
+  #deadlineMs = 0
 
   constructor(clock: Clock) {
     this.#clock = clock
   }
 
   get isOver(): boolean {
-    return this.#left <= 0
+    return this.#operationsLeft <= 0
   }
 
   begin(nowMs: number): void {
-    this.#left = OPERATIONS_MAX
-    this.#endsMs = nowMs + MS_MAX
+    this.#operationsLeft = OPERATIONS_MAX
+    this.#deadlineMs = nowMs + SLICE_MS_MAX
   }
 
   /** Counts one operation against the slice. */
   counts(): void {
-    this.#left--
+    this.#operationsLeft--
   }
 
   carriedOut(opcode: number): void {
-    if (specOf(opcode).isSlow && this.#clock.monotonicMs() >= this.#endsMs) this.#left = 0
+    if (specOf(opcode).isSlow && this.#clock.monotonicMs() >= this.#deadlineMs) this.#operationsLeft = 0
   }
 }
 
@@ -50,7 +50,7 @@ export class TimeSlice {
 export class Sends implements TurnScheduler {
   readonly #scheduler: TurnScheduler
   readonly #taskQueue: TaskQueue
-  #dueAtEndOfTurn = 0
+  #endOfTurnSendCount = 0
 
   constructor(scheduler: TurnScheduler) {
     this.#scheduler = scheduler
@@ -62,13 +62,13 @@ export class Sends implements TurnScheduler {
   }
 
   endOfTurn(send: () => void): void {
-    if (this.#dueAtEndOfTurn >= STREAMS_PER_TURN) {
+    if (this.#endOfTurnSendCount >= STREAMS_PER_TURN) {
       this.#taskQueue.await(send)
       return
     }
-    this.#dueAtEndOfTurn++
+    this.#endOfTurnSendCount++
     this.#scheduler.endOfTurn(() => {
-      this.#dueAtEndOfTurn--
+      this.#endOfTurnSendCount--
       send()
     })
   }

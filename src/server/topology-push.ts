@@ -24,10 +24,10 @@ const PUSH_PAUSE_MS = 20
 export class TopologyPush {
   readonly #stream: FrameStream
   readonly #ports: TopologyPushPorts
-  #pushedMs = Number.NEGATIVE_INFINITY
-  #knowsChanges = false
+  #lastPushMs = Number.NEGATIVE_INFINITY
+  #supportsChangeFrames = false
   /** The topology that the client received last. */
-  #sent: Topology | undefined
+  #lastSentTopology: Topology | undefined
   /** Set while a newer topology waits for the end of the pause. */
   #timer: Timer | undefined
 
@@ -36,10 +36,10 @@ export class TopologyPush {
     this.#ports = ports
   }
 
-  /** The client received this topology with WELCOME. */
+  /** Records the client's protocol version and the topology that it received with WELCOME. */
   greeted(protocolVersion: number, topology: Topology | undefined): void {
-    this.#knowsChanges = protocolVersion >= TOPOLOGY_CHANGE_VERSION
-    this.#sent = topology
+    this.#supportsChangeFrames = protocolVersion >= TOPOLOGY_CHANGE_VERSION
+    this.#lastSentTopology = topology
   }
 
   /** Whether the newest topology is still to be sent. */
@@ -49,7 +49,7 @@ export class TopologyPush {
 
   /** Sends this topology, or a newer one after the pause. */
   push(plane: DataPlane): void {
-    const pauseMs = this.#pushedMs + PUSH_PAUSE_MS - this.#ports.clock.monotonicMs()
+    const pauseMs = this.#lastPushMs + PUSH_PAUSE_MS - this.#ports.clock.monotonicMs()
     if (pauseMs <= 0) this.#send(plane)
     else this.#timer ??= this.#ports.scheduler.after(pauseMs, () => this.#sendNewest())
   }
@@ -66,11 +66,12 @@ export class TopologyPush {
   }
 
   #send(plane: DataPlane): void {
-    const sent = this.#knowsChanges ? this.#sent : undefined
-    const frame = sent === undefined ? plane.topologyFrame : plane.frameSince(sent)
+    const baseTopology = this.#supportsChangeFrames ? this.#lastSentTopology : undefined
+    const frame = baseTopology === undefined ? plane.topologyFrame : plane.frameSince(baseTopology)
     if (frame === undefined) return
-    this.#sent = plane.topology
-    this.#pushedMs = this.#ports.clock.monotonicMs()
+    this.#lastSentTopology = plane.topology
+    this.#lastPushMs = this.#ports.clock.monotonicMs()
+    // All clients share the frame, so a stream that does not copy what it sends gets its own copy.
     this.#stream.send(this.#stream.copies ? frame : frame.slice())
   }
 }

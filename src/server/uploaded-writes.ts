@@ -1,10 +1,11 @@
 /**
- * Writes whose value the client uploads in chunks first, from the first chunk until the operation is logged or refused.
+ * Handles writes of large values. The client uploads the value in chunks, and then sends a set that names the upload.
+ * The value is staged (copied to the replicas ahead of the write), and the set runs once enough replicas hold it. The
+ * set is abandoned at its deadline, when the client cancels it, or when the stream ends. A small upload is written like
+ * any other value.
  *
- * Chunks of a bulk stream are processed in steps, so that small operations do not wait
- * (replication/large-values/bulk-pace.ts). The set that names an upload sends the value to the replicas and runs once
- * enough of them hold it. It is abandoned at its deadline, when the client cancels it, or when the stream ends. An
- * upload that turns out to be small is written like any other value.
+ * Chunks of a bulk stream are processed in steps with pauses between them, so that small operations are not delayed
+ * (replication/large-values/bulk-pace.ts).
  */
 
 import type { LargeValue } from '../engine/engine.ts'
@@ -43,16 +44,16 @@ export interface UploadedWritesPorts {
 }
 
 /** A large write whose value is being copied to the replicas. */
-interface Staging {
-  readonly giveUp: () => void
+interface StagingWrite {
+  readonly abort: () => void
   readonly timer: Timer
 }
 
 export class UploadedWrites {
   readonly #ports: UploadedWritesPorts
-  readonly #staging = new Map<number, Staging>()
+  readonly #stagingWrites = new Map<number, StagingWrite>()
   #uploads: Uploads | undefined
-  #steps: BulkSteps | undefined
+  #pacer: BulkSteps | undefined
   #closed = false
 
   constructor(ports: UploadedWritesPorts) {
@@ -61,16 +62,16 @@ export class UploadedWrites {
 
   /** The number of writes that wait for their replicas to hold the value. */
   get waiting(): number {
-    return this.#staging.size
+    return this.#stagingWrites.size
   }
 
   get uploadCount(): number {
     return this.#uploads?.count ?? 0
   }
 
-  /** Whether no chunk may be processed until `rested`. */
+  /** Whether the processing of chunks is paused until `onPauseEnded` is called. */
   get isResting(): boolean {
-    return this.#steps?.isResting === true
+    return this.#pacer?.isResting === true
   }
 
   /**
@@ -79,10 +80,10 @@ export class UploadedWrites {
    */
   chunk(r: ByteReader, isBulk: boolean): void {
     this.#uploads ??= new Uploads(this.#ports.valueBytesMax, () => this.#ports.dataPlane())
-    this.#steps ??= this.#ports.dataPlane()?.replicator.pace.steps(() => this.#ports.rested())
+    this.#pacer ??= this.#ports.dataPlane()?.replicator.pace.steps(() => this.#ports.rested())
     const bytes = r.remaining
     this.#uploads.chunk(r, this.#ports.clock.monotonicMs())
-    if (isBulk) this.#steps?.spend(bytes)
+    if (isBulk) this.#pacer?.spend(bytes)
   }
 
   /** The client no longer needs the upload. */
@@ -95,12 +96,14 @@ export class UploadedWrites {
    * @throws CacheError when it is refused; nothing has changed then
    */
   set(plane: DataPlane, op: Operation, body: Uint8Array, requestId: number): void {
-    const named = this.#uploads?.peek(op.uploadId)
-    if (named !== undefined) this.#ports.uploadUsed(requestId, named.totalBytes, named.firstMs)
-    // Only now is it known that the caller may write, so only now may entries be evicted for it.
-    if (named?.lacksMemory === true) {
+    const uploadState = this.#uploads?.peek(op.uploadId)
+    if (uploadState !== undefined)
+      this.#ports.uploadUsed(requestId, uploadState.totalBytes, uploadState.firstMs)
+    // The upload was refused for lack of memory. Eviction for a retry starts only here, because the chunks alone did
+    // not show that the caller may write.
+    if (uploadState?.lacksMemory === true) {
       plane.dispatcher.writable(op, body)
-      plane.replicator.room.awaitValue(named.totalBytes, op.regionId)
+      plane.replicator.room.awaitValue(uploadState.totalBytes, op.regionId)
     }
     const upload = this.#uploads?.take(op.uploadId)
     if (upload === undefined) {
@@ -108,12 +111,12 @@ export class UploadedWrites {
     }
     if (upload instanceof Uint8Array) {
       // The value is small enough for an ordinary set, which expects key and value in one buffer.
-      const joined = new Uint8Array(body.length + upload.length)
-      joined.set(body)
-      joined.set(upload, body.length)
+      const bodyWithValue = new Uint8Array(body.length + upload.length)
+      bodyWithValue.set(body)
+      bodyWithValue.set(upload, body.length)
       op.valueStart = body.length
-      op.valueEnd = joined.length
-      this.#ports.write(plane.dispatcher, op, joined, requestId, undefined)
+      op.valueEnd = bodyWithValue.length
+      this.#ports.write(plane.dispatcher, op, bodyWithValue, requestId, undefined)
       return
     }
     try {
@@ -125,7 +128,7 @@ export class UploadedWrites {
 
   /** Cancels the request if it waits here. */
   cancel(requestId: number): void {
-    this.#staging.get(requestId)?.giveUp()
+    this.#stagingWrites.get(requestId)?.abort()
   }
 
   /** Drops uploads without a new chunk since `beforeMs`, a monotonic time. */
@@ -135,53 +138,53 @@ export class UploadedWrites {
 
   close(): void {
     this.#closed = true
-    for (const staging of [...this.#staging.values()]) staging.giveUp()
+    for (const staging of [...this.#stagingWrites.values()]) staging.abort()
     this.#uploads?.close()
-    this.#steps?.stop()
+    this.#pacer?.stop()
   }
 
   /** Copies the value to the replicas. The operation runs once enough of them hold it. */
   #stage(plane: DataPlane, op: Operation, body: Uint8Array, requestId: number, value: LargeValue): void {
-    if (this.#staging.has(requestId)) {
+    if (this.#stagingWrites.has(requestId)) {
       throw invalidArgument(`request ${requestId} is still pending: use a new number for each request`)
     }
     const replica = plane.dispatcher.writable(op, body)
     const { stages } = plane.replicator
-    const own: Operation = Object.assign(new Operation(), op)
+    const opCopy: Operation = Object.assign(new Operation(), op)
     let settled = false
     const finish = (error: CacheError | undefined, staged: StagedValue | undefined): void => {
       if (settled) return
       settled = true
-      this.#staging.get(requestId)?.timer.cancel()
-      this.#staging.delete(requestId)
+      this.#stagingWrites.get(requestId)?.timer.cancel()
+      this.#stagingWrites.delete(requestId)
       if (staged === undefined || this.#closed) {
         if (staged !== undefined) stages.end(staged)
         if (error !== undefined) this.#ports.refused(requestId, error)
         return
       }
       try {
-        this.#ports.write(plane.dispatcher, own, body, requestId, staged)
+        this.#ports.write(plane.dispatcher, opCopy, body, requestId, staged)
       } catch (thrown) {
         this.#ports.refused(requestId, toCacheError(thrown))
       } finally {
         stages.end(staged)
       }
     }
-    const giveUp = stages.begin(replica, value, (staged, error) => finish(error, staged))
+    const abort = stages.begin(replica, value, (staged, error) => finish(error, staged))
     if (settled) return
     const timer = this.#ports.scheduler.after(this.#ports.timeoutMs(op), () => {
-      const late = new CacheError(
+      const timeoutError = new CacheError(
         'TIMEOUT',
         'the value did not reach enough replicas in time; nothing was changed',
       )
-      finish(late, undefined)
-      giveUp()
+      finish(timeoutError, undefined)
+      abort()
     })
-    this.#staging.set(requestId, {
+    this.#stagingWrites.set(requestId, {
       timer,
-      giveUp: () => {
+      abort: () => {
         finish(new CacheError('ABORTED', 'cancelled before it was carried out'), undefined)
-        giveUp()
+        abort()
       },
     })
   }

@@ -1,8 +1,9 @@
 /**
- * Values that a client uploads in chunks before the set that stores them. They belong to their stream and are dropped
- * with it. Bounds: UPLOADS_MAX uploads and four times the largest value per stream, and a limit in bytes for the whole
- * node. A stalled upload loses its space. A rejected upload is not kept, and the set that refers to it receives the
- * reason.
+ * Collects the values that a client uploads in chunks, until a set stores them or the stream ends. If an upload is
+ * rejected or stalls, its bytes are dropped, and the set that names it fails with the reason.
+ *
+ * Bounds: a stream has at most UPLOADS_MAX uploads, which together take at most four times the maximum value size. All
+ * streams of the node also share a budget of bytes.
  */
 
 import { type Engine, INLINE_VALUE_BYTES_MAX, type LargeValue } from '../engine/engine.ts'
@@ -13,7 +14,7 @@ const UPLOADS_MAX = 256
 
 export interface Upload {
   readonly totalBytes: number
-  /** The destination of the bytes; a small value needs no blocks. */
+  /** Receives the bytes. It is a plain array for a small value, and undefined once the upload is rejected. */
   target: LargeValue | Uint8Array | undefined
   refusal: CacheError | undefined
   /** Whether it was refused because the memory of the node had no room for it. */
@@ -34,7 +35,7 @@ export class UploadRoom {
   }
 }
 
-/** Where a node keeps uploads. It has no such place before its first topology. */
+/** The memory for uploads, which exists once the node has its first topology. */
 export interface UploadPlace {
   readonly engine: Engine
   readonly uploadRoom: UploadRoom
@@ -42,15 +43,15 @@ export interface UploadPlace {
 
 export class Uploads {
   readonly #valueBytesMax: number
-  readonly #place: () => UploadPlace | undefined
+  readonly #getStorage: () => UploadPlace | undefined
   /** The node's shared space for uploads. It is set when the first upload is accepted. */
-  #room: UploadRoom | undefined
+  #budget: UploadRoom | undefined
   readonly #uploads = new Map<number, Upload>()
   #heldBytes = 0
 
-  constructor(valueBytesMax: number, place: () => UploadPlace | undefined) {
+  constructor(valueBytesMax: number, storage: () => UploadPlace | undefined) {
     this.#valueBytesMax = valueBytesMax
-    this.#place = place
+    this.#getStorage = storage
   }
 
   /** The number of uploads that no write has used yet, including rejected ones. */
@@ -95,18 +96,18 @@ export class Uploads {
     return this.#uploads.get(uploadId)
   }
 
-  /** Drops uploads without a new chunk since `sinceMs`. */
-  sweep(sinceMs: number): void {
+  /** Drops uploads without a new chunk since `cutoffMs`. */
+  sweep(cutoffMs: number): void {
     for (const upload of this.#uploads.values()) {
-      if (upload.target === undefined || upload.lastMs > sinceMs) continue
+      if (upload.target === undefined || upload.lastMs > cutoffMs) continue
       this.#release(upload)
       upload.refusal = new CacheError('TIMEOUT', 'the upload stalled for too long; send the value again')
     }
   }
 
   /**
-   * Returns a complete upload and removes it from here. @throws CacheError the reason for its rejection, or
-   * INVALID_ARGUMENT
+   * Removes a complete upload, and returns its value.
+   * @throws CacheError the reason why the upload was rejected, or INVALID_ARGUMENT
    */
   take(uploadId: number): LargeValue | Uint8Array {
     const upload = this.#uploads.get(uploadId)
@@ -114,7 +115,7 @@ export class Uploads {
     const { target } = upload
     if (upload.refusal === undefined && target !== undefined && upload.receivedBytes === upload.totalBytes) {
       this.#uploads.delete(uploadId)
-      this.#hold(-upload.totalBytes)
+      this.#addHeldBytes(-upload.totalBytes)
       return target
     }
     this.drop(uploadId)
@@ -136,8 +137,8 @@ export class Uploads {
     let target: LargeValue | Uint8Array | undefined
     let refusal: CacheError | undefined
     let lacksMemory = false
-    const place = this.#place()
-    if (place === undefined) {
+    const storage = this.#getStorage()
+    if (storage === undefined) {
       refusal = new CacheError('NOT_READY', 'the node was still starting when the upload began: try again')
     } else if (totalBytes > this.#valueBytesMax) {
       refusal = new CacheError(
@@ -149,7 +150,7 @@ export class Uploads {
         'OVERLOADED',
         'too many large values are being written on this stream: try again',
       )
-    } else if (place.uploadRoom.heldBytes + totalBytes > place.uploadRoom.bytesMax) {
+    } else if (storage.uploadRoom.heldBytes + totalBytes > storage.uploadRoom.bytesMax) {
       refusal = new CacheError(
         'OVERLOADED',
         'too many large values are being written to this node: try again',
@@ -158,10 +159,10 @@ export class Uploads {
       try {
         target =
           totalBytes > INLINE_VALUE_BYTES_MAX
-            ? place.engine.newLargeValue(totalBytes)
+            ? storage.engine.newLargeValue(totalBytes)
             : new Uint8Array(totalBytes)
-        this.#room = place.uploadRoom
-        this.#hold(totalBytes)
+        this.#budget = storage.uploadRoom
+        this.#addHeldBytes(totalBytes)
       } catch (error) {
         refusal = toCacheError(error)
         lacksMemory = refusal.code === 'OVERLOADED'
@@ -182,12 +183,12 @@ export class Uploads {
     const { target } = upload
     if (target === undefined) return
     upload.target = undefined
-    this.#hold(-upload.totalBytes)
+    this.#addHeldBytes(-upload.totalBytes)
     if (!(target instanceof Uint8Array)) target.release()
   }
 
-  #hold(bytes: number): void {
+  #addHeldBytes(bytes: number): void {
     this.#heldBytes += bytes
-    if (this.#room !== undefined) this.#room.heldBytes += bytes
+    if (this.#budget !== undefined) this.#budget.heldBytes += bytes
   }
 }

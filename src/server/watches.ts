@@ -1,7 +1,7 @@
 /**
- * Tells clients what changes in the entries that they watch. A client asks for what follows its positions in the logs
- * of partitions, and the answer is read from the backlog, which holds the node's newest log records. Nothing is queued
- * for a client, however slow it is.
+ * Serves WATCH requests by long polling. A client sends its position in the log of each partition, and gets the later
+ * changes of the watched keys, in one section per partition. The changes are read from the backlog, which holds the
+ * node's newest log records. So nothing is queued for a client, however slow it is.
  *
  * Without news the answer waits, at most for the time that the client gave. One timer polls for all waiting requests,
  * so watches add no work to writes.
@@ -52,7 +52,7 @@ export interface WatchesPorts {
   primaryOf(op: Operation): Replica
 }
 
-/** How far a client knows the log of a partition. */
+/** A client's position in the log of a partition. */
 interface Cursor {
   readonly partition: number
   epoch: number
@@ -79,10 +79,11 @@ interface Request {
 }
 
 /** A change inside a record. */
-interface Part {
+interface RecordChange {
   readonly kind: number
   readonly keyStart: number
   readonly keyEnd: number
+  /** The codec of the value, or −1 for a large value, which the record does not contain. */
   readonly codec: number
   readonly valueStart: number
   readonly valueEnd: number
@@ -92,18 +93,18 @@ export class Watches {
   readonly #ports: WatchesPorts
   readonly #reader: LogReader
   readonly #pollTimer: SleepingTimer
-  #waiting: Request[] = []
+  #waitingRequests: Request[] = []
   readonly #effect = new Effect()
-  readonly #record = new ByteWriter(4096)
+  readonly #recordBuffer = new ByteWriter(4096)
   readonly #sections = new ByteWriter(4096)
   #sectionCount = 0
   #recordsLeft = 0
   #refilledMs = Number.NEGATIVE_INFINITY
   /** The end of the backlog, and the topology, at the last poll. */
-  #seen = 0
-  #topology: unknown
+  #polledBacklogEnd = 0
+  #polledTopology: unknown
   /** Partitions with records that could not be passed on yet. */
-  #unfinished = new Set<number>()
+  #unfinishedPartitions = new Set<number>()
 
   constructor(ports: WatchesPorts) {
     this.#ports = ports
@@ -118,7 +119,7 @@ export class Watches {
   watch({ op, body, requestId, sink, canWait, access }: OperationContext): void {
     const { replicator, clock } = this.#ports
     this.#ports.primaryOf(op)
-    if (this.#waiting.length >= WAITING_MAX) {
+    if (this.#waitingRequests.length >= WAITING_MAX) {
       throw new CacheError('OVERLOADED', `${WAITING_MAX} clients watch entries of this node: try again later`)
     }
     const waitMs = canWait ? Math.min(op.leaseMs, WAIT_MS_MAX) : 0
@@ -133,20 +134,20 @@ export class Watches {
       cursors: cursorsOf(op, body),
       answer,
     }
-    if (this.#waiting.length === 0) this.#seen = replicator.backlog.end
-    this.#refill()
+    if (this.#waitingRequests.length === 0) this.#polledBacklogEnd = replicator.backlog.end
+    this.#refillBudget()
     if (this.#read(request, undefined) || waitMs === 0) {
-      this.#finish(request)
+      this.#sendAnswer(request)
       return
     }
     answer.wait()
-    this.#waiting.push(request)
+    this.#waitingRequests.push(request)
     this.#pollTimer.wake()
   }
 
   /** Makes the next poll answer all waiting requests. */
   endWaits(): void {
-    for (const { answer } of this.#waiting) answer.deadlineMs = Number.NEGATIVE_INFINITY
+    for (const { answer } of this.#waitingRequests) answer.deadlineMs = Number.NEGATIVE_INFINITY
   }
 
   close(): void {
@@ -154,7 +155,7 @@ export class Watches {
   }
 
   /** Renews the budget of records once per polling period, however many requests arrive. */
-  #refill(): void {
+  #refillBudget(): void {
     const nowMs = this.#ports.clock.monotonicMs()
     if (nowMs - this.#refilledMs < POLL_MS) return
     this.#refilledMs = nowMs
@@ -164,39 +165,41 @@ export class Watches {
   /** Answers the waiting requests that have news or are due. @returns whether any request still waits */
   #poll(): boolean {
     const nowMs = this.#ports.clock.monotonicMs()
-    this.#refill()
-    const changed = this.#changed()
-    const waiting = this.#waiting
-    this.#waiting = []
-    const unread: Request[] = []
+    this.#refillBudget()
+    const changed = this.#takeChangedPartitions()
+    const waiting = this.#waitingRequests
+    this.#waitingRequests = []
+    const skippedRequests: Request[] = []
     for (const request of waiting) {
       const { settled, deadlineMs } = request.answer
       if (settled) continue
       const hasBudget = this.#recordsLeft > 0
-      if (this.#read(request, changed) || deadlineMs <= nowMs) this.#finish(request)
-      else if (hasBudget) this.#waiting.push(request)
-      else unread.push(request)
+      if (this.#read(request, changed) || deadlineMs <= nowMs) this.#sendAnswer(request)
+      else if (hasBudget) this.#waitingRequests.push(request)
+      else skippedRequests.push(request)
     }
     // Requests for which no budget was left come first in the next poll.
-    if (unread.length > 0) this.#waiting = [...unread, ...this.#waiting]
-    return this.#waiting.length > 0
+    if (skippedRequests.length > 0) this.#waitingRequests = [...skippedRequests, ...this.#waitingRequests]
+    return this.#waitingRequests.length > 0
   }
 
   /** The partitions with new records since the last poll, or undefined if any partition may have changed. */
-  #changed(): ReadonlySet<number> | undefined {
+  #takeChangedPartitions(): ReadonlySet<number> | undefined {
     const { backlog, topology } = this.#ports.replicator
-    const changed = this.#unfinished
-    this.#unfinished = new Set()
-    const isKnown = this.#topology === topology && this.#seen >= backlog.first
-    if (isKnown)
-      for (let record = this.#seen; record < backlog.end; record++) changed.add(backlog.partition(record))
-    this.#seen = backlog.end
-    this.#topology = topology
-    return isKnown ? changed : undefined
+    const changed = this.#unfinishedPartitions
+    this.#unfinishedPartitions = new Set()
+    const canListChanges = this.#polledTopology === topology && this.#polledBacklogEnd >= backlog.first
+    if (canListChanges)
+      for (let record = this.#polledBacklogEnd; record < backlog.end; record++)
+        changed.add(backlog.partition(record))
+    this.#polledBacklogEnd = backlog.end
+    this.#polledTopology = topology
+    return canListChanges ? changed : undefined
   }
 
-  #finish({ cursors, answer }: Request): void {
-    for (const cursor of cursors.values()) if (cursor.isAhead) this.#section(cursor, SectionState.known)
+  #sendAnswer({ cursors, answer }: Request): void {
+    for (const cursor of cursors.values())
+      if (cursor.isAhead) this.#writeEmptySection(cursor, SectionState.known)
     const w = new ByteWriter(this.#sections.length + 8)
     w.varint(this.#sectionCount)
     w.raw(this.#sections.bytes, 0, this.#sections.length)
@@ -216,21 +219,21 @@ export class Watches {
     this.#sectionCount = 0
     if (changed === undefined || changed.size > cursors.size) {
       for (const cursor of cursors.values())
-        if (changed?.has(cursor.partition) !== false) this.#readOn(request, cursor)
+        if (changed?.has(cursor.partition) !== false) this.#readPartition(request, cursor)
     } else {
       for (const partition of changed) {
         const cursor = cursors.get(partition)
-        if (cursor !== undefined) this.#readOn(request, cursor)
+        if (cursor !== undefined) this.#readPartition(request, cursor)
       }
     }
     return this.#sectionCount > 0
   }
 
-  #readOn(request: Request, cursor: Cursor): void {
+  #readPartition(request: Request, cursor: Cursor): void {
     const { replicator, clock } = this.#ports
     const replica = replicator.replica(cursor.partition)
     if (replica?.role !== 'primary') {
-      this.#section(cursor, SectionState.elsewhere)
+      this.#writeEmptySection(cursor, SectionState.elsewhere)
       return
     }
     if (cursor.isNew) {
@@ -238,11 +241,11 @@ export class Watches {
       cursor.isNew = false
       replica.watchedMs = clock.monotonicMs()
       Object.assign(cursor, this.#reader.end(replica))
-      this.#section(cursor, SectionState.known)
+      this.#writeEmptySection(cursor, SectionState.known)
       return
     }
     if (this.#sections.length > ANSWER_BYTES_TARGET || this.#recordsLeft <= 0) {
-      this.#unfinished.add(cursor.partition)
+      this.#unfinishedPartitions.add(cursor.partition)
       return
     }
     replica.watchedMs = clock.monotonicMs()
@@ -252,15 +255,15 @@ export class Watches {
     const first = cursor.epoch < recoveredAt ? undefined : this.#reader.after(replica, cursor)
     if (first === undefined) {
       Object.assign(cursor, this.#reader.end(replica))
-      this.#section(cursor, SectionState.gap)
+      this.#writeEmptySection(cursor, SectionState.gap)
       return
     }
-    this.#follow(request, cursor, replica, first)
-    if (cursor.sequence < replica.lastSequence) this.#unfinished.add(cursor.partition)
+    this.#writeCommittedChanges(request, cursor, replica, first)
+    if (cursor.sequence < replica.lastSequence) this.#unfinishedPartitions.add(cursor.partition)
   }
 
   /** Passes on the changes from the record `first` on, as far as they are committed. */
-  #follow(request: Request, cursor: Cursor, replica: Replica, first: number): void {
+  #writeCommittedChanges(request: Request, cursor: Cursor, replica: Replica, first: number): void {
     const { backlog } = this.#ports.replicator
     const w = this.#sections
     let record = first
@@ -268,86 +271,90 @@ export class Watches {
     const open = (): void => {
       if (isOpen) return
       isOpen = true
-      this.#begin(cursor, SectionState.known)
+      this.#beginSection(cursor, SectionState.known)
     }
     while (record !== NO_RECORD && backlog.sequence(record) <= replica.commitSequence) {
       if (w.length > ANSWER_BYTES_TARGET || this.#recordsLeft-- <= 0) break
-      const parts = this.#partsOf(record, request)
-      if (!this.#areAcknowledged(request, cursor.partition, parts)) break
-      const before = { epoch: cursor.epoch, sequence: cursor.sequence }
+      const changes = this.#watchedChangesOf(record, request)
+      if (!this.#areAcknowledged(request, cursor.partition, changes)) break
+      const previousPosition = { epoch: cursor.epoch, sequence: cursor.sequence }
       cursor.epoch = backlog.epoch(record)
       cursor.sequence = backlog.sequence(record)
       cursor.record = record
       cursor.isAhead = true
       // Only a record's last change carries the new position, so a client that resumes midway gets the whole record
       // again.
-      for (const [i, part] of parts.entries()) {
+      for (const [i, change] of changes.entries()) {
         open()
-        this.#change(request, part, i === parts.length - 1 ? cursor : before)
+        this.#writeChange(request, change, i === changes.length - 1 ? cursor : previousPosition)
       }
       record = backlog.next(record)
     }
-    if (isOpen) this.#end(cursor)
+    if (isOpen) this.#endSection(cursor)
   }
 
   /** Whether the changes may be shown. In a coherent region, all near caches must have acknowledged them first. */
-  #areAcknowledged({ regionId }: Request, partition: number, parts: readonly Part[]): boolean {
+  #areAcknowledged({ regionId }: Request, partition: number, changes: readonly RecordChange[]): boolean {
     const { replicator } = this.#ports
     if (replicator.region(regionId)?.coherent !== true) return true
     const { engine } = this.#ports
-    const { bytes } = this.#record
-    return parts.every(({ kind, keyStart, keyEnd }) => {
+    const { bytes } = this.#recordBuffer
+    return changes.every(({ kind, keyStart, keyEnd }) => {
       const hash = kind === ChangeKind.cleared ? undefined : engine.hashKey(regionId, bytes, keyStart, keyEnd)
       return replicator.unacknowledged.isAcknowledged(partition, hash)
     })
   }
 
-  #change(request: Request, part: Part, at: { readonly epoch: number; readonly sequence: number }): void {
+  #writeChange(
+    request: Request,
+    change: RecordChange,
+    at: { readonly epoch: number; readonly sequence: number },
+  ): void {
     const w = this.#sections
-    const { bytes } = this.#record
-    const isLarge = part.kind === ChangeKind.set && (part.codec < 0 || w.length > VALUES_BYTES_MAX)
+    const { bytes } = this.#recordBuffer
+    const isLarge = change.kind === ChangeKind.set && (change.codec < 0 || w.length > VALUES_BYTES_MAX)
     // A client that watches a single key sees a clear as the deletion of that key.
-    const isOwnKey = part.kind === ChangeKind.cleared && request.pattern === undefined
-    w.uint8(isLarge ? ChangeKind.setLarge : isOwnKey ? ChangeKind.deleted : part.kind)
+    const isClearOfWatchedKey = change.kind === ChangeKind.cleared && request.pattern === undefined
+    w.uint8(isLarge ? ChangeKind.setLarge : isClearOfWatchedKey ? ChangeKind.deleted : change.kind)
     w.varint(at.epoch)
     w.varint(at.sequence + 1)
-    if (isOwnKey) w.blob(request.name)
+    if (isClearOfWatchedKey) w.blob(request.name)
     else {
-      w.varint(part.keyEnd - part.keyStart)
-      w.raw(bytes, part.keyStart, part.keyEnd)
+      w.varint(change.keyEnd - change.keyStart)
+      w.raw(bytes, change.keyStart, change.keyEnd)
     }
-    if (part.kind !== ChangeKind.set || isLarge) return
-    w.uint8(part.codec)
-    w.varint(part.valueEnd - part.valueStart)
-    w.raw(bytes, part.valueStart, part.valueEnd)
+    if (change.kind !== ChangeKind.set || isLarge) return
+    w.uint8(change.codec)
+    w.varint(change.valueEnd - change.valueStart)
+    w.raw(bytes, change.valueStart, change.valueEnd)
   }
 
   /** The changes of a record that the client watches. */
-  #partsOf(record: number, request: Request): Part[] {
+  #watchedChangesOf(record: number, request: Request): RecordChange[] {
     const effect = this.#effect
-    const w = this.#record
+    const w = this.#recordBuffer
     w.clear()
     this.#ports.replicator.backlog.copyEffect(record, w)
     const r = new ByteReader(w.bytes, 0, w.length)
-    const parts: Part[] = []
+    const changes: RecordChange[] = []
     readEffect(r, effect)
     const isBatch = effect.kind === EffectKind.batch
     for (let left = isBatch ? effect.count : 1; left > 0; left--) {
       if (isBatch) readEffect(r, effect)
-      const kind = KINDS[effect.kind]
+      const kind = CHANGE_KIND_BY_EFFECT[effect.kind]
       if (kind === undefined || effect.regionId !== request.regionId || isRewrite(effect)) continue
       const { keyStart, keyEnd, valueStart, valueEnd, staged } = effect
-      if (!concerns(request, w.bytes, keyStart, keyEnd, kind)) continue
-      if (!this.#isShown(request, record, kind)) continue
-      parts.push({ kind, keyStart, keyEnd, codec: staged ? -1 : effect.codec, valueStart, valueEnd })
+      if (!matchesWatch(request, w.bytes, keyStart, keyEnd, kind)) continue
+      if (!this.#mayRead(request, record, kind)) continue
+      changes.push({ kind, keyStart, keyEnd, codec: staged ? -1 : effect.codec, valueStart, valueEnd })
     }
-    return parts
+    return changes
   }
 
   /** Whether the client may read the entry that the present effect concerns. */
-  #isShown({ access }: Request, record: number, kind: number): boolean {
+  #mayRead({ access }: Request, record: number, kind: number): boolean {
     if (access === undefined) return true
-    const { bytes } = this.#record
+    const { bytes } = this.#recordBuffer
     const { regionId, keyStart, keyEnd, tagCount, tagsStart, tagsEnd } = this.#effect
     const { roles } = access
     if (roles !== undefined && kind === ChangeKind.set) {
@@ -368,22 +375,22 @@ export class Watches {
     const { backlog, reservedRemovals } = replicator
     if (reservedRemovals.isEmpty) return undefined
     const { regionId, keyStart, keyEnd } = this.#effect
-    const hash = engine.hashKey(regionId, this.#record.bytes, keyStart, keyEnd)
+    const hash = engine.hashKey(regionId, this.#recordBuffer.bytes, keyStart, keyEnd)
     return reservedRemovals.tagsOf(backlog.partition(record), backlog.sequence(record), hash)
   }
 
-  #section(cursor: Cursor, state: number): void {
-    this.#begin(cursor, state)
-    this.#end(cursor)
+  #writeEmptySection(cursor: Cursor, state: number): void {
+    this.#beginSection(cursor, state)
+    this.#endSection(cursor)
   }
 
-  #begin(cursor: Cursor, state: number): void {
+  #beginSection(cursor: Cursor, state: number): void {
     this.#sectionCount++
     this.#sections.varint(cursor.partition)
     this.#sections.uint8(state)
   }
 
-  #end(cursor: Cursor): void {
+  #endSection(cursor: Cursor): void {
     cursor.isAhead = false
     const { epoch, sequence, record } = cursor
     const w = this.#sections
@@ -395,7 +402,7 @@ export class Watches {
 }
 
 /** The change that a client sees for each kind of effect (logged write). A new expiry alone is not reported. */
-const KINDS: Readonly<Record<number, number | undefined>> = {
+const CHANGE_KIND_BY_EFFECT: Readonly<Record<number, number | undefined>> = {
   [EffectKind.set]: ChangeKind.set,
   [EffectKind.deleted]: ChangeKind.deleted,
   [EffectKind.evicted]: ChangeKind.evicted,
@@ -424,7 +431,7 @@ function cursorsOf(op: Operation, body: Uint8Array): Map<number, Cursor> {
   return cursors
 }
 
-function concerns(
+function matchesWatch(
   { pattern, name }: Request,
   bytes: Uint8Array,
   start: number,
@@ -434,13 +441,13 @@ function concerns(
   if (kind === ChangeKind.cleared) {
     // A cleared prefix is not compared with the pattern, because a needless report is better than a missed change.
     if (pattern !== undefined) return true
-    return end - start <= name.length && isSame(name, bytes, start, end)
+    return end - start <= name.length && startsWith(name, bytes, start, end)
   }
   if (pattern !== undefined) return pattern.matches(bytes, start, end)
-  return end - start === name.length && isSame(name, bytes, start, end)
+  return end - start === name.length && startsWith(name, bytes, start, end)
 }
 
-function isSame(name: Uint8Array, bytes: Uint8Array, start: number, end: number): boolean {
+function startsWith(name: Uint8Array, bytes: Uint8Array, start: number, end: number): boolean {
   for (let i = start; i < end; i++) if (bytes[i] !== name[i - start]) return false
   return true
 }

@@ -11,7 +11,7 @@ import { conditionOf, counterOptions, entryOptions, limitOptions, writeOptions }
 import { foundReply, rateLimitReply, rawValueOf } from './value-message.ts'
 
 /** Makes the reply to one write from its result. */
-type Replier = (result: unknown) => api.BatchResult
+type ReplyBuilder = (result: unknown) => api.BatchResult
 
 export async function runAtomic(
   client: CacheClient<RawValue>,
@@ -25,19 +25,20 @@ export async function runAtomic(
     if (expected === undefined) throw invalidArgument('a check of an atomic group needs a condition')
     group.check(key, expected)
   }
-  const repliers = request.writes.map((write) => {
-    refuseOwnOptions(write, client.regionName, request.durability)
-    return add(group, write, valueBytesMax)
+  const replyBuilders = request.writes.map((write) => {
+    refusePerWriteOptions(write, client.regionName, request.durability)
+    return addWrite(group, write, valueBytesMax)
   })
   const result = await group.execute(writeOptions(request, call))
-  if (result.ok) return { applied: true, results: repliers.map((reply, i) => reply(result.results[i])) }
+  if (result.ok)
+    return { applied: true, results: replyBuilders.map((buildReply, i) => buildReply(result.results[i])) }
   const { failedCheck, refusedBy } = result
   if (refusedBy === undefined) return { applied: false, failedCheck }
   return { applied: false, refusedBy: { key: refusedBy.key, rateLimit: rateLimitReply(refusedBy) } }
 }
 
 /** Adds a write to the group. The casts are safe, because the kind of a write determines the type of its result. */
-function add(group: Atomic<RawValue>, write: api.AtomicWrite, valueBytesMax: number): Replier {
+function addWrite(group: Atomic<RawValue>, write: api.AtomicWrite, valueBytesMax: number): ReplyBuilder {
   const { set, increment, getAndDelete, rateLimit } = write
   if (set) {
     group.set(set.key, rawValueOf(set.value), entryOptions(set))
@@ -68,12 +69,12 @@ function add(group: Atomic<RawValue>, write: api.AtomicWrite, valueBytesMax: num
  * A write reuses the message of the standalone call, so it has fields that an atomic group cannot honour. They are
  * refused, because ignoring them would write something that the caller did not ask for.
  */
-function refuseOwnOptions(write: api.AtomicWrite, region: string, durability: api.DurabilityName): void {
-  const own = write.set ?? write.delete ?? write.increment ?? write.getAndDelete ?? write.rateLimit
-  if (own === undefined) return
-  if (own.region !== '' && own.region !== region)
+function refusePerWriteOptions(write: api.AtomicWrite, region: string, durability: api.DurabilityName): void {
+  const writeRequest = write.set ?? write.delete ?? write.increment ?? write.getAndDelete ?? write.rateLimit
+  if (writeRequest === undefined) return
+  if (writeRequest.region !== '' && writeRequest.region !== region)
     throw invalidArgument('an atomic group is in one region: give it in the AtomicRequest')
-  if (own.durability !== 'DURABILITY_DEFAULT' && own.durability !== durability)
+  if (writeRequest.durability !== 'DURABILITY_DEFAULT' && writeRequest.durability !== durability)
     throw invalidArgument('an atomic group has one durability: give it in the AtomicRequest')
   if (write.set?.condition?.when !== undefined)
     throw invalidArgument('a set of an atomic group has no condition: add a check instead')

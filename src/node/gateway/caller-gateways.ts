@@ -14,13 +14,13 @@ import { Gateway } from './gateway.ts'
 import type { GatewayClient, RegionClients } from './gateway-client.ts'
 
 /** Above this many clients, unused ones are closed. */
-const CLIENTS_CACHED = 64
+const CACHED_CLIENTS_TARGET = 64
 const CLIENTS_MAX = 512
-const READY_MS = 1_000
+const AUTH_READY_TIMEOUT_MS = 1_000
 
-interface CallerGateway {
+interface CachedClient {
   readonly client: GatewayClient
-  calls: number
+  activeCalls: number
 }
 
 export interface CallerGatewaysPorts {
@@ -33,7 +33,7 @@ export interface CallerGatewaysPorts {
 export class CallerGateways {
   readonly #ports: CallerGatewaysPorts
   /** The clients by the caller's name and roles, least recently used first. */
-  readonly #gateways = new Map<string, CallerGateway>()
+  readonly #clients = new Map<string, CachedClient>()
 
   constructor(ports: CallerGatewaysPorts) {
     this.#ports = ports
@@ -41,7 +41,7 @@ export class CallerGateways {
 
   /** Number of clients. */
   get size(): number {
-    return this.#gateways.size
+    return this.#clients.size
   }
 
   readonly call: CacheCalls<Identity> = (method, request, context, caller) =>
@@ -51,46 +51,46 @@ export class CallerGateways {
       return serve.call(gateway, request, context)
     })
 
-  /** The caller's client stays open until `run` has ended. */
+  /** Calls `run` with the caller's client, and keeps that client open until `run` has ended. */
   async use<T>(caller: Identity, run: (clients: RegionClients) => Promise<T>): Promise<T> {
-    await this.#ports.callers.ready(READY_MS)
-    const used = this.#gatewayOf(caller)
-    used.calls++
+    await this.#ports.callers.ready(AUTH_READY_TIMEOUT_MS)
+    const cached = this.#clientOf(caller)
+    cached.activeCalls++
     try {
-      return await run((region, prefix) => used.client.region(region, prefix))
+      return await run((region, prefix) => cached.client.region(region, prefix))
     } finally {
-      used.calls--
+      cached.activeCalls--
     }
   }
 
   async close(): Promise<void> {
-    const clients = [...this.#gateways.values()].map(({ client }) => client.close())
-    this.#gateways.clear()
+    const clients = [...this.#clients.values()].map(({ client }) => client.close())
+    this.#clients.clear()
     await Promise.all(clients)
   }
 
-  #gatewayOf(identity: Identity): CallerGateway {
+  #clientOf(identity: Identity): CachedClient {
     const { name, roles, proof } = identity
     const key = JSON.stringify([name, proof, ...[...roles].sort()])
-    const known = this.#gateways.get(key)
-    if (known !== undefined) {
-      this.#gateways.delete(key)
-      this.#gateways.set(key, known)
-      return known
+    const existing = this.#clients.get(key)
+    if (existing !== undefined) {
+      this.#clients.delete(key)
+      this.#clients.set(key, existing)
+      return existing
     }
-    if (this.#gateways.size >= CLIENTS_CACHED) this.#closeUnused()
-    if (this.#gateways.size >= CLIENTS_MAX)
+    if (this.#clients.size >= CACHED_CLIENTS_TARGET) this.#closeUnused()
+    if (this.#clients.size >= CLIENTS_MAX)
       throw new CacheError('OVERLOADED', `${CLIENTS_MAX} callers use this node at once: try again later`)
-    const opened = { client: this.#ports.open(identity), calls: 0 }
-    this.#gateways.set(key, opened)
+    const opened = { client: this.#ports.open(identity), activeCalls: 0 }
+    this.#clients.set(key, opened)
     return opened
   }
 
   #closeUnused(): void {
-    for (const [key, { client, calls }] of this.#gateways) {
-      if (this.#gateways.size < CLIENTS_CACHED) return
-      if (calls > 0) continue
-      this.#gateways.delete(key)
+    for (const [key, { client, activeCalls }] of this.#clients) {
+      if (this.#clients.size < CACHED_CLIENTS_TARGET) return
+      if (activeCalls > 0) continue
+      this.#clients.delete(key)
       void client.close()
     }
   }

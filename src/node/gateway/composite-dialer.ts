@@ -5,25 +5,25 @@ import { LoopbackNetwork } from '../../wire/loopback.ts'
 import type { Accept, Dialer, DialOptions, FrameHandler, FrameStream } from '../../wire/transport.ts'
 
 export class CompositeDialer implements Dialer {
-  readonly #address: string
-  readonly #own: Dialer
-  readonly #others: Dialer
+  readonly #localAddress: string
+  readonly #loopbackDialer: Dialer
+  readonly #networkDialer: Dialer
 
-  /** @param others is not closed with this dialer, because the node uses it too */
-  constructor(address: string, accept: Accept, scheduler: Scheduler, others: Dialer) {
+  /** @param networkDialer is not closed with this dialer, because the node uses it too */
+  constructor(address: string, accept: Accept, scheduler: Scheduler, networkDialer: Dialer) {
     const loopback = new LoopbackNetwork(scheduler)
     loopback.listen(address, accept)
-    this.#address = address
-    this.#own = loopback.dialer()
-    this.#others = others
+    this.#localAddress = address
+    this.#loopbackDialer = loopback.dialer()
+    this.#networkDialer = networkDialer
   }
 
   open(address: string, options: DialOptions, handler: FrameHandler): FrameStream {
-    const dialer = address === this.#address ? this.#own : this.#others
+    const dialer = address === this.#localAddress ? this.#loopbackDialer : this.#networkDialer
     return dialer.open(address, options, handler)
   }
 
   close(): void {
-    this.#own.close()
+    this.#loopbackDialer.close()
   }
 }

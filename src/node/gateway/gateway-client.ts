@@ -10,7 +10,7 @@ import { RawClientCore } from '../../client/raw-client.ts'
 
 const CONNECT_TIMEOUT_MS = 1_000
 
-/** The client of a region, limited to keys that begin with `prefix`. '' is the default region. */
+/** Returns the client of a region, limited to keys that begin with `prefix`. The name '' means the default region. */
 export type RegionClients = (region: string, prefix?: string) => Promise<CacheClient<RawValue>>
 
 export interface GatewayClientOptions {
@@ -47,7 +47,7 @@ export class GatewayClient {
       throw error
     }
     const region = new RegionHandle(name === '' ? 'default' : name, prefix)
-    // The lookup throws for an unknown region, so that the error comes early and names the region.
+    // The region's record is looked up only to fail early, with a clear error, if the region does not exist.
     region.record(core.router.topology)
     return new CacheClient<RawValue>(core, region)
   }

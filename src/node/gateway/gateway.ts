@@ -1,6 +1,7 @@
 /**
- * Serves the unary calls through a client inside the node. The client routes each operation to the node that owns the
- * key, often this one, without a socket. All callers therefore share one read path and one write path.
+ * Serves the unary gRPC calls through a cache client inside the node, so that they take the same read and write paths
+ * as the calls of other clients. The client routes each operation to the node that owns the key. It reaches this node
+ * without a socket.
  *
  * Calls made in the same turn of the event loop are batched, as in any client. Values pass through as they are stored.
  */
@@ -26,7 +27,7 @@ import {
 } from './request-options.ts'
 import { foundReply, rateLimitReply, rawValueOf, valueMessage } from './value-message.ts'
 
-const OPERATIONS_MAX = 10_000
+const BATCH_OPERATIONS_MAX = 10_000
 /**
  * The limit for the total size of the values that a batch reads. Without it, a small request could ask for a large
  * value thousands of times.
@@ -52,7 +53,7 @@ export class Gateway implements api.CacheService {
       allowStale: request.allowStale,
     })
     if (entry === undefined) return { found: false }
-    return { found: true, entry: this.#entry(entry, request.acceptLz4) }
+    return { found: true, entry: this.#entryMessage(entry, request.acceptLz4) }
   }
 
   async set(request: api.SetRequest, call: api.CallContext): Promise<api.SetReply> {
@@ -68,7 +69,7 @@ export class Gateway implements api.CacheService {
     if (result.ok) return { applied: true, version: result.version }
     return result.current === undefined
       ? { applied: false }
-      : { applied: false, current: this.#entry(result.current, false) }
+      : { applied: false, current: this.#entryMessage(result.current, false) }
   }
 
   async delete(request: api.DeleteRequest, call: api.CallContext): Promise<api.DeleteReply> {
@@ -94,9 +95,9 @@ export class Gateway implements api.CacheService {
 
   async batch(request: api.BatchRequest, call: api.CallContext): Promise<api.BatchReply> {
     const { operations, region } = request
-    if (operations.length > OPERATIONS_MAX) {
+    if (operations.length > BATCH_OPERATIONS_MAX) {
       throw invalidArgument(
-        `the batch has ${operations.length} operations; at most ${OPERATIONS_MAX} are allowed`,
+        `the batch has ${operations.length} operations; at most ${BATCH_OPERATIONS_MAX} are allowed`,
       )
     }
     let readBytes = 0
@@ -131,11 +132,12 @@ export class Gateway implements api.CacheService {
       batchSize: limit,
       ...(cursor === '' ? {} : { cursor }),
     })
-    let page = scan.cursor
+    let pageCursor = scan.cursor
     for await (const key of scan) {
-      // The cursor moves with the first key of a page, so a later call can continue only between two pages.
-      if (keys.length >= limit && scan.cursor !== page) return { keys, cursor: scan.cursor }
-      page = scan.cursor
+      // A later call can resume only at the start of a page. So stop when the cursor changes, which happens at the
+      // first key of each page.
+      if (keys.length >= limit && scan.cursor !== pageCursor) return { keys, cursor: scan.cursor }
+      pageCursor = scan.cursor
       keys.push(key)
     }
     return { keys, cursor: '' }
@@ -240,7 +242,7 @@ export class Gateway implements api.CacheService {
     throw invalidArgument('an operation of the batch is empty, or unknown to this release')
   }
 
-  #entry(entry: Entry<RawValue>, acceptLz4: boolean): api.EntryMessage {
+  #entryMessage(entry: Entry<RawValue>, acceptLz4: boolean): api.EntryMessage {
     return {
       value: valueMessage(entry.value, acceptLz4, this.#valueBytesMax),
       version: entry.version,

@@ -1,10 +1,10 @@
 /**
- * The calls for locks. The gateway stores no state for a lock and never extends it automatically: the caller's handle
- * contains everything that identifies the granted lock. So any node serves the next call, and a lock whose caller is
- * gone ends with its time to live.
+ * Serves the gRPC calls for locks. AcquireLock returns a handle, a string that fully identifies the granted lock. The
+ * gateway therefore stores nothing, and any node can serve the next call. Locks are never extended automatically, so a
+ * lock expires if its holder disappears.
  *
- * A handle is not a credential. Each call needs the permission to write the key, with which a client can break a lock
- * anyway.
+ * A handle need not be secret or signed. Each call requires the permission to write the key, and a caller with that
+ * permission can break the lock anyway.
  */
 
 import { type DetachedLock, DetachedLocks } from '../../client/locks/detached-locks.ts'
@@ -26,7 +26,7 @@ interface Handle extends DetachedLock {
 }
 
 /** Nodes of two releases read each other's handles, so this layout must not change. */
-const HANDLE = struct<Handle>({
+const HANDLE_LAYOUT = struct<Handle>({
   region: text(NAME_BYTES_MAX),
   key: text(NAME_BYTES_MAX),
   attempt: struct<Handle['attempt']>({ client: SESSION, number: varint }),
@@ -50,9 +50,9 @@ export async function acquireLock(
     waitTimeout: waitMs,
     ...(ttlMs === undefined ? {} : { ttl: ttlMs }),
   }
-  const granted = await (await locksOf(clients, region)).acquire(key, options)
-  if (granted === undefined) return { acquired: false }
-  const { lock, leftMs } = granted
+  const grant = await (await locksOf(clients, region)).acquire(key, options)
+  if (grant === undefined) return { acquired: false }
+  const { lock, leftMs } = grant
   return {
     acquired: true,
     handle: encodeHandle({ ...lock, region }),
@@ -91,7 +91,7 @@ async function locksOf(clients: RegionClients, region: string): Promise<Detached
 
 export function encodeHandle(handle: Handle): string {
   const w = new ByteWriter(64)
-  HANDLE.write(w, handle)
+  HANDLE_LAYOUT.write(w, handle)
   return Buffer.from(w.toBytes()).toString('base64url')
 }
 
@@ -99,7 +99,7 @@ export function encodeHandle(handle: Handle): string {
 export function decodeHandle(handle: string): Handle {
   try {
     const r = new ByteReader(Buffer.from(handle, 'base64url'))
-    return atEnd(r, HANDLE.read(r))
+    return atEnd(r, HANDLE_LAYOUT.read(r))
   } catch (cause) {
     throw new CacheError('INVALID_ARGUMENT', 'handle is not one that AcquireLock returned', { cause })
   }

@@ -25,11 +25,12 @@ import { streamRefusal } from './stream-permission.ts'
  * How often the credentials and the permission of a stream are checked. The credentials are also checked before each
  * reply.
  */
-const CHECK_MS = 1_000
+const CHECK_INTERVAL_MS = 1_000
 
 export interface OpenStreamsPorts {
   readonly gateways: Pick<CallerGateways, 'use'>
   readonly callers: Pick<Callers, 'refusal'>
+  /** Returns the access rules, or undefined until a topology is committed. */
   table(): AccessTable | undefined
   readonly audit: Audit
   readonly scheduler: Scheduler
@@ -39,8 +40,8 @@ export interface OpenStreamsPorts {
 export class OpenStreams {
   readonly #ports: OpenStreamsPorts
   /** One controller for each open stream. It is aborted with the error that ends the stream. */
-  readonly #open = new Set<AbortController>()
-  readonly #waiting: WaitingBytes = { bytes: 0 }
+  readonly #controllers = new Set<AbortController>()
+  readonly #queuedBytes: WaitingBytes = { bytes: 0 }
   #isStopped = false
 
   constructor(ports: OpenStreamsPorts) {
@@ -48,26 +49,26 @@ export class OpenStreams {
   }
 
   readonly serve: CacheStreams<Caller> = async (method, request, call, caller) => {
-    if (this.#isStopped) throw stopping()
+    if (this.#isStopped) throw stoppingError()
     if (call.signal.aborted) throw abortedError(call.signal)
     const { gateways, scheduler, valueBytesMax } = this.#ports
-    const end = new AbortController()
-    const { signal } = end
+    const controller = new AbortController()
+    const { signal } = controller
     const ended = new Promise<void>((resolve) => signal.addEventListener('abort', () => resolve()))
-    call.signal.addEventListener('abort', () => end.abort(abortedError(call.signal)))
-    const send: StreamContext['send'] = (reply, sent) => {
-      this.#checkCredentials(caller, end)
-      if (!signal.aborted) call.send(reply, sent)
+    call.signal.addEventListener('abort', () => controller.abort(abortedError(call.signal)))
+    const send: StreamContext['send'] = (reply, onSent) => {
+      this.#checkCredentials(caller, controller)
+      if (!signal.aborted) call.send(reply, onSent)
     }
-    const outbox = new Outbox(send, this.#waiting)
+    const outbox = new Outbox(send, this.#queuedBytes)
     signal.addEventListener('abort', () => outbox.close())
     let checkPermission: (() => void) | undefined
-    const checks = everyAligned(scheduler, CHECK_MS, () => {
-      this.#checkCredentials(caller, end)
+    const checkTimer = everyAligned(scheduler, CHECK_INTERVAL_MS, () => {
+      this.#checkCredentials(caller, controller)
       checkPermission?.()
     })
     const options = callOptions({ timeoutMs: call.timeoutMs, signal })
-    this.#open.add(end)
+    this.#controllers.add(controller)
     try {
       await gateways.use(caller.identity, async (clients) => {
         const client = await clients(request.region)
@@ -75,18 +76,18 @@ export class OpenStreams {
           const regionId = regionIdOf(client)
           if (regionId === undefined) return
           const refusal = streamRefusal(this.#ports.table(), caller.identity, regionId, method, request)
-          if (refusal !== undefined) this.#refuse('client.called', refusal, caller, end)
+          if (refusal !== undefined) this.#refuse('client.called', refusal, caller, controller)
         }
         checkPermission()
         signal.throwIfAborted()
-        const fail = (error: CacheError): void => end.abort(error)
+        const fail = (error: CacheError): void => controller.abort(error)
         await FEEDS[method](request, { client, outbox, options, ended, fail, scheduler, valueBytesMax })
       })
     } catch (error) {
-      end.abort(toCacheError(error))
+      controller.abort(toCacheError(error))
     } finally {
-      checks.cancel()
-      this.#open.delete(end)
+      checkTimer.cancel()
+      this.#controllers.delete(controller)
     }
     throw signal.reason
   }
@@ -94,24 +95,24 @@ export class OpenStreams {
   /** Ends all streams, and refuses new ones. */
   stop(): void {
     this.#isStopped = true
-    for (const end of this.#open) end.abort(stopping())
+    for (const controller of this.#controllers) controller.abort(stoppingError())
   }
 
-  #checkCredentials(caller: Caller, end: AbortController): void {
+  #checkCredentials(caller: Caller, controller: AbortController): void {
     const refusal = this.#ports.callers.refusal(caller.identity)
-    if (refusal !== undefined) this.#refuse('client.expired', refusal, caller, end)
+    if (refusal !== undefined) this.#refuse('client.expired', refusal, caller, controller)
   }
 
   #refuse(
     action: 'client.expired' | 'client.called',
     refusal: CacheError,
     { identity, address }: Caller,
-    end: AbortController,
+    controller: AbortController,
   ): void {
-    if (end.signal.aborted) return
+    if (controller.signal.aborted) return
     const details = { code: refusal.code, reason: refusal.message }
     this.#ports.audit.record({ action, outcome: 'refused', caller: identity, address, details })
-    end.abort(refusal)
+    controller.abort(refusal)
   }
 }
 
@@ -122,6 +123,6 @@ function regionIdOf({ core, handle }: CacheClient<RawValue>): number | undefined
   return core.router.topology.regions.find(({ name }) => name === handle.name)?.regionId
 }
 
-function stopping(): CacheError {
+function stoppingError(): CacheError {
   return new CacheError('UNAVAILABLE', 'this node is stopping: open the stream at another one')
 }

@@ -5,14 +5,15 @@
 
 import type { StreamContext, SubscribeReply, WatchReply } from '../../wire/cache-streams.ts'
 
-const BYTES_MAX = 1024 * 1024
+const STREAM_BYTES_MAX = 1024 * 1024
 /**
- * While all streams of a node hold this much, each has only `BYTES_RESERVED`. So slow readers do not starve the others.
+ * Once all streams of a node together have queued this many bytes, the limit of each stream drops to
+ * STREAM_BYTES_GUARANTEED. Slow readers then cannot use up the memory, and the other streams keep going.
  */
 const SHARED_BYTES_MAX = 32 * 1024 * 1024
-const BYTES_RESERVED = 32 * 1024
+const STREAM_BYTES_GUARANTEED = 32 * 1024
 /** The estimated memory of a queued reply, without its key or channel and its value. */
-const REPLY_BYTES = 256
+const REPLY_OVERHEAD_BYTES = 256
 
 /** The bytes that wait in all outboxes of a node. */
 export interface WaitingBytes {
@@ -23,69 +24,72 @@ type MakeReply = () => SubscribeReply | WatchReply
 
 export class Outbox {
   readonly #send: StreamContext['send']
-  readonly #shared: WaitingBytes
-  #waiting: { readonly make: MakeReply; readonly bytes: number }[] = []
+  readonly #nodeTotal: WaitingBytes
+  #queue: { readonly make: MakeReply; readonly bytes: number }[] = []
   #bytes = 0
+  /** The state is `held` until `start` is called: replies are queued, but not sent. */
   #state: 'held' | 'idle' | 'sending' | 'closed' = 'held'
-  #emptied: (() => void) | undefined
+  #onEmpty: (() => void) | undefined
 
-  constructor(send: StreamContext['send'], shared: WaitingBytes) {
+  constructor(send: StreamContext['send'], nodeTotal: WaitingBytes) {
     this.#send = send
-    this.#shared = shared
+    this.#nodeTotal = nodeTotal
   }
 
   /** Whether the producer must stop adding replies. `add` does not enforce the limit itself. */
   get isFull(): boolean {
-    return this.#bytes >= (this.#shared.bytes >= SHARED_BYTES_MAX ? BYTES_RESERVED : BYTES_MAX)
+    return (
+      this.#bytes >= (this.#nodeTotal.bytes >= SHARED_BYTES_MAX ? STREAM_BYTES_GUARANTEED : STREAM_BYTES_MAX)
+    )
   }
 
   /** @param make must not throw */
   add(make: MakeReply, contentBytes = 0): void {
     if (this.#state === 'closed') return
-    const bytes = REPLY_BYTES + contentBytes
-    this.#waiting.push({ make, bytes })
-    this.#count(bytes)
-    if (this.#state === 'idle') this.#next()
+    const bytes = REPLY_OVERHEAD_BYTES + contentBytes
+    this.#queue.push({ make, bytes })
+    this.#addBytes(bytes)
+    if (this.#state === 'idle') this.#sendNext()
   }
 
-  /** Sends the first reply, and then what was added meanwhile. */
+  /** Starts sending: `first` goes ahead of the replies that are already queued. */
   start(first: SubscribeReply | WatchReply): void {
     if (this.#state !== 'held') return
     this.#state = 'sending'
-    this.#send(first, this.#next)
+    this.#send(first, this.#sendNext)
   }
 
   /** Resolves once no reply waits, or the outbox is closed. Only one caller may wait at a time. */
   emptied(): Promise<void> {
-    if (this.#waiting.length === 0) return Promise.resolve()
+    if (this.#queue.length === 0) return Promise.resolve()
     return new Promise((resolve) => {
-      this.#emptied = resolve
+      this.#onEmpty = resolve
     })
   }
 
   /** Drops the queued replies, and ignores later ones. */
   close(): void {
     this.#state = 'closed'
-    this.#waiting = []
-    this.#count(-this.#bytes)
-    this.#emptied?.()
+    this.#queue = []
+    this.#addBytes(-this.#bytes)
+    this.#onEmpty?.()
   }
 
-  readonly #next = (): void => {
+  readonly #sendNext = (): void => {
     if (this.#state === 'closed') return
-    const next = this.#waiting.shift()
+    const next = this.#queue.shift()
     if (next === undefined) {
       this.#state = 'idle'
       return
     }
     this.#state = 'sending'
-    this.#count(-next.bytes)
-    if (this.#waiting.length === 0) this.#emptied?.()
-    this.#send(next.make(), this.#next)
+    this.#addBytes(-next.bytes)
+    if (this.#queue.length === 0) this.#onEmpty?.()
+    this.#send(next.make(), this.#sendNext)
   }
 
-  #count(bytes: number): void {
+  #addBytes(bytes: number): void {
     this.#bytes += bytes
-    this.#shared.bytes += bytes
+    this.#nodeTotal.bytes += bytes
   }
 }

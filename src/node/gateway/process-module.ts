@@ -1,4 +1,4 @@
-/** Serves the ordinary gRPC calls: those of proto/cache.proto through clients inside the node, and the admin API. */
+/** Serves the gRPC API for callers without the ringcache client: the calls of proto/cache.proto, and the admin API. */
 
 import { ordinaryServices } from '../../adapters/grpc/ordinary-services.ts'
 import { protoFolder } from '../../adapters/grpc/proto-folder.ts'

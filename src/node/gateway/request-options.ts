@@ -1,4 +1,4 @@
-/** Turns the fields of requests into options of the client, which checks them. */
+/** Converts the fields of gRPC requests into options of the cache client. The client validates the values. */
 
 import type {
   CallOptions,
@@ -14,7 +14,7 @@ import type * as api from '../../wire/cache-service.ts'
 /** Upper bound of an operation's timeout, even if the caller would wait longer. */
 const TIMEOUT_MAX_MS = 30_000
 
-const READS: Readonly<Record<api.ReadName, ReadKind | undefined>> = {
+const READ_KINDS: Readonly<Record<api.ReadName, ReadKind | undefined>> = {
   READ_DEFAULT: undefined,
   READ_PRIMARY: 'primary',
   READ_REPLICA: 'replica',
@@ -47,7 +47,7 @@ export function writeOptions(
 }
 
 export function read(name: api.ReadName): { read?: ReadKind } {
-  const kind = READS[name]
+  const kind = READ_KINDS[name]
   return kind === undefined ? {} : { read: kind }
 }
 

@@ -1,8 +1,9 @@
 /**
- * Feeds the outbox of a stream from a subscription or a watch of the client, until the signal of `options` fires.
+ * Produces the replies of the gRPC streams Subscribe and Watch. A feed opens a subscription or a watch on the node's
+ * internal cache client, and copies its events to the stream's outbox until `options.signal` is aborted.
  *
- * Invariant: the reader gets every message or change, or a `gap` reply that reports the loss. Nothing waits in the
- * client, whose buffers are sized for a process with a few subscriptions.
+ * Invariant: the gRPC caller gets every message or change, or a `gap` reply that reports the loss. Events are taken
+ * from the cache client at once, because its buffers are too large to let each of many streams fill one.
  */
 
 import type { CacheClient } from '../../client/cache-client.ts'
@@ -21,7 +22,7 @@ export interface FeedPorts {
   readonly client: CacheClient<RawValue>
   readonly outbox: Outbox
   readonly options: CallOptions
-  /** Resolves when the signal has fired. */
+  /** Resolves when `options.signal` is aborted. */
   readonly ended: Promise<void>
   /** Ends the stream with this status. */
   fail(error: CacheError): void
@@ -50,46 +51,46 @@ const CHANGE_TYPES: Readonly<Record<Exclude<Change['type'], 'missed'>, ChangeTyp
 async function subscribe(request: StreamRequests['subscribe'], ports: FeedPorts): Promise<void> {
   const { client, outbox, options } = ports
   /** The newest queued reply, if it is a gap. It covers further losses too, so no second gap is queued. */
-  let openGap: object | undefined
-  const missed = (): void => {
-    if (openGap !== undefined) return
+  let trailingGap: object | undefined
+  const reportGap = (): void => {
+    if (trailingGap !== undefined) return
     const gap = {}
-    openGap = gap
+    trailingGap = gap
     outbox.add(() => {
-      if (openGap === gap) openGap = undefined
+      if (trailingGap === gap) trailingGap = undefined
       return { gap }
     })
   }
-  const received = (raw: RawValue, channel: string): void => {
+  const onMessage = (raw: RawValue, channel: string): void => {
     if (outbox.isFull) {
-      missed()
+      reportGap()
       return
     }
-    openGap = undefined
+    trailingGap = undefined
     outbox.add(() => {
-      const value = readable(raw, request.acceptLz4, ports.valueBytesMax)
+      const value = tryValueMessage(raw, request.acceptLz4, ports.valueBytesMax)
       return value === undefined ? { gap: {} } : { message: { channel, value } }
     }, channel.length + raw.bytes.length)
   }
-  const name = nameOf(request.channel, request.pattern, 'Subscribe needs a channel or a pattern')
-  await client.subscribe(name, received, { ...options, onMissed: missed })
+  const name = nameOrPattern(request.channel, request.pattern, 'Subscribe needs a channel or a pattern')
+  await client.subscribe(name, onMessage, { ...options, onMissed: reportGap })
   outbox.start({ started: {} })
   await ports.ended
 }
 
 /**
- * Closes the watch when the outbox is full, and resumes from its cursor once the outbox is empty. Meanwhile the changes
- * wait in the logs of the nodes.
+ * Feeds a Watch stream. When the outbox is full, the watch is closed, and it resumes from its cursor once the outbox is
+ * empty. During that pause, new changes stay in the logs of the nodes.
  */
 async function watch(request: StreamRequests['watch'], ports: FeedPorts): Promise<void> {
   const { client, outbox, options, scheduler } = ports
-  const name = nameOf(request.key, request.pattern, 'Watch needs a key or a pattern')
+  const name = nameOrPattern(request.key, request.pattern, 'Watch needs a key or a pattern')
   const from = request.cursor
   let changes = await client.watch(name, from === '' ? options : { ...options, from })
   outbox.start({ started: {}, cursor: changes.cursor })
   for (;;) {
-    // The cast is safe, because every watch is an OpenWatch. Its hook `refused` is not public, because applications get
-    // a warning instead.
+    // The stream must fail if a node refuses the watch. Only the internal type OpenWatch has a callback for that. The
+    // cast is safe, because every watch is an OpenWatch.
     ;(changes as OpenWatch).refused = ports.fail
     let isPausing = false
     for await (const change of changes) {
@@ -98,8 +99,8 @@ async function watch(request: StreamRequests['watch'], ports: FeedPorts): Promis
       outbox.add(() => watchReply(change, request.acceptLz4, ports.valueBytesMax), bytes)
       if (isPausing || !outbox.isFull) continue
       isPausing = true
-      // Close only after the changes already received, because resuming inside an atomic group would repeat a part of
-      // it.
+      // Close the watch only after the changes already received are queued. A cursor in the middle of an atomic group
+      // would repeat some of the group's changes.
       scheduler.endOfTurn(() => void changes.close())
     }
     await outbox.emptied()
@@ -117,11 +118,11 @@ function resume(name: string | KeyPattern, from: string, ports: FeedPorts): Prom
 function watchReply(change: Change<RawValue>, acceptLz4: boolean, valueBytesMax: number): WatchReply {
   const { cursor } = change
   if (change.type === 'missed') return { gap: {}, cursor }
-  const what = { type: CHANGE_TYPES[change.type], key: change.key }
+  const typeAndKey = { type: CHANGE_TYPES[change.type], key: change.key }
   const raw = valueOfChange(change)
-  if (raw === undefined) return { change: what, cursor }
-  const value = readable(raw, acceptLz4, valueBytesMax)
-  return value === undefined ? { gap: {}, cursor } : { change: { ...what, value }, cursor }
+  if (raw === undefined) return { change: typeAndKey, cursor }
+  const value = tryValueMessage(raw, acceptLz4, valueBytesMax)
+  return value === undefined ? { gap: {}, cursor } : { change: { ...typeAndKey, value }, cursor }
 }
 
 function valueOfChange(change: Change<RawValue>): RawValue | undefined {
@@ -129,7 +130,7 @@ function valueOfChange(change: Change<RawValue>): RawValue | undefined {
 }
 
 /** Returns undefined for a value that cannot be converted, because one writer's bad value must not end the stream. */
-function readable(raw: RawValue, acceptLz4: boolean, valueBytesMax: number): ValueMessage | undefined {
+function tryValueMessage(raw: RawValue, acceptLz4: boolean, valueBytesMax: number): ValueMessage | undefined {
   try {
     return valueMessage(raw, acceptLz4, valueBytesMax)
   } catch {
@@ -137,12 +138,12 @@ function readable(raw: RawValue, acceptLz4: boolean, valueBytesMax: number): Val
   }
 }
 
-function nameOf(
-  one: string | undefined,
+function nameOrPattern(
+  exactName: string | undefined,
   pattern: string | undefined,
-  missing: string,
+  errorMessage: string,
 ): string | { pattern: string } {
   if (pattern !== undefined) return { pattern }
-  if (one === undefined) throw invalidArgument(missing)
-  return one
+  if (exactName === undefined) throw invalidArgument(errorMessage)
+  return exactName
 }

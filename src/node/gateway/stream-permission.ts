@@ -9,7 +9,7 @@ import { type AccessTable, May } from '../../security/access.ts'
 import type { Identity } from '../../security/identity.ts'
 import type { StreamRequests } from '../../wire/cache-streams.ts'
 
-/** A pattern is judged by its text before the first wildcard. @returns the error that ends the stream, if any */
+/** Returns the error that ends the stream, if any. For a pattern, only the text before the first wildcard counts. */
 export function streamRefusal(
   table: AccessTable | undefined,
   identity: Identity,

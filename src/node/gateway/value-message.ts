@@ -1,6 +1,6 @@
 /**
- * Converts values and results of the unary calls. The gateway's client neither encodes nor decodes them: callers in
- * other languages exchange bytes and their encoding.
+ * Converts values and results to and from gRPC messages. Values are not deserialized: a message carries the bytes and
+ * the name of their encoding, so that callers in any language can decode them.
  */
 
 import { decompress } from '../../client/codecs/compression.ts'
@@ -16,7 +16,7 @@ import type {
 } from '../../wire/cache-service.ts'
 import { Codec } from '../../wire/operations.ts'
 
-const NAMES: Readonly<Record<number, EncodingName>> = {
+const ENCODING_BY_CODEC: Readonly<Record<number, EncodingName>> = {
   [Codec.bytes]: 'BYTES',
   [Codec.msgpack]: 'MSGPACK',
   [Codec.json]: 'JSON',
@@ -25,11 +25,17 @@ const NAMES: Readonly<Record<number, EncodingName>> = {
   [Codec.custom]: 'CUSTOM',
   [Codec.encrypted]: 'ENCRYPTED',
 }
-const CODECS = new Map(Object.entries(NAMES).map(([codec, name]) => [name, Number(codec)]))
+const CODEC_BY_ENCODING = new Map(
+  Object.entries(ENCODING_BY_CODEC).map(([codec, name]) => [name, Number(codec)]),
+)
 
 /** @param acceptLz4 leave a compressed value compressed */
-export function valueMessage(value: RawValue, acceptLz4: boolean, rawBytesMax: number): ValueMessage {
-  const encoding = NAMES[value.codec & Codec.mask]
+export function valueMessage(
+  value: RawValue,
+  acceptLz4: boolean,
+  decompressedBytesMax: number,
+): ValueMessage {
+  const encoding = ENCODING_BY_CODEC[value.codec & Codec.mask]
   if (encoding === undefined) {
     throw new CacheError(
       'UNSUPPORTED',
@@ -38,13 +44,13 @@ export function valueMessage(value: RawValue, acceptLz4: boolean, rawBytesMax: n
   }
   const compressed = (value.codec & Codec.lz4) !== 0
   if (!compressed || acceptLz4) return { data: value.bytes, encoding, lz4: compressed }
-  return { data: decompress(new ByteReader(value.bytes), rawBytesMax), encoding, lz4: false }
+  return { data: decompress(new ByteReader(value.bytes), decompressedBytesMax), encoding, lz4: false }
 }
 
 /** @throws CacheError INVALID_ARGUMENT when the message is not a value that can be stored */
-export function rawValueOf(message: ValueMessage | null | undefined, what = 'a set'): RawValue {
-  if (message === null || message === undefined) throw invalidArgument(`${what} needs a value`)
-  const codec = CODECS.get(message.encoding)
+export function rawValueOf(message: ValueMessage | null | undefined, errorSubject = 'a set'): RawValue {
+  if (message === null || message === undefined) throw invalidArgument(`${errorSubject} needs a value`)
+  const codec = CODEC_BY_ENCODING.get(message.encoding)
   if (codec === undefined || codec === Codec.counter) {
     throw invalidArgument(
       `a value cannot be set with the encoding ${message.encoding}; give BYTES, MSGPACK, JSON, TEXT, CUSTOM or ENCRYPTED (counters are created by Increment)`,
@@ -58,11 +64,11 @@ export function rawValueOf(message: ValueMessage | null | undefined, what = 'a s
 export function foundReply(
   value: RawValue | undefined,
   acceptLz4: boolean,
-  rawBytesMax: number,
+  decompressedBytesMax: number,
 ): GetAndDeleteReply {
   return value === undefined
     ? { found: false }
-    : { found: true, value: valueMessage(value, acceptLz4, rawBytesMax) }
+    : { found: true, value: valueMessage(value, acceptLz4, decompressedBytesMax) }
 }
 
 export function rateLimitReply({

@@ -1,9 +1,8 @@
 /**
- * Finds the biggest values of which this node is primary, by a walk over its entries when somebody asks.
+ * Finds the biggest values in the partitions of which this node is primary, by walking their entries on demand.
  *
- * The walk visits about ENTRIES_PER_TURN entries in each turn of the event loop. Concurrent callers share one walk, and
- * its result is reused until the node has rested REST_FACTOR times as long as the walk worked. So polling takes 1 % of
- * the node's time at most.
+ * The walk visits about ENTRIES_PER_TURN entries in each turn of the event loop. Concurrent callers share one walk. Its
+ * result is reused for IDLE_FACTOR times the walk's working time, so polling takes at most 1 % of the node's time.
  */
 
 import { type Engine, type EntryIndex, HASH_END } from '../../engine/engine.ts'
@@ -24,24 +23,24 @@ export interface BigKeysFound {
   readonly ageMs: number
 }
 
-interface Search {
+interface WalkResult {
   readonly begunMs: number
   /** The biggest keys of each region id, in descending order of size. */
-  readonly found: Map<number, BigKey[]>
+  readonly keysByRegion: Map<number, BigKey[]>
 }
 
-const PER_REGION = 100
+const KEYS_PER_REGION = 100
 const ENTRIES_PER_TURN = 2048
-const REST_FACTOR = 100
+const IDLE_FACTOR = 100
 /** The longest time that `find` waits for the walk. It then returns the previous result, or a partial one. */
 const WAIT_MS = 1000
 
 export class BigKeys {
   readonly #clock: Clock
   readonly #scheduler: Scheduler
-  #finished: Search | undefined
-  #running: { readonly search: Search; readonly ended: Promise<void> } | undefined
-  #restUntilMs = Number.NEGATIVE_INFINITY
+  #lastResult: WalkResult | undefined
+  #runningWalk: { readonly result: WalkResult; readonly ended: Promise<void> } | undefined
+  #nextWalkMs = Number.NEGATIVE_INFINITY
   #isClosed = false
 
   constructor(clock: Clock, scheduler: Scheduler) {
@@ -52,21 +51,21 @@ export class BigKeys {
   /** Returns the biggest keys, and starts a walk if one is due. The entries may have changed since they were found. */
   async find(engine: Engine): Promise<BigKeysFound> {
     const begunMs = this.#clock.monotonicMs()
-    if (this.#running === undefined && begunMs >= this.#restUntilMs) {
-      const search: Search = { begunMs, found: new Map() }
-      this.#running = { search, ended: this.#walk(engine, search) }
+    if (this.#runningWalk === undefined && begunMs >= this.#nextWalkMs) {
+      const result: WalkResult = { begunMs, keysByRegion: new Map() }
+      this.#runningWalk = { result, ended: this.#walk(engine, result) }
     }
-    const running = this.#running
+    const running = this.#runningWalk
     if (running !== undefined)
       await new Promise<void>((resolve, reject) => {
         const timer = this.#scheduler.after(WAIT_MS, resolve)
         running.ended.finally(() => timer.cancel()).then(resolve, reject)
       })
-    const search = this.#finished ?? running?.search
+    const result = this.#lastResult ?? running?.result
     return {
-      keys: [...(search?.found.values() ?? [])].flat(),
-      searching: this.#running !== undefined,
-      ageMs: Math.round(this.#clock.monotonicMs() - (search?.begunMs ?? begunMs)),
+      keys: [...(result?.keysByRegion.values() ?? [])].flat(),
+      searching: this.#runningWalk !== undefined,
+      ageMs: Math.round(this.#clock.monotonicMs() - (result?.begunMs ?? begunMs)),
     }
   }
 
@@ -74,8 +73,8 @@ export class BigKeys {
     this.#isClosed = true
   }
 
-  async #walk(engine: Engine, search: Search): Promise<void> {
-    const steps = walk(engine, search.found)
+  async #walk(engine: Engine, result: WalkResult): Promise<void> {
+    const steps = walk(engine, result.keysByRegion)
     let workedMs = 0
     try {
       for (let isDone = false; !isDone; ) {
@@ -85,41 +84,41 @@ export class BigKeys {
         isDone = steps.next().done === true
         workedMs += this.#clock.monotonicMs() - startMs
       }
-      this.#finished = search
+      this.#lastResult = result
     } finally {
-      this.#running = undefined
-      this.#restUntilMs = this.#clock.monotonicMs() + REST_FACTOR * workedMs
+      this.#runningWalk = undefined
+      this.#nextWalkMs = this.#clock.monotonicMs() + IDLE_FACTOR * workedMs
     }
   }
 }
 
-/** Yields between pages of the index. The cursor is a hash, which stays valid whatever changes meanwhile. */
-function* walk(engine: Engine, found: Map<number, BigKey[]>): Generator<void> {
+/** Yields between pages of the index. The cursor is a hash, so it stays valid when entries change during a pause. */
+function* walk(engine: Engine, keysByRegion: Map<number, BigKey[]>): Generator<void> {
   const page: EntryIndex[] = []
-  let visited = 0
+  let visitedCount = 0
   for (const partition of engine.partitions()) {
     for (let hash = 0; hash < HASH_END && engine.hasPartition(partition) && engine.isPrimary(partition); ) {
       page.length = 0
       hash = engine.collectFrom(partition, hash, page)
-      for (const entry of page) if (!engine.isCleared(entry)) consider(engine, entry, found)
-      visited += 1 + page.length
-      if (visited < ENTRIES_PER_TURN) continue
-      visited = 0
+      for (const entry of page) if (!engine.isCleared(entry)) addIfAmongBiggest(engine, entry, keysByRegion)
+      visitedCount += 1 + page.length
+      if (visitedCount < ENTRIES_PER_TURN) continue
+      visitedCount = 0
       yield
     }
   }
 }
 
-function consider(engine: Engine, entry: EntryIndex, found: Map<number, BigKey[]>): void {
+function addIfAmongBiggest(engine: Engine, entry: EntryIndex, keysByRegion: Map<number, BigKey[]>): void {
   const regionId = engine.regionId(entry)
   if (isHiddenRegion(regionId)) return
   const bytes = engine.valueBytes(entry)
-  const biggest = found.get(regionId) ?? []
-  if (bytes <= (biggest[PER_REGION - 1]?.bytes ?? -1)) return
+  const biggest = keysByRegion.get(regionId) ?? []
+  if (bytes <= (biggest[KEYS_PER_REGION - 1]?.bytes ?? -1)) return
   const key = new ByteWriter(engine.keyBytes(entry))
   engine.copyKey(entry, key)
   const at = biggest.findLastIndex((other) => other.bytes >= bytes) + 1
   biggest.splice(at, 0, { regionId, key: key.toBytes(), bytes })
-  biggest.length = Math.min(biggest.length, PER_REGION)
-  found.set(regionId, biggest)
+  biggest.length = Math.min(biggest.length, KEYS_PER_REGION)
+  keysByRegion.set(regionId, biggest)
 }

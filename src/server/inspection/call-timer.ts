@@ -1,9 +1,10 @@
 /**
  * Times the operations of one stream from their arrival to their answer. This is the only place that samples them.
  *
- * Few operations read the clock, yet no slow call is missed. A plain read takes microseconds, so it is slow only if its
- * whole frame is, and timing the frame's last operation is enough. Operations that wait, or whose time depends on the
- * stored data, are timed individually. A waiting call occupies a reusable slot, so it normally allocates nothing.
+ * Reading the clock for every operation would be costly, yet no slow call may be missed. A plain read takes
+ * microseconds, so it is slow only if its whole frame is, and timing the frame's last operation is enough. Operations
+ * that wait, or whose time depends on the stored data, are timed individually. A waiting call occupies a reusable slot,
+ * so it normally allocates nothing.
  */
 
 import { NO_ENTRY } from '../../engine/engine.ts'
@@ -28,16 +29,16 @@ export interface CallTimerPorts {
 }
 
 /** The initial size of a key buffer. V8 allocates typed arrays up to this size inside its heap, which is cheap. */
-const KEY_BYTES_USUAL = 64
+const KEY_BUFFER_BYTES = 64
 const SLOTS_MIN = 8
 const SLOTS_MAX = 4096
 /** `perSecond` averages over one to two periods of this length. */
-const RATE_MS = 5000
+const RATE_PERIOD_MS = 5000
 /** Transferring a large value stalls the node briefly. A stall of this length is not blamed on the value's size. */
 const LONG_STALL_MS = 250
 
 /** Errors that send a client to another node, as in each failover and rebalance. They are not failed calls. */
-const REDIRECTS: ReadonlySet<ErrorCode> = new Set([
+const REDIRECT_ERRORS: ReadonlySet<ErrorCode> = new Set([
   'NOT_PRIMARY',
   'NO_ROLE',
   'STALE_EPOCH',
@@ -46,12 +47,16 @@ const REDIRECTS: ReadonlySet<ErrorCode> = new Set([
   'CLOSED',
 ])
 /** Errors that a client retries until its call times out. */
-const RETRIED: ReadonlySet<ErrorCode> = new Set(['OVERLOADED', 'NOT_ENOUGH_REPLICAS', 'OUTCOME_UNKNOWN'])
+const RETRYABLE_ERRORS: ReadonlySet<ErrorCode> = new Set([
+  'OVERLOADED',
+  'NOT_ENOUGH_REPLICAS',
+  'OUTCOME_UNKNOWN',
+])
 
-const NAMES = new Map<number, string>(
+const NAME_BY_OPCODE = new Map<number, string>(
   Object.entries(Opcode).map(([name, opcode]) => [opcode, name.replace('Uploaded', '')]),
 )
-const KINDS: readonly CallKind[] = Array.from({ length: 256 }, (_, opcode) => {
+const KIND_BY_OPCODE: readonly CallKind[] = Array.from({ length: 256 }, (_, opcode) => {
   const { kind } = specOf(opcode)
   if (kind === 'read' || kind === 'fetch') return 'read'
   return kind === 'write' || kind === 'uploaded-write' ? 'write' : 'other'
@@ -65,10 +70,12 @@ class Call {
   /** The counter in a write's operation id, which is the same in its retries. It is 0 for other calls. */
   counter = 0
   /** A copy of the key, because the frame may be gone when the call is finished. */
-  key: Uint8Array = new Uint8Array(KEY_BYTES_USUAL)
+  key: Uint8Array = new Uint8Array(KEY_BUFFER_BYTES)
   /** The length of the key, or 0 if the call has no valid key. */
   keyBytes = 0
+  /** The size of the value. */
   bytes = 0
+  /** How many calls this sample stands for, or 0 if the call is not sampled. */
   weight = 0
   arrivedMs = 0
   begunMs = 0
@@ -80,17 +87,17 @@ export class CallTimer {
   readonly #ports: CallTimerPorts
   readonly #monitor: CallMonitor
   /** The last reading of the clock while operations run. */
-  #readMs = 0
-  readonly #present = new Call()
+  #lastClockMs = 0
+  readonly #currentCall = new Call()
   /** Calls that wait for their answer, by the low bits of their request id. */
   #slots: (Call | undefined)[] = []
-  /** The large value of the present operation. */
+  /** The request id, the size and the start time of the large value that the current operation transfers. */
   #largeRequestId = -1
   #largeBytes = 0
   #largeSinceMs = 0
-  readonly #lastSlow: Partial<Record<SlowCause, SlowEntry>> = {}
-  readonly #refused = new RefusedWrites()
-  #operations = 0
+  readonly #lastSlowEntries: Partial<Record<SlowCause, SlowEntry>> = {}
+  readonly #refusedWrites = new RefusedWrites()
+  #operationCount = 0
   #olderCount: { readonly operations: number; readonly atMs: number }
   #newerCount: { readonly operations: number; readonly atMs: number }
 
@@ -103,7 +110,7 @@ export class CallTimer {
 
   /** Called before a slice of operations runs. */
   begin(nowMs: number): void {
-    this.#readMs = nowMs
+    this.#lastClockMs = nowMs
   }
 
   /**
@@ -111,7 +118,7 @@ export class CallTimer {
    * @param sinceMs when the upload of the value began
    */
   transfers(requestId: number, bytes: number, sinceMs: number = this.arrivedMs): void {
-    const call = this.#waiting(requestId)
+    const call = this.#findWaitingCall(requestId)
     if (call !== undefined) {
       call.bytes = bytes
       return
@@ -123,8 +130,8 @@ export class CallTimer {
 
   /**
    * Called after an operation was carried out or refused.
-   * @param waits whether the result comes later, with a call of `answered`
-   * @param isLast whether it ends its frame
+   * @param waits whether the result comes later, with a call of `onAnswered`
+   * @param isLast whether this is the last operation of its frame
    */
   ran(
     op: Operation,
@@ -134,15 +141,16 @@ export class CallTimer {
     waits: boolean,
     isLast: boolean,
   ): void {
-    this.#operations++
-    if (KINDS[op.opcode] === 'write' && !this.#refused.isEmpty) this.#refused.retried(op.counter)
+    this.#operationCount++
+    if (KIND_BY_OPCODE[op.opcode] === 'write' && !this.#refusedWrites.isEmpty)
+      this.#refusedWrites.retried(op.counter)
     const weight = this.#monitor.sampler.next()
     const isPlain = weight === 0 && !waits && error === undefined
     if (isPlain && !specOf(op.opcode).isSlow && this.#largeBytes === 0) {
       if (!isLast) return
       const nowMs = this.#monitor.clock.monotonicMs()
       if (nowMs - this.arrivedMs < SLOW_MS) {
-        this.#readMs = nowMs
+        this.#lastClockMs = nowMs
         return
       }
     }
@@ -155,34 +163,34 @@ export class CallTimer {
         op.opcode === Opcode.watch ||
         op.opcode === Opcode.feed ||
         op.opcode === Opcode.copy)
-    const call = (waits && !waitsOnPurpose ? this.#slot(requestId) : undefined) ?? this.#present
-    this.#fill(call, op, body)
-    if (call !== this.#present) {
+    const call = (waits && !waitsOnPurpose ? this.#findFreeSlot(requestId) : undefined) ?? this.#currentCall
+    this.#copyOperation(call, op, body)
+    if (call !== this.#currentCall) {
       call.requestId = requestId
       call.weight = weight
       if (!specOf(op.opcode).isSlow) return
     }
-    this.#readMs = this.#monitor.clock.monotonicMs()
-    if (call !== this.#present) return
+    this.#lastClockMs = this.#monitor.clock.monotonicMs()
+    if (call !== this.#currentCall) return
     call.weight = waits ? 0 : weight
-    this.#finish(call, this.#readMs, error)
+    this.#finish(call, this.#lastClockMs, error)
   }
 
   /** Called when an operation that waited has its answer, or the last chunk of its value was sent. */
   answered(requestId: number, error?: ErrorCode): void {
     if (error !== undefined) this.#monitor.refused(error)
-    const call = this.#take(requestId)
+    const call = this.#takeWaitingCall(requestId)
     if (call !== undefined) this.#finish(call, this.#monitor.clock.monotonicMs(), error)
   }
 
   /** Stops timing an operation that was cancelled, or that waited on purpose. */
   forget(requestId: number): void {
-    this.#take(requestId)
+    this.#takeWaitingCall(requestId)
   }
 
   perSecond(nowMs: number): number {
     return (
-      ((this.#operations - this.#olderCount.operations) * 1000) /
+      ((this.#operationCount - this.#olderCount.operations) * 1000) /
       Math.max(1000, nowMs - this.#olderCount.atMs)
     )
   }
@@ -194,28 +202,28 @@ export class CallTimer {
 
   sweep(nowMs: number): void {
     this.#countAbandoned(nowMs)
-    if (nowMs - this.#newerCount.atMs < RATE_MS) return
+    if (nowMs - this.#newerCount.atMs < RATE_PERIOD_MS) return
     this.#olderCount = this.#newerCount
-    this.#newerCount = { operations: this.#operations, atMs: nowMs }
+    this.#newerCount = { operations: this.#operationCount, atMs: nowMs }
     if (this.#slots.every((call) => call === undefined || call.requestId < 0)) this.#slots = []
   }
 
   #countKey(op: Operation, body: Uint8Array, weight: number): void {
-    const kind = KINDS[op.opcode]
+    const kind = KIND_BY_OPCODE[op.opcode]
     const plane = this.#ports.dataPlane()
     // A client asks for a large value a second time on its bulk stream, and only the first request counts.
     const isRepeated = kind === 'read' && this.#largeBytes > 0
     if (kind === 'other' || !hasKey(op.opcode) || isRepeated || plane === undefined) return
-    const requests = kind === 'read' ? 'reads' : 'writes'
-    this.#monitor.requested(plane.engine, op, body, requests, weight, this.#ports.name)
+    const requestKind = kind === 'read' ? 'reads' : 'writes'
+    this.#monitor.requested(plane.engine, op, body, requestKind, weight, this.#ports.name)
   }
 
-  #fill(call: Call, op: Operation, body: Uint8Array): void {
+  #copyOperation(call: Call, op: Operation, body: Uint8Array): void {
     const { opcode, keyStart, keyEnd } = op
     const isLarge = this.#largeBytes > 0
     call.opcode = opcode
     call.regionId = op.regionId
-    call.counter = KINDS[opcode] === 'write' ? op.counter : 0
+    call.counter = KIND_BY_OPCODE[opcode] === 'write' ? op.counter : 0
     const keyBytes = hasKey(opcode) && keyEnd - keyStart <= KEY_BYTES_MAX ? keyEnd - keyStart : 0
     if (keyBytes > call.key.length) call.key = new Uint8Array(2 * keyBytes)
     const { key } = call
@@ -223,15 +231,15 @@ export class CallTimer {
     call.keyBytes = keyBytes
     call.bytes = hasInlineValue(opcode) ? op.valueEnd - op.valueStart : this.#largeBytes
     call.arrivedMs = isLarge ? Math.min(this.#largeSinceMs, this.arrivedMs) : this.arrivedMs
-    call.begunMs = this.#readMs
+    call.begunMs = this.#lastClockMs
     this.#largeBytes = 0
   }
 
   /**
-   * Returns a free slot, or undefined if too many calls wait. The call that occupies the slot keeps it, because it is
-   * older and therefore slower.
+   * Returns a free slot, and grows the table if needed. If the slot is taken and the table cannot grow, it returns
+   * undefined: the older call keeps the slot, because that call has waited longer.
    */
-  #slot(requestId: number): Call | undefined {
+  #findFreeSlot(requestId: number): Call | undefined {
     for (;;) {
       const slots = this.#slots
       if (slots.length > 0) {
@@ -248,14 +256,14 @@ export class CallTimer {
     }
   }
 
-  #waiting(requestId: number): Call | undefined {
+  #findWaitingCall(requestId: number): Call | undefined {
     const slots = this.#slots
     const call = slots.length === 0 ? undefined : slots[requestId & (slots.length - 1)]
     return call?.requestId === requestId ? call : undefined
   }
 
-  #take(requestId: number): Call | undefined {
-    const call = this.#waiting(requestId)
+  #takeWaitingCall(requestId: number): Call | undefined {
+    const call = this.#findWaitingCall(requestId)
     if (call !== undefined) call.requestId = -1
     return call
   }
@@ -265,30 +273,30 @@ export class CallTimer {
     const durationMs = nowMs - call.arrivedMs
     if (weight > 0)
       this.#monitor.timed(
-        { regionId, opcode, kind: KINDS[opcode] ?? 'other', durationMs, weight, error },
+        { regionId, opcode, kind: KIND_BY_OPCODE[opcode] ?? 'other', durationMs, weight, error },
         nowMs,
       )
     if (durationMs >= SLOW_MS) this.#logSlow(call, nowMs, error)
-    if (error !== undefined && !REDIRECTS.has(error)) this.#countError(call, nowMs, error)
+    if (error !== undefined && !REDIRECT_ERRORS.has(error)) this.#countError(call, nowMs, error)
   }
 
   #countError(call: Call, nowMs: number, error: ErrorCode): void {
     const { opcode, regionId, counter, key, keyBytes } = call
     const plane = this.#ports.dataPlane()
-    if (KINDS[opcode] === 'other' || plane?.replicator.region(regionId) === undefined) return
+    if (KIND_BY_OPCODE[opcode] === 'other' || plane?.replicator.region(regionId) === undefined) return
     // Reads have no operation id by which to recognise a retry, so assume that the client retries them.
-    if (RETRIED.has(error) && KINDS[opcode] === 'read') return
-    if (RETRIED.has(error) && counter > 0) {
+    if (RETRYABLE_ERRORS.has(error) && KIND_BY_OPCODE[opcode] === 'read') return
+    if (RETRYABLE_ERRORS.has(error) && counter > 0) {
       const partition = keyBytes > 0 ? plane.replicator.locate(regionId, key, 0, keyBytes) : -1
-      this.#refused.add(counter, { regionId, partition, refusedMs: nowMs })
+      this.#refusedWrites.add(counter, { regionId, partition, refusedMs: nowMs })
     } else this.#monitor.failed(regionId)
   }
 
   #countAbandoned(nowMs: number): void {
-    if (this.#refused.isEmpty) return
+    if (this.#refusedWrites.isEmpty) return
     const engine = this.#ports.dataPlane()?.engine
     // If the partition has another primary now, the client has retried there, so the write does not count as failed.
-    for (const { regionId, partition } of this.#refused.takeAbandoned(nowMs))
+    for (const { regionId, partition } of this.#refusedWrites.takeAbandoned(nowMs))
       if (partition < 0 || (engine?.hasPartition(partition) && engine.isPrimary(partition)))
         this.#monitor.failed(regionId)
   }
@@ -298,9 +306,9 @@ export class CallTimer {
     const { opcode, regionId } = call
     const durationMs = nowMs - call.arrivedMs
     const cause = this.#causeOf(call, nowMs)
-    this.#lastSlow[cause] = slowLog.add(this.#lastSlow[cause], nowMs, durationMs, () => ({
+    this.#lastSlowEntries[cause] = slowLog.add(this.#lastSlowEntries[cause], nowMs, durationMs, () => ({
       timeMs: Math.floor(clock.wallMs()),
-      operation: NAMES.get(opcode) ?? '',
+      operation: NAME_BY_OPCODE.get(opcode) ?? '',
       regionId: specOf(opcode).subject === 'nothing' ? undefined : regionId,
       key: keyOf(call),
       bytes: call.bytes || (error === undefined ? this.#bytesRead(call) : 0),
@@ -314,7 +322,7 @@ export class CallTimer {
 
   #causeOf(call: Call, nowMs: number): SlowCause {
     const halfMs = (nowMs - call.arrivedMs) / 2
-    const hasWaited = call !== this.#present
+    const hasWaited = call !== this.#currentCall
     const isMostlyAfterStart = nowMs - call.begunMs >= halfMs
     if (isMostlyAfterStart && !hasWaited && specOf(call.opcode).isSlow) return 'work'
     const stalledMs = this.#monitor.stalls.stalledMs(call.arrivedMs, nowMs)
@@ -326,7 +334,7 @@ export class CallTimer {
 
   #bytesRead(call: Call): number {
     const [plane, key] = [this.#ports.dataPlane(), keyOf(call)]
-    if (plane === undefined || key === undefined || KINDS[call.opcode] !== 'read') return 0
+    if (plane === undefined || key === undefined || KIND_BY_OPCODE[call.opcode] !== 'read') return 0
     const entry = entryOf(plane, call.regionId, key)
     return entry === NO_ENTRY ? 0 : plane.engine.valueBytes(entry)
   }

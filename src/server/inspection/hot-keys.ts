@@ -1,15 +1,16 @@
 /**
  * Finds the keys with the most requests in a stream of weighted samples, in bounded memory.
  *
- * Each period of 5 s has a Space-Saving summary (Metwally et al., ICDT 2005) that drops its lower half at once when it
- * is full. A key's count is what was seen since it entered, so it errs on the low side. Periods that are over keep
- * their top keys, and are merged by the minute after two minutes. A query adds up the periods of its window.
+ * Each period of 5 s has a Space-Saving summary (Metwally et al., ICDT 2005). A full summary drops the half of its keys
+ * with the lowest counts. A key is counted only while it is in the summary, so its count may be too low. Past periods
+ * keep only their top keys, and after two minutes they are merged into periods of one minute. A query adds up the
+ * periods of its window.
  *
- * On a busy node one sample stands for many requests, also when its key had only that one. So a query leaves out the
- * keys whose count chance could explain.
+ * On a busy node one sample stands for many requests, so a rarely used key looks hot if it happens to be sampled. A
+ * query therefore leaves out the keys whose count is not statistically significant.
  *
- * Keys are told apart by their keyed 32-bit hash. Bounds: COUNTERS_MAX counters for the present, and about 90 periods
- * of TOP_KEYS_MAX.
+ * Keys are identified by their 32-bit hash. Bounds: COUNTERS_MAX keys in the current period, and TOP_KEYS_MAX keys in
+ * each of about 90 past periods.
  */
 
 import { HOT_WINDOW_MS_MAX } from '../../wire/admin-inspection.ts'
@@ -21,8 +22,11 @@ export interface KeyCount extends Record<RequestKind, number> {
   readonly regionId: number
   /** The key with one character for each byte, which takes less memory than an array. */
   readonly key: string
-  /** The client with most requests, if it has a majority (Boyer and Moore's vote), and its lead. */
+  /**
+   * The candidate of a Boyer-Moore majority vote. If one client sent over half of the requests, this is that client.
+   */
   client: string
+  /** The number of votes by which `client` leads. */
   lead: number
   /** How many requests the key may have had before it entered the summary. */
   readonly missed: number
@@ -41,34 +45,34 @@ const PERIOD_MS = 5000
 const MINUTE_MS = 60_000
 const COUNTERS_MAX = 2048
 const TOP_KEYS_MAX = 128
-/** A key is hot from 1,000 reads per minute on, given HOT_SAMPLES samples. `nearCache: 'hot'` caches these keys. */
+/** A key is hot with at least 1,000 reads per minute and HOT_SAMPLES samples. `nearCache: 'hot'` caches these keys. */
 const HOT_READS = (1000 * PERIOD_MS) / MINUTE_MS
 const HOT_SAMPLES = 4
-const HOT_MAX = 1024
-/** A key is listed only if its count is at least this multiple of its standard error. That takes up to ten samples. */
+const HOT_KEYS_MAX = 1024
+/** A key is listed only if its count is at least this multiple of its standard error. About ten samples suffice. */
 const STANDARD_ERRORS_MIN = 3
 
 export class HotKeys {
   readonly #startMs: number
-  #present: Period
-  #past: Period[] = []
+  #currentPeriod: Period
+  #pastPeriods: Period[] = []
   /** The highest count that was dropped in this period. */
-  #dropped = 0
+  #highestDroppedCount = 0
   /** Hashes of the keys that became hot in this period, and in the one before. */
-  #hot = new Set<number>()
-  #wereHot = new Set<number>()
+  #hotHashes = new Set<number>()
+  #previousHotHashes = new Set<number>()
 
   constructor(nowMs: number) {
     this.#startMs = nowMs
-    this.#present = { startMs: nowMs, endMs: nowMs + PERIOD_MS, counts: new Map() }
+    this.#currentPeriod = { startMs: nowMs, endMs: nowMs + PERIOD_MS, counts: new Map() }
   }
 
   get hasHot(): boolean {
-    return this.#hot.size + this.#wereHot.size > 0
+    return this.#hotHashes.size + this.#previousHotHashes.size > 0
   }
 
   isHot(hash: number): boolean {
-    return this.#hot.has(hash | 0) || this.#wereHot.has(hash | 0)
+    return this.#hotHashes.has(hash | 0) || this.#previousHotHashes.has(hash | 0)
   }
 
   /** Adds a sample that stands for `weight` requests. Call `advance` first, so that it goes to the right period. */
@@ -80,28 +84,28 @@ export class HotKeys {
     weight: number,
     client: string,
   ): void {
-    const count = this.#present.counts.get(hash | 0) ?? this.#enter(hash | 0, regionId, key)
+    const count = this.#currentPeriod.counts.get(hash | 0) ?? this.#addCounter(hash | 0, regionId, key)
     count[kind] += weight
     vote(count, client, weight)
     if (kind !== 'nearHits') count.variance += weight * (weight - 1)
     // A report of near cache hits sums up many reads, so it counts as enough samples by itself.
     count.samples += kind === 'nearHits' ? HOT_SAMPLES : 1
     const isHot = count.reads + count.nearHits >= HOT_READS && count.samples >= HOT_SAMPLES
-    if (isHot && this.#hot.size < HOT_MAX) this.#hot.add(count.hash)
+    if (isHot && this.#hotHashes.size < HOT_KEYS_MAX) this.#hotHashes.add(count.hash)
   }
 
   /** Ends the present period if its time is over. */
   advance(nowMs: number): void {
-    const ended = this.#present
-    if (nowMs < ended.endMs) return
-    const skipped = Math.floor((nowMs - ended.endMs) / PERIOD_MS)
-    const startMs = ended.endMs + skipped * PERIOD_MS
-    this.#present = { startMs, endMs: startMs + PERIOD_MS, counts: new Map() }
-    this.#dropped = 0
-    this.#wereHot = skipped === 0 ? this.#hot : new Set()
-    this.#hot = new Set()
-    ended.counts = topOf(ended.counts)
-    if (ended.counts.size > 0) this.#past.push(ended)
+    const endedPeriod = this.#currentPeriod
+    if (nowMs < endedPeriod.endMs) return
+    const skippedPeriods = Math.floor((nowMs - endedPeriod.endMs) / PERIOD_MS)
+    const startMs = endedPeriod.endMs + skippedPeriods * PERIOD_MS
+    this.#currentPeriod = { startMs, endMs: startMs + PERIOD_MS, counts: new Map() }
+    this.#highestDroppedCount = 0
+    this.#previousHotHashes = skippedPeriods === 0 ? this.#hotHashes : new Set()
+    this.#hotHashes = new Set()
+    endedPeriod.counts = topOf(endedPeriod.counts)
+    if (endedPeriod.counts.size > 0) this.#pastPeriods.push(endedPeriod)
     this.#compact(nowMs)
   }
 
@@ -114,7 +118,7 @@ export class HotKeys {
     const fromMs = Math.max(this.#startMs, nowMs - windowMs)
     const minutes = Math.max(Math.min(windowMs, MINUTE_MS), nowMs - fromMs) / MINUTE_MS
     const sums = new Map<number, KeyCount>()
-    for (const { startMs, endMs, counts } of [...this.#past, this.#present]) {
+    for (const { startMs, endMs, counts } of [...this.#pastPeriods, this.#currentPeriod]) {
       const untilMs = Math.min(endMs, nowMs)
       // The requests of a period are taken as evenly spread.
       const share = startMs >= fromMs ? 1 : (untilMs - fromMs) / (untilMs - startMs)
@@ -125,8 +129,8 @@ export class HotKeys {
     )
   }
 
-  #enter(hash: number, regionId: number, bytes: Uint8Array): KeyCount {
-    const { counts } = this.#present
+  #addCounter(hash: number, regionId: number, bytes: Uint8Array): KeyCount {
+    const { counts } = this.#currentPeriod
     if (counts.size >= COUNTERS_MAX) this.#dropLowerHalf()
     const count: KeyCount = {
       hash,
@@ -137,7 +141,7 @@ export class HotKeys {
       nearHits: 0,
       client: '',
       lead: 0,
-      missed: this.#dropped,
+      missed: this.#highestDroppedCount,
       samples: 0,
       variance: 0,
     }
@@ -146,30 +150,30 @@ export class HotKeys {
   }
 
   #dropLowerHalf(): void {
-    const { counts } = this.#present
-    const bounds = new Float64Array(counts.size)
+    const { counts } = this.#currentPeriod
+    const upperBounds = new Float64Array(counts.size)
     let at = 0
-    for (const count of counts.values()) bounds[at++] = count.missed + requestsOf(count)
-    this.#dropped = bounds.sort()[counts.size >> 1] ?? 0
+    for (const count of counts.values()) upperBounds[at++] = count.missed + requestsOf(count)
+    this.#highestDroppedCount = upperBounds.sort()[counts.size >> 1] ?? 0
     for (const count of counts.values())
-      if (count.missed + requestsOf(count) <= this.#dropped) counts.delete(count.hash)
+      if (count.missed + requestsOf(count) <= this.#highestDroppedCount) counts.delete(count.hash)
   }
 
   #compact(nowMs: number): void {
-    const kept: Period[] = []
-    for (const period of this.#past) {
+    const periods: Period[] = []
+    for (const period of this.#pastPeriods) {
       if (period.endMs <= nowMs - HOT_WINDOW_MS_MAX) continue
-      const last = kept.at(-1)
+      const last = periods.at(-1)
       const isOld = period.endMs <= nowMs - 2 * MINUTE_MS
       if (last === undefined || !isOld || period.endMs - last.startMs > MINUTE_MS) {
-        kept.push(period)
+        periods.push(period)
         continue
       }
       addTo(last.counts, period.counts, 1)
       last.counts = topOf(last.counts)
       last.endMs = period.endMs
     }
-    this.#past = kept
+    this.#pastPeriods = periods
   }
 }
 

@@ -1,4 +1,4 @@
-/** Looks up keys that were noted earlier, whose region or partition may be gone by now. */
+/** Looks up the keys in diagnostic reports, such as the slow log. Their region or partition may no longer exist. */
 
 import { type EntryIndex, NO_ENTRY } from '../../engine/engine.ts'
 import { roleTag } from '../../kernel/role-tags.ts'

@@ -1,6 +1,7 @@
 /**
- * The writes of one stream whose last attempt ended with an error that clients retry. A client does not say when it
- * gives up, so such a write has failed only if no further attempt follows.
+ * Helps to count the failed writes of one stream. A write that is refused with a retryable error has not failed yet,
+ * and a client does not say when it gives up. So the write is remembered here, and counts as failed if no retry
+ * arrives.
  */
 
 export interface RefusedWrite {
@@ -14,8 +15,8 @@ export interface RefusedWrite {
  * A write without a retry for this long is abandoned. It is four times the longest pause between the attempts of a
  * client with the default policy.
  */
-const RETRY_MS_MAX = 2000
-/** Writes beyond this limit are not remembered, so they count as refusals but never as failures. */
+const ABANDONED_AFTER_MS = 2000
+/** The most writes that are remembered. Further refused writes are never counted as failed. */
 const WRITES_MAX = 4096
 
 export class RefusedWrites {
@@ -37,7 +38,7 @@ export class RefusedWrites {
   /** Removes and yields the writes whose next attempt is overdue. */
   *takeAbandoned(nowMs: number): Generator<RefusedWrite> {
     for (const [counter, write] of this.#writes) {
-      if (nowMs - write.refusedMs < RETRY_MS_MAX) return
+      if (nowMs - write.refusedMs < ABANDONED_AFTER_MS) return
       this.#writes.delete(counter)
       yield write
     }

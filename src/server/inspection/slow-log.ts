@@ -1,14 +1,14 @@
 /**
- * The latest slow calls of a node. Calls of one client that are slow for the same reason within a second share an
- * entry, and the least slow of the older entries is dropped first. So a flood of slightly slow calls does not push out
- * the very slow ones.
+ * Stores the latest slow calls of a node. A flood of slightly slow calls must not push out the very slow ones. So calls
+ * of one client that are slow for the same reason within a second share an entry, which shows the slowest of them. A
+ * full log drops the fastest entry of its older half.
  */
 
 import type { SlowCallMessage } from '../../wire/admin.ts'
 
 export const SLOW_MS: number = 10
 const ENTRIES_MAX = 256
-const MERGE_MS = 1000
+const MERGE_WINDOW_MS = 1000
 
 export interface SlowCall extends Omit<SlowCallMessage, 'region' | 'key' | 'hidden' | 'count'> {
   /** Undefined for an operation without a region. */
@@ -31,19 +31,24 @@ export class SlowLog {
   }
 
   /**
-   * @param last the entry that was returned for the last call of this client with this cause
+   * @param previousEntry the entry that was returned for the last call of this client with this cause
    * @param describe called only if the call is kept
    */
-  add(last: SlowEntry | undefined, nowMs: number, durationMs: number, describe: () => SlowCall): SlowEntry {
-    if (last !== undefined && nowMs - last.sinceMs < MERGE_MS) {
-      last.count++
-      if (durationMs > last.call.durationMs) last.call = describe()
-      return last
+  add(
+    previousEntry: SlowEntry | undefined,
+    nowMs: number,
+    durationMs: number,
+    describe: () => SlowCall,
+  ): SlowEntry {
+    if (previousEntry !== undefined && nowMs - previousEntry.sinceMs < MERGE_WINDOW_MS) {
+      previousEntry.count++
+      if (durationMs > previousEntry.call.durationMs) previousEntry.call = describe()
+      return previousEntry
     }
     const entries = this.#entries
     if (entries.length >= ENTRIES_MAX) {
-      const older = entries.slice(0, ENTRIES_MAX / 2).map(({ call }) => call.durationMs)
-      entries.splice(older.indexOf(Math.min(...older)), 1)
+      const olderDurations = entries.slice(0, ENTRIES_MAX / 2).map(({ call }) => call.durationMs)
+      entries.splice(olderDurations.indexOf(Math.min(...olderDurations)), 1)
     }
     const entry = { sinceMs: nowMs, call: describe(), count: 1 }
     entries.push(entry)

@@ -1,8 +1,9 @@
 /**
- * Notices that the event loop stood still, by a timer that runs while clients send requests.
+ * Detects stalls of the event loop by checking whether a timer fires late. The timer runs only while clients send
+ * requests.
  *
- * Requests wait in their sockets meanwhile, where nobody times them. Those that are read right after a stall count as
- * having arrived when it began, which is an upper bound of their wait.
+ * During a stall, requests wait in their sockets, so their arrival time is unknown. A request that is read right after
+ * a stall is assumed to have arrived at the start of the stall, which gives an upper bound of its wait.
  */
 
 import type { Clock } from '../../kernel/clock.ts'
@@ -10,47 +11,47 @@ import { onDemand, type Scheduler, type SleepingTimer } from '../../kernel/sched
 
 const TICK_MS = 50
 /** A timer that fires at least this late indicates a stall. */
-const LATE_MS = 25
+const STALL_MS_MIN = 25
 /** The timer stops after this time without a request. */
-const QUIET_MS = 2000
+const IDLE_TIMEOUT_MS = 2000
 
 export class Stalls {
   readonly #scheduler: Scheduler
   readonly #timer: SleepingTimer
-  #dueMs = Number.POSITIVE_INFINITY
-  #requestMs = 0
+  #nextTickMs = Number.POSITIVE_INFINITY
+  #lastRequestMs = 0
   /** The start and the end of the last stall. */
-  #fromMs = 0
-  #untilMs = 0
+  #stallStartMs = 0
+  #stallEndMs = 0
   /** Whether the sockets may still hold requests that arrived during the last stall. */
-  #isBehind = false
+  #isCatchingUp = false
 
   constructor(clock: Clock, scheduler: Scheduler) {
     this.#scheduler = scheduler
     this.#timer = onDemand(scheduler, TICK_MS, () => {
       const nowMs = clock.monotonicMs()
       this.#detect(nowMs)
-      const goesOn = this.#isBehind || nowMs - this.#requestMs < QUIET_MS
-      this.#dueMs = goesOn ? nowMs + TICK_MS : Number.POSITIVE_INFINITY
-      return goesOn
+      const keepsTicking = this.#isCatchingUp || nowMs - this.#lastRequestMs < IDLE_TIMEOUT_MS
+      this.#nextTickMs = keepsTicking ? nowMs + TICK_MS : Number.POSITIVE_INFINITY
+      return keepsTicking
     })
   }
 
   /** Called when a request is read. @returns the earliest time at which the request may have arrived */
   arrival(nowMs: number): number {
-    this.#requestMs = nowMs
-    if (this.#dueMs === Number.POSITIVE_INFINITY) {
-      this.#dueMs = nowMs + TICK_MS
+    this.#lastRequestMs = nowMs
+    if (this.#nextTickMs === Number.POSITIVE_INFINITY) {
+      this.#nextTickMs = nowMs + TICK_MS
       this.#timer.wake()
     }
     this.#detect(nowMs)
-    return this.#isBehind ? this.#fromMs : nowMs
+    return this.#isCatchingUp ? this.#stallStartMs : nowMs
   }
 
   /** How much of the time since `sinceMs` the last stall took. */
   stalledMs(sinceMs: number, nowMs: number): number {
     this.#detect(nowMs)
-    return Math.max(0, this.#untilMs - Math.max(sinceMs, this.#fromMs))
+    return Math.max(0, this.#stallEndMs - Math.max(sinceMs, this.#stallStartMs))
   }
 
   close(): void {
@@ -58,18 +59,18 @@ export class Stalls {
   }
 
   #detect(nowMs: number): void {
-    if (nowMs - this.#dueMs < LATE_MS) return
-    if (!this.#isBehind) {
-      this.#fromMs = this.#dueMs
-      this.#isBehind = true
+    if (nowMs - this.#nextTickMs < STALL_MS_MIN) return
+    if (!this.#isCatchingUp) {
+      this.#stallStartMs = this.#nextTickMs
+      this.#isCatchingUp = true
       // Wait two event-loop turns, because the present one may have polled the sockets before the stall.
-      this.#scheduler.nextTurn(() => this.#scheduler.nextTurn(this.#caughtUp))
+      this.#scheduler.nextTurn(() => this.#scheduler.nextTurn(this.#endCatchUp))
     }
-    this.#untilMs = nowMs
-    this.#dueMs = nowMs
+    this.#stallEndMs = nowMs
+    this.#nextTickMs = nowMs
   }
 
-  readonly #caughtUp = (): void => {
-    this.#isBehind = false
+  readonly #endCatchUp = (): void => {
+    this.#isCatchingUp = false
   }
 }

@@ -5,13 +5,13 @@ import type { Clock } from '../../kernel/clock.ts'
 import { writeTimes } from '../../wire/results.ts'
 
 /** The most operations that are traced at once. Further operations are answered without times. */
-const OPEN_MAX = 4096
+const UNANSWERED_CALLS_MAX = 4096
 
 export class TracedCalls {
   readonly #clock: Clock
   readonly #results: ByteWriter
   /** The traced operations without a result yet, by request id. */
-  readonly #open = new Map<number, { readonly arrivedMs: number; readonly begunMs: number }>()
+  readonly #unansweredCalls = new Map<number, { readonly arrivedMs: number; readonly begunMs: number }>()
 
   constructor(clock: Clock, results: ByteWriter) {
     this.#clock = clock
@@ -19,15 +19,15 @@ export class TracedCalls {
   }
 
   begin(requestId: number, arrivedMs: number): void {
-    if (this.#open.size < OPEN_MAX)
-      this.#open.set(requestId, { arrivedMs, begunMs: this.#clock.monotonicMs() })
+    if (this.#unansweredCalls.size < UNANSWERED_CALLS_MAX)
+      this.#unansweredCalls.set(requestId, { arrivedMs, begunMs: this.#clock.monotonicMs() })
   }
 
   /** Writes the times of an operation. Call it directly after writing the operation's result. */
   answered(requestId: number): void {
-    const call = this.#open.size === 0 ? undefined : this.#open.get(requestId)
+    const call = this.#unansweredCalls.size === 0 ? undefined : this.#unansweredCalls.get(requestId)
     if (call === undefined) return
-    this.#open.delete(requestId)
+    this.#unansweredCalls.delete(requestId)
     const { arrivedMs, begunMs } = call
     writeTimes(this.#results, requestId, begunMs - arrivedMs, this.#clock.monotonicMs() - begunMs)
   }

@@ -1,9 +1,9 @@
 /**
- * Channels of one node: who has subscribed, and what is passed on to them (docs/internals/replication.md, "Messages").
+ * Implements publish and subscribe on one node (docs/internals/replication.md, "Messages").
  *
- * A channel belongs to a partition like a key, and only the primary of the partition passes its messages on. So there
- * is one order of messages in a channel, and nodes need not tell each other. Nothing is stored: a message exists until
- * it is written to the streams of those who have subscribed.
+ * A channel belongs to a partition like a key, and only the partition's primary delivers its messages. So all
+ * subscribers see the same order, without coordination between nodes. Nothing is stored: a message exists only until it
+ * is written to the subscribers' streams.
  *
  * Cost: one look-up for the channel, and a comparison with each pattern of the region.
  */
@@ -32,9 +32,9 @@ export const STREAM_PATTERNS_MAX: number = 100
  */
 const NODE_SUBSCRIPTIONS_MAX = 100_000
 const NODE_PATTERNS_MAX = 1000
-/** Room for messages that wait: a share of the memory limit, but at least this many bytes. */
-const ROOM_BYTES_MIN = 16 * 1024 * 1024
-const ROOM_SHARE = 1 / 16
+/** Queued messages may take QUEUE_MEMORY_SHARE of the node's memory limit, or this many bytes if that is more. */
+const QUEUE_BYTES_MIN = 16 * 1024 * 1024
+const QUEUE_MEMORY_SHARE = 1 / 16
 
 export interface MessageHubPorts {
   readonly replicator: Replicator
@@ -61,7 +61,7 @@ interface Subscription extends StreamSubscription {
   weight: number
 }
 
-/** What one PUBLISH asks for, kept while the primary has no lease. */
+/** The contents of one PUBLISH request. They are queued if the primary has to renew its lease before delivery. */
 interface Publication {
   readonly replica: Replica
   readonly regionId: number
@@ -73,14 +73,14 @@ interface Publication {
   readonly reachesPatterns: boolean
 }
 
-interface Delayed {
+interface DelayedPublication {
   readonly publication: Publication
   readonly answer: Outcome
 }
 
 export class MessageHub {
   readonly #ports: MessageHubPorts
-  readonly #room: MessageRoom
+  readonly #queueBudget: MessageRoom
   readonly #writer = new ByteWriter(1024)
   /** The subscriptions to channels, by `channelKey`. */
   readonly #channels = new Map<string, Set<Subscription>>()
@@ -89,22 +89,25 @@ export class MessageHub {
   /** The subscriptions of each stream, by their id. */
   readonly #streams = new Map<MessageOutbox, Map<number, Subscription>>()
   /** The publications that wait for the confirmation that this node is still primary, in order. */
-  readonly #delayed = new Map<Replica, Delayed[]>()
+  readonly #delayedPublications = new Map<Replica, DelayedPublication[]>()
   /** This is false only in tests that break the rule. */
   readonly #needsLease: boolean
   /** Counts the subscriptions of each client host, so that one host cannot use up the node's limit. */
-  readonly #subscriptions = new Shares(NODE_SUBSCRIPTIONS_MAX)
+  readonly #subscriptionShares = new Shares(NODE_SUBSCRIPTIONS_MAX)
   readonly #patternShares = new Shares(NODE_PATTERNS_MAX)
 
   constructor(ports: MessageHubPorts) {
     this.#ports = ports
-    this.#room = { bytesMax: Math.max(ROOM_BYTES_MIN, ports.memoryLimitBytes * ROOM_SHARE), heldBytes: 0 }
+    this.#queueBudget = {
+      bytesMax: Math.max(QUEUE_BYTES_MIN, ports.memoryLimitBytes * QUEUE_MEMORY_SHARE),
+      heldBytes: 0,
+    }
     this.#needsLease = keeps(ports.brokenRules, 'message-under-lease')
   }
 
   /** The number of subscriptions of all streams. */
   get subscriptions(): number {
-    return this.#subscriptions.used
+    return this.#subscriptionShares.used
   }
 
   /**
@@ -124,7 +127,7 @@ export class MessageHub {
       count: op.count,
       reachesPatterns: (op.flags & Flag.withoutPatterns) === 0,
     }
-    if (!this.#delayed.has(replica) && this.#mayDeliver(replica)) {
+    if (!this.#delayedPublications.has(replica) && this.#mayDeliver(replica)) {
       const receivers = this.#deliver(publication)
       writeResult(w, requestId, Status.ok)
       w.varint(receivers)
@@ -133,20 +136,20 @@ export class MessageHub {
     const deadlineMs = this.#ports.clock.monotonicMs() + timeoutMs
     const answer = new Outcome(sink, requestId, op.opcode, deadlineMs)
     // A waiting publication copies only its own part of the frame. Those bytes count towards the stream's flow control.
-    const own = body.slice(op.keyStart, op.valueEnd)
-    const at = {
+    const bodyCopy = body.slice(op.keyStart, op.valueEnd)
+    const offsets = {
       channelStart: 0,
       channelEnd: op.keyEnd - op.keyStart,
       valueStart: op.valueStart - op.keyStart,
     }
-    answer.wait(own.length)
-    this.#deliverLater({ ...publication, ...at, body: own }, answer)
+    answer.wait(bodyCopy.length)
+    this.#deliverLater({ ...publication, ...offsets, body: bodyCopy }, answer)
   }
 
   /**
-   * SUBSCRIBE: from now on the client gets what is published here. Answers with the partitions that the name may belong
-   * to and that this node serves, each with its term (the epoch since which this node is its primary). A client that
-   * knows all terms knows whether it may have missed messages.
+   * SUBSCRIBE: registers a subscription. The answer lists the partitions of this node that can hold a matching channel,
+   * each with its term (the epoch since which this node is its primary). A changed term tells the client that it may
+   * have missed messages.
    */
   subscribe({ op, body, requestId, results: w, outbox, access }: OperationContext): void {
     const replica = this.#ports.primaryOf(op, body)
@@ -158,10 +161,10 @@ export class MessageHub {
     // The name is copied, so that the subscription does not keep the frame in memory.
     const name = new Uint8Array(body.subarray(op.keyStart, op.keyEnd))
     this.#register(op, name, isPattern, outbox, access)
-    const served = isPattern ? this.#served(op.regionId) : [replica]
+    const primaries = isPattern ? this.#primariesOf(op.regionId) : [replica]
     writeResult(w, requestId, Status.ok)
-    w.varint(served.length)
-    for (const { partition, termEpoch } of served) {
+    w.varint(primaries.length)
+    for (const { partition, termEpoch } of primaries) {
       w.varint(partition)
       w.varint(termEpoch)
     }
@@ -185,8 +188,8 @@ export class MessageHub {
     outbox: MessageOutbox,
     access: ChannelAccess | undefined,
   ): void {
-    const own = this.#streams.get(outbox) ?? new Map<number, Subscription>()
-    const former = own.get(op.subscription)
+    const streamSubscriptions = this.#streams.get(outbox) ?? new Map<number, Subscription>()
+    const existing = streamSubscriptions.get(op.subscription)
     const subscription: Subscription = {
       id: op.subscription,
       outbox,
@@ -197,48 +200,53 @@ export class MessageHub {
       name: latin1(name, 0, name.length),
       pattern: isPattern ? new Glob(name) : undefined,
     }
-    if (former !== undefined) {
-      former.weight = op.weight
+    if (existing !== undefined) {
+      existing.weight = op.weight
       // A repeated request keeps the existing subscription, whose lost messages still have to be reported.
-      const [there, here] = [this.#placeOf(former), this.#placeOf(subscription)]
-      if (former.name === subscription.name && there[0] === here[0] && there[1] === here[1]) return
-      this.#remove(former)
+      const [oldPlace, newPlace] = [this.#placeOf(existing), this.#placeOf(subscription)]
+      if (existing.name === subscription.name && oldPlace[0] === newPlace[0] && oldPlace[1] === newPlace[1])
+        return
+      this.#remove(existing)
     }
-    this.#checkLimits(own, isPattern, outbox.host)
-    this.#streams.set(outbox, own)
-    own.set(subscription.id, subscription)
-    this.#subscriptions.add(outbox.host, 1)
+    this.#checkLimits(streamSubscriptions, isPattern, outbox.host)
+    this.#streams.set(outbox, streamSubscriptions)
+    streamSubscriptions.set(subscription.id, subscription)
+    this.#subscriptionShares.add(outbox.host, 1)
     if (isPattern) this.#patternShares.add(outbox.host, 1)
     const [map, key] = this.#placeOf(subscription)
-    const others = map.get(key)
-    if (others === undefined) map.set(key, new Set([subscription]))
-    else others.add(subscription)
+    const subscriptions = map.get(key)
+    if (subscriptions === undefined) map.set(key, new Set([subscription]))
+    else subscriptions.add(subscription)
   }
 
-  #checkLimits(own: ReadonlyMap<number, Subscription>, isPattern: boolean, host: string): void {
+  #checkLimits(
+    streamSubscriptions: ReadonlyMap<number, Subscription>,
+    isPattern: boolean,
+    host: string,
+  ): void {
     const refuse = (max: number, what: string): never => {
       throw new CacheError('OVERLOADED', `${what} has ${max} subscriptions: close some first`)
     }
-    if (own.size >= STREAM_SUBSCRIPTIONS_MAX) refuse(STREAM_SUBSCRIPTIONS_MAX, 'this client')
-    if (!this.#subscriptions.allows(host)) refuse(NODE_SUBSCRIPTIONS_MAX, 'this node')
+    if (streamSubscriptions.size >= STREAM_SUBSCRIPTIONS_MAX) refuse(STREAM_SUBSCRIPTIONS_MAX, 'this client')
+    if (!this.#subscriptionShares.allows(host)) refuse(NODE_SUBSCRIPTIONS_MAX, 'this node')
     if (!isPattern) return
     if (!this.#patternShares.allows(host)) refuse(NODE_PATTERNS_MAX, 'for patterns, this node')
-    if (own.size < STREAM_PATTERNS_MAX) return
-    const patterns = [...own.values()].filter(({ pattern }) => pattern !== undefined).length
+    if (streamSubscriptions.size < STREAM_PATTERNS_MAX) return
+    const patterns = [...streamSubscriptions.values()].filter(({ pattern }) => pattern !== undefined).length
     if (patterns >= STREAM_PATTERNS_MAX) refuse(STREAM_PATTERNS_MAX, 'for patterns, this client')
   }
 
   #remove(subscription: Subscription): void {
     const { outbox, id, pattern } = subscription
-    const own = this.#streams.get(outbox)
-    own?.delete(id)
-    if (own?.size === 0) this.#streams.delete(outbox)
-    this.#subscriptions.add(outbox.host, -1)
+    const streamSubscriptions = this.#streams.get(outbox)
+    streamSubscriptions?.delete(id)
+    if (streamSubscriptions?.size === 0) this.#streams.delete(outbox)
+    this.#subscriptionShares.add(outbox.host, -1)
     if (pattern !== undefined) this.#patternShares.add(outbox.host, -1)
     const [map, key] = this.#placeOf(subscription)
-    const others = map.get(key)
-    others?.delete(subscription)
-    if (others?.size === 0) map.delete(key)
+    const subscriptions = map.get(key)
+    subscriptions?.delete(subscription)
+    if (subscriptions?.size === 0) map.delete(key)
   }
 
   /** The map in which a publication looks for this subscription, and the subscription's key in that map. */
@@ -248,8 +256,8 @@ export class MessageHub {
       : [this.#patterns, String(regionId)]
   }
 
-  /** The replicas of the region's group that this node serves as their primary. */
-  #served(regionId: number): Replica[] {
+  /** The replicas of the region's partitions of which this node is the primary. */
+  #primariesOf(regionId: number): Replica[] {
     const { replicator } = this.#ports
     const region = replicator.region(regionId)
     const { topology } = replicator
@@ -270,41 +278,41 @@ export class MessageHub {
   }
 
   /**
-   * Passes the messages on once a quorum has confirmed that this node is still primary. Later ones of the partition
-   * wait behind them, so that the order is kept.
+   * Delivers a publication once a quorum has confirmed that this node is still primary. Later publications of the
+   * partition queue behind it, to preserve the order.
    */
   #deliverLater(publication: Publication, answer: Outcome): void {
     const { replica } = publication
-    const queue = this.#delayed.get(replica)
+    const queue = this.#delayedPublications.get(replica)
     if (queue !== undefined) {
       queue.push({ publication, answer })
       return
     }
-    this.#delayed.set(replica, [{ publication, answer }])
-    this.#confirm(replica, answer)
+    this.#delayedPublications.set(replica, [{ publication, answer }])
+    this.#requestConfirmation(replica, answer)
   }
 
   /** Asks a quorum to confirm this primary. @param oldest the longest-waiting answer, whose deadline applies */
-  #confirm(replica: Replica, oldest: Outcome): void {
+  #requestConfirmation(replica: Replica, oldest: Outcome): void {
     const sink: OutcomeSink = {
       waits: () => {},
-      completed: () => this.#confirmed(replica),
-      failed: (_, error) => this.#refused(replica, error),
+      completed: () => this.#onConfirmed(replica),
+      failed: (_, error) => this.#onConfirmationFailed(replica, error),
     }
     const round = new Outcome(sink, oldest.requestId, oldest.opcode, oldest.deadlineMs)
     round.applied = false
     this.#ports.replicator.reads.admit(replica, round, 'lease')
   }
 
-  #confirmed(replica: Replica): void {
-    const queue = this.#delayed.get(replica) ?? []
+  #onConfirmed(replica: Replica): void {
+    const queue = this.#delayedPublications.get(replica) ?? []
     // The quorum's answer renews the lease. If it was so slow that the lease has run out again, ask once more.
     if (!this.#mayDeliver(replica)) {
       const [first] = queue
-      if (first !== undefined) this.#confirm(replica, first.answer)
+      if (first !== undefined) this.#requestConfirmation(replica, first.answer)
       return
     }
-    this.#delayed.delete(replica)
+    this.#delayedPublications.delete(replica)
     for (const { publication, answer } of queue) answer.number = this.#deliver(publication)
     // The answers come last, because an answer may start the next request of its client.
     for (const { answer } of queue) answer.complete()
@@ -314,13 +322,14 @@ export class MessageHub {
    * Fails the waiting publications because another node is primary, or no quorum confirmed in time. After a timeout,
    * publications with a later deadline go on waiting.
    */
-  #refused(replica: Replica, error: CacheError): void {
-    const queue = this.#delayed.get(replica) ?? []
-    this.#delayed.delete(replica)
+  #onConfirmationFailed(replica: Replica, error: CacheError): void {
+    const queue = this.#delayedPublications.get(replica) ?? []
+    this.#delayedPublications.delete(replica)
     const nowMs = this.#ports.clock.monotonicMs()
-    const waitsOn = ({ deadlineMs }: Outcome): boolean => error.code === 'TIMEOUT' && deadlineMs > nowMs
-    for (const { publication, answer } of queue) if (waitsOn(answer)) this.#deliverLater(publication, answer)
-    for (const { answer } of queue) if (!waitsOn(answer)) answer.fail(error)
+    const keepsWaiting = ({ deadlineMs }: Outcome): boolean => error.code === 'TIMEOUT' && deadlineMs > nowMs
+    for (const { publication, answer } of queue)
+      if (keepsWaiting(answer)) this.#deliverLater(publication, answer)
+    for (const { answer } of queue) if (!keepsWaiting(answer)) answer.fail(error)
   }
 
   /** @returns the number of subscribers */
@@ -334,7 +343,7 @@ export class MessageHub {
       const end = endOfMessage(body, start)
       const value = body.subarray(start, end)
       const message = encodeMessage(this.#writer, replica.partition, replica.termEpoch, channel, value)
-      for (const receiver of receivers) receiver.outbox.add(receiver, message, this.#room)
+      for (const receiver of receivers) receiver.outbox.add(receiver, message, this.#queueBudget)
       start = end
     }
     return receivers.reduce((sum, { weight }) => sum + weight, 0)
@@ -342,8 +351,8 @@ export class MessageHub {
 
   #receivers(publication: Publication): readonly Subscription[] {
     const { regionId, body, channelStart: start, channelEnd: end, reachesPatterns } = publication
-    const exact = this.#channels.get(channelKey(regionId, latin1(body, start, end)))
-    const receivers = exact === undefined ? [] : [...exact]
+    const channelSubscriptions = this.#channels.get(channelKey(regionId, latin1(body, start, end)))
+    const receivers = channelSubscriptions === undefined ? [] : [...channelSubscriptions]
     for (const subscription of this.#patterns.get(String(regionId)) ?? []) {
       if (reachesPatterns && subscription.pattern?.matches(body, start, end) === true)
         receivers.push(subscription)
@@ -373,12 +382,12 @@ const HEADER_BYTES_MAX = 4
 
 /** The end of the message that begins at `start`: codec byte, length, value. `readOperation` has checked it. */
 function endOfMessage(body: Uint8Array, start: number): number {
-  let at = start + 1
+  let offsets = start + 1
   let bytes = 0
   for (let factor = 1; ; factor *= 128) {
-    const byte = body[at++] as number
+    const byte = body[offsets++] as number
     bytes += (byte & 0x7f) * factor
-    if (byte < 0x80) return at + bytes
+    if (byte < 0x80) return offsets + bytes
   }
 }
 

@@ -1,9 +1,9 @@
 /**
- * The messages that wait for one client. A client that reads too slowly loses the newest ones and is told how many, for
- * each of its subscriptions. So it neither slows others down nor fills the memory of the node.
+ * Queues published messages for one client. A slow client must not delay others or fill the node's memory, so new
+ * messages are dropped when its queue is full. The client is told how many messages each subscription lost.
  *
- * Messages share the stream with results. Frames are small and wait here, not in the stream, so that a result never
- * waits behind more than the buffer of the stream.
+ * Messages share the stream with the results of operations. They are written in small frames, and only while the
+ * stream's buffer has space, so that a result never waits behind the whole queue.
  */
 
 import { ByteWriter } from '../../kernel/bytes.ts'
@@ -13,16 +13,14 @@ import type { FrameStream } from '../../wire/transport.ts'
 
 /** The most bytes of messages that may wait for one client. */
 const OUTBOX_BYTES_MAX = 4 * 1024 * 1024
-/**
- * A client may queue this many bytes even if the shared room is full, so that slow clients cause no loss for others.
- */
-const OWN_BYTES = 128 * 1024
+/** A client may queue this many bytes even if slow clients have used up the shared budget. */
+const GUARANTEED_BYTES = 128 * 1024
 /** The memory that a waiting message takes besides its own bytes. */
-const ENTRY_BYTES = 64
+const ENTRY_OVERHEAD_BYTES = 64
 /** A frame is closed when its body reaches this size, in bytes. */
 const FRAME_BYTES_TARGET = 48 * 1024
 
-/** The room for messages that wait, shared by all clients of a node. */
+/** The memory budget for queued messages, shared by all clients of a node. */
 export interface MessageRoom {
   readonly bytesMax: number
   heldBytes: number
@@ -37,7 +35,7 @@ export interface StreamSubscription {
   lost: number
 }
 
-interface Waiting {
+interface QueueEntry {
   readonly subscription: StreamSubscription
   /** Undefined if this entry only reports the number of `lost` messages. */
   readonly message: Uint8Array | undefined
@@ -49,21 +47,21 @@ export class MessageOutbox {
   readonly #stream: FrameStream
   readonly #scheduler: Pick<Scheduler, 'endOfTurn'>
   readonly #writer = new ByteWriter(256)
-  #room: MessageRoom | undefined
-  #waiting: Waiting[] = []
+  #budget: MessageRoom | undefined
+  #queue: QueueEntry[] = []
   #heldBytes = 0
   /** Subscriptions that lost messages of which the client does not know yet. */
-  readonly #lossy = new Set<StreamSubscription>()
-  #isDue = false
+  readonly #subscriptionsWithLoss = new Set<StreamSubscription>()
+  #isFlushScheduled = false
   /** Whether the stream's buffer is full. Nothing is sent until it drains. */
   #isBlocked = false
   #isClosed = false
-  readonly #flush = (): void => {
-    this.#isDue = false
+  readonly #runScheduledFlush = (): void => {
+    this.#isFlushScheduled = false
     this.#send()
   }
 
-  /** @param host address of the client, for which its subscriptions are counted */
+  /** @param host the client's host, against whose quota the subscriptions count */
   constructor(stream: FrameStream, scheduler: Pick<Scheduler, 'endOfTurn'>, host = '') {
     this.host = host
     this.#stream = stream
@@ -71,22 +69,25 @@ export class MessageOutbox {
   }
 
   /** Queues an encoded message. If there is no room, it is lost for this subscription. */
-  add(subscription: StreamSubscription, message: Uint8Array, room: MessageRoom): void {
+  add(subscription: StreamSubscription, message: Uint8Array, budget: MessageRoom): void {
     if (this.#isClosed) return
-    this.#room = room
-    const bytes = message.length + ENTRY_BYTES
+    this.#budget = budget
+    const bytes = message.length + ENTRY_OVERHEAD_BYTES
     const heldBytes = this.#heldBytes + bytes
-    if (heldBytes > OUTBOX_BYTES_MAX || (heldBytes > OWN_BYTES && room.heldBytes + bytes > room.bytesMax)) {
+    if (
+      heldBytes > OUTBOX_BYTES_MAX ||
+      (heldBytes > GUARANTEED_BYTES && budget.heldBytes + bytes > budget.bytesMax)
+    ) {
       subscription.lost++
-      this.#lossy.add(subscription)
+      this.#subscriptionsWithLoss.add(subscription)
       // The loss must be reported even if no other message is queued.
       this.#flushSoon()
       return
     }
     if (subscription.lost > 0) this.#reportLoss(subscription)
     // A message shares its buffer with others. Copy it if it may wait long, so that the buffer can be freed.
-    this.#waiting.push({ subscription, message: this.#isBlocked ? message.slice() : message, lost: 0 })
-    this.#hold(bytes)
+    this.#queue.push({ subscription, message: this.#isBlocked ? message.slice() : message, lost: 0 })
+    this.#addHeldBytes(bytes)
     this.#flushSoon()
   }
 
@@ -95,7 +96,7 @@ export class MessageOutbox {
    * must have its own message by then.
    */
   flush(): void {
-    if (this.#waiting.length === 0 || this.#isBlocked) return
+    if (this.#queue.length === 0 || this.#isBlocked) return
     this.#stream.join?.()
     this.#send()
   }
@@ -109,41 +110,41 @@ export class MessageOutbox {
 
   close(): void {
     this.#isClosed = true
-    this.#hold(-this.#heldBytes)
-    this.#waiting = []
-    this.#lossy.clear()
+    this.#addHeldBytes(-this.#heldBytes)
+    this.#queue = []
+    this.#subscriptionsWithLoss.clear()
   }
 
-  #hold(bytes: number): void {
+  #addHeldBytes(bytes: number): void {
     this.#heldBytes += bytes
-    if (this.#room !== undefined) this.#room.heldBytes += bytes
+    if (this.#budget !== undefined) this.#budget.heldBytes += bytes
   }
 
   /** Queues the number of lost messages, in the place where they are missing. */
   #reportLoss(subscription: StreamSubscription): void {
-    this.#waiting.push({ subscription, message: undefined, lost: subscription.lost })
+    this.#queue.push({ subscription, message: undefined, lost: subscription.lost })
     subscription.lost = 0
-    this.#lossy.delete(subscription)
+    this.#subscriptionsWithLoss.delete(subscription)
   }
 
   #flushSoon(): void {
-    if (this.#isDue || this.#isBlocked) return
-    this.#isDue = true
-    this.#scheduler.endOfTurn(this.#flush)
+    if (this.#isFlushScheduled || this.#isBlocked) return
+    this.#isFlushScheduled = true
+    this.#scheduler.endOfTurn(this.#runScheduledFlush)
   }
 
   #send(): void {
     if (this.#isClosed) return
     let next = 0
     while (!this.#isBlocked) {
-      if (next === this.#waiting.length) {
+      if (next === this.#queue.length) {
         // Report the remaining losses now, because the next message may be a long time away.
-        for (const subscription of [...this.#lossy]) this.#reportLoss(subscription)
-        if (next === this.#waiting.length) break
+        for (const subscription of [...this.#subscriptionsWithLoss]) this.#reportLoss(subscription)
+        if (next === this.#queue.length) break
       }
       next = this.#sendFrame(next)
     }
-    this.#waiting.splice(0, next)
+    this.#queue.splice(0, next)
   }
 
   /** Sends a frame with the messages from `first` on. @returns the index of the first message that did not fit */
@@ -151,13 +152,13 @@ export class MessageOutbox {
     const w = this.#writer
     beginFrame(w, FrameType.message)
     let next = first
-    while (next < this.#waiting.length && w.length < FRAME_BYTES_TARGET) {
-      const { subscription, message, lost } = this.#waiting[next++] as Waiting
+    while (next < this.#queue.length && w.length < FRAME_BYTES_TARGET) {
+      const { subscription, message, lost } = this.#queue[next++] as QueueEntry
       w.varint(subscription.id)
       w.varint(lost)
       if (message === undefined) continue
       w.raw(message)
-      this.#hold(-message.length - ENTRY_BYTES)
+      this.#addHeldBytes(-message.length - ENTRY_OVERHEAD_BYTES)
     }
     this.#isBlocked = !sendFrame(this.#stream, w)
     return next

@@ -1,7 +1,10 @@
 /**
- * FEED: gives a synchronizer, the process that carries changes between sites, the changes of this site. The request
- * also reports what the other sites have received. A region has one stream of changes for each partition and one for
- * tags, and a place is the synchronizer's read position in a stream.
+ * Serves FEED requests. A synchronizer, the process that carries changes between sites, sends FEED to read this site's
+ * changes and to report what the other sites have received. That progress is stored in each stream's `horizon`. It also
+ * completes COPY requests, which send one entry to other sites and wait for its delivery.
+ *
+ * A region has one stream of changes for each partition and one for tags. A place is the synchronizer's read position
+ * in a stream, and a `Link` is a region's state of replication with the other sites.
  *
  * If nothing is new, the answer waits. One timer polls for all waiting requests, so they add no work to writes.
  */
@@ -28,12 +31,12 @@ const WAIT_MS_MAX = 1000
 /** The most FEED and COPY requests that may wait at this node. */
 const FEEDS_MAX = 256
 const COPIES_MAX = 65_536
-const ANSWER_BYTES = 192 * 1024
+const ANSWER_BYTES_TARGET = 192 * 1024
 const CONFLICT_BYTES = 64 * 1024
 /** The most log records that are read for one answer, so that other requests are not held up. */
 const RECORDS_MAX = 5000
 
-interface Feed {
+interface WaitingFeed {
   readonly link: Link
   readonly access: CallerAccess
   readonly places: FeedPlace[]
@@ -44,7 +47,7 @@ interface Feed {
 }
 
 /** A COPY that waits until the other sites have received its entry. */
-interface Copy {
+interface WaitingCopy {
   readonly link: Link
   readonly replica: Replica
   readonly position: Position
@@ -57,10 +60,10 @@ export class Feeds {
   readonly #ports: StreamReaderPorts
   readonly #reader: StreamReader
   readonly #pollTimer: SleepingTimer
-  #feeds: Feed[] = []
-  #copies: Copy[] = []
-  /** Moves the stream that is read first, so that a busy one does not starve the others. */
-  #rotation = 0
+  #feeds: WaitingFeed[] = []
+  #copies: WaitingCopy[] = []
+  /** Rotates the order in which streams are read, so that a busy stream does not starve the others. */
+  #firstStreamOffset = 0
 
   constructor(ports: StreamReaderPorts, scheduler: Scheduler) {
     this.#ports = ports
@@ -88,11 +91,11 @@ export class Feeds {
       const horizon = replicator.sites.horizon(replica, link.region.regionId, place.stream === link.tagStream)
       horizon.delivered = later(horizon.delivered, delivered)
     }
-    this.#noteReceivers(link, request)
+    this.#recordReceiverProgress(link, request)
     const untilMs = clock.monotonicMs() + Math.min(request.waitMs, WAIT_MS_MAX)
     const places = request.places.map(({ place }) => place)
     const feed = { link, access, places, parts: new Map(), answer, untilMs }
-    if (this.#tryAnswer(feed, false)) return
+    if (this.#tryAnswerFeed(feed, false)) return
     answer.wait()
     this.#feeds.push(feed)
     this.#pollTimer.wake()
@@ -119,7 +122,7 @@ export class Feeds {
 
   /** Answers all waiting requests. Copies fail, because no further FEED will report their delivery. */
   endWaits(): void {
-    for (const feed of this.#feeds.splice(0)) this.#tryAnswer(feed, true)
+    for (const feed of this.#feeds.splice(0)) this.#tryAnswerFeed(feed, true)
     for (const { answer } of this.#copies.splice(0))
       answer.fail(new CacheError('NOT_PRIMARY', 'the partition is moving to another node'))
   }
@@ -132,7 +135,7 @@ export class Feeds {
    * Notes how far each receiving site has got. A synchronizer of an earlier release reports no receivers, so its
    * request only shows that it is running.
    */
-  #noteReceivers(link: Link, { receivers }: FeedRequest): void {
+  #recordReceiverProgress(link: Link, { receivers }: FeedRequest): void {
     const { replicator, clock } = this.#ports
     for (const { id } of link.receivers) {
       const { waitedMs = 0, ahead = [] } = receivers.find(({ site }) => site === id) ?? {}
@@ -153,13 +156,13 @@ export class Feeds {
     const [copies, feeds] = [this.#copies, this.#feeds]
     this.#copies = []
     this.#feeds = []
-    for (const copy of copies) if (!this.#trySettle(copy)) this.#copies.push(copy)
+    for (const copy of copies) if (!this.#tryFinishCopy(copy)) this.#copies.push(copy)
     // While copies wait, feeds are answered at once, because only the next FEED reports what has been delivered.
-    for (const feed of feeds) if (!this.#tryAnswer(feed, this.#copies.length > 0)) this.#feeds.push(feed)
+    for (const feed of feeds) if (!this.#tryAnswerFeed(feed, this.#copies.length > 0)) this.#feeds.push(feed)
     return this.#feeds.length + this.#copies.length > 0
   }
 
-  #trySettle({ link, replica, position, sites, answer }: Copy): boolean {
+  #tryFinishCopy({ link, replica, position, sites, answer }: WaitingCopy): boolean {
     const { replicator, clock } = this.#ports
     const { delivered, deliveredTo } = replicator.sites.horizon(replica, link.region.regionId, false)
     if (replica.role !== 'primary' || replicator.replica(replica.partition) !== replica)
@@ -174,7 +177,10 @@ export class Feeds {
   /**
    * Reads further in the feed's streams, and answers if there is news or the wait is over. @returns whether it answered
    */
-  #tryAnswer({ link, access, places, parts, answer, untilMs }: Feed, isDue: boolean): boolean {
+  #tryAnswerFeed(
+    { link, access, places, parts, answer, untilMs }: WaitingFeed,
+    mustAnswer: boolean,
+  ): boolean {
     const { replicator, clock } = this.#ports
     const { regionId } = link.region
     if (replicator.sites.get(regionId) !== link) {
@@ -188,10 +194,10 @@ export class Feeds {
       return true
     }
     const { roles } = access
-    const budget = { records: RECORDS_MAX, bytes: ANSWER_BYTES }
-    let hasNews = isDue || link.hasConflicts || clock.monotonicMs() >= untilMs
+    const budget = { records: RECORDS_MAX, bytes: ANSWER_BYTES_TARGET }
+    let hasNews = mustAnswer || link.hasConflicts || clock.monotonicMs() >= untilMs
     for (let n = 0; n < places.length; n++) {
-      const at = (this.#rotation + n) % places.length
+      const at = (this.#firstStreamOffset + n) % places.length
       const part = this.#reader.read(link, places[at] as FeedPlace, roles, budget)
       if (part === undefined) continue
       places[at] = part.place
@@ -199,13 +205,17 @@ export class Feeds {
       hasNews ||= part.state !== 'current' || part.from !== undefined || part.to !== undefined
     }
     if (!hasNews) return false
-    this.#rotation += 1 + (places.length >> 3)
-    const first = replicator.replica(link.partitionOf(0))
+    this.#firstStreamOffset += 1 + (places.length >> 3)
+    const firstReplica = replicator.replica(link.partitionOf(0))
     answer.payload = answerOf(FEED_ANSWER, {
       wallMs: Math.floor(clock.wallMs()),
       parts: [...parts.values()],
-      // These cursors need not be committed: even if one is rolled back, the invalidation that it names has begun.
-      tagsSeen: first?.role === 'primary' ? replicator.sites.cursors(first.partition, regionId, true) : [],
+      // These cursors say which tag invalidations this site has seen. They need not be committed, because an
+      // invalidation has begun even if its cursor is rolled back.
+      tagsSeen:
+        firstReplica?.role === 'primary'
+          ? replicator.sites.cursors(firstReplica.partition, regionId, true)
+          : [],
       conflicts: link.takeConflicts(CONFLICT_BYTES, roles),
     })
     answer.complete()

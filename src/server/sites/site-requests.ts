@@ -76,9 +76,10 @@ export class SiteRequests {
       this.#import(link, decode(IMPORT_REQUEST, request), op.roles, answer, request.length)
     else {
       requireWritable(replicator, replica, link.region, 'quorum')
-      if (op.opcode === Opcode.copy) this.#copy(replica, link, decode(COPY_REQUEST, request), op, answer)
+      if (op.opcode === Opcode.copy)
+        this.#copyEntryToSites(replica, link, decode(COPY_REQUEST, request), op, answer)
       else {
-        answer.payload = this.#onTagStream(replica, link, op.opcode, request)
+        answer.payload = this.#runTagStreamOperation(replica, link, op.opcode, request)
         // The answer waits for a confirmation round, which also brings the tags' invalidation stamps to a quorum.
         answer.shows(replica.lastSequence)
         replicator.reads.admit(replica, answer)
@@ -94,7 +95,11 @@ export class SiteRequests {
     this.#feeds.close()
   }
 
-  /** Applies the changes of another site. The answer lists a partition as `found` if all its sections were imported. */
+  /**
+   * Applies the changes of another site, which arrive in sections that each belong to one partition. The import runs as
+   * a search, a task that visits partitions in steps. A step returns `again` if work remains, `found` if all sections
+   * of the partition were imported, and `none` if a section could not be applied.
+   */
   #import(
     link: Link,
     { origin, partitions, sections }: ImportRequest,
@@ -103,29 +108,33 @@ export class SiteRequests {
     bytes: number,
   ): void {
     const { imports, importSearches } = this.#ports.replicator
-    const member = link.admit(origin)
+    const originSite = link.admit(origin)
     const byPartition = new Map<number, ImportedSection[]>()
-    for (const one of sections) {
-      if (one.section.stream >= link.tagStream)
-        throw invalidArgument(`there is no stream ${one.section.stream}`)
-      const partition = link.partitionOf(one.section.stream)
-      if (byPartition.get(partition)?.push(one) === undefined) byPartition.set(partition, [one])
+    for (const imported of sections) {
+      if (imported.section.stream >= link.tagStream)
+        throw invalidArgument(`there is no stream ${imported.section.stream}`)
+      const partition = link.partitionOf(imported.section.stream)
+      if (byPartition.get(partition)?.push(imported) === undefined) byPartition.set(partition, [imported])
     }
     if (partitions.some(({ partition }, i) => partition <= (partitions[i - 1]?.partition ?? -1)))
       throw invalidArgument('the partitions of an import must ascend')
     importSearches.add(
       { region: link.region, durability: 'quorum', partitions, outcome, bytes },
       (replica) => {
-        const left = byPartition.get(replica.partition) ?? []
-        if (left[0] !== undefined && !imports.prepare(replica, link, member, left[0].section)) return 'again'
-        const next = left.shift()
-        if (next !== undefined && !imports.apply(replica, link, member, next, roles)) return 'none'
-        return left.length > 0 ? 'again' : 'found'
+        const remainingSections = byPartition.get(replica.partition) ?? []
+        if (
+          remainingSections[0] !== undefined &&
+          !imports.prepare(replica, link, originSite, remainingSections[0].section)
+        )
+          return 'again'
+        const next = remainingSections.shift()
+        if (next !== undefined && !imports.apply(replica, link, originSite, next, roles)) return 'none'
+        return remainingSections.length > 0 ? 'again' : 'found'
       },
     )
   }
 
-  #onTagStream(replica: Replica, link: Link, opcode: number, request: Uint8Array): Uint8Array {
+  #runTagStreamOperation(replica: Replica, link: Link, opcode: number, request: Uint8Array): Uint8Array {
     const { tagStream } = this.#ports.replicator
     if (replica.partition !== link.partitionOf(link.tagStream))
       throw invalidArgument("the stream of tags is in the region's first partition")
@@ -146,7 +155,7 @@ export class SiteRequests {
     )
   }
 
-  #copy(
+  #copyEntryToSites(
     replica: Replica,
     link: Link,
     { key, mayBeLarge, sites }: CopyRequest,
@@ -157,10 +166,10 @@ export class SiteRequests {
     const { log, shipping } = replicator
     const { regionId, name } = link.region
     if (!link.sends || link.sites.mode !== 'copy') {
-      const why = link.sends
+      const reason = link.sends
         ? 'has the mode invalidate, in which no values travel'
         : `is sent by ${link.sites.source} only`
-      throw invalidArgument(`the region ${name} ${why}`)
+      throw invalidArgument(`the region ${name} ${reason}`)
     }
     if (link.receivers.filter(({ id }) => sites.includes(id)).length < sites.length)
       throw new CacheError('UNAVAILABLE', `the sites of the region ${name} are changing: try again`)
@@ -178,6 +187,7 @@ export class SiteRequests {
     }
     if (engine.tagCount(entry) > 0)
       replicator.sites.horizon(replica, regionId, false).seenByCopy = link.tagsSeen
+    // Log a record that changes nothing and names the key. A FEED that reads the record sends the stored entry.
     log.effect.clear()
     log.notes.own(log.effect, replica.partition, regionId, 'copy', undefined, sites)
     writeNamed(log.effect, EffectKind.unchanged, regionId, key)

@@ -43,7 +43,7 @@ const PART_BYTES = 64 * 1024
 /** Once the changes of one record exceed this size, its further values are sent as removals. */
 const RECORD_BYTES_MAX = 256 * 1024
 /** The most bytes that a change takes besides its name, tags and value. */
-const CHANGE_BYTES = 96
+const CHANGE_OVERHEAD_BYTES = 96
 
 export interface StreamReaderPorts {
   readonly engine: Engine
@@ -58,7 +58,7 @@ export interface Budget {
   bytes: number
 }
 
-type Found = FeedPart['changes'][number]
+type FeedChange = FeedPart['changes'][number]
 
 export class StreamReader {
   readonly #ports: StreamReaderPorts
@@ -67,53 +67,62 @@ export class StreamReader {
     this.#ports = ports
   }
 
-  /** @returns undefined if nothing has changed */
-  read(link: Link, asked: FeedPlace, roles: RoleTags, budget: Budget): FeedPart | undefined {
+  /** Reads a stream's changes after the requested place. @returns undefined if nothing has changed */
+  read(link: Link, requestedPlace: FeedPlace, roles: RoleTags, budget: Budget): FeedPart | undefined {
     const { replicator, brokenRules } = this.#ports
     const { backlog } = replicator
-    const { stream } = asked
+    const { stream } = requestedPlace
     const replica = replicator.replica(link.partitionOf(stream))
     if (replica?.role !== 'primary')
-      return { place: asked, state: 'elsewhere', from: undefined, to: undefined, changes: [] }
+      return { place: requestedPlace, state: 'elsewhere', from: undefined, to: undefined, changes: [] }
     const { partitionEpoch, lastEpoch, lastSequence } = replica
-    const isSameEpoch = partitionEpoch === asked.partitionEpoch
-    if (isSameEpoch && asked.read.epoch === lastEpoch && asked.read.sequence === lastSequence)
+    const isSameEpoch = partitionEpoch === requestedPlace.partitionEpoch
+    if (
+      isSameEpoch &&
+      requestedPlace.read.epoch === lastEpoch &&
+      requestedPlace.read.sequence === lastSequence
+    )
       return undefined
-    const isOfTags = stream === link.tagStream
-    const { lost, delivered } = replicator.sites.knownHorizon(replica, link, isOfTags)
-    const floor = later(cursorOf(lost, link.self.id) ?? START, delivered)
-    const from = isAfter(floor, asked.read) ? floor : undefined
-    let read = from ?? asked.read
-    let last = asked.record - 1
+    const isTagStream = stream === link.tagStream
+    const { lost, delivered } = replicator.sites.knownHorizon(replica, link, isTagStream)
+    const earliestPosition = later(cursorOf(lost, link.self.id) ?? START, delivered)
+    const from = isAfter(earliestPosition, requestedPlace.read) ? earliestPosition : undefined
+    let readPosition = from ?? requestedPlace.read
+    let lastRecord = requestedPlace.record - 1
     let to: Position | undefined
-    const changes: Found[] = []
-    const committed = keeps(brokenRules, 'site-sends-committed') ? replica.commitSequence : lastSequence
-    const bytesEnd = Math.max(0, budget.bytes - PART_BYTES)
-    let record = this.#after(replica, read, last)
-    // The records after `read` that have left the backlog held no changes to send, so skip to the end of the log.
-    if (record === NO_RECORD && committed >= lastSequence)
-      read = later(read, { epoch: lastEpoch, sequence: lastSequence })
+    const changes: FeedChange[] = []
+    const commitSequence = keeps(brokenRules, 'site-sends-committed') ? replica.commitSequence : lastSequence
+    const budgetFloor = Math.max(0, budget.bytes - PART_BYTES)
+    let record = this.#firstRecordAfter(replica, readPosition, lastRecord)
+    // Any later records that have left the backlog held no changes to send, so skip to the end of the log.
+    if (record === NO_RECORD && commitSequence >= lastSequence)
+      readPosition = later(readPosition, { epoch: lastEpoch, sequence: lastSequence })
     const isOwn: NoteFilter = (site, kind, { regionId }) =>
-      site === link.self.id && regionId === link.region.regionId && isOfTagStream(kind) === isOfTags
-    const isReady = (): boolean => record !== NO_RECORD && backlog.sequence(record) <= committed
-    for (; isReady() && budget.bytes > bytesEnd && budget.records-- > 0; record = backlog.next(record)) {
-      read = positionOf(backlog, record)
-      last = record
-      const own = notedEffects(backlog, record, isOwn)
-      if (own.length > 0) to = read
-      changes.push(...this.#changesOf(replica, link, own, roles, budget))
+      site === link.self.id && regionId === link.region.regionId && isOfTagStream(kind) === isTagStream
+    const hasCommittedRecord = (): boolean =>
+      record !== NO_RECORD && backlog.sequence(record) <= commitSequence
+    for (
+      ;
+      hasCommittedRecord() && budget.bytes > budgetFloor && budget.records-- > 0;
+      record = backlog.next(record)
+    ) {
+      readPosition = positionOf(backlog, record)
+      lastRecord = record
+      const ownEffects = notedEffects(backlog, record, isOwn)
+      if (ownEffects.length > 0) to = readPosition
+      changes.push(...this.#changesOf(replica, link, ownEffects, roles, budget))
     }
-    // A replica that joined in the new epoch knows no earlier records. Setting `to` moves the cursors of the other
-    // sites past that point, even if there are no changes.
-    if (!isSameEpoch) to = read
-    const place = { stream, read, record: last + 1, partitionEpoch }
-    return { place, state: isReady() ? 'behind' : 'current', from, to, changes }
+    // A replica that joined in the new epoch has no earlier records to serve. So `to` is set even without changes,
+    // which moves the cursors of the other sites past those records.
+    if (!isSameEpoch) to = readPosition
+    const place = { stream, read: readPosition, record: lastRecord + 1, partitionEpoch }
+    return { place, state: hasCommittedRecord() ? 'behind' : 'current', from, to, changes }
   }
 
   /**
    * The first record after the position. @param hint a record that may lie at the position, which shortens the search
    */
-  #after(replica: Replica, position: Position, hint: number): number {
+  #firstRecordAfter(replica: Replica, position: Position, hint: number): number {
     const { backlog } = this.#ports.replicator
     if (replica.firstRecord < backlog.first) return NO_RECORD
     const isBefore = (record: number): boolean => !isAfter(positionOf(backlog, record), position)
@@ -128,37 +137,43 @@ export class StreamReader {
   #changesOf(
     replica: Replica,
     link: Link,
-    noted: readonly NotedEffect[],
+    effects: readonly NotedEffect[],
     roles: RoleTags,
     budget: Budget,
-  ): Found[] {
-    const byName = new Map<string, Found>()
-    const bytesEnd = budget.bytes - RECORD_BYTES_MAX
+  ): FeedChange[] {
+    const byName = new Map<string, FeedChange>()
+    const budgetFloor = budget.bytes - RECORD_BYTES_MAX
     const { beforeNewest } = this.#ports.replicator.sites.horizon(replica, link.region.regionId, false)
-    for (const one of noted) {
-      let found = one.note.kind === 'copy' ? this.#copy(replica, one) : this.#change(replica, one)
-      if (found === undefined) continue
-      const { kind, name, position } = found.change
-      const isHidden = this.#isHidden(replica, link, found.change, roles)
+    for (const notedEffect of effects) {
+      let feedChange =
+        notedEffect.note.kind === 'copy'
+          ? this.#changeForCopy(replica, notedEffect)
+          : this.#changeForEffect(replica, notedEffect)
+      if (feedChange === undefined) continue
+      const { kind, name, position } = feedChange.change
+      const isHidden = this.#isHidden(replica, link, feedChange.change, roles)
       if (kind === 'copy' && isHidden) continue
       // A value from before the newest site joined is not sent, because that site may have missed what replaced it.
-      const isOld = kind !== 'copy' && !isAfter(position, beforeNewest)
-      const isLeftOut = isOld || one.effect.staged || budget.bytes < bytesEnd
-      if (isHidden) found = { change: unnamedRemoval(name, position), large: undefined }
-      else if (hasValue(kind) && (link.sites.mode === 'invalidate' || isLeftOut)) {
-        const instead = link.sites.mode === 'invalidate' ? 'delete' : 'dropped'
-        found = { change: removal(instead, name, position), large: undefined }
+      const predatesNewestSite = kind !== 'copy' && !isAfter(position, beforeNewest)
+      const omitsValue = predatesNewestSite || notedEffect.effect.staged || budget.bytes < budgetFloor
+      if (isHidden) feedChange = { change: unnamedRemoval(name, position), large: undefined }
+      else if (hasValue(kind) && (link.sites.mode === 'invalidate' || omitsValue)) {
+        const removalKind = link.sites.mode === 'invalidate' ? 'delete' : 'dropped'
+        feedChange = { change: removal(removalKind, name, position), large: undefined }
       }
-      const key = noted.length === 1 ? '' : Buffer.from(name).toString('latin1')
-      const before = byName.get(key)?.change
-      const { expiresAtMs } = found.change
-      if (found.change.kind === 'expiry' && before !== undefined)
-        found = {
-          change: hasValue(before.kind) || before.kind === 'expiry' ? { ...before, expiresAtMs } : before,
+      const key = effects.length === 1 ? '' : Buffer.from(name).toString('latin1')
+      const earlierChange = byName.get(key)?.change
+      const { expiresAtMs } = feedChange.change
+      if (feedChange.change.kind === 'expiry' && earlierChange !== undefined)
+        feedChange = {
+          change:
+            hasValue(earlierChange.kind) || earlierChange.kind === 'expiry'
+              ? { ...earlierChange, expiresAtMs }
+              : earlierChange,
           large: undefined,
         }
-      byName.set(key, found)
-      budget.bytes -= bytesOf(found.change)
+      byName.set(key, feedChange)
+      budget.bytes -= bytesOf(feedChange.change)
     }
     return [...byName.values()]
   }
@@ -181,20 +196,20 @@ export class StreamReader {
     return tags !== undefined && !admits(tags, 0, tags.length, roles)
   }
 
-  /** Converts a logged effect into a change. The change's bytes are views of the backlog, not copies. */
-  #change(replica: Replica, { note, effect, bytes }: NotedEffect): Found {
+  /** Converts an effect (a logged write) into a change, whose bytes are views of the backlog. */
+  #changeForEffect(replica: Replica, { note, effect, bytes }: NotedEffect): FeedChange {
     const { kind, position, timeMs, seen, tagsSeen } = note
     const { codec, tagCount, tagsStart, tagsEnd } = effect
-    const isValue = hasValue(kind)
+    const carriesValue = hasValue(kind)
     const change: SiteChange = {
       kind,
       position,
       timeMs,
       seen,
       name: bytes.subarray(effect.keyStart, effect.keyEnd),
-      expiresAtMs: isValue || kind === 'expiry' ? this.#wallMs(replica, effect.expiresAtMs) : 0,
-      graceMs: isValue || kind === 'tag' ? effect.graceMs : note.staleMs,
-      value: isValue
+      expiresAtMs: carriesValue || kind === 'expiry' ? this.#toWallMs(replica, effect.expiresAtMs) : 0,
+      graceMs: carriesValue || kind === 'tag' ? effect.graceMs : note.staleMs,
+      value: carriesValue
         ? {
             codec,
             tagCount,
@@ -212,7 +227,7 @@ export class StreamReader {
    * Builds the change for a COPY from the stored entry, because the log holds only its key.
    * @returns undefined if the entry has changed since
    */
-  #copy(replica: Replica, { note, effect, bytes }: NotedEffect): Found | undefined {
+  #changeForCopy(replica: Replica, { note, effect, bytes }: NotedEffect): FeedChange | undefined {
     const { engine, replicator } = this.#ports
     const { regionId, keyStart, keyEnd } = effect
     const { kind, position, timeMs, seen, tagsSeen } = note
@@ -231,7 +246,7 @@ export class StreamReader {
       timeMs,
       seen,
       name: bytes.subarray(keyStart, keyEnd),
-      expiresAtMs: this.#wallMs(replica, engine.expiresAtMs(entry)),
+      expiresAtMs: this.#toWallMs(replica, engine.expiresAtMs(entry)),
       graceMs: engine.graceMs(entry),
       value: {
         codec: engine.codec(entry),
@@ -246,12 +261,14 @@ export class StreamReader {
   }
 
   /** Converts an expiry to wall clock time, because other sites do not share the partition's clock (X7). */
-  #wallMs(replica: Replica, endMs: number): number {
+  #toWallMs(replica: Replica, endMs: number): number {
     const { replicator, clock } = this.#ports
     return endMs === 0 ? 0 : Math.max(1, Math.floor(endMs - replicator.timeMs(replica) + clock.wallMs()))
   }
 }
 
 function bytesOf({ name, value }: SiteChange): number {
-  return CHANGE_BYTES + name.length + (value === undefined ? 0 : value.tags.length + value.bytes.length)
+  return (
+    CHANGE_OVERHEAD_BYTES + name.length + (value === undefined ? 0 : value.tags.length + value.bytes.length)
+  )
 }
