@@ -24,22 +24,22 @@ export interface AdminControlPorts {
 export class AdminControl implements ClusterControl {
   readonly #control: ControlPlane
   readonly #members: () => readonly GossipMember[]
-  readonly #spread: EpochSpread
-  readonly #decided: AdminControlPorts['decided']
+  readonly #adoptionWait: EpochSpread
+  readonly #awaitDecision: AdminControlPorts['decided']
 
   constructor(
     control: ControlPlane,
     members: () => readonly GossipMember[],
     { clock, scheduler, decided }: AdminControlPorts,
   ) {
-    this.#spread = new EpochSpread({
+    this.#adoptionWait = new EpochSpread({
       clock,
       scheduler,
       calls: control.calls,
       topology: () => control.topology,
     })
     this.#control = control
-    this.#decided = decided
+    this.#awaitDecision = decided
     this.#members = members
   }
 
@@ -52,8 +52,10 @@ export class AdminControl implements ClusterControl {
       throw new CacheError('NOT_READY', 'the cluster is still starting: try again')
     if (this.#control.coordinator === undefined)
       throw new CacheError('UNAVAILABLE', 'no voter can be reached: see `ringcache status`')
-    const ends = await this.#decided(Promise.all(changes.map((change) => this.#control.submit(change))))
-    if (ends.some((end) => end.kind === 'expired'))
+    const results = await this.#awaitDecision(
+      Promise.all(changes.map((change) => this.#control.submit(change))),
+    )
+    if (results.some((result) => result.kind === 'expired'))
       throw new CacheError(
         'OUTCOME_UNKNOWN',
         'no majority of the voters answered in time: the change may still be made; see `ringcache cluster check`',
@@ -61,7 +63,7 @@ export class AdminControl implements ClusterControl {
   }
 
   reachPrimaries(): Promise<void> {
-    return this.#spread.reachPrimaries()
+    return this.#adoptionWait.reachPrimaries()
   }
 
   surveyCopies(topology: Topology): Promise<string[]> {
@@ -79,16 +81,17 @@ export class AdminControl implements ClusterControl {
   hasMajority(): boolean {
     const voters = this.#control.topology?.voters ?? []
     const members = this.members()
-    // The last contact is still recent when voters have just died, and a lone survivor never gets a proof of death. So
-    // a voter counts as away if gossip does not see it alive and no stream to it is open.
-    const away = voters.filter((voter) => {
-      const known = members.filter(({ nodeId }) => nodeId === voter.nodeId)
+    // The time of the last contact is not enough, because it is still recent when voters have just died. A proof of
+    // death cannot be required either, because a lone survivor never gets one. So a voter counts as absent if gossip
+    // does not see it alive and no stream to it is open, in which case its `diskId` is undefined.
+    const absentVoters = voters.filter((voter) => {
+      const processes = members.filter(({ nodeId }) => nodeId === voter.nodeId)
       return (
-        known.length > 0 &&
-        known.every(({ liveness, diskId }) => liveness !== 'alive' && diskId === undefined)
+        processes.length > 0 &&
+        processes.every(({ liveness, diskId }) => liveness !== 'alive' && diskId === undefined)
       )
     })
-    return this.#control.hasMajority && voters.length - away.length >= majorityOf(voters.length)
+    return this.#control.hasMajority && voters.length - absentVoters.length >= majorityOf(voters.length)
   }
 
   members(): readonly MemberView[] {

@@ -6,7 +6,7 @@
  * founder's disk and sent to the others. A node that connects to one that knows a topology does not found a cluster: it
  * joins (control-plane.ts).
  *
- * Invariant: a proposal is committed only while every node that accepted it still runs the process that accepted.
+ * Invariant: a proposal is committed only if no node has restarted since accepting it.
  *
  * This is a state machine without timers or network: the caller performs the effects it returns.
  */
@@ -56,7 +56,7 @@ export class Bootstrap {
   readonly #clock: Clock
   readonly #connected = new Map<string, ConnectedFounder>()
   #proposal: Topology | undefined
-  #done = false
+  #isFinished = false
 
   constructor(options: NodeOptions, self: Founder, random: Random, clock: Clock) {
     this.#options = options
@@ -72,7 +72,7 @@ export class Bootstrap {
 
   /** Called when a stream to another node of the list is open, and that node knows no topology. */
   met(nodeId: string, founder: Founder): BootstrapEffect | undefined {
-    if (this.#done || !this.#options.nodes.some((node) => node.nodeId === nodeId)) return undefined
+    if (this.#isFinished || !this.#options.nodes.some((node) => node.nodeId === nodeId)) return undefined
     const known = this.#connected.get(nodeId)
     if (known?.incarnation !== founder.incarnation) this.#proposal = undefined
     this.#connected.set(nodeId, { ...founder, accepted: false })
@@ -89,7 +89,7 @@ export class Bootstrap {
    * @returns whether it is accepted.
    */
   proposed(topology: Topology): boolean {
-    if (this.#done) return false
+    if (this.#isFinished) return false
     return (
       topology.clusterName === this.#options.clusterName &&
       topology.nodes.some(
@@ -98,19 +98,25 @@ export class Bootstrap {
     )
   }
 
+  /** Records that a node has accepted the proposal. The last acceptance founds the cluster. */
   accepted(nodeId: string, clusterId: string): BootstrapEffect | undefined {
     const proposal = this.#proposal
-    const met = this.#connected.get(nodeId)
-    if (this.#done || proposal === undefined || met === undefined || proposal.clusterId !== clusterId)
+    const acceptor = this.#connected.get(nodeId)
+    if (
+      this.#isFinished ||
+      proposal === undefined ||
+      acceptor === undefined ||
+      proposal.clusterId !== clusterId
+    )
       return undefined
-    met.accepted = true
-    for (const one of this.#connected.values()) if (!one.accepted) return undefined
-    return this.#found(proposal)
+    acceptor.accepted = true
+    for (const peer of this.#connected.values()) if (!peer.accepted) return undefined
+    return this.#foundCluster(proposal)
   }
 
   /** Ends the bootstrap, because a topology is known. */
   stop(): void {
-    this.#done = true
+    this.#isFinished = true
     this.#proposal = undefined
   }
 
@@ -122,19 +128,19 @@ export class Bootstrap {
 
   #proposeIfReady(): BootstrapEffect | undefined {
     const { nodes, nodeId } = this.#options
-    if (this.#done || this.#proposal !== undefined || this.missing().length > 0) return undefined
+    if (this.#isFinished || this.#proposal !== undefined || this.missing().length > 0) return undefined
     // A node that joins a running cluster takes no part in founding one.
     if (!nodes.some((node) => node.nodeId === nodeId)) return undefined
     if (nodes.some((node) => node.nodeId < nodeId)) return undefined
     const topology = this.#firstTopology()
-    if (nodes.length === 1) return this.#found(topology)
+    if (nodes.length === 1) return this.#foundCluster(topology)
     this.#proposal = topology
     // Acceptances of an earlier proposal do not count for this one.
-    for (const one of this.#connected.values()) one.accepted = false
+    for (const peer of this.#connected.values()) peer.accepted = false
     return { kind: 'propose', topology }
   }
 
-  #found(topology: Topology): BootstrapEffect {
+  #foundCluster(topology: Topology): BootstrapEffect {
     this.stop()
     return { kind: 'found', topology }
   }
@@ -181,14 +187,17 @@ export class Bootstrap {
 }
 
 /** Builds a region of the first topology. A setting that not all founders support gets its default. */
-function firstRegion(given: BootstrapRegion, regionId: RegionId, level: number): RegionRecord {
-  const { name, group = 'default', sites, write } = given
-  const known = REGION_SETTINGS.filter((setting) => levelOfSetting(given, setting) <= level)
+function firstRegion(configured: BootstrapRegion, regionId: RegionId, level: number): RegionRecord {
+  const { name, group = 'default', sites, write } = configured
+  const known = REGION_SETTINGS.filter((setting) => levelOfSetting(configured, setting) <= level)
   return {
     regionId,
     name,
     group,
-    ...withSettings(DEFAULT_SETTINGS, Object.fromEntries(known.map((setting) => [setting, given[setting]]))),
+    ...withSettings(
+      DEFAULT_SETTINGS,
+      Object.fromEntries(known.map((setting) => [setting, configured[setting]])),
+    ),
     ...(sites !== undefined &&
       write === undefined &&
       isInLevel(level, 'sites') && { sites: { ...NO_SITES, ...sites } }),
@@ -199,11 +208,11 @@ function firstGroups(
   { groups, replicationFactor, partitionCount }: NodeOptions,
   level: number,
 ): GroupRecord[] {
-  const given: readonly NewGroup[] = groups ?? [{ name: 'default', replicationFactor, partitionCount }]
-  let end = 0
-  return given.map(({ nodes, ...group }) => {
-    const firstPartition = end
-    end += group.partitionCount
+  const configured: readonly NewGroup[] = groups ?? [{ name: 'default', replicationFactor, partitionCount }]
+  let nextPartition = 0
+  return configured.map(({ nodes, ...group }) => {
+    const firstPartition = nextPartition
+    nextPartition += group.partitionCount
     return {
       ...group,
       firstPartition,

@@ -37,14 +37,18 @@ export interface ClusterControl {
    * @throws CacheError UNAVAILABLE if a primary does not confirm that in time
    */
   reachPrimaries(): Promise<void>
-  /** Asks the nodes which copies they hold, for `chooseStartOver`. @returns the nodes that did not answer */
+  /**
+   * Asks the nodes which copies of partitions they hold. Call it before `chooseStartOver`.
+   * @returns the ids of the nodes that did not answer
+   */
   surveyCopies(topology: Topology): Promise<string[]>
   /**
-   * Chooses the node and the copy that restart a partition without a valid in-sync set. Undefined if no node can.
+   * Chooses where a partition that has lost too many replicas starts over: on which node, and from which log position.
+   * Returns undefined if no node can take the partition.
    * @param primaries number of partitions each node is primary of
    */
   chooseStartOver(topology: Topology, partition: number, primaries: readonly number[]): StartOver | undefined
-  /** Whether a majority of the voters has answered lately, and is not known to be away since. */
+  /** Whether a majority of the voters has answered recently and still appears to be running. */
   hasMajority(): boolean
   /** All processes this node knows of, including itself. */
   members(): readonly MemberView[]

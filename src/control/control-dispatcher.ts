@@ -1,5 +1,5 @@
 /**
- * Dispatches the messages of the lane `control`: requests of other nodes, and answers to this node's requests.
+ * Dispatches the messages on control streams: the requests of other nodes, and the replies to this node's requests.
  */
 
 import type { TopologyConsensus } from '../consensus/topology-consensus.ts'
@@ -33,6 +33,7 @@ export interface ControlDispatcherPorts {
   readonly copyPositions: CopyPositions
   /** Called with the changes that another node proposes to this node as its coordinator. */
   decide(changes: readonly TopologyChange[]): void
+  /** Carries out the next step of founding a cluster, if there is one. */
   perform(effect: BootstrapEffect | undefined): void
 }
 

@@ -66,11 +66,11 @@ export interface ControlPlanePorts {
   readonly dialer: Dialer
   readonly store: DurableStore
   readonly liveness: Liveness
-  /** How nodes prove that they belong to the cluster. By default they need no proof. */
+  /** The credentials with which nodes prove that they belong to the cluster. By default, no proof is needed. */
   readonly access?: PeerAccess | undefined
   /** Rules of the protocol that a test breaks. */
   readonly brokenRules?: BrokenRules | undefined
-  /** Whether this process may request a role. It is false while the node loads its data, and true by default. */
+  /** Whether this process may ask to join. It is false while the node loads its data, and true by default. */
   readonly mayJoin?: () => boolean
   /** Whether the node has shown no sign of life for a second, long before it is declared dead. */
   isHung(nodeId: string): boolean
@@ -88,7 +88,7 @@ export interface ControlPlanePorts {
    * whether each node took part in the recovery (recovery/lineage.ts).
    */
   lineageChanged(): void
-  /** A node of the cluster sent something that can't be true. */
+  /** Reports that a message of another node was rejected, because no correct node could have sent it. */
   refused(nodeId: string, reason: string): void
   /** The node cannot continue. */
   failed(error: CacheError): void
@@ -114,17 +114,18 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
   readonly #sessions = new Set<ControlSession>()
   readonly #tasks: CoordinatorTasks
   readonly #phases: NodePhases
-  readonly #returns = new ReturnWaits((nodeId) => this.#links.to(nodeId) !== undefined)
+  readonly #returnWaits = new ReturnWaits((nodeId) => this.#links.to(nodeId) !== undefined)
   readonly #failures: FailureReports
-  /** This is false only in tests that break the rule. */
-  readonly #isAnotherNode: boolean
+  /** Whether a restarted node counts as a new member. This is false only in tests that break the rule. */
+  readonly #matchesIncarnation: boolean
   /** The identity this process sends on every stream to another node. */
   readonly identity: PeerIdentity
-  /** Requests between nodes, which jobs use. */
+  /** Remote calls between nodes, which other modules of the node use as well. */
   readonly calls: NodeCalls
+  /** Keeps the nodes that took part in a forced recovery apart from the nodes that did not. */
   readonly lineage: Lineage
   /** The id of the last forced recovery in the adopted topology, by which a new recovery is noticed. */
-  #recovery: string | undefined
+  #lastRecoveryId: string | undefined
   readonly copyPositions: CopyPositions
   /** The log positions of the partitions that this node loaded from snapshots. Undefined until loading has ended. */
   #loadedPositions: readonly LoadedPosition[] | undefined
@@ -145,7 +146,7 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
     this.#ticker = new ControlTicker({
       scheduler: ports.scheduler,
       beat: () => this.#tick(),
-      restMs: () => this.#restMs(),
+      restMs: () => this.#idleDelayMs(),
     })
     this.identity = {
       clusterName: options.clusterName,
@@ -163,7 +164,7 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
       topologyLog: this.#topologyLog,
       consensus: () => this.#consensus,
       isMember: () => this.self >= 0,
-      send: (message) => this.#contact(message),
+      send: (message) => this.#sendContact(message),
     })
     this.calls = new NodeCalls(options.nodeId, { ...ports, linkTo: (nodeId) => this.#links.to(nodeId) })
     this.#claims = new RecordClaims(
@@ -184,7 +185,7 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
       store: () => this.#store,
       isOtherLineage: (nodeId, lineage) => this.lineage.meet(nodeId, lineage),
       found: () => this.#bootstrap?.stop(),
-      adopted: (isStored) => this.#adopted(isStored),
+      adopted: (isStored) => this.#onTopologyAdopted(isStored),
     })
     this.lineage = new Lineage({
       ...ports,
@@ -220,14 +221,14 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
       (process) => this.#levelsOf(process),
     )
     this.#failures = new FailureReports(ports.liveness, failureTimes(options).contradictionMs)
-    this.#isAnotherNode = keeps(ports.brokenRules, 'restart-is-another-node')
+    this.#matchesIncarnation = keeps(ports.brokenRules, 'restart-is-another-node')
   }
 
   /** Reads the disk and connects to the others. Returns at once. */
   start(): void {
     ConsensusStore.open(this.#ports.store, this.#ports.random).then(
       (store) => {
-        if (!this.#closed) this.#opened(store)
+        if (!this.#closed) this.#onStoreOpened(store)
       },
       (error: unknown) => this.#ports.failed(toCacheError(error)),
     )
@@ -270,8 +271,8 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
 
   /** This process's index in the topology, or −1 if it is not a member. */
   get self(): NodeIndex {
-    const incarnation = this.#isAnotherNode ? this.#incarnation : undefined
-    return positionOf(this.#topologyLog.topology, this.#options.nodeId, incarnation)
+    const incarnation = this.#matchesIncarnation ? this.#incarnation : undefined
+    return nodeIndexOf(this.#topologyLog.topology, this.#options.nodeId, incarnation)
   }
 
   /** Whether the cluster has removed this process, which then does not ask to return. */
@@ -302,7 +303,10 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
     return peer?.incarnation === incarnation ? peer.diskId : undefined
   }
 
-  /** The state of the stream to a node. A stream that is not open has no node id, so only `address` finds its error. */
+  /**
+   * The state of the stream to a node. Pass `address` to learn why connecting failed, because a stream that is not open
+   * cannot be found by node id.
+   */
   linkTo(
     nodeId: string,
     address?: string,
@@ -328,12 +332,12 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
   }
 
   /**
-   * Contacts the voters in a round that begins after this call. All calls of one turn share a round.
-   * @param answered called with the number of each round that a majority answered without knowing a later epoch
+   * Contacts the voters in a round that begins after this call. All calls of one event-loop turn share a round.
+   * @param onAnswered called with the number of each round that a majority answered without knowing a later epoch
    * @returns the number of the requested round
    */
-  askVoters(answered: (round: number) => void): number {
-    return this.#voterRounds.request(answered)
+  askVoters(onAnswered: (round: number) => void): number {
+    return this.#voterRounds.request(onAnswered)
   }
 
   /**
@@ -350,13 +354,16 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
     // A process that has left answers no more requests: see NodeCore.leave.
     if (liveness.isProvenDead(nodeId, incarnation) || liveness.verdict(nodeId, incarnation) === 'left')
       return true
-    return state === 'gone' && topology.nodes.some((one) => one.nodeId === nodeId && one.state !== 'gone')
+    return (
+      state === 'gone' && topology.nodes.some((other) => other.nodeId === nodeId && other.state !== 'gone')
+    )
   }
 
   isStopping(node: NodeIndex): boolean {
     return this.#phases.isStopping(this.topology?.nodes[node])
   }
 
+  /** The next topology that this node has voted for. It may not be committed yet. */
   acceptedRecord(): Topology | undefined {
     return this.#consensus?.acceptedRecord
   }
@@ -440,18 +447,18 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
       this.#links.drop(link)
       return
     }
-    const own = this.identity.clusterId()
-    if (own !== '' && peer.clusterId !== '' && peer.clusterId !== own) {
-      link.hangUp(`${peer.nodeId} belongs to cluster ${peer.clusterId}, this node to ${own}`)
+    const ownClusterId = this.identity.clusterId()
+    if (ownClusterId !== '' && peer.clusterId !== '' && peer.clusterId !== ownClusterId) {
+      link.hangUp(`${peer.nodeId} belongs to cluster ${peer.clusterId}, this node to ${ownClusterId}`)
       return
     }
     this.#claims.reported(peer, peer.epoch)
     if (peer.epoch > this.epoch) this.#feed.fetch(link)
     else if (this.#topologyLog.topology === undefined && peer.clusterId === '')
-      this.#perform(this.#bootstrap?.met(peer.nodeId, peer))
+      this.#performBootstrapEffect(this.#bootstrap?.met(peer.nodeId, peer))
     if (this.#loadedPositions !== undefined)
       link.send({ kind: 'loadedPositions', partitions: this.#loadedPositions })
-    // Pending work may be waiting for this voter.
+    // A running proposal may be waiting for this voter, so send the voter its message again.
     if (this.#consensus !== undefined && peer.epoch === this.epoch)
       this.#consensus.repeat(voterName(peer.nodeId, peer.diskId))
     this.#contactSoon()
@@ -482,27 +489,27 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
     this.#sessions.delete(session)
   }
 
-  #opened(store: ConsensusStore): void {
+  #onStoreOpened(store: ConsensusStore): void {
     const { options, ports } = { options: this.#options, ports: this.#ports }
     this.#store = store
-    const kept = store.kept.topology
-    if (kept !== undefined) {
+    const storedTopology = store.kept.topology
+    if (storedTopology !== undefined) {
       try {
-        requireLevel(levelOf(kept), ownLevels(this.#options), options.nodeId)
+        requireLevel(levelOf(storedTopology), ownLevels(this.#options), options.nodeId)
       } catch (error) {
         ports.failed(toCacheError(error))
         return
       }
-      if (kept.clusterName !== options.clusterName) {
+      if (storedTopology.clusterName !== options.clusterName) {
         ports.failed(
           new CacheError(
             'CONFIGURATION',
-            `the data directory belongs to the cluster ${kept.clusterName}, not ${options.clusterName}: name another directory`,
+            `the data directory belongs to the cluster ${storedTopology.clusterName}, not ${options.clusterName}: name another directory`,
           ),
         )
         return
       }
-      this.#topologyLog.replace(kept)
+      this.#topologyLog.replace(storedTopology)
     }
     const self = { incarnation: this.#incarnation, diskId: store.diskId, levels: ownLevels(options) }
     this.#bootstrap = new Bootstrap(options, self, ports.random, ports.clock)
@@ -525,18 +532,18 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
       calls: this.calls,
       copyPositions: this.copyPositions,
       decide: (changes) => this.#startConsensus(changes),
-      perform: (effect) => this.#perform(effect),
+      perform: (effect) => this.#performBootstrapEffect(effect),
     })
     this.#ticker.start()
-    if (kept === undefined) {
+    if (storedTopology === undefined) {
       this.#links.update(this.#topologyLog.topology, this.self >= 0)
-      this.#perform(this.#bootstrap.start())
+      this.#performBootstrapEffect(this.#bootstrap.start())
     } else {
       ports.log.info('resuming from the stored topology', {
-        clusterId: kept.clusterId,
-        epoch: kept.epoch,
+        clusterId: storedTopology.clusterId,
+        epoch: storedTopology.epoch,
       })
-      this.#adopted(true)
+      this.#onTopologyAdopted(true)
     }
   }
 
@@ -544,13 +551,13 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
    * Sends the message of a round of voter contact. If this node is not a member or answers are overdue, it asks all
    * nodes, because the voters may have changed.
    */
-  #contact(message: ControlMessage): void {
+  #sendContact(message: ControlMessage): void {
     const { topology, self } = this
     if (topology === undefined) return
     const rounds = this.#voterRounds
     const { clock, liveness, isIdle } = this.#ports
     const links = [...this.#links.all()]
-    const asked =
+    const recipients =
       self < 0 || rounds.isOverdue(clock.monotonicMs())
         ? links
         : contactedLinks(links, {
@@ -560,7 +567,7 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
             rotation:
               isIdle?.() === true && rounds.answered === rounds.begun - 1 ? self + rounds.begun : undefined,
           })
-    for (const link of asked) link.send(message)
+    for (const link of recipients) link.send(message)
   }
 
   #contactSoon(): void {
@@ -576,7 +583,7 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
     return peer?.incarnation === incarnation ? peer.levels : undefined
   }
 
-  #perform(effect: BootstrapEffect | undefined): void {
+  #performBootstrapEffect(effect: BootstrapEffect | undefined): void {
     if (effect === undefined) return
     const { topology } = effect
     if (effect.kind === 'propose') {
@@ -588,14 +595,15 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
   }
 
   /** The topology log has advanced: updates everything that depends on it. */
-  #adopted(isStored: boolean): void {
+  #onTopologyAdopted(isStored: boolean): void {
     const { topology, last } = this.#topologyLog
     if (topology === undefined) return
     const { log } = this.#ports
     this.#bootstrap?.stop()
     if (!isStored) {
       const encode = (): Uint8Array => this.#topologyLog.encoded
-      // Settings must outlast a power loss on a node that has not voted for them: it may be the only survivor.
+      // Changes of settings are synced to disk even on a node that has not voted for them, because that node may be the
+      // only survivor of a power loss.
       const sync = last === undefined || last.changes.some(isSetting)
       this.#store?.saveRecord(topology, encode, { sync }).catch((error: unknown) => {
         log.error('the topology could not be stored', { reason: toCacheError(error).message })
@@ -610,8 +618,8 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
     // While data moves, there are several commits per second.
     if (last?.changes.every(isMoveStep) === true) log.debug('topology', details)
     else log.info('topology', details)
-    if (topology.recovery !== this.#recovery) this.#leaveLineage()
-    this.#recovery = topology.recovery
+    if (topology.recovery !== this.#lastRecoveryId) this.#resetAfterRecovery()
+    this.#lastRecoveryId = topology.recovery
     this.#links.update(this.#topologyLog.topology, this.self >= 0)
     this.#proposals.adopted(topology, last?.changes)
     this.#consensus?.adopted()
@@ -631,10 +639,10 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
   }
 
   /**
-   * Drops all proposals and streams from before a forced recovery. They must not change the new topology, as the
-   * request of a lost node to join would.
+   * Drops all proposals and streams from before a forced recovery, so that they cannot change the new topology. For
+   * example, a pending join request could bring a lost node back.
    */
-  #leaveLineage(): void {
+  #resetAfterRecovery(): void {
     this.#proposals.drop(() => true)
     this.#consensus?.dropAgenda()
     for (const link of [...this.#links.all()]) link.hangUp('the cluster was recovered by force')
@@ -642,7 +650,7 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
   }
 
   /** How long the ticker may sleep until the next round of voter contact, or undefined if other work may be due. */
-  #restMs(): number | undefined {
+  #idleDelayMs(): number | undefined {
     const nowMs = this.#ports.clock.monotonicMs()
     return this.#isQuiet(nowMs) ? Math.max(1, this.#voterRounds.dueMs - nowMs) : undefined
   }
@@ -676,7 +684,7 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
       if (request !== undefined) this.#proposals.propose(request)
     }
     this.#reportDeaths()
-    for (const change of this.#returns.changes(topology, nowMs)) this.#proposals.propose(change)
+    for (const change of this.#returnWaits.changes(topology, nowMs)) this.#proposals.propose(change)
     if (this.coordinator === this.#options.nodeId) {
       for (const change of this.#tasks.changes(topology)) this.#proposals.propose(change)
     }
@@ -710,7 +718,7 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
 }
 
 /** The index of a process in the topology, or −1. Without an incarnation, any process of the node matches. */
-function positionOf(
+function nodeIndexOf(
   topology: Topology | undefined,
   nodeId: string,
   incarnation: string | undefined,

@@ -1,10 +1,9 @@
 /**
- * Schedules the periodic work of the control plane: at the end of a turn in which something happened, ten times a
- * second while work may be due, and otherwise only when the next regular task is due. Most of the time there is no
- * work.
+ * Schedules the periodic work of the control plane. Each run of that work is a tick. While the cluster changes, there
+ * are ten ticks a second, and an event can request an extra tick at the end of the event-loop turn.
  *
- * The ticker becomes idle by itself, after a run of that work (a beat) that found no work. Every event that may create
- * work must wake it.
+ * Most of the time nothing changes. The ticker then becomes idle, and sleeps until the next regular task is due. Every
+ * event that may create work must therefore wake the ticker.
  */
 
 import type { Scheduler, Timer } from '../kernel/scheduler.ts'
@@ -12,18 +11,18 @@ import type { Scheduler, Timer } from '../kernel/scheduler.ts'
 export interface ControlTickerPorts {
   readonly scheduler: Scheduler
   beat(): void
-  /** How long there is no work unless the ticker is woken, or undefined if work may be due at any time. */
+  /** How long the ticker may sleep, or undefined if work may become due at any time. */
   restMs(): number | undefined
 }
 
 /** Interval while work is under way or may become due. */
-const BEAT_MS = 100
+const TICK_MS = 100
 
 export class ControlTicker {
   readonly #ports: ControlTickerPorts
   #timer: Timer | undefined
-  #isQuiet = false
-  #isPlanned = false
+  #isIdle = false
+  #isTickScheduled = false
   #closed = false
 
   constructor(ports: ControlTickerPorts) {
@@ -31,23 +30,23 @@ export class ControlTicker {
   }
 
   start(): void {
-    this.#beatIn(BEAT_MS)
+    this.#scheduleTick(TICK_MS)
   }
 
   /** Returns an idle ticker to the short interval, because an event may have created work. */
   wake(): void {
-    if (!this.#isQuiet) return
-    this.#isQuiet = false
-    this.#beatIn(BEAT_MS)
+    if (!this.#isIdle) return
+    this.#isIdle = false
+    this.#scheduleTick(TICK_MS)
   }
 
   /** Wakes the ticker, and also runs the work at the end of this event-loop turn. */
   beatSoon(): void {
     this.wake()
-    if (this.#isPlanned || this.#closed) return
-    this.#isPlanned = true
+    if (this.#isTickScheduled || this.#closed) return
+    this.#isTickScheduled = true
     this.#ports.scheduler.endOfTurn(() => {
-      this.#isPlanned = false
+      this.#isTickScheduled = false
       if (!this.#closed) this.#ports.beat()
     })
   }
@@ -57,14 +56,14 @@ export class ControlTicker {
     this.#timer?.cancel()
   }
 
-  #beatIn(delayMs: number): void {
+  #scheduleTick(delayMs: number): void {
     this.#timer?.cancel()
     if (this.#closed) return
     this.#timer = this.#ports.scheduler.after(delayMs, () => {
       this.#ports.beat()
       const restMs = this.#ports.restMs()
-      this.#isQuiet = restMs !== undefined
-      this.#beatIn(restMs ?? BEAT_MS)
+      this.#isIdle = restMs !== undefined
+      this.#scheduleTick(restMs ?? TICK_MS)
     })
   }
 }

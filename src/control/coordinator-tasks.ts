@@ -1,5 +1,5 @@
 /**
- * Proposes the changes that the coordinator makes on its own:
+ * The coordinator is the voter that leads topology changes. This class finds the changes that it makes unasked:
  *
  * - It keeps the number of voters at its target.
  * - It moves partitions to where the ring places them (rebalance-driver.ts).
@@ -7,6 +7,9 @@
  * - It restarts partitions that have lost too many replicas, if the policy allows it (docs/internals/replication.md,
  *   "Loss of a majority"). Such a start-over continues from the best copy that is left.
  * - It raises the feature level once all nodes support a higher one.
+ *
+ * An in-sync set is *valid* if it has enough members left to be sure to hold every acknowledged write
+ * (topology/validity.ts).
  */
 
 import type { Clock } from '../kernel/clock.ts'
@@ -27,11 +30,12 @@ import { RebalanceDriver } from './rebalance/rebalance-driver.ts'
 /** A failed voter keeps its vote for this long: it may return with its disk. */
 const REPLACE_VOTER_MS = 30_000
 /** Time to wait for members that may still return. */
-const RETURN_MS = 10_000
-const CHECK_MS = 100
+const MEMBER_RETURN_WAIT_MS = 10_000
+const CHECK_INTERVAL_MS = 100
 /** How long the result of asking all nodes for their copies stays valid. */
-const SURVEY_MS = 1000
+const SURVEY_VALID_MS = 1000
 
+/** One round of asking all nodes which copies of partitions they hold. */
 interface Survey {
   readonly nodes: Topology['nodes']
   readonly begunMs: number
@@ -40,9 +44,9 @@ interface Survey {
   readonly isComplete: boolean
 }
 
-/** What this node knows of others by its own streams. */
+/** What this node knows about other nodes from its own streams to them. */
 export interface Contacts {
-  /** Whether a stream to the node is open, whatever its process. */
+  /** Whether a stream to any process of the node is open. */
   isLinked(nodeId: string): boolean
   /** Whether the node has shown no sign of life for a second. */
   isHung(nodeId: string): boolean
@@ -61,15 +65,15 @@ export class CoordinatorTasks {
   readonly #rebalance: RebalanceDriver
   readonly #levels: LevelWatch
   /** When each voter's node was first seen as failed. */
-  readonly #failedMs = new Map<string, number>()
+  readonly #voterFailedSinceMs = new Map<string, number>()
   /** When each partition was first seen without a valid in-sync set. */
-  readonly #lackingMs = new Map<number, number>()
+  readonly #invalidSinceMs = new Map<number, number>()
   #checkedMs = Number.NEGATIVE_INFINITY
-  #epoch = 0
+  #checkedEpoch = 0
   /** The last topology in which every partition had a valid in-sync set. */
-  #valid: Topology | undefined
+  #lastValidTopology: Topology | undefined
   /** The last topology in which no member waited to be removed. */
-  #pruned: Topology | undefined
+  #lastPrunedTopology: Topology | undefined
   #survey: Survey | 'running' | undefined
 
   /**
@@ -95,9 +99,9 @@ export class CoordinatorTasks {
   /** Returns the changes to propose now. The coordinator calls this on each tick. */
   changes(topology: Topology): TopologyChange[] {
     const nowMs = this.#clock.monotonicMs()
-    if (topology.epoch === this.#epoch && nowMs - this.#checkedMs < CHECK_MS) return []
+    if (topology.epoch === this.#checkedEpoch && nowMs - this.#checkedMs < CHECK_INTERVAL_MS) return []
     this.#checkedMs = nowMs
-    this.#epoch = topology.epoch
+    this.#checkedEpoch = topology.epoch
     const changes: TopologyChange[] = []
     const stopping = topology.nodes.flatMap((node, index) =>
       node.state !== 'gone' && this.#contacts.phases?.isStopping(node) === true ? index : [],
@@ -108,15 +112,15 @@ export class CoordinatorTasks {
       stopping.length > 0 && !majorityStays(topology, (node) => stopping.includes(node))
     const voter = isClusterStopping ? undefined : this.#voterChange(topology, nowMs)
     if (voter !== undefined) changes.push(voter)
-    const raised = this.#levels.change(topology, nowMs)
-    if (raised !== undefined) changes.push(raised)
-    const members = topology === this.#pruned ? [] : removableMembers(topology)
+    const levelChange = this.#levels.change(topology, nowMs)
+    if (levelChange !== undefined) changes.push(levelChange)
+    const members = topology === this.#lastPrunedTopology ? [] : removableMembers(topology)
     if (members.length > 0) changes.push({ kind: 'SilentRemoved', members })
-    else this.#pruned = topology
-    const recovered = isClusterStopping ? undefined : this.#startOverChange(topology, nowMs)
-    if (recovered !== undefined) changes.push(recovered)
+    else this.#lastPrunedTopology = topology
+    const startOverChange = isClusterStopping ? undefined : this.#startOverChange(topology, nowMs)
+    if (startOverChange !== undefined) changes.push(startOverChange)
     const isAlive = (nodeId: string, incarnation: string): boolean =>
-      // A copy to a silent node would wait for it while another node could take it (R68).
+      // A silent node gets no new replicas, because copying would stall although another node could take them (R68).
       this.#liveness.verdict(nodeId, incarnation) === 'alive' && !this.#contacts.isHung(nodeId)
     const nodes = isClusterStopping ? [] : stopping
     const handoffTargets = nodes.flatMap(
@@ -129,62 +133,68 @@ export class CoordinatorTasks {
   #voterChange(topology: Topology, nowMs: number): TopologyChange | undefined {
     const failed = new Set<string>()
     for (const voter of topology.voters) {
-      const node = topology.nodes.find((one) => one.nodeId === voter.nodeId && one.state === 'failed')
+      const node = topology.nodes.find(
+        (member) => member.nodeId === voter.nodeId && member.state === 'failed',
+      )
       if (node === undefined) continue
       failed.add(voter.nodeId)
-      if (!this.#failedMs.has(voter.nodeId)) this.#failedMs.set(voter.nodeId, nowMs)
+      if (!this.#voterFailedSinceMs.has(voter.nodeId)) this.#voterFailedSinceMs.set(voter.nodeId, nowMs)
     }
-    for (const nodeId of this.#failedMs.keys()) if (!failed.has(nodeId)) this.#failedMs.delete(nodeId)
+    for (const nodeId of this.#voterFailedSinceMs.keys())
+      if (!failed.has(nodeId)) this.#voterFailedSinceMs.delete(nodeId)
     return nextVoterChange(topology, (voter) => {
-      const sinceMs = this.#failedMs.get(voter.nodeId)
+      const sinceMs = this.#voterFailedSinceMs.get(voter.nodeId)
       return sinceMs !== undefined && nowMs - sinceMs >= REPLACE_VOTER_MS
     })
   }
 
   #startOverChange(topology: Topology, nowMs: number): TopologyChange | undefined {
     this.#positions.keep(topology)
-    if (this.#options.onMajorityLoss === 'block' || topology === this.#valid) return undefined
+    if (this.#options.onMajorityLoss === 'block' || topology === this.#lastValidTopology) return undefined
     const partitions: StartOver[] = []
-    const lacking = new Set<number>()
-    const primaries = new Array<number>(topology.nodes.length).fill(0)
-    for (const { primary } of topology.partitions) primaries[primary] = (primaries[primary] ?? 0) + 1
-    const waiting = new Set(topology.nodes.flatMap((node) => waitingFor(topology, node)))
+    const invalidPartitions = new Set<number>()
+    const primaryCounts = new Array<number>(topology.nodes.length).fill(0)
+    for (const { primary } of topology.partitions) primaryCounts[primary] = (primaryCounts[primary] ?? 0) + 1
+    const partitionsAwaitingNode = new Set(topology.nodes.flatMap((node) => waitingFor(topology, node)))
     let positionsWaitMs: number | undefined
     let needsSurvey = false
     topology.partitions.forEach((partition, p) => {
       if (!lacksValidSet(topology, partition)) return
-      lacking.add(p)
-      const sinceMs = this.#lackingMs.get(p) ?? nowMs
-      this.#lackingMs.set(p, sinceMs)
+      invalidPartitions.add(p)
+      const sinceMs = this.#invalidSinceMs.get(p) ?? nowMs
+      this.#invalidSinceMs.set(p, sinceMs)
       // Give the partition time to recover by itself: a serving primary removes lost members, and failed members may
-      // return. The time is limited, because a primary that has yet to take over may wait for them forever.
+      // return. The time is limited, because a new primary could wait forever for those members before it serves.
       const mustWait = !isBlocked(topology, partition) || mayReturn(topology, partition, this.#liveness)
-      if (mustWait && nowMs - sinceMs < RETURN_MS) return
+      if (mustWait && nowMs - sinceMs < MEMBER_RETURN_WAIT_MS) return
       if (survivorsOf(topology, partition).length === 0) {
-        if (waiting.has(p)) return
+        if (partitionsAwaitingNode.has(p)) return
         positionsWaitMs ??=
           this.#options.snapshots === undefined
             ? 0
             : this.#positions.waitMs(topology, this.#contacts.isLinked)
         // A node that is loading may have the best copy, so the waits begin only when the last node has finished.
         if (positionsWaitMs > 0 && this.#contacts.phases?.isAnyLoading === true) {
-          this.#lackingMs.set(p, nowMs)
+          this.#invalidSinceMs.set(p, nowMs)
           return
         }
         if (nowMs - sinceMs < positionsWaitMs) return
-        if (!this.#knowsCopies(topology, sinceMs, nowMs)) {
+        if (!this.#hasCurrentSurvey(topology, sinceMs, nowMs)) {
           needsSurvey = true
           return
         }
       }
-      const start = chooseStartOver(topology, p, primaries, this.#positions)
-      if (start === undefined || (nowMs - sinceMs < RETURN_MS && this.#mayHaveStopped(topology, start.node)))
+      const start = chooseStartOver(topology, p, primaryCounts, this.#positions)
+      if (
+        start === undefined ||
+        (nowMs - sinceMs < MEMBER_RETURN_WAIT_MS && this.#mayHaveStopped(topology, start.node))
+      )
         return
-      primaries[start.node] = (primaries[start.node] ?? 0) + 1
+      primaryCounts[start.node] = (primaryCounts[start.node] ?? 0) + 1
       partitions.push(start)
     })
-    for (const p of this.#lackingMs.keys()) if (!lacking.has(p)) this.#lackingMs.delete(p)
-    if (lacking.size === 0) this.#valid = topology
+    for (const p of this.#invalidSinceMs.keys()) if (!invalidPartitions.has(p)) this.#invalidSinceMs.delete(p)
+    if (invalidPartitions.size === 0) this.#lastValidTopology = topology
     if (needsSurvey && this.#survey !== 'running') void this.#surveyCopies(topology, nowMs)
     return partitions.length === 0 ? undefined : { kind: 'Recovered', partitions }
   }
@@ -203,10 +213,13 @@ export class CoordinatorTasks {
   }
 
   /** Whether the last survey shows the best copy of a partition that has lacked a valid set since `sinceMs`. */
-  #knowsCopies({ nodes }: Topology, sinceMs: number, nowMs: number): boolean {
+  #hasCurrentSurvey({ nodes }: Topology, sinceMs: number, nowMs: number): boolean {
     const survey = this.#survey
     if (typeof survey !== 'object' || survey.nodes !== nodes || survey.begunMs < sinceMs) return false
-    return nowMs - survey.endedMs < SURVEY_MS && (survey.isComplete || nowMs - sinceMs >= RETURN_MS)
+    return (
+      nowMs - survey.endedMs < SURVEY_VALID_MS &&
+      (survey.isComplete || nowMs - sinceMs >= MEMBER_RETURN_WAIT_MS)
+    )
   }
 
   async #surveyCopies(topology: Topology, begunMs: number): Promise<void> {
@@ -225,9 +238,9 @@ export class CoordinatorTasks {
 }
 
 /**
- * The failed members that their in-sync sets no longer need. A failed node stays in a set that is not valid without it,
- * but a later Settled change can make the remaining members a valid set (R149). Settled cannot remove the node itself,
- * because nodes of earlier releases would then compute a different topology.
+ * Finds the failed members that their in-sync sets no longer need (R149). A failed node stays in a set as long as the
+ * set would be invalid without it. A later `Settled` change can end that need. The removal is a separate change,
+ * because earlier releases apply `Settled` without removing anything, and all nodes must compute the same topology.
  */
 function removableMembers(topology: Topology): NodeAt[] {
   if (!isSupported(topology, 'silentRemoved')) return []
@@ -266,12 +279,12 @@ function survivorsOf({ nodes }: Topology, { inSync, unsettled, primary }: Partit
  * Chooses the node on which a partition starts over. It prefers, in this order: the primary if it is up, another
  * survivor, the node with the newest complete copy, a node of the partition's group, the node with the fewest
  * partitions as primary.
- * @param primaries number of partitions each node is primary of
+ * @param primaryCounts number of partitions each node is primary of
  */
 export function chooseStartOver(
   topology: Topology,
   partition: number,
-  primaries: readonly number[],
+  primaryCounts: readonly number[],
   positions: CopyPositions,
 ): StartOver | undefined {
   const record = topology.partitions[partition]
@@ -282,14 +295,16 @@ export function chooseStartOver(
     const active = topology.nodes.flatMap((node, index) => (node.state === 'active' ? [index] : []))
     const up = topology.nodes.flatMap((node, index) => (isUp(node.state) ? [index] : []))
     const holders = positions.newest(topology, partition, up)
-    const own = groupOfPartition(topology, partition)?.nodes ?? []
-    const able = holders.length > 0 ? holders : active
-    const ofGroup = able.filter((index) => own.some((nodeId) => nodeId === topology.nodes[index]?.nodeId))
-    candidates = ofGroup.length > 0 ? ofGroup : able
+    const groupNodeIds = groupOfPartition(topology, partition)?.nodes ?? []
+    const eligible = holders.length > 0 ? holders : active
+    const eligibleInGroup = eligible.filter((index) =>
+      groupNodeIds.some((nodeId) => nodeId === topology.nodes[index]?.nodeId),
+    )
+    candidates = eligibleInGroup.length > 0 ? eligibleInGroup : eligible
   }
   let best: NodeIndex | undefined
   for (const index of candidates) {
-    if (best === undefined || (primaries[index] ?? 0) < (primaries[best] ?? 0)) best = index
+    if (best === undefined || (primaryCounts[index] ?? 0) < (primaryCounts[best] ?? 0)) best = index
   }
   if (best === undefined) return undefined
   const start = { partition, partitionEpoch: record.partitionEpoch, node: best }

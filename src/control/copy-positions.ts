@@ -1,13 +1,14 @@
 /**
- * Log positions of the complete copies that nodes hold. They decide where a partition without a surviving in-sync
- * member starts over (docs/internals/replication.md, "Loss of a majority"): at the node whose log ends last, as in a
- * takeover. Before the choice, each node is informed which of its copies lack no write (complete-logs.ts).
+ * A partition that has lost all its in-sync replicas starts over from the newest copy that any node still holds
+ * (docs/internals/replication.md, "Loss of a majority"). This class collects the log positions of those copies, so that
+ * the coordinator can choose. It also informs each node which of its copies lack no write (complete-logs.ts).
  *
- * Each node announces what it has loaded from its snapshots, which shows that its loading has ended. Copies change
- * afterwards, so all nodes are surveyed before the choice. The announcement stands in for a node that does not answer.
+ * The positions have two sources. Each node *announces* its positions when it has loaded its snapshots. Copies can
+ * change afterwards, so the coordinator also *surveys* all nodes just before it chooses. If a node does not answer the
+ * survey, its announcement is used.
  *
- * Bounded: two lists for each node of the topology, from one process each, and one for each of `NEWCOMERS_MAX` other
- * nodes.
+ * Memory is bounded: one announcement and one survey result for each node of the topology, and the announcements of at
+ * most `NEWCOMERS_MAX` other nodes.
  */
 
 import { toCacheError } from '../kernel/errors.ts'
@@ -28,11 +29,14 @@ export const COMPLETE_COPIES: string = 'copies.whole'
 export interface CopiesRequest {
   readonly from: number
   readonly to: number
-  /** Asks to include `stoppedBy` in each copy. Earlier releases omit this, since their pages would become too large. */
+  /**
+   * Asks to include `stoppedBy` in each copy. Earlier releases ask for more partitions per call, and do not set this.
+   */
   readonly withStops?: true
 }
 
 interface Copy extends LoadedPosition {
+  /** The process that saved this copy during an orderly stop, and the replicas that the partition had then. */
   readonly stoppedBy?: StoppedBy
 }
 
@@ -45,17 +49,21 @@ export interface CopiesReply {
   readonly copies: readonly Copy[]
 }
 
-const PAGE = 512
+const PARTITIONS_PER_CALL = 512
 /**
- * The timeout of a call. If the called node has loaded snapshots, it is retried with twice the time, up to the maximum.
+ * The timeout of the first attempt of a call. A call to a node that has loaded snapshots is retried with twice the
+ * timeout, up to the maximum.
  */
-const CALL_MS = 1000
-const CALL_MS_MAX = 8000
+const FIRST_TIMEOUT_MS = 1000
+const TIMEOUT_MAX_MS = 8000
 
 /** Time to wait for an absent node: the cluster can work without it. */
-const AWAY_MS = 10_000
-/** Time to wait for a connected node that is loading, unless it reports that it is still loading (node-phases.ts). */
-const LOADING_MS = 30_000
+const ABSENT_NODE_WAIT_MS = 10_000
+/**
+ * How long to wait for the announcement of a connected node. The wait restarts while any node reports that it is still
+ * loading (node-phases.ts).
+ */
+const LOADING_NODE_WAIT_MS = 30_000
 
 /** The most nodes outside the topology whose announcements are remembered. */
 const NEWCOMERS_MAX = 100
@@ -67,8 +75,8 @@ interface NodeCopies {
 
 export class CopyPositions {
   /** The positions that each node announced after loading its snapshots, by node id. */
-  readonly #announced = new Map<string, NodeCopies>()
-  #surveyed = new Map<string, NodeCopies>()
+  readonly #announcedCopies = new Map<string, NodeCopies>()
+  #surveyedCopies = new Map<string, NodeCopies>()
   readonly #calls: Pick<NodeCalls, 'call'>
 
   constructor(calls: Pick<NodeCalls, 'call'>) {
@@ -76,7 +84,10 @@ export class CopyPositions {
   }
 
   recordReport(nodeId: string, incarnation: string, loaded: readonly LoadedPosition[]): void {
-    this.#announced.set(nodeId, { incarnation, ends: new Map(loaded.map((end) => [end.partition, end])) })
+    this.#announcedCopies.set(nodeId, {
+      incarnation,
+      ends: new Map(loaded.map((end) => [end.partition, end])),
+    })
   }
 
   /** Asks all nodes that are up. Never rejects. @returns the ids of those that did not answer */
@@ -87,11 +98,11 @@ export class CopyPositions {
     const ask = async ({ nodeId, incarnation }: NodeRecord): Promise<void> => {
       const ends = new Map<number, Copy>()
       try {
-        for (let from = 0; from < partitions.length; from += PAGE) {
+        for (let from = 0; from < partitions.length; from += PARTITIONS_PER_CALL) {
           // The cast holds because nodes answer this topic only with a `CopiesReply`.
           const reply = (await this.#call(nodeId, COPIES, {
             from,
-            to: from + PAGE,
+            to: from + PARTITIONS_PER_CALL,
             withStops: true,
           } satisfies CopiesRequest)) as CopiesReply
           if (reply.incarnation === incarnation) for (const end of reply.copies) ends.set(end.partition, end)
@@ -104,8 +115,8 @@ export class CopyPositions {
       }
     }
     await Promise.all(nodes.filter(({ state }) => isUp(state)).map(ask))
-    this.#surveyed = surveyed
-    return [...missing, ...(await this.#confirm(topology, surveyed))]
+    this.#surveyedCopies = surveyed
+    return [...missing, ...(await this.#notifyCompleteHolders(topology, surveyed))]
   }
 
   /**
@@ -114,19 +125,21 @@ export class CopyPositions {
    */
   keep({ nodes }: Topology): void {
     const newcomers: string[] = []
-    for (const [nodeId, { incarnation }] of this.#announced) {
+    for (const [nodeId, { incarnation }] of this.#announcedCopies) {
       const records = nodes.filter((node) => node.nodeId === nodeId)
       if (records.some(({ state }) => state !== 'gone')) continue
-      if (records.some((node) => node.incarnation === incarnation)) this.#announced.delete(nodeId)
+      if (records.some((node) => node.incarnation === incarnation)) this.#announcedCopies.delete(nodeId)
       else newcomers.push(nodeId)
     }
-    for (const nodeId of newcomers.slice(0, -NEWCOMERS_MAX)) this.#announced.delete(nodeId)
+    for (const nodeId of newcomers.slice(0, -NEWCOMERS_MAX)) this.#announcedCopies.delete(nodeId)
   }
 
   /** Where the node's copy ends, or undefined if it has no copy with which the partition may start over. */
   endAt({ nodes, partitions }: Topology, partition: number, index: NodeIndex): LogEnd | undefined {
     const node = nodes[index]
-    const end = (copiesOf(this.#surveyed, node) ?? copiesOf(this.#announced, node))?.ends.get(partition)
+    const end = (copiesOf(this.#surveyedCopies, node) ?? copiesOf(this.#announcedCopies, node))?.ends.get(
+      partition,
+    )
     return end === undefined || isAbandoned(partitions[partition], end) ? undefined : end
   }
 
@@ -157,55 +170,65 @@ export class CopyPositions {
   waitMs(topology: Topology, isLinked: (nodeId: string) => boolean): number {
     let waitMs = 0
     topology.nodes.forEach(({ nodeId, state }, index) => {
-      if (state === 'gone' || (isUp(state) && copiesOf(this.#announced, topology.nodes[index]) !== undefined))
+      if (
+        state === 'gone' ||
+        (isUp(state) && copiesOf(this.#announcedCopies, topology.nodes[index]) !== undefined)
+      )
         return
-      waitMs = Math.max(waitMs, isLinked(nodeId) ? LOADING_MS : AWAY_MS)
+      waitMs = Math.max(waitMs, isLinked(nodeId) ? LOADING_NODE_WAIT_MS : ABSENT_NODE_WAIT_MS)
     })
     return waitMs
   }
 
   async #call(nodeId: string, topic: string, request: object): Promise<object> {
-    for (let timeoutMs = CALL_MS; ; timeoutMs *= 2) {
+    for (let timeoutMs = FIRST_TIMEOUT_MS; ; timeoutMs *= 2) {
       try {
         return await this.#calls.call(nodeId, topic, request, { timeoutMs })
       } catch (error) {
-        const hasLoaded = (this.#announced.get(nodeId)?.ends.size ?? 0) > 0
-        if (!hasLoaded || timeoutMs >= CALL_MS_MAX || toCacheError(error).code !== 'TIMEOUT') throw error
+        const hasLoaded = (this.#announcedCopies.get(nodeId)?.ends.size ?? 0) > 0
+        if (!hasLoaded || timeoutMs >= TIMEOUT_MAX_MS || toCacheError(error).code !== 'TIMEOUT') throw error
       }
     }
   }
 
   /** Informs each node which of its copies lack no write. @returns the ids of the nodes that did not answer */
-  async #confirm(topology: Topology, surveyed: ReadonlyMap<string, NodeCopies>): Promise<string[]> {
-    const all = [...surveyed.values()]
-    const stopped = new Set(
-      all.flatMap(({ ends }) => [...ends.values()].flatMap(({ stoppedBy }) => stoppedBy?.incarnation ?? [])),
+  async #notifyCompleteHolders(
+    topology: Topology,
+    surveyed: ReadonlyMap<string, NodeCopies>,
+  ): Promise<string[]> {
+    const copiesOfNodes = [...surveyed.values()]
+    const stoppedIncarnations = new Set(
+      copiesOfNodes.flatMap(({ ends }) =>
+        [...ends.values()].flatMap(({ stoppedBy }) => stoppedBy?.incarnation ?? []),
+      ),
     )
-    if (stopped.size === 0) return []
+    if (stoppedIncarnations.size === 0) return []
     const everyNode = topology.nodes.map((_, index) => index)
-    const whole = topology.partitions.map(({ recoveredAt }, partition) => {
-      const stops = all.flatMap(({ ends }) => {
+    const completeHolders = topology.partitions.map(({ recoveredAt }, partition) => {
+      const stops = copiesOfNodes.flatMap(({ ends }) => {
         const copy = ends.get(partition)
         // A copy from before the last start-over does not count: it lacks the record that cleared or resumed the
         // partition.
         return copy?.stoppedBy !== undefined && copy.epoch >= recoveredAt ? copy.stoppedBy : []
       })
-      return isLogComplete(topology, partition, stops, stopped)
+      return isLogComplete(topology, partition, stops, stoppedIncarnations)
         ? this.newest(topology, partition, everyNode)
         : []
     })
     const missing: string[] = []
     const notify = async ({ nodeId }: NodeRecord, index: NodeIndex): Promise<void> => {
       const copies = topology.partitions.flatMap(({ partitionEpoch }, partition) => {
-        const end = whole[partition]?.includes(index) ? surveyed.get(nodeId)?.ends.get(partition) : undefined
+        const end = completeHolders[partition]?.includes(index)
+          ? surveyed.get(nodeId)?.ends.get(partition)
+          : undefined
         return end === undefined
           ? []
           : { partition, partitionEpoch, epoch: end.epoch, sequence: end.sequence }
       })
       try {
-        for (let from = 0; from < copies.length; from += PAGE)
+        for (let from = 0; from < copies.length; from += PARTITIONS_PER_CALL)
           await this.#call(nodeId, COMPLETE_COPIES, {
-            copies: copies.slice(from, from + PAGE),
+            copies: copies.slice(from, from + PARTITIONS_PER_CALL),
           } satisfies CompleteCopies)
       } catch {
         missing.push(nodeId)

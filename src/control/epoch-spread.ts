@@ -1,4 +1,7 @@
-/** Waits until primaries have adopted a topology. Its commit only proves that a majority of the voters has it. */
+/**
+ * Waits until all primaries have adopted the current topology. A commit only proves that a majority of the voters has a
+ * change, so a primary may still be serving under the old settings.
+ */
 
 import { type Backoff, backoffMs } from '../kernel/backoff.ts'
 import type { Clock } from '../kernel/clock.ts'
@@ -16,19 +19,19 @@ export interface EpochSpreadPorts {
 }
 
 /** The topic of the call that asks a node for its epoch. */
-const EPOCH = 'epoch'
+const EPOCH_TOPIC = 'epoch'
 /** The timeout of the call doubles with each attempt. */
-const CALL: Backoff = { firstMs: 500, maxMs: 2000 }
+const CALL_TIMEOUTS: Backoff = { firstMs: 500, maxMs: 2000 }
 const RETRY_MS = 50
 /** The longest wait. It is below the default timeout of an admin call, so that the caller gets the reason. */
-const WAIT_MS = 4000
+const WAIT_MAX_MS = 4000
 
 export class EpochSpread {
   readonly #ports: EpochSpreadPorts
 
   constructor(ports: EpochSpreadPorts) {
     this.#ports = ports
-    ports.calls.serve(EPOCH, async () => ({ epoch: ports.topology()?.epoch ?? 0 }))
+    ports.calls.serve(EPOCH_TOPIC, async () => ({ epoch: ports.topology()?.epoch ?? 0 }))
   }
 
   /**
@@ -38,24 +41,25 @@ export class EpochSpread {
    */
   async reachPrimaries(): Promise<void> {
     const { clock, scheduler, calls, topology } = this.#ports
-    const wanted = topology()?.epoch ?? 0
-    const endMs = clock.monotonicMs() + WAIT_MS
-    const reached = new Set<string>()
-    const missing = (): string[] => primariesOf(topology()).filter((nodeId) => !reached.has(nodeId))
+    const wantedEpoch = topology()?.epoch ?? 0
+    const deadlineMs = clock.monotonicMs() + WAIT_MAX_MS
+    const upToDateNodes = new Set<string>()
+    const laggingPrimaries = (): string[] =>
+      primariesOf(topology()).filter((nodeId) => !upToDateNodes.has(nodeId))
     const ask = async (nodeId: string, timeoutMs: number): Promise<void> => {
-      const reply = await calls.call(nodeId, EPOCH, {}, { timeoutMs })
-      if ('epoch' in reply && Number(reply.epoch) >= wanted) reached.add(nodeId)
+      const reply = await calls.call(nodeId, EPOCH_TOPIC, {}, { timeoutMs })
+      if ('epoch' in reply && Number(reply.epoch) >= wantedEpoch) upToDateNodes.add(nodeId)
     }
-    for (let round = 0; ; round++) {
-      const leftMs = Math.max(CALL.firstMs, endMs - clock.monotonicMs())
-      const timeoutMs = Math.min(leftMs, backoffMs(CALL, round))
-      await Promise.allSettled(missing().map((nodeId) => ask(nodeId, timeoutMs)))
-      const left = missing()
-      if (left.length === 0) return
-      if (clock.monotonicMs() >= endMs)
+    for (let attempt = 0; ; attempt++) {
+      const leftMs = Math.max(CALL_TIMEOUTS.firstMs, deadlineMs - clock.monotonicMs())
+      const timeoutMs = Math.min(leftMs, backoffMs(CALL_TIMEOUTS, attempt))
+      await Promise.allSettled(laggingPrimaries().map((nodeId) => ask(nodeId, timeoutMs)))
+      const laggingIds = laggingPrimaries()
+      if (laggingIds.length === 0) return
+      if (clock.monotonicMs() >= deadlineMs)
         throw new CacheError(
           'UNAVAILABLE',
-          `the change is made, but ${left.join(', ')} may not know of it yet: see \`ringcache cluster check\`, and run this again`,
+          `the change is made, but ${laggingIds.join(', ')} may not know of it yet: see \`ringcache cluster check\`, and run this again`,
         )
       await sleep(scheduler, RETRY_MS)
     }
@@ -64,7 +68,7 @@ export class EpochSpread {
 
 function primariesOf(topology: Topology | undefined): string[] {
   const primaries = new Set(topology?.partitions.map(({ primary }) => primary))
-  return (topology?.nodes ?? []).flatMap(({ nodeId, state }, at) =>
-    primaries.has(at) && isUp(state) ? [nodeId] : [],
+  return (topology?.nodes ?? []).flatMap(({ nodeId, state }, index) =>
+    primaries.has(index) && isUp(state) ? [nodeId] : [],
   )
 }

@@ -1,8 +1,8 @@
 /**
- * Computes the placement of the next ring before the ring changes. The coordinator adds a node to the ring some time
- * after it has joined (joinSettleMs). All nodes apply that change in the same moment, and without this each would
- * compute the placement then, which keeps clients waiting. Instead, the nodes compute it in advance at staggered times.
- * If the ring changes to other nodes than foreseen, the placement is computed again.
+ * Computes the placement of the next ring in advance. The coordinator adds a node to the ring shortly after the node
+ * has joined. If all nodes computed the new placement at that moment, all would keep their clients waiting at once. So
+ * each node computes it earlier, at staggered times, and `nextPlacement` caches the result. If the ring turns out
+ * differently, the placement is computed again.
  */
 
 import type { Scheduler, Timer } from '../kernel/scheduler.ts'
@@ -16,22 +16,24 @@ const SLOTS = 6
 
 export class ForeseenRing {
   readonly #scheduler: Scheduler
-  #seen: Topology | undefined
+  #lastTopology: Topology | undefined
   #timer: Timer | undefined
 
   constructor(scheduler: Scheduler) {
     this.#scheduler = scheduler
   }
 
-  /** Called with each newer topology. @param self this node's index in it, or −1 if it has no role */
+  /** Called with each newer topology. @param self this node's index in it, or −1 if this node is not a member */
   adopted(topology: Topology, self: NodeIndex): void {
-    const seen = this.#seen
-    this.#seen = topology
-    if (seen?.nodes === topology.nodes && seen.ring === topology.ring) return
+    const previous = this.#lastTopology
+    this.#lastTopology = topology
+    if (previous?.nodes === topology.nodes && previous.ring === topology.ring) return
     this.#timer?.cancel()
     this.#timer = undefined
-    const listed = new Set(topology.ring.nodes.map(({ nodeId }) => nodeId))
-    const isJoining = topology.nodes.some(({ nodeId, state }) => state === 'active' && !listed.has(nodeId))
+    const ringNodeIds = new Set(topology.ring.nodes.map(({ nodeId }) => nodeId))
+    const isJoining = topology.nodes.some(
+      ({ nodeId, state }) => state === 'active' && !ringNodeIds.has(nodeId),
+    )
     if (!isJoining || self < 0) return
     this.#timer = this.#scheduler.after(SLOT_MS * (self % SLOTS), () => {
       nextPlacement(topology, fullRing(topology, 'keep'))

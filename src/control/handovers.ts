@@ -1,8 +1,9 @@
 /**
- * Hands over the partitions of which this node is primary and for which the ring wants another primary, a few at a
- * time. Each handover blocks the partition's writes for some milliseconds (src/replication/failover/primary-moves.ts).
+ * Hands over this node's primary role for the partitions whose primary should be another node according to the ring.
+ * Only a few handovers begin at a time, because each blocks the partition's writes for some milliseconds
+ * (src/replication/failover/primary-moves.ts).
  *
- * Handovers do not wait for copies of other partitions: the steps of both can share a commit.
+ * Handovers run while other partitions are still being copied, so one topology commit can carry steps of both.
  *
  * The topology alone determines the pending handovers (`wantedHandover`), so no other state is kept. A failed handover
  * is tried again.
@@ -18,7 +19,7 @@ export interface HandoverPorts {
   readonly clock: Clock
   readonly scheduler: Scheduler
   topology(): Topology
-  /** This node's index in the topology, or −1 if it has no role. */
+  /** This node's index in the topology, or −1 if this node is not a member. */
   self(): NodeIndex
   /** Whether clients send requests to this node. */
   isServing(): boolean
@@ -27,8 +28,8 @@ export interface HandoverPorts {
 }
 
 const INTERVAL_MS = 250
-/** Maximum number of handovers begun per interval while clients are served, and otherwise. */
-const MOVES_MAX = 8
+/** The most handovers that begin in one interval while clients are served. An idle node uses the higher limit. */
+const MOVES_SERVING_MAX = 8
 const MOVES_IDLE_MAX = 32
 /** A timer that fires later than this shows a busy event loop, so only one handover is begun. */
 const LATE_MS = 10
@@ -36,7 +37,7 @@ const LATE_MS = 10
 export class Handovers {
   readonly #ports: HandoverPorts
   readonly #timer: SleepingTimer
-  #seen: Topology | undefined
+  #lastTopology: Topology | undefined
   /** When the next step is due. */
   #dueMs = Number.POSITIVE_INFINITY
   #pending: (readonly [partition: number, node: NodeIndex])[] = []
@@ -59,8 +60,8 @@ export class Handovers {
   /** Begins the next few handovers. @returns whether any are still pending */
   #step(): boolean {
     const topology = this.#ports.topology()
-    if (topology !== this.#seen) {
-      this.#seen = topology
+    if (topology !== this.#lastTopology) {
+      this.#lastTopology = topology
       this.#pending = pendingHandovers(topology, this.#ports.self(), wantedPlacement(topology))
     }
     if (this.#pending.length === 0) {
@@ -70,12 +71,12 @@ export class Handovers {
     const nowMs = this.#ports.clock.monotonicMs()
     const isBusy = nowMs > this.#dueMs + LATE_MS
     this.#dueMs = nowMs + INTERVAL_MS
-    let most = this.#ports.isServing() ? MOVES_MAX : MOVES_IDLE_MAX
-    if (isBusy) most = 1
-    let begun = 0
+    let movesMax = this.#ports.isServing() ? MOVES_SERVING_MAX : MOVES_IDLE_MAX
+    if (isBusy) movesMax = 1
+    let begunCount = 0
     for (const [partition, node] of this.#pending) {
-      if (begun === most) break
-      if (this.#ports.move(partition, node)) begun++
+      if (begunCount === movesMax) break
+      if (this.#ports.move(partition, node)) begunCount++
     }
     return true
   }
@@ -84,13 +85,13 @@ export class Handovers {
 function pendingHandovers(
   topology: Topology,
   self: NodeIndex,
-  wanted: readonly (readonly NodeIndex[])[],
+  placement: readonly (readonly NodeIndex[])[],
 ): (readonly [number, NodeIndex])[] {
   if (self < 0) return []
   const pending: (readonly [number, NodeIndex])[] = []
   topology.partitions.forEach(({ primary }, partition) => {
     if (primary !== self) return
-    const node = wantedHandover(topology, partition, wanted)
+    const node = wantedHandover(topology, partition, placement)
     if (node !== undefined) pending.push([partition, node])
   })
   return pending

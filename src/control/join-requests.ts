@@ -15,7 +15,7 @@ const RETRY_MS = 400
 export class JoinRequests {
   readonly #options: NodeOptions
   readonly #incarnation: string
-  #dueMs = 0
+  #nextRequestMs = 0
   #wasMember = false
   #isMember = false
   #isLeaving = false
@@ -47,32 +47,32 @@ export class JoinRequests {
   request(topology: Topology, self: NodeIndex, diskId: string, nowMs: number): TopologyChange | undefined {
     const record = topology.nodes[self]
     const isRemoved = record === undefined && this.#wasMember
-    if (isUp(record?.state) || isRemoved || this.#isLeaving || nowMs < this.#dueMs) return undefined
-    this.#dueMs = nowMs + RETRY_MS
+    if (isUp(record?.state) || isRemoved || this.#isLeaving || nowMs < this.#nextRequestMs) return undefined
+    this.#nextRequestMs = nowMs + RETRY_MS
     const { nodeId } = this.#options
     const node = this.asRecord(topology, diskId)
-    const old = topology.nodes.find((one) => one.nodeId === nodeId && one.state !== 'gone')
-    const supporting = isSupported(topology, 'levelInRecord')
+    const old = topology.nodes.find((member) => member.nodeId === nodeId && member.state !== 'gone')
+    const levelField = isSupported(topology, 'levelInRecord')
       ? { levelMax: ownLevels(this.#options).max }
       : {}
     if (old === undefined || old.incarnation === this.#incarnation)
-      return { kind: 'NodeJoined', node, ...supporting }
+      return { kind: 'NodeJoined', node, ...levelField }
     const process = { nodeId: old.nodeId, incarnation: old.incarnation }
-    return { kind: 'NodeRestarted', old: process, node, ...supporting }
+    return { kind: 'NodeRestarted', old: process, node, ...levelField }
   }
 
   /** The entry that this process would have among the nodes of the topology. */
   asRecord(topology: Topology, diskId: string): Omit<NodeRecord, 'state'> {
     const { nodeId, nodes, zone } = this.#options
-    const own = nodes.find((node) => node.nodeId === nodeId)
-    const before = topology.nodes.find((node) => node.nodeId === nodeId)
+    const configuredNode = nodes.find((node) => node.nodeId === nodeId)
+    const previousRecord = topology.nodes.find((node) => node.nodeId === nodeId)
     return {
       nodeId: nodeId as NodeId,
       incarnation: this.#incarnation as Incarnation,
       diskId,
       address: ownAddress(this.#options),
-      zone: zone ?? own?.zone ?? before?.zone ?? '',
-      weight: own?.weight ?? before?.weight ?? 1,
+      zone: zone ?? configuredNode?.zone ?? previousRecord?.zone ?? '',
+      weight: configuredNode?.weight ?? previousRecord?.weight ?? 1,
     }
   }
 }

@@ -1,9 +1,10 @@
 /**
  * Decides when the coordinator proposes a higher feature level (topology/feature-levels/features.ts): once every
- * process of the cluster has announced it, and the announcements have not changed for `SETTLED_MS`. In that time an
+ * process of the cluster has announced it, and the announcements have not changed for `RAISE_DELAY_MS`. In that time an
  * operator can still roll back. The level does not rise while the rebalance is paused.
  *
- * The change itself checks that all nodes support the level (raise-level.ts). It names the processes that announced it.
+ * The proposal lists the processes that announced the level. When it is applied, raise-level.ts checks that the list
+ * still covers the whole cluster.
  */
 
 import type { TopologyChange } from '../topology/changes.ts'
@@ -12,15 +13,15 @@ import type { NodeRecord, Topology } from '../topology/topology.ts'
 import type { LevelRange } from '../wire/feature-levels.ts'
 
 /** Time between the last announcement of the level and the change. */
-const SETTLED_MS = 5_000
+const RAISE_DELAY_MS = 5_000
 
 /** The levels a process announced. Undefined while it is not connected. */
 export type LevelsOf = (node: Pick<NodeRecord, 'nodeId' | 'incarnation'>) => LevelRange | undefined
 
 export class LevelWatch {
   readonly #levelsOf: LevelsOf
-  /** The level that can be reached and the processes that support it, as comparable text, and since when that holds. */
-  #candidate = ''
+  /** Identifies the reachable level and the current processes. The delay restarts whenever this key changes. */
+  #candidateKey = ''
   #candidateSinceMs = 0
 
   constructor(levelsOf: LevelsOf) {
@@ -34,18 +35,18 @@ export class LevelWatch {
       .map(({ nodeId, incarnation }) => ({ nodeId, incarnation }))
     const from = levelOf(topology)
     const to = topology.ring.paused ? from : highestCommonLevel(members.map(this.#levelsOf))
-    const candidate = to > from ? `${to} ${members.map(({ incarnation }) => incarnation).join()}` : ''
-    if (candidate !== this.#candidate) {
-      this.#candidate = candidate
+    const candidateKey = to > from ? `${to} ${members.map(({ incarnation }) => incarnation).join()}` : ''
+    if (candidateKey !== this.#candidateKey) {
+      this.#candidateKey = candidateKey
       this.#candidateSinceMs = nowMs
     }
-    if (candidate === '' || nowMs - this.#candidateSinceMs < SETTLED_MS) return undefined
+    if (candidateKey === '' || nowMs - this.#candidateSinceMs < RAISE_DELAY_MS) return undefined
     return { kind: 'LevelRaised', from, to, members }
   }
 }
 
 /** The highest level that all nodes support. It is 1 if a node's range is unknown or there is no common level. */
-export function highestCommonLevel(all: readonly (LevelRange | undefined)[]): number {
-  const highest = Math.min(...all.map((levels) => levels?.max ?? 1))
-  return all.every((levels) => (levels?.min ?? 1) <= highest) ? highest : 1
+export function highestCommonLevel(ranges: readonly (LevelRange | undefined)[]): number {
+  const highest = Math.min(...ranges.map((levels) => levels?.max ?? 1))
+  return ranges.every((levels) => (levels?.min ?? 1) <= highest) ? highest : 1
 }

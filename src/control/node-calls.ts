@@ -1,7 +1,7 @@
 /**
- * Small requests between nodes on the control streams, for the work of jobs on other nodes. A call ends with the
- * answer, at its timeout, or as soon as the stream breaks. It is not repeated, and may have been executed even if it
- * failed.
+ * Remote procedure calls between nodes. A call names a topic and carries a small JSON object over the control stream.
+ * It ends with the reply, at its timeout, or as soon as the stream breaks. A call is never retried, and a call that
+ * failed may still have been executed.
  */
 
 import { CacheError, ERROR_KINDS, type ErrorCode, toCacheError } from '../kernel/errors.ts'
@@ -27,26 +27,26 @@ export interface NodeCallsPorts {
   linkTo(nodeId: string): CallLink | undefined
 }
 
-type Call = Extract<ControlMessage, { kind: 'call' }>
-type Called = Extract<ControlMessage, { kind: 'called' }>
+type CallRequest = Extract<ControlMessage, { kind: 'call' }>
+type CallReply = Extract<ControlMessage, { kind: 'called' }>
 
-interface Pending {
+interface PendingCall {
   readonly link: CallLink
   end(outcome: object | CacheError): void
 }
 
 /** The most unanswered calls. A page of the dashboard makes four calls at once to each of up to 100 nodes. */
 const PENDING_MAX = 1024
-const SERVING_MAX = 64
-const TEXT_BYTES_MAX = 256 * 1024
+const RUNNING_HANDLERS_MAX = 64
+const JSON_BYTES_MAX = 256 * 1024
 
 export class NodeCalls {
   readonly #nodeId: string
   readonly #ports: NodeCallsPorts
   readonly #handlers = new Map<string, CallHandler>()
-  readonly #pending = new Map<number, Pending>()
-  #serving = 0
-  #last = 0
+  readonly #pending = new Map<number, PendingCall>()
+  #runningHandlers = 0
+  #lastCallId = 0
   #closed = false
 
   constructor(nodeId: string, ports: NodeCallsPorts) {
@@ -67,31 +67,35 @@ export class NodeCalls {
     const { timeoutMs, signal } = options
     if (signal?.aborted === true) throw new CacheError('ABORTED', 'the call was aborted')
     if (nodeId === this.#nodeId)
-      return this.#timed(timeoutMs, (limit) => this.#handle(topic, request, limit), signal)
+      return this.#withTimeout(
+        timeoutMs,
+        (cancellation) => this.#handle(topic, request, cancellation),
+        signal,
+      )
     const link = this.#ports.linkTo(nodeId)
     if (link === undefined)
       throw new CacheError('UNAVAILABLE', `${nodeId} can't be reached`, { node: nodeId })
     if (this.#closed || this.#pending.size >= PENDING_MAX)
       throw new CacheError('OVERLOADED', `${PENDING_MAX} calls to other nodes are under way`)
-    const call = ++this.#last
+    const callId = ++this.#lastCallId
     const message = {
       kind: 'call',
-      call,
+      call: callId,
       topic,
       timeoutMs: Math.ceil(timeoutMs),
       request: encode(request),
     } as const
-    return this.#timed(
+    return this.#withTimeout(
       timeoutMs,
-      (limit) =>
+      (cancellation) =>
         new Promise<object>((resolve, reject) => {
           const end = (outcome: object): void => {
-            if (!this.#pending.delete(call)) return
+            if (!this.#pending.delete(callId)) return
             if (outcome instanceof CacheError) reject(outcome)
             else resolve(outcome)
           }
-          this.#pending.set(call, { link, end })
-          limit.addEventListener('abort', () => end(limit.reason as CacheError), { once: true })
+          this.#pending.set(callId, { link, end })
+          cancellation.addEventListener('abort', () => end(cancellation.reason as CacheError), { once: true })
           if (!link.send(message)) end(new CacheError('UNAVAILABLE', `${nodeId} can't be reached`))
         }),
       signal,
@@ -99,22 +103,22 @@ export class NodeCalls {
   }
 
   /** Processes a call of another node. */
-  asked(message: Call, answer: (message: Called) => void): void {
-    const { call, topic, timeoutMs } = message
+  asked(message: CallRequest, answer: (message: CallReply) => void): void {
+    const { call: callId, topic, timeoutMs } = message
     const work = async (signal: AbortSignal): Promise<object> =>
       this.#handle(topic, decode(message.request), signal)
-    this.#timed(timeoutMs, work)
+    this.#withTimeout(timeoutMs, work)
       .then(encode)
       .then(
-        (reply) => answer({ kind: 'called', call, ok: true, reply }),
+        (reply) => answer({ kind: 'called', call: callId, ok: true, reply }),
         (error: unknown) => {
           const { code, message: reason } = toCacheError(error)
-          answer({ kind: 'called', call, ok: false, reply: encode({ code, message: reason }) })
+          answer({ kind: 'called', call: callId, ok: false, reply: encode({ code, message: reason }) })
         },
       )
   }
 
-  answered(message: Called, link: CallLink): void {
+  answered(message: CallReply, link: CallLink): void {
     const pending = this.#pending.get(message.call)
     if (pending?.link !== link) return
     const reply = decode(message.reply)
@@ -140,29 +144,29 @@ export class NodeCalls {
         'UNSUPPORTED',
         `${this.#nodeId} does not support the call ${topic}: it may run an older release`,
       )
-    if (this.#serving >= SERVING_MAX)
+    if (this.#runningHandlers >= RUNNING_HANDLERS_MAX)
       throw new CacheError(
         'OVERLOADED',
-        `${this.#nodeId} is already serving ${SERVING_MAX} calls from other nodes`,
+        `${this.#nodeId} is already serving ${RUNNING_HANDLERS_MAX} calls from other nodes`,
       )
-    this.#serving++
+    this.#runningHandlers++
     try {
       return await handler(request, signal)
     } finally {
-      this.#serving--
+      this.#runningHandlers--
     }
   }
 
-  async #timed(
+  async #withTimeout(
     timeoutMs: number,
-    work: (limit: AbortSignal) => Promise<object>,
+    work: (cancellation: AbortSignal) => Promise<object>,
     signal?: AbortSignal,
   ): Promise<object> {
-    const limit = new AbortController()
+    const cancellation = new AbortController()
     let giveUp: ((error: CacheError) => void) | undefined
-    const over = new Promise<never>((_, reject) => {
+    const interruption = new Promise<never>((_, reject) => {
       giveUp = (error) => {
-        limit.abort(error)
+        cancellation.abort(error)
         // Reject as well, because the handler may ignore the signal.
         reject(error)
       }
@@ -170,20 +174,20 @@ export class NodeCalls {
     const timer: Timer = this.#ports.scheduler.after(timeoutMs, () =>
       giveUp?.(new CacheError('TIMEOUT', `no answer within ${Math.round(timeoutMs)} ms`)),
     )
-    const aborted = (): void => giveUp?.(new CacheError('ABORTED', 'the call was aborted'))
-    signal?.addEventListener('abort', aborted, { once: true })
+    const onAbort = (): void => giveUp?.(new CacheError('ABORTED', 'the call was aborted'))
+    signal?.addEventListener('abort', onAbort, { once: true })
     try {
-      return await Promise.race([work(limit.signal), over])
+      return await Promise.race([work(cancellation.signal), interruption])
     } finally {
       timer.cancel()
-      signal?.removeEventListener('abort', aborted)
+      signal?.removeEventListener('abort', onAbort)
     }
   }
 }
 
 function encode(value: object): Uint8Array {
   const bytes = Buffer.from(JSON.stringify(value))
-  if (bytes.length > TEXT_BYTES_MAX)
+  if (bytes.length > JSON_BYTES_MAX)
     throw new CacheError('INTERNAL', `a call between nodes has ${bytes.length} bytes`)
   return bytes
 }

@@ -25,7 +25,7 @@ export interface BootstrapRegion extends RegionSettings {
   readonly name: string
   /** The region's placement group. The default is the group `default`. */
   readonly group?: string
-  /** How the region follows other sites once `ringcache site add` has linked them. */
+  /** How the region is replicated between clusters (sites) once `ringcache site add` has linked them. */
   readonly sites?: Partial<SiteSettings>
 }
 
@@ -58,8 +58,8 @@ export interface NodeOptions {
   /** Addresses of nodes of a running cluster, which this node joins. */
   readonly join?: readonly string[]
   /**
-   * Policy for a partition without a valid in-sync set: it restarts with the data that is left, or waits for an
-   * operator.
+   * What happens to a partition that has lost too many replicas. With `serve`, it restarts with the data that is left.
+   * With `block`, it waits for an operator.
    */
   readonly onMajorityLoss: 'serve' | 'block'
   /** Constants of membership that differ from the defaults. */
@@ -70,16 +70,20 @@ export interface NodeOptions {
   readonly partitionCount: number
   readonly replicationFactor: number
   /**
-   * All placement groups of the first topology. Default: only `default`, on all nodes and with the two options above.
+   * The placement groups of the first topology. By default there is one group, `default`, which spans all nodes and
+   * uses `partitionCount` and `replicationFactor`.
    */
   readonly groups?: readonly NewGroup[]
   readonly memoryLimitBytes: number
   /** Share of the memory limit at which eviction begins, 0..1. */
   readonly memoryHighShare: number
+  /** The size of the buffer of recent log records, from which followers catch up. */
   readonly backlogBytes: number
   /** How many entries a clear visits in one turn of the event loop. Simulations lower it. */
   readonly clearedPerTurn?: number | undefined
-  /** Largest value that shares the streams of small operations. Simulations lower it. */
+  /**
+   * Values above this size travel on separate streams, so that they delay no small operations. Simulations lower it.
+   */
   readonly mediumBytesMax?: number | undefined
   /** How far apart the nodes are, which sets when an unresponsive node is replaced. Default `lan`. */
   readonly network?: NetworkKind
@@ -92,6 +96,7 @@ export interface NodeOptions {
   readonly creditBytes: number
   /** Maximum number of unanswered operations per client stream. */
   readonly operationsMax: number
+  /** The longest timeout that a client's request may have. */
   readonly timeoutMaxMs: number
   /** Without these options, the node writes no snapshots and starts empty. */
   readonly snapshots?: SnapshotOptions

@@ -1,10 +1,10 @@
 /**
- * Tracks two phases of nodes with snapshots that the topology does not show: stopping in an orderly way, and still
- * loading. During both, the coordinator does not restart a partition from another copy, because that would lose the
- * node's data (docs/internals/replication.md, "Orderly stops").
+ * Tracks which nodes are stopping in an orderly way, and whether any node is still loading its snapshots. The topology
+ * shows neither phase. The coordinator needs to know them, because restarting a partition from another copy at such a
+ * time would lose that node's data (docs/internals/replication.md, "Orderly stops").
  *
- * A node repeats its phase to all others, so a new coordinator learns it soon. Memory is bounded by one call's content
- * for each node of the topology.
+ * A node announces its phase repeatedly to all others, so a new coordinator learns it soon. Memory is bounded: only the
+ * last announcement of each node in the topology is stored.
  */
 
 import type { Clock } from '../kernel/clock.ts'
@@ -16,11 +16,11 @@ import type { NodeCalls } from './node-calls.ts'
  * says whether the called process is stopping too.
  */
 export const STOPPING: string = 'snapshots.stopping'
-/** The call of a node that has been loading its snapshots for a while. */
+/** The call by which a node announces that it is still loading its snapshots. */
 export const LOADING: string = 'snapshots.loading'
 
-/** A node counts as loading for this long after its last LOADING call. */
-const LOADING_MS = 10_000
+/** A node counts as loading for this long after its last announcement. */
+const LOADING_NOTICE_VALID_MS = 10_000
 
 /** A node that has agreed to take a partition from a stopping node. */
 export type HandoffTarget = readonly [partition: number, node: NodeIndex]
@@ -45,7 +45,7 @@ export class NodePhases {
     string,
     { readonly incarnation: string; readonly handoffTargets: readonly HandoffTarget[] }
   >()
-  #loadingMs = Number.NEGATIVE_INFINITY
+  #lastLoadingNoticeMs = Number.NEGATIVE_INFINITY
 
   constructor(self: ProcessName, ports: NodePhasesPorts) {
     this.#ports = ports
@@ -58,13 +58,13 @@ export class NodePhases {
       return { isStopping: this.isStopping(self), incarnation: self.incarnation }
     })
     ports.calls.serve(LOADING, async () => {
-      this.#loadingMs = ports.clock.monotonicMs()
+      this.#lastLoadingNoticeMs = ports.clock.monotonicMs()
       return {}
     })
   }
 
   get isAnyLoading(): boolean {
-    return this.#ports.clock.monotonicMs() - this.#loadingMs < LOADING_MS
+    return this.#ports.clock.monotonicMs() - this.#lastLoadingNoticeMs < LOADING_NOTICE_VALID_MS
   }
 
   isStopping(process: ProcessName | undefined): boolean {
@@ -72,25 +72,26 @@ export class NodePhases {
   }
 
   handoffTargetsOf(process: ProcessName | undefined): readonly HandoffTarget[] {
-    const announced = process && this.#stopping.get(process.nodeId)
-    return announced?.incarnation === process?.incarnation ? (announced?.handoffTargets ?? []) : []
+    const notice = process && this.#stopping.get(process.nodeId)
+    return notice?.incarnation === process?.incarnation ? (notice?.handoffTargets ?? []) : []
   }
 
   #noteStopping(nodeId: string, incarnation: string, handoffTargets: readonly HandoffTarget[]): void {
-    const isKnown = this.isStopping({ nodeId, incarnation })
+    const wasStopping = this.isStopping({ nodeId, incarnation })
     this.#stopping.set(nodeId, { incarnation, handoffTargets })
-    if (isKnown) return
-    const known = new Set<string>(this.#ports.topology()?.nodes.map((node) => node.nodeId))
-    for (const one of this.#stopping.keys()) if (!known.has(one)) this.#stopping.delete(one)
+    if (wasStopping) return
+    const memberIds = new Set<string>(this.#ports.topology()?.nodes.map((node) => node.nodeId))
+    for (const stoppingId of this.#stopping.keys())
+      if (!memberIds.has(stoppingId)) this.#stopping.delete(stoppingId)
     this.#ports.changed()
   }
 }
 
-/** Whether the cluster can still decide once the nodes for which `goes` holds are gone. */
-export function majorityStays({ nodes, voters }: Topology, goes: (node: NodeIndex) => boolean): boolean {
-  const staying = nodes.filter(({ state }, index) => isUp(state) && !goes(index))
-  const votes = voters.filter((voter) =>
+/** Whether a majority of the voters remains once the leaving nodes are gone. */
+export function majorityStays({ nodes, voters }: Topology, isLeaving: (node: NodeIndex) => boolean): boolean {
+  const staying = nodes.filter(({ state }, index) => isUp(state) && !isLeaving(index))
+  const stayingVoters = voters.filter((voter) =>
     staying.some(({ nodeId, diskId }) => nodeId === voter.nodeId && diskId === voter.diskId),
   )
-  return votes.length >= majorityOf(voters.length)
+  return stayingVoters.length >= majorityOf(voters.length)
 }

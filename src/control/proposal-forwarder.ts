@@ -34,7 +34,7 @@ export class ProposalForwarder {
   readonly #nodeId: string
   readonly #ports: ProposalForwarderPorts
   readonly #proposals: PendingProposals
-  #isPlanned = false
+  #isFlushScheduled = false
   #closed = false
 
   constructor(nodeId: string, ports: ProposalForwarderPorts) {
@@ -45,7 +45,7 @@ export class ProposalForwarder {
 
   /** The voter that decides proposals, as this node sees it. */
   get coordinator(): string | undefined {
-    return this.#ranking()[0]
+    return this.#coordinatorCandidates()[0]
   }
 
   /** Whether no proposal is pending. */
@@ -54,13 +54,13 @@ export class ProposalForwarder {
   }
 
   /** @returns false if too many proposals are pending. */
-  propose(change: TopologyChange, ended?: (end: ProposalEnd) => void): boolean {
+  propose(change: TopologyChange, onResult?: (end: ProposalEnd) => void): boolean {
     const { clock, topologyLog } = this.#ports
     const { topology } = topologyLog
-    const patienceMs = topology !== undefined ? pauseMs(topology, change) : 0
-    const taken = this.#proposals.add(change, clock.monotonicMs(), ended, patienceMs)
+    const batchingDelayMs = topology !== undefined ? pauseMs(topology, change) : 0
+    const isQueued = this.#proposals.add(change, clock.monotonicMs(), onResult, batchingDelayMs)
     this.#flushSoon()
-    return taken
+    return isQueued
   }
 
   /** Withdraws the proposals that are no longer wanted. */
@@ -68,8 +68,8 @@ export class ProposalForwarder {
     this.#proposals.drop(isUnwanted)
   }
 
-  adopted(topology: Topology, decided: readonly TopologyChange[] | undefined): void {
-    this.#proposals.adopted(topology, decided)
+  adopted(topology: Topology, committedChanges: readonly TopologyChange[] | undefined): void {
+    this.#proposals.adopted(topology, committedChanges)
   }
 
   /** Sends the proposals that are due. A proposal that had no result goes to the next voter. */
@@ -77,10 +77,10 @@ export class ProposalForwarder {
     if (this.#closed || this.#proposals.size === 0 || this.#ports.topologyLog.topology === undefined) return
     const nowMs = this.#ports.clock.monotonicMs()
     if (this.#proposals.nextMs() > nowMs) return
-    const ranking = this.#ranking()
-    if (ranking.length === 0) return
+    const candidates = this.#coordinatorCandidates()
+    if (candidates.length === 0) return
     for (const [attempt, changes] of this.#proposals.due(nowMs)) {
-      const nodeId = ranking[attempt % ranking.length] as string
+      const nodeId = candidates[attempt % candidates.length] as string
       if (nodeId === this.#nodeId) this.#ports.decide(changes)
       else this.#ports.links.to(nodeId)?.send({ kind: 'propose', change: encodeChanges(changes) })
     }
@@ -91,26 +91,26 @@ export class ProposalForwarder {
   }
 
   #flushSoon(): void {
-    if (this.#isPlanned || this.#closed) return
-    this.#isPlanned = true
+    if (this.#isFlushScheduled || this.#closed) return
+    this.#isFlushScheduled = true
     this.#ports.scheduler.endOfTurn(() => {
-      this.#isPlanned = false
+      this.#isFlushScheduled = false
       this.flush()
     })
   }
 
   /** The sorted ids of the reachable voters, including this node if it is a voter. */
-  #ranking(): string[] {
+  #coordinatorCandidates(): string[] {
     const { topologyLog, links, liveness } = this.#ports
     const reachable = (topologyLog.topology?.voters ?? []).filter(({ nodeId, diskId }) => {
       if (nodeId === this.#nodeId) return diskId === this.#ports.diskId()
       const peer = links.to(nodeId)?.peer
       return peer?.diskId === diskId && liveness.verdict(nodeId, peer.incarnation) === 'alive'
     })
-    const ranking = reachable.map((voter) => voter.nodeId as string).sort()
+    const candidates = reachable.map((voter) => voter.nodeId as string).sort()
     // Skip voters that hang, because they would delay the proposal. If all seem to hang, the fault is probably this
     // node's, so none is skipped.
-    const responsive = ranking.filter((nodeId) => !this.#ports.isHung(nodeId))
-    return responsive.length > 0 ? responsive : ranking
+    const responsive = candidates.filter((nodeId) => !this.#ports.isHung(nodeId))
+    return responsive.length > 0 ? responsive : candidates
   }
 }

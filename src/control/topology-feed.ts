@@ -1,6 +1,7 @@
 /**
- * Receives committed topologies and distributes them: decided values in the order of the epochs, and whole records to
- * nodes that are too far behind. The first record a node adopts is on its disk before the node serves under it.
+ * Receives and distributes committed topologies. Normally a node gets each *decided value*, the encoded changes from
+ * one epoch to the next. The value's consensus slot is the new epoch. A node that is too far behind gets the whole
+ * topology record instead. A node writes its first record to disk before it uses it.
  */
 
 import { canSpread } from '../consensus/commit-batching.ts'
@@ -37,7 +38,7 @@ export interface TopologyFeedPorts {
   readonly claims: RecordClaims
   /** Undefined until the disk is open. */
   store(): ConsensusStore | undefined
-  /** Whether a forced recovery has separated that node from this node (see `Lineage.meet`). */
+  /** Whether a forced recovery has separated that node from this node (recovery/lineage.ts). */
   isOtherLineage(nodeId: string, lineage: string): boolean
   /** A first record is about to be adopted. */
   found(): void
@@ -50,21 +51,25 @@ export interface TopologyFeedPorts {
 }
 
 const FETCH_PAUSE_MS = 50
-/** Delay between notifying two nodes of a change that may spread slowly: each node takes milliseconds to apply it. */
-const SPREAD_MS = 10
+/**
+ * The delay between notifying two nodes of a change that is not urgent. Applying a change blocks a node for
+ * milliseconds, so the nodes should not all do it at once.
+ */
+const STAGGER_MS = 10
 /** All nodes are notified within this time. */
-const SPREAD_MAX_MS = 100
+const STAGGER_TOTAL_MAX_MS = 100
 
 export class TopologyFeed {
   readonly #options: NodeOptions
   readonly #ports: TopologyFeedPorts
-  #fetchedMs = Number.NEGATIVE_INFINITY
+  #lastFetchMs = Number.NEGATIVE_INFINITY
   /** Pending notifications of the last change, one per node. */
-  #unsent: (() => void)[] = []
-  #spread: Timer | undefined
-  #refetch: Timer | undefined
+  #pendingNotifications: (() => void)[] = []
+  #notifyTimer: Timer | undefined
+  #refetchTimer: Timer | undefined
   /**
-   * Whether the record of a forced recovery is being written. No change is learned then, as it could overwrite that.
+   * Whether the record of a forced recovery is being written. Other changes are ignored during the write, because
+   * storing them could overwrite that record.
    */
   #isForcing = false
   #closed = false
@@ -76,8 +81,8 @@ export class TopologyFeed {
 
   close(): void {
     this.#closed = true
-    this.#spread?.cancel()
-    this.#refetch?.cancel()
+    this.#notifyTimer?.cancel()
+    this.#refetchTimer?.cancel()
   }
 
   /**
@@ -97,7 +102,7 @@ export class TopologyFeed {
       case 'contradiction': {
         const { epoch } = topologyLog
         log.error('a committed change yields a different topology here than on its proposer', { slot, epoch })
-        this.#fetchWhole()
+        this.#fetchFullRecord()
         return
       }
       case 'known':
@@ -119,9 +124,9 @@ export class TopologyFeed {
 
   /**
    * Learns a whole committed record.
-   * @param founded this node founded the cluster, and notifies the others
+   * @param isFounder this node founded the cluster, and notifies the others
    */
-  learnRecord(topology: Topology, founded = false): void {
+  learnRecord(topology: Topology, isFounder = false): void {
     const { topologyLog } = this.#ports
     if (topology.epoch <= topologyLog.epoch || this.#isForcing) return
     const store = this.#ports.store()
@@ -139,7 +144,7 @@ export class TopologyFeed {
         () => {
           if (this.#closed || !topologyLog.replace(topology)) return
           this.#ports.adopted(true)
-          if (founded) this.#ports.links.sendToAll({ kind: 'record', topology: encoded })
+          if (isFounder) this.#ports.links.sendToAll({ kind: 'record', topology: encoded })
         },
         (error: unknown) => this.#ports.failed(toCacheError(error)),
       )
@@ -165,39 +170,39 @@ export class TopologyFeed {
   decided(slot: number, value: Uint8Array, sessions: Iterable<ControlSession>): void {
     const links = [...this.#ports.links.all()]
     // Finish sending the previous value first, because a node that sees a gap has to fetch what it missed.
-    for (const notify of this.#unsent) notify()
+    for (const notify of this.#pendingNotifications) notify()
     // Nodes are notified before this node applies the change: a node that the change removes still learns of it.
-    this.#unsent = links.map((link) => () => link.send({ kind: 'decided', slot, value }))
-    const pauseMs = this.#canSpread(value) ? Math.min(SPREAD_MS, SPREAD_MAX_MS / links.length) : 0
-    this.#spread?.cancel()
-    // A change that may spread slowly goes to one node after each pause. Any other change goes to all nodes now.
-    if (pauseMs > 0) this.#spread = this.#ports.scheduler.after(pauseMs, () => this.#notifyNext(pauseMs))
+    this.#pendingNotifications = links.map((link) => () => link.send({ kind: 'decided', slot, value }))
+    const pauseMs = this.#mayStagger(value) ? Math.min(STAGGER_MS, STAGGER_TOTAL_MAX_MS / links.length) : 0
+    this.#notifyTimer?.cancel()
+    // A change that is not urgent goes to one node after each pause. An urgent change goes to all nodes now.
+    if (pauseMs > 0) this.#notifyTimer = this.#ports.scheduler.after(pauseMs, () => this.#notifyNext(pauseMs))
     else this.#notifyNext(0)
-    const reached = new Set(links.map((link) => link.peer?.nodeId))
+    const linkedNodeIds = new Set(links.map((link) => link.peer?.nodeId))
     for (const session of sessions) {
-      if (!reached.has(session.peer.nodeId)) session.send({ kind: 'fetched', slot, value })
+      if (!linkedNodeIds.has(session.peer.nodeId)) session.send({ kind: 'fetched', slot, value })
     }
     // Applying the change takes milliseconds here. The other nodes need not wait for that.
     this.#ports.scheduler.nextTurn(() => {
-      if (!this.#closed) this.learn(slot, value, () => this.#fetchWhole())
+      if (!this.#closed) this.learn(slot, value, () => this.#fetchFullRecord())
     })
   }
 
-  #canSpread(value: Uint8Array): boolean {
+  #mayStagger(value: Uint8Array): boolean {
     return decodeValue(value).changes.every(canSpread)
   }
 
   #notifyNext(pauseMs: number): void {
-    this.#spread?.cancel()
-    this.#spread = undefined
+    this.#notifyTimer?.cancel()
+    this.#notifyTimer = undefined
     if (this.#closed) return
     if (pauseMs === 0) {
-      for (const notify of this.#unsent.splice(0)) notify()
+      for (const notify of this.#pendingNotifications.splice(0)) notify()
       return
     }
-    this.#unsent.shift()?.()
-    if (this.#unsent.length > 0)
-      this.#spread = this.#ports.scheduler.after(pauseMs, () => this.#notifyNext(pauseMs))
+    this.#pendingNotifications.shift()?.()
+    if (this.#pendingNotifications.length > 0)
+      this.#notifyTimer = this.#ports.scheduler.after(pauseMs, () => this.#notifyNext(pauseMs))
   }
 
   /** Sends the values after `epoch`, or the whole record. */
@@ -213,35 +218,34 @@ export class TopologyFeed {
   fetch(link: ControlLink): void {
     if (link.peer !== undefined && this.#ports.claims.isRefuted(link.peer)) return
     const nowMs = this.#ports.clock.monotonicMs()
-    const waitMs = this.#fetchedMs + FETCH_PAUSE_MS - nowMs
+    const waitMs = this.#lastFetchMs + FETCH_PAUSE_MS - nowMs
     if (waitMs > 0) {
-      // A fetch was just sent, but its answer may be older than the epoch of this report. So fetch again after the
-      // pause.
-      this.#refetch ??= this.#ports.scheduler.after(waitMs, () => {
-        this.#refetch = undefined
+      // A fetch was just sent, but its reply may not include the newest epoch. So fetch again after the pause.
+      this.#refetchTimer ??= this.#ports.scheduler.after(waitMs, () => {
+        this.#refetchTimer = undefined
         this.fetch(link)
       })
       return
     }
-    if (link.send({ kind: 'fetch', epoch: this.#ports.topologyLog.epoch })) this.#fetchedMs = nowMs
+    if (link.send({ kind: 'fetch', epoch: this.#ports.topologyLog.epoch })) this.#lastFetchMs = nowMs
   }
 
-  #fetchWhole(): void {
+  #fetchFullRecord(): void {
     for (const link of this.#ports.links.all()) if (link.send({ kind: 'fetch', epoch: 0 })) return
   }
 
   #check(topology: Topology): void {
     const { clusterName, nodeId } = this.#options
-    const known = this.#ports.topologyLog.topology?.clusterId
+    const ownClusterId = this.#ports.topologyLog.topology?.clusterId
     if (topology.clusterName !== clusterName)
       throw new CacheError(
         'WRONG_CLUSTER',
         `received a topology of cluster ${topology.clusterName}, not ${clusterName}`,
       )
-    if (known !== undefined && topology.clusterId !== known) {
+    if (ownClusterId !== undefined && topology.clusterId !== ownClusterId) {
       throw new CacheError(
         'WRONG_CLUSTER',
-        `${nodeId} belongs to cluster ${known}, not ${topology.clusterId}: to have it join that one, move its data directory away`,
+        `${nodeId} belongs to cluster ${ownClusterId}, not ${topology.clusterId}: to have it join that one, move its data directory away`,
       )
     }
     requireLevel(levelOf(topology), ownLevels(this.#options), nodeId)

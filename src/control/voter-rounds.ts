@@ -1,7 +1,7 @@
 /**
  * Contacts the voters in rounds to learn whether this node still reaches them, and whether any knows a later epoch.
- * VoterContact evaluates the answers. A round begins every 500 ms, every 100 ms while this node has no role, and at
- * once on request.
+ * `VoterContact` evaluates the answers. A round begins every 500 ms, or every 100 ms while this node is not a member. A
+ * caller can also request a round at once.
  */
 
 import type { TopologyConsensus } from '../consensus/topology-consensus.ts'
@@ -17,25 +17,25 @@ export interface VoterRoundsPorts {
   readonly clock: Clock
   readonly scheduler: Scheduler
   readonly topologyLog: Pick<TopologyLog, 'topology'>
-  /** This node's own vote. Undefined until the disk is open. */
+  /** This node's state as a voter, which counts only if `isSound` is true. Undefined until the disk is open. */
   consensus(): Pick<TopologyConsensus, 'isSound' | 'voter' | 'highestAccepted'> | undefined
   /** Sends to the voters, and to whoever else should answer. */
   send(message: ControlMessage): void
-  /** Whether this process has a role. */
+  /** Whether this process is a member of the cluster. */
   isMember(): boolean
 }
 
 const ROUND_INTERVAL_MS = 500
-const ROUND_INTERVAL_OUTSIDE_MS = 100
+const NON_MEMBER_INTERVAL_MS = 100
 
 export class VoterRounds {
   readonly #ports: VoterRoundsPorts
   readonly #contact = new VoterContact()
-  #answered: ((round: number) => void) | undefined
-  #isRequestPlanned = false
+  #onAnswered: ((round: number) => void) | undefined
+  #isRoundScheduled = false
   #dueMs = 0
   /** The only voter of the epoch that was reviewed last, or undefined if there are several voters. */
-  #only: { readonly voter: string | undefined; readonly epoch: number } | undefined
+  #soleVoter: { readonly voter: string | undefined; readonly epoch: number } | undefined
   #closed = false
 
   constructor(ports: VoterRoundsPorts) {
@@ -47,10 +47,13 @@ export class VoterRounds {
    * the only voter needs nobody's answer, so it is in contact even right after a stall.
    */
   get contactMs(): number {
-    const only = this.#only
-    if (only === undefined) return this.#contact.contactMs
-    const own = this.#ports.consensus()
-    const isAlone = own?.isSound === true && own.voter === only.voter && own.highestAccepted <= only.epoch
+    const soleVoter = this.#soleVoter
+    if (soleVoter === undefined) return this.#contact.contactMs
+    const localVoter = this.#ports.consensus()
+    const isAlone =
+      localVoter?.isSound === true &&
+      localVoter.voter === soleVoter.voter &&
+      localVoter.highestAccepted <= soleVoter.epoch
     return isAlone ? this.#ports.clock.monotonicMs() : this.#contact.contactMs
   }
 
@@ -83,25 +86,30 @@ export class VoterRounds {
   tick(topology: Topology, nowMs: number): void {
     if (nowMs < this.#dueMs) return
     const { consensus, isMember, send, scheduler } = this.#ports
-    this.#dueMs = nowMs + (isMember() ? alignedMs(scheduler, ROUND_INTERVAL_MS) : ROUND_INTERVAL_OUTSIDE_MS)
+    this.#dueMs = nowMs + (isMember() ? alignedMs(scheduler, ROUND_INTERVAL_MS) : NON_MEMBER_INTERVAL_MS)
     const round = this.#contact.begin(nowMs)
     send({ kind: 'contact', round, epoch: topology.epoch })
-    const own = consensus()
-    if (own?.isSound === true)
-      this.recordAnswer({ round, voter: own.voter, epoch: topology.epoch, accepted: own.highestAccepted })
+    const localVoter = consensus()
+    if (localVoter?.isSound === true)
+      this.recordAnswer({
+        round,
+        voter: localVoter.voter,
+        epoch: topology.epoch,
+        accepted: localVoter.highestAccepted,
+      })
   }
 
   /**
-   * Requests a round that begins after this call. All calls of one turn share a round.
-   * @param answered called with the number of each round that a majority answered without knowing a later epoch
+   * Requests a round that begins after this call. All calls of one event-loop turn share a round.
+   * @param onAnswered called with the number of each round that a majority answered without knowing a later epoch
    * @returns the number of the requested round
    */
-  request(answered: (round: number) => void): number {
-    this.#answered = answered
-    if (!this.#isRequestPlanned) {
-      this.#isRequestPlanned = true
+  request(onAnswered: (round: number) => void): number {
+    this.#onAnswered = onAnswered
+    if (!this.#isRoundScheduled) {
+      this.#isRoundScheduled = true
       this.#ports.scheduler.endOfTurn(() => {
-        this.#isRequestPlanned = false
+        this.#isRoundScheduled = false
         this.#beginRequested()
       })
     }
@@ -118,12 +126,12 @@ export class VoterRounds {
   review(): void {
     const { topology } = this.#ports.topologyLog
     if (topology === undefined) return
-    const before = this.#contact.answered
+    const previousRound = this.#contact.answered
     const voters = voterNames(topology)
-    this.#only = voters.length === 1 ? { voter: voters[0], epoch: topology.epoch } : undefined
+    this.#soleVoter = voters.length === 1 ? { voter: voters[0], epoch: topology.epoch } : undefined
     this.#contact.review(topology.epoch, voters)
-    if (this.#contact.answered === before) return
-    this.#answered?.(this.#contact.answered)
+    if (this.#contact.answered === previousRound) return
+    this.#onAnswered?.(this.#contact.answered)
     this.#beginRequested()
   }
 

@@ -1,6 +1,7 @@
 /**
- * Holds back topology records from other nodes that skip epochs, since no node can check how they came about (R96). A
- * false record could never be undone, because epochs only rise. A record that is held back is called a claim.
+ * A node that has fallen behind receives a whole topology record from another node. If the record skips epochs, the
+ * receiver cannot verify it. Adopting a false record could never be undone, because epochs only rise. So the record is
+ * held back as a *claim* while the node asks the voters for their epochs, in rounds of contact (R96).
  *
  * - A majority of the voters knew epoch e − 1 before e was decided. So a record is *confirmed* by a second voter that
  *   reports at least that epoch.
@@ -47,7 +48,8 @@ interface Moment {
 }
 
 /**
- * A wait also lasts this many rounds of contact, because unlike time, rounds do not pass while this process is paused.
+ * A claim waits at least this many rounds of contact. Time alone is not enough, because it also passes while this
+ * process is paused.
  */
 const ROUNDS_MIN = 3
 /** The most nodes that each map remembers. */
@@ -61,10 +63,10 @@ export class RecordClaims {
   /** The record that is held back for each node id. */
   readonly #claims = new Map<string, Claim>()
   /** For each node id, the incarnation of the process whose record was refuted. */
-  readonly #refuted = new Map<string, string>()
+  readonly #refutedIncarnations = new Map<string, string>()
   /** The last epoch that each voter reported, by node. */
-  readonly #reported = new Map<string, number>()
-  #adopted: Moment | undefined
+  readonly #reportedEpochs = new Map<string, number>()
+  #lastAdoption: Moment | undefined
 
   /** @param waitMs how long a voter may take to answer */
   constructor(ports: RecordClaimsPorts, waitMs: number) {
@@ -74,7 +76,7 @@ export class RecordClaims {
   }
 
   isRefuted({ nodeId, incarnation }: Claimant): boolean {
-    return this.#refuted.get(nodeId) === incarnation
+    return this.#refutedIncarnations.get(nodeId) === incarnation
   }
 
   /** Handles a record of a later epoch from another node: believes it at once, or holds it back. */
@@ -82,8 +84,8 @@ export class RecordClaims {
     const { topologyLog } = this.#ports
     if (this.isRefuted(from)) return
     const claim = { from, topology, arrived: this.#now() }
-    const isNext = topologyLog.topology === undefined || topology.epoch <= topologyLog.epoch + 1
-    if (isNext || !this.#holdsBack || this.#isConfirmed(claim)) {
+    const isNextEpoch = topologyLog.topology === undefined || topology.epoch <= topologyLog.epoch + 1
+    if (isNextEpoch || !this.#holdsBack || this.#isConfirmed(claim)) {
       this.#ports.believed(topology)
       return
     }
@@ -98,25 +100,26 @@ export class RecordClaims {
     const { topology } = this.#ports.topologyLog
     if (topology === undefined || this.isRefuted(from)) return
     if (voterNames(topology).includes(voterName(from.nodeId, from.diskId)))
-      setBounded(this.#reported, from.nodeId, epoch)
+      setBounded(this.#reportedEpochs, from.nodeId, epoch)
   }
 
-  /** Restarts the wait of all claims. While this node learns epochs, it need not believe an unconfirmed record. */
+  /** Restarts the wait of all claims. A node that still advances by other means needs no unconfirmed record. */
   adopted(): void {
-    this.#adopted = this.#now()
+    this.#lastAdoption = this.#now()
   }
 
-  /** Believes or refuses the records that wait, as far as that is possible. */
+  /** Adopts the claims that are confirmed or overdue, and drops the claims that are refuted or outdated. */
   decide(): void {
     const { topologyLog, rounds } = this.#ports
     for (const [nodeId, claim] of this.#claims) {
-      const isOverdue = this.#isLongAgo(claim.arrived) && this.#isLongAgo(this.#adopted ?? claim.arrived)
+      const isOverdue =
+        this.#hasWaitedSince(claim.arrived) && this.#hasWaitedSince(this.#lastAdoption ?? claim.arrived)
       if (claim.topology.epoch <= topologyLog.epoch) {
         this.#claims.delete(nodeId)
       } else if (rounds.answered > claim.arrived.round) {
         this.#claims.delete(nodeId)
-        this.#reported.delete(nodeId)
-        setBounded(this.#refuted, nodeId, claim.from.incarnation)
+        this.#reportedEpochs.delete(nodeId)
+        setBounded(this.#refutedIncarnations, nodeId, claim.from.incarnation)
         this.#ports.refused(nodeId, 'a topology that the voters did not decide on')
       } else if (isOverdue || this.#isConfirmed(claim)) {
         this.#claims.delete(nodeId)
@@ -129,13 +132,13 @@ export class RecordClaims {
     return { ms: this.#ports.clock.monotonicMs(), round: this.#ports.rounds.begun }
   }
 
-  #isLongAgo({ ms, round }: Moment): boolean {
+  #hasWaitedSince({ ms, round }: Moment): boolean {
     const now = this.#now()
     return now.ms - ms >= this.#waitMs && now.round - round >= ROUNDS_MIN
   }
 
   #isConfirmed({ from, topology }: Claim): boolean {
-    return [...this.#reported].some(
+    return [...this.#reportedEpochs].some(
       ([nodeId, epoch]) => nodeId !== from.nodeId && epoch >= topology.epoch - 1,
     )
   }

@@ -1,10 +1,10 @@
 /**
- * Drops messages of consensus with which one node could keep the others from deciding (R97 to R99). To Paxos they are
- * lost messages, so its safety does not depend on anything here.
+ * A faulty node could keep the cluster from deciding anything by sending certain Paxos messages. This class drops those
+ * messages (R97 to R99). Paxos tolerates lost messages, so its safety does not depend on these checks.
  *
  * - A ballot's round must not be too high to be outbid. A ballot at a fixed limit could never be outbid, so the limit
  *   is the wall-clock time in milliseconds. Correct nodes begin at round 1 in each slot, far below that.
- * - A node that keeps outbidding the others has to leave them pauses.
+ * - A node that keeps outbidding the others must pause between its ballots, so that another proposer can finish.
  * - A proposed value must yield a topology record. Otherwise the voters could decide a value that no node can apply.
  */
 
@@ -22,10 +22,10 @@ export interface VoteChecksPorts {
   refused(nodeId: string, reason: string): void
 }
 
-type Question = Extract<ControlMessage, { kind: 'prepare' | 'accept' }>
+type ProposerMessage = Extract<ControlMessage, { kind: 'prepare' | 'accept' }>
 
-/** The ballots of one node in the open slot. */
-interface Bids {
+/** The ballots that one node has started in the undecided slot, with the round and time of the latest. */
+interface BallotHistory {
   readonly count: number
   readonly round: number
   readonly lastMs: number
@@ -33,37 +33,37 @@ interface Bids {
 
 /** Rounds up to this number are allowed whatever the clock shows. */
 const ROUND_LIMIT_MIN = 2 ** 32
-/** A node may start this many ballots in one slot. After that, it must leave BID_PAUSE_MS between them. */
-const BIDS_AT_ONCE = 32
-const BID_PAUSE_MS = 1000
-const BIDDERS_MAX = 512
+/** A node may start this many ballots in one slot. After that, it must leave BALLOT_PAUSE_MS between them. */
+const BALLOT_BURST = 32
+const BALLOT_PAUSE_MS = 1000
+const PROPOSERS_MAX = 512
 
 export class VoteChecks {
   readonly #ports: VoteChecksPorts
   // The following flags are false only in tests that break their rules.
   readonly #limitsRounds: boolean
-  readonly #pausesBids: boolean
+  readonly #limitsBallotRate: boolean
   readonly #checksValues: boolean
-  readonly #bids = new Map<string, Bids>()
+  readonly #ballotsByNode = new Map<string, BallotHistory>()
   #slot = 0
 
   constructor(ports: VoteChecksPorts) {
     this.#ports = ports
     this.#limitsRounds = keeps(ports.brokenRules, 'ballot-can-be-outbid')
-    this.#pausesBids = keeps(ports.brokenRules, 'ballots-leave-pauses')
+    this.#limitsBallotRate = keeps(ports.brokenRules, 'ballots-leave-pauses')
     this.#checksValues = keeps(ports.brokenRules, 'value-yields-record')
   }
 
   /** Whether the acceptor gets to see the message of a proposer. */
-  admitsQuestion(from: Claimant, question: Question): boolean {
-    const { slot, ballot } = question
+  admitsQuestion(from: Claimant, message: ProposerMessage): boolean {
+    const { slot, ballot } = message
     // The acceptor votes only in the slot of the next epoch, so a message for another slot is harmless.
     if (slot !== this.#ports.topologyLog.epoch + 1) return true
     return (
-      this.#isOwn(from, ballot.proposer === `${from.nodeId}/${from.incarnation}`) &&
+      this.#checkSender(from, ballot.proposer === `${from.nodeId}/${from.incarnation}`) &&
       this.#canBeOutbid(from, ballot.round) &&
-      this.#mayBid(from, slot, ballot.round) &&
-      (question.kind === 'prepare' || this.#yieldsRecord(from, question.value))
+      this.#mayStartBallot(from, slot, ballot.round) &&
+      (message.kind === 'prepare' || this.#yieldsRecord(from, message.value))
     )
   }
 
@@ -78,11 +78,11 @@ export class VoteChecks {
 
   /** Whether the node answers in its own name. */
   isVoter(from: Claimant, voter: string): boolean {
-    return this.#isOwn(from, voter === voterName(from.nodeId, from.diskId))
+    return this.#checkSender(from, voter === voterName(from.nodeId, from.diskId))
   }
 
-  #isOwn(from: Claimant, isOwn: boolean): boolean {
-    return isOwn || this.#refuse(from, 'a ballot or vote in the name of another node')
+  #checkSender(from: Claimant, isInOwnName: boolean): boolean {
+    return isInOwnName || this.#refuse(from, 'a ballot or vote in the name of another node')
   }
 
   #canBeOutbid(from: Claimant, round: number): boolean {
@@ -99,14 +99,15 @@ export class VoteChecks {
    * Limits the rate of a node's ballots. An excess is not reported, because correct proposers can also outbid each
    * other for a long time while disks are slow.
    */
-  #mayBid({ nodeId }: Claimant, slot: number, round: number): boolean {
-    if (slot !== this.#slot || this.#bids.size > BIDDERS_MAX) this.#bids.clear()
+  #mayStartBallot({ nodeId }: Claimant, slot: number, round: number): boolean {
+    if (slot !== this.#slot || this.#ballotsByNode.size > PROPOSERS_MAX) this.#ballotsByNode.clear()
     this.#slot = slot
-    const bids = this.#bids.get(nodeId)
-    if (!this.#pausesBids || round === bids?.round) return true
+    const history = this.#ballotsByNode.get(nodeId)
+    if (!this.#limitsBallotRate || round === history?.round) return true
     const nowMs = this.#ports.clock.monotonicMs()
-    if (bids !== undefined && bids.count >= BIDS_AT_ONCE && nowMs - bids.lastMs < BID_PAUSE_MS) return false
-    this.#bids.set(nodeId, { count: (bids?.count ?? 0) + 1, round, lastMs: nowMs })
+    if (history !== undefined && history.count >= BALLOT_BURST && nowMs - history.lastMs < BALLOT_PAUSE_MS)
+      return false
+    this.#ballotsByNode.set(nodeId, { count: (history?.count ?? 0) + 1, round, lastMs: nowMs })
     return true
   }
 

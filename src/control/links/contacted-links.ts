@@ -23,15 +23,15 @@ export interface ContactRound {
  */
 export function contactedLinks(links: readonly ControlLink[], round: ContactRound): ControlLink[] {
   const { voters, ownVote, liveness, rotation } = round
-  const ofVoters = links.filter(({ peer }) => voters.some(({ nodeId }) => nodeId === peer?.nodeId))
+  const voterLinks = links.filter(({ peer }) => voters.some(({ nodeId }) => nodeId === peer?.nodeId))
   const hasVote = voters.some(({ nodeId, diskId }) => voterName(nodeId, diskId) === ownVote)
-  const needed = majorityOf(voters.length) - Number(hasVote)
-  const asked = ofVoters.filter(
-    (_, at) => rotation === undefined || (at + rotation) % ofVoters.length < needed,
+  const answersNeeded = majorityOf(voters.length) - Number(hasVote)
+  const chosenLinks = voterLinks.filter(
+    (_, index) => rotation === undefined || (index + rotation) % voterLinks.length < answersNeeded,
   )
   return links.filter(
     (link) =>
-      asked.includes(link) ||
+      chosenLinks.includes(link) ||
       (link.peer !== undefined && liveness.verdict(link.peer.nodeId, link.peer.incarnation) !== 'alive'),
   )
 }

@@ -1,5 +1,5 @@
 /**
- * This node's stream to one address, on the lane `control`. It carries requests to the remote node and answers back.
+ * The control stream that this node opens to one address. It carries this node's requests and their replies.
  * Over time the address may lead to another process of the node, or to another node.
  */
 

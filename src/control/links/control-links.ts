@@ -38,15 +38,17 @@ export class ControlLinks {
    */
   update(topology: Topology | undefined, isMember: boolean): void {
     const { nodeId, nodes, join = [] } = this.#options
-    const wanted = new Set<string>()
+    const wantedAddresses = new Set<string>()
     for (const node of topology?.nodes ?? []) {
-      if (node.state !== 'gone' && node.nodeId !== nodeId) wanted.add(node.address)
+      if (node.state !== 'gone' && node.nodeId !== nodeId) wantedAddresses.add(node.address)
     }
-    for (const voter of topology?.voters ?? []) if (voter.nodeId !== nodeId) wanted.add(voter.address)
-    if (!isMember) for (const address of [...nodes.map((node) => node.address), ...join]) wanted.add(address)
-    wanted.delete(this.#identity.address)
-    for (const link of [...this.#links.values()]) if (!wanted.has(link.address)) this.drop(link)
-    for (const address of wanted) {
+    for (const voter of topology?.voters ?? [])
+      if (voter.nodeId !== nodeId) wantedAddresses.add(voter.address)
+    if (!isMember)
+      for (const address of [...nodes.map((node) => node.address), ...join]) wantedAddresses.add(address)
+    wantedAddresses.delete(this.#identity.address)
+    for (const link of [...this.#links.values()]) if (!wantedAddresses.has(link.address)) this.drop(link)
+    for (const address of wantedAddresses) {
       if (this.#links.has(address)) continue
       const link = new ControlLink(address, this.#identity, this.#ports, this.#handler)
       this.#links.set(address, link)

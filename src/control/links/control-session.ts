@@ -31,7 +31,7 @@ export class ControlSession implements FrameHandler {
     if (canRead(this.peer.levels, message)) this.#stream.send(encodeControl(message))
   }
 
-  /** @throws CacheError PROTOCOL_ERROR, and the stream is then refused. */
+  /** Handles a request. @throws CacheError PROTOCOL_ERROR if the frame is invalid; the caller then closes the stream */
   frame(body: Uint8Array): void {
     this.#handler.asked(this, decodeControl(body[0] ?? 0, new ByteReader(body, 1)))
   }

@@ -1,6 +1,6 @@
 /**
- * Determines which nodes can read a message of the lane `control`. Nodes of older releases are not sent messages they
- * do not know.
+ * Determines which nodes can read a control message, so that a node of an older release gets no message that it does
+ * not understand.
  */
 
 import { decodeValue } from '../../consensus/decided-value.ts'

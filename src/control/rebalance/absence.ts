@@ -1,7 +1,7 @@
 /**
  * Decides how long to wait for a failed node before its replicas are placed elsewhere. A node that restarts in time
  * copies only what it missed, not all its data. The wait doubles for a node that fails again soon after its return,
- * since each copy made in the meantime was wasted.
+ * because replacing a node that keeps coming back wastes the copying.
  */
 
 export interface AbsenceOptions {
@@ -19,34 +19,35 @@ interface FailureHistory {
 
 export class Absence {
   readonly #options: AbsenceOptions
-  readonly #nodes = new Map<string, FailureHistory>()
+  readonly #histories = new Map<string, FailureHistory>()
 
   constructor(options: AbsenceOptions) {
     this.#options = options
   }
 
-  /** Updates which nodes of the cluster are failed. Nodes that are no longer named are dropped. */
-  observe(nodes: ReadonlyMap<string, boolean>, nowMs: number): void {
+  /** Records whether each node is failed now, and forgets the nodes that are not in the map. */
+  observe(isFailedByNode: ReadonlyMap<string, boolean>, nowMs: number): void {
     const { replaceAfterMs, replaceAfterMaxMs } = this.#options
-    for (const [nodeId, failed] of nodes) {
-      const seen = this.#nodes.get(nodeId)
-      if (failed && seen === undefined) {
-        this.#nodes.set(nodeId, { waitMs: replaceAfterMs, failedMs: nowMs, returnedMs: 0 })
-      } else if (failed && seen !== undefined && seen.failedMs === undefined) {
-        const steady = nowMs - seen.returnedMs >= replaceAfterMaxMs
-        seen.waitMs = steady ? replaceAfterMs : Math.min(2 * seen.waitMs, replaceAfterMaxMs)
-        seen.failedMs = nowMs
-      } else if (!failed && seen?.failedMs !== undefined) {
-        seen.failedMs = undefined
-        seen.returnedMs = nowMs
+    for (const [nodeId, isFailed] of isFailedByNode) {
+      const history = this.#histories.get(nodeId)
+      if (isFailed && history === undefined) {
+        this.#histories.set(nodeId, { waitMs: replaceAfterMs, failedMs: nowMs, returnedMs: 0 })
+      } else if (isFailed && history !== undefined && history.failedMs === undefined) {
+        const wasStable = nowMs - history.returnedMs >= replaceAfterMaxMs
+        history.waitMs = wasStable ? replaceAfterMs : Math.min(2 * history.waitMs, replaceAfterMaxMs)
+        history.failedMs = nowMs
+      } else if (!isFailed && history?.failedMs !== undefined) {
+        history.failedMs = undefined
+        history.returnedMs = nowMs
       }
     }
-    for (const nodeId of this.#nodes.keys()) if (!nodes.has(nodeId)) this.#nodes.delete(nodeId)
+    for (const nodeId of this.#histories.keys())
+      if (!isFailedByNode.has(nodeId)) this.#histories.delete(nodeId)
   }
 
   /** Whether the node has been absent so long that others should take its replicas. */
   isOver(nodeId: string, nowMs: number): boolean {
-    const seen = this.#nodes.get(nodeId)
-    return seen?.failedMs !== undefined && nowMs - seen.failedMs >= seen.waitMs
+    const history = this.#histories.get(nodeId)
+    return history?.failedMs !== undefined && nowMs - history.failedMs >= history.waitMs
   }
 }

@@ -1,9 +1,9 @@
 /**
  * Reports the problems of a cluster, and whether any one node may stop now.
  *
- * A cluster is safe if each partition has all wanted copies, at least two, in sync and settled, there are no learners,
- * all nodes are up, and the voters keep a majority without any one of them. Then the loss of any one node loses no data
- * and is repaired. A rolling restart waits for this state between two nodes.
+ * A cluster is safe if all nodes are up, the voters keep a majority without any one of them, and every partition is
+ * healthy. A healthy partition has all its copies (at least two) in sync, and no change of its replicas is under way. A
+ * safe cluster can lose any one node without losing data. A rolling restart waits for this state after each node.
  */
 
 import { wantedPlacement } from '../../topology/placement/placement.ts'
@@ -15,10 +15,13 @@ export interface PartitionCounts {
   readonly all: number
   /** Partitions with all wanted copies in sync on nodes that are up. */
   readonly full: number
+  /** Partitions that cannot serve now. */
   readonly blocked: number
-  /** Blocked partitions that only a recovery that accepts loss, or the return of a node, can restore. */
+  /** Blocked partitions that stay blocked until a node returns, or an operator accepts the loss of data. */
   readonly lost: number
+  /** Partitions whose last change of primary or replicas is not complete yet. */
   readonly unsettled: number
+  /** Partitions that are being copied to a new replica (a learner). */
   readonly learning: number
   /** Partitions with fewer than two copies in sync on nodes that are up. */
   readonly single: number
@@ -37,9 +40,9 @@ export function countPartitions(topology: Topology): PartitionCounts {
   const counts = { all: 0, full: 0, blocked: 0, lost: 0, unsettled: 0, learning: 0, single: 0 }
   topology.partitions.forEach((partition, p) => {
     const up = partition.inSync.filter((node) => isUp(topology.nodes[node]?.state))
-    const places = wanted[p] ?? []
+    const wantedNodes = wanted[p] ?? []
     counts.all++
-    if (places.length > 0 && places.every((node) => up.includes(node))) counts.full++
+    if (wantedNodes.length > 0 && wantedNodes.every((node) => up.includes(node))) counts.full++
     if (isBlocked(topology, partition)) counts.blocked++
     if (isBlocked(topology, partition) && lacksValidSet(topology, partition)) counts.lost++
     if (partition.unsettled.length > 0) counts.unsettled++
@@ -50,7 +53,8 @@ export function countPartitions(topology: Topology): PartitionCounts {
 }
 
 /**
- * The counts of the partition that lacks the most copies. If none lacks any, the counts of the group with the fewest.
+ * The actual and wanted copies of the partition that lacks the most. If no partition lacks a copy, the result describes
+ * the placement group with the lowest replication factor.
  */
 export function fewestCopies({ groups, partitions, nodes }: Topology): CopyCounts {
   let fewest = { copies: Number.POSITIVE_INFINITY, copiesWanted: 0 }
@@ -58,8 +62,9 @@ export function fewestCopies({ groups, partitions, nodes }: Topology): CopyCount
     let copies = copiesWanted
     for (const { inSync } of partitions.slice(firstPartition, firstPartition + partitionCount))
       copies = Math.min(copies, inSync.filter((node) => isUp(nodes[node]?.state)).length)
-    const more = copiesWanted - copies - (fewest.copiesWanted - fewest.copies)
-    if (more > 0 || (more === 0 && copies < fewest.copies)) fewest = { copies, copiesWanted }
+    const extraShortfall = copiesWanted - copies - (fewest.copiesWanted - fewest.copies)
+    if (extraShortfall > 0 || (extraShortfall === 0 && copies < fewest.copies))
+      fewest = { copies, copiesWanted }
   }
   return fewest
 }
@@ -70,20 +75,27 @@ export function checkCluster(topology: Topology, liveness: Liveness): Finding[] 
 
 function checkPartitions(topology: Topology): Finding[] {
   const { all, full, blocked, lost, unsettled, learning, single } = countPartitions(topology)
-  const of = (count: number): string => `${count} of ${all} partitions`
+  const shareOfAll = (count: number): string => `${count} of ${all} partitions`
   const recover = 'ringcache cluster recover --accept-loss'
-  const ifLost = `start the failed nodes again, or run \`${recover}\` and lose the data that only they held`
+  const lostAdvice = `start the failed nodes again, or run \`${recover}\` and lose the data that only they held`
   return [
-    ...found('partitions-lost', lost, `${of(lost)} have too few copies to serve`, ifLost, [recover]),
-    ...found('partitions-blocked', blocked - lost, `${of(blocked - lost)} wait for a primary`),
-    ...found('partitions-single', single, `${of(single)} have one copy`, 'the next failure may lose it'),
+    ...found('partitions-lost', lost, `${shareOfAll(lost)} have too few copies to serve`, lostAdvice, [
+      recover,
+    ]),
+    ...found('partitions-blocked', blocked - lost, `${shareOfAll(blocked - lost)} wait for a primary`),
+    ...found(
+      'partitions-single',
+      single,
+      `${shareOfAll(single)} have one copy`,
+      'the next failure may lose it',
+    ),
     ...found(
       'partitions-incomplete',
       all - full,
-      `${of(all - full)} do not have all their copies in sync yet`,
+      `${shareOfAll(all - full)} do not have all their copies in sync yet`,
     ),
-    ...found('partitions-unsettled', unsettled, `${of(unsettled)} are settling after a change`),
-    ...found('partitions-learning', learning, `${of(learning)} are being copied`),
+    ...found('partitions-unsettled', unsettled, `${shareOfAll(unsettled)} are settling after a change`),
+    ...found('partitions-learning', learning, `${shareOfAll(learning)} are being copied`),
   ]
 }
 
@@ -97,20 +109,20 @@ function checkNodes({ nodes, ring }: Topology, liveness: Liveness): Finding[] {
   const failovers = (ring.failovers ?? []).map(({ from, to }) => `${from} to ${to}`)
   // A failed node that was replaced is no further risk.
   const unsafe = ring.nodes.some(({ nodeId, weight }) => weight > 0 && failed.includes(nodeId))
-  const ifFailed = 'start them again, or `ringcache node remove` those that are gone for good'
-  const ifFailedOver = '`ringcache node failback` returns the primaries'
+  const failedAdvice = 'start them again, or `ringcache node remove` those that are gone for good'
+  const failoverAdvice = '`ringcache node failback` returns the primaries'
   return [
     ...found(
       'nodes-failed',
       failed.length,
       `failed: ${failed.join(', ')}`,
-      ifFailed,
+      failedAdvice,
       failed.map(startCommand),
     ).map((finding) => ({ ...finding, unsafe })),
     ...found('nodes-silent', silent.length, `not answering: ${silent.join(', ')}`),
     ...found('nodes-leaving', leaving.length, `leaving: ${leaving.join(', ')}`),
     ...found('nodes-drained', drained.length, `drained: ${drained.join(', ')}`),
-    ...found('nodes-failed-over', failovers.length, `failed over: ${failovers.join(', ')}`, ifFailedOver),
+    ...found('nodes-failed-over', failovers.length, `failed over: ${failovers.join(', ')}`, failoverAdvice),
     ...found('rebalance-paused', ring.paused ? 1 : 0, 'the rebalance is paused', undefined, [
       'ringcache cluster resume',
     ]),
@@ -125,11 +137,13 @@ function checkVoters({ nodes, voters }: Topology): Finding[] {
   if (up.length < needed) {
     const names = voters.map(({ nodeId }) => nodeId).join(', ')
     const cause = `${share} (${names}) are up, ${needed} are needed`
-    const starts = voters.filter((voter) => !up.includes(voter)).map(({ nodeId }) => startCommand(nodeId))
-    return found('voters-lost', starts.length, cause, 'nothing can be changed', starts)
+    const startCommands = voters
+      .filter((voter) => !up.includes(voter))
+      .map(({ nodeId }) => startCommand(nodeId))
+    return found('voters-lost', startCommands.length, cause, 'nothing can be changed', startCommands)
   }
   if (voters.length >= 3)
     return found('voters-tight', 1, `${share} are up`, 'one more failure and nothing can be changed')
-  const few = voters.length === 1 ? 'a cluster of one node' : 'two nodes'
-  return found('voters-tight', 1, `${few} cannot fail over automatically`, 'run three or more')
+  const clusterText = voters.length === 1 ? 'a cluster of one node' : 'two nodes'
+  return found('voters-tight', 1, `${clusterText} cannot fail over automatically`, 'run three or more')
 }

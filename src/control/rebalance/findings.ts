@@ -8,17 +8,18 @@ import { shellWord } from '../../kernel/one-line.ts'
 const SEVERITIES = ['critical', 'warning', 'info'] as const
 export type Severity = (typeof SEVERITIES)[number]
 
-interface Kind {
+interface FindingKind {
   readonly severity: Severity
   /** Whether one more failure could lose data or cause an outage. */
   readonly unsafe?: boolean
   /**
-   * An `absence` names missing nodes. An `effect` is a consequence of missing nodes or a rebalance, and ends with them.
+   * Separates causes from consequences. An `absence` finding names missing nodes. An `effect` finding results from
+   * missing nodes or a rebalance, and disappears when that cause does.
    */
   readonly role?: 'absence' | 'effect'
 }
 
-export interface Finding extends Kind {
+export interface Finding extends FindingKind {
   /** An identifier for programs. */
   readonly code: FindingCode
   /** How many partitions, nodes or copies it concerns. */
@@ -85,7 +86,7 @@ export function messageOf({ cause, advice }: Finding): string {
 }
 
 /** Sorts the items, the most severe first. */
-export function bySeverity<Item extends Pick<Kind, 'severity'>>(items: readonly Item[]): Item[] {
+export function bySeverity<Item extends Pick<FindingKind, 'severity'>>(items: readonly Item[]): Item[] {
   return items.toSorted((a, b) => SEVERITIES.indexOf(a.severity) - SEVERITIES.indexOf(b.severity))
 }
 

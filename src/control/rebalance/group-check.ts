@@ -7,14 +7,14 @@ import { type Finding, found } from './findings.ts'
 export function checkGroups({ groups, ring }: Topology): Finding[] {
   return groups.flatMap((group): Finding[] => {
     const { name, nodes, replicationFactor } = group
-    const takers = ownTakersOf(ring.nodes, group)
-    if (nodes !== undefined && takers.length === 0) {
+    const usableNodes = ownTakersOf(ring.nodes, group)
+    if (nodes !== undefined && usableNodes.length === 0) {
       const cause = `none of the nodes of the group ${name} (${nodes.join(', ')}) takes data, so others hold it`
       const advice = `bring them back, or name others with \`ringcache group alter ${name} --nodes\``
       return found('group-displaced', 1, cause, advice)
     }
-    if (takers.length >= replicationFactor) return []
-    const cause = `the group ${name} has nodes for ${takers.length} of its ${replicationFactor} copies`
+    if (usableNodes.length >= replicationFactor) return []
+    const cause = `the group ${name} has nodes for ${usableNodes.length} of its ${replicationFactor} copies`
     return found('group-short', 1, cause, `add nodes, or change it with \`ringcache group alter ${name}\``)
   })
 }

@@ -12,9 +12,9 @@ import { wantedHandover } from './plan.ts'
 import { mayReplace } from './rebalance-driver.ts'
 
 export interface MoveSigns {
-  /** Nodes to which some primary hands nothing over, because they were silent again and again. */
+  /** The nodes that were repeatedly silent, so that at least one primary refuses to hand partitions over to them. */
   readonly unsteady: readonly string[]
-  /** Whether nothing has been committed for seconds. */
+  /** Whether the topology has not changed for several seconds. */
   readonly isStill: boolean
 }
 
@@ -23,9 +23,9 @@ interface Move {
   readonly primary: string
   /** The nodes that hold a replica which is to be removed. */
   readonly holders: readonly string[]
-  /** Wanted nodes that have failed. */
+  /** The failed nodes among those on which the ring places the partition. */
   readonly failed: readonly string[]
-  /** Wanted nodes that are up and have no copy in sync. */
+  /** The running nodes that should hold the partition, but have no copy in sync yet. */
   readonly receivers: readonly string[]
   /** The next primary, or undefined if the primary stays. */
   readonly successor: string | undefined
@@ -41,7 +41,7 @@ export function checkMoves(topology: Topology, { unsteady, isStill }: MoveSigns)
     ...checkVotes(topology),
     ...checkUnsteady(moves, unsteady),
   ]
-  return causes.length === 0 && isStill && !topology.ring.paused ? standstill(moves) : causes
+  return causes.length === 0 && isStill && !topology.ring.paused ? checkStalled(moves) : causes
 }
 
 function pendingMoves(topology: Topology): Move[] {
@@ -50,18 +50,19 @@ function pendingMoves(topology: Topology): Move[] {
   const isNodeUp = (node: NodeIndex): boolean => isUp(nodes[node]?.state)
   const idOf = (node: NodeIndex): string => nodes[node]?.nodeId ?? ''
   return partitions.flatMap(({ primary, inSync, learners }, partition) => {
-    const places = wanted[partition] ?? []
-    const holders = inSync.filter((node) => isNodeUp(node) && !places.includes(node))
-    const receivers = places.filter((node) => isNodeUp(node) && !inSync.includes(node))
-    const [first = primary] = places
-    const isDue = first !== primary && isNodeUp(first)
-    const successor = wantedHandover(topology, partition, wanted) ?? (isDue ? first : undefined)
+    const wantedNodes = wanted[partition] ?? []
+    const holders = inSync.filter((node) => isNodeUp(node) && !wantedNodes.includes(node))
+    const receivers = wantedNodes.filter((node) => isNodeUp(node) && !inSync.includes(node))
+    const [wantedPrimary = primary] = wantedNodes
+    const needsHandover = wantedPrimary !== primary && isNodeUp(wantedPrimary)
+    const successor =
+      wantedHandover(topology, partition, wanted) ?? (needsHandover ? wantedPrimary : undefined)
     if (holders.length + receivers.length === 0 && successor === undefined) return []
-    const isRepair = inSync.filter(isNodeUp).length < places.length
+    const isRepair = inSync.filter(isNodeUp).length < wantedNodes.length
     return {
       primary: idOf(primary),
       holders: holders.map(idOf),
-      failed: places.filter((node) => !isNodeUp(node)).map(idOf),
+      failed: wantedNodes.filter((node) => !isNodeUp(node)).map(idOf),
       receivers: receivers.map(idOf),
       successor: successor === undefined ? undefined : idOf(successor),
       isPaused: ring.paused && !isRepair && receivers.length > learners.length,
@@ -85,20 +86,25 @@ function checkPause(moves: readonly Move[]): Finding[] {
 /** Reports moves that wait for failed nodes, since a copy is removed only when all wanted copies are in sync. */
 function checkFailed(topology: Topology, moves: readonly Move[]): Finding[] {
   const { nodes, ring } = topology
-  const held = moves.filter(({ holders, failed }) => holders.length > 0 && failed.length > 0)
+  const blockedMoves = moves.filter(({ holders, failed }) => holders.length > 0 && failed.length > 0)
   const absent = ring.nodes.filter(
     ({ nodeId, weight }) =>
-      weight > 0 && nodes.some((one) => one.nodeId === nodeId && one.state === 'failed'),
+      weight > 0 && nodes.some((candidate) => candidate.nodeId === nodeId && candidate.state === 'failed'),
   )
-  const isNeeded = (nodeId: string): boolean => {
-    const alone = absent.filter((one) => one.nodeId === nodeId)
-    return !mayReplace(topology, ring.nodes, absent) && !mayReplace(topology, ring.nodes, alone)
+  const isIrreplaceable = (nodeId: string): boolean => {
+    const onlyThisNode = absent.filter((candidate) => candidate.nodeId === nodeId)
+    return !mayReplace(topology, ring.nodes, absent) && !mayReplace(topology, ring.nodes, onlyThisNode)
   }
-  return distinct(held.flatMap(({ holders }) => holders)).flatMap((holder) => {
-    const failed = distinct(held.flatMap((move) => (move.holders.includes(holder) ? move.failed : [])))
-    const needed = failed.filter(isNeeded)
+  return distinct(blockedMoves.flatMap(({ holders }) => holders)).flatMap((holder) => {
+    const failed = distinct(
+      blockedMoves.flatMap((move) => (move.holders.includes(holder) ? move.failed : [])),
+    )
+    const needed = failed.filter(isIrreplaceable)
     if (needed.length > 0)
-      return needsNodes(`${holder} keeps its copies, because too few nodes are up to take them`, needed)
+      return missingNodesFinding(
+        `${holder} keeps its copies, because too few nodes are up to take them`,
+        needed,
+      )
     const cause = `${holder} keeps its copies until the failed ${failed.join(', ')} returns or is replaced`
     return found(
       'moves-waiting',
@@ -114,13 +120,15 @@ function checkVotes(topology: Topology): Finding[] {
   const { nodes } = topology
   const failed = topology.voters
     .map(({ nodeId }) => nodeId)
-    .filter((nodeId) => nodes.some((one) => one.nodeId === nodeId && one.state === 'failed'))
+    .filter((nodeId) =>
+      nodes.some((candidate) => candidate.nodeId === nodeId && candidate.state === 'failed'),
+    )
   const leaving = nodes.filter(({ state }) => state === 'leaving')
   if (failed.length === 0 || leaving.length === 0) return []
   const voters = finalVoters(topology)
   return leaving.flatMap(({ nodeId }) =>
     voters.some((voter) => voter.nodeId === nodeId)
-      ? needsNodes(`${nodeId} cannot leave, because the other voters would have no majority`, failed)
+      ? missingNodesFinding(`${nodeId} cannot leave, because the other voters would have no majority`, failed)
       : [],
   )
 }
@@ -138,7 +146,7 @@ function finalVoters(topology: Topology): Topology['voters'] {
   return voters
 }
 
-function needsNodes(cause: string, failed: readonly string[]): Finding[] {
+function missingNodesFinding(cause: string, failed: readonly string[]): Finding[] {
   const names = failed.join(', ')
   return found(
     'moves-need-node',
@@ -164,15 +172,17 @@ function checkUnsteady(moves: readonly Move[], unsteady: readonly string[]): Fin
 }
 
 /** Reports moves that have stalled without a known cause, with the nodes between which their next steps are due. */
-function standstill(moves: readonly Move[]): Finding[] {
-  const copies = moves.filter(({ receivers }) => receivers.length > 0)
-  const steps = copies.length > 0 ? copies : moves.filter(({ successor }) => successor !== undefined)
+function checkStalled(moves: readonly Move[]): Finding[] {
+  const copyMoves = moves.filter(({ receivers }) => receivers.length > 0)
+  const steps = copyMoves.length > 0 ? copyMoves : moves.filter(({ successor }) => successor !== undefined)
   const from = distinct(steps.map(({ primary }) => primary)).join(', ')
-  const to = distinct(steps.flatMap((move) => (copies.length > 0 ? move.receivers : (move.successor ?? []))))
+  const to = distinct(
+    steps.flatMap((move) => (copyMoves.length > 0 ? move.receivers : (move.successor ?? []))),
+  )
   return found(
     'moves-waiting',
     steps.length,
-    `the ${copies.length > 0 ? 'copies' : 'handovers'} of ${steps.length} partitions from ${from} to ${to.join(', ')} have not ended for several seconds`,
+    `the ${copyMoves.length > 0 ? 'copies' : 'handovers'} of ${steps.length} partitions from ${from} to ${to.join(', ')} have not ended for several seconds`,
     'unless another problem explains it, look for large partitions, a slow link or a busy node',
   )
 }

@@ -1,16 +1,16 @@
 /**
- * Plans the next steps that bring the table of partitions to the placement of the ring. A move is a sequence of
- * commits. Any node may propose each step after the one before, since the record contains all the state:
+ * Plans the next steps that move the replicas of partitions to the nodes on which the ring places them. A move is a
+ * sequence of topology commits. The topology record holds all its state, so any node can work out the next step:
  *
  * LearnerAdded → (the learner catches up) LearnerPromoted → (the primary hands over) PrimaryMoved → ReplicaRemoved
  *
- * The driver proposes the first and the last step. The two between are proposed by the primary, which derives them from
- * the record (`wantedHandover`). A replica is removed only when all wanted ones are in sync: a move never lowers the
- * number of copies.
+ * The coordinator (rebalance-driver.ts) proposes the first and the last step, and the partition's primary proposes the
+ * other two. A replica is removed only when all wanted replicas are in sync, so a move never lowers the number of
+ * copies.
  *
- * Repairs of missing copies come before moves, and more of them may run at a time. A pause stops only moves. A
- * partition whose members are all stopping in order is repaired before they are gone, on the handoff target that they
- * name.
+ * Repairs of missing copies come before moves, and more repairs may run at a time. Pausing the rebalance stops only
+ * moves. If all replicas of a partition are on nodes that are shutting down, the partition is copied, like a repair, to
+ * the node that has agreed to take it (the handoff target).
  */
 
 import type { NodeAt, TopologyChange } from '../../topology/changes.ts'
@@ -20,18 +20,18 @@ import { isUp, type NodeIndex, type PartitionRecord, type Topology } from '../..
 import { isBlocked, isKept } from '../../topology/validity.ts'
 import type { HandoffTarget } from '../node-phases.ts'
 
-/** With more partitions, proportionally more are moved at a time, so that a rebalance needs no more commits. */
-const PARTITIONS = 1024
+/** Above this many partitions, the transfer limits grow in proportion, so that the number of commits does not. */
+const BASE_PARTITION_COUNT = 1024
 
-/** The limits for a cluster of up to PARTITIONS partitions. They grow in proportion beyond that. */
+/** The limits for a cluster of up to BASE_PARTITION_COUNT partitions. */
 export interface TransferLimits {
-  /** Partitions that a node receives, and a primary sends, at one time for moves. */
+  /** The most partitions that one node may receive at a time for moves. The same limit applies to sending. */
   readonly movesPerNodeMax: number
   /** The corresponding limit for repairs, which replace missing copies. */
   readonly repairsPerNodeMax: number
 }
 
-/** The nodes that stop in order while the cluster goes on, and the handoff targets of their partitions. */
+/** The nodes that are shutting down while the cluster goes on, and the handoff targets of their partitions. */
 export interface Stops {
   readonly nodes: readonly NodeIndex[]
   readonly handoffTargets: readonly HandoffTarget[]
@@ -74,53 +74,54 @@ export function nextMoves(
     }
   }
 
-  const dropped: Extract<TopologyChange, { kind: 'LearnerDropped' }>['learners'][number][] = []
-  const removed: NodeAt[] = []
-  const lacks: MissingReplica[] = []
+  const droppedLearners: Extract<TopologyChange, { kind: 'LearnerDropped' }>['learners'][number][] = []
+  const removedReplicas: NodeAt[] = []
+  const missingReplicas: MissingReplica[] = []
   topology.partitions.forEach((record, partition) => {
     const hasStoppingMember = stopping.length > 0 && record.inSync.some((node) => stopping.includes(node))
-    const places = hasStoppingMember
+    const wantedNodes = hasStoppingMember
       ? withHandoffTarget(record, wanted[partition] ?? [], eligible, handoffTargetOf.get(partition))
       : (wanted[partition] ?? [])
     // Fast path: nearly all partitions are in place nearly always.
-    if (isAsWanted(record, places) || isBlocked(topology, record)) return
-    const at = { partition, partitionEpoch: record.partitionEpoch }
+    if (isAsWanted(record, wantedNodes) || isBlocked(topology, record)) return
+    const partitionRef = { partition, partitionEpoch: record.partitionEpoch }
     for (const { node, session } of record.learners)
-      if (!places.includes(node)) dropped.push({ ...at, node, session })
+      if (!wantedNodes.includes(node)) droppedLearners.push({ ...partitionRef, node, session })
     const copies = record.inSync.filter((node) => isUp(topology.nodes[node]?.state)).length
-    for (const node of places) {
-      // A primary that is about to be replaced copies nothing.
+    for (const node of wantedNodes) {
+      // Add no learner while the primary is unreachable, because the learner would have to copy from it.
       if (eligible[node] !== true || reachable[record.primary] !== true) continue
       if (record.inSync.includes(node) || record.learners.some((learner) => learner.node === node)) continue
       if (isKept(record, node)) continue
-      lacks.push({
+      missingReplicas.push({
         partition,
         node,
         copies,
-        isRepair: copies < places.length || handoffTargetOf.get(partition) === node,
+        isRepair: copies < wantedNodes.length || handoffTargetOf.get(partition) === node,
       })
     }
-    for (const node of superfluous(topology, record, places)) removed.push({ ...at, node })
+    for (const node of surplusReplicas(topology, record, wantedNodes))
+      removedReplicas.push({ ...partitionRef, node })
   })
 
-  const scale = Math.max(1, topology.partitions.length / PARTITIONS)
+  const scale = Math.max(1, topology.partitions.length / BASE_PARTITION_COUNT)
   // Partitions with the fewest copies come first.
-  lacks.sort((a, b) => Number(b.isRepair) - Number(a.isRepair) || a.copies - b.copies)
-  const added: NodeAt[] = []
-  for (const { partition, node, isRepair } of lacks) {
+  missingReplicas.sort((a, b) => Number(b.isRepair) - Number(a.isRepair) || a.copies - b.copies)
+  const addedLearners: NodeAt[] = []
+  for (const { partition, node, isRepair } of missingReplicas) {
     if (topology.ring.paused && !isRepair) continue
     const { partitionEpoch, primary } = topology.partitions[partition] as PartitionRecord
-    const most = scale * (isRepair ? limits.repairsPerNodeMax : limits.movesPerNodeMax)
-    if ((incoming[node] ?? 0) >= most || (outgoing[primary] ?? 0) >= most) continue
+    const transfersMax = scale * (isRepair ? limits.repairsPerNodeMax : limits.movesPerNodeMax)
+    if ((incoming[node] ?? 0) >= transfersMax || (outgoing[primary] ?? 0) >= transfersMax) continue
     incoming[node] = (incoming[node] ?? 0) + 1
     outgoing[primary] = (outgoing[primary] ?? 0) + 1
-    added.push({ partition, partitionEpoch, node })
+    addedLearners.push({ partition, partitionEpoch, node })
   }
 
   const changes: TopologyChange[] = []
-  if (dropped.length > 0) changes.push({ kind: 'LearnerDropped', learners: dropped })
-  if (added.length > 0) changes.push({ kind: 'LearnerAdded', learners: added })
-  if (removed.length > 0) changes.push({ kind: 'ReplicaRemoved', replicas: removed })
+  if (droppedLearners.length > 0) changes.push({ kind: 'LearnerDropped', learners: droppedLearners })
+  if (addedLearners.length > 0) changes.push({ kind: 'LearnerAdded', learners: addedLearners })
+  if (removedReplicas.length > 0) changes.push({ kind: 'ReplicaRemoved', replicas: removedReplicas })
   return changes
 }
 
@@ -140,21 +141,21 @@ function withHandoffTarget(
 }
 
 /** Whether exactly the wanted nodes hold the partition, and all are in sync. */
-function isAsWanted({ inSync, learners }: PartitionRecord, places: readonly NodeIndex[]): boolean {
-  if (learners.length > 0 || inSync.length !== places.length) return false
-  for (const node of places) if (!inSync.includes(node)) return false
+function isAsWanted({ inSync, learners }: PartitionRecord, wantedNodes: readonly NodeIndex[]): boolean {
+  if (learners.length > 0 || inSync.length !== wantedNodes.length) return false
+  for (const node of wantedNodes) if (!inSync.includes(node)) return false
   return true
 }
 
 /** Members that are no longer wanted, once all wanted ones are in sync. */
-function superfluous(
+function surplusReplicas(
   topology: Topology,
   { primary, inSync, unsettled }: PartitionRecord,
-  places: readonly NodeIndex[],
+  wantedNodes: readonly NodeIndex[],
 ): NodeIndex[] {
-  if (unsettled.length > 0 || places.length === 0) return []
-  if (!places.every((node) => inSync.includes(node) && isUp(topology.nodes[node]?.state))) return []
-  return inSync.filter((node) => node !== primary && !places.includes(node))
+  if (unsettled.length > 0 || wantedNodes.length === 0) return []
+  if (!wantedNodes.every((node) => inSync.includes(node) && isUp(topology.nodes[node]?.state))) return []
+  return inSync.filter((node) => node !== primary && !wantedNodes.includes(node))
 }
 
 /**
@@ -167,19 +168,22 @@ export function wantedHandover(
   wanted: readonly (readonly NodeIndex[])[] = wantedPlacement(topology),
 ): NodeIndex | undefined {
   const record = topology.partitions[partition]
-  const places = wanted[partition]
-  if (record === undefined || places === undefined) return undefined
+  const wantedNodes = wanted[partition]
+  if (record === undefined || wantedNodes === undefined) return undefined
   const { primary, inSync, learners, unsettled } = record
   // The handover waits for learners, because their copies would have to start again under another primary.
-  if (unsettled.length > 0 || learners.length > 0 || places[0] === primary) return undefined
-  const eligible = places.filter((node) => inSync.includes(node) && topology.nodes[node]?.state === 'active')
+  if (unsettled.length > 0 || learners.length > 0 || wantedNodes[0] === primary) return undefined
+  const eligible = wantedNodes.filter(
+    (node) => inSync.includes(node) && topology.nodes[node]?.state === 'active',
+  )
   const [first] = eligible
   if (first === undefined) return undefined
-  const mustGo = !places.includes(primary)
-  if (mustGo) return places.every((node) => inSync.includes(node)) ? first : undefined
-  // A failover that an operator asked for waits neither for the node that the ring wants nor for the end of a pause.
-  const other = standIn(topology, primary, eligible)
-  if (other !== undefined) return first === places[0] ? first : other
+  const isPrimaryUnwanted = !wantedNodes.includes(primary)
+  if (isPrimaryUnwanted) return wantedNodes.every((node) => inSync.includes(node)) ? first : undefined
+  // If an operator has asked for a failover, hand over at once, even if the ring's preferred primary is not in sync or
+  // the rebalance is paused.
+  const failoverTarget = standIn(topology, primary, eligible)
+  if (failoverTarget !== undefined) return first === wantedNodes[0] ? first : failoverTarget
   // For balance alone, the only target is the node that the ring wants.
-  return first === places[0] && !topology.ring.paused ? first : undefined
+  return first === wantedNodes[0] && !topology.ring.paused ? first : undefined
 }

@@ -43,10 +43,10 @@ export function progressOf(topology: Topology): Progress {
     if (places[0] !== undefined && places[0] !== primary && isUp(topology.nodes[places[0]]?.state))
       handoversLeft++
   })
-  const left = copiesLeft + handoversLeft + removalsLeft
+  const remainingSteps = copiesLeft + handoversLeft + removalsLeft
   return {
-    state: ring.paused ? 'paused' : left === 0 ? 'idle' : 'running',
-    copiesTotal: copiesOf(ring),
+    state: ring.paused ? 'paused' : remainingSteps === 0 ? 'idle' : 'running',
+    copiesTotal: requiredCopies(ring),
     copiesLeft,
     copiesRunning,
     handoversLeft,
@@ -55,13 +55,13 @@ export function progressOf(topology: Topology): Progress {
 }
 
 /** Caches how many copies each ring required, because the number stays the same while data moves. */
-const COPIES = new WeakMap<RingRecord, number>()
+const REQUIRED_COPIES_CACHE = new WeakMap<RingRecord, number>()
 
-function copiesOf(ring: RingRecord): number {
-  let copies = COPIES.get(ring)
+function requiredCopies(ring: RingRecord): number {
+  let copies = REQUIRED_COPIES_CACHE.get(ring)
   if (copies === undefined) {
     copies = copiesToMove(ring.previous, ring.previousPlacement, ring.nodes, ring.placement)
-    COPIES.set(ring, copies)
+    REQUIRED_COPIES_CACHE.set(ring, copies)
   }
   return copies
 }
@@ -85,8 +85,8 @@ export function copiesToMove(
 ): number {
   let count = 0
   placedAfter.forEach((places, p) => {
-    const held = new Set((placedBefore[p] ?? []).map((place) => before[place]?.nodeId))
-    for (const place of places) if (!held.has(after[place]?.nodeId)) count++
+    const previousHolders = new Set((placedBefore[p] ?? []).map((place) => before[place]?.nodeId))
+    for (const place of places) if (!previousHolders.has(after[place]?.nodeId)) count++
   })
   return count
 }
@@ -97,8 +97,9 @@ export function stepsLeft({ copiesLeft, handoversLeft, removalsLeft }: Progress)
 }
 
 /**
- * Tracks whether the moves for the last change of the ring are still running, as opposed to later moves such as a
- * handover and its reversal. The topology does not show the difference, so only an observed change is known.
+ * Tracks whether data is still moving because of the last change of the ring. Data also moves for other reasons, and a
+ * single topology does not show why. So this class compares successive topologies, and knows only about ring changes
+ * that it has observed.
  */
 export class LastChange {
   #topology: Topology | undefined
@@ -126,26 +127,26 @@ const GROWTH_SHARE = 0.1
 /** Records the remaining steps over time, for an estimate. Call `observe` about once a second. */
 export class EtaEstimator {
   #samples: { readonly atMs: number; readonly done: number }[] = []
-  #left = 0
-  #total = 0
+  #remainingSteps = 0
+  #totalSteps = 0
 
   /** The number of observed steps of the present rebalance or repair, or 0 if none is running. */
   get total(): number {
-    return this.#total
+    return this.#totalSteps
   }
 
-  observe(left: number, nowMs: number): void {
-    const more = left - this.#left
-    if (left === 0 || more > GROWTH_SHARE * this.#left) {
+  observe(remainingSteps: number, nowMs: number): void {
+    const addedSteps = remainingSteps - this.#remainingSteps
+    if (remainingSteps === 0 || addedSteps > GROWTH_SHARE * this.#remainingSteps) {
       this.#samples = []
-      this.#total = left
-    } else if (more > 0) {
+      this.#totalSteps = remainingSteps
+    } else if (addedSteps > 0) {
       // A few more steps became necessary.
-      this.#total += more
+      this.#totalSteps += addedSteps
     }
-    this.#left = left
-    if (left === 0) return
-    const done = this.#total - left
+    this.#remainingSteps = remainingSteps
+    if (remainingSteps === 0) return
+    const done = this.#totalSteps - remainingSteps
     const last = this.#samples.at(-1)
     if (last !== undefined && nowMs - last.atMs < SAMPLE_MS / 2) return
     this.#samples.push({ atMs: nowMs, done })
@@ -155,8 +156,8 @@ export class EtaEstimator {
   /** Milliseconds until no step is left. Undefined while the pace is unknown. */
   etaMs(nowMs: number): number | undefined {
     const first = this.#samples[0]
-    const done = this.#total - this.#left
+    const done = this.#totalSteps - this.#remainingSteps
     if (first === undefined || done <= first.done) return undefined
-    return Math.round((this.#left * Math.max(1, nowMs - first.atMs)) / (done - first.done))
+    return Math.round((this.#remainingSteps * Math.max(1, nowMs - first.atMs)) / (done - first.done))
   }
 }

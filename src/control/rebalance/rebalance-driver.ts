@@ -2,14 +2,10 @@
  * Keeps the ring in line with the nodes, and the table of partitions in line with the ring. This is a state machine
  * without clock or network: the coordinator calls `changes` regularly with the newest topology and proposes the result.
  *
- * const driver = new RebalanceDriver() // every 100 ms or so, and after each commit, on the live voter with the lowest
- * id: const isAlive = (nodeId, incarnation) => … for (const change of driver.changes(topology, isAlive, nowMs))
- * propose(change)
+ * A new coordinator can continue at any point, because all state is in the topology record. Only the waits for failed
+ * nodes begin again. Proposing a change twice is harmless, because each change names the state that it expects.
  *
- * A new coordinator can continue at any point: all state is in the record, except the waits for failed nodes, which
- * start over. Changes may be proposed twice, since each names the state it expects.
- *
- * - Nodes that join are added to the ring, all that join within `joinSettleMs` at once.
+ * - Nodes that join are added to the ring. Joins within `joinSettleMs` of each other share one change.
  * - A leaving node is removed from the ring, and from the record once it holds nothing.
  * - A failed node is removed from the ring after `replaceAfterMs` if enough others are left, and added again when it
  *   returns. It stays on the ring while partitions wait for its return, which happens if the others had no room for
@@ -50,14 +46,14 @@ export type IsAlive = (nodeId: string, incarnation: string) => boolean
 export class RebalanceDriver {
   readonly #options: RebalanceOptions
   readonly #absence: Absence
-  /** Nodes to add to the ring, and when the last of them was first seen. */
-  #joining = ''
-  #joiningMs = 0
+  /** Identifies the processes that wait to be added to the ring. The wait restarts whenever this key changes. */
+  #joiningKey = ''
+  #joiningChangedMs = 0
   #plannedEpoch = -1
   #plannedMs = Number.NEGATIVE_INFINITY
   #proposedMs = Number.NEGATIVE_INFINITY
   /** The last inputs for which nothing had to move. Planning is skipped while they stay the same. */
-  #settled: { readonly topology: Topology; readonly reachable: string } | undefined
+  #lastIdleInputs: { readonly topology: Topology; readonly reachable: string } | undefined
 
   constructor(options: Partial<RebalanceOptions> = {}) {
     this.#options = { ...REBALANCE_DEFAULTS, ...options }
@@ -83,7 +79,7 @@ export class RebalanceDriver {
     if (topology.epoch === this.#plannedEpoch && nowMs - this.#proposedMs < repeatMs) return []
     const changes = this.#nextMoves(topology, isAlive, stops)
     if (ring !== undefined) changes.unshift(ring)
-    changes.push(...emptied(topology))
+    changes.push(...emptyNodeRemovals(topology))
     if (changes.length > 0) {
       this.#plannedEpoch = topology.epoch
       this.#proposedMs = nowMs
@@ -94,9 +90,9 @@ export class RebalanceDriver {
   #nextMoves(topology: Topology, isAlive: IsAlive, stops: Stops): TopologyChange[] {
     const alive = topology.nodes.map(({ nodeId, incarnation }) => isAlive(nodeId, incarnation))
     const reachable = `${alive.join()} ${stops.nodes.join()} ${stops.handoffTargets.join()}`
-    if (this.#settled?.topology === topology && this.#settled.reachable === reachable) return []
+    if (this.#lastIdleInputs?.topology === topology && this.#lastIdleInputs.reachable === reachable) return []
     const moves = nextMoves(topology, this.#options, (node) => alive[node] === true, stops)
-    if (moves.length === 0) this.#settled = { topology, reachable }
+    if (moves.length === 0) this.#lastIdleInputs = { topology, reachable }
     return moves
   }
 
@@ -105,23 +101,28 @@ export class RebalanceDriver {
     const state = new Map(
       nodes.filter((node) => node.state !== 'gone').map((node) => [node.nodeId, node.state]),
     )
-    const listed = new Set(ring.nodes.map(({ nodeId }) => nodeId))
-    const joining = nodes.filter((node) => node.state === 'active' && !listed.has(node.nodeId))
-    const names = joining.map(({ nodeId, incarnation }) => `${nodeId}/${incarnation}`).join()
-    if (names !== this.#joining) {
-      this.#joining = names
-      this.#joiningMs = nowMs
+    const ringNodeIds = new Set(ring.nodes.map(({ nodeId }) => nodeId))
+    const joining = nodes.filter((node) => node.state === 'active' && !ringNodeIds.has(node.nodeId))
+    const joiningKey = joining.map(({ nodeId, incarnation }) => `${nodeId}/${incarnation}`).join()
+    if (joiningKey !== this.#joiningKey) {
+      this.#joiningKey = joiningKey
+      this.#joiningChangedMs = nowMs
     }
-    const joined = joining.length > 0 && nowMs - this.#joiningMs >= this.#options.joinSettleMs
-    const next = (joined ? fullRing(topology, 'keep') : ring.nodes).filter(({ nodeId }) => state.has(nodeId))
-    const left = next.map((node) => (state.get(node.nodeId) === 'leaving' ? { ...node, weight: 0 } : node))
-    const kept = this.#withoutAbsent(topology, left, nowMs)
-    return kept.some(({ weight }) => weight > 0) ? kept : ring.nodes
+    const haveJoinsSettled =
+      joining.length > 0 && nowMs - this.#joiningChangedMs >= this.#options.joinSettleMs
+    const next = (haveJoinsSettled ? fullRing(topology, 'keep') : ring.nodes).filter(({ nodeId }) =>
+      state.has(nodeId),
+    )
+    const withLeaversDrained = next.map((node) =>
+      state.get(node.nodeId) === 'leaving' ? { ...node, weight: 0 } : node,
+    )
+    const remainingNodes = this.#withoutAbsent(topology, withLeaversDrained, nowMs)
+    return remainingNodes.some(({ weight }) => weight > 0) ? remainingNodes : ring.nodes
   }
 
   /**
-   * Removes nodes that have been absent for long, if a group can then place all its copies on the remaining ones. A
-   * group that cannot must not keep the others from being repaired.
+   * Removes long-absent nodes from the ring if at least one affected placement group can then place all its copies. One
+   * group is enough, so that a group with too few nodes does not block the repair of the others.
    */
   #withoutAbsent(topology: Topology, ring: readonly RingNode[], nowMs: number): readonly RingNode[] {
     const isAwaited = (nodeId: string): boolean =>
@@ -140,15 +141,15 @@ export function mayReplace(
   ring: readonly RingNode[],
   gone: readonly RingNode[],
 ): boolean {
-  const stay = ring.filter((node) => !gone.includes(node))
+  const stayingNodes = ring.filter((node) => !gone.includes(node))
   const isRepairable = (group: GroupRecord): boolean =>
     takersOf(ring, group).some((node) => gone.includes(node)) &&
-    takersOf(stay, group).length >= group.replicationFactor
+    takersOf(stayingNodes, group).length >= group.replicationFactor
   return groups.some(isRepairable)
 }
 
 /** The changes that remove leaving nodes which no longer hold a replica or a vote. */
-function emptied({ nodes, partitions, voters }: Topology): TopologyChange[] {
+function emptyNodeRemovals({ nodes, partitions, voters }: Topology): TopologyChange[] {
   return nodes.flatMap(({ nodeId, incarnation, state }, i): TopologyChange[] => {
     if (state !== 'leaving' || voters.some((voter) => voter.nodeId === nodeId)) return []
     return isNamed(partitions, i) ? [] : [{ kind: 'NodeRemoved', process: { nodeId, incarnation } }]

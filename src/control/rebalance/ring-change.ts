@@ -1,6 +1,6 @@
 /**
- * Builds the lists of ring nodes for the requests of operators and of the cluster itself. Each list is the whole next
- * ring. RingChanged names the ring before it, so that two concurrent requests do not undo each other.
+ * Builds the node list of the next ring, for example after a join or a drain. A `RingChanged` change carries the whole
+ * list. It also names the ring that it replaces, so that two concurrent requests do not undo each other.
  */
 
 import type { NodeId } from '../../kernel/ids.ts'
@@ -10,9 +10,11 @@ import type { NodeRecord, RingNode, Topology } from '../../topology/topology.ts'
 /** The change that makes `nodes` the ring, or undefined if they already are. */
 export function ringChange(topology: Topology, nodes: readonly RingNode[]): TopologyChange | undefined {
   const { ring } = topology
-  const text = (list: readonly RingNode[]): string =>
+  const serialize = (list: readonly RingNode[]): string =>
     JSON.stringify(list.map(({ nodeId, weight, zone }) => [nodeId, weight, zone]))
-  return text(nodes) === text(ring.nodes) ? undefined : { kind: 'RingChanged', expected: ring.nodes, nodes }
+  return serialize(nodes) === serialize(ring.nodes)
+    ? undefined
+    : { kind: 'RingChanged', expected: ring.nodes, nodes }
 }
 
 function ringNode({ nodeId, weight, zone }: NodeRecord): RingNode {
@@ -21,42 +23,42 @@ function ringNode({ nodeId, weight, zone }: NodeRecord): RingNode {
 
 /** The ring with all active nodes. Drained nodes stay at weight 0 with `keep`, and otherwise get their weight back. */
 export function fullRing(topology: Topology, drained: 'keep' | 'take back'): RingNode[] {
-  const listed = new Map(topology.ring.nodes.map((node) => [node.nodeId, node]))
-  const present = topology.nodes.filter(({ state }) => state === 'active')
-  const nodes = present.map((node) => {
-    const isDrained = listed.get(node.nodeId)?.weight === 0
+  const ringNodesById = new Map(topology.ring.nodes.map((node) => [node.nodeId, node]))
+  const activeNodes = topology.nodes.filter(({ state }) => state === 'active')
+  const nodes = activeNodes.map((node) => {
+    const isDrained = ringNodesById.get(node.nodeId)?.weight === 0
     return isDrained && drained === 'keep' ? { ...ringNode(node), weight: 0 } : ringNode(node)
   })
   // Members that are briefly absent keep their place. The order is kept, so that an unchanged ring is recognized.
-  const names = new Set(nodes.map(({ nodeId }) => nodeId))
-  const away = topology.ring.nodes.filter(
+  const nodeIds = new Set(nodes.map(({ nodeId }) => nodeId))
+  const failedOrLeaving = topology.ring.nodes.filter(
     ({ nodeId }) =>
-      !names.has(nodeId) &&
+      !nodeIds.has(nodeId) &&
       topology.nodes.some(
         (node) => node.nodeId === nodeId && (node.state === 'failed' || node.state === 'leaving'),
       ),
   )
-  return inOrder(topology, [...nodes, ...away])
+  return inRingOrder(topology, [...nodes, ...failedOrLeaving])
 }
 
 /** The ring with one node drained (weight 0), or with its own weight again. */
 export function drainedRing(topology: Topology, node: NodeRecord, isDrained: boolean): RingNode[] {
   const others = topology.ring.nodes.filter(({ nodeId }) => nodeId !== node.nodeId)
-  return inOrder(topology, [...others, { ...ringNode(node), weight: isDrained ? 0 : node.weight }])
+  return inRingOrder(topology, [...others, { ...ringNode(node), weight: isDrained ? 0 : node.weight }])
 }
 
 /** The ring before its last change. Nodes that joined since stay, with weight 0. */
 export function cancelledRing(topology: Topology): RingNode[] {
   const { nodes, previous } = topology.ring
-  const names = new Set(topology.nodes.filter(({ state }) => state !== 'gone').map(({ nodeId }) => nodeId))
-  const before = previous.filter(({ nodeId }) => names.has(nodeId))
-  const since = nodes.filter(({ nodeId }) => !previous.some((one) => one.nodeId === nodeId))
-  return [...before, ...since.map((node) => ({ ...node, weight: 0 }))]
+  const nodeIds = new Set(topology.nodes.filter(({ state }) => state !== 'gone').map(({ nodeId }) => nodeId))
+  const restoredNodes = previous.filter(({ nodeId }) => nodeIds.has(nodeId))
+  const joinedSince = nodes.filter(({ nodeId }) => !previous.some((oldNode) => oldNode.nodeId === nodeId))
+  return [...restoredNodes, ...joinedSince.map((node) => ({ ...node, weight: 0 }))]
 }
 
 /** Nodes of the current ring in their order, then the others. */
-function inOrder(topology: Topology, nodes: readonly RingNode[]): RingNode[] {
-  const places = new Map<NodeId, number>(topology.ring.nodes.map(({ nodeId }, i) => [nodeId, i]))
-  const place = ({ nodeId }: RingNode): number => places.get(nodeId) ?? Number.MAX_SAFE_INTEGER
-  return [...nodes].sort((a, b) => place(a) - place(b) || (a.nodeId < b.nodeId ? -1 : 1))
+function inRingOrder(topology: Topology, nodes: readonly RingNode[]): RingNode[] {
+  const ringIndexes = new Map<NodeId, number>(topology.ring.nodes.map(({ nodeId }, i) => [nodeId, i]))
+  const ringIndexOf = ({ nodeId }: RingNode): number => ringIndexes.get(nodeId) ?? Number.MAX_SAFE_INTEGER
+  return [...nodes].sort((a, b) => ringIndexOf(a) - ringIndexOf(b) || (a.nodeId < b.nodeId ? -1 : 1))
 }

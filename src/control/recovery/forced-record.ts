@@ -3,9 +3,9 @@
  * (docs/internals/replication.md, "Forced recovery"). It is the only record that no majority has decided. The
  * computation is deterministic, so that each survivor computes the same record from the plan.
  *
- * The lost nodes may have gone on without the survivors. So nothing in the old record is taken for current: every
- * partition starts over from one survivor's copy, and all epochs leap beyond those that the lost nodes can have
- * reached.
+ * The lost nodes may still run elsewhere, and may have changed the topology. The old record therefore cannot be trusted
+ * to be current. Every partition starts over from one survivor's copy, and all epochs jump beyond any value that the
+ * lost nodes can have reached.
  */
 
 import type { Epoch, PartitionEpoch } from '../../kernel/ids.ts'
@@ -31,23 +31,27 @@ export interface RecoveryPlan {
   readonly settings: string | undefined
 }
 
-/** Clients accept only a record later than their own. The lost nodes would need days of rebalancing to get this far. */
+/**
+ * How far the epoch jumps. Clients accept only a higher epoch than they know, so it must exceed the epoch of the lost
+ * nodes, which would need days of rebalancing to get this far.
+ */
 const EPOCH_LEAP = 10_000_000
 /** This leap is smaller, because the partition epoch has only 32 bits in versions and fencing tokens. */
 const PARTITION_EPOCH_LEAP = 100_000
 const EPOCH_DIGITS = 12
-const SETTING = /^(Region|Group|AccessRules|Credential|Alert|Job(Defined|Altered|Dropped))/
+const SETTING_CHANGE_KINDS = /^(Region|Group|AccessRules|Credential|Alert|Job(Defined|Altered|Dropped))/
 /** The encoded settings must fit into a call between nodes. */
 const SETTINGS_BYTES_MAX = 64 * 1024
 
 /** Whether the change is a lasting setting, such as a region or a rule, that does not depend on the nodes. */
 export function isSetting({ kind }: TopologyChange): boolean {
-  return SETTING.test(kind)
+  return SETTING_CHANGE_KINDS.test(kind)
 }
 
 /**
- * The settings among the changes that a voter has accepted, in base64. They may have been decided and acknowledged: a
- * vote is on the disk before that, but the new record only some time after.
+ * Encodes, in base64, the changes of settings that a voter has voted for. Such a change may already have been
+ * acknowledged to the operator although no stored record has it: votes reach the disk before the acknowledgement, and
+ * the new record only afterwards.
  */
 export function acceptedSettings(changes: readonly TopologyChange[]): string | undefined {
   const settings = changes.filter(isSetting)
@@ -55,12 +59,15 @@ export function acceptedSettings(changes: readonly TopologyChange[]): string | u
   return settings.length > 0 && bytes.length <= SETTINGS_BYTES_MAX ? bytes.toString('base64') : undefined
 }
 
-export function forcedRecord(known: Topology, { nonce, survivors, heirs, settings }: RecoveryPlan): Topology {
-  const { topology } = applyAll(known, settings ? decodeChanges(Buffer.from(settings, 'base64')) : [])
+export function forcedRecord(
+  lastTopology: Topology,
+  { nonce, survivors, heirs: newPrimaries, settings }: RecoveryPlan,
+): Topology {
+  const { topology } = applyAll(lastTopology, settings ? decodeChanges(Buffer.from(settings, 'base64')) : [])
   const nodes = nodesOf(topology, survivors)
   const indexes = survivors.map((survivor) => nodes.findIndex((node) => isSameProcess(node, survivor)))
   const partitions = topology.partitions.map((before, p): PartitionRecord => {
-    const primary = indexes[heirs[p] ?? 0] ?? -1
+    const primary = indexes[newPrimaries[p] ?? 0] ?? -1
     const partitionEpoch = (before.partitionEpoch + PARTITION_EPOCH_LEAP) as PartitionEpoch
     return {
       ...before,
@@ -97,18 +104,18 @@ function nodesOf(topology: Topology, survivors: readonly Survivor[]): NodeRecord
   })
   for (const survivor of survivors) {
     if (nodes.some((node) => isSameProcess(node, survivor))) continue
-    const free = nodes.findIndex(({ state }) => state === 'gone')
-    nodes[free < 0 ? nodes.length : free] = { ...survivor, state: 'active' }
+    const freeIndex = nodes.findIndex(({ state }) => state === 'gone')
+    nodes[freeIndex < 0 ? nodes.length : freeIndex] = { ...survivor, state: 'active' }
   }
   return nodes
 }
 
 /** The ring of the survivors. It is also the previous ring, so that cancelling cannot bring the lost nodes back. */
 function ringOf(topology: Topology): RingRecord {
-  const kept = fullRing(topology, 'keep')
+  const ringNodes = fullRing(topology, 'keep')
   const change = ringChange(
     topology,
-    kept.some(({ weight }) => weight > 0) ? kept : fullRing(topology, 'take back'),
+    ringNodes.some(({ weight }) => weight > 0) ? ringNodes : fullRing(topology, 'take back'),
   )
   const outcome = change === undefined ? topology : applyChange(topology, change)
   const { failovers: _, ...ring } = (isRefused(outcome) ? topology : outcome).ring

@@ -1,9 +1,11 @@
 /**
- * Keeps the nodes from before a forced recovery apart from those after it.
+ * In a forced recovery, some nodes continue without the majority of the voters. The other nodes may come back later
+ * with a conflicting history, so the two sides must be kept apart.
  *
- * The cluster keeps its id, so that clients, snapshots and stores go on. But towards each other, nodes name their
- * *lineage*: the id with the last recovery. Nodes of two lineages exchange nothing but their handshakes. The node with
- * the earlier lineage then stops, unless it was prepared for that recovery: then it takes the prepared record.
+ * The cluster keeps its id, so that clients, snapshots and stores keep working. In handshakes, however, nodes send
+ * their *lineage*: the cluster id plus the id of the last recovery. Nodes of different lineages exchange nothing else.
+ * The node with the earlier lineage stops, unless it takes part in that recovery. A participant has prepared the new
+ * topology record in advance, and now adopts it.
  *
  * So a recovery has one commit point: the write of the record to the disk of the node that began it.
  */
@@ -27,7 +29,7 @@ type State =
   | { readonly is: 'shut-out' }
 
 /** For this long a prepared node takes part in no other recovery. */
-const RESERVED_MS = 10_000
+const RESERVATION_MS = 10_000
 
 /** The cluster id that a node gives to other nodes, or '' without a topology. A later lineage sorts higher. */
 export function lineageOf(topology: Topology | undefined): string {
@@ -47,14 +49,14 @@ export class Lineage {
   prepare(record: Topology): void {
     const state = this.#state
     const nowMs = this.#ports.clock.monotonicMs()
-    if (state.is !== 'idle' && (state.is !== 'prepared' || nowMs - state.sinceMs < RESERVED_MS))
+    if (state.is !== 'idle' && (state.is !== 'prepared' || nowMs - state.sinceMs < RESERVATION_MS))
       throw new CacheError('NOT_READY', 'another forced recovery is under way: try again in 10 s')
     this.#state = { is: 'prepared', record, sinceMs: nowMs }
   }
 
   /**
    * Stores and adopts the prepared record.
-   * @throws CacheError NOT_READY if another record was prepared since, or the error of `force`
+   * @throws CacheError NOT_READY if another record was prepared since, or the error of the disk
    */
   async commit(lineage: string): Promise<void> {
     const state = this.#state
@@ -70,24 +72,25 @@ export class Lineage {
    * stops.
    * @returns whether it is a different lineage of this cluster, in which case the stream must not be used
    */
-  meet(nodeId: string, theirs: string): boolean {
+  meet(nodeId: string, peerLineage: string): boolean {
     const topology = this.#ports.topology()
-    const own = lineageOf(topology)
-    if (theirs === own || theirs.split('/')[0] !== topology?.clusterId) return false
+    const ownLineage = lineageOf(topology)
+    if (peerLineage === ownLineage || peerLineage.split('/')[0] !== topology?.clusterId) return false
     const state = this.#state
-    if (theirs < own || state.is === 'writing' || state.is === 'shut-out') return true
-    // `force` reports its own failure.
-    if (state.is === 'prepared' && lineageOf(state.record) === theirs) this.commit(theirs).catch(() => {})
+    if (peerLineage < ownLineage || state.is === 'writing' || state.is === 'shut-out') return true
+    // The error can be ignored here, because a failed write already stops the node.
+    if (state.is === 'prepared' && lineageOf(state.record) === peerLineage)
+      this.commit(peerLineage).catch(() => {})
     else this.#shutOut(nodeId)
     return true
   }
 
-  #shutOut(by: string): void {
+  #shutOut(peerId: string): void {
     this.#state = { is: 'shut-out' }
     this.#ports.failed(
       new CacheError(
         'CONFIGURATION',
-        `this node is shut out: ${by} went on without it after a forced recovery. Move its data directory away and start it again, and it joins as a new node`,
+        `this node is shut out: ${peerId} went on without it after a forced recovery. Move its data directory away and start it again, and it joins as a new node`,
       ),
     )
   }

@@ -1,10 +1,10 @@
-/** Turns what the nodes report about themselves into findings. */
+/** Turns what the nodes report about themselves into findings, the problems that `ringcache cluster check` lists. */
 
 import { type Finding, found } from '../../control/rebalance/findings.ts'
 import { isUp, majorityOf, type Topology } from '../../topology/topology.ts'
 import type { Duplicate } from './duplicate-watch.ts'
 
-/** What only the node itself knows. */
+/** The problems that a node reports because other nodes cannot observe them. */
 export interface ConditionReport {
   /** Why the node's data directory cannot be written. */
   readonly diskFailure?: string | undefined
@@ -48,33 +48,43 @@ function checkDisks(
   isAlive: (nodeId: string) => boolean,
 ): Finding[] {
   const failing = [...reports].filter(([, { diskFailure }]) => diskFailure !== undefined)
-  const ids = failing.map(([nodeId]) => nodeId)
+  const failingIds = failing.map(([nodeId]) => nodeId)
   const [first] = failing
   if (first === undefined) return []
-  const cause = `${ids.join(', ')} cannot write to disk`
+  const cause = `${failingIds.join(', ')} cannot write to disk`
   const remedy = `free some space or repair the disk (${first[0]}: ${first[1].diskFailure})`
-  if (!voters.some(({ nodeId }) => ids.includes(nodeId)))
-    return found('disks-unwritable', ids.length, cause, remedy)
-  const able = voters.filter(
+  if (!voters.some(({ nodeId }) => failingIds.includes(nodeId)))
+    return found('disks-unwritable', failingIds.length, cause, remedy)
+  const workingVoters = voters.filter(
     ({ nodeId }) =>
-      !ids.includes(nodeId) &&
+      !failingIds.includes(nodeId) &&
       isAlive(nodeId) &&
       nodes.some((node) => node.nodeId === nodeId && isUp(node.state)),
   ).length
   const needed = majorityOf(voters.length)
-  const votes = `${cause}, so ${able} of ${voters.length} voters can vote`
-  if (able < needed)
-    return found('voters-unwritable', ids.length, `${votes}, and nothing can be changed or fail over`, remedy)
-  if (able > needed) return found('disks-unwritable', ids.length, votes, remedy)
-  return found('disks-unwritable', ids.length, `${votes}, and the next failure may be an outage`, remedy).map(
-    (finding) => ({ ...finding, unsafe: true }),
-  )
+  const causeWithVotes = `${cause}, so ${workingVoters} of ${voters.length} voters can vote`
+  if (workingVoters < needed)
+    return found(
+      'voters-unwritable',
+      failingIds.length,
+      `${causeWithVotes}, and nothing can be changed or fail over`,
+      remedy,
+    )
+  if (workingVoters > needed) return found('disks-unwritable', failingIds.length, causeWithVotes, remedy)
+  return found(
+    'disks-unwritable',
+    failingIds.length,
+    `${causeWithVotes}, and the next failure may be an outage`,
+    remedy,
+  ).map((finding) => ({ ...finding, unsafe: true }))
 }
 
 function checkDuplicates(reports: ConditionReports): Finding[] {
   const all = [...reports.values()].flatMap(({ duplicates }) => duplicates)
   return [...new Set(all.map(({ nodeId }) => nodeId))].flatMap((nodeId) => {
-    const addresses = new Set(all.flatMap((one) => (one.nodeId === nodeId ? one.addresses : [])))
+    const addresses = new Set(
+      all.flatMap((duplicate) => (duplicate.nodeId === nodeId ? duplicate.addresses : [])),
+    )
     return found(
       'node-duplicated',
       1,
@@ -89,18 +99,19 @@ function checkDuplicates(reports: ConditionReports): Finding[] {
  * findings report it as failed or silent.
  */
 function checkLinks(reports: ConditionReports, isAlive: (nodeId: string) => boolean): Finding[] {
-  const runs = (nodeId: string): boolean =>
+  const isRunning = (nodeId: string): boolean =>
     isAlive(nodeId) ||
     [...reports.values()].some(({ obstacle, unheard }) => obstacle === undefined && !unheard.includes(nodeId))
   const pairs = [...reports].flatMap(([nodeId, { unheard }]) =>
-    unheard.filter(runs).map((other) => [nodeId, other].sort().join(' and ')),
+    unheard.filter(isRunning).map((other) => [nodeId, other].sort().join(' and ')),
   )
-  const cut = [...new Set(pairs)].sort()
-  const more = cut.length > LINKS_NAMED_MAX ? `, and ${cut.length - LINKS_NAMED_MAX} more pairs` : ''
+  const cutPairs = [...new Set(pairs)].sort()
+  const overflowText =
+    cutPairs.length > LINKS_NAMED_MAX ? `, and ${cutPairs.length - LINKS_NAMED_MAX} more pairs` : ''
   return found(
     'links-cut',
-    cut.length,
-    `no connection between ${cut.slice(0, LINKS_NAMED_MAX).join(', between ')}${more}`,
+    cutPairs.length,
+    `no connection between ${cutPairs.slice(0, LINKS_NAMED_MAX).join(', between ')}${overflowText}`,
     'they run, but cannot copy or hand over partitions to each other, so check the network and its firewalls',
   )
 }

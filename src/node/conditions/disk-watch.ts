@@ -1,6 +1,7 @@
 /**
- * Knows whether the data directory takes writes. A voter writes only when the topology changes, so a full disk would
- * otherwise go unnoticed until the failover that needs its vote. `probe` writes without such a change.
+ * Wraps the node's store to track whether the data directory can be written. A voter writes only when the topology
+ * changes, so a full disk could go unnoticed until a failover needs its vote. `probe` makes a test write to find out
+ * earlier.
  */
 
 import type { Clock } from '../../kernel/clock.ts'
@@ -11,7 +12,7 @@ const PROBE_KEY = 'node/probe'
 /** The probe writes a whole block, because a full file system still accepts bytes that fit into a file's last block. */
 const PROBE_BYTES = 4096
 /** A write that takes longer counts as failed. */
-const HANGING_MS = 5000
+const WRITE_TIMEOUT_MS = 5000
 
 export class DiskWatch implements DurableStore {
   readonly #store: DurableStore
@@ -29,8 +30,10 @@ export class DiskWatch implements DurableStore {
   /** Why the disk takes no writes. Undefined if the last write has succeeded. */
   get failure(): string | undefined {
     const [oldest] = this.#pending
-    const hangs = oldest !== undefined && this.#clock.monotonicMs() - oldest.begunMs >= HANGING_MS
-    return this.#failure ?? (hangs ? `a write has not ended for over ${HANGING_MS / 1000} s` : undefined)
+    const hangs = oldest !== undefined && this.#clock.monotonicMs() - oldest.begunMs >= WRITE_TIMEOUT_MS
+    return (
+      this.#failure ?? (hangs ? `a write has not ended for over ${WRITE_TIMEOUT_MS / 1000} s` : undefined)
+    )
   }
 
   /** Brings `failure` up to date. Concurrent calls share one write. Never rejects. */
@@ -53,17 +56,17 @@ export class DiskWatch implements DurableStore {
 
   write(changes: readonly DurableChange[], options: { readonly sync: boolean }): Promise<void> {
     const write = { begunMs: this.#clock.monotonicMs() }
-    const written = this.#store.write(changes, options)
-    const ended = (failure: string | undefined): void => {
+    const completion = this.#store.write(changes, options)
+    const onSettled = (failure: string | undefined): void => {
       this.#pending.delete(write)
       this.#failure = failure
     }
     this.#pending.add(write)
-    written.then(
-      () => ended(undefined),
-      (error: unknown) => ended(toCacheError(error).message),
+    completion.then(
+      () => onSettled(undefined),
+      (error: unknown) => onSettled(toCacheError(error).message),
     )
-    return written
+    return completion
   }
 
   close(): Promise<void> {

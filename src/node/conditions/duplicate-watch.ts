@@ -1,10 +1,10 @@
 /**
  * Detects two running processes with one node id, as after a machine was cloned.
  *
- * Restarts and moves replace one process or address by a new one. With two processes, an earlier one keeps coming back:
- * each stream closes that of the other process, and a process that was replaced starts again at its address. A single
- * return proves nothing, because a greeting (the handshake of a control stream) may arrive late and a node may move
- * back.
+ * The evidence comes from *greetings*, the handshakes of control streams. After a normal restart or move, the old
+ * process or address never greets again. Two duplicates, however, keep displacing each other, so an earlier process or
+ * address reappears. That is called a *return*. Several returns are required, because a single greeting may arrive
+ * late, and a node may move back to its old address.
  *
  * Memory is bounded: for each node id, at most GREETINGS_MAX greetings of the last WINDOW_MS are stored.
  */
@@ -42,7 +42,7 @@ export class DuplicateWatch {
   }
 
   get duplicates(): Duplicate[] {
-    this.#forget()
+    this.#dropExpired()
     return [...this.#greetings].flatMap(([nodeId, greetings]) =>
       greetings.filter(({ isReturn }) => isReturn).length < RETURNS_MIN
         ? []
@@ -52,18 +52,19 @@ export class DuplicateWatch {
 
   /** The process has opened its control stream to this node. */
   greeted({ nodeId, incarnation, address }: Process): void {
-    this.#forget()
+    this.#dropExpired()
     const earlier = this.#greetings.get(nodeId) ?? []
     const last = earlier.at(-1)
     if (last?.incarnation === incarnation) return
     const isReturn = earlier.some(
-      (one) => one.incarnation === incarnation || (one.address === address && address !== last?.address),
+      (previous) =>
+        previous.incarnation === incarnation || (previous.address === address && address !== last?.address),
     )
     const greeting = { nodeId, incarnation, address, atMs: this.#clock.monotonicMs(), isReturn }
     this.#greetings.set(nodeId, [...earlier, greeting].slice(-GREETINGS_MAX))
   }
 
-  #forget(): void {
+  #dropExpired(): void {
     const sinceMs = this.#clock.monotonicMs() - WINDOW_MS
     for (const [nodeId, greetings] of this.#greetings) {
       const recent = greetings.filter(({ atMs }) => atMs >= sinceMs)

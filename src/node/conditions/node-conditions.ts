@@ -1,6 +1,7 @@
 /**
- * Tells other nodes what only this one knows about itself, and gathers their reports: disks that take no writes,
- * processes with one node id, cut links, and the reasons why a start or a rebalance is waiting (R163, R164).
+ * Some problems are visible only to the node that has them: an unwritable disk, two processes with one node id, a cut
+ * link, or the reason why a start or a rebalance waits. This module reports them to other nodes on request, and gathers
+ * the reports of the other nodes (R163, R164).
  *
  * Nothing is sent until somebody asks. Nodes of earlier releases do not know the call, and are left out.
  */
@@ -25,18 +26,18 @@ import { DuplicateWatch } from './duplicate-watch.ts'
 import { startObstacle } from './start-obstacle.ts'
 
 /** The topic of the call between nodes. */
-const CONDITION = 'condition'
+const CONDITION_TOPIC = 'condition'
 const TIMEOUT_MS = 1000
-/** The timeout without a disk probe. It is short, because other commands wait for the `status` call that uses it. */
+/** The timeout of a report without a disk probe. It is short, because many commands wait for it through `status`. */
 const QUICK_TIMEOUT_MS = 300
 /** How long a report waits for the probe of the disk. If the probe takes longer, a later report has its result. */
-const PROBE_MS = 500
+const PROBE_WAIT_MS = 500
 /** A peer that is silent for this long is reported. The time exceeds the pauses that are usual on shared machines. */
 const SILENT_MS = 5000
 /** A rebalance without a commit for this long is reported, even if no cause is known. */
 const STANDSTILL_MS = 6000
-/** A change that takes longer makes this node ask the voters whether they can vote. */
-const DECISION_MS = 1500
+/** If a topology change takes longer than this, the node asks the voters whether their disks can be written. */
+const SLOW_DECISION_MS = 1500
 
 export class NodeConditions implements NodeModule {
   readonly disk: DiskWatch
@@ -58,7 +59,7 @@ export class NodeConditions implements NodeModule {
   }
 
   start(): void {
-    this.#node.control.calls.serve(CONDITION, async (request) => {
+    this.#node.control.calls.serve(CONDITION_TOPIC, async (request) => {
       if ('probe' in request && request.probe === true) await this.#probeDisk()
       return this.#report()
     })
@@ -71,7 +72,7 @@ export class NodeConditions implements NodeModule {
   metrics(families: FamilyBuilder): void {
     families.set('ringcache_disk_writable', Number(this.disk.failure === undefined))
     families.set('ringcache_nodes_duplicated', this.processes.duplicates.length)
-    families.set('ringcache_links_cut', this.#silentPeers().filter(this.#aliveTest()).length)
+    families.set('ringcache_links_cut', this.#silentPeers().filter(this.#createAlivePredicate()).length)
   }
 
   /** Gathers the findings of all nodes, each of which first tests its disk. */
@@ -80,7 +81,7 @@ export class NodeConditions implements NodeModule {
     const ids = topology.nodes.flatMap(({ nodeId, state }) => (state === 'gone' ? [] : nodeId))
     const reports = await this.#gather([...ids, options.nodeId], true)
     const isStill = ports.clock.monotonicMs() - this.#adoptedMs >= STANDSTILL_MS
-    const dangers = checkDangers(topology, reports, this.#aliveTest())
+    const dangers = checkDangers(topology, reports, this.#createAlivePredicate())
     // Without a majority, no node serves and nothing moves. The finding `voters-lost` already explains both.
     if (!control.hasMajority && !control.isRemoved) return dangers
     const unsteady = [...reports.values()].flatMap((report) => report.unsteady)
@@ -90,15 +91,15 @@ export class NodeConditions implements NodeModule {
   /**
    * Gathers the findings that endanger the next failover.
    * @param probe whether the nodes test their disks first
-   * @param asked the nodes to ask. Checks that every node repeats pass only the voters, to limit the traffic.
+   * @param nodesToAsk defaults to all nodes. A periodic check passes only the voters, to limit the traffic.
    */
   async dangers(
     topology: Topology,
     probe: boolean,
-    asked: readonly { readonly nodeId: string }[] = topology.nodes,
+    nodesToAsk: readonly { readonly nodeId: string }[] = topology.nodes,
   ): Promise<Finding[]> {
-    const isAlive = this.#aliveTest()
-    const ids = asked.map(({ nodeId }) => nodeId).filter(isAlive)
+    const isAlive = this.#createAlivePredicate()
+    const ids = nodesToAsk.map(({ nodeId }) => nodeId).filter(isAlive)
     return checkDangers(topology, await this.#gather(ids, probe), isAlive)
   }
 
@@ -109,25 +110,25 @@ export class NodeConditions implements NodeModule {
   async decided<Result>(decision: Promise<Result>): Promise<Result> {
     const { control, ports } = this.#node
     let timer: Timer | undefined
-    let isOver = false
-    const obstructed = new Promise<never>((_, reject) => {
-      const ask = async (): Promise<void> => {
+    let isSettled = false
+    const diskFailure = new Promise<never>((_, reject) => {
+      const checkVoterDisks = async (): Promise<void> => {
         const { topology } = control
         const dangers = topology === undefined ? [] : await this.dangers(topology, false, topology.voters)
         const cause = dangers.find(({ code }) => code === 'voters-unwritable')
         if (cause !== undefined)
           reject(new CacheError('OUTCOME_UNKNOWN', `${messageOf(cause)}. The change may still be made then`))
-        else if (!isOver) askLater()
+        else if (!isSettled) scheduleCheck()
       }
-      const askLater = (): void => {
-        timer = ports.scheduler.after(DECISION_MS, () => void ask().catch(reject))
+      const scheduleCheck = (): void => {
+        timer = ports.scheduler.after(SLOW_DECISION_MS, () => void checkVoterDisks().catch(reject))
       }
-      askLater()
+      scheduleCheck()
     })
     try {
-      return await Promise.race([decision, obstructed])
+      return await Promise.race([decision, diskFailure])
     } finally {
-      isOver = true
+      isSettled = true
       timer?.cancel()
     }
   }
@@ -138,7 +139,7 @@ export class NodeConditions implements NodeModule {
     const answers = await Promise.all(
       [...new Set(nodeIds)].sort().map(async (nodeId) => {
         const reply = await this.#node.control.calls
-          .call(nodeId, CONDITION, { probe }, options)
+          .call(nodeId, CONDITION_TOPIC, { probe }, options)
           .catch(() => ({}))
         return isReport(reply) ? [[nodeId, reply] as const] : []
       }),
@@ -148,7 +149,7 @@ export class NodeConditions implements NodeModule {
 
   #probeDisk(): Promise<void> {
     return new Promise((resolve) => {
-      const timer = this.#node.ports.scheduler.after(PROBE_MS, resolve)
+      const timer = this.#node.ports.scheduler.after(PROBE_WAIT_MS, resolve)
       void this.disk.probe().then(() => {
         timer.cancel()
         resolve()
@@ -187,7 +188,7 @@ export class NodeConditions implements NodeModule {
     )
   }
 
-  #aliveTest(): (nodeId: string) => boolean {
+  #createAlivePredicate(): (nodeId: string) => boolean {
     const alive = this.#node.admin.members().filter(({ liveness }) => liveness === 'alive')
     return (nodeId) => alive.some((member) => member.nodeId === nodeId)
   }
@@ -199,6 +200,6 @@ function isReport(reply: object): reply is ConditionReport {
     Array.isArray(unheard) &&
     Array.isArray(unsteady) &&
     Array.isArray(duplicates) &&
-    duplicates.every((one) => Array.isArray(one?.addresses))
+    duplicates.every((duplicate) => Array.isArray(duplicate?.addresses))
   )
 }

@@ -1,6 +1,7 @@
 /**
- * Tests the disk with a write regularly, for the metric and its alert, and logs why the node does not serve. That line
- * is all that `ringcache start` prints about a wait, and `ringcache up` repeats it.
+ * Runs two periodic checks. It makes a test write, which keeps the metric `ringcache_disk_writable` current. It also
+ * logs any *obstacle*, the reason why the node does not serve. Users of `ringcache start` and `ringcache up` depend on
+ * that log line to learn what the node is waiting for.
  */
 
 import { messageOf } from '../../control/rebalance/findings.ts'
@@ -13,15 +14,15 @@ import { missingLinks } from './start-obstacle.ts'
 
 const TICK_MS = 1000
 const PROBE_TICKS = 30
-const PROBE_FAILING_TICKS = 5
+const FAILED_DISK_PROBE_TICKS = 5
 /** A temporary (`passing`) obstacle is logged only after this many ticks, so that a normal start logs nothing. */
-const PASSING_TICKS = 5
+const TEMPORARY_OBSTACLE_TICKS = 5
 /**
  * A permanent obstacle is logged after this many ticks, because a node with an outdated topology may be wrong about the
  * voters for a moment.
  */
-const PERMANENT_TICKS = 2
-const REPEAT_TICKS = 30
+const PERMANENT_OBSTACLE_TICKS = 2
+const LOG_REPEAT_TICKS = 30
 
 export function conditionsModule(
   node: NodeContext,
@@ -31,8 +32,8 @@ export function conditionsModule(
   let timer: Timer | undefined
   let ticks = 0
   /** `ticks` counts how long there has been any obstacle, and `kindTicks` how long it has been of the current kind. */
-  let seen: { readonly ticks: number; readonly kind: string; readonly kindTicks: number } | undefined
-  let logged: { readonly text: string; readonly tick: number } | undefined
+  let obstacleAge: { readonly ticks: number; readonly kind: string; readonly kindTicks: number } | undefined
+  let lastLogged: { readonly text: string; readonly tick: number } | undefined
 
   const currentObstacle = (): StartObstacle | undefined =>
     conditions.obstacle ??
@@ -40,37 +41,49 @@ export function conditionsModule(
       ? { kind: 'passing', reason: ['some partitions do not serve yet', ...missingLinks(node)].join('; ') }
       : undefined)
 
-  const log = async ({ kind, reason: own }: StartObstacle): Promise<void> => {
+  const logObstacle = async ({ kind, reason: ownReason }: StartObstacle): Promise<void> => {
     const { topology } = control
     const dangers =
       kind === 'passing' && topology !== undefined
         ? await conditions.dangers(topology, false, topology.voters)
         : []
-    const reason = [own, ...dangers.map(messageOf)].join('; ')
+    const reason = [ownReason, ...dangers.map(messageOf)].join('; ')
     const text = `${kind} ${reason}`
-    if (seen?.kind !== kind || (text === logged?.text && ticks - logged.tick < REPEAT_TICKS)) return
-    logged = { text, tick: ticks }
+    if (
+      obstacleAge?.kind !== kind ||
+      (text === lastLogged?.text && ticks - lastLogged.tick < LOG_REPEAT_TICKS)
+    )
+      return
+    lastLogged = { text, tick: ticks }
     ports.log[kind === 'passing' ? 'warn' : 'error'](OBSTRUCTED, { pid: process.pid, kind, reason })
   }
 
   const watchStart = (): void => {
     const obstacle = currentObstacle()
     if (obstacle === undefined) {
-      if (logged !== undefined) ports.log.info(UNOBSTRUCTED, { pid: process.pid })
-      seen = undefined
-      logged = undefined
+      if (lastLogged !== undefined) ports.log.info(UNOBSTRUCTED, { pid: process.pid })
+      obstacleAge = undefined
+      lastLogged = undefined
       return
     }
     const { kind } = obstacle
-    seen = { ticks: (seen?.ticks ?? 0) + 1, kind, kindTicks: seen?.kind === kind ? seen.kindTicks + 1 : 1 }
-    if (kind === 'passing' ? seen.ticks % PASSING_TICKS === 0 : seen.kindTicks >= PERMANENT_TICKS)
-      void log(obstacle)
+    obstacleAge = {
+      ticks: (obstacleAge?.ticks ?? 0) + 1,
+      kind,
+      kindTicks: obstacleAge?.kind === kind ? obstacleAge.kindTicks + 1 : 1,
+    }
+    if (
+      kind === 'passing'
+        ? obstacleAge.ticks % TEMPORARY_OBSTACLE_TICKS === 0
+        : obstacleAge.kindTicks >= PERMANENT_OBSTACLE_TICKS
+    )
+      void logObstacle(obstacle)
   }
 
   return {
     start: () => {
       timer = everyAligned(ports.scheduler, TICK_MS, () => {
-        const period = conditions.disk.failure === undefined ? PROBE_TICKS : PROBE_FAILING_TICKS
+        const period = conditions.disk.failure === undefined ? PROBE_TICKS : FAILED_DISK_PROBE_TICKS
         if (++ticks % period === 0) void conditions.disk.probe()
         watchStart()
       })

@@ -8,15 +8,18 @@ import { isUp, majorityOf, type Topology } from '../../topology/topology.ts'
 import type { NodeContext } from '../node-context.ts'
 
 /** These errors are permanent: another attempt with the same configuration and data directory fails too. */
-const REFUSALS: readonly (ErrorCode | undefined)[] = ['WRONG_CLUSTER', 'UNAUTHENTICATED']
+const PERMANENT_ERROR_CODES: readonly (ErrorCode | undefined)[] = ['WRONG_CLUSTER', 'UNAUTHENTICATED']
 
-/** @returns undefined if the process is a member and reaches a majority of the voters */
+/**
+ * Returns the obstacle, or undefined if the process is a member and reaches a majority of the voters. An obstacle of
+ * the kind `passing` is temporary, and may end without an operator.
+ */
 export function startObstacle(node: NodeContext, isLoading: boolean): StartObstacle | undefined {
   const { control } = node
   const { topology } = control
-  if (topology === undefined) return withoutCluster(node)
-  if (control.isRemoved) return removal(node, topology)
-  if (!control.hasMajority) return withoutMajority(node, topology)
+  if (topology === undefined) return noClusterObstacle(node)
+  if (control.isRemoved) return removalObstacle(node, topology)
+  if (!control.hasMajority) return noMajorityObstacle(node, topology)
   if (isUp(topology.nodes[control.self]?.state)) return undefined
   if (isLoading) return { kind: 'passing', reason: 'it is loading its snapshots' }
   return { kind: 'passing', reason: ['the voters have not admitted it', ...missingLinks(node)].join('; ') }
@@ -24,16 +27,16 @@ export function startObstacle(node: NodeContext, isLoading: boolean): StartObsta
 
 /** Describes each node to which no stream is open, as a part of a log message. */
 export function missingLinks({ control, options }: NodeContext): string[] {
-  const known = [...(control.topology?.nodes ?? []), ...options.nodes]
+  const knownNodes = [...(control.topology?.nodes ?? []), ...options.nodes]
   return control.links
     .filter(({ peer }) => peer === undefined)
     .map(({ address, lastError }) => {
-      const name = known.find((one) => one.address === address)?.nodeId ?? address
+      const name = knownNodes.find((candidate) => candidate.address === address)?.nodeId ?? address
       return `no connection to ${name}${lastError === undefined ? '' : ` (${lastError.message})`}`
     })
 }
 
-function withoutCluster(node: NodeContext): StartObstacle {
+function noClusterObstacle(node: NodeContext): StartObstacle {
   const { links } = node.control
   return {
     kind: links.length > 0 && links.every(isRefused) ? 'refused' : 'passing',
@@ -41,32 +44,35 @@ function withoutCluster(node: NodeContext): StartObstacle {
   }
 }
 
-function removal({ options }: NodeContext, { nodes }: Topology): StartObstacle {
-  const other = nodes.find(({ nodeId, state }) => nodeId === options.nodeId && state !== 'gone')
+function removalObstacle({ options }: NodeContext, { nodes }: Topology): StartObstacle {
+  const replacement = nodes.find(({ nodeId, state }) => nodeId === options.nodeId && state !== 'gone')
   const reason =
-    other === undefined
+    replacement === undefined
       ? 'it was removed from the cluster'
-      : `another process with its node id has taken its place, at ${other.address}`
+      : `another process with its node id has taken its place, at ${replacement.address}`
   return { kind: 'removed', reason }
 }
 
-function withoutMajority(node: NodeContext, { voters }: Topology): StartObstacle {
+function noMajorityObstacle(node: NodeContext, { voters }: Topology): StartObstacle {
   const { control, options } = node
-  const lost = voters.filter(({ nodeId, diskId }) => {
-    const present = nodeId === options.nodeId ? control.diskId : diskOf(control, nodeId)
-    return present !== undefined && present !== diskId
+  const votersWithNewDisk = voters.filter(({ nodeId, diskId }) => {
+    const currentDiskId = nodeId === options.nodeId ? control.diskId : diskOf(control, nodeId)
+    return currentDiskId !== undefined && currentDiskId !== diskId
   })
-  const refusing = voters.filter(({ address }) =>
+  const refusingVoters = voters.filter(({ address }) =>
     control.links.some((link) => link.address === address && isRefused(link)),
   )
   const tolerableLosses = voters.length - majorityOf(voters.length)
   const reason = [
     'it reaches no majority of the voters',
-    ...lost.map(({ nodeId }) => `${nodeId} has another data directory than the one that voted`),
+    ...votersWithNewDisk.map(({ nodeId }) => `${nodeId} has another data directory than the one that voted`),
     ...missingLinks(node),
   ].join('; ')
-  if (lost.length > tolerableLosses) return { kind: 'votes-lost', reason }
-  return { kind: lost.length + refusing.length > tolerableLosses ? 'refused' : 'passing', reason }
+  if (votersWithNewDisk.length > tolerableLosses) return { kind: 'votes-lost', reason }
+  return {
+    kind: votersWithNewDisk.length + refusingVoters.length > tolerableLosses ? 'refused' : 'passing',
+    reason,
+  }
 }
 
 function diskOf(control: ControlPlane, nodeId: string): string | undefined {
@@ -74,5 +80,5 @@ function diskOf(control: ControlPlane, nodeId: string): string | undefined {
 }
 
 function isRefused({ lastError }: Pick<ControlLink, 'lastError'>): boolean {
-  return REFUSALS.includes(lastError?.code)
+  return PERMANENT_ERROR_CODES.includes(lastError?.code)
 }

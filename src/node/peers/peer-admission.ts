@@ -88,9 +88,10 @@ export class PeerAdmission {
     }
     if (!certificate.isServer)
       throw new CacheError('UNAUTHENTICATED', 'the certificate is that of a client, not of a node')
-    const known = this.#ports.addressesOf(hello.nodeId)
-    const isItsOwn = known.length === 0 || known.some((address) => covers(certificate, address))
-    if (!covers(certificate, hello.address) || !isItsOwn)
+    const knownAddresses = this.#ports.addressesOf(hello.nodeId)
+    const matchesKnownAddress =
+      knownAddresses.length === 0 || knownAddresses.some((address) => covers(certificate, address))
+    if (!covers(certificate, hello.address) || !matchesKnownAddress)
       throw new CacheError('UNAUTHENTICATED', 'the certificate does not cover the address of this node')
   }
 }

@@ -2,7 +2,7 @@
  * Manages this node's streams to one other process of its cluster. The `operations` stream carries the log of this
  * node's primaries, the `bulk` stream large values.
  *
- * A link belongs to one process that the topology names. Any other process at that address refuses it.
+ * A link is tied to one process in the topology. If the peer restarts, its new process refuses the link.
  */
 
 import { ByteReader } from '../../kernel/bytes.ts'
@@ -55,7 +55,7 @@ export class PeerLink {
     this.#log = ports.log
     this.#handler = handler
     const target = { nodeId, incarnation, address }
-    const received = (body: Uint8Array, stream: FrameStream): void => this.#received(body, stream)
+    const received = (body: Uint8Array, stream: FrameStream): void => this.#onFrame(body, stream)
     this.#operations = new PeerStream(target, identity, { lane: 'operations' }, ports, {
       opened: () => {},
       received,
@@ -111,7 +111,7 @@ export class PeerLink {
     this.#bulk.close()
   }
 
-  #received(body: Uint8Array, stream: FrameStream): void {
+  #onFrame(body: Uint8Array, stream: FrameStream): void {
     const r = new ByteReader(body, 1)
     switch (body[0]) {
       case FrameType.resume:

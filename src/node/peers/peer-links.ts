@@ -75,7 +75,7 @@ export class PeerLinks implements PeerLinkHandler {
     }
   }
 
-  /** Opens missing links, once the topology is adopted. A process without a role replicates nothing. */
+  /** Opens missing links, once the topology is adopted. A process that is not a member (`self` < 0) needs none. */
   add(topology: Topology, self: number): void {
     if (self < 0 || this.#closed) return
     topology.nodes.forEach((node, index) => {

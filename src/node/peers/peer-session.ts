@@ -1,6 +1,7 @@
 /**
- * Handles a stream that another node opened to this one: its handshake (peer-admission.ts), then its log (lane
- * `operations`) or its large values (`bulk`). Frames of the other lanes go to their handlers.
+ * Handles a stream that another node opened to this node. The handshake (peer-admission.ts) names the stream's *lane*,
+ * its kind of traffic. This class receives the peer's replication log on the lane `operations`, and large values on the
+ * lane `bulk`. It passes the frames of the lanes `control` and `gossip` to their own handlers.
  */
 
 import { type NodeOptions, ownLevels } from '../../control/node-options.ts'
@@ -64,7 +65,7 @@ export class PeerSession implements FrameHandler {
   readonly #remote: Remote
   readonly #ports: PeerSessionPorts
   readonly #admission: PeerAdmission
-  #timer: Timer | undefined
+  #handshakeTimer: Timer | undefined
   #receiver: LogReceiver | undefined
   #closed = false
   #rangeBytes = 0
@@ -76,14 +77,14 @@ export class PeerSession implements FrameHandler {
   /** Who is at the other end. Undefined until it has proved that it may take part. */
   hello: PeerHello | undefined
   /** Set on the lanes gossip and control: receives all frames after PEER_HELLO. */
-  #handler: FrameHandler | undefined
+  #laneHandler: FrameHandler | undefined
 
   constructor(stream: FrameStream, remote: Remote, ports: PeerSessionPorts) {
     this.#stream = stream
     this.#remote = remote
     this.#ports = ports
     this.#admission = new PeerAdmission(remote, ports)
-    this.#timer = ports.scheduler.after(HELLO_TIMEOUT_MS, () =>
+    this.#handshakeTimer = ports.scheduler.after(HELLO_TIMEOUT_MS, () =>
       this.#refuse(new CacheError('PROTOCOL_ERROR', `no handshake within ${HELLO_TIMEOUT_MS} ms`)),
     )
   }
@@ -91,8 +92,8 @@ export class PeerSession implements FrameHandler {
   frame(body: Uint8Array): void {
     if (this.#closed) return
     try {
-      if (this.#handler === undefined) this.#receive(body)
-      else this.#handler.frame(body)
+      if (this.#laneHandler === undefined) this.#receive(body)
+      else this.#laneHandler.frame(body)
     } catch (error) {
       this.#refuse(toCacheError(error))
     }
@@ -111,8 +112,8 @@ export class PeerSession implements FrameHandler {
   }
 
   /**
-   * This node has adopted a topology. The peer's log is accepted if the peer is part of it, and no longer if it was
-   * removed.
+   * Called when this node has adopted a topology. Starts to accept the peer's log if the topology lists the peer, and
+   * closes the stream if the peer was removed.
    */
   adopted(plane: DataPlane): void {
     const { hello } = this
@@ -141,7 +142,7 @@ export class PeerSession implements FrameHandler {
   #receive(body: Uint8Array): void {
     if (this.hello === undefined) {
       const peer = this.#admission.receive(body, (challenge) => this.#stream.send(challenge))
-      if (peer !== undefined) this.#greet(peer.hello, peer.prove)
+      if (peer !== undefined) this.#completeHandshake(peer.hello, peer.prove)
       return
     }
     const r = new ByteReader(body, 1)
@@ -170,7 +171,7 @@ export class PeerSession implements FrameHandler {
         if (body[0] === FrameType.syncRange) this.#throttleRanges(body.length)
         return
       case FrameType.stage:
-        this.#stage(r, body)
+        this.#receiveValueChunk(r, body)
         return
       case FrameType.stageDrop: {
         const plane = this.#ports.dataPlane()
@@ -190,7 +191,7 @@ export class PeerSession implements FrameHandler {
     this.#ports.scheduler.nextTurn(() => this.#stream.resume())
   }
 
-  #greet(hello: PeerHello, prove: Prove | undefined): void {
+  #completeHandshake(hello: PeerHello, prove: Prove | undefined): void {
     const { options, incarnation } = this.#ports
     const version = negotiate(hello.versionMin, hello.versionMax)
     if (hello.clusterName !== options.clusterName) {
@@ -202,9 +203,9 @@ export class PeerSession implements FrameHandler {
     if (hello.targetNodeId !== '' && hello.targetNodeId !== options.nodeId) {
       throw new CacheError('CONFIGURATION', `this is node ${options.nodeId}, not ${hello.targetNodeId}`)
     }
-    // Safety does not rest on this check alone: a process without a role accepts no log, and one with a role is fenced
-    // by epochs later than those that named its predecessor. An immediate refusal tells the peer that its topology is
-    // outdated.
+    // The peer wants an earlier process of this node. Refusing at once tells the peer that its topology is outdated.
+    // Safety does not depend on this check: this process accepts no log before it is a member, and afterwards its newer
+    // epochs fence off records that were meant for the earlier process.
     if (hello.targetIncarnation !== '' && hello.targetIncarnation !== incarnation) {
       throw new CacheError('UNAVAILABLE', `${options.nodeId} was started again: this is another process`)
     }
@@ -215,7 +216,7 @@ export class PeerSession implements FrameHandler {
         throw new CacheError('NOT_READY', 'a forced recovery has parted the two nodes')
       // Send a welcome, because it is authenticated and an error frame is not. The peer learns from it whether to adopt
       // this node's history or to stop.
-      this.#welcome(version, this.#ports.diskId() ?? '', prove)
+      this.#sendWelcome(version, this.#ports.diskId() ?? '', prove)
       this.close()
       return
     }
@@ -229,31 +230,31 @@ export class PeerSession implements FrameHandler {
     const diskId = this.#ports.diskId()
     if (diskId === undefined) throw new CacheError('NOT_READY', `${options.nodeId} is still opening its data`)
     this.hello = hello
-    this.#timer?.cancel()
+    this.#handshakeTimer?.cancel()
     this.#ports.admitted(this, hello)
     if (hello.lane === 'gossip') {
-      this.#handler = this.#ports.gossip(this.#stream, hello, prove)
+      this.#laneHandler = this.#ports.gossip(this.#stream, hello, prove)
       return
     }
-    this.#welcome(version, diskId, prove)
+    this.#sendWelcome(version, diskId, prove)
     // A node dials itself if a list of addresses contains its own, and the welcome lets it notice that. Further frames
     // are refused, because they could be this node's own frames, reflected by an attacker.
     if (hello.incarnation === incarnation) {
       this.close()
       return
     }
-    if (hello.lane === 'control') this.#handler = this.#ports.control(this.#stream, hello)
+    if (hello.lane === 'control') this.#laneHandler = this.#ports.control(this.#stream, hello)
     else if (plane !== undefined) this.adopted(plane)
   }
 
-  #welcome(version: number, diskId: string, prove: Prove | undefined): void {
+  #sendWelcome(version: number, diskId: string, prove: Prove | undefined): void {
     const { options, incarnation } = this.#ports
-    const own = { nodeId: options.nodeId, incarnation, diskId, levels: ownLevels(options) }
-    const known = { clusterId: this.#ports.lineage(), epoch: this.#ports.epoch() }
-    this.#stream.send(encodePeerWelcome({ version, ...own, ...known }, prove))
+    const identity = { nodeId: options.nodeId, incarnation, diskId, levels: ownLevels(options) }
+    const clusterState = { clusterId: this.#ports.lineage(), epoch: this.#ports.epoch() }
+    this.#stream.send(encodePeerWelcome({ version, ...identity, ...clusterState }, prove))
   }
 
-  #stage(r: ByteReader, body: Uint8Array): void {
+  #receiveValueChunk(r: ByteReader, body: Uint8Array): void {
     const plane = this.#ports.dataPlane()
     const node = plane === undefined ? -1 : this.#peerIndex(plane)
     if (plane === undefined || node < 0) return
@@ -276,7 +277,7 @@ export class PeerSession implements FrameHandler {
   #refuse(error: CacheError): void {
     if (this.#closed) return
     const { log } = this.#ports
-    // These refusals are no fault of the peer: it does not know the newer state yet.
+    // UNAVAILABLE and NOT_READY are normal while nodes restart, so they are logged only at debug level.
     const report = error.code === 'UNAVAILABLE' || error.code === 'NOT_READY' ? log.debug : log.warn
     report.call(log, 'a stream of a peer was refused', {
       node: this.hello?.nodeId,
@@ -301,8 +302,8 @@ export class PeerSession implements FrameHandler {
   #end(error?: CacheError): void {
     if (this.#closed) return
     this.#closed = true
-    this.#handler?.closed(error)
-    this.#timer?.cancel()
+    this.#laneHandler?.closed(error)
+    this.#handshakeTimer?.cancel()
     this.#receiver?.close()
     if (this.#stagingIndex >= 0)
       this.#ports.dataPlane()?.replicator.largeValuesIn.dropSender(this.#stagingIndex)

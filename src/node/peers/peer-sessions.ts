@@ -55,6 +55,8 @@ export class PeerSessions {
 /** The addresses in the topology, or those in the configuration if the topology does not name the node. */
 function addressesOf({ control, options }: NodeContext, nodeId: string): readonly string[] {
   const hasId = (node: { readonly nodeId: string }): boolean => node.nodeId === nodeId
-  const recorded = control.topology?.nodes.filter((node) => hasId(node) && node.state !== 'gone') ?? []
-  return (recorded.length > 0 ? recorded : options.nodes.filter(hasId)).map(({ address }) => address)
+  const topologyEntries = control.topology?.nodes.filter((node) => hasId(node) && node.state !== 'gone') ?? []
+  return (topologyEntries.length > 0 ? topologyEntries : options.nodes.filter(hasId)).map(
+    ({ address }) => address,
+  )
 }

@@ -25,7 +25,7 @@ export function copyOf(spares: SpareCopies, partition: number): Copy | null {
  * Reports this node's copies to other nodes, so that a partition that lost its majority starts over from the best copy.
  */
 export function copiesModule(node: NodeContext): NodeModule {
-  const answer = async (request: object): Promise<CopiesReply> => {
+  const reportCopies = async (request: object): Promise<CopiesReply> => {
     const { from, to, withStops } = request as CopiesRequest
     const { incarnation, dataPlane } = node
     const copies = dataPlane?.topology.partitions.slice(from, to).flatMap((_, i) => {
@@ -37,15 +37,15 @@ export function copiesModule(node: NodeContext): NodeModule {
     })
     return { incarnation, copies: copies ?? [] }
   }
-  const confirm = async (request: object): Promise<object> => {
+  const markComplete = async (request: object): Promise<object> => {
     for (const copy of (request as CompleteCopies).copies)
       node.dataPlane?.replicator.spares.confirm(copy.partition, copy, copy.partitionEpoch)
     return {}
   }
   return {
     start() {
-      node.control.calls.serve(COPIES, answer)
-      node.control.calls.serve(COMPLETE_COPIES, confirm)
+      node.control.calls.serve(COPIES, reportCopies)
+      node.control.calls.serve(COMPLETE_COPIES, markComplete)
     },
   }
 }
@@ -53,18 +53,20 @@ export function copiesModule(node: NodeContext): NodeModule {
 /**
  * Chooses the longest log of each partition, as an ordinary failover does. Among equal copies, the node with the fewest
  * primaries so far wins.
- * @param held the copies, indexed by surviving node and then by partition
+ * @param copiesBySurvivor the copies, indexed by surviving node and then by partition
  * @returns in `newPrimaries`, the index of the survivor that becomes the new primary of each partition
  */
-export function bestCopies(held: readonly (readonly (Copy | null)[])[]): {
+export function bestCopies(copiesBySurvivor: readonly (readonly (Copy | null)[])[]): {
   readonly newPrimaries: number[]
   readonly counts: Omit<ForceRecoveryReply, 'survivors' | 'lost'>
 } {
   const counts = { fromMemory: 0, fromSnapshots: 0, empty: 0 }
-  const survivors = held.map((copies, index) => ({ copies, index, primaries: 0 }))
-  const newPrimaries = (held[0] ?? []).map((_, p) => {
-    const newPrimary = survivors.reduce((best, one) =>
-      (compare(one.copies[p], best.copies[p]) || best.primaries - one.primaries) > 0 ? one : best,
+  const survivors = copiesBySurvivor.map((copies, index) => ({ copies, index, primaries: 0 }))
+  const newPrimaries = (copiesBySurvivor[0] ?? []).map((_, p) => {
+    const newPrimary = survivors.reduce((best, candidate) =>
+      (compareLogEnds(candidate.copies[p], best.copies[p]) || best.primaries - candidate.primaries) > 0
+        ? candidate
+        : best,
     )
     newPrimary.primaries++
     const source = newPrimary.copies[p]?.[2]
@@ -74,7 +76,7 @@ export function bestCopies(held: readonly (readonly (Copy | null)[])[]): {
   return { newPrimaries, counts }
 }
 
-function compare(a: Copy | null | undefined, b: Copy | null | undefined): number {
+function compareLogEnds(a: Copy | null | undefined, b: Copy | null | undefined): number {
   if (!a || !b) return Number(Boolean(a)) - Number(Boolean(b))
   return a[0] - b[0] || a[1] - b[1]
 }

@@ -34,9 +34,10 @@ export interface ForcedRecoveryPorts {
   isLoading(): boolean
 }
 
-interface Report {
+interface SurveyReply {
   readonly node: Survivor
   readonly hasMajority: boolean
+  /** The encoded changes of settings that the node has voted for, but that its topology does not contain yet. */
   readonly settings: string | undefined
   /** The node's copy of each partition, or null where it has no copy. */
   readonly copies: readonly (Copy | null)[]
@@ -48,12 +49,12 @@ interface SurveyRequest {
   readonly from: number
 }
 
-const SURVEY = 'recovery.survey'
-const CHECK = 'recovery.check'
-const PREPARE = 'recovery.prepare'
+const SURVEY_TOPIC = 'recovery.survey'
+const CHECK_DISK_TOPIC = 'recovery.check'
+const PREPARE_TOPIC = 'recovery.prepare'
 /** Partitions per answer, so that it fits a call between nodes. */
-const PAGE = 4096
-const CALL = { timeoutMs: 2000 }
+const PARTITIONS_PER_PAGE = 4096
+const CALL_OPTIONS = { timeoutMs: 2000 }
 
 export class ForcedRecovery implements Partial<AdminApi> {
   readonly #node: NodeContext
@@ -63,34 +64,42 @@ export class ForcedRecovery implements Partial<AdminApi> {
     this.#node = node
     this.#ports = ports
     // The casts hold because only `forceRecovery` of an admitted node sends these topics.
-    node.control.calls.serve(SURVEY, async (question) => this.#report(question as SurveyRequest))
-    node.control.calls.serve(CHECK, () => this.#checkDisk())
-    node.control.calls.serve(PREPARE, async (plan) => this.#prepare(plan as RecoveryPlan))
+    node.control.calls.serve(SURVEY_TOPIC, async (request) => this.#report(request as SurveyRequest))
+    node.control.calls.serve(CHECK_DISK_TOPIC, () => this.#checkDisk())
+    node.control.calls.serve(PREPARE_TOPIC, async (plan) => this.#prepare(plan as RecoveryPlan))
   }
 
   async forceRecovery({ dryRun }: ForceRecoveryRequest): Promise<ForceRecoveryReply> {
     const { admin, control, options, ports } = this.#node
     const topology = requireTopology(admin)
     const members = topology.nodes.filter(({ state }) => state !== 'gone')
-    const names = new Set<string>([...members, ...topology.voters].map(({ nodeId }) => nodeId))
-    names.delete(options.nodeId)
-    const reports = await this.#surveyAll([...names], topology)
-    const [own, ...others] = reports
+    const otherNodeIds = new Set<string>([...members, ...topology.voters].map(({ nodeId }) => nodeId))
+    otherNodeIds.delete(options.nodeId)
+    const reports = await this.#surveyAll([...otherNodeIds], topology)
+    const [ownReport, ...others] = reports
     const { newPrimaries, counts } = bestCopies(reports.map(({ copies }) => copies))
     const survivors = reports.map(({ node }): string => node.nodeId)
-    const reply = { survivors, lost: [...names].filter((name) => !survivors.includes(name)), ...counts }
+    const reply = {
+      survivors,
+      lost: [...otherNodeIds].filter((name) => !survivors.includes(name)),
+      ...counts,
+    }
     // Disks are checked in a separate step. If one node failed during PREPARE, the survivors that had already prepared
     // would refuse further attempts for a while.
-    await Promise.all(survivors.map((nodeId) => control.calls.call(nodeId, CHECK, {}, CALL)))
+    await Promise.all(
+      survivors.map((nodeId) => control.calls.call(nodeId, CHECK_DISK_TOPIC, {}, CALL_OPTIONS)),
+    )
     if (dryRun) return reply
     const plan: RecoveryPlan = {
       epoch: topology.epoch,
       nonce: randomHex(ports.random, 8),
-      survivors: [own.node, ...others.map(({ node }) => node)],
+      survivors: [ownReport.node, ...others.map(({ node }) => node)],
       heirs: newPrimaries,
       settings: reports.find(({ settings }) => settings !== undefined)?.settings,
     }
-    await Promise.all(survivors.map((nodeId) => control.calls.call(nodeId, PREPARE, plan, CALL)))
+    await Promise.all(
+      survivors.map((nodeId) => control.calls.call(nodeId, PREPARE_TOPIC, plan, CALL_OPTIONS)),
+    )
     await control.lineage.commit(lineageOf(forcedRecord(topology, plan)))
     ports.log.warn('the recovery of the cluster was forced', { ...reply })
     return reply
@@ -101,33 +110,42 @@ export class ForcedRecovery implements Partial<AdminApi> {
     others: readonly string[],
     topology: Topology,
     mayWait = true,
-  ): Promise<[Report, ...Report[]]> {
+  ): Promise<[SurveyReply, ...SurveyReply[]]> {
     const { options, ports } = this.#node
-    const [own, ...answers] = await Promise.all(
+    const [ownReport, ...answers] = await Promise.all(
       [options.nodeId, ...others].map((id) => this.#survey(id, topology)),
     )
-    if (own === undefined) throw new CacheError('NOT_READY', `${options.nodeId} is stalled: try again`)
-    const reports: [Report, ...Report[]] = [own, ...answers.filter((report) => report !== undefined)]
+    if (ownReport === undefined) throw new CacheError('NOT_READY', `${options.nodeId} is stalled: try again`)
+    const reports: [SurveyReply, ...SurveyReply[]] = [
+      ownReport,
+      ...answers.filter((report) => report !== undefined),
+    ]
     const { voters } = topology
-    const present = voters.filter(({ diskId }) => reports.some(({ node }) => node.diskId === diskId))
-    const lacksVoters = present.length < majorityOf(voters.length)
+    const answeringVoters = voters.filter(({ diskId }) => reports.some(({ node }) => node.diskId === diskId))
+    const lacksVoters = answeringVoters.length < majorityOf(voters.length)
     if (lacksVoters && !reports.some(({ hasMajority }) => hasMajority)) return reports
     if (!lacksVoters || !mayWait)
       throw invalidArgument(
         'a majority of the voters answers, so there is nothing to force: see `ringcache cluster check`',
       )
-    // Either the majority was lost a moment ago, or another survivor still reaches it.
+    // Too few voters answered, yet a survivor reports a majority. Its contact may just not have expired, so wait for
+    // that and ask once more.
     await sleep(ports.scheduler, SELF_FENCING_AFTER_MS)
     return this.#surveyAll(others, topology, false)
   }
 
   /** @returns undefined if the node does not answer */
-  async #survey(nodeId: string, { epoch, partitions }: Topology): Promise<Report | undefined> {
-    let report: Report | undefined
+  async #survey(nodeId: string, { epoch, partitions }: Topology): Promise<SurveyReply | undefined> {
+    let report: SurveyReply | undefined
     try {
-      for (let from = 0; from < partitions.length; from += PAGE) {
+      for (let from = 0; from < partitions.length; from += PARTITIONS_PER_PAGE) {
         // The cast is safe, because the reply comes from `#report` on the other node.
-        const page = (await this.#node.control.calls.call(nodeId, SURVEY, { epoch, from }, CALL)) as Report
+        const page = (await this.#node.control.calls.call(
+          nodeId,
+          SURVEY_TOPIC,
+          { epoch, from },
+          CALL_OPTIONS,
+        )) as SurveyReply
         report = { ...page, copies: [...(report?.copies ?? []), ...page.copies] }
       }
       return report
@@ -140,7 +158,7 @@ export class ForcedRecovery implements Partial<AdminApi> {
     }
   }
 
-  #report({ epoch, from }: SurveyRequest): Report {
+  #report({ epoch, from }: SurveyRequest): SurveyReply {
     const { control, dataPlane, options } = this.#node
     if (!isInLevel(ownLevels(options).max, 'forcedRecovery'))
       throw new CacheError('UNSUPPORTED', 'the feature level is too low')
@@ -152,7 +170,9 @@ export class ForcedRecovery implements Partial<AdminApi> {
     if (this.#ports.isLoading() || dataPlane === undefined)
       throw new CacheError('NOT_READY', `${options.nodeId} is loading its snapshots: try again shortly`)
     const { spares } = dataPlane.replicator
-    const copies = topology.partitions.slice(from, from + PAGE).map((_, i) => copyOf(spares, from + i))
+    const copies = topology.partitions
+      .slice(from, from + PARTITIONS_PER_PAGE)
+      .map((_, i) => copyOf(spares, from + i))
     const settings = acceptedSettings(control.acceptedChanges())
     return { node: control.ownRecord(topology), hasMajority: control.hasMajority, settings, copies }
   }

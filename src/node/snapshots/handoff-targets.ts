@@ -1,8 +1,9 @@
 /**
- * Finds the nodes that take the last copies of a node that stops (docs/internals/replication.md, "Orderly stops").
+ * A node that stops may hold the last copy of a partition. This file finds a *handoff target*, another node that takes
+ * the partition (docs/internals/replication.md, "Orderly stops").
  *
- * The stopping node offers each such partition to a node that stays. That node takes it only if it has the room, so
- * that a hand-over evicts nothing. It reserves the room for the partition, because other nodes may be stopping at the
+ * The stopping node offers the partition to a node that stays. The receiver accepts only if it has enough free memory,
+ * so that a handoff evicts nothing. The receiver also reserves that memory, because other nodes may be stopping at the
  * same time.
  *
  * Memory is bounded: each side has one entry for each partition, and the stopping node one for each other node.
@@ -28,11 +29,11 @@ interface OfferReply {
   readonly taken: readonly number[]
 }
 
-const CALL = { timeoutMs: 5000 }
+const CALL_OPTIONS = { timeoutMs: 5000 }
 /** The maximum number of partitions in one call. The remaining partitions follow in later calls. */
 const PARTITIONS_PER_CALL_MAX = 2048
 /**
- * A node takes partitions up to this share of its memory for entries. The rest is for the writes that arrive meanwhile.
+ * A receiver fills at most this share of its memory for entries. The rest is for client writes during the handoff.
  */
 const ROOM_SHARE = 0.9
 
@@ -40,40 +41,40 @@ const ROOM_SHARE = 0.9
 export class HandoffTargets {
   readonly #plane: DataPlane
   readonly #calls: Pick<NodeCalls, 'call'>
-  readonly #answered: () => void
+  readonly #onReply: () => void
   /** The node that has agreed to take each partition. */
   readonly #targets = new Map<number, NodeIndex>()
   readonly #awaitingReply = new Set<NodeIndex>()
   readonly #fullNodes = new Set<NodeIndex>()
 
-  constructor(plane: DataPlane, calls: Pick<NodeCalls, 'call'>, answered: () => void) {
+  constructor(plane: DataPlane, calls: Pick<NodeCalls, 'call'>, onReply: () => void) {
     this.#plane = plane
     this.#calls = calls
-    this.#answered = answered
+    this.#onReply = onReply
   }
 
   /**
    * Offers the partitions that have no handoff target yet.
    * @param partitions the partitions that would be lost without this node
-   * @param able the nodes that may become handoff targets
+   * @param eligibleNodes the nodes that may become handoff targets
    * @returns in `targets` the targets that have agreed but do not receive a copy yet, and in `kept` the partitions that
    *   no node takes
    */
   seek(
     partitions: readonly number[],
-    able: readonly NodeIndex[],
+    eligibleNodes: readonly NodeIndex[],
   ): { readonly targets: readonly HandoffTarget[]; readonly kept: ReadonlySet<number> } {
     const targets: HandoffTarget[] = []
     const kept = new Set<number>()
     const offers = new Map<NodeIndex, number[]>()
-    const open = able.filter((node) => !this.#fullNodes.has(node))
+    const nodesWithRoom = eligibleNodes.filter((node) => !this.#fullNodes.has(node))
     for (const partition of partitions) {
       const handoffTarget = this.#targets.get(partition)
-      if (handoffTarget !== undefined && able.includes(handoffTarget)) {
+      if (handoffTarget !== undefined && eligibleNodes.includes(handoffTarget)) {
         if (!this.#holders(partition).includes(handoffTarget)) targets.push([partition, handoffTarget])
         continue
       }
-      const node = this.#choose(partition, open)
+      const node = this.#choose(partition, nodesWithRoom)
       if (node === undefined) kept.add(partition)
       else if (offers.get(node)?.push(partition) === undefined) offers.set(node, [partition])
     }
@@ -101,13 +102,15 @@ export class HandoffTargets {
    * Chooses a target, preferably in the partition's placement group. The choice is deterministic, so two stopping nodes
    * that share a partition offer it to the same node.
    */
-  #choose(partition: number, open: readonly NodeIndex[]): NodeIndex | undefined {
+  #choose(partition: number, nodesWithRoom: readonly NodeIndex[]): NodeIndex | undefined {
     const { topology } = this.#plane
     const group = groupOfPartition(topology, partition)
-    const takers = group === undefined ? [] : takersOf(topology.ring.nodes, group)
-    const own = open.filter((node) => takers.some(({ nodeId }) => nodeId === topology.nodes[node]?.nodeId))
-    const choice = own.length > 0 ? own : open
-    return choice[partition % choice.length]
+    const groupNodes = group === undefined ? [] : takersOf(topology.ring.nodes, group)
+    const groupCandidates = nodesWithRoom.filter((node) =>
+      groupNodes.some(({ nodeId }) => nodeId === topology.nodes[node]?.nodeId),
+    )
+    const candidates = groupCandidates.length > 0 ? groupCandidates : nodesWithRoom
+    return candidates[partition % candidates.length]
   }
 
   async #offer(node: NodeIndex, offered: readonly number[]): Promise<void> {
@@ -118,7 +121,7 @@ export class HandoffTargets {
       incarnation: topology.nodes[replicator.self]?.incarnation ?? '',
       partitions: offered.map((partition) => [partition, bytesOf(this.#plane, partition)]),
     }
-    const taken = await this.#calls.call(topology.nodes[node]?.nodeId ?? '', OFFER, offer, CALL).then(
+    const taken = await this.#calls.call(topology.nodes[node]?.nodeId ?? '', OFFER, offer, CALL_OPTIONS).then(
       // The cast is safe, because the reply comes from `HandoffReceiver`.
       (reply) => (reply as OfferReply).taken,
       // UNSUPPORTED counts as a refusal: that node runs an earlier release, or has snapshots disabled.
@@ -128,34 +131,36 @@ export class HandoffTargets {
     if (taken === undefined) return
     for (const partition of taken) this.#targets.set(partition, node)
     if (taken.length < offered.length) this.#fullNodes.add(node)
-    this.#answered()
+    this.#onReply()
   }
 }
 
 /** Runs on a node that stays: accepts the offered partitions that fit into its memory. */
 export class HandoffReceiver {
   /** The memory reserved for each accepted partition, with the process that offered it. */
-  readonly #taken = new Map<number, { readonly incarnation: string; readonly bytes: number }>()
+  readonly #reservations = new Map<number, { readonly incarnation: string; readonly bytes: number }>()
 
   answer({ incarnation, partitions }: Offer, plane: DataPlane | undefined): OfferReply {
     if (plane === undefined) return { taken: [] }
-    const up = new Set<string>(
-      plane.topology.nodes.flatMap((one) => (isUp(one.state) ? one.incarnation : [])),
+    const runningIncarnations = new Set<string>(
+      plane.topology.nodes.flatMap((entry) => (isUp(entry.state) ? entry.incarnation : [])),
     )
-    const lacking = (partition: number, bytes: number): number =>
+    const bytesStillNeeded = (partition: number, bytes: number): number =>
       Math.max(0, bytes - bytesOf(plane, partition))
     const { heldBytes, roomBytes } = plane.replicator.room.measure()
     let freeBytes = ROOM_SHARE * roomBytes - heldBytes
-    for (const [partition, one] of this.#taken) {
-      if (up.has(one.incarnation)) freeBytes -= lacking(partition, one.bytes)
-      else this.#taken.delete(partition)
+    for (const [partition, entry] of this.#reservations) {
+      if (runningIncarnations.has(entry.incarnation)) freeBytes -= bytesStillNeeded(partition, entry.bytes)
+      else this.#reservations.delete(partition)
     }
     const taken: number[] = []
     for (const [partition, bytes] of partitions) {
-      const moreBytes = lacking(partition, bytes) - lacking(partition, this.#taken.get(partition)?.bytes ?? 0)
+      const moreBytes =
+        bytesStillNeeded(partition, bytes) -
+        bytesStillNeeded(partition, this.#reservations.get(partition)?.bytes ?? 0)
       if (moreBytes > Math.max(0, freeBytes)) continue
       freeBytes -= moreBytes
-      this.#taken.set(partition, { incarnation, bytes })
+      this.#reservations.set(partition, { incarnation, bytes })
       taken.push(partition)
     }
     return { taken }

@@ -6,14 +6,16 @@
  * opening ─► loading ─► running ─► closed
  *    └────────────────────▲  (the store can't be opened: retried each interval)
  * ```
- * - The node asks for a role only from `running` on. Loading is finished by then and affects no role.
- * - An interval without changes writes nothing. Neither does a node whose loaded data is not confirmed yet: its newest
- *   snapshot holds more than the node does. A stop always writes. It removes no snapshot, and a start takes each
- *   partition from the newest one that has it.
- * - An error fails only the current snapshot, and the node keeps serving. The error is logged once until it changes or
- *   is over. The same holds for a disk that hangs, which start (start-limit.ts) and stop (last-snapshot.ts) tell from a
- *   slow one. A stop ends with an error if its snapshot was not saved, or if the remaining cluster loses data through
- *   it (shutdown-handoff.ts).
+ * The node asks to join the cluster only in the state `running`, so loading never touches a replica that is in use. A
+ * loaded partition is *unconfirmed* until the cluster uses it, by comparing it with the primary or restarting from it.
+ *
+ * A periodic snapshot is skipped if nothing has changed. It is also skipped while partitions are unconfirmed, because
+ * it would lack them. A shutdown snapshot is written even then. That is safe, because a stop removes no older snapshot,
+ * and a start takes each partition from the newest snapshot that has it.
+ *
+ * An error or a hanging disk fails only the current snapshot, and the node keeps serving. A repeated error is logged
+ * once. start-limit.ts and last-snapshot.ts tell a hanging disk from a slow disk. A stop ends with an error if its
+ * snapshot was not saved, or if the remaining cluster loses data (shutdown-handoff.ts).
  */
 
 import type { NodeCalls } from '../../control/node-calls.ts'
@@ -57,7 +59,7 @@ export interface NodeSnapshotsPorts extends ShutdownHandoffPorts {
   readonly calls: Pick<NodeCalls, 'call' | 'serve'>
   readonly brokenRules?: BrokenRules | undefined
   plane(): DataPlane | undefined
-  /** Announces the loaded partitions once loading is complete, and again when fewer of them remain unused. */
+  /** Announces the unconfirmed partitions once loading is complete, and again whenever their number changes. */
   loaded(partitions: readonly LoadedPosition[]): void
 }
 
@@ -79,13 +81,13 @@ export interface SnapshotStatus {
  * The time limits for opening and loading while other nodes serve. Their sum is less than the time after which the
  * cluster replaces an absent node.
  */
-const OPEN_MS = 8000
-const LOAD_MS = 20_000
+const OPEN_TIMEOUT_MS = 8000
+const LOAD_TIMEOUT_MS = 20_000
 /** The share of `snapshots.stopTimeout` that the handoff leaves for saving the last changes. */
-const REST_SHARE = 0.25
+const FINAL_SAVE_SHARE = 0.25
 /**
  * The share of `snapshots.stopTimeout` for recording in the topology which partitions only this node's snapshot has. It
- * is taken out of `REST_SHARE`.
+ * is taken out of `FINAL_SAVE_SHARE`.
  */
 const RECORD_SHARE = 0.05
 /** The shortest pause between the end of a snapshot and the start of the next. */
@@ -95,10 +97,10 @@ const PAUSE_MIN_MS = 500
  * `untilSlotMs` skips a slot.
  */
 const SLOT_CHECK_MS = 5000
-const CLOSE_MS = 1000
+const CLOSE_TIMEOUT_MS = 1000
 /** The maximum number of unusable snapshots that get an event each. The newest are reported. */
 const UNUSABLE_MAX = 20
-/** How often the node checks whether fewer loaded partitions remain unused, and announces that. */
+/** How often the node checks whether the number of unconfirmed partitions has changed. */
 const ANNOUNCE_MS = 5000
 
 export class NodeSnapshots implements NodeModule {
@@ -108,16 +110,16 @@ export class NodeSnapshots implements NodeModule {
   #opening: Promise<void> | undefined
   /** The loaded data was damaged: no snapshot may build on it. */
   #needsFullSnapshot = false
-  #isHeldBack = false
+  #isPaused = false
   #state: SnapshotStatus['state'] = 'opening'
   #isStarted = false
   #isFounder = false
   #failure: string | undefined
-  #last: SnapshotManifest | undefined
+  #lastManifest: SnapshotManifest | undefined
   /** A fingerprint of this process's last snapshot, used to skip a snapshot when nothing has changed. */
-  #content = ''
+  #lastFingerprint = ''
   /** A partition that is missing from the last snapshot although the node holds it. */
-  #leftOut: SkippedPartition | undefined
+  #skippedPartition: SkippedPartition | undefined
   #writing: Promise<boolean> | undefined
   /** Aborts pending work. */
   #abort = new AbortController()
@@ -127,7 +129,7 @@ export class NodeSnapshots implements NodeModule {
   /** Counts the steps of all snapshots, and the accesses to the disk. */
   #progress = 0
   /** The monotonic deadline of the shutdown snapshot. Undefined unless the node is stopping and saves a snapshot. */
-  #stopByMs: number | undefined
+  #stopDeadlineMs: number | undefined
   /** Whether the node has stopped accepting and acknowledging writes. */
   #isDrained = false
   #handoff: ShutdownHandoff | undefined
@@ -140,13 +142,13 @@ export class NodeSnapshots implements NodeModule {
     ports.calls.serve(OFFER, async (offer) => handoffReceiver.answer(offer as Offer, ports.plane()))
   }
 
-  /** Whether the node may ask for a role. */
+  /** Whether loading has ended, so that the node may ask to join the cluster. */
   get isReady(): boolean {
     return this.#state !== 'opening' && this.#state !== 'loading'
   }
 
   get status(): SnapshotStatus {
-    const { startedMs = 0, finishedMs, entries = 0, storedBytes = 0 } = this.#last ?? {}
+    const { startedMs = 0, finishedMs, entries = 0, storedBytes = 0 } = this.#lastManifest ?? {}
     return {
       state: this.#state,
       lastMs: finishedMs,
@@ -170,12 +172,12 @@ export class NodeSnapshots implements NodeModule {
     families.set('ringcache_snapshot_last_entries', entries)
   }
 
-  /** The first topology says what to load. A node that already has a role loads nothing. */
+  /** The first topology says what to load. A node that is already a member founded the cluster, and loads nothing. */
   onTopology(_: Topology, self: NodeIndex): void {
     if (this.#isStarted) return
     this.#isStarted = true
     this.#isFounder = self >= 0
-    this.#begin(self >= 0).catch((error: unknown) => this.#failed(error))
+    this.#openAndLoad(self >= 0).catch((error: unknown) => this.#recordFailure(error))
   }
 
   /**
@@ -188,11 +190,11 @@ export class NodeSnapshots implements NodeModule {
     // state `running`.
     const hasData = this.#state === 'running' || (this.#state === 'opening' && this.#isFounder)
     if (!onStop || !hasData) return undefined
-    this.#stopByMs = this.#ports.clock.monotonicMs() + stopTimeoutMs
+    this.#stopDeadlineMs = this.#ports.clock.monotonicMs() + stopTimeoutMs
     this.#timer?.cancel()
     const plane = this.#ports.plane()
     this.#handoff ??= plane && new ShutdownHandoff(plane, this.#ports)
-    const error = await this.#writeLast(this.#stopByMs, undefined)
+    const error = await this.#writeShutdownSnapshot(this.#stopDeadlineMs, undefined)
     if (error !== undefined) this.#handoff?.keepNothing()
     return error
   }
@@ -203,7 +205,7 @@ export class NodeSnapshots implements NodeModule {
    */
   async handOver(): Promise<CacheError | undefined> {
     const { stopTimeoutMs = STOP_TIMEOUT_MS } = this.#options
-    const handOverByMs = (this.#stopByMs ?? 0) - REST_SHARE * stopTimeoutMs
+    const handOverByMs = (this.#stopDeadlineMs ?? 0) - FINAL_SAVE_SHARE * stopTimeoutMs
     const reason = await this.#handoff?.complete(handOverByMs, handOverByMs + RECORD_SHARE * stopTimeoutMs)
     if (reason === undefined) return undefined
     this.#ports.log.error('the node stops although the cluster needs its data', { reason })
@@ -218,10 +220,12 @@ export class NodeSnapshots implements NodeModule {
    */
   async saveRest(leave: () => void = () => {}): Promise<CacheError | undefined> {
     this.#isDrained = true
-    return this.#stopByMs === undefined ? undefined : this.#writeLast(this.#stopByMs, leave)
+    return this.#stopDeadlineMs === undefined
+      ? undefined
+      : this.#writeShutdownSnapshot(this.#stopDeadlineMs, leave)
   }
 
-  /** Resolves once another process may open the store, or after `CLOSE_MS` if the disk hangs. */
+  /** Resolves once another process may open the store, or after `CLOSE_TIMEOUT_MS` if the disk hangs. */
   async close(): Promise<void> {
     if (this.#state === 'closed') return
     this.#state = 'closed'
@@ -230,34 +234,36 @@ export class NodeSnapshots implements NodeModule {
     this.#handoff?.close()
     this.#abort.abort()
     if (this.#library !== undefined)
-      await within(this.#ports.scheduler, CLOSE_MS, this.#library.close(), () => {})
+      await within(this.#ports.scheduler, CLOSE_TIMEOUT_MS, this.#library.close(), () => {})
   }
 
-  async #begin(hasRole: boolean): Promise<void> {
+  async #openAndLoad(isMember: boolean): Promise<void> {
     const { signal } = this.#abort
     try {
       await this.#openWithinLimit()
       const plane = this.#ports.plane()
-      if (!hasRole && plane !== undefined && this.#library !== undefined) {
-        this.#become('loading')
+      if (!isMember && plane !== undefined && this.#library !== undefined) {
+        this.#setState('loading')
         const { engine, replicator } = plane
         const { topology, memory } = plane
         const ports = { ...this.#ports, library: this.#library, engine, memory, spares: replicator.spares }
-        const limit = this.#limit(LOAD_MS)
-        const isGood = await warmStart(topology, this.#ports.nodeId, ports, limit.signal).finally(limit.end)
-        this.#needsFullSnapshot = !isGood
+        const loadTimeout = this.#startDiskTimeout(LOAD_TIMEOUT_MS)
+        const isIntact = await warmStart(topology, this.#ports.nodeId, ports, loadTimeout.signal).finally(
+          loadTimeout.end,
+        )
+        this.#needsFullSnapshot = !isIntact
       }
     } catch (error) {
       // An abort is not a failure: the node is stopping, and the shutdown snapshot opens the store itself.
-      if (!signal.aborted) this.#failed(error)
+      if (!signal.aborted) this.#recordFailure(error)
     }
-    this.#become('running')
+    this.#setState('running')
     if (this.#state !== 'running') return
     this.#announceLoaded()
     this.#scheduleNext()
   }
 
-  #become(state: SnapshotStatus['state']): void {
+  #setState(state: SnapshotStatus['state']): void {
     if (this.#state !== 'closed') this.#state = state
   }
 
@@ -267,19 +273,19 @@ export class NodeSnapshots implements NodeModule {
     this.#opening ??= this.#open().finally(() => {
       this.#opening = undefined
     })
-    const { signal, end } = this.#limit(OPEN_MS)
-    const late = new Promise((_, reject) =>
+    const { signal, end } = this.#startDiskTimeout(OPEN_TIMEOUT_MS)
+    const timeout = new Promise((_, reject) =>
       signal.addEventListener('abort', () =>
         reject(new CacheError('STORAGE_FAILED', 'opening the snapshot store timed out: check its disk')),
       ),
     )
-    await Promise.race([this.#opening, late]).finally(end)
+    await Promise.race([this.#opening, timeout]).finally(end)
   }
 
   /** The signal fires when the node must not wait for its disk any longer, or pending work is aborted. */
-  #limit(limitMs: number): { readonly signal: AbortSignal; end(): void } {
-    const late = new AbortController()
-    const giveUp = (): void => late.abort()
+  #startDiskTimeout(limitMs: number): { readonly signal: AbortSignal; end(): void } {
+    const timeout = new AbortController()
+    const giveUp = (): void => timeout.abort()
     const timer = startLimit(limitMs, { ...this.#ports, progress: () => this.#progress }, giveUp)
     const { signal } = this.#abort
     signal.addEventListener('abort', giveUp)
@@ -287,7 +293,7 @@ export class NodeSnapshots implements NodeModule {
       timer.cancel()
       signal.removeEventListener('abort', giveUp)
     }
-    return { signal: late.signal, end }
+    return { signal: timeout.signal, end }
   }
 
   async #open(): Promise<void> {
@@ -300,12 +306,12 @@ export class NodeSnapshots implements NodeModule {
       throw error
     }
     if (this.#state === 'closed') await this.#library.close().catch(() => {})
-    this.#last = this.#library.list().at(-1)
-    this.#reportFound(this.#library)
+    this.#lastManifest = this.#library.list().at(-1)
+    this.#reportUnusable(this.#library)
   }
 
   /** Reports unusable data that an earlier process left. */
-  #reportFound(library: SnapshotLibrary): void {
+  #reportUnusable(library: SnapshotLibrary): void {
     const { observer } = this.#ports
     const unfinished = library.unfinished()
     observer.count('ringcache_snapshots_unfinished_total', {}, unfinished.length)
@@ -326,7 +332,7 @@ export class NodeSnapshots implements NodeModule {
    * @param latestMs the monotonic time by which it starts, even outside the node's time slot
    */
   #scheduleNext(latestMs: number = Number.POSITIVE_INFINITY): void {
-    if (this.#state !== 'running' || this.#stopByMs !== undefined) return
+    if (this.#state !== 'running' || this.#stopDeadlineMs !== undefined) return
     const { clock, scheduler } = this.#ports
     const { intervalMs, bytesPerSecond } = this.#options
     const waitMs = Math.min(this.#untilSlotMs(), Math.max(PAUSE_MIN_MS, latestMs - clock.monotonicMs()))
@@ -351,7 +357,7 @@ export class NodeSnapshots implements NodeModule {
   }
 
   #announceLoaded(): void {
-    const loaded = loadedOf(this.#ports.plane())
+    const loaded = unconfirmedPartitions(this.#ports.plane())
     if (loaded.length !== this.#announcedCount) {
       this.#announcedCount = loaded.length
       this.#ports.loaded(loaded)
@@ -368,48 +374,54 @@ export class NodeSnapshots implements NodeModule {
   }
 
   /** Aborts any running snapshot, and writes a shutdown snapshot without a rate limit. */
-  async #writeLast(untilMs: number, leave: (() => void) | undefined): Promise<CacheError | undefined> {
+  async #writeShutdownSnapshot(
+    untilMs: number,
+    leave: (() => void) | undefined,
+  ): Promise<CacheError | undefined> {
     const { log } = this.#ports
-    let isOver = false
-    const work = this.#cancel().then(() => !isOver && this.#write(0, true))
-    const waited = await whileItProgresses(work, untilMs, {
+    let hasGivenUp = false
+    const work = this.#cancel().then(() => !hasGivenUp && this.#write(0, true))
+    const waitResult = await whileItProgresses(work, untilMs, {
       ...this.#ports,
       progress: () => this.#progress,
       isPassedOn: () => this.#handoff?.isPassedOn === true,
       leave,
     })
-    const isWritten = waited === 'ended' && (await work)
+    const isWritten = waitResult === 'ended' && (await work)
     // Only the final snapshot must be complete, because it includes any partition that the previous one left out.
-    const lack = isWritten && this.#isDrained ? this.#missingData() : undefined
-    if (isWritten && lack === undefined) return undefined
-    isOver = true
+    const missingData = isWritten && this.#isDrained ? this.#missingData() : undefined
+    if (isWritten && missingData === undefined) return undefined
+    hasGivenUp = true
     this.#abort.abort()
     const reason = {
-      ended: lack ?? this.#failure ?? 'it was aborted',
+      ended: missingData ?? this.#failure ?? 'it was aborted',
       stalled: 'it made no progress: check the disk',
       late: 'it took too long: raise snapshots.stopTimeout',
-    }[waited]
-    const what = this.#isDrained ? 'the last changes were not saved' : 'the shutdown snapshot was not saved'
-    log.error(what, { reason })
-    return new CacheError('STORAGE_FAILED', `${what}: ${reason}`)
+    }[waitResult]
+    const summary = this.#isDrained
+      ? 'the last changes were not saved'
+      : 'the shutdown snapshot was not saved'
+    log.error(summary, { reason })
+    return new CacheError('STORAGE_FAILED', `${summary}: ${reason}`)
   }
 
   /** Describes the data that is missing from the final snapshot, if any. */
   #missingData(): string | undefined {
-    if (this.#leftOut) return `partition ${this.#leftOut.partition} is missing: ${this.#leftOut.reason}`
+    if (this.#skippedPartition)
+      return `partition ${this.#skippedPartition.partition} is missing: ${this.#skippedPartition.reason}`
     return this.#ports.plane()?.replicator.savedLogs.loss
   }
 
   /**
    * Writes a snapshot, or joins the write that is running. Never rejects.
-   * @param isLast whether this is a shutdown snapshot, which skips the cleanup of older snapshots
+   * @param isShutdown whether this is a shutdown snapshot, which skips the cleanup of older snapshots
    * @returns whether the node's data is on the disk
    */
-  #write(bytesPerSecond: number, isLast = false): Promise<boolean> {
+  #write(bytesPerSecond: number, isShutdown = false): Promise<boolean> {
     const { signal } = this.#abort
-    this.#writing ??= this.#create(bytesPerSecond, isLast, signal)
+    this.#writing ??= this.#create(bytesPerSecond, isShutdown, signal)
       .catch((error: unknown) => {
-        if (!signal.aborted) this.#failed(error)
+        if (!signal.aborted) this.#recordFailure(error)
         return false
       })
       .finally(() => {
@@ -418,53 +430,56 @@ export class NodeSnapshots implements NodeModule {
     return this.#writing
   }
 
-  async #create(bytesPerSecond: number, isLast: boolean, signal: AbortSignal): Promise<boolean> {
+  async #create(bytesPerSecond: number, isShutdown: boolean, signal: AbortSignal): Promise<boolean> {
     const { nodeId, log, clock } = this.#ports
     const plane = this.#ports.plane()
     await this.#openWithinLimit()
     const library = this.#library
-    if (library === undefined || plane === undefined || (!isLast && this.#mustWait(plane))) return false
-    if (!isLast) await library.tidy()
+    if (library === undefined || plane === undefined || (!isShutdown && this.#mustPause(plane))) return false
+    if (!isShutdown) await library.tidy()
     const invalidationStamps = keeps(this.#ports.brokenRules, 'snapshot-has-marks')
       ? plane.engine.invalidationStamps
       : undefined
     const savesLogs = this.#isDrained && !plane.replicator.sites.isEmpty
     const stop = (partition: number): SnapshotPosition['stop'] => stopOf(plane, partition)
-    const source = { ...sourceOf(plane, isLast), invalidationStamps, ...(savesLogs && { stop }) }
-    const content = contentOf(source)
-    if ((content === this.#content && !savesLogs) || content === '') return this.#recovered()
+    const source = { ...sourceOf(plane, isShutdown), invalidationStamps, ...(savesLogs && { stop }) }
+    const fingerprint = contentOf(source)
+    if ((fingerprint === this.#lastFingerprint && !savesLogs) || fingerprint === '')
+      return this.#recordSuccess()
     const begunMs = clock.monotonicMs()
     const { clusterId } = plane
     const kind = this.#needsFullSnapshot ? 'full' : 'incremental'
     const onProgress = (): void => void this.#progress++
     const options = { clusterId, node: nodeId, source, kind, bytesPerSecond, signal, onProgress } as const
     const manifest = await library.create(options)
-    this.#last = manifest
+    this.#lastManifest = manifest
     this.#needsFullSnapshot = false
-    this.#content = manifest.skipped.length === 0 ? content : ''
+    this.#lastFingerprint = manifest.skipped.length === 0 ? fingerprint : ''
     const { id, entries, writtenEntries, storedBytes } = manifest
     const ms = Math.round(clock.monotonicMs() - begunMs)
     log.info('snapshot', { id, kind: manifest.kind, entries, writtenEntries, storedBytes, ms })
     this.#ports.observer.count('ringcache_snapshots_total', { result: 'done' })
-    if (!isLast) await library.prune({ keep: countToKeep(library.list(), this.#options.keepFulls) })
-    this.#leftOut = manifest.skipped.find(({ partition }) => source.position(partition) !== undefined)
-    return this.#recovered()
+    if (!isShutdown) await library.prune({ keep: countToKeep(library.list(), this.#options.keepFulls) })
+    this.#skippedPartition = manifest.skipped.find(
+      ({ partition }) => source.position(partition) !== undefined,
+    )
+    return this.#recordSuccess()
   }
 
   /**
    * Whether snapshots must pause. A new snapshot would lack the loaded data that is not confirmed yet, and would in
    * time replace the snapshot that has it.
    */
-  #mustWait(plane: DataPlane): boolean {
-    const partitions = loadedOf(plane).length
-    const isHeldBack = partitions > 0
-    if (isHeldBack && !this.#isHeldBack)
+  #mustPause(plane: DataPlane): boolean {
+    const partitions = unconfirmedPartitions(plane).length
+    const isPaused = partitions > 0
+    if (isPaused && !this.#isPaused)
       this.#ports.log.info('snapshots are paused until the loaded partitions are confirmed', { partitions })
-    this.#isHeldBack = isHeldBack
-    return isHeldBack
+    this.#isPaused = isPaused
+    return isPaused
   }
 
-  #recovered(): true {
+  #recordSuccess(): true {
     const { log, observer } = this.#ports
     if (this.#failure !== undefined) {
       log.info('snapshots succeed again')
@@ -475,7 +490,7 @@ export class NodeSnapshots implements NodeModule {
     return true
   }
 
-  #failed(error: unknown): void {
+  #recordFailure(error: unknown): void {
     const { code, message } = toCacheError(error)
     if (this.#state === 'closed') return
     const { observer } = this.#ports
@@ -488,7 +503,7 @@ export class NodeSnapshots implements NodeModule {
 }
 
 /** The loaded partitions that nothing has touched since. */
-function loadedOf(plane: DataPlane | undefined): LoadedPosition[] {
+function unconfirmedPartitions(plane: DataPlane | undefined): LoadedPosition[] {
   return [...(plane?.replicator.spares.complete ?? [])].flatMap(([partition, { epoch, sequence, source }]) =>
     source === 'snapshot' ? [{ partition, epoch, sequence }] : [],
   )

@@ -10,8 +10,9 @@
  * A partition that no node takes is *kept*: only this node's snapshot has it. The node records that in the topology, so
  * that the partition waits for its return (topology/kept-partitions.ts). If that fails, the stop ends with an error.
  *
- * If no majority of the voters stays, nothing is handed over, and nothing starts over before a majority is back. The
- * node still tries to record as kept the partitions of which a later majority might have no copy.
+ * If no majority of the voters stays, the whole cluster is stopping. Nothing is handed over then, and no partition
+ * starts over until a majority is back. That majority might not include any replica of some partitions, so the node
+ * still tries to record those partitions as kept.
  */
 
 import type { ControlPlane } from '../../control/control-plane.ts'
@@ -58,13 +59,13 @@ const NOTIFY_MS = 250
 const CHECK_MS = 10
 /** A node that has not answered for this long does not count as staying. */
 const SILENT_MS = 5000
-/** How long the node waits for deliveries to other sites that make no progress. */
-const UNDELIVERED_MS = 10_000
+/** How long the node waits while the replication of its changes to other clusters (sites) makes no progress. */
+const SITE_STALL_LIMIT_MS = 10_000
 /**
  * How long the node waits for its kept partitions to be committed if no majority stays. The wait is short, because the
  * voters may be gone at any moment.
  */
-const LAST_COMMIT_MS = 1000
+const LAST_COMMIT_WAIT_MS = 1000
 
 export class ShutdownHandoff {
   readonly #plane: DataPlane
@@ -75,16 +76,16 @@ export class ShutdownHandoff {
   readonly #peers = new Map<string, Peer>()
   readonly #targets: HandoffTargets
   /** The partitions that no node takes. */
-  #kept: ReadonlySet<number> = new Set()
+  #keptPartitions: ReadonlySet<number> = new Set()
   /** The id of the coordinator, if its release does not support handoff targets. */
-  #earlierCoordinator: string | undefined
+  #oldReleaseCoordinator: string | undefined
   /** Once this is set, every partition that is not passed on counts as kept. */
   #isHandOverEnded = false
   #isClosed = false
-  #isSaved = true
-  #undelivered = 0
+  #isSnapshotSaved = true
+  #undeliveredCount = 0
   /** When the number of partitions with undelivered changes for other sites last changed. */
-  #deliveredMs: number
+  #lastSiteProgressMs: number
   #hasGivenUpSites = false
 
   /** Starts the handoff at once. */
@@ -92,7 +93,7 @@ export class ShutdownHandoff {
     this.#plane = plane
     this.#ports = ports
     this.#begunMs = ports.clock.monotonicMs()
-    this.#deliveredMs = this.#begunMs
+    this.#lastSiteProgressMs = this.#begunMs
     this.#targets = new HandoffTargets(plane, ports.calls, () => this.#step())
     this.#timer = every(ports.scheduler, NOTIFY_MS, () => this.#step())
     this.#step()
@@ -110,27 +111,30 @@ export class ShutdownHandoff {
    * @returns a description of what is lost if the node leaves now, or undefined if nothing is
    */
   async complete(handOverByMs: number, recordByMs: number): Promise<string | undefined> {
-    const isLate = (): boolean => this.#dependentPartitions().some((partition) => !this.#kept.has(partition))
+    const hasPendingHandoffs = (): boolean =>
+      this.#dependentPartitions().some((partition) => !this.#keptPartitions.has(partition))
     await this.#waitWhile(
-      () => this.#clusterContinues() && (isLate() || this.#neededBySites().length > 0),
+      () => this.#clusterContinues() && (hasPendingHandoffs() || this.#neededBySites().length > 0),
       handOverByMs,
     )
     this.#isHandOverEnded = true
     this.#proposeKept()
-    const isPending = (): boolean => this.#unrecorded(this.#plane.replicator.self).length > 0
-    await this.#waitWhile(() => this.#clusterContinues() && isPending(), recordByMs)
+    const hasUnrecordedPartitions = (): boolean =>
+      this.#unrecordedKeptPartitions(this.#plane.replicator.self).length > 0
+    await this.#waitWhile(() => this.#clusterContinues() && hasUnrecordedPartitions(), recordByMs)
     if (!this.#clusterContinues()) {
-      const untilMs = Math.min(recordByMs, this.#ports.clock.monotonicMs() + LAST_COMMIT_MS)
-      await this.#waitWhile(() => this.#majorityRuns() && isPending(), untilMs)
+      const untilMs = Math.min(recordByMs, this.#ports.clock.monotonicMs() + LAST_COMMIT_WAIT_MS)
+      await this.#waitWhile(() => this.#majorityRuns() && hasUnrecordedPartitions(), untilMs)
       return undefined
     }
-    const left = this.#dependentPartitions()
-    const recorded = this.#recorded(this.#plane.replicator.self)
-    if (left.some((partition) => !recorded.has(partition))) return this.#loss(left.length, isLate())
-    if (left.length > 0)
+    const remainingPartitions = this.#dependentPartitions()
+    const recorded = this.#recordedKeptPartitions(this.#plane.replicator.self)
+    if (remainingPartitions.some((partition) => !recorded.has(partition)))
+      return this.#describeLoss(remainingPartitions.length, hasPendingHandoffs())
+    if (remainingPartitions.length > 0)
       this.#ports.log.warn(
         `only the snapshot of this node has some partitions, and they do not serve: start it again within ${KEPT_WAIT_MS / 60_000} minutes, or run \`ringcache cluster recover --accept-loss\` to go on without their entries`,
-        { partitions: left.length },
+        { partitions: remainingPartitions.length },
       )
     if (this.#hasGivenUpSites || this.#neededBySites().length > 0)
       return 'other sites lack changes that the remaining nodes cannot send, and may empty those partitions: keep the synchronizer running while nodes stop'
@@ -139,7 +143,7 @@ export class ShutdownHandoff {
 
   /** Called when the snapshot has failed. No partition should then wait for this node's return. */
   keepNothing(): void {
-    this.#isSaved = false
+    this.#isSnapshotSaved = false
   }
 
   close(): void {
@@ -152,18 +156,18 @@ export class ShutdownHandoff {
     while (condition() && clock.monotonicMs() < untilMs) await sleep(scheduler, CHECK_MS)
   }
 
-  #loss(count: number, isLate: boolean): string {
-    if (isLate)
+  #describeLoss(count: number, hasPendingHandoffs: boolean): string {
+    if (hasPendingHandoffs)
       return `${count} partitions were not handed over in time, and start over if the cluster goes on without this node: raise snapshots.stopTimeout, or drain the node first`
-    if (!this.#isSaved)
+    if (!this.#isSnapshotSaved)
       return `${count} partitions are neither handed over nor saved, and lose their latest entries: repair the disk of the snapshots, and start the node again`
     const why = isSupported(this.#plane.topology, 'keptPartitions')
       ? 'the voters have not recorded that in time'
       : 'the cluster waits longer only once all nodes are upgraded'
     const cause =
-      this.#earlierCoordinator === undefined
+      this.#oldReleaseCoordinator === undefined
         ? 'no other node has room for them, or can take them with its release and settings'
-        : `${this.#earlierCoordinator} coordinates and runs an earlier release`
+        : `${this.#oldReleaseCoordinator} coordinates and runs an earlier release`
     return `${count} partitions were not handed over, because ${cause}. They do not serve, and lose their entries unless this node is back within 10 s, since ${why}: start it again at once`
   }
 
@@ -181,14 +185,15 @@ export class ShutdownHandoff {
       if (isUp(state)) void this.#notify(nodeId, incarnation, notice)
     if (this.#isHandOverEnded || !clusterContinues) this.#proposeKept()
     if (!clusterContinues) return
-    const awaited = this.#neededBySites()
+    const undeliveredReplicas = this.#neededBySites()
     const nowMs = this.#ports.clock.monotonicMs()
-    if (awaited.length === 0 || awaited.length !== this.#undelivered) this.#deliveredMs = nowMs
-    this.#undelivered = awaited.length
-    this.#hasGivenUpSites ||= nowMs - this.#deliveredMs >= UNDELIVERED_MS
+    if (undeliveredReplicas.length === 0 || undeliveredReplicas.length !== this.#undeliveredCount)
+      this.#lastSiteProgressMs = nowMs
+    this.#undeliveredCount = undeliveredReplicas.length
+    this.#hasGivenUpSites ||= nowMs - this.#lastSiteProgressMs >= SITE_STALL_LIMIT_MS
     for (const replica of replicator.primaries) {
       const record = topology.partitions[replica.partition]
-      if (record === undefined || this.#isPassedOn(record) || awaited.includes(replica)) continue
+      if (record === undefined || this.#isPassedOn(record) || undeliveredReplicas.includes(replica)) continue
       const newPrimary = record.inSync.find((node) => this.#stays(node))
       if (newPrimary !== undefined) replicator.movePrimary(replica.partition, newPrimary)
     }
@@ -202,45 +207,45 @@ export class ShutdownHandoff {
       ({ nodeId, incarnation, state }) =>
         nodeId === coordinator && isUp(state) && this.#peers.get(incarnation)?.isEarlierRelease === true,
     )
-    const able = nodes.flatMap(({ state }, node) =>
+    const eligibleNodes = nodes.flatMap(({ state }, node) =>
       !isEarlierRelease && state === 'active' && stays(node) ? node : [],
     )
     const { targets, kept } = this.#targets.seek(
       this.#dependentPartitions().filter((partition) => !this.#targets.goesTo(partition, stays)),
-      able,
+      eligibleNodes,
     )
-    this.#kept = kept
-    this.#earlierCoordinator = isEarlierRelease ? coordinator : undefined
+    this.#keptPartitions = kept
+    this.#oldReleaseCoordinator = isEarlierRelease ? coordinator : undefined
     return targets
   }
 
   /**
-   * Proposes to record the kept partitions, also on behalf of other stopping nodes. A node that has left a partition to
-   * this node may still be its primary, and have newer writes.
+   * Proposes to record the kept partitions, also on behalf of other stopping nodes. Another node may have relied on
+   * this node to stay, and so recorded nothing itself, although it is still the primary and has newer writes.
    */
   #proposeKept(): void {
     const { topology, replicator } = this.#plane
     topology.nodes.forEach(({ nodeId, incarnation, state }, node) => {
       const isStopping = node === replicator.self || this.#peers.get(incarnation)?.isStopping === true
-      const partitions = isStopping && isUp(state) ? this.#unrecorded(node) : []
+      const partitions = isStopping && isUp(state) ? this.#unrecordedKeptPartitions(node) : []
       if (partitions.length > 0)
         this.#ports.control.propose({ kind: 'PartitionsKept', process: { nodeId, incarnation }, partitions })
     })
   }
 
   /** The partitions that must wait for the return of `node`, but that the topology does not list as kept by it yet. */
-  #unrecorded(node: NodeIndex): number[] {
+  #unrecordedKeptPartitions(node: NodeIndex): number[] {
     const { topology } = this.#plane
     if (!isSupported(topology, 'keptPartitions')) return []
-    if (!this.#isSaved && node === this.#plane.replicator.self) return []
-    const recorded = this.#recorded(node)
+    if (!this.#isSnapshotSaved && node === this.#plane.replicator.self) return []
+    const recorded = this.#recordedKeptPartitions(node)
     return this.#dependentPartitions().filter((partition) => {
       const { inSync = [] } = topology.partitions[partition] ?? {}
       return inSync.includes(node) && !recorded.has(partition) && this.#majorityMayLackCopy(inSync)
     })
   }
 
-  #recorded(node: NodeIndex): ReadonlySet<number> {
+  #recordedKeptPartitions(node: NodeIndex): ReadonlySet<number> {
     return new Set(this.#plane.topology.nodes[node]?.kept)
   }
 
@@ -280,14 +285,14 @@ export class ShutdownHandoff {
 
   /**
    * Whether `node` keeps running after this node has stopped.
-   * @param unansweredMs the answer time to assume for a node that has not answered yet
+   * @param assumedAnswerMs the answer time to assume for a node that has not answered yet
    */
-  #stays(node: NodeIndex, unansweredMs: number = Number.NEGATIVE_INFINITY): boolean {
+  #stays(node: NodeIndex, assumedAnswerMs: number = Number.NEGATIVE_INFINITY): boolean {
     const { topology, replicator } = this.#plane
     const record = topology.nodes[node]
     if (record === undefined || !isUp(record.state) || node === replicator.self) return false
     if (this.#hasEnded(record)) return false
-    const { isStopping = false, answeredMs = unansweredMs } = this.#peers.get(record.incarnation) ?? {}
+    const { isStopping = false, answeredMs = assumedAnswerMs } = this.#peers.get(record.incarnation) ?? {}
     return !isStopping && this.#ports.clock.monotonicMs() - answeredMs < SILENT_MS
   }
 
@@ -305,10 +310,12 @@ export class ShutdownHandoff {
     )
   }
 
+  /** Whether a majority of the voters remains after all stopping nodes have left. */
   #clusterContinues(): boolean {
     return majorityStays(this.#plane.topology, (node) => !this.#stays(node, this.#begunMs))
   }
 
+  /** Whether a majority of the voters runs now, including voters that are stopping. */
   #majorityRuns(): boolean {
     const { topology } = this.#plane
     const ended = topology.nodes.map((record) => this.#hasEnded(record))

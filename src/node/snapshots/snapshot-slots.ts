@@ -10,13 +10,13 @@
  * A slot that begins within this time is skipped, so that a timer that fires early does not use one slot twice. It is
  * shorter than the shortest snapshot interval.
  */
-const SOON_MS = 500
+const LEAD_TIME_MIN_MS = 500
 
 export interface SnapshotSlot {
   readonly intervalMs: number
   /** The current time since the Unix epoch. */
   readonly wallMs: number
-  /** The index of this node among the `places` nodes. It is negative if the node is not in the topology yet. */
+  /** The index of this node among all nodes. It is negative if the node is not in the topology yet. */
   readonly place: number
   readonly places: number
 }
@@ -24,7 +24,7 @@ export interface SnapshotSlot {
 /** @returns milliseconds to the node's next slot: from 500 ms to one interval plus 500 ms */
 export function untilSlotMs({ intervalMs, wallMs, place, places }: SnapshotSlot): number {
   const slotOffsetMs = (intervalMs * Math.max(0, place)) / Math.max(1, places)
-  const earliestMs = wallMs + SOON_MS
+  const earliestMs = wallMs + LEAD_TIME_MIN_MS
   const sinceSlotMs = (((earliestMs - slotOffsetMs) % intervalMs) + intervalMs) % intervalMs
-  return SOON_MS + (sinceSlotMs === 0 ? 0 : intervalMs - sinceSlotMs)
+  return LEAD_TIME_MIN_MS + (sinceSlotMs === 0 ? 0 : intervalMs - sinceSlotMs)
 }

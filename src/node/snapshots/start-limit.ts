@@ -1,9 +1,9 @@
 /**
- * How long a node that starts waits for its snapshots to open and to load.
+ * Limits how long a starting node waits for its snapshots to open and to load.
  *
- * If other nodes serve all partitions, it can copy them instead, and soon gives up. Otherwise its snapshots may be the
- * only copy. It then waits as long as the disk progresses, and tells the other nodes, so that they do not reset a
- * partition whose data it is still loading.
+ * If other nodes serve all partitions, the starting node gives up soon, because it can copy the data from them.
+ * Otherwise its snapshots may be the only copy, so it waits as long as the disk makes progress. It announces that it is
+ * loading, so that the other nodes do not restart a partition without its data.
  */
 
 import type { NodeCalls } from '../../control/node-calls.ts'
@@ -21,8 +21,8 @@ export interface StartLimitPorts {
 }
 
 const CHECK_MS = 2000
-const STALL_MS = 30_000
-const CALL = { timeoutMs: 5000 }
+const STALL_LIMIT_MS = 30_000
+const CALL_OPTIONS = { timeoutMs: 5000 }
 
 /**
  * Calls `giveUp` when the node should stop waiting for its disk.
@@ -31,29 +31,29 @@ const CALL = { timeoutMs: 5000 }
 export function startLimit(limitMs: number, ports: StartLimitPorts, giveUp: () => void): Timer {
   const { scheduler, calls, plane, progress } = ports
   /** The incarnations that answered when they were last asked. */
-  const running = new Set<string>()
+  const runningIncarnations = new Set<string>()
   const announceLoading = async ({ nodeId, incarnation }: NodeRecord): Promise<void> => {
-    calls.call(nodeId, LOADING, {}, CALL).catch(() => {})
-    const reply = await calls.call(nodeId, STOPPING, {}, CALL).catch(() => undefined)
+    calls.call(nodeId, LOADING, {}, CALL_OPTIONS).catch(() => {})
+    const reply = await calls.call(nodeId, STOPPING, {}, CALL_OPTIONS).catch(() => undefined)
     // STOPPING without arguments serves as a ping. The reply of an earlier release has no incarnation to compare.
     if (reply !== undefined && (!('incarnation' in reply) || reply.incarnation === incarnation))
-      running.add(incarnation)
-    else running.delete(incarnation)
+      runningIncarnations.add(incarnation)
+    else runningIncarnations.delete(incarnation)
   }
-  let seen = progress()
+  let lastProgress = progress()
   let waitedMs = 0
   let stalledMs = 0
   return every(scheduler, CHECK_MS, () => {
     const dataPlane = plane()
     const { nodes = [], partitions = [] } = dataPlane?.topology ?? {}
     waitedMs += CHECK_MS
-    stalledMs = progress() === seen ? stalledMs + CHECK_MS : 0
-    seen = progress()
-    const isServed = (node: NodeRecord | undefined): boolean =>
-      node !== undefined && isUp(node.state) && running.has(node.incarnation)
-    const isNeeded =
-      dataPlane?.replicator.self === -1 && !partitions.every(({ primary }) => isServed(nodes[primary]))
-    if (isNeeded ? stalledMs >= STALL_MS : waitedMs >= limitMs) giveUp()
+    stalledMs = progress() === lastProgress ? stalledMs + CHECK_MS : 0
+    lastProgress = progress()
+    const isRunning = (node: NodeRecord | undefined): boolean =>
+      node !== undefined && isUp(node.state) && runningIncarnations.has(node.incarnation)
+    const mayHoldOnlyCopy =
+      dataPlane?.replicator.self === -1 && !partitions.every(({ primary }) => isRunning(nodes[primary]))
+    if (mayHoldOnlyCopy ? stalledMs >= STALL_LIMIT_MS : waitedMs >= limitMs) giveUp()
     else if (dataPlane?.replicator.self === -1)
       for (const node of nodes) if (node.state !== 'gone') void announceLoading(node)
   })

@@ -1,5 +1,5 @@
 /**
- * Loads the node's partitions from its snapshots before it asks for a role (docs/reference/storage.md, "Snapshots").
+ * Loads the node's partitions from its snapshots before it joins the cluster (docs/reference/storage.md, "Snapshots").
  *
  * - Loaded data is unconfirmed. As a learner, the node keeps what equals the primary's data and copies the rest. It
  *   never serves the data before that, unless the partition starts over with it (docs/internals/replication.md, "Loss
@@ -59,27 +59,27 @@ export async function warmStart(
   const { library, clock, log } = ports
   const snapshots = library.list().filter(({ clusterId }) => clusterId === topology.clusterId)
   if (snapshots.length === 0) {
-    const others = library.list().length
+    const otherClusterCount = library.list().length
     const unusable = library.unusable().length
-    if (others + unusable > 0)
+    if (otherClusterCount + unusable > 0)
       log.warn('no snapshot of this cluster can be used: the node starts empty', {
         clusterId: topology.clusterId,
-        ofOtherClusters: others,
+        ofOtherClusters: otherClusterCount,
         unusable,
       })
     return true
   }
   const begunMs = clock.monotonicMs()
   const loader = new Loader(topology, snapshots.toReversed(), ports, signal)
-  const sole = solePartitionsOf(topology, nodeId)
+  const solePartitions = solePartitionsOf(topology, nodeId)
   // The stored topology may be older than a partition that the node was handed just before it stopped.
-  const left = new Set([
-    ...sole,
+  const partitionQueue = new Set([
+    ...solePartitions,
     ...partitionsOf(topology, nodeId),
     ...(snapshots.at(-1)?.partitions ?? []),
   ]).values()
   const loadRemaining = async (): Promise<void> => {
-    for (const partition of left) if (!(await loader.load(partition))) break
+    for (const partition of partitionQueue) if (!(await loader.load(partition))) break
   }
   await Promise.all(Array.from({ length: LOADS_AT_ONCE }, loadRemaining))
   loader.reportDamage()
@@ -159,18 +159,18 @@ class Loader {
   async load(partition: number): Promise<boolean> {
     const { memory, log } = this.#ports
     const bytesMax = memory.highBytes + RESERVE_SHARE * (memory.limitBytes - memory.highBytes)
-    const found = this.#snapshots.filter(({ partitions }) => partitions.has(partition))
-    let abandoned = 0
-    for (const { id } of found) {
+    const candidates = this.#snapshots.filter(({ partitions }) => partitions.has(partition))
+    let abandonedCount = 0
+    for (const { id } of candidates) {
       if (this.#signal.aborted || memory.totalBytes >= bytesMax) {
         const why = this.#signal.aborted ? 'loading timed out' : 'the memory is full'
         log.warn('loading from snapshots ended early', { partition, why })
         return false
       }
-      const error = await this.#loadFrom(id, partition, abandoned > 0)
+      const error = await this.#loadFrom(id, partition, abandonedCount > 0)
       if (error === undefined) return true
       if (error === 'abandoned') {
-        abandoned++
+        abandonedCount++
         continue
       }
       if (error.code === 'ABORTED' || error.code === 'OVERLOADED') continue
@@ -184,36 +184,38 @@ class Loader {
           why: error.message,
         })
     }
-    if (found.length > abandoned) this.failed++
+    if (candidates.length > abandonedCount) this.failed++
     return true
   }
 
   /** Discards the saved state if the partition has started over without it. @returns whether it was discarded */
-  #dropsAbandoned(partition: number, { lastEpoch, lastSequence }: SnapshotPosition): boolean {
+  #discardIfAbandoned(partition: number, { lastEpoch, lastSequence }: SnapshotPosition): boolean {
     if (!isAbandoned(this.#topology.partitions[partition], { epoch: lastEpoch, sequence: lastSequence }))
       return false
     this.#ports.spares.endLoading(partition, undefined)
     return true
   }
 
-  /** @param checksFirst whether to read the position before the entries, which costs another access to the disk */
+  /** @param readsPositionFirst whether to read the position before the entries, which costs another disk access */
   async #loadFrom(
     id: string,
     partition: number,
-    checksFirst: boolean,
+    readsPositionFirst: boolean,
   ): Promise<CacheError | 'abandoned' | undefined> {
     const { library, engine, spares, clock } = this.#ports
     if (!spares.beginLoading(partition)) return undefined
     try {
-      // Does not wait for a disk that hangs: its later results are ignored.
-      const summary = checksFirst && (await Promise.race([library.summary(id, partition), this.#aborted]))
-      if (summary && this.#dropsAbandoned(partition, summary)) return 'abandoned'
-      // Without its invalidation stamps, the entries of a snapshot could pass for newer than an invalidation (R129).
+      // Each read races against the abort, so that a hanging disk cannot block the start.
+      const summary =
+        readsPositionFirst && (await Promise.race([library.summary(id, partition), this.#aborted]))
+      if (summary && this.#discardIfAbandoned(partition, summary)) return 'abandoned'
+      // Load the snapshot's invalidation stamps, the logical times at which tags were invalidated, before its entries.
+      // Without the stamps, an invalidated entry could appear valid (R129).
       const invalidationStamps =
         this.#invalidationStamps.get(id) ?? library.loadInvalidationStamps(id, engine.invalidationStamps)
       this.#invalidationStamps.set(id, invalidationStamps)
       await Promise.race([invalidationStamps, this.#aborted])
-      const read = await Promise.race([
+      const result = await Promise.race([
         library.loadInto(id, partition, engine, {
           nowMs: clock.wallMs(),
           sliceMs: SLICE_MS,
@@ -222,21 +224,21 @@ class Loader {
         }),
         this.#aborted,
       ])
-      if (read === undefined) {
+      if (result === undefined) {
         spares.endLoading(partition, undefined)
         return undefined
       }
-      if (this.#dropsAbandoned(partition, read.summary)) return 'abandoned'
-      const { lastEpoch, lastSequence, clockMs: sealedMs, stop: saved } = read.summary
+      if (this.#discardIfAbandoned(partition, result.summary)) return 'abandoned'
+      const { lastEpoch, lastSequence, clockMs: savedClockMs, stop: savedStop } = result.summary
       // The partition's clock must not go back, even if the wall clock did. Otherwise loaded entries would look newer
       // than a later invalidation (R57).
-      const clockMs = Math.max(sealedMs, clock.wallMs() + read.aheadMs)
-      const stop = saved && { ...saved, log: Buffer.from(saved.log, 'base64') }
+      const clockMs = Math.max(savedClockMs, clock.wallMs() + result.aheadMs)
+      const stop = savedStop && { ...savedStop, log: Buffer.from(savedStop.log, 'base64') }
       spares.endLoading(partition, { epoch: lastEpoch, sequence: lastSequence, clockMs, stop })
       this.partitions++
-      this.entries += read.loaded
-      this.expired += read.expired
-      this.ofUnknownRegions += read.ofUnknownRegions
+      this.entries += result.loaded
+      this.expired += result.expired
+      this.ofUnknownRegions += result.ofUnknownRegions
       return undefined
     } catch (error) {
       spares.endLoading(partition, undefined)
@@ -248,22 +250,22 @@ class Loader {
 /** The partitions that only this node has: no other node took them at its stop, or it was their only replica. */
 function solePartitionsOf({ nodes, partitions }: Topology, nodeId: string): ReadonlySet<number> {
   const kept = nodes.flatMap((node) => (node.nodeId === nodeId ? (node.kept ?? []) : []))
-  const alone = partitions.flatMap(({ inSync }, partition) =>
+  const unreplicated = partitions.flatMap(({ inSync }, partition) =>
     inSync.every((node) => nodes[node]?.nodeId === nodeId) ? partition : [],
   )
-  return new Set([...kept, ...alone])
+  return new Set([...kept, ...unreplicated])
 }
 
 /** Partitions that the node held when this topology was saved, and those that the ring places on it. */
 function partitionsOf(topology: Topology, nodeId: string): number[] {
-  const own = new Set(topology.nodes.flatMap((node, index) => (node.nodeId === nodeId ? [index] : [])))
+  const ownIndexes = new Set(topology.nodes.flatMap((node, index) => (node.nodeId === nodeId ? [index] : [])))
   const wanted = wantedPlacement(topology)
   return topology.partitions.flatMap(({ inSync, learners, unsettled }, partition) => {
     const isHeld =
-      inSync.some((node) => own.has(node)) ||
-      learners.some(({ node }) => own.has(node)) ||
-      unsettled.some(({ members }) => members.some((node) => own.has(node))) ||
-      wanted[partition]?.some((node) => own.has(node)) === true
+      inSync.some((node) => ownIndexes.has(node)) ||
+      learners.some(({ node }) => ownIndexes.has(node)) ||
+      unsettled.some(({ members }) => members.some((node) => ownIndexes.has(node))) ||
+      wanted[partition]?.some((node) => ownIndexes.has(node)) === true
     return isHeld ? [partition] : []
   })
 }
