@@ -1,7 +1,9 @@
 /**
- * Processes the answers of this node's followers. An acknowledgement completes the outcomes (pending responses) that
- * waited for it (`Replica.advance`). It may also complete the handover of a partition, or show that the present in-sync
- * set holds all writes of an earlier set.
+ * A primary sends log records and requests to its followers. This file passes each answer of a follower to the part of
+ * replication that waits for it.
+ *
+ * Most answers are acknowledgements of log records. They release the client responses that waited for those records
+ * (`Replica.advance`), and let failovers and planned moves of a primary proceed.
  */
 
 import { ByteReader } from '../kernel/bytes.ts'
@@ -96,7 +98,8 @@ export class FollowerAnswers {
         this.#parts.memoryQuotas.set(node, decodeMemoryQuota(new ByteReader(body, 1)))
         return
       case FrameType.compared:
-        for (const compared of decodeCompared(new ByteReader(body, 1))) antiEntropy.answered(node, compared)
+        for (const comparison of decodeCompared(new ByteReader(body, 1)))
+          antiEntropy.answered(node, comparison)
         return
       case FrameType.verified:
         this.#parts.contentCheck.answered(node, decodeVerified(new ByteReader(body, 1)))
@@ -109,7 +112,7 @@ export class FollowerAnswers {
     }
   }
 
-  /** Notifies takeovers and handovers that followers hold more of the logs of these replicas. */
+  /** Tells running failovers and primary moves that followers have acknowledged more records of these replicas. */
   #reportProgress(replicas: Iterable<Replica>): void {
     const { failover, moves } = this.#parts
     for (const replica of replicas) {
@@ -118,7 +121,10 @@ export class FollowerAnswers {
     }
   }
 
-  /** Passes the log positions that a node has reported to the sync session, takeover or sender that needs them. */
+  /**
+   * Handles a node's report of where its logs end. For each partition, the position is needed by a running copy of the
+   * partition (a sync session), by this node's takeover as new primary, or else by the sender of the log.
+   */
   #handlePositions(node: NodeIndex, positions: readonly Position[]): void {
     const { shipping, reads, failover, syncs } = this.#parts
     const sender = shipping.peer(node)

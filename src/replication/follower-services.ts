@@ -1,7 +1,7 @@
 /**
- * Handles the requests that primaries send to this node as their follower. It reports log positions, supplies missing
- * log records, compares replicas, and applies the sync sessions that copy a partition. The log itself is applied by
- * followers/log-receiver.ts.
+ * Handles the requests that primaries send to this node as their follower. A primary may ask where a log ends, fetch
+ * the last records of a log (its tail), compare replicas, send a copy of a partition (a sync), or ask whether a third
+ * node is silent. The log itself is applied by followers/log-receiver.ts.
  */
 
 import { ByteReader } from '../kernel/bytes.ts'

@@ -113,11 +113,11 @@ export interface ReplicatorPorts {
 }
 
 /** The interval at which pending responses are checked against their deadlines. */
-const WAIT_SWEEP_MS = 50
+const DEADLINE_CHECK_MS = 50
 /** An idle node does the periodic work on its partitions only once in this number of heartbeats. */
-const VISIT_HEARTBEATS = 10
+const HEARTBEATS_PER_IDLE_VISIT = 10
 /** Heartbeats between two comparisons of replicas. Few large frames cost less than many small ones. */
-const COMPARE_HEARTBEATS = 20
+const HEARTBEATS_PER_COMPARISON = 20
 const SESSION_SWEEP_MS = 5000
 /** The most partitions that are copied at one time from this node (OUT), and to this node (IN). */
 const SYNC_SESSIONS_OUT_MAX = 16
@@ -152,7 +152,7 @@ export class Replicator {
   readonly #clearSteps: ClearSteps
   readonly tagSweeps: TagSweeps
   readonly tagInvalidator: TagInvalidator
-  /** The queue of searches for keys. It is separate because they are slow, and must not delay tag invalidations. */
+  /** The queue of requests that scan partitions for keys. Scans are slow, so tag invalidations have another queue. */
   readonly keySearches: Searches
   /** The regions that are replicated between this cluster and other sites. */
   readonly sites: Links
@@ -171,10 +171,10 @@ export class Replicator {
   readonly primary: Primary
   readonly proposals: ChangeBatcher
   readonly failover: Failover
-  readonly #moves: PrimaryMoves
+  readonly #primaryMoves: PrimaryMoves
   readonly #failureTimes: FailureTimes
   readonly #peerActivity: PeerActivity
-  readonly #silence: SilenceWatch
+  readonly #silenceWatch: SilenceWatch
   readonly roles: Roles
   readonly spares: SpareCopies
   readonly contentCheck: ContentCheck
@@ -182,15 +182,17 @@ export class Replicator {
   readonly antiEntropy: AntiEntropy
   readonly #receiverParts: LogReceiverParts
   readonly #fence: EpochFence
-  readonly #services: FollowerServices
-  readonly #answers: FollowerAnswers
-  /** Detects that this node is isolated from the cluster. It then answers only reads that accept stale values. */
+  readonly #followerServices: FollowerServices
+  readonly #followerAnswers: FollowerAnswers
+  /**
+   * Detects that this node is isolated from the cluster. An isolated node answers only reads that accept stale values.
+   */
   readonly selfFencing: SelfFencing
   readonly #timers: Timer[]
   /** Enforces the deadlines of responses, loads and lock requests. It runs only while some of them wait. */
-  readonly #sweep: SleepingTimer
+  readonly #deadlineTimer: SleepingTimer
   readonly #idleness = new Idleness()
-  #heartbeats = 0
+  #heartbeatCount = 0
 
   constructor(ports: ReplicatorPorts, options: ReplicationOptions) {
     const { engine, clock, scheduler, memory, log: logger, brokenRules } = ports
@@ -225,7 +227,7 @@ export class Replicator {
       engine,
       clock,
       brokenRules,
-      () => this.#sweep.wake(),
+      () => this.#deadlineTimer.wake(),
       new PassedValues(memory.limitBytes),
     )
     const unacknowledged = new UnacknowledgedChanges(clock, scheduler, brokenRules)
@@ -297,8 +299,8 @@ export class Replicator {
     this.room = room
 
     // Client operations
-    this.#sweep = onDemand(scheduler, WAIT_SWEEP_MS, () => this.#sweepWaiting())
-    const outcomes = new PendingOutcomes(shipping, this.#sweep)
+    this.#deadlineTimer = onDemand(scheduler, DEADLINE_CHECK_MS, () => this.#expireWaits())
+    const outcomes = new PendingOutcomes(shipping, this.#deadlineTimer)
     const reads = new LinearizableReads({ ...state, cluster, selfFencingAfterMs, shipping, stamps, outcomes })
     const selfFencing = new SelfFencing(
       {
@@ -348,7 +350,7 @@ export class Replicator {
       pendingWrites,
       imports: this.imports,
     })
-    const locks = new Locks({ ...state, ...writeParts, expireSoon: () => this.#sweep.wake() })
+    const locks = new Locks({ ...state, ...writeParts, expireSoon: () => this.#deadlineTimer.wake() })
     this.locks = locks
 
     // Roles
@@ -391,13 +393,13 @@ export class Replicator {
       proposals,
       askAgainMs: this.#failureTimes.askAgainMs,
     })
-    this.#silence = silence
+    this.#silenceWatch = silence
     this.proposals = proposals
     this.failover = failover
-    this.#moves = moves
+    this.#primaryMoves = moves
     this.roles = roles
 
-    // Synchronization of copies
+    // Copying and comparing replicas
     const antiEntropy = new AntiEntropy({ ...state, shipping, proposals })
     const syncs = new SyncSource({
       ...state,
@@ -416,7 +418,7 @@ export class Replicator {
     // Requests and answers of other nodes
     this.#receiverParts = { ...state, follower, receivers, grants }
     this.#fence = new EpochFence({ ...state, shipping, roles, cluster })
-    this.#services = new FollowerServices({
+    this.#followerServices = new FollowerServices({
       ...state,
       fence: this.#fence,
       tails: new TailSource(log, replicas),
@@ -432,7 +434,7 @@ export class Replicator {
       antiEntropy,
       silence,
     })
-    this.#answers = new FollowerAnswers({
+    this.#followerAnswers = new FollowerAnswers({
       ...state,
       shipping,
       reads,
@@ -465,7 +467,7 @@ export class Replicator {
     return this.#idleness.isIdle(this.pace.quietMs)
   }
 
-  /** The number of large values that were transferred ahead of a write or a copy, and still wait for it. */
+  /** The number of large values that were transferred ahead of a write or a partition copy, and are not stored yet. */
   get stagedValues(): number {
     return this.largeValuesIn.stageCount + this.largeValuesOut.stageCount - this.log.stageCount
   }
@@ -479,27 +481,27 @@ export class Replicator {
    * @param self the index of this node in the topology, or −1 if it has no role there
    */
   adopt(topology: Topology, self: NodeIndex): void {
-    const before = this.#topology.current
-    if (before !== undefined && topology.epoch <= before.epoch) return
-    const hasNewIndex = before !== undefined && this.#topology.self !== self
+    const previous = this.#topology.current
+    if (previous !== undefined && topology.epoch <= previous.epoch) return
+    const hasNewIndex = previous !== undefined && this.#topology.self !== self
     this.#idleness.disturb()
     this.#topology.current = topology
     this.#topology.self = self
-    this.#peerActivity.adopt(before, topology)
+    this.#peerActivity.adopt(previous, topology)
     const regionIds = this.#regions.ids
     this.#regions.adopt(topology)
-    if (topology.regions !== before?.regions) this.sites.adopt(topology)
+    if (topology.regions !== previous?.regions) this.sites.adopt(topology)
     this.#engine.keepsValueVersions = isSupported(topology, 'valueVersions')
     if (regionIds !== this.#regions.ids)
       for (const regionId of regionIds)
         if (this.#regions.get(regionId) === undefined) this.tracker.dropped(regionId)
-    this.shipping.adopt(before, topology, self)
+    this.shipping.adopt(previous, topology, self)
     topology.partitions.forEach((record, partition) => {
       // A commit changes few partitions; the records of the others are the same objects.
-      if (record === before?.partitions[partition] && !hasNewIndex) return
+      if (record === previous?.partitions[partition] && !hasNewIndex) return
       this.roles.adopt(
         record,
-        before?.partitions[partition],
+        previous?.partitions[partition],
         partition,
         self,
         hasNewIndex,
@@ -511,7 +513,7 @@ export class Replicator {
     this.sites.rolesChanged()
     this.room.divide()
     this.shipping.flushSoon()
-    this.#silence.adopted()
+    this.#silenceWatch.adopted()
     this.#fence.review()
   }
 
@@ -551,7 +553,7 @@ export class Replicator {
   /** Starts to send the log on a new stream to the peer. */
   peerLinked(node: NodeIndex, stream: FrameStream, positions: readonly ReplicaPosition[]): void {
     this.#idleness.disturb()
-    this.#answers.linked(node, stream, positions)
+    this.#followerAnswers.linked(node, stream, positions)
   }
 
   peerLost(node: NodeIndex): void {
@@ -562,7 +564,7 @@ export class Replicator {
 
   peerAcked(node: NodeIndex, ack: Ack): void {
     if (ack.rejected.length > 0) this.#idleness.disturb()
-    this.#answers.acknowledged(node, ack)
+    this.#followerAnswers.acknowledged(node, ack)
   }
 
   /**
@@ -571,7 +573,7 @@ export class Replicator {
    */
   peerAnswered(node: NodeIndex, body: Uint8Array): void {
     if (body[0] !== FrameType.compared) this.#idleness.disturb()
-    this.#answers.answered(node, body)
+    this.#followerAnswers.answered(node, body)
   }
 
   /** Returns the dependencies of a `LogReceiver`, which is created for each incoming log stream. */
@@ -585,7 +587,7 @@ export class Replicator {
    */
   peerAsked(receiver: LogReceiver, body: Uint8Array): void {
     if (body[0] !== FrameType.compare) this.#idleness.disturb()
-    this.#services.asked(receiver, body)
+    this.#followerServices.asked(receiver, body)
     this.room.check()
   }
 
@@ -598,7 +600,7 @@ export class Replicator {
   movePrimary(partition: number, node: NodeIndex): boolean {
     const replica = this.#replicas.get(partition)
     if (!this.#peerActivity.isSteady(node, this.#clock.monotonicMs())) return false
-    return replica !== undefined && !this.sites.needs(replica) && this.#moves.begin(replica, node)
+    return replica !== undefined && !this.sites.needs(replica) && this.#primaryMoves.begin(replica, node)
   }
 
   get peerActivity(): Pick<PeerActivity, 'silentMs' | 'isOftenSilent'> {
@@ -608,22 +610,23 @@ export class Replicator {
   /** Whether another node has shown no sign of life for a second. False if this node has no role. */
   isHung(nodeId: string): boolean {
     const { current, self } = this.#topology
-    const node = current?.nodes.findIndex((one) => one.nodeId === nodeId && one.state !== 'gone') ?? -1
+    const node =
+      current?.nodes.findIndex((candidate) => candidate.nodeId === nodeId && candidate.state !== 'gone') ?? -1
     if (self < 0 || node < 0 || node === self) return false
     return this.#peerActivity.silentMs(node, this.#clock.monotonicMs()) > this.#failureTimes.passedOverAfterMs
   }
 
   close(): void {
     for (const timer of this.#timers) timer.cancel()
-    this.#sweep.cancel()
+    this.#deadlineTimer.cancel()
     this.#replicas.close()
     this.selfFencing.close()
     this.shipping.close()
     this.failover.close()
-    this.#silence.close()
+    this.#silenceWatch.close()
     this.syncs.close()
     this.proposals.close()
-    this.#moves.close()
+    this.#primaryMoves.close()
     this.spares.close()
     this.tagInvalidator.close()
     this.keySearches.close()
@@ -646,13 +649,13 @@ export class Replicator {
   }
 
   /** Ends the waits that are past their deadline, and returns whether anything still waits. */
-  #sweepWaiting(): boolean {
+  #expireWaits(): boolean {
     const nowMs = this.#clock.monotonicMs()
-    const isAwaited = this.#replicas.expire(nowMs)
+    const hasPendingResponses = this.#replicas.expire(nowMs)
     this.reads.expire(nowMs)
-    const isLoading = this.fillLeases.expire()
-    const isLocking = this.locks.expire()
-    return isAwaited || isLoading || isLocking || this.reads.waiting > 0
+    const hasPendingLoads = this.fillLeases.expire()
+    const hasLockWaiters = this.locks.expire()
+    return hasPendingResponses || hasPendingLoads || hasLockWaiters || this.reads.waiting > 0
   }
 
   #checkIdleness(): void {
@@ -667,11 +670,11 @@ export class Replicator {
 
   #heartbeat(): void {
     const { primaries } = this.#replicas
-    this.#heartbeats = (this.#heartbeats + 1) % COMPARE_HEARTBEATS
+    this.#heartbeatCount = (this.#heartbeatCount + 1) % HEARTBEATS_PER_COMPARISON
     this.#peerActivity.tick(this.#clock.monotonicMs(), HEARTBEAT_MS)
     this.#checkIdleness()
     const { isIdle } = this
-    const visitsPartitions = !isIdle || this.#heartbeats % VISIT_HEARTBEATS === 0
+    const visitsPartitions = !isIdle || this.#heartbeatCount % HEARTBEATS_PER_IDLE_VISIT === 0
     if (isIdle) this.shipping.idleHeartbeat()
     else this.shipping.heartbeat(this.#options.replicaTimeoutMs)
     if (isIdle && visitsPartitions) this.shipping.askAgain()
@@ -680,7 +683,10 @@ export class Replicator {
     this.syncs.tick()
     this.spares.freeSoon()
     if (visitsPartitions) {
-      this.antiEntropy.tick(primaries, this.#heartbeats === 0 ? COMPARE_HEARTBEATS * HEARTBEAT_MS : 0)
+      this.antiEntropy.tick(
+        primaries,
+        this.#heartbeatCount === 0 ? HEARTBEATS_PER_COMPARISON * HEARTBEAT_MS : 0,
+      )
       this.log.recallStages()
       this.room.divide()
       this.tagSweeps.tick()

@@ -1,10 +1,9 @@
 /**
- * Slows down large values while small operations arrive.
+ * Throttles the transfer of large values, so that they do not delay small operations.
  *
- * Without small operations, a large value is sent as fast as streams drain. It then keeps every process on its path
- * busy at once, and a small call waits for a CPU core at each hop. So while small operations arrive, each stream sends
- * STEP_BYTES of large values and then pauses for STEP_MS. A sender cannot send more than the receiver reads, so this
- * also slows down clients.
+ * A transfer at full speed keeps every process on its path busy, and a small operation then waits for a CPU core at
+ * each hop. So while small operations arrive, each stream sends STEP_BYTES of large values and then pauses for
+ * PAUSE_MS. Backpressure passes the slowdown on to clients.
  */
 
 import type { Clock } from '../../kernel/clock.ts'
@@ -12,15 +11,15 @@ import type { Scheduler, Timer } from '../../kernel/scheduler.ts'
 
 /** The bytes that a stream sends between two pauses. They take less than a millisecond of work at either end. */
 export const STEP_BYTES: number = 192 * 1024
-const STEP_MS = 1
+const PAUSE_MS = 1
 /** Without small operations for this long, large values are not slowed down. */
 const QUIET_MS = 100
 
 export class BulkPace {
   readonly #clock: Clock
   readonly #scheduler: Scheduler
-  #lastSmallMs = Number.NEGATIVE_INFINITY
-  #waits = 0
+  #lastSmallOperationMs = Number.NEGATIVE_INFINITY
+  #waitCount = 0
 
   constructor(clock: Clock, scheduler: Scheduler) {
     this.#clock = clock
@@ -29,22 +28,22 @@ export class BulkPace {
 
   /** Records that small operations have arrived. */
   sawSmall(nowMs: number = this.#clock.monotonicMs()): void {
-    this.#lastSmallMs = nowMs
+    this.#lastSmallOperationMs = nowMs
   }
 
   /** Records that small operations have to wait for another turn of the event loop. */
   sawWait(): void {
-    this.#waits++
+    this.#waitCount++
   }
 
   /** How often small operations had to wait for another turn of the event loop. */
   get waits(): number {
-    return this.#waits
+    return this.#waitCount
   }
 
   /** Time since the last small operation; infinite if there was none. */
   get quietMs(): number {
-    return this.#clock.monotonicMs() - this.#lastSmallMs
+    return this.#clock.monotonicMs() - this.#lastSmallOperationMs
   }
 
   /** Whether small operations arrived recently, so that bulk work has to share the CPU with them. */
@@ -63,7 +62,7 @@ export class BulkSteps {
   readonly #pace: BulkPace
   readonly #scheduler: Scheduler
   readonly #resume: () => void
-  #bytes = 0
+  #bytesInStep = 0
   #pauseTimer: Timer | undefined
 
   constructor(pace: BulkPace, scheduler: Scheduler, resume: () => void) {
@@ -79,11 +78,11 @@ export class BulkSteps {
 
   /** Counts bytes that were sent, and starts a pause if they complete a step while small operations arrive. */
   spend(bytes: number): void {
-    this.#bytes += bytes
-    if (this.#bytes < STEP_BYTES) return
-    this.#bytes = 0
+    this.#bytesInStep += bytes
+    if (this.#bytesInStep < STEP_BYTES) return
+    this.#bytesInStep = 0
     if (this.#pauseTimer !== undefined || !this.#pace.isShared) return
-    this.#pauseTimer = this.#scheduler.after(STEP_MS, () => {
+    this.#pauseTimer = this.#scheduler.after(PAUSE_MS, () => {
       this.#pauseTimer = undefined
       this.#resume()
     })

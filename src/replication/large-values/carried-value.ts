@@ -16,7 +16,7 @@ export class CarriedValue {
   /** Whether a value arrived for which there was no memory. */
   isRefused = false
   readonly #engine: Engine
-  #staged: StagedValue | undefined
+  #incomingValue: StagedValue | undefined
 
   constructor(engine: Engine) {
     this.#engine = engine
@@ -24,22 +24,22 @@ export class CarriedValue {
 
   /** The value, if it is complete. */
   get whole(): StagedValue | undefined {
-    return this.#staged?.value.complete === true ? this.#staged : undefined
+    return this.#incomingValue?.value.complete === true ? this.#incomingValue : undefined
   }
 
   /** @throws CacheError PROTOCOL_ERROR if the value is not medium, or its chunks are not consecutive */
   chunk({ stageId, totalBytes, offset, start, end }: StageChunk, body: Uint8Array): void {
     if (offset === 0) this.#begin(stageId, totalBytes)
     if (this.isRefused) return
-    const value = this.#staged?.stageId === stageId ? this.#staged.value : undefined
+    const value = this.#incomingValue?.stageId === stageId ? this.#incomingValue.value : undefined
     if (value?.length !== offset || offset + end - start > value.totalBytes)
       throw new CacheError('PROTOCOL_ERROR', `a chunk at ${offset} of a record's value is out of order`)
     value.append(body, start, end)
   }
 
   drop(): void {
-    this.#staged?.value.release()
-    this.#staged = undefined
+    this.#incomingValue?.value.release()
+    this.#incomingValue = undefined
     this.isRefused = false
   }
 
@@ -48,7 +48,7 @@ export class CarriedValue {
     if (totalBytes <= INLINE_VALUE_BYTES_MAX || totalBytes > MEDIUM_VALUE_BYTES_MAX)
       throw new CacheError('PROTOCOL_ERROR', `a value of ${totalBytes} bytes does not travel with its record`)
     try {
-      this.#staged = { stageId, value: this.#engine.newLargeValue(totalBytes) }
+      this.#incomingValue = { stageId, value: this.#engine.newLargeValue(totalBytes) }
     } catch (error) {
       if (toCacheError(error).code !== 'OVERLOADED') throw error
       this.isRefused = true

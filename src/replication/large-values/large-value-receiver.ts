@@ -17,6 +17,7 @@ interface Stage {
   receivedBytes: number
 }
 
+/** Whether further chunks are expected (`more`), the value is complete (`whole`), or there is no room for it. */
 export type ChunkResult = 'more' | 'whole' | 'refused'
 
 export class LargeValueReceiver {
@@ -24,10 +25,10 @@ export class LargeValueReceiver {
   readonly #bytesMax: number
   readonly #valueBytesMax: number
   readonly #onOutOfMemory: ((bytes: number) => void) | undefined
-  readonly #senders = new Map<NodeIndex, Map<number, Stage>>()
+  readonly #stagesBySender = new Map<NodeIndex, Map<number, Stage>>()
   #heldBytes = 0
 
-  /** @param lacksMemory called with the size of a value for which the node has no memory */
+  /** @param onOutOfMemory called with the size of a value for which the node has no memory */
   constructor(
     engine: Engine,
     bytesMax: number,
@@ -41,19 +42,19 @@ export class LargeValueReceiver {
   }
 
   get stageCount(): number {
-    return [...this.#senders.values()].reduce((sum, stages) => sum + stages.size, 0)
+    return [...this.#stagesBySender.values()].reduce((sum, stages) => sum + stages.size, 0)
   }
 
   get heldBytes(): number {
     return this.#heldBytes
   }
 
-  /** @throws CacheError PROTOCOL_ERROR if chunks are not consecutive */
+  /** Adds a chunk to its value. @throws CacheError PROTOCOL_ERROR if chunks are not consecutive */
   chunk(node: NodeIndex, chunk: StageChunk, body: Uint8Array): ChunkResult {
-    let stages = this.#senders.get(node)
+    let stages = this.#stagesBySender.get(node)
     if (stages === undefined) {
       stages = new Map()
-      this.#senders.set(node, stages)
+      this.#stagesBySender.set(node, stages)
     }
     if (chunk.offset === 0) {
       this.drop(node, chunk.stageId)
@@ -91,15 +92,15 @@ export class LargeValueReceiver {
 
   /** The value, if it is complete. */
   peek(node: NodeIndex, stageId: number): LargeValue | undefined {
-    const stage = this.#senders.get(node)?.get(stageId)
+    const stage = this.#stagesBySender.get(node)?.get(stageId)
     return stage !== undefined && stage.receivedBytes === stage.totalBytes ? stage.value : undefined
   }
 
   /** Releases a stage whose value has been stored in an entry, which holds its own reference. */
   take(node: NodeIndex, stageId: number): void {
-    const stage = this.#senders.get(node)?.get(stageId)
+    const stage = this.#stagesBySender.get(node)?.get(stageId)
     if (stage === undefined) return
-    this.#senders.get(node)?.delete(stageId)
+    this.#stagesBySender.get(node)?.delete(stageId)
     this.#heldBytes -= stage.totalBytes
     stage.value.release()
   }
@@ -110,8 +111,8 @@ export class LargeValueReceiver {
 
   /** Drops the stages of a sender whose stream has ended. The sender transfers again what is still needed. */
   dropSender(node: NodeIndex): void {
-    for (const stageId of [...(this.#senders.get(node)?.keys() ?? [])]) this.drop(node, stageId)
-    this.#senders.delete(node)
+    for (const stageId of [...(this.#stagesBySender.get(node)?.keys() ?? [])]) this.drop(node, stageId)
+    this.#stagesBySender.delete(node)
   }
 
   #allocate(totalBytes: number): LargeValue | undefined {

@@ -32,13 +32,15 @@ interface Stage {
   readonly value: LargeValue
   /** Peers that reported that they hold every byte. */
   readonly holders: Set<NodeIndex>
-  readonly refused: Set<NodeIndex>
+  readonly refusedBy: Set<NodeIndex>
   /** Peers that were sent every byte and have not answered. */
-  readonly sent: Set<NodeIndex>
+  readonly awaitingAnswerFrom: Set<NodeIndex>
   /** Peers to which the value was or will be sent. */
-  readonly nodes: NodeIndex[]
-  /** How many peers must hold the value before its write may be logged. It is undefined once `done` was called. */
-  waiting: { readonly needed: number; readonly done: (error: CacheError | undefined) => void } | undefined
+  readonly recipients: NodeIndex[]
+  /** The write that waits until `needed` peers hold the value. It is undefined once `done` was called. */
+  pendingWrite:
+    | { readonly needed: number; readonly done: (error: CacheError | undefined) => void }
+    | undefined
 }
 
 interface Transfer {
@@ -47,7 +49,7 @@ interface Transfer {
 }
 
 /** The bulk stream to one peer, and the transfers that are queued for it. */
-interface Lane {
+interface PeerQueue {
   stream: FrameStream | undefined
   readonly transfers: Transfer[]
   blocked: boolean
@@ -57,7 +59,7 @@ interface Lane {
 
 export class LargeValueSender {
   readonly bytesMax: number
-  readonly #lanes = new Map<NodeIndex, Lane>()
+  readonly #queues = new Map<NodeIndex, PeerQueue>()
   readonly #stages = new Map<number, Stage>()
   #lastStageId = 0
   /** The bytes of the stages whose writes are not logged yet. */
@@ -94,23 +96,23 @@ export class LargeValueSender {
 
   /** How often the stream to the peer has broken. Each time, the peer dropped all stages that it had received. */
   lostStreams(node: NodeIndex): number {
-    return this.#lane(node).lostStreams
+    return this.#queueOf(node).lostStreams
   }
 
   /** The bytes of the stage that are still queued for the peer. */
   unsentBytes(node: NodeIndex, stageId: number): number {
-    const transfer = this.#lane(node).transfers.find(({ stage }) => stage.stageId === stageId)
+    const transfer = this.#queueOf(node).transfers.find(({ stage }) => stage.stageId === stageId)
     return transfer === undefined ? 0 : transfer.stage.value.totalBytes - transfer.offset
   }
 
   /**
-   * Sends `value` to `nodes`. `done` is called once `needed` of them hold it, or with an error if that is not possible.
-   * Takes its own reference to the value.
+   * Sends `value` to `recipients`, and takes its own reference to it. `done` is called once `needed` recipients hold
+   * the value, or with an error if that is not possible.
    * @throws CacheError OVERLOADED
    */
   begin(
     value: LargeValue,
-    nodes: readonly NodeIndex[],
+    recipients: readonly NodeIndex[],
     needed: number,
     done: (error: CacheError | undefined) => void,
   ): number {
@@ -126,15 +128,15 @@ export class LargeValueSender {
       stageId,
       value: value.retain(),
       holders: new Set(),
-      refused: new Set(),
-      sent: new Set(),
-      nodes: [...nodes],
-      waiting: { needed, done },
+      refusedBy: new Set(),
+      awaitingAnswerFrom: new Set(),
+      recipients: [...recipients],
+      pendingWrite: { needed, done },
     }
     this.#stages.set(stageId, stage)
     this.#pendingBytes += value.totalBytes
-    for (const node of nodes) this.#enqueue(node, stage)
-    if (needed === 0) this.#settle(stage, undefined)
+    for (const node of recipients) this.#enqueue(node, stage)
+    if (needed === 0) this.#finishWait(stage, undefined)
     return stageId
   }
 
@@ -146,10 +148,10 @@ export class LargeValueSender {
       stageId,
       value: value.retain(),
       holders: new Set(),
-      refused: new Set(),
-      sent: new Set(),
-      nodes: [],
-      waiting: undefined,
+      refusedBy: new Set(),
+      awaitingAnswerFrom: new Set(),
+      recipients: [],
+      pendingWrite: undefined,
     })
     return stageId
   }
@@ -157,7 +159,7 @@ export class LargeValueSender {
   /** Returns the staged value, unless the node is among its recipients on the bulk streams. */
   unsent(node: NodeIndex, stageId: number): StagedValue | undefined {
     const stage = this.#stages.get(stageId)
-    return stage?.nodes.includes(node) === false ? stage : undefined
+    return stage?.recipients.includes(node) === false ? stage : undefined
   }
 
   /** Whether `node` still lacks the stage. If so, a transfer is started unless one is running. */
@@ -170,7 +172,7 @@ export class LargeValueSender {
 
   /** Whether the node refused the stage when it was last sent. */
   wasRefused(node: NodeIndex, stageId: number): boolean {
-    return this.#stages.get(stageId)?.refused.has(node) === true
+    return this.#stages.get(stageId)?.refusedBy.has(node) === true
   }
 
   /** Ends a stage that is no longer needed. Peers drop what they received and did not apply. */
@@ -178,63 +180,65 @@ export class LargeValueSender {
     const stage = this.#stages.get(stageId)
     if (stage === undefined) return
     this.#stages.delete(stageId)
-    this.#settle(stage, new CacheError('ABORTED', 'the write was abandoned'))
+    this.#finishWait(stage, new CacheError('ABORTED', 'the write was abandoned'))
     // Even the value of a logged write is recalled, because a lagging peer may hold it and never receive the record.
     this.#recall(stage, () => false)
     stage.value.release()
   }
 
-  /** Tells the peers that no longer need the stage to drop it. A later call of `missing` sends it again. */
+  /** Tells the peers that no longer need the stage to drop it. A later call of `sendIfMissing` sends it again. */
   recall(stageId: number, isNeededBy: (node: NodeIndex) => boolean): void {
     const stage = this.#stages.get(stageId)
-    if (stage !== undefined && stage.nodes.length > 0) this.#recall(stage, isNeededBy)
+    if (stage !== undefined && stage.recipients.length > 0) this.#recall(stage, isNeededBy)
   }
 
   linkUp(node: NodeIndex, stream: FrameStream): void {
-    const lane = this.#lane(node)
-    lane.stream = stream
-    lane.blocked = false
+    const queue = this.#queueOf(node)
+    queue.stream = stream
+    queue.blocked = false
     for (const stage of this.#stages.values()) {
-      if (stage.waiting !== undefined && stage.nodes.includes(node)) this.#enqueue(node, stage)
+      if (stage.pendingWrite !== undefined && stage.recipients.includes(node)) this.#enqueue(node, stage)
     }
-    this.#pump(node, lane)
+    this.#sendChunks(node, queue)
     // Replicas that waited for a stage on the old stream request it again.
     this.#onAnswer(node)
   }
 
-  /** The peer may have restarted, so it counts as holding no stage any more. */
+  /**
+   * Handles the end of the stream to a peer. The peer may have restarted, so it counts as holding no stage any more.
+   */
   linkDown(node: NodeIndex): void {
-    const lane = this.#lane(node)
-    lane.stream = undefined
-    lane.lostStreams++
-    lane.steps.stop()
-    lane.transfers.length = 0
+    const queue = this.#queueOf(node)
+    queue.stream = undefined
+    queue.lostStreams++
+    queue.steps.stop()
+    queue.transfers.length = 0
     for (const stage of this.#stages.values()) {
       stage.holders.delete(node)
-      stage.refused.delete(node)
-      stage.sent.delete(node)
+      stage.refusedBy.delete(node)
+      stage.awaitingAnswerFrom.delete(node)
     }
   }
 
   drained(node: NodeIndex): void {
-    const lane = this.#lane(node)
-    lane.blocked = false
-    this.#pump(node, lane)
+    const queue = this.#queueOf(node)
+    queue.blocked = false
+    this.#sendChunks(node, queue)
   }
 
   /** Handles a peer's report that it holds the whole value (`ok`), or has refused it. */
   answered(node: NodeIndex, stageId: number, ok: boolean): void {
     const stage = this.#stages.get(stageId)
-    if (stage === undefined || !stage.nodes.includes(node)) return
-    stage.sent.delete(node)
+    if (stage === undefined || !stage.recipients.includes(node)) return
+    stage.awaitingAnswerFrom.delete(node)
     if (!ok) {
-      stage.refused.add(node)
+      stage.refusedBy.add(node)
       this.#endTransfer(node, stage)
-      const { waiting } = stage
-      if (waiting === undefined) this.#onAnswer(node, stageId)
-      const left = stage.nodes.filter((one) => !stage.refused.has(one)).length
-      if (waiting !== undefined && left < waiting.needed) {
-        this.#settle(
+      const { pendingWrite } = stage
+      if (pendingWrite === undefined) this.#onAnswer(node, stageId)
+      const possibleHolders = stage.recipients.filter((recipient) => !stage.refusedBy.has(recipient)).length
+      if (pendingWrite !== undefined && possibleHolders < pendingWrite.needed) {
+        this.#finishWait(
           stage,
           new CacheError('OVERLOADED', 'the replicas have no room for this value: try again later'),
         )
@@ -242,56 +246,57 @@ export class LargeValueSender {
       return
     }
     stage.holders.add(node)
-    if (stage.waiting === undefined) {
+    if (stage.pendingWrite === undefined) {
       this.#onAnswer(node)
       return
     }
     // The holders are counted afresh, because a peer whose stream has broken no longer holds the value.
-    if (stage.holders.size >= stage.waiting.needed) this.#settle(stage, undefined)
+    if (stage.holders.size >= stage.pendingWrite.needed) this.#finishWait(stage, undefined)
   }
 
   close(): void {
     for (const stageId of [...this.#stages.keys()]) this.end(stageId)
-    for (const lane of this.#lanes.values()) lane.steps.stop()
+    for (const queue of this.#queues.values()) queue.steps.stop()
   }
 
   #recall(stage: Stage, isNeededBy: (node: NodeIndex) => boolean): void {
-    for (const node of stage.nodes.filter((one) => !isNeededBy(one))) {
+    for (const node of stage.recipients.filter((recipient) => !isNeededBy(recipient))) {
       this.#endTransfer(node, stage)
-      this.#lane(node).stream?.send(encodeStageState(FrameType.stageDrop, stage.stageId, false))
-      stage.nodes.splice(stage.nodes.indexOf(node), 1)
+      this.#queueOf(node).stream?.send(encodeStageState(FrameType.stageDrop, stage.stageId, false))
+      stage.recipients.splice(stage.recipients.indexOf(node), 1)
       stage.holders.delete(node)
-      stage.sent.delete(node)
+      stage.awaitingAnswerFrom.delete(node)
     }
   }
 
   #endTransfer(node: NodeIndex, stage: Stage): void {
-    const { transfers } = this.#lane(node)
-    const at = transfers.findIndex((transfer) => transfer.stage === stage)
-    if (at >= 0) transfers.splice(at, 1)
+    const { transfers } = this.#queueOf(node)
+    const index = transfers.findIndex((transfer) => transfer.stage === stage)
+    if (index >= 0) transfers.splice(index, 1)
   }
 
-  #settle(stage: Stage, error: CacheError | undefined): void {
-    const { waiting } = stage
-    if (waiting === undefined) return
-    stage.waiting = undefined
+  #finishWait(stage: Stage, error: CacheError | undefined): void {
+    const { pendingWrite } = stage
+    if (pendingWrite === undefined) return
+    stage.pendingWrite = undefined
     this.#pendingBytes -= stage.value.totalBytes
-    waiting.done(error)
+    pendingWrite.done(error)
   }
 
   #enqueue(node: NodeIndex, stage: Stage): void {
-    const lane = this.#lane(node)
-    if (lane.stream === undefined && stage.waiting === undefined) return
-    if (stage.sent.has(node) || lane.transfers.some((transfer) => transfer.stage === stage)) return
-    if (stage.refused.has(node)) stage.refused.delete(node)
-    if (!stage.nodes.includes(node)) stage.nodes.push(node)
-    lane.transfers.push({ stage, offset: 0 })
-    this.#pump(node, lane)
+    const queue = this.#queueOf(node)
+    if (queue.stream === undefined && stage.pendingWrite === undefined) return
+    if (stage.awaitingAnswerFrom.has(node) || queue.transfers.some((transfer) => transfer.stage === stage))
+      return
+    if (stage.refusedBy.has(node)) stage.refusedBy.delete(node)
+    if (!stage.recipients.includes(node)) stage.recipients.push(node)
+    queue.transfers.push({ stage, offset: 0 })
+    this.#sendChunks(node, queue)
   }
 
-  #pump(node: NodeIndex, lane: Lane): void {
-    const { stream, transfers } = lane
-    while (stream !== undefined && lane.stream === stream && !lane.blocked && !lane.steps.isResting) {
+  #sendChunks(node: NodeIndex, queue: PeerQueue): void {
+    const { stream, transfers } = queue
+    while (stream !== undefined && queue.stream === stream && !queue.blocked && !queue.steps.isResting) {
       const transfer = transfers.shift()
       if (transfer === undefined) return
       const { stage, offset } = transfer
@@ -300,28 +305,28 @@ export class LargeValueSender {
       transfer.offset += bytes
       // An unfinished transfer goes to the end of the queue, so that transfers alternate.
       if (transfer.offset < value.totalBytes) transfers.push(transfer)
-      else stage.sent.add(node)
+      else stage.awaitingAnswerFrom.add(node)
       const head = encodeStageHead(stage.stageId, value.totalBytes, offset, bytes)
       // The stream sends the bytes without copying them. It needs its own reference, since the stage may end first.
       value.retain()
-      if (!stream.sendParts(head, value.views(offset, bytes), () => value.release())) lane.blocked = true
-      lane.steps.spend(bytes)
+      if (!stream.sendParts(head, value.views(offset, bytes), () => value.release())) queue.blocked = true
+      queue.steps.spend(bytes)
     }
   }
 
-  #lane(node: NodeIndex): Lane {
-    let lane = this.#lanes.get(node)
-    if (lane === undefined) {
-      const added: Lane = {
+  #queueOf(node: NodeIndex): PeerQueue {
+    let queue = this.#queues.get(node)
+    if (queue === undefined) {
+      const newQueue: PeerQueue = {
         stream: undefined,
         transfers: [],
         blocked: false,
         lostStreams: 0,
-        steps: this.#pace.steps(() => this.#pump(node, added)),
+        steps: this.#pace.steps(() => this.#sendChunks(node, newQueue)),
       }
-      lane = added
-      this.#lanes.set(node, lane)
+      queue = newQueue
+      this.#queues.set(node, queue)
     }
-    return lane
+    return queue
   }
 }

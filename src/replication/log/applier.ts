@@ -37,7 +37,7 @@ export interface ClientsOfEntries {
   readonly curves?: HitCurves
 }
 
-const REASONS: Readonly<Record<number, RemovalReason>> = {
+const REMOVAL_REASONS: Readonly<Record<number, RemovalReason>> = {
   [EffectKind.evicted]: RemovalReason.evicted,
   [EffectKind.expired]: RemovalReason.expired,
 }
@@ -53,9 +53,9 @@ export class Applier {
   readonly #tracker: NearCacheTracker | undefined
   readonly #curves: HitCurves | undefined
   /** The next three flags are false only in tests that break their rules. */
-  readonly #sharesInvalidations: boolean
+  readonly #invalidatesOnFollowers: boolean
   readonly #hidesUntilRemoved: boolean
-  readonly #sparesHistory: boolean
+  readonly #reliesOnInvalidationStamps: boolean
   readonly reservedRemovals: ReservedRemovals = new ReservedRemovals()
   /** The number of entries that the last clear or clear step has removed, or is known to hide. */
   removed = 0
@@ -74,9 +74,9 @@ export class Applier {
     clients?: ClientsOfEntries,
     brokenRules?: BrokenRules,
   ) {
-    this.#sharesInvalidations = keeps(brokenRules, 'invalidation-hides')
+    this.#invalidatesOnFollowers = keeps(brokenRules, 'invalidation-hides')
     this.#hidesUntilRemoved = keeps(brokenRules, 'hidden-until-removed')
-    this.#sparesHistory = keeps(brokenRules, 'match-outside-history')
+    this.#reliesOnInvalidationStamps = keeps(brokenRules, 'match-outside-history')
     this.#regions = regions
     this.#fillLeases = clients?.fillLeases
     this.#tracker = clients?.tracker
@@ -108,7 +108,7 @@ export class Applier {
     versionEpoch: number,
     sequence: number,
     nowMs: number,
-    resolve: ResolveStage | undefined,
+    resolveStage: ResolveStage | undefined,
   ): void {
     const reader = this.#reader.reset(bytes, start, end)
     const effect = this.#effect
@@ -117,7 +117,8 @@ export class Applier {
     // Everything that can fail comes before the first change.
     const outcomes = hasId ? this.#operations.session(sessionLow, sessionHigh) : undefined
     outcomes?.reserve(counter)
-    // An increment keeps the creation time of its counter, so a set with a number does not show when it was logged.
+    // The creation time of a set says when it was logged, unless the set has a numeric result. An increment, for
+    // example, keeps the creation time of its counter.
     this.latestMs = 0
     this.orderedMs = kind === EffectKind.set && Number.isNaN(number) ? effect.createdAtMs : 0
     let payload: Uint8Array | undefined
@@ -129,12 +130,12 @@ export class Applier {
       reader.at = start
       for (let index = 0; index < count; index++) {
         readEffect(reader, effect)
-        if (index === 0) this.#applyOne(replica, bytes, versionEpoch, sequence, resolve)
-        else this.#applyFurther(replica, bytes, versionEpoch, sequence, resolve)
+        if (index === 0) this.#applyEffect(replica, bytes, versionEpoch, sequence, resolveStage)
+        else this.#applyLaterBatchEffect(replica, bytes, versionEpoch, sequence, resolveStage)
       }
     } else {
       this.#checkRegion()
-      this.#applyOne(replica, bytes, versionEpoch, sequence, resolve)
+      this.#applyEffect(replica, bytes, versionEpoch, sequence, resolveStage)
     }
     if (outcomes !== undefined) {
       outcomes.lastWriteMs = nowMs
@@ -156,7 +157,7 @@ export class Applier {
     end: number,
     versionEpoch: number,
     sequence: number,
-    resolve: ResolveStage | undefined,
+    resolveStage: ResolveStage | undefined,
     keepsNewer: boolean,
   ): EntryIndex {
     const effect = this.#effect
@@ -169,44 +170,45 @@ export class Applier {
     const { regionId, keyStart, keyEnd } = effect
     const hash = engine.hashKey(regionId, bytes, keyStart, keyEnd)
     if (keepsNewer) {
-      const held = engine.find(replica.partition, regionId, hash, bytes, keyStart, keyEnd)
-      if (held !== NO_ENTRY && engine.versionSequence(held) > sequence) return held
+      const existingEntry = engine.find(replica.partition, regionId, hash, bytes, keyStart, keyEnd)
+      if (existingEntry !== NO_ENTRY && engine.versionSequence(existingEntry) > sequence) return existingEntry
     }
-    this.#put(replica, bytes, hash, versionEpoch, sequence, resolve)
+    this.#put(replica, bytes, hash, versionEpoch, sequence, resolveStage)
     return engine.find(replica.partition, regionId, hash, bytes, keyStart, keyEnd)
   }
 
   /** Reads the whole batch, so that a malformed batch or a lack of memory is found before anything is applied. */
   #checkBatch(count: number, isStaged: boolean): void {
     const effect = this.#effect
-    let mayOverdraw = false
+    let mayExceedMemoryLimit = false
     for (let index = 0; index < count; index++) {
       readEffect(this.#reader, effect)
       if (effect.kind === EffectKind.batch || effect.hasId || (effect.staged && !isStaged)) {
         throw new CacheError('PROTOCOL_ERROR', 'an effect that can not be part of a batch')
       }
       this.#checkRegion()
-      mayOverdraw ||= index > 0 && (effect.kind === EffectKind.set || effect.kind === EffectKind.expiry)
+      mayExceedMemoryLimit ||=
+        index > 0 && (effect.kind === EffectKind.set || effect.kind === EffectKind.expiry)
     }
-    if (mayOverdraw) this.#engine.log.admitBatch(count)
+    if (mayExceedMemoryLimit) this.#engine.log.admitBatch(count)
   }
 
   /**
    * Applies an effect after the first of a batch, which must not fail. The first attempt compacts memory if necessary.
    * Only if that is not enough does the second attempt exceed the memory limit.
    */
-  #applyFurther(
+  #applyLaterBatchEffect(
     replica: Replica,
     bytes: Uint8Array,
     versionEpoch: number,
     sequence: number,
-    resolve: ResolveStage | undefined,
+    resolveStage: ResolveStage | undefined,
   ): void {
     try {
-      this.#applyOne(replica, bytes, versionEpoch, sequence, resolve)
+      this.#applyEffect(replica, bytes, versionEpoch, sequence, resolveStage)
     } catch (error) {
       if (!(error instanceof CacheError) || error.code !== 'OVERLOADED') throw error
-      this.#engine.log.overdraw(() => this.#applyOne(replica, bytes, versionEpoch, sequence, resolve))
+      this.#engine.log.overdraw(() => this.#applyEffect(replica, bytes, versionEpoch, sequence, resolveStage))
     }
   }
 
@@ -219,12 +221,12 @@ export class Applier {
     }
   }
 
-  #applyOne(
+  #applyEffect(
     replica: Replica,
     bytes: Uint8Array,
     versionEpoch: number,
     sequence: number,
-    resolve: ResolveStage | undefined,
+    resolveStage: ResolveStage | undefined,
   ): void {
     const engine = this.#engine
     const effect = this.#effect
@@ -249,16 +251,16 @@ export class Applier {
       return
     }
     if (effect.kind === EffectKind.tagInvalidated || effect.kind === EffectKind.tagMatched) {
-      if (!this.#sharesInvalidations && replica.role !== 'primary') return
+      if (!this.#invalidatesOnFollowers && replica.role !== 'primary') return
       const tag = bytes.slice(keyStart, keyEnd)
       const { createdAtMs: timeMs, graceMs: graceMaxMs } = effect
       this.latestMs = timeMs
-      const settled = this.#hidesUntilRemoved ? effect.settled : sequence - 1
-      const hasInvalidationStamp = effect.kind === EffectKind.tagMatched && this.#sparesHistory
+      const sweptSequence = this.#hidesUntilRemoved ? effect.settled : sequence - 1
+      const hasInvalidationStamp = effect.kind === EffectKind.tagMatched && this.#reliesOnInvalidationStamps
       engine.tags.invalidate(
         partition,
         { regionId, tag, sequence, timeMs, graceMaxMs },
-        settled,
+        sweptSequence,
         hasInvalidationStamp,
       )
       if (!hasInvalidationStamp) this.#fillLeases?.invalidated(partition, regionId, tag)
@@ -272,9 +274,9 @@ export class Applier {
       this.#fillLeases?.written(partition, hash)
     if (effect.kind === EffectKind.set) {
       this.latestMs = Math.max(this.latestMs, effect.createdAtMs)
-      const stored = this.#put(replica, bytes, hash, versionEpoch, sequence, resolve)
-      this.#tracker?.changed(partition, hash, stored)
-      curves?.written(regionId, hash, stored)
+      const storedEntry = this.#put(replica, bytes, hash, versionEpoch, sequence, resolveStage)
+      this.#tracker?.changed(partition, hash, storedEntry)
+      curves?.written(regionId, hash, storedEntry)
       return
     }
     this.#tracker?.changed(partition, hash)
@@ -288,16 +290,16 @@ export class Applier {
     if (effect.kind === EffectKind.expiry) {
       const { state } = replica
       if (state.kind === 'learner') {
-        const heldEpoch = engine.versionEpoch(entry)
-        const heldSequence = engine.versionSequence(entry)
-        if (!state.learner.vouchesFor(hash, heldEpoch, heldSequence)) {
-          // The new version would make an unverified value look like that of the primary. The entry is removed instead,
-          // and the copy of its hash range brings it back (R45).
+        const entryEpoch = engine.versionEpoch(entry)
+        const entrySequence = engine.versionSequence(entry)
+        if (!state.learner.vouchesFor(hash, entryEpoch, entrySequence)) {
+          // This replica is still receiving a copy of the partition, and its entry may be outdated. With the new
+          // version, the entry would look current. So it is removed, and arrives again with the copy (R45).
           engine.remove(entry)
           return
         }
         // The copy of the partition may be ahead of the log. The entry is then newer than this change, and stays.
-        if (heldEpoch > versionEpoch || (heldEpoch === versionEpoch && heldSequence > sequence)) return
+        if (entryEpoch > versionEpoch || (entryEpoch === versionEpoch && entrySequence > sequence)) return
       }
       engine.setExpiry(entry, effect.expiresAtMs, versionEpoch, sequence)
       curves?.expiryChanged(regionId, hash, entry)
@@ -306,7 +308,7 @@ export class Applier {
     if (effect.kind === EffectKind.evicted) curves?.evicted(regionId, hash)
     else if (effect.kind === EffectKind.expired) curves?.expired(regionId, hash, entry)
     else curves?.deleted(regionId, hash)
-    engine.remove(entry, REASONS[effect.kind])
+    engine.remove(entry, REMOVAL_REASONS[effect.kind])
   }
 
   #put(
@@ -315,7 +317,7 @@ export class Applier {
     hash: number,
     versionEpoch: number,
     sequence: number,
-    resolve: ResolveStage | undefined,
+    resolveStage: ResolveStage | undefined,
   ): EntryIndex {
     const effect = this.#effect
     const draft = this.#draft
@@ -326,7 +328,7 @@ export class Applier {
     draft.versionSequence = sequence
     fillDraft(draft, effect, bytes)
     if (effect.staged) {
-      const large = resolve?.(effect.stageId)
+      const large = resolveStage?.(effect.stageId)
       if (large === undefined)
         throw new CacheError('INTERNAL', `the value of stage ${effect.stageId} is not here`)
       draft.large = large

@@ -2,8 +2,8 @@ import type { EntryDraft } from '../../engine/engine.ts'
 import type { Effect } from './effects.ts'
 
 /**
- * Copies the fields of a logged set, which was decoded from `bytes`, to the draft of an entry. The caller sets the
- * partition, hash and version. It must set `draft.large` after this call, because this call resets it.
+ * Copies a set operation from the log, decoded from `bytes`, into the draft from which the engine creates an entry. The
+ * caller sets the partition, hash and version. For a large value, it sets `draft.large` after this call.
  */
 export function fillDraft(draft: EntryDraft, effect: Effect, bytes: Uint8Array): void {
   draft.regionId = effect.regionId

@@ -16,7 +16,7 @@ import { KEY_BYTES_MAX } from '../../kernel/key.ts'
 import { INLINE_VALUE_BYTES_MAX } from '../../wire/frames.ts'
 
 /** The exclusive upper bound of the times in effects. */
-const TIME_MS_END = 2 ** 48
+const TIME_MS_LIMIT = 2 ** 48
 const EPOCH_MAX = 0xffff_ffff
 const TAG_COUNT_MAX = 255
 const TAGS_BYTES_MAX = 65_535
@@ -32,8 +32,8 @@ export const EffectKind = {
   /** A tag was invalidated (feature `tagInvalidations`). Its key is the tag. */
   tagInvalidated: 8,
   /**
-   * A tag that also has an invalidation stamp was invalidated (feature `tagMarks`). This kind is logged only in
-   * partitions whose entries carry the tag.
+   * Like `tagInvalidated`, this invalidates a tag, but is logged only in partitions whose entries carry the tag. The
+   * other partitions rely on the tag's invalidation stamp, a Lamport timestamp (feature `tagMarks`).
    */
   tagMatched: 9,
   /** Changes nothing here. It is logged to carry a note for replication between sites (feature `sites`). */
@@ -59,15 +59,18 @@ const HAS_NUMBER = 0x02
 const HAS_EXPIRY = 0x04
 const HAS_TAGS = 0x08
 /**
- * The value was transferred separately, and the effect has only its stage id. The staged sets of a batch share one
- * value, whose stage id follows the last effect (feature `stores`).
+ * The value is *staged*: it is large and was transferred separately, so the effect has only its id. The staged sets of
+ * a batch share one value, whose id follows the last effect (feature `stores`).
  */
 const IS_STAGED = 0x10
 /** The set has a grace period (feature `grace`). */
 const HAS_GRACE = 0x20
-/** The value is older than its entry. Only copies of entries and rewrites have this (feature `valueVersions`). */
+/**
+ * The value has an older version than its entry, for example after a change of the expiry. Only copied and rewritten
+ * entries have this flag (feature `valueVersions`).
+ */
 const HAS_VALUE_VERSION = 0x40
-/** The set has a write stamp (feature `tagMarks`). Without this flag, the stamp is 0. */
+/** The set has a write stamp, a Lamport timestamp (feature `tagMarks`). Without this flag, the stamp is 0. */
 const HAS_STAMP = 0x80
 
 /** Id of the client operation that caused an effect. */
@@ -234,7 +237,7 @@ function readSet(r: ByteReader, effect: Effect, flags: number): void {
 function readTime(r: ByteReader): number {
   const timeMs = r.float64()
   // The condition is negated so that NaN is refused too.
-  if (!(timeMs >= 0 && timeMs < TIME_MS_END)) throw new CacheError('PROTOCOL_ERROR', `the time ${timeMs}`)
+  if (!(timeMs >= 0 && timeMs < TIME_MS_LIMIT)) throw new CacheError('PROTOCOL_ERROR', `the time ${timeMs}`)
   return timeMs
 }
 
@@ -292,7 +295,7 @@ export function writeBatch(
   if (stageId !== undefined) w.uint32(stageId)
 }
 
-/** Writes a set up to its value. The caller appends `value:blob`, or the number of the stage if `staged`. */
+/** Writes all of a set except its value. The caller appends the value as a blob, or its stage id if `staged`. */
 export function writeSetStart(
   w: ByteWriter,
   id: OperationId | undefined,

@@ -1,4 +1,4 @@
-/** Encodes entries as the set effects that would store them. Snapshots and copies to new replicas use this form. */
+/** Encodes stored entries in the log's format for a set (effects.ts), for snapshots and for copies to new replicas. */
 
 import type { Engine, EntryIndex, LargeValue } from '../../engine/engine.ts'
 import { ByteWriter } from '../../kernel/bytes.ts'
@@ -29,67 +29,67 @@ export class EntryEncoder {
   }
 
   /** Approximate size of the entry in a frame. */
-  bytes(e: EntryIndex): number {
+  bytes(entry: EntryIndex): number {
     const engine = this.#engine
     return (
       64 +
-      engine.keyBytes(e) +
-      engine.tagsBytes(e) +
-      (engine.largeValue(e) === undefined ? engine.valueBytes(e) : 4)
+      engine.keyBytes(entry) +
+      engine.tagsBytes(entry) +
+      (engine.largeValue(entry) === undefined ? engine.valueBytes(entry) : 4)
     )
   }
 
   /**
-   * Appends the entry with its version. A large value is transferred separately, under the stage id that `stageOf`
+   * Appends the entry with its version. A large value is transferred separately, under the stage id that `stageIdOf`
    * returns. If there is no such id, only the key is written, which tells the receiver to keep the entry that it has.
    */
-  write(e: EntryIndex, w: ByteWriter, stageOf: (value: LargeValue) => number | undefined): void {
+  write(entry: EntryIndex, w: ByteWriter, stageIdOf: (value: LargeValue) => number | undefined): void {
     const engine = this.#engine
     const key = this.#key
     key.clear()
-    engine.copyKey(e, key)
-    const large = engine.largeValue(e)
-    const stageId = large === undefined ? undefined : stageOf(large)
-    if (large !== undefined && stageId === undefined) {
+    engine.copyKey(entry, key)
+    const largeValue = engine.largeValue(entry)
+    const stageId = largeValue === undefined ? undefined : stageIdOf(largeValue)
+    if (largeValue !== undefined && stageId === undefined) {
       w.uint8(HeldCode.kept)
-      w.varint(engine.regionId(e))
+      w.varint(engine.regionId(entry))
       w.varint(key.length)
       w.raw(key.bytes, 0, key.length)
       return
     }
     const effect = this.#effect
     effect.clear()
-    this.#writeSet(e, effect, stageId)
+    this.#writeSetWithCopiedKey(entry, effect, stageId)
     w.uint8(HeldCode.entry)
-    w.varint(engine.versionEpoch(e))
-    w.uint48(engine.versionSequence(e))
+    w.varint(engine.versionEpoch(entry))
+    w.uint48(engine.versionSequence(entry))
     w.varint(effect.length)
     w.raw(effect.bytes, 0, effect.length)
   }
 
   /** Appends the set effect without the version. It contains the value, or `stageId` in place of a large value. */
-  writeSet(e: EntryIndex, w: ByteWriter, stageId: number | undefined): void {
+  writeSet(entry: EntryIndex, w: ByteWriter, stageId: number | undefined): void {
     this.#key.clear()
-    this.#engine.copyKey(e, this.#key)
-    this.#writeSet(e, w, stageId)
+    this.#engine.copyKey(entry, this.#key)
+    this.#writeSetWithCopiedKey(entry, w, stageId)
   }
 
   /** Appends the set effect. The caller must have copied the entry's key to `#key`. */
-  #writeSet(e: EntryIndex, w: ByteWriter, stageId: number | undefined): void {
+  #writeSetWithCopiedKey(entry: EntryIndex, w: ByteWriter, stageId: number | undefined): void {
     const engine = this.#engine
     const key = this.#key
     const tags = this.#tags
     tags.clear()
     const fields = this.#fields
-    fields.codec = engine.codec(e)
-    fields.createdAtMs = engine.createdAtMs(e)
-    fields.stamp = engine.stamp(e)
-    fields.expiresAtMs = engine.expiresAtMs(e)
-    fields.graceMs = engine.graceMs(e)
-    fields.valueEpoch = engine.hasOlderValue(e) ? engine.valueEpoch(e) : 0
-    fields.valueSequence = engine.valueSequence(e)
-    fields.tagCount = engine.tagCount(e)
-    if (fields.tagCount > 0) engine.copyTags(e, tags)
+    fields.codec = engine.codec(entry)
+    fields.createdAtMs = engine.createdAtMs(entry)
+    fields.stamp = engine.stamp(entry)
+    fields.expiresAtMs = engine.expiresAtMs(entry)
+    fields.graceMs = engine.graceMs(entry)
+    fields.valueEpoch = engine.hasOlderValue(entry) ? engine.valueEpoch(entry) : 0
+    fields.valueSequence = engine.valueSequence(entry)
+    fields.tagCount = engine.tagCount(entry)
+    if (fields.tagCount > 0) engine.copyTags(entry, tags)
     fields.tags = tags.bytes
     fields.tagsStart = 0
     fields.tagsEnd = tags.length
@@ -97,7 +97,7 @@ export class EntryEncoder {
       w,
       undefined,
       Number.NaN,
-      engine.regionId(e),
+      engine.regionId(entry),
       key.bytes,
       0,
       key.length,
@@ -105,8 +105,8 @@ export class EntryEncoder {
       stageId !== undefined,
     )
     if (stageId === undefined) {
-      w.varint(engine.valueBytes(e))
-      engine.copyValue(e, w)
+      w.varint(engine.valueBytes(entry))
+      engine.copyValue(entry, w)
     } else {
       w.uint32(stageId)
     }

@@ -1,7 +1,8 @@
 /**
- * Estimates how long the log frames of one primary were held up, by a cut link or by a pause of this process. A
- * follower sets the clock of a partition by each write. Without this correction, a write that arrives a minute late
- * would set the clock back by a minute, and after a takeover all entries of the partition would expire that much later.
+ * A follower sets its clock of a partition by the time in each write of the primary. A write that arrives a minute
+ * late, after a network fault or a pause of this process, would set that clock back by a minute. If the follower then
+ * became primary, all entries would expire a minute late. So this class estimates the delay of a primary's log frames,
+ * and adds it to their times.
  *
  * Each frame has the sender's time. The fastest frame so far gives the offset between the two clocks, and the delay of
  * any other frame is measured against that offset. A single late frame looks the same as a sender whose clock stood
@@ -29,7 +30,7 @@ export class FrameDelay {
   #steadyDelayMs = 0
   #steadySinceMs = 0
   /** The replicas whose clocks were corrected since the last punctual frame, with their corrected offsets. */
-  readonly #corrected: Map<Replica, number> = new Map()
+  readonly #correctedOffsets: Map<Replica, number> = new Map()
 
   constructor(sender: NodeIndex) {
     this.#sender = sender
@@ -40,7 +41,7 @@ export class FrameDelay {
     return this.#delayMs > 0
   }
 
-  /** Notes a frame, before its records are applied. */
+  /** Updates the estimate for a frame that has arrived. Call it before the frame's records are applied. */
   arrived(sentMs: number, monotonicMs: number): void {
     const offsetMs = sentMs - monotonicMs
     // A step back in time is not a delay. It means that the sender took over a partition whose clock is further behind.
@@ -54,9 +55,9 @@ export class FrameDelay {
       this.#steadyDelayMs = this.#delayMs
       this.#steadySinceMs = monotonicMs
     } else if (monotonicMs - this.#steadySinceMs >= STEADY_MS) {
-      for (const [replica, correctedMs] of this.#corrected)
+      for (const [replica, correctedOffsetMs] of this.#correctedOffsets)
         if (replica.primary === this.#sender)
-          replica.clock.follow(monotonicMs + correctedMs - this.#delayMs, monotonicMs)
+          replica.clock.follow(monotonicMs + correctedOffsetMs - this.#delayMs, monotonicMs)
       this.#offsetMs = offsetMs
       this.#endDelay()
     }
@@ -65,12 +66,12 @@ export class FrameDelay {
   /** Sets the clock of a replica by the time of a write in the latest frame. */
   setClock(replica: Replica, timeMs: number, monotonicMs: number): void {
     replica.clock.follow(timeMs + this.#delayMs, monotonicMs)
-    if (this.isLate) this.#corrected.set(replica, replica.clock.offsetMs)
+    if (this.isLate) this.#correctedOffsets.set(replica, replica.clock.offsetMs)
   }
 
   #endDelay(): void {
     this.#delayMs = 0
     this.#steadyDelayMs = Number.NEGATIVE_INFINITY
-    if (this.#corrected.size > 0) this.#corrected.clear()
+    if (this.#correctedOffsets.size > 0) this.#correctedOffsets.clear()
   }
 }

@@ -57,9 +57,9 @@ export class LogFollower {
   }
 
   /**
-   * Handles a frame without records, which says that all partitions led by `node` have reached `timeMs`. Only replicas
-   * whose sync session has just begun take this time. Later the sender may no longer be their primary, and its time may
-   * then say nothing about their partitions.
+   * Handles a frame without records, which says that the clocks of all partitions led by `node` have reached `timeMs`.
+   * Only replicas that have just begun to copy their partition (`lateClocks`) adopt this time. For other replicas,
+   * `node` may no longer be the primary, so its time may not apply to them.
    */
   observeTime(node: NodeIndex, timeMs: number): void {
     const { lateClocks } = this.#parts.replicas
@@ -74,19 +74,19 @@ export class LogFollower {
 
   /**
    * @param clockMs time that the partition's clock has reached
-   * @param carried the value that arrived with the record's frame
+   * @param attachedValue the value that arrived with the record's frame
    * @throws CacheError PROTOCOL_ERROR when the effect is malformed.
    */
   apply(
     replica: Replica,
-    from: NodeIndex,
+    sender: NodeIndex,
     bytes: Uint8Array,
     start: number,
     end: number,
     versionEpoch: number,
     sequence: number,
     clockMs: number,
-    carried?: StagedValue,
+    attachedValue?: StagedValue,
   ): FollowResult {
     const { role } = replica
     if (role === 'primary' || role === 'kept')
@@ -96,9 +96,9 @@ export class LogFollower {
     const { applier, largeValues, clock } = this.#parts
     const nowMs = clock.monotonicMs()
     const stageId = applier.stageOf(bytes, start, end)
-    const staged = stageId >= 0 ? largeValues.peek(from, stageId) : undefined
-    const large = carried?.stageId === stageId ? carried.value : staged
-    if (stageId >= 0 && large === undefined) return 'notStaged'
+    const stagedValue = stageId >= 0 ? largeValues.peek(sender, stageId) : undefined
+    const largeValue = attachedValue?.stageId === stageId ? attachedValue.value : stagedValue
+    if (stageId >= 0 && largeValue === undefined) return 'notStaged'
     forgetEarlierIds(replica, this.#parts.operations)
     try {
       applier.apply(
@@ -109,7 +109,7 @@ export class LogFollower {
         versionEpoch,
         sequence,
         nowMs + SESSION_GRACE_MS,
-        large === undefined ? undefined : () => large,
+        largeValue === undefined ? undefined : () => largeValue,
       )
     } catch (error) {
       if (!(error instanceof CacheError)) throw error
@@ -119,12 +119,12 @@ export class LogFollower {
     }
     replica.appended(versionEpoch)
     const { orderedMs, latestMs } = applier
-    // Records that are fetched for a takeover may be old, so their times are only a lower bound for the clock.
+    // A node that is becoming primary fetches records that may be old, so their times are only a lower bound.
     if (role === 'taking-over') replica.clock.reach(Math.max(clockMs, latestMs), nowMs)
-    else if (orderedMs > 0) this.#delayOf(from).setClock(replica, Math.max(clockMs, orderedMs), nowMs)
+    else if (orderedMs > 0) this.#delayOf(sender).setClock(replica, Math.max(clockMs, orderedMs), nowMs)
     else replica.clock.observeTime(Math.max(clockMs, latestMs), nowMs)
-    this.#parts.log.followed(replica, bytes, start, end, versionEpoch, large)
-    if (stageId >= 0) largeValues.take(from, stageId)
+    this.#parts.log.followed(replica, bytes, start, end, versionEpoch, largeValue)
+    if (stageId >= 0) largeValues.take(sender, stageId)
     return 'applied'
   }
 

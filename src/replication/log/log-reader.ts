@@ -1,10 +1,9 @@
 /**
- * Reads the committed records of a partition after a given position, from the backlog (the buffer of recent records). A
- * record that a quorum holds never changes its position, so a position remains valid on every later primary.
+ * Lets a reader follow the log of a partition through the backlog (the buffer of recent records). The reader keeps its
+ * position as an epoch and a sequence. A committed record never moves, so the position stays valid after a failover. If
+ * the record at that sequence has another epoch, the cluster has lost data.
  *
- * If the record at a position has another epoch than the reader expects, the cluster has lost data since.
- *
- * Invariant: `after` returns every committed record after the position, in order, or says that some are missing.
+ * Invariant: repeated calls of `recordAfter` return every committed record in order, or report that some are missing.
  */
 
 import { NO_RECORD } from '../state/replicas/backlog.ts'
@@ -28,8 +27,8 @@ export class LogReader {
   }
 
   /**
-   * Returns the end of the log, including uncommitted records, because a caller that reads entries sees those too. If
-   * they are lost with this primary, other records get their sequences, which `after` detects by the epoch.
+   * Returns the end of the log. Uncommitted records count, because their changes are already visible in the entries. If
+   * a failover loses them, their sequences are reused, which `recordAfter` detects by the epoch.
    */
   end({ lastSequence, lastEpoch, lastRecord }: Replica): LogPlace {
     return { sequence: lastSequence, epoch: lastEpoch, record: lastRecord }

@@ -53,7 +53,7 @@ export class ReplicationLog {
   #clearedInTurn = 0
   readonly #parts: ReplicationLogParts
   /** Maps each backlog record that has a large value to the stage id of that value. */
-  readonly #stageOf = new Map<number, number>()
+  readonly #stageIdByRecord = new Map<number, number>()
 
   constructor(parts: ReplicationLogParts) {
     this.#parts = parts
@@ -61,7 +61,7 @@ export class ReplicationLog {
     this.notes = new SiteNotes(parts, (partition, regionId) => this.clearKind(partition, regionId))
     this.backlog = new Backlog(
       parts.backlogBytes,
-      (record) => this.#dropped(record),
+      (record) => this.#onRecordDropped(record),
       (delta) => {
         // The record is applied already, so the backlog cannot refuse it.
         parts.memory.add('backlog', delta)
@@ -81,14 +81,15 @@ export class ReplicationLog {
    */
   clearKind(partition: number, regionId: number): number {
     const { engine, topology, scheduler } = this.#parts
-    const pending = engine.clears.pending(partition).length
-    const work = engine.regionEntries(partition, regionId) === 0 ? 0 : engine.entries(partition)
-    const mayHide = topology.current !== undefined && isSupported(topology.current, 'clearSteps')
-    if (work === 0 || !mayHide || pending >= CLEARS_MAX) return EffectKind.clear
+    const pendingClears = engine.clears.pending(partition).length
+    const entriesToVisit = engine.regionEntries(partition, regionId) === 0 ? 0 : engine.entries(partition)
+    const supportsClearSteps = topology.current !== undefined && isSupported(topology.current, 'clearSteps')
+    if (entriesToVisit === 0 || !supportsClearSteps || pendingClears >= CLEARS_MAX) return EffectKind.clear
     // While an earlier clear is pending, an immediate clear would wrongly count the entries that are already hidden.
-    if (pending > 0 || this.#clearedInTurn + work > this.clearedPerTurn) return EffectKind.clearBegun
+    if (pendingClears > 0 || this.#clearedInTurn + entriesToVisit > this.clearedPerTurn)
+      return EffectKind.clearBegun
     if (this.#clearedInTurn === 0) scheduler.endOfTurn(() => (this.#clearedInTurn = 0))
-    this.#clearedInTurn += work
+    this.#clearedInTurn += entriesToVisit
     return EffectKind.clear
   }
 
@@ -135,32 +136,32 @@ export class ReplicationLog {
     start: number,
     end: number,
     versionEpoch: number,
-    large: LargeValue | undefined,
+    largeValue: LargeValue | undefined,
   ): void {
     this.#parts.maintenance?.wake()
-    if (large === undefined) {
-      this.#record(replica, versionEpoch, bytes, start, end - start, undefined)
+    if (largeValue === undefined) {
+      this.#appendToBacklog(replica, versionEpoch, bytes, start, end - start, undefined)
       return
     }
     const { largeValues } = this.#parts
     // Stage ids belong to their sender, so the value gets an id of this node, which replaces the id in the record.
-    const stageId = largeValues.keep(large)
-    const record = this.#record(replica, versionEpoch, bytes, start, end - start, {
-      byteLength: large.totalBytes,
+    const stageId = largeValues.keep(largeValue)
+    const record = this.#appendToBacklog(replica, versionEpoch, bytes, start, end - start, {
+      byteLength: largeValue.totalBytes,
       release: () => largeValues.end(stageId),
     })
     this.backlog.patchStage(record, stageId)
-    this.#stageOf.set(record, stageId)
+    this.#stageIdByRecord.set(record, stageId)
   }
 
   /** The number of stages that records in the backlog refer to. */
   get stageCount(): number {
-    return this.#stageOf.size
+    return this.#stageIdByRecord.size
   }
 
   /** Whether a record in the backlog refers to the stage. */
   names(stageId: number): boolean {
-    for (const named of this.#stageOf.values()) if (named === stageId) return true
+    for (const referencedId of this.#stageIdByRecord.values()) if (referencedId === stageId) return true
     return false
   }
 
@@ -173,39 +174,42 @@ export class ReplicationLog {
 
   /** Returns the medium value that has to be sent to the node together with the record, if there is one. */
   carried(node: NodeIndex, record: number): StagedValue | undefined {
-    const stageId = this.#stageOf.size === 0 ? undefined : this.#stageOf.get(record)
+    const stageId = this.#stageIdByRecord.size === 0 ? undefined : this.#stageIdByRecord.get(record)
     const staged = stageId === undefined ? undefined : this.#parts.largeValues.unsent(node, stageId)
     return staged !== undefined && this.isMedium(staged.value) ? staged : undefined
   }
 
   /** Whether the node still lacks the record's large value. If so, its transfer is started. */
   missingStage(node: NodeIndex, record: number): boolean {
-    const stageId = this.#stageOf.size === 0 ? undefined : this.#stageOf.get(record)
+    const stageId = this.#stageIdByRecord.size === 0 ? undefined : this.#stageIdByRecord.get(record)
     return stageId !== undefined && this.#parts.largeValues.missing(node, stageId)
   }
 
   /** The stage of the record's value, if it has one. */
   stageOf(record: number): number | undefined {
-    return this.#stageOf.get(record)
+    return this.#stageIdByRecord.get(record)
   }
 
   /** Whether the node had no room for the record's large value. */
   wasRefused(node: NodeIndex, record: number): boolean {
-    return this.#parts.largeValues.wasRefused(node, this.#stageOf.get(record) ?? -1)
+    return this.#parts.largeValues.wasRefused(node, this.#stageIdByRecord.get(record) ?? -1)
   }
 
   /**
-   * Frees staged values at nodes that will never get their records, because they have left the partition or received a
-   * full copy of it. Partitions whose failover is not settled are skipped, since the new primary may still fetch
-   * records.
+   * Tells nodes to drop large values whose log records they will never get, because they have left the partition or
+   * received a full copy of it. Partitions in a failover are skipped, since the new primary may still fetch records.
    */
   recallStages(): void {
     const { largeValues, replicas, topology } = this.#parts
-    for (const [record, stageId] of this.#stageOf) {
+    for (const [record, stageId] of this.#stageIdByRecord) {
       const partition = this.backlog.partition(record)
       const replica = replicas.get(partition)
-      const known = topology.current?.partitions[partition]
-      if (known?.unsettled.length !== 0 || known.partitionEpoch < (replica?.partitionEpoch ?? 0)) continue
+      const partitionRecord = topology.current?.partitions[partition]
+      if (
+        partitionRecord?.unsettled.length !== 0 ||
+        partitionRecord.partitionEpoch < (replica?.partitionEpoch ?? 0)
+      )
+        continue
       largeValues.recall(stageId, (node) => {
         const follower = replica?.follower(node)
         return follower !== undefined && follower.acked < this.backlog.sequence(record)
@@ -215,8 +219,8 @@ export class ReplicationLog {
 
   #retainIfNeeded(replica: Replica, staged: StagedValue | undefined): boolean {
     const { largeValues } = this.#parts
-    const isFollowed = replica.members.length > 0 || replica.learners.length > 0
-    if (!isFollowed && this.#parts.links.isEmpty && !this.#mayBeRead(replica)) {
+    const hasFollowers = replica.members.length > 0 || replica.learners.length > 0
+    if (!hasFollowers && this.#parts.links.isEmpty && !this.#mayBeRead(replica)) {
       replica.firstRecord = NO_RECORD
       replica.lastRecord = NO_RECORD
       if (staged !== undefined) largeValues.end(staged.stageId)
@@ -227,9 +231,9 @@ export class ReplicationLog {
         ? undefined
         : { byteLength: staged.value.totalBytes, release: (): void => largeValues.end(staged.stageId) }
     const { bytes, length } = this.effect
-    const record = this.#record(replica, replica.partitionEpoch, bytes, 0, length, pinned)
-    if (staged !== undefined) this.#stageOf.set(record, staged.stageId)
-    return isFollowed
+    const record = this.#appendToBacklog(replica, replica.partitionEpoch, bytes, 0, length, pinned)
+    if (staged !== undefined) this.#stageIdByRecord.set(record, staged.stageId)
+    return hasFollowers
   }
 
   /**
@@ -237,11 +241,11 @@ export class ReplicationLog {
    */
   #mayBeRead({ watchedMs, hadCopies, enteredMs }: Replica): boolean {
     const sinceMs = hadCopies ? Math.max(watchedMs, enteredMs) : watchedMs
-    // Most such logs were never read, and the first comparison saves them a reading of the clock.
+    // Most logs were never read. The first comparison avoids the cost of reading the clock for them.
     return sinceMs > Number.NEGATIVE_INFINITY && sinceMs + RETENTION_MS > this.#parts.clock.monotonicMs()
   }
 
-  #record(
+  #appendToBacklog(
     replica: Replica,
     versionEpoch: number,
     effect: Uint8Array,
@@ -264,9 +268,9 @@ export class ReplicationLog {
   }
 
   /** A record is about to leave the backlog. Followers that lack it can no longer catch up from there. */
-  #dropped(record: number): void {
+  #onRecordDropped(record: number): void {
     const { backlog } = this
-    this.#stageOf.delete(record)
+    this.#stageIdByRecord.delete(record)
     const replica = this.#parts.replicas.get(backlog.partition(record))
     // The record may belong to an earlier log of the partition that was abandoned. No follower needs it then.
     if (replica === undefined || replica.firstRecord !== record) return

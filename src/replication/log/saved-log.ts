@@ -1,8 +1,8 @@
 /**
- * Saves and restores what replication between sites needs, besides the entries, to continue after an orderly stop
- * (X15). That is the end of each partition's backlog (its recent log records) and its horizons, which say up to where
- * changes were delivered or have left the backlog. With them, the next process sends the undelivered changes and
- * resolves conflicts as the stopped process would have.
+ * When a node stops in an orderly way, some of its changes may not have reached other sites yet. This file saves what
+ * the next process needs to send them and to resolve conflicts (X15). For each partition, that is the end of its
+ * backlog (the recent log records) and its *horizons*: the positions up to which changes were delivered or have left
+ * the backlog.
  */
 
 import { blob, flag, type Layout, list, struct, varint } from '../../wire/layouts.ts'
@@ -24,8 +24,8 @@ import type { Link } from '../state/sites/link.ts'
 import { type NotedEffect, notedEffects, positionOf } from './site-notes.ts'
 
 /**
- * The bytes of a partition's newest records that are saved even if they were delivered. Arriving values are compared
- * with them, and a value that is concurrent with an older record is dropped.
+ * This many bytes of a partition's newest records are saved even if they were delivered, to detect conflicts with
+ * values from other sites. An arriving value is dropped if the records needed for that check are gone.
  */
 const DELIVERED_BYTES_MAX = 4 * 1024 * 1024
 /** The most bytes of records saved for a partition, so that they fit one snapshot record. Older changes are lost. */
@@ -36,6 +36,7 @@ interface SavedHorizon {
   /** The version of the region's list of sites. */
   readonly version: number
   readonly isOfTags: boolean
+  /** For each site, the position up to which its changes have left the backlog. */
   readonly lost: readonly Cursor[]
   readonly delivered: Position
   readonly beforeNewest: Position
@@ -83,22 +84,22 @@ const SAVED_LOG: Layout<SavedLog> = struct<SavedLog>({
 export class SavedLogs {
   readonly #node: NodeState
   readonly #backlog: Backlog
-  readonly #reserved: ReservedRemovals
+  readonly #reservedRemovals: ReservedRemovals
   /** The position at which the log of each partition ended when it was saved. */
-  readonly #ends = new Map<number, Position>()
+  readonly #savedEndPositions = new Map<number, Position>()
   /** The partitions whose saved log lacks changes that were not delivered. */
-  readonly #truncated = new Set<number>()
+  readonly #truncatedPartitions = new Set<number>()
 
   constructor(node: NodeState, backlog: Backlog, reserved: ReservedRemovals) {
     this.#node = node
     this.#backlog = backlog
-    this.#reserved = reserved
+    this.#reservedRemovals = reserved
   }
 
   /** A warning for the operator if the saved logs lack changes that other sites have not received. */
   get loss(): string | undefined {
-    if (this.#truncated.size === 0) return undefined
-    return `${this.#truncated.size} partitions have changes that other sites lack, before the last ${RECORDS_BYTES_MAX / 2 ** 20} MiB of their log. Unless another replica sends them, those sites may empty the partitions: let the synchronizer catch up before nodes stop`
+    if (this.#truncatedPartitions.size === 0) return undefined
+    return `${this.#truncatedPartitions.size} partitions have changes that other sites lack, before the last ${RECORDS_BYTES_MAX / 2 ** 20} MiB of their log. Unless another replica sends them, those sites may empty the partitions: let the synchronizer catch up before nodes stop`
   }
 
   /** Encodes the replica's log. Returns undefined if no region of the partition is linked to other sites. */
@@ -107,13 +108,16 @@ export class SavedLogs {
     const backlog = this.#backlog
     const partitionLinks = links.of(replica.partition)
     if (partitionLinks.length === 0) return undefined
-    this.#ends.set(replica.partition, { epoch: replica.lastEpoch, sequence: replica.lastSequence })
-    const all: number[] = []
+    this.#savedEndPositions.set(replica.partition, {
+      epoch: replica.lastEpoch,
+      sequence: replica.lastSequence,
+    })
+    const backlogRecords: number[] = []
     for (let record = replica.firstRecord; record >= backlog.first; record = backlog.next(record))
-      all.push(record)
-    const omittedCount = this.#countOmitted(replica, partitionLinks, all)
+      backlogRecords.push(record)
+    const omittedCount = this.#countOmitted(replica, partitionLinks, backlogRecords)
     // The saved horizons treat the omitted records as if they had left the backlog.
-    const omitted = all.slice(0, omittedCount).flatMap((record) => notedEffects(backlog, record))
+    const omitted = backlogRecords.slice(0, omittedCount).flatMap((record) => notedEffects(backlog, record))
     const horizons = partitionLinks.flatMap((link) =>
       [false, true].map((isOfTags) => {
         const { regionId } = link.region
@@ -132,17 +136,18 @@ export class SavedLogs {
         }
       }),
     )
-    const before = all[omittedCount - 1]
+    const lastOmittedRecord = backlogRecords[omittedCount - 1]
     return encode(SAVED_LOG, {
       horizons,
-      epochBeforeFirst: before === undefined ? replica.epochBeforeFirst : backlog.epoch(before),
-      records: all.slice(omittedCount).map((record) => this.#saved(record)),
+      epochBeforeFirst:
+        lastOmittedRecord === undefined ? replica.epochBeforeFirst : backlog.epoch(lastOmittedRecord),
+      records: backlogRecords.slice(omittedCount).map((record) => this.#toSavedRecord(record)),
     })
   }
 
   /** Whether this process has saved the partition, and its log has changed since. */
   isOutdated({ partition, lastEpoch, lastSequence }: Replica): boolean {
-    const end = this.#ends.get(partition)
+    const end = this.#savedEndPositions.get(partition)
     return end !== undefined && (end.epoch !== lastEpoch || end.sequence !== lastSequence)
   }
 
@@ -152,12 +157,14 @@ export class SavedLogs {
     const { partition } = replica
     const backlog = this.#backlog
     const { horizons, epochBeforeFirst, records } = decode(SAVED_LOG, bytes)
-    const isSame = links
+    const hasSameSites = links
       .of(partition)
       .every(({ region, sites }) =>
-        horizons.some((one) => one.regionId === region.regionId && one.version === sites.version),
+        horizons.some(
+          (candidate) => candidate.regionId === region.regionId && candidate.version === sites.version,
+        ),
       )
-    if (!isSame) return
+    if (!hasSameSites) return
     replica.resumed = { partitionEpoch, atMs: clock.monotonicMs(), deliveredWallMs: undefined }
     replica.horizons = new Map(
       horizons.map(({ regionId, isOfTags, lost, delivered, beforeNewest }) => [
@@ -172,7 +179,7 @@ export class SavedLogs {
       reserved,
     } of records) {
       for (const { hash, tags } of reserved)
-        this.#reserved.note(partition, sequence, hash, new Uint8Array(tags))
+        this.#reservedRemovals.note(partition, sequence, hash, new Uint8Array(tags))
       replica.lastRecord = backlog.append(
         partition,
         epoch,
@@ -186,48 +193,59 @@ export class SavedLogs {
     }
   }
 
-  /** Returns how many of the oldest records are not saved. If some of them are undelivered, `loss` will report it. */
-  #countOmitted(replica: Replica, partitionLinks: readonly Link[], all: readonly number[]): number {
+  /** Returns how many of the oldest records are not saved. If some are undelivered, `lossWarning` will report it. */
+  #countOmitted(
+    replica: Replica,
+    partitionLinks: readonly Link[],
+    backlogRecords: readonly number[],
+  ): number {
     const { links } = this.#node
     const backlog = this.#backlog
-    const sending = partitionLinks.filter(({ sends }) => sends)
-    if (sending.length === 0) return all.length
+    const sendingLinks = partitionLinks.filter(({ sends }) => sends)
+    if (sendingLinks.length === 0) return backlogRecords.length
     const firstWithin = (bytesMax: number): number => {
       let bytes = 0
       return (
         1 +
-        all.findLastIndex((record) => {
+        backlogRecords.findLastIndex((record) => {
           bytes += backlog.effectBytes(record)
           return bytes > bytesMax
         })
       )
     }
     const isUndelivered = ({ note, effect }: NotedEffect): boolean =>
-      sending.some(
+      sendingLinks.some(
         ({ self, region: { regionId } }) =>
           note.site === self.id &&
           effect.regionId === regionId &&
           isAfter(note.position, links.horizon(replica, regionId, isOfTagStream(note.kind)).delivered),
       )
-    const [oldest, recent] = [firstWithin(RECORDS_BYTES_MAX), firstWithin(DELIVERED_BYTES_MAX)]
+    const [firstSavableIndex, firstRecentIndex] = [
+      firstWithin(RECORDS_BYTES_MAX),
+      firstWithin(DELIVERED_BYTES_MAX),
+    ]
     // Only a primary learns what was delivered.
-    const isLost = (record: number): boolean => notedEffects(backlog, record).some(isUndelivered)
-    if (replica.role === 'primary' && all.slice(0, oldest).some(isLost))
-      this.#truncated.add(replica.partition)
-    const first = all.findIndex(
-      (record, at) =>
-        at >= oldest && notedEffects(backlog, record).some((one) => at >= recent || isUndelivered(one)),
+    const hasUndeliveredChange = (record: number): boolean =>
+      notedEffects(backlog, record).some(isUndelivered)
+    if (replica.role === 'primary' && backlogRecords.slice(0, firstSavableIndex).some(hasUndeliveredChange))
+      this.#truncatedPartitions.add(replica.partition)
+    const firstSavedIndex = backlogRecords.findIndex(
+      (record, index) =>
+        index >= firstSavableIndex &&
+        notedEffects(backlog, record).some(
+          (candidate) => index >= firstRecentIndex || isUndelivered(candidate),
+        ),
     )
-    return first < 0 ? all.length : first
+    return firstSavedIndex < 0 ? backlogRecords.length : firstSavedIndex
   }
 
-  #saved(record: number): SavedRecord {
+  #toSavedRecord(record: number): SavedRecord {
     const backlog = this.#backlog
     const position = positionOf(backlog, record)
-    const reserved = (this.#reserved.isEmpty ? [] : notedEffects(backlog, record)).flatMap(
+    const reserved = (this.#reservedRemovals.isEmpty ? [] : notedEffects(backlog, record)).flatMap(
       ({ effect, bytes }) => {
         const hash = this.#node.engine.hashKey(effect.regionId, bytes, effect.keyStart, effect.keyEnd)
-        const tags = this.#reserved.tagsOf(backlog.partition(record), position.sequence, hash)
+        const tags = this.#reservedRemovals.tagsOf(backlog.partition(record), position.sequence, hash)
         return tags === undefined ? [] : { hash, tags }
       },
     )

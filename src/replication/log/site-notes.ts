@@ -33,7 +33,10 @@ export interface Note {
   /** The id of the site that made the change. */
   readonly site: number
   readonly kind: ChangeKind
-  /** The position of the change in the log of that site. START is encoded to mean the position of this very record. */
+  /**
+   * The position of the change in the log of that site. Local changes are encoded with START, which the decoder
+   * replaces with the position of the record that holds the note.
+   */
   readonly position: Position
   /** When the change was made, by the wall clock of that site. */
   readonly timeMs: number
@@ -41,9 +44,9 @@ export interface Note {
   readonly seen: readonly Cursor[]
   /** For a value written in this site, the tag invalidations that were known when it was written or began to load. */
   readonly tagsSeen: readonly Cursor[]
-  /** For an announced tag invalidation, a lower bound of the invalidation stamps that its tags will get. */
+  /** For a tag invalidation that is logged before it runs, a lower bound of the Lamport timestamps of its tags. */
   readonly invalidationStamp: number
-  /** For an announced tag invalidation, the longest time for which its entries remain readable as stale. */
+  /** For a tag invalidation that is logged before it runs, how long its entries may remain readable as stale. */
   readonly staleMs: number
 }
 
@@ -61,12 +64,12 @@ export interface Effects {
 }
 
 export const NO_BYTES: Uint8Array = new Uint8Array(0)
-const NONE: readonly never[] = []
+const EMPTY_LIST: readonly never[] = []
 export const EMPTY_NOTE: Omit<Note, 'site' | 'kind'> = {
   position: START,
   timeMs: 0,
-  seen: NONE,
-  tagsSeen: NONE,
+  seen: EMPTY_LIST,
+  tagsSeen: EMPTY_LIST,
   invalidationStamp: 0,
   staleMs: 0,
 }
@@ -107,18 +110,18 @@ export class SiteNotes {
     regionId: number,
     kind: ChangeKind,
     tagsSeen?: readonly Cursor[],
-    sites: readonly number[] = NONE,
+    sites: readonly number[] = EMPTY_LIST,
   ): void {
     const { links, clock, brokenRules } = this.#parts
     const link = links.isEmpty ? undefined : links.get(regionId)
-    if (link === undefined || !link.sends || staysHere(link, kind, brokenRules)) return
+    if (link === undefined || !link.sends || isLocalOnly(link, kind, brokenRules)) return
     writeNote(w, {
       site: link.self.id,
       kind,
       position: START,
       timeMs: Math.floor(clock.wallMs()),
       seen: addressed(links.cursors(partition, regionId, false), sites),
-      tagsSeen: hasValue(kind) ? (tagsSeen ?? link.tagsSeen) : NONE,
+      tagsSeen: hasValue(kind) ? (tagsSeen ?? link.tagsSeen) : EMPTY_LIST,
       invalidationStamp: 0,
       staleMs: 0,
     })
@@ -135,10 +138,10 @@ export class SiteNotes {
   ): void {
     const { regionId } = link.region
     const cursors = this.#parts.links.cursors(partition, regionId, isOfTags)
-    const kept = cursors.filter(({ site }) => link.sender(site) !== undefined)
+    const cursorsOfCurrentSites = cursors.filter(({ site }) => link.sender(site) !== undefined)
     const value = this.#scratch
     value.clear()
-    CURSORS.write(value, advanced(kept, cursor.site, cursor))
+    CURSORS.write(value, advanced(cursorsOfCurrentSites, cursor.site, cursor))
     const fields = { ...CURSOR_FIELDS, createdAtMs: nowMs }
     writeSetStart(
       w,
@@ -192,7 +195,7 @@ export class SiteNotes {
 export function writeNote(w: ByteWriter, note: Note): void {
   w.uint8(EffectKind.note)
   // Two bytes are reserved for the length of the note, which is filled in below as a padded varint.
-  const at = w.length
+  const lengthOffset = w.length
   w.uint16(0)
   w.varint(note.site)
   CHANGE_KIND.write(w, note.kind)
@@ -202,9 +205,9 @@ export function writeNote(w: ByteWriter, note: Note): void {
   CURSORS.write(w, note.tagsSeen)
   w.varint(note.invalidationStamp)
   w.varint(note.staleMs)
-  const bytes = w.length - at - 2
-  w.bytes[at] = (bytes & 0x7f) | 0x80
-  w.bytes[at + 1] = bytes >>> 7
+  const bytes = w.length - lengthOffset - 2
+  w.bytes[lengthOffset] = (bytes & 0x7f) | 0x80
+  w.bytes[lengthOffset + 1] = bytes >>> 7
 }
 
 /** Writes the kind, region and name (key, prefix or tag) of an effect. The caller appends any further fields. */
@@ -222,27 +225,27 @@ export function notedEffects(
   record: number,
   isWanted?: NoteFilter,
 ): readonly NotedEffect[] {
-  const first = backlog.firstByte(record)
-  if (first !== EffectKind.note && first !== EffectKind.batch) return NONE
+  const firstKind = backlog.firstByte(record)
+  if (firstKind !== EffectKind.note && firstKind !== EffectKind.batch) return EMPTY_LIST
   const bytes = backlog.view(record)
   const r = new ByteReader(bytes)
-  const noted: NotedEffect[] = []
+  const effectsWithNotes: NotedEffect[] = []
   let effect = new Effect()
-  if (first === EffectKind.batch) readEffect(r, effect)
-  for (let left = first === EffectKind.batch ? effect.count : 1; left > 0; left--) {
+  if (firstKind === EffectKind.batch) readEffect(r, effect)
+  for (let effectsLeft = firstKind === EffectKind.batch ? effect.count : 1; effectsLeft > 0; effectsLeft--) {
     readEffect(r, effect)
     if (effect.noteEnd === 0) continue
-    const next = r.at
+    const nextEffectOffset = r.at
     r.reset(bytes, effect.noteStart, effect.noteEnd)
     const site = r.varint()
     const kind = CHANGE_KIND.read(r)
     if (isWanted === undefined || isWanted(site, kind, effect, bytes)) {
-      noted.push({ note: readNote(r, site, kind, backlog, record), effect, bytes })
-      if (left > 1) effect = new Effect()
+      effectsWithNotes.push({ note: readNote(r, site, kind, backlog, record), effect, bytes })
+      if (effectsLeft > 1) effect = new Effect()
     }
-    r.reset(bytes, next)
+    r.reset(bytes, nextEffectOffset)
   }
-  return noted
+  return effectsWithNotes
 }
 
 export function positionOf(backlog: Backlog, record: number): Position {
@@ -263,7 +266,7 @@ function readNote(r: ByteReader, site: number, kind: ChangeKind, backlog: Backlo
   }
 }
 
-function staysHere({ sites }: Link, kind: ChangeKind, brokenRules: BrokenRules | undefined): boolean {
+function isLocalOnly({ sites }: Link, kind: ChangeKind, brokenRules: BrokenRules | undefined): boolean {
   if (kind === 'clear') return isJoining(sites)
   // This mode sends sets as deletes. A load is not sent, since it would remove what other sites have loaded (X2).
   return sites.mode === 'invalidate' && kind === 'load' && keeps(brokenRules, 'site-loads-stay')

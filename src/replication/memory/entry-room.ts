@@ -1,5 +1,6 @@
 /**
- * Measures the room, which is the memory that this node has for entries, and divides it among the primaries of its
+ * Only the primary of a partition may evict its entries, so a node that fills up needs the help of other nodes. This
+ * file measures the *room*, the memory that this node has for entries, and divides it among the primaries of its
  * replicas, this node included (docs/internals/replication.md, "Memory"). Each primary is sent a memory quota, and
  * evicts entries to stay within it (memory-quotas.ts).
  *
@@ -33,8 +34,8 @@ export interface EntryRoomParts extends NodeState {
   readonly memoryQuotas: MemoryQuotas
 }
 
-/** What the partitions of one primary hold on this node. */
-interface Holding {
+/** The memory that one primary's partitions use on this node, in regions without and with a budget (a size limit). */
+interface PrimaryUsage {
   partitions: number
   unbudgetedBytes: number
   budgetedBytes: number
@@ -47,30 +48,30 @@ const RESEND_SHARE = 1 / 512
 /** The smallest room, as a share of the limit. Without it, a memory leak in one node could empty the whole cluster. */
 const ROOM_SHARE_MIN = 1 / 8
 /** How long memory is kept free for a large value that was refused. Its sender tries again much sooner. */
-const AWAIT_MS = 5000
+const RESERVATION_MS = 5000
 /** Extra bytes that are freed for a refused value, because memory is reclaimed only in whole segments. */
-const AWAIT_SLACK_BYTES = 1024 * 1024
+const RESERVATION_SLACK_BYTES = 1024 * 1024
 
 export class EntryRoom {
   readonly #parts: EntryRoomParts
   readonly #stepBytes: number
   /** The following flags are false only in tests that break their rules. */
   readonly #sendsQuotas: boolean
-  readonly #isFair: boolean
+  readonly #weighsByPartitions: boolean
   readonly #putsBudgetsFirst: boolean
   readonly #ignoresGarbage: boolean
   /** The last quota sent on each stream. A new stream begins without a quota. */
-  readonly #sent = new WeakMap<LogReceiver, MemoryQuota>()
+  readonly #sentQuotas = new WeakMap<LogReceiver, MemoryQuota>()
   /** `engine.entriesBytes` at the last division. */
   #dividedAtBytes = 0
   /** Monotonic time until which `engine.awaitedValueBytes` is kept free. */
-  #awaitedUntilMs = 0
+  #reservedUntilMs = 0
 
   constructor(parts: EntryRoomParts) {
     this.#parts = parts
     this.#stepBytes = parts.memory.limitBytes * STEP_SHARE
     this.#sendsQuotas = keeps(parts.brokenRules, 'pressure-reaches-primaries')
-    this.#isFair = keeps(parts.brokenRules, 'room-by-partition')
+    this.#weighsByPartitions = keeps(parts.brokenRules, 'room-by-partition')
     this.#putsBudgetsFirst = keeps(parts.brokenRules, 'budgets-first')
     this.#ignoresGarbage = keeps(parts.brokenRules, 'garbage-evicts-nothing')
   }
@@ -105,13 +106,14 @@ export class EntryRoom {
     const { engine, clock, regions, replicas } = this.#parts
     const budgetBytes = regionId === undefined ? 0 : regions.budgetBytes(regionId)
     const entryBytesMax = regionId === undefined ? undefined : regions.get(regionId)?.maxEntryBytes
-    if (bytes < this.#awaitedBytes() || bytes > Math.min(budgetBytes || bytes, entryBytesMax || bytes)) return
+    if (bytes < this.#reservedBytes() || bytes > Math.min(budgetBytes || bytes, entryBytesMax || bytes))
+      return
     let budgetedBytes = 0
     for (const { partition } of replicas) budgetedBytes += engine.budgetedBytes(partition)
-    const keptBytes = budgetedBytes > 0 ? budgetedBytes + AWAIT_SLACK_BYTES : 0
-    if (bytes + keptBytes > this.measure().roomBytes) return
+    const protectedBytes = budgetedBytes > 0 ? budgetedBytes + RESERVATION_SLACK_BYTES : 0
+    if (bytes + protectedBytes > this.measure().roomBytes) return
     engine.awaitedValueBytes = bytes
-    this.#awaitedUntilMs = clock.monotonicMs() + AWAIT_MS
+    this.#reservedUntilMs = clock.monotonicMs() + RESERVATION_MS
     this.divide()
   }
 
@@ -119,35 +121,40 @@ export class EntryRoom {
     const { engine, topology, receivers, memoryQuotas } = this.#parts
     this.#dividedAtBytes = engine.entriesBytes
     memoryQuotas.outdate()
-    const { heldBytes, roomBytes: wholeBytes } = this.measure()
-    const awaitedBytes = this.#awaitedBytes()
+    const { heldBytes, roomBytes: totalRoomBytes } = this.measure()
+    const reservedBytes = this.#reservedBytes()
     const roomBytes =
-      awaitedBytes === 0 ? wholeBytes : Math.max(0, wholeBytes - awaitedBytes - AWAIT_SLACK_BYTES)
-    const shares = heldBytes > roomBytes / 2 ? this.#shares(roomBytes) : undefined
-    const own = shares?.get(topology.self) ?? UNLIMITED
+      reservedBytes === 0
+        ? totalRoomBytes
+        : Math.max(0, totalRoomBytes - reservedBytes - RESERVATION_SLACK_BYTES)
+    const quotas = heldBytes > roomBytes / 2 ? this.#computeQuotas(roomBytes) : undefined
+    const ownQuota = quotas?.get(topology.self) ?? UNLIMITED
     if (this.#sendsQuotas && topology.current !== undefined && isSupported(topology.current, 'allowances')) {
-      for (const [node, receiver] of receivers) this.#sendQuota(receiver, shares?.get(node) ?? UNLIMITED)
-      memoryQuotas.set(topology.self, own)
+      for (const [node, receiver] of receivers) this.#sendQuota(receiver, quotas?.get(node) ?? UNLIMITED)
+      memoryQuotas.set(topology.self, ownQuota)
     } else {
-      memoryQuotas.set(topology.self, this.#quotaDuringUpgrade(own, heldBytes - roomBytes))
+      memoryQuotas.set(topology.self, this.#quotaDuringUpgrade(ownQuota, heldBytes - roomBytes))
     }
   }
 
-  #awaitedBytes(): number {
+  #reservedBytes(): number {
     const { engine, clock } = this.#parts
     const bytes = engine.awaitedValueBytes
-    return bytes > 0 && clock.monotonicMs() < this.#awaitedUntilMs ? bytes : 0
+    return bytes > 0 && clock.monotonicMs() < this.#reservedUntilMs ? bytes : 0
   }
 
-  #shares(roomBytes: number): Map<NodeIndex, MemoryQuota> {
-    const byPrimary = this.#holdings()
-    const holdings = [...byPrimary.values()]
-    const budgetedBytes = holdings.reduce((sum, one) => sum + one.budgetedBytes, 0)
-    const allBytes = holdings.reduce((sum, one) => sum + one.unbudgetedBytes, budgetedBytes)
+  #computeQuotas(roomBytes: number): Map<NodeIndex, MemoryQuota> {
+    const byPrimary = this.#usageByPrimary()
+    const usages = [...byPrimary.values()]
+    const budgetedBytes = usages.reduce((sum, item) => sum + item.budgetedBytes, 0)
+    const allBytes = usages.reduce((sum, item) => sum + item.unbudgetedBytes, budgetedBytes)
     const budgetedRoom = this.#putsBudgetsFirst ? roomBytes : (roomBytes * budgetedBytes) / allBytes
     const divide = (field: 'unbudgetedBytes' | 'budgetedBytes', bytes: number): number[] =>
       fairShares(
-        holdings.map((one) => ({ partitions: this.#isFair ? one.partitions : 1, bytes: one[field] })),
+        usages.map((item) => ({
+          partitions: this.#weighsByPartitions ? item.partitions : 1,
+          bytes: item[field],
+        })),
         bytes,
       )
     const unbudgeted = divide('unbudgetedBytes', roomBytes - Math.min(budgetedBytes, budgetedRoom))
@@ -160,43 +167,43 @@ export class EntryRoom {
     )
   }
 
-  #holdings(): Map<NodeIndex, Holding> {
+  #usageByPrimary(): Map<NodeIndex, PrimaryUsage> {
     const { engine, replicas } = this.#parts
-    const byPrimary = new Map<NodeIndex, Holding>()
+    const byPrimary = new Map<NodeIndex, PrimaryUsage>()
     for (const { primary, partition } of replicas) {
-      let holding = byPrimary.get(primary)
-      if (holding === undefined) {
-        holding = { partitions: 0, unbudgetedBytes: 0, budgetedBytes: 0 }
-        byPrimary.set(primary, holding)
+      let usage = byPrimary.get(primary)
+      if (usage === undefined) {
+        usage = { partitions: 0, unbudgetedBytes: 0, budgetedBytes: 0 }
+        byPrimary.set(primary, usage)
       }
       const budgetedBytes = engine.budgetedBytes(partition)
-      holding.partitions++
-      holding.budgetedBytes += budgetedBytes
-      holding.unbudgetedBytes += engine.partitionBytes(partition) - budgetedBytes
+      usage.partitions++
+      usage.budgetedBytes += budgetedBytes
+      usage.unbudgetedBytes += engine.partitionBytes(partition) - budgetedBytes
     }
     return byPrimary
   }
 
   /**
    * Returns this node's own quota during an upgrade in which some nodes do not support quotas. Other primaries may then
-   * go on filling this node, so it evicts more than its fair share from regions without a budget before it is full.
+   * go on filling this node. To avoid running out of memory, it lowers its own quota for regions without a budget.
    */
-  #quotaDuringUpgrade(own: MemoryQuota, excessBytes: number): MemoryQuota {
+  #quotaDuringUpgrade(ownQuota: MemoryQuota, excessBytes: number): MemoryQuota {
     const { memory, topology } = this.#parts
-    const overBytes = excessBytes - (memory.limitBytes - memory.highBytes) / 4
-    if (overBytes <= 0) return own
-    const leftBytes = (this.#holdings().get(topology.self)?.unbudgetedBytes ?? 0) - overBytes
-    return { ...own, unbudgetedBytes: Math.max(0, Math.min(own.unbudgetedBytes, leftBytes)) }
+    const bytesToEvict = excessBytes - (memory.limitBytes - memory.highBytes) / 4
+    if (bytesToEvict <= 0) return ownQuota
+    const leftBytes = (this.#usageByPrimary().get(topology.self)?.unbudgetedBytes ?? 0) - bytesToEvict
+    return { ...ownQuota, unbudgetedBytes: Math.max(0, Math.min(ownQuota.unbudgetedBytes, leftBytes)) }
   }
 
   #sendQuota(receiver: LogReceiver, memoryQuota: MemoryQuota): void {
-    const sent = this.#sent.get(receiver) ?? UNLIMITED
+    const sentQuota = this.#sentQuotas.get(receiver) ?? UNLIMITED
     const isSame =
-      sent.partitions === memoryQuota.partitions &&
-      isNear(sent.unbudgetedBytes, memoryQuota.unbudgetedBytes) &&
-      isNear(sent.budgetedBytes, memoryQuota.budgetedBytes)
+      sentQuota.partitions === memoryQuota.partitions &&
+      isNear(sentQuota.unbudgetedBytes, memoryQuota.unbudgetedBytes) &&
+      isNear(sentQuota.budgetedBytes, memoryQuota.budgetedBytes)
     if (isSame) return
-    this.#sent.set(receiver, memoryQuota)
+    this.#sentQuotas.set(receiver, memoryQuota)
     receiver.send(encodeMemoryQuota(memoryQuota))
   }
 }

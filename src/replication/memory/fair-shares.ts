@@ -19,23 +19,24 @@ export interface Claim {
 /** @returns the bytes that each claim may hold, in the order of `claims` */
 export function fairShares(claims: readonly Claim[], roomBytes: number): number[] {
   const freeBytes = roomBytes - sumOf(claims, 'bytes')
-  const level = freeBytes >= 0 ? Math.max(0, ...claims.map(levelOf)) : levelFor(claims, roomBytes)
+  const level =
+    freeBytes >= 0 ? Math.max(0, ...claims.map(bytesPerPartition)) : levelThatFillsRoom(claims, roomBytes)
   return claims.map(({ partitions }) => Math.ceil(level * partitions + Math.max(0, freeBytes)))
 }
 
 /** The bytes per partition at which the claims fill the room exactly. */
-function levelFor(claims: readonly Claim[], roomBytes: number): number {
-  let leftBytes = Math.max(0, roomBytes)
+function levelThatFillsRoom(claims: readonly Claim[], roomBytes: number): number {
+  let remainingBytes = Math.max(0, roomBytes)
   let partitions = sumOf(claims, 'partitions')
-  for (const claim of [...claims].sort((a, b) => levelOf(a) - levelOf(b))) {
-    if (levelOf(claim) >= leftBytes / partitions) return leftBytes / partitions
-    leftBytes -= claim.bytes
+  for (const claim of [...claims].sort((a, b) => bytesPerPartition(a) - bytesPerPartition(b))) {
+    if (bytesPerPartition(claim) >= remainingBytes / partitions) return remainingBytes / partitions
+    remainingBytes -= claim.bytes
     partitions -= claim.partitions
   }
   return 0
 }
 
-function levelOf({ bytes, partitions }: Claim): number {
+function bytesPerPartition({ bytes, partitions }: Claim): number {
   return bytes / partitions
 }
 

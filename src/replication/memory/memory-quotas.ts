@@ -18,13 +18,13 @@ export interface MemoryQuotasParts extends NodeState {
   evictSoon(): void
 }
 
-/** The quota of one node, and its use by the partitions that this node leads and that node holds. */
+/** The quota that one node has set, and how much of it this primary's partitions use on that node. */
 interface Account {
   memoryQuota: MemoryQuota
   readonly partitions: Set<number>
   /** The bytes that regions without and with a budget may still add. A negative number is the amount to evict. */
-  unbudgetedLeft: number
-  budgetedLeft: number
+  unbudgetedBytesLeft: number
+  budgetedBytesLeft: number
   /** The placement groups of the partitions, by their first partition. */
   readonly groups: Set<number>
 }
@@ -32,17 +32,17 @@ interface Account {
 export class MemoryQuotas {
   readonly #parts: MemoryQuotasParts
   /** The following flags are false only in tests that break their rules. */
-  readonly #followsPartitions: boolean
+  readonly #scalesWithPartitions: boolean
   readonly #choosesByGroup: boolean
   readonly #accounts = new Map<NodeIndex, Account>()
   /** The bytes of each partition that have been charged to the accounts, for regions without and with a budget. */
-  readonly #unbudgeted: number[] = []
-  readonly #budgeted: number[] = []
-  #isStale = false
+  readonly #chargedUnbudgetedBytes: number[] = []
+  readonly #chargedBudgetedBytes: number[] = []
+  #needsRecount = false
 
   constructor(parts: MemoryQuotasParts) {
     this.#parts = parts
-    this.#followsPartitions = keeps(parts.brokenRules, 'allowance-names-partitions')
+    this.#scalesWithPartitions = keeps(parts.brokenRules, 'allowance-names-partitions')
     this.#choosesByGroup = keeps(parts.brokenRules, 'evict-where-it-helps')
   }
 
@@ -54,12 +54,12 @@ export class MemoryQuotas {
     const account = {
       memoryQuota,
       partitions: new Set<number>(),
-      unbudgetedLeft: 0,
-      budgetedLeft: 0,
+      unbudgetedBytesLeft: 0,
+      budgetedBytesLeft: 0,
       groups: new Set<number>(),
     }
     this.#accounts.set(node, account)
-    this.#isStale = true
+    this.#needsRecount = true
     this.#parts.evictSoon()
   }
 
@@ -70,20 +70,20 @@ export class MemoryQuotas {
 
   /** Forces a recount, because partitions or their entries have changed without a call of `count`. */
   outdate(): void {
-    this.#isStale = true
+    this.#needsRecount = true
   }
 
   /** Charges the change in a partition's size to the nodes that hold it. Call it after a write or an eviction. */
   count(replica: Replica): void {
-    if (this.#accounts.size === 0 || this.#isStale) return
+    if (this.#accounts.size === 0 || this.#needsRecount) return
     const { engine, topology } = this.#parts
     const { partition } = replica
     const budgetedBytes = engine.budgetedBytes(partition)
     const unbudgetedBytes = engine.partitionBytes(partition) - budgetedBytes
-    const budgeted = budgetedBytes - (this.#budgeted[partition] ?? budgetedBytes)
-    const unbudgeted = unbudgetedBytes - (this.#unbudgeted[partition] ?? unbudgetedBytes)
-    this.#budgeted[partition] = budgetedBytes
-    this.#unbudgeted[partition] = unbudgetedBytes
+    const budgeted = budgetedBytes - (this.#chargedBudgetedBytes[partition] ?? budgetedBytes)
+    const unbudgeted = unbudgetedBytes - (this.#chargedUnbudgetedBytes[partition] ?? unbudgetedBytes)
+    this.#chargedBudgetedBytes[partition] = budgetedBytes
+    this.#chargedUnbudgetedBytes[partition] = unbudgetedBytes
     this.#charge(topology.self, unbudgeted, budgeted)
     for (const { node } of replica.members) this.#charge(node, unbudgeted, budgeted)
     for (const { node } of replica.learners) this.#charge(node, unbudgeted, budgeted)
@@ -92,45 +92,46 @@ export class MemoryQuotas {
   /** Returns the entry to evict next, or NO_ENTRY if no quota is exceeded or no eviction would help. */
   victim(): EntryIndex {
     if (this.#accounts.size === 0) return NO_ENTRY
-    if (this.#isStale) this.#recount()
+    if (this.#needsRecount) this.#recount()
     for (const account of this.#accounts.values()) {
-      const entry = account.unbudgetedLeft < 0 ? this.#victimFor(account, false) : NO_ENTRY
+      const entry = account.unbudgetedBytesLeft < 0 ? this.#victimFor(account, false) : NO_ENTRY
       if (entry !== NO_ENTRY) return entry
     }
     for (const account of this.#accounts.values()) {
-      const entry = account.budgetedLeft < 0 ? this.#victimFor(account, true) : NO_ENTRY
+      const entry = account.budgetedBytesLeft < 0 ? this.#victimFor(account, true) : NO_ENTRY
       if (entry !== NO_ENTRY) return entry
     }
     return NO_ENTRY
   }
 
   /**
-   * Chooses from the fullest region with replicas on the account's node, as other regions free nothing there (R106).
+   * Chooses an entry of the fullest region that has replicas on the node which set the quota. Evicting from a region
+   * without replicas there would free no memory on that node (R106).
    */
   #victimFor({ groups, partitions }: Account, isBudgeted: boolean): EntryIndex {
     const { engine, regions } = this.#parts
-    const fullest = engine.fullestRegion(isBudgeted, (regionId) => {
+    const fullestRegionId = engine.fullestRegion(isBudgeted, (regionId) => {
       const group = regions.groupOf(regionId)
       return group === undefined || !this.#choosesByGroup || groups.has(group.firstPartition)
     })
-    return fullest === undefined ? NO_ENTRY : engine.victim(fullest, partitions)
+    return fullestRegionId === undefined ? NO_ENTRY : engine.victim(fullestRegionId, partitions)
   }
 
   #charge(node: NodeIndex, unbudgetedBytes: number, budgetedBytes: number): Account | undefined {
     const account = this.#accounts.get(node)
     if (account === undefined) return undefined
-    account.unbudgetedLeft -= unbudgetedBytes
-    account.budgetedLeft -= budgetedBytes
+    account.unbudgetedBytesLeft -= unbudgetedBytes
+    account.budgetedBytesLeft -= budgetedBytes
     return account
   }
 
   #recount(): void {
     const { engine, replicas, topology } = this.#parts
-    this.#isStale = false
+    this.#needsRecount = false
     for (const account of this.#accounts.values()) {
       account.partitions.clear()
-      account.unbudgetedLeft = 0
-      account.budgetedLeft = 0
+      account.unbudgetedBytesLeft = 0
+      account.budgetedBytesLeft = 0
       account.groups.clear()
     }
     const groups = topology.current?.groups ?? []
@@ -140,25 +141,27 @@ export class MemoryQuotas {
       if (replicas.get(partition) !== replica) continue
       const budgeted = engine.budgetedBytes(partition)
       const unbudgeted = engine.partitionBytes(partition) - budgeted
-      this.#budgeted[partition] = budgeted
-      this.#unbudgeted[partition] = unbudgeted
+      this.#chargedBudgetedBytes[partition] = budgeted
+      this.#chargedUnbudgetedBytes[partition] = unbudgeted
       const group = groups.find(
-        (one) => one.firstPartition <= partition && partition < one.firstPartition + one.partitionCount,
+        (candidate) =>
+          candidate.firstPartition <= partition &&
+          partition < candidate.firstPartition + candidate.partitionCount,
       )
-      const add = (node: NodeIndex): void => {
+      const chargeNode = (node: NodeIndex): void => {
         const account = this.#charge(node, unbudgeted, budgeted)
         if (account === undefined) return
         account.partitions.add(partition)
         account.groups.add(group?.firstPartition ?? 0)
       }
-      add(topology.self)
-      for (const { node } of replica.members) add(node)
-      for (const { node } of replica.learners) add(node)
+      chargeNode(topology.self)
+      for (const { node } of replica.members) chargeNode(node)
+      for (const { node } of replica.learners) chargeNode(node)
     }
     for (const account of this.#accounts.values()) {
       const { unbudgetedBytes, budgetedBytes } = account.memoryQuota
-      account.unbudgetedLeft = this.#unusedBytes(account, unbudgetedBytes, -account.unbudgetedLeft)
-      account.budgetedLeft = this.#unusedBytes(account, budgetedBytes, -account.budgetedLeft)
+      account.unbudgetedBytesLeft = this.#unusedBytes(account, unbudgetedBytes, -account.unbudgetedBytesLeft)
+      account.budgetedBytesLeft = this.#unusedBytes(account, budgetedBytes, -account.budgetedBytesLeft)
     }
   }
 
@@ -168,7 +171,8 @@ export class MemoryQuotas {
    */
   #unusedBytes({ memoryQuota, partitions }: Account, allowedBytes: number, heldBytes: number): number {
     if (allowedBytes >= UNLIMITED_BYTES) return Number.POSITIVE_INFINITY
-    if (partitions.size <= memoryQuota.partitions || !this.#followsPartitions) return allowedBytes - heldBytes
+    if (partitions.size <= memoryQuota.partitions || !this.#scalesWithPartitions)
+      return allowedBytes - heldBytes
     return Math.max(0, (allowedBytes * partitions.size) / memoryQuota.partitions - heldBytes)
   }
 }

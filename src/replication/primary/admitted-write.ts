@@ -1,4 +1,4 @@
-/** The state of a write that the primary has admitted, and the calculations that all kinds of writes share. */
+/** Describes a write that has passed the primary's checks, and computes the fields of the entry that it stores. */
 
 import type { Engine } from '../../engine/engine.ts'
 import type { RegionRecord } from '../../topology/topology.ts'
@@ -12,23 +12,23 @@ import type { Replica } from '../state/replicas/replica.ts'
 export interface Write {
   readonly op: Operation
   readonly body: Uint8Array
+  /** The value, if it is large and was therefore uploaded separately from `body`. */
   readonly staged: StagedValue | undefined
   readonly replica: Replica
   readonly region: RegionRecord
   readonly id: OperationId | undefined
+  /** The pending response to the client. */
   readonly outcome: Outcome
   /** The present time by the clock of the partition. */
   readonly nowMs: number
 }
 
-/**
- * Spare memory for the segments and columns that the engine may allocate for a batch, so that it stays in its limit.
- */
+/** The memory that must be free beyond the size of a batch, because the engine allocates memory in large blocks. */
 const BATCH_SLACK_BYTES = 4 * 1024 * 1024
 
 /**
- * Whether the primary has the memory to log a batch of this size. Garbage counts as free (R105): in a full cache it
- * takes most of the memory between the high watermark and the limit, and evicting entries would not reduce it.
+ * Whether the primary has the memory to log a batch of this size. The uncompacted memory of removed entries counts as
+ * free (R105): in a full cache it takes most of the headroom below the limit, and evictions would not reduce it.
  */
 export function hasRoomForBatch({ engine, memory }: NodeState, bytes: number): boolean {
   return memory.limitBytes - memory.totalBytes + engine.reusableBytes >= bytes + BATCH_SLACK_BYTES
@@ -55,6 +55,7 @@ export function stampOf(engine: Engine, op: Operation, body: Uint8Array): number
     : invalidationStamps.highest
 }
 
+/** When an entry is removed, or 0 for never. After its time to live, it stays readable as stale for `graceMs`. */
 export function expiryOf(ttlMs: number, graceMs: number, nowMs: number): number {
   return ttlMs > 0 ? nowMs + Math.ceil(ttlMs) + graceMs : 0
 }

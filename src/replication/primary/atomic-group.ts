@@ -1,6 +1,7 @@
 /**
- * Decides an atomic group at the primary: first the checks, then the mutations in order, each of which sees the
- * previous ones. The result is logged as one batch effect with one sequence, so replicas apply all of it or nothing.
+ * An atomic group is a list of checks and mutations (its members) on keys of one partition. The primary evaluates the
+ * checks first and then the mutations in order, each of which sees the previous ones. The resulting changes, called
+ * effects, are logged as one batch, so replicas apply all of them or none.
  *
  * If a rate limit in the group refuses the call, the other mutations are dropped. Only the refusal and its answer are
  * logged, so that a retry is not counted again.
@@ -68,7 +69,7 @@ export class AtomicGroup {
   readonly #parts: AtomicParts
   readonly #reader: ByteReader = new ByteReader(new Uint8Array(0))
   readonly #member: Operation = new Operation()
-  readonly #changes: Map<string, KeyState> = new Map()
+  readonly #changedKeys: Map<string, KeyState> = new Map()
   readonly #scratch: ByteWriter = new ByteWriter(256)
   /** The output of `decide`: the encoded effects and their number, and the encoded results of the mutations. */
   readonly effects: ByteWriter = new ByteWriter(1024)
@@ -102,7 +103,7 @@ export class AtomicGroup {
     if (group.count > ATOMIC_MEMBERS_MAX) {
       throw invalidArgument(`${group.count} members; an atomic group has at most ${ATOMIC_MEMBERS_MAX}`)
     }
-    this.#changes.clear()
+    this.#changedKeys.clear()
     this.effects.clear()
     this.results.clear()
     this.effectCount = 0
@@ -113,7 +114,7 @@ export class AtomicGroup {
     member.beforeStamp = group.beforeStamp
     member.beforeTag = group.beforeTag
     let checksDone = false
-    let mutations = 0
+    let mutationCount = 0
     const results = new ByteWriter(64)
     for (let index = 0; index < group.count; index++) {
       readAtomicMember(reader, member)
@@ -129,7 +130,7 @@ export class AtomicGroup {
       if (isCheck(member)) {
         checkKey(member, this.#parts.limits.keyBytesMax)
         if (checksDone) throw new CacheError('PROTOCOL_ERROR', 'a check behind a mutation of an atomic group')
-        if (!this.#holds(partition, member, body, nowMs)) return index
+        if (!this.#passesCheck(partition, member, body, nowMs)) return index
         continue
       }
       checkWrite(member, this.#parts.limits)
@@ -138,10 +139,10 @@ export class AtomicGroup {
         member.opcode === Opcode.rateLimit &&
         !this.#passesRateLimit(partition, member, body, nowMs, results)
       ) {
-        this.#refuse(mutations, results)
+        this.#keepOnlyRefusal(mutationCount, results)
         return -1
       }
-      mutations++
+      mutationCount++
       if (member.opcode === Opcode.rateLimit) continue
       this.#mutate(partition, partitionEpoch, sequence, member, body, nowMs, results)
     }
@@ -151,7 +152,7 @@ export class AtomicGroup {
         `the values that the group returns take ${results.length} bytes; at most ${RESULTS_BYTES_MAX} are allowed: split it`,
       )
     }
-    this.results.varint(mutations)
+    this.results.varint(mutationCount)
     this.results.raw(results.bytes, 0, results.length)
     return -1
   }
@@ -169,7 +170,7 @@ export class AtomicGroup {
     body: Uint8Array,
     nowMs: number,
   ): void {
-    this.#changes.clear()
+    this.#changedKeys.clear()
     this.effects.clear()
     this.results.clear()
     this.effectCount = 0
@@ -188,8 +189,8 @@ export class AtomicGroup {
     nowMs: number,
     results: ByteWriter,
   ): boolean {
-    const name = this.#keyId(op, body)
-    if (this.#changes.has(name)) {
+    const keyId = this.#keyId(op, body)
+    if (this.#changedKeys.has(keyId)) {
       // A refusal drops the group's earlier changes, so the state of the limit must not depend on them.
       throw invalidArgument('the atomic group changes a key before its rateLimit(): limit it once, and first')
     }
@@ -206,12 +207,12 @@ export class AtomicGroup {
     )
     if (stored === undefined) return isAllowed
     this.effectCount++
-    this.#changes.set(name, { ...stored.fields, exists: true, counter: 0, value: stored.value })
+    this.#changedKeys.set(keyId, { ...stored.fields, exists: true, counter: 0, value: stored.value })
     return isAllowed
   }
 
   /** Drops all that the group has decided, except for the effect and the answer of the rate limit that refused it. */
-  #refuse(index: number, results: ByteWriter): void {
+  #keepOnlyRefusal(index: number, results: ByteWriter): void {
     const effect = this.effects.bytes.slice(this.#limitEffectStart, this.effects.length)
     this.effects.clear()
     this.effects.raw(effect)
@@ -222,15 +223,15 @@ export class AtomicGroup {
     this.results.raw(results.bytes, this.#limitResultStart + 1, results.length)
   }
 
-  #holds(partition: number, check: Operation, body: Uint8Array, nowMs: number): boolean {
+  #passesCheck(partition: number, check: Operation, body: Uint8Array, nowMs: number): boolean {
     const { engine } = this.#parts
-    const entry = this.#find(partition, check, body, nowMs)
-    if (check.opcode === Opcode.get) return entry !== undefined && this.#equals(entry, check, body)
+    const entry = this.#findFreshEntry(partition, check, body, nowMs)
+    if (check.opcode === Opcode.get) return entry !== undefined && this.#hasExpectedValue(entry, check, body)
     return conditionHolds(engine, check, entry)
   }
 
   /** Whether the entry has the value that the check names. Compressed values are compared by their original bytes. */
-  #equals(entry: EntryIndex, check: Operation, body: Uint8Array): boolean {
+  #hasExpectedValue(entry: EntryIndex, check: Operation, body: Uint8Array): boolean {
     const { engine, uncompress } = this.#parts
     const stored = engine.codec(entry)
     if ((stored & Codec.mask) !== (check.codec & Codec.mask)) return false
@@ -242,14 +243,15 @@ export class AtomicGroup {
     const w = this.#scratch
     w.clear()
     engine.copyValue(entry, w)
-    const held = w.toBytes()
-    const given = body.subarray(check.valueStart, check.valueEnd)
-    if (rawLength(stored, held) !== rawLength(check.codec, given)) return false
+    const storedBytes = w.toBytes()
+    const expectedBytes = body.subarray(check.valueStart, check.valueEnd)
+    if (uncompressedLength(stored, storedBytes) !== uncompressedLength(check.codec, expectedBytes))
+      return false
     // The client's value is decompressed first. If it lies about its length, that fails before any work is spent on a
     // large stored value.
-    const theirs = check.codec & Codec.lz4 ? uncompress(given) : given
-    const ours = stored & Codec.lz4 ? uncompress(held) : held
-    for (let i = 0; i < ours.length; i++) if (ours[i] !== theirs[i]) return false
+    const expectedValue = check.codec & Codec.lz4 ? uncompress(expectedBytes) : expectedBytes
+    const storedValue = stored & Codec.lz4 ? uncompress(storedBytes) : storedBytes
+    for (let i = 0; i < storedValue.length; i++) if (storedValue[i] !== expectedValue[i]) return false
     return true
   }
 
@@ -264,17 +266,17 @@ export class AtomicGroup {
   ): void {
     const region = this.#parts.regions.get(op.regionId)
     if (region === undefined) throw new CacheError('UNKNOWN_REGION', `there is no region ${op.regionId}`)
-    const name = this.#keyId(op, body)
-    const before = this.#changes.get(name) ?? this.#stored(partition, op, body, nowMs)
+    const keyId = this.#keyId(op, body)
+    const before = this.#changedKeys.get(keyId) ?? this.#storedState(partition, op, body, nowMs)
     const ttlExpiryMs = keepsExpiry(op)
       ? freshUntilMs(before.exists ? before.expiresAtMs : 0, before.graceMs)
       : expiryOf(op.ttlMs < 0 ? region.ttlMs : op.ttlMs, nowMs)
     const returnsValue = op.opcode === Opcode.getAndDelete || op.opcode === Opcode.getAndTouch
-    if (returnsValue && !this.#returnValue(partition, op, body, before, nowMs, results)) return
+    if (returnsValue && !this.#writeFoundValue(partition, op, body, before, nowMs, results)) return
     if (op.opcode === Opcode.getAndTouch) {
       if (!before.exists) return
-      const expiresAtMs = this.#restartedMs(op, before, region.ttlMs, nowMs)
-      this.#changes.set(name, this.#expire(partition, op, body, before, expiresAtMs))
+      const expiresAtMs = this.#restartedExpiryMs(op, before, region.ttlMs, nowMs)
+      this.#changedKeys.set(keyId, this.#writeExpiryEffect(partition, op, body, before, expiresAtMs))
       return
     }
     if (op.opcode === Opcode.delete || op.opcode === Opcode.getAndDelete) {
@@ -295,7 +297,7 @@ export class AtomicGroup {
       )
       writeKey(this.effects, op.regionId, body, op.keyStart, op.keyEnd)
       this.effectCount++
-      this.#changes.set(name, { ...before, exists: false })
+      this.#changedKeys.set(keyId, { ...before, exists: false })
       return
     }
     const isSet = op.opcode === Opcode.set
@@ -304,7 +306,7 @@ export class AtomicGroup {
       results.uint8(Status.absent)
       return
     }
-    const restarts = isCount && before.exists && op.mode === RESTART_TTL_MODE
+    const restartsTtl = isCount && before.exists && op.mode === RESTART_TTL_MODE
     let counter = 0
     if (!isSet) {
       if (before.exists && before.codec !== Codec.counter) {
@@ -320,7 +322,9 @@ export class AtomicGroup {
       checkCounterRange(counter)
     }
     const updatesCounter = !isSet && before.exists
-    const counterExpiryMs = restarts ? this.#restartedMs(op, before, region.ttlMs, nowMs) : before.expiresAtMs
+    const counterExpiryMs = restartsTtl
+      ? this.#restartedExpiryMs(op, before, region.ttlMs, nowMs)
+      : before.expiresAtMs
     if (isCount) {
       const endMs = updatesCounter ? counterExpiryMs - before.graceMs : ttlExpiryMs
       results.uint8(Status.ok)
@@ -329,7 +333,8 @@ export class AtomicGroup {
       results.uint8(updatesCounter ? 0 : 1)
       if (updatesCounter && counter === before.counter) {
         // The count is unchanged, so no set is logged and the value keeps its version.
-        if (restarts) this.#changes.set(name, this.#expire(partition, op, body, before, counterExpiryMs))
+        if (restartsTtl)
+          this.#changedKeys.set(keyId, this.#writeExpiryEffect(partition, op, body, before, counterExpiryMs))
         return
       }
     }
@@ -356,7 +361,7 @@ export class AtomicGroup {
     }
     this.effectCount++
     const value = isSet ? body.subarray(op.valueStart, op.valueEnd) : NO_ENTRY
-    this.#changes.set(name, { exists: true, ...fields, counter, value })
+    this.#changedKeys.set(keyId, { exists: true, ...fields, counter, value })
     if (isCount) return
     results.uint8(Status.ok)
     if (!isSet) {
@@ -371,7 +376,7 @@ export class AtomicGroup {
    * Writes status and value of an operation that returns the value it found.
    * @returns false if the operation must change nothing, because its condition failed or the value is too large
    */
-  #returnValue(
+  #writeFoundValue(
     partition: number,
     op: Operation,
     body: Uint8Array,
@@ -382,7 +387,7 @@ export class AtomicGroup {
     const { engine } = this.#parts
     if (op.condition !== ConditionCode.none) {
       // A client that names a version has already read the value, so only the status is returned.
-      const isMet = conditionHolds(engine, op, this.#find(partition, op, body, nowMs))
+      const isMet = conditionHolds(engine, op, this.#findFreshEntry(partition, op, body, nowMs))
       results.uint8(isMet ? Status.ok : Status.conditionFailed)
       return isMet
     }
@@ -416,14 +421,14 @@ export class AtomicGroup {
    * Returns the expiry of an entry whose time to live restarts. If the operation names no time to live, that of the
    * region is used, or else the entry's original one.
    */
-  #restartedMs(op: Operation, before: KeyState, regionTtlMs: number, nowMs: number): number {
+  #restartedExpiryMs(op: Operation, before: KeyState, regionTtlMs: number, nowMs: number): number {
     const { expiresAtMs: endMs, graceMs, createdAtMs } = before
-    const lifeMs = endMs > 0 ? endMs - graceMs - createdAtMs : 0
-    const ttlMs = op.ttlMs >= 0 ? op.ttlMs : regionTtlMs > 0 ? regionTtlMs : lifeMs
+    const originalTtlMs = endMs > 0 ? endMs - graceMs - createdAtMs : 0
+    const ttlMs = op.ttlMs >= 0 ? op.ttlMs : regionTtlMs > 0 ? regionTtlMs : originalTtlMs
     return ttlMs > 0 ? expiryOf(ttlMs, nowMs) + graceMs : 0
   }
 
-  #expire(
+  #writeExpiryEffect(
     partition: number,
     op: Operation,
     body: Uint8Array,
@@ -439,9 +444,9 @@ export class AtomicGroup {
     return { ...before, expiresAtMs }
   }
 
-  #stored(partition: number, op: Operation, body: Uint8Array, nowMs: number): KeyState {
+  #storedState(partition: number, op: Operation, body: Uint8Array, nowMs: number): KeyState {
     const { engine } = this.#parts
-    const entry = this.#find(partition, op, body, nowMs)
+    const entry = this.#findFreshEntry(partition, op, body, nowMs)
     if (entry === undefined) return ABSENT
     const codec = engine.codec(entry)
     let counter = 0
@@ -465,7 +470,7 @@ export class AtomicGroup {
     }
   }
 
-  #find(partition: number, op: Operation, body: Uint8Array, nowMs: number): EntryIndex | undefined {
+  #findFreshEntry(partition: number, op: Operation, body: Uint8Array, nowMs: number): EntryIndex | undefined {
     const { engine } = this.#parts
     const hash = engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd)
     const entry = engine.find(partition, op.regionId, hash, body, op.keyStart, op.keyEnd)
@@ -505,7 +510,7 @@ export class AtomicGroup {
 }
 
 /** The uncompressed length that a value declares. @throws CacheError PROTOCOL_ERROR if its header is malformed */
-function rawLength(codec: number, bytes: Uint8Array): number {
+function uncompressedLength(codec: number, bytes: Uint8Array): number {
   return codec & Codec.lz4 ? new ByteReader(bytes).varint() : bytes.length
 }
 

@@ -1,6 +1,7 @@
 /**
- * Removes the entries that a clear has hidden (docs/internals/replication.md, "Clearing"). It walks through the key
- * hashes of each partition, one step per event-loop turn, and logs each range of hashes that contains hidden entries.
+ * Removing all entries of a large region at once would block the event loop. So a clear only hides them, and this file
+ * removes them in steps (docs/internals/replication.md, "Clearing"). Each step covers a range of key hashes in one
+ * partition, and is logged if that range contains hidden entries.
  *
  * The log record of a step is small, but takes long to apply. So each follower may have only a few unacknowledged
  * steps. Otherwise it could receive hundreds at once, and block its event loop while it applies them.
@@ -25,7 +26,7 @@ export interface ClearStepsParts extends NodeState {
 }
 
 /** The removal of the entries of one clear. */
-interface Walk {
+interface ClearProgress {
   readonly clear: PendingClear
   nextHash: number
   removed: number
@@ -39,7 +40,7 @@ interface Step {
 }
 
 /** The response to a clear that is already durable. It is held back until the entries are removed. */
-interface Answer {
+interface DelayedResponse {
   readonly replica: Replica
   readonly outcome: Outcome
   readonly sink: OutcomeSink
@@ -48,24 +49,24 @@ interface Answer {
 }
 
 /** A follower may have this number of full steps unacknowledged. Together they visit `clearedPerTurn` entries. */
-const STEPS_AHEAD = 4
+const UNACKNOWLEDGED_STEPS_MAX = 4
 /** The pause while no partition can take a step. */
-const WAIT_MS = 5
+const RETRY_MS = 5
 
 export class ClearSteps {
   readonly #parts: ClearStepsParts
   /** Partitions with pending clears, in the order of their next steps. */
-  readonly #due = new Map<Replica, Walk | undefined>()
+  readonly #progressByReplica = new Map<Replica, ClearProgress | undefined>()
   /** The pending responses of clears, with their replicas. Each step updates their count of removed entries. */
-  readonly #counted = new Map<Outcome, Replica>()
-  readonly #answers = new Set<Answer>()
+  readonly #replicaByOutcome = new Map<Outcome, Replica>()
+  readonly #delayedResponses = new Set<DelayedResponse>()
   readonly #retryTimer: SleepingTimer
-  #unacknowledged: Step[] = []
+  #unacknowledgedSteps: Step[] = []
   #isScheduled = false
 
   constructor(parts: ClearStepsParts) {
     this.#parts = parts
-    this.#retryTimer = onDemand(parts.scheduler, WAIT_MS, () => {
+    this.#retryTimer = onDemand(parts.scheduler, RETRY_MS, () => {
       this.#runSoon()
       return false
     })
@@ -82,14 +83,18 @@ export class ClearSteps {
 
   /** Schedules the removal steps for the pending clears of the partition, if it has any. */
   add(replica: Replica): void {
-    if (this.#due.has(replica) || this.#parts.engine.clears.pending(replica.partition).length === 0) return
-    this.#due.set(replica, undefined)
+    if (
+      this.#progressByReplica.has(replica) ||
+      this.#parts.engine.clears.pending(replica.partition).length === 0
+    )
+      return
+    this.#progressByReplica.set(replica, undefined)
     this.#runSoon()
   }
 
   /** Whether entries of the region are hidden, and about to be removed. */
   isClearing(regionId: number): boolean {
-    for (const replica of this.#due.keys())
+    for (const replica of this.#progressByReplica.keys())
       if (
         this.#leads(replica) &&
         this.#parts.engine.clears.pending(replica.partition).some((clear) => clear.regionId === regionId)
@@ -99,36 +104,36 @@ export class ClearSteps {
   }
 
   /**
-   * Wraps the sink of a CLEAR so that its response waits until the entries are removed, but for at most half of the
-   * remaining time. The response can then count the entries of a prefix, and a client cannot issue clears faster than
-   * the nodes finish them.
+   * Wraps `sink` so that the response to a CLEAR waits until the entries are removed, but for at most half of the time
+   * until its deadline. The response can then say how many entries matched a prefix. The delay also keeps a client from
+   * issuing clears faster than the nodes finish them.
    */
   delaying(replica: Replica, sink: OutcomeSink): OutcomeSink {
     return {
       waits: (outcome) => sink.waits(outcome),
       failed: (outcome, error) => {
-        this.#counted.delete(outcome)
+        this.#replicaByOutcome.delete(outcome)
         sink.failed(outcome, error)
       },
       completed: (outcome) => {
         const dueMs = (this.#parts.clock.monotonicMs() + outcome.deadlineMs) / 2
-        const answer = { replica, outcome, sink, dueMs }
-        if (this.#isAwaited(answer)) this.#answers.add(answer)
-        else this.#answer(answer)
+        const response = { replica, outcome, sink, dueMs }
+        if (this.#mustWait(response)) this.#delayedResponses.add(response)
+        else this.#respond(response)
       },
     }
   }
 
   /** Starts to remove and count the entries of a clear that was just logged. */
   begin(replica: Replica, outcome: Outcome): void {
-    this.#counted.set(outcome, replica)
+    this.#replicaByOutcome.set(outcome, replica)
     this.add(replica)
   }
 
   close(): void {
     this.#retryTimer.cancel()
-    this.#due.clear()
-    for (const answer of this.#answers) this.#answer(answer)
+    this.#progressByReplica.clear()
+    for (const response of this.#delayedResponses) this.#respond(response)
   }
 
   #runSoon(): void {
@@ -137,8 +142,8 @@ export class ClearSteps {
     this.#parts.scheduler.nextTurn(() => {
       this.#isScheduled = false
       const hasWorked = this.#run()
-      for (const answer of this.#answers) if (!this.#isAwaited(answer)) this.#answer(answer)
-      if (this.#due.size === 0) return
+      for (const response of this.#delayedResponses) if (!this.#mustWait(response)) this.#respond(response)
+      if (this.#progressByReplica.size === 0) return
       if (hasWorked) this.#runSoon()
       else this.#retryTimer.wake()
     })
@@ -147,58 +152,60 @@ export class ClearSteps {
   /** @returns whether any partition could take a step */
   #run(): boolean {
     const { engine, log } = this.#parts
-    const full = this.#saturatedFollowers()
-    const entriesMax = Math.ceil(log.clearedPerTurn / STEPS_AHEAD)
-    let left = entriesMax
-    for (const [replica, begun] of this.#due) {
+    const saturatedNodes = this.#saturatedFollowers()
+    const entriesMax = Math.ceil(log.clearedPerTurn / UNACKNOWLEDGED_STEPS_MAX)
+    let entriesLeft = entriesMax
+    for (const [replica, earlierProgress] of this.#progressByReplica) {
       const clear = this.#leads(replica) ? engine.clears.pending(replica.partition)[0] : undefined
-      const isFull = [...replica.members, ...replica.learners].some(({ node }) => full.has(node))
-      if (clear !== undefined && (replica.frozen || isFull)) continue
-      this.#due.delete(replica)
+      const hasSaturatedFollower = [...replica.members, ...replica.learners].some(({ node }) =>
+        saturatedNodes.has(node),
+      )
+      if (clear !== undefined && (replica.frozen || hasSaturatedFollower)) continue
+      this.#progressByReplica.delete(replica)
       if (clear === undefined) continue
-      const walk = begun?.clear === clear ? begun : { clear, nextHash: 0, removed: 0 }
-      left -= this.#step(replica, walk, left)
-      this.#due.set(replica, walk)
-      if (left <= 0) break
+      const progress = earlierProgress?.clear === clear ? earlierProgress : { clear, nextHash: 0, removed: 0 }
+      entriesLeft -= this.#step(replica, progress, entriesLeft)
+      this.#progressByReplica.set(replica, progress)
+      if (entriesLeft <= 0) break
     }
-    return left < entriesMax
+    return entriesLeft < entriesMax
   }
 
   /** Removes the hidden entries in the next range of hashes, and returns the number of entries visited. */
-  #step(replica: Replica, walk: Walk, entriesMax: number): number {
+  #step(replica: Replica, progress: ClearProgress, entriesMax: number): number {
     const { engine, applier, log, shipping } = this.#parts
-    const { clear } = walk
+    const { clear } = progress
     const { fromHash, nextHash, work } = engine.clears.find(
       replica.partition,
       clear,
-      walk.nextHash,
+      progress.nextHash,
       entriesMax,
     )
-    walk.nextHash = nextHash
+    progress.nextHash = nextHash
     if (fromHash === nextHash && nextHash < HASH_END) return work
     log.effect.clear()
     writeClearStep(log.effect, clear, fromHash, nextHash)
     shipping.append(replica, undefined, log.timeMs(replica), undefined)
     shipping.flushFor(replica, 'all')
-    this.#unacknowledged.push({ replica, sequence: replica.lastSequence, work })
-    walk.removed += applier.removed
-    for (const [outcome, of] of this.#counted)
-      if (of === replica && outcome.sequence === clear.sequence)
-        outcome.number = Math.max(outcome.number, walk.removed)
+    this.#unacknowledgedSteps.push({ replica, sequence: replica.lastSequence, work })
+    progress.removed += applier.removed
+    for (const [outcome, clearedReplica] of this.#replicaByOutcome)
+      if (clearedReplica === replica && outcome.sequence === clear.sequence)
+        outcome.number = Math.max(outcome.number, progress.removed)
     return work
   }
 
   /** Returns the followers that have reached their limit of unacknowledged steps. */
   #saturatedFollowers(): Set<NodeIndex> {
     const workByNode = new Map<NodeIndex, number>()
-    this.#unacknowledged = this.#unacknowledged.filter(({ replica, sequence, work }) => {
+    this.#unacknowledgedSteps = this.#unacknowledgedSteps.filter(({ replica, sequence, work }) => {
       if (!this.#leads(replica)) return false
-      const behind = [
+      const laggingFollowers = [
         ...replica.members.filter(({ state }) => state !== 'needs-sync'),
         ...replica.learners.filter(({ state }) => state === 'replicating'),
       ].filter(({ acked }) => acked < sequence)
-      for (const { node } of behind) workByNode.set(node, (workByNode.get(node) ?? 0) + work)
-      return behind.length > 0
+      for (const { node } of laggingFollowers) workByNode.set(node, (workByNode.get(node) ?? 0) + work)
+      return laggingFollowers.length > 0
     })
     return new Set(
       [...workByNode].flatMap(([node, work]) => (work < this.#parts.log.clearedPerTurn ? [] : node)),
@@ -209,15 +216,16 @@ export class ClearSteps {
     return replica.role === 'primary' && this.#parts.replicas.get(replica.partition) === replica
   }
 
-  #isAwaited({ replica, outcome, dueMs }: Answer): boolean {
+  #mustWait({ replica, outcome, dueMs }: DelayedResponse): boolean {
     const { engine, clock } = this.#parts
-    if (!this.#due.has(replica) || !this.#leads(replica) || clock.monotonicMs() >= dueMs) return false
+    if (!this.#progressByReplica.has(replica) || !this.#leads(replica) || clock.monotonicMs() >= dueMs)
+      return false
     return engine.clears.pending(replica.partition).some(({ sequence }) => sequence === outcome.sequence)
   }
 
-  #answer(answer: Answer): void {
-    this.#answers.delete(answer)
-    this.#counted.delete(answer.outcome)
-    answer.sink.completed(answer.outcome)
+  #respond(response: DelayedResponse): void {
+    this.#delayedResponses.delete(response)
+    this.#replicaByOutcome.delete(response.outcome)
+    response.sink.completed(response.outcome)
   }
 }

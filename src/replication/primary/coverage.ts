@@ -32,7 +32,7 @@ export interface SearchRequest {
   readonly region: RegionRecord
   readonly durability: Durability
   readonly partitions: readonly AskedPartition[]
-  /** The pending response, which will list the covered partitions. Its `applied` says that something was changed. */
+  /** The pending response, which will list the covered partitions. `outcome.applied` is set once data has changed. */
   readonly outcome: Outcome
   /**
    * The size of the tags or values in the request. It counts towards the flow-control credit of the client's stream.
@@ -40,10 +40,10 @@ export interface SearchRequest {
   readonly bytes?: number
 }
 
-/** Something that one partition waits for. */
-interface Wait {
+/** A condition that must be met before a partition is covered. */
+interface PartitionCondition {
   readonly served: ServedPartition
-  isOver(): boolean
+  isMet(): boolean
 }
 
 /** The longest wait (two heartbeats) for a peer that no quorum needs. A peer silent for that long is not awaited. */
@@ -52,12 +52,12 @@ const PEER_WAIT_MS = 500
 export class Coverage {
   readonly #parts: CoverageParts
   readonly #request: SearchRequest
-  readonly #ended: () => void
-  readonly #searched: ServedPartitions
-  readonly #found: readonly number[]
-  readonly #waits: Wait[] = []
+  readonly #onEnd: () => void
+  readonly #searchedPartitions: ServedPartitions
+  readonly #matchedPartitions: readonly number[]
+  readonly #conditions: PartitionCondition[] = []
   /** The partitions that the answer names. It is undefined while any partition still waits. */
-  #covered: ServedPartitions | undefined
+  #coveredPartitions: ServedPartitions | undefined
   #round: ConfirmationRound | undefined
   /** The following flags are false only in tests that break their rules. */
   readonly #waitsForCommit: boolean
@@ -65,19 +65,19 @@ export class Coverage {
   readonly #waitsForClients: boolean
   readonly #waitsForPeers: boolean
 
-  /** @param found the partitions in which the search had a match */
+  /** @param matchedPartitions the partitions in which the search had a match */
   constructor(
     parts: CoverageParts,
     request: SearchRequest,
     searched: ServedPartitions,
-    found: readonly number[],
-    ended: () => void,
+    matchedPartitions: readonly number[],
+    onEnd: () => void,
   ) {
-    this.#searched = searched
-    this.#found = found
+    this.#searchedPartitions = searched
+    this.#matchedPartitions = matchedPartitions
     this.#parts = parts
     this.#request = request
-    this.#ended = ended
+    this.#onEnd = onEnd
     this.#waitsForCommit = keeps(parts.brokenRules, 'search-waits-for-commit')
     this.#needsRound = keeps(parts.brokenRules, 'search-confirmed')
     this.#waitsForClients = keeps(parts.brokenRules, 'search-waits-for-clients')
@@ -86,10 +86,11 @@ export class Coverage {
 
   await(): void {
     const { durability, region } = this.#request
-    if (durability !== 'one' && this.#waitsForCommit) this.#awaitLogs()
-    if (durability !== 'one' && region.coherent === true && this.#waitsForClients) this.#awaitClients()
-    this.#round = this.#parts.reads.beginRound((nowMs) => this.#check(nowMs))
-    this.#check(this.#round.arrivedMs)
+    if (durability !== 'one' && this.#waitsForCommit) this.#addLogConditions()
+    if (durability !== 'one' && region.coherent === true && this.#waitsForClients)
+      this.#addNearCacheConditions()
+    this.#round = this.#parts.reads.beginRound((nowMs) => this.#answerIfCovered(nowMs))
+    this.#answerIfCovered(this.#round.arrivedMs)
   }
 
   fail(code: ErrorCode, why: string): void {
@@ -97,62 +98,64 @@ export class Coverage {
     failSearch(this.#request, code, why)
   }
 
-  #awaitLogs(): void {
+  #addLogConditions(): void {
     const needsAll = this.#request.durability === 'all'
     for (const replica of this.#parts.replicas.ahead()) {
-      const served = this.#searched.get(replica.partition)
+      const served = this.#searchedPartitions.get(replica.partition)
       if (served === undefined) continue
       const { lastSequence } = replica
-      const isOver = (): boolean => (needsAll ? replica.allSequence : replica.commitSequence) >= lastSequence
-      this.#waits.push({ served, isOver })
+      const isMet = (): boolean => (needsAll ? replica.allSequence : replica.commitSequence) >= lastSequence
+      this.#conditions.push({ served, isMet })
     }
   }
 
-  #awaitClients(): void {
+  #addNearCacheConditions(): void {
     const { unacknowledged, clock } = this.#parts
-    for (const served of this.#searched.all) {
+    for (const served of this.#searchedPartitions.all) {
       if (unacknowledged.isAcknowledged(served.partition, undefined)) continue
       let isAcknowledged = false
-      this.#waits.push({ served, isOver: () => isAcknowledged })
+      this.#conditions.push({ served, isMet: () => isAcknowledged })
       unacknowledged.whenAcknowledged(served.partition, undefined, () => {
         isAcknowledged = true
-        this.#check(clock.monotonicMs())
+        this.#answerIfCovered(clock.monotonicMs())
       })
     }
   }
 
-  #check(nowMs: number): void {
+  #answerIfCovered(nowMs: number): void {
     const round = this.#round
     const { outcome } = this.#request
     if (round === undefined || outcome.settled) return
-    this.#covered ??= this.#coveredBy(round)
-    if (this.#covered === undefined || this.#awaitsPeers(round, nowMs)) {
+    this.#coveredPartitions ??= this.#coveredBy(round)
+    if (this.#coveredPartitions === undefined || this.#mustWaitForPeers(round, nowMs)) {
       if (nowMs >= outcome.deadlineMs) this.fail('TIMEOUT', 'not enough replicas answered in time')
-    } else if (this.#covered.all.length === 0) {
+    } else if (this.#coveredPartitions.all.length === 0) {
       this.fail('NOT_PRIMARY', 'the partitions changed their epoch')
     } else {
       this.#end()
-      outcome.payload = this.#covered.encode(this.#found)
+      outcome.payload = this.#coveredPartitions.encode(this.#matchedPartitions)
       outcome.complete()
     }
   }
 
-  /** Returns the covered partitions, or undefined while one that this node still serves is not covered yet. */
+  /** Returns the covered partitions, or undefined if a partition that this node still serves is not covered yet. */
   #coveredBy(round: ConfirmationRound): ServedPartitions | undefined {
-    const { samples } = this.#searched
+    const { samples } = this.#searchedPartitions
     if (this.#request.durability !== 'one' && this.#needsRound) {
       for (const sample of samples)
         if (isServed(sample) && !this.#parts.reads.confirms(round, sample.replica)) return undefined
     }
-    for (const wait of this.#waits) if (!wait.isOver() && isServed(wait.served)) return undefined
-    return samples.every(isServed) ? this.#searched : this.#searched.filter(isServed)
+    for (const condition of this.#conditions)
+      if (!condition.isMet() && isServed(condition.served)) return undefined
+    return samples.every(isServed) ? this.#searchedPartitions : this.#searchedPartitions.filter(isServed)
   }
 
   /**
-   * Whether the answer still waits for peers outside the quorums. If a node received the invalidation stamp only after
-   * the call had returned, it would hide entries that were written after the call.
+   * Whether the answer still waits for peers outside the quorums. A tag invalidation reaches them as an invalidation
+   * stamp (a Lamport timestamp). A peer that received it after the client's call had returned would wrongly hide
+   * entries written after that call.
    */
-  #awaitsPeers({ stamp, arrivedMs }: ConfirmationRound, nowMs: number): boolean {
+  #mustWaitForPeers({ stamp, arrivedMs }: ConfirmationRound, nowMs: number): boolean {
     const { outcome } = this.#request
     const endMs = Math.min(arrivedMs + PEER_WAIT_MS, (arrivedMs + outcome.deadlineMs) / 2)
     if (!outcome.applied || nowMs >= endMs || !this.#waitsForPeers) return false
@@ -161,7 +164,7 @@ export class Coverage {
 
   #end(): void {
     if (this.#round !== undefined) this.#parts.reads.endRound(this.#round)
-    this.#ended()
+    this.#onEnd()
   }
 }
 

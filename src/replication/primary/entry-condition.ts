@@ -12,7 +12,8 @@ export function conditionHolds(engine: Engine, op: Operation, entry: EntryIndex 
       return entry !== undefined
     case ConditionCode.version:
       if (entry === undefined) return false
-      // A client adds OF_VALUE to the epoch to name the version of the value instead of that of the entry.
+      // An entry gets a new version with every change, even of its expiry, while its value keeps the version of the
+      // write that stored it. A client adds OF_VALUE to the epoch to have the version of the value compared.
       return op.conditionEpoch < OF_VALUE
         ? engine.versionEpoch(entry) === op.conditionEpoch &&
             engine.versionSequence(entry) === op.conditionSequence
@@ -24,7 +25,7 @@ export function conditionHolds(engine: Engine, op: Operation, entry: EntryIndex 
 }
 
 /** The operations that do nothing if their key has no entry. */
-const NEEDS_ENTRY: ReadonlySet<number> = new Set([
+const OPCODES_NEEDING_ENTRY: ReadonlySet<number> = new Set([
   Opcode.delete,
   Opcode.expire,
   Opcode.touch,
@@ -40,10 +41,10 @@ export function changesNothing(
   body: Uint8Array,
   nowMs: number,
 ): boolean {
-  if (op.opcode !== Opcode.set && !NEEDS_ENTRY.has(op.opcode)) return false
+  if (op.opcode !== Opcode.set && !OPCODES_NEEDING_ENTRY.has(op.opcode)) return false
   const hash = engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd)
-  const found = engine.find(partition, op.regionId, hash, body, op.keyStart, op.keyEnd)
-  const freshness = found === NO_ENTRY ? Freshness.gone : engine.freshness(found, nowMs)
+  const storedEntry = engine.find(partition, op.regionId, hash, body, op.keyStart, op.keyEnd)
+  const freshness = storedEntry === NO_ENTRY ? Freshness.gone : engine.freshness(storedEntry, nowMs)
   if (op.opcode !== Opcode.set) return freshness === Freshness.gone
-  return !conditionHolds(engine, op, freshness === Freshness.fresh ? found : undefined)
+  return !conditionHolds(engine, op, freshness === Freshness.fresh ? storedEntry : undefined)
 }

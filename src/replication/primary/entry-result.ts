@@ -1,6 +1,4 @@
-/**
- * Encodes entries for results: the payload of GET_ENTRY, also returned by failed conditions.
- */
+/** Encodes an entry with its metadata, for the response to GET_ENTRY or to a write whose condition has failed. */
 
 import type { Engine, EntryIndex } from '../../engine/engine.ts'
 import type { ByteWriter } from '../../kernel/bytes.ts'
@@ -25,13 +23,13 @@ export function writeEntryHead(
   w.float64(engine.shownMs(entry, engine.createdAtMs(entry)))
   w.float64(engine.shownMs(entry, engine.expiresAtMs(entry)))
   w.float64(engine.shownMs(entry, isStale ? engine.createdAtMs(entry) : staleAtMs(engine, entry)))
-  const isOlder = clientVersion >= VALUES_VERSION && engine.hasOlderValue(entry)
-  const showsRoles = clientVersion >= ROLES_VERSION
-  const hidden = showsRoles ? 0 : engine.roleCount(entry)
-  w.varint(engine.tagCount(entry) - hidden + (isOlder ? OLDER_VALUE : 0))
-  if (showsRoles) engine.copyTags(entry, w)
+  const sendsValueVersion = clientVersion >= VALUES_VERSION && engine.hasOlderValue(entry)
+  const sendsRoleTags = clientVersion >= ROLES_VERSION
+  const omittedTagCount = sendsRoleTags ? 0 : engine.roleCount(entry)
+  w.varint(engine.tagCount(entry) - omittedTagCount + (sendsValueVersion ? OLDER_VALUE : 0))
+  if (sendsRoleTags) engine.copyTags(entry, w)
   else engine.copyShownTags(entry, w)
-  if (isOlder) {
+  if (sendsValueVersion) {
     w.varint(engine.valueEpoch(entry))
     w.varint(engine.valueSequence(entry))
   }
@@ -58,8 +56,8 @@ export function writeEntryValue(engine: Engine, entry: EntryIndex, w: ByteWriter
 }
 
 /**
- * Writes what a failed condition returns: 0 if there is no entry; 1, head and value; or 2 and the head if the value is
- * too large to be included.
+ * Writes the entry that a failed condition returns. The first byte is 0 if there is no entry, 1 if the entry's metadata
+ * and value follow, and 2 if only the metadata follows because the value is too large.
  */
 export function writeCurrent(
   engine: Engine,
@@ -71,8 +69,8 @@ export function writeCurrent(
     w.uint8(0)
     return
   }
-  const inline = engine.valueBytes(entry) <= INLINE_VALUE_BYTES_MAX
-  w.uint8(inline ? 1 : 2)
+  const includesValue = engine.valueBytes(entry) <= INLINE_VALUE_BYTES_MAX
+  w.uint8(includesValue ? 1 : 2)
   writeEntryHead(engine, entry, w, clientVersion)
-  if (inline) writeEntryValue(engine, entry, w)
+  if (includesValue) writeEntryValue(engine, entry, w)
 }

@@ -28,7 +28,7 @@ export interface ExpiryAndEvictionParts extends NodeState {
   removed(regionId: number, why: 'evicted' | 'expired'): void
 }
 
-/** The most entries that one write evicts for a budget, and again for the memory quotas. */
+/** One write evicts at most this number of entries for its region's budget, and as many for the memory quotas. */
 export const EVICTIONS_PER_WRITE = 64
 const CLEARS_PER_TICK = 64
 
@@ -54,7 +54,7 @@ export class ExpiryAndEviction {
   /**
    * Removes entries of one partition that were written before `beforeMs`: one page of its index, in hash order.
    * @param beforeMs a time by the wall clock of this node
-   * @param isWanted whether entries of a region are included
+   * @param includesRegion whether entries of a region are included
    * @param dryRun counts the entries and does not remove them
    * @returns undefined if this node may not write to the log of the partition now
    */
@@ -62,7 +62,7 @@ export class ExpiryAndEviction {
     partition: number,
     fromHash: number,
     beforeMs: number,
-    isWanted: (regionId: number) => boolean,
+    includesRegion: (regionId: number) => boolean,
     dryRun: boolean,
   ): { readonly nextHash: number; readonly seen: number; readonly removed: number } | undefined {
     const { engine, clock } = this.#parts
@@ -74,7 +74,7 @@ export class ExpiryAndEviction {
     let removed = 0
     for (const entry of entries) {
       const regionId = engine.regionId(entry)
-      if (isHiddenRegion(regionId) || !isWanted(regionId)) continue
+      if (isHiddenRegion(regionId) || !includesRegion(regionId)) continue
       if (engine.createdAtMs(entry) >= createdBeforeMs) continue
       removed++
       if (dryRun) continue
@@ -86,10 +86,10 @@ export class ExpiryAndEviction {
 
   /** Removes entries of dropped regions, with at most CLEARS_PER_TICK log records. */
   clearDropped(regionIds: readonly number[], primaries: readonly Replica[]): void {
-    let left = CLEARS_PER_TICK
+    let clearsLeft = CLEARS_PER_TICK
     for (const regionId of regionIds) {
       for (const replica of primaries) {
-        if (this.#clear(replica, regionId) && --left === 0) return
+        if (this.#tryClear(replica, regionId) && --clearsLeft === 0) return
       }
     }
   }
@@ -98,7 +98,7 @@ export class ExpiryAndEviction {
   evict(limit: number): number {
     let count = 0
     for (const regionId of this.#parts.regions.ids) {
-      while (count < limit && this.#isOverBudget(regionId) && this.#evictOne(regionId)) count++
+      while (count < limit && this.#isOverBudget(regionId) && this.#evictFromRegion(regionId)) count++
     }
     return count + this.#enforceMemoryQuotas(limit - count)
   }
@@ -107,17 +107,18 @@ export class ExpiryAndEviction {
   makeRoom(replica: Replica, regionId: number): void {
     this.#parts.memoryQuotas.count(replica)
     for (let i = 0; i < EVICTIONS_PER_WRITE && this.#isOverBudget(regionId); i++) {
-      if (!this.#evictOne(regionId)) break
+      if (!this.#evictFromRegion(regionId)) break
     }
     this.#enforceMemoryQuotas(EVICTIONS_PER_WRITE)
   }
 
   #isOverBudget(regionId: number): boolean {
     const { engine, replicas } = this.#parts
-    // Entries that a clear has hidden count until they are removed, and must not cause the eviction of live entries.
-    // The memory quotas keep the memory bounded meanwhile.
+    // Entries that a clear has hidden still count against the budget, and must not cause the eviction of live entries.
+    // Until they are removed, only the memory quotas limit the region.
     if (!engine.overBudget(regionId) || this.#parts.clearSteps.isClearing(regionId)) return false
-    // The budgets are updated first: a partition that was just taken over has added its entries, but not yet its share.
+    // This node's share of a budget depends on the partitions that it leads. The shares are updated first, because the
+    // entries of a partition that was just taken over already count.
     replicas.listIfDue()
     return engine.overBudget(regionId)
   }
@@ -130,7 +131,7 @@ export class ExpiryAndEviction {
     return count
   }
 
-  #evictOne(regionId: number): boolean {
+  #evictFromRegion(regionId: number): boolean {
     return this.#evictEntry(this.#parts.engine.victim(regionId))
   }
 
@@ -143,7 +144,7 @@ export class ExpiryAndEviction {
   }
 
   /** Logs a clear of the region in one partition, if that is needed and possible now. Returns whether it did. */
-  #clear(replica: Replica, regionId: number): boolean {
+  #tryClear(replica: Replica, regionId: number): boolean {
     const { engine, log } = this.#parts
     const { partition } = replica
     if (replica.role !== 'primary' || engine.regionEntries(partition, regionId) === 0) return false

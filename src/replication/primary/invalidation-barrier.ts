@@ -1,6 +1,6 @@
 /**
- * Holds back a response in a coherent region until all near caches have acknowledged the changes that the response
- * reveals. Otherwise one client could see a new value while another still reads the old one (R77).
+ * In a coherent region, no client may see a new value while another still reads the old value from its near cache
+ * (R77). So this class holds back a response until all near caches have acknowledged the changes that it reveals.
  */
 
 import type { CacheError } from '../../kernel/errors.ts'
@@ -9,10 +9,11 @@ import type { UnacknowledgedChanges } from '../state/clients/unacknowledged-chan
 
 export class InvalidationBarrier implements OutcomeSink {
   readonly #sink: OutcomeSink
-  readonly #unacknowledged: UnacknowledgedChanges
+  readonly #unacknowledgedChanges: UnacknowledgedChanges
   readonly #partition: number
-  readonly #hash: number | undefined
-  readonly #since: number
+  readonly #keyHash: number | undefined
+  /** The response ignores changes before this number. It is 0, except in tests that break R78. */
+  readonly #firstChangeNumber: number
 
   /** @param hash the hash of the operation's key, or undefined if it reads or changes several keys */
   constructor(
@@ -22,10 +23,10 @@ export class InvalidationBarrier implements OutcomeSink {
     hash: number | undefined,
   ) {
     this.#sink = sink
-    this.#unacknowledged = unacknowledged
+    this.#unacknowledgedChanges = unacknowledged
     this.#partition = partition
-    this.#hash = hash
-    this.#since = unacknowledged.first
+    this.#keyHash = hash
+    this.#firstChangeNumber = unacknowledged.first
   }
 
   waits(outcome: Outcome): void {
@@ -33,14 +34,14 @@ export class InvalidationBarrier implements OutcomeSink {
   }
 
   completed(outcome: Outcome): void {
-    if (this.#unacknowledged.isAcknowledged(this.#partition, this.#hash, this.#since)) {
+    if (this.#unacknowledgedChanges.isAcknowledged(this.#partition, this.#keyHash, this.#firstChangeNumber)) {
       this.#sink.completed(outcome)
       return
     }
-    const large = outcome.large?.retain()
-    this.#unacknowledged.whenAcknowledged(this.#partition, this.#hash, () => {
+    const largeValue = outcome.large?.retain()
+    this.#unacknowledgedChanges.whenAcknowledged(this.#partition, this.#keyHash, () => {
       this.#sink.completed(outcome)
-      large?.release()
+      largeValue?.release()
     })
   }
 

@@ -12,8 +12,8 @@ import { invalidArgument } from '../../kernel/errors.ts'
 import { LIMIT_MARK } from '../../wire/operations.ts'
 import { type LimitedCall, LimitState, notLimit, type Verdict } from './rate-limit.ts'
 
-const SEVERAL = 0xff
-const MARK_BYTES = 4
+const SEVERAL_LIMITS_FORMAT = 0xff
+const FORMAT_BYTE_OFFSET = 4
 const LIMITS_MAX = 16
 
 interface Limit {
@@ -30,25 +30,25 @@ export class KeyLimits {
    * @throws CacheError WRONG_TYPE if the bytes do not encode rate limits
    */
   static read(bytes: Uint8Array, windowMs: number): KeyLimits {
-    const read = new KeyLimits()
-    if (bytes[MARK_BYTES] !== SEVERAL) {
-      read.#limits.push({ windowMs, state: LimitState.read(bytes) })
-      return read
+    const keyLimits = new KeyLimits()
+    if (bytes[FORMAT_BYTE_OFFSET] !== SEVERAL_LIMITS_FORMAT) {
+      keyLimits.#limits.push({ windowMs, state: LimitState.read(bytes) })
+      return keyLimits
     }
     try {
       const r = new ByteReader(bytes)
       if (r.uint32() !== LIMIT_MARK) throw notLimit()
       r.uint8()
-      while (r.remaining > 0 && read.#limits.length < LIMITS_MAX) {
+      while (r.remaining > 0 && keyLimits.#limits.length < LIMITS_MAX) {
         const storedWindowMs = r.varint()
         const length = r.varint()
         const start = r.skip(length)
-        read.#limits.push({
+        keyLimits.#limits.push({
           windowMs: storedWindowMs,
           state: LimitState.read(bytes.subarray(start, start + length)),
         })
       }
-      return read
+      return keyLimits
     } catch {
       throw notLimit()
     }
@@ -57,25 +57,28 @@ export class KeyLimits {
   /** @throws CacheError INVALID_ARGUMENT if the key has too many limits */
   decide(call: LimitedCall, nowMs: number): Verdict {
     const { algorithm, windowMs } = call
-    const own = this.#limits.find((one) => one.windowMs === windowMs && one.state.algorithm === algorithm)
-    const others = this.#limits.filter((one) => one !== own && endOf(one) > nowMs)
+    const matchingLimit = this.#limits.find(
+      (stored) => stored.windowMs === windowMs && stored.state.algorithm === algorithm,
+    )
+    const others = this.#limits.filter((stored) => stored !== matchingLimit && expiryOf(stored) > nowMs)
     if (others.length >= LIMITS_MAX)
       throw invalidArgument(
         `the key has ${LIMITS_MAX} rate limits with other windows or algorithms: give each limit a key of its own`,
       )
-    const limit = own ?? { windowMs, state: new LimitState() }
+    const limit = matchingLimit ?? { windowMs, state: new LimitState() }
     for (const other of others)
       limit.state.blockedUntilMs = Math.max(limit.state.blockedUntilMs, other.state.blockedUntilMs)
-    const last = this.#limits.findLast((one) => one.windowMs === windowMs)?.state ?? limit.state
-    limit.state.refused = last.refused
-    limit.state.refusedSinceMs = last.refusedSinceMs
+    const latestStateOfWindow =
+      this.#limits.findLast((stored) => stored.windowMs === windowMs)?.state ?? limit.state
+    limit.state.refused = latestStateOfWindow.refused
+    limit.state.refusedSinceMs = latestStateOfWindow.refusedSinceMs
     this.#limits = [...others, limit]
     return limit.state.decide(call, nowMs)
   }
 
   /** The time after which none of the limits affects a call, so that the entry can expire. */
   get endMs(): number {
-    return Math.max(...this.#limits.map(endOf))
+    return Math.max(...this.#limits.map(expiryOf))
   }
 
   /** @param supportsSeveral whether all nodes read the format for several limits. If not, only the latest is written */
@@ -85,17 +88,17 @@ export class KeyLimits {
       return
     }
     w.uint32(LIMIT_MARK)
-    w.uint8(SEVERAL)
-    const one = new ByteWriter(64)
+    w.uint8(SEVERAL_LIMITS_FORMAT)
+    const stateBytes = new ByteWriter(64)
     for (const { windowMs, state } of this.#limits) {
-      one.clear()
-      state.write(one)
+      stateBytes.clear()
+      state.write(stateBytes)
       w.varint(windowMs)
-      w.blob(one.bytes.subarray(0, one.length))
+      w.blob(stateBytes.bytes.subarray(0, stateBytes.length))
     }
   }
 }
 
-function endOf({ windowMs, state }: Limit): number {
+function expiryOf({ windowMs, state }: Limit): number {
   return state.endMs({ algorithm: state.algorithm, windowMs })
 }

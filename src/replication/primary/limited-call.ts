@@ -1,4 +1,6 @@
-/** RATE_LIMIT: finds the state of the limit, decides the call, and writes the answer and the new state. */
+/**
+ * Executes a RATE_LIMIT operation: reads the limit's state from its entry, and encodes the answer and the new state.
+ */
 
 import { NO_ENTRY } from '../../engine/engine.ts'
 import { ByteWriter } from '../../kernel/bytes.ts'
@@ -38,13 +40,13 @@ export function decideLimitedCall(
   const entry = engine.find(partition, op.regionId, hash, body, op.keyStart, op.keyEnd)
   if (isReservedForOthers(engine, entry, op.roles, nowMs))
     throw reservedForOthers('this key holds an entry that is')
-  const bytes = new ByteWriter(64)
-  let state = new KeyLimits()
+  const scratch = new ByteWriter(64)
+  let limits = new KeyLimits()
   if (entry !== NO_ENTRY && engine.isFresh(entry, nowMs)) {
-    engine.copyValue(entry, bytes)
-    state = KeyLimits.read(bytes.toBytes(), windowMs)
+    engine.copyValue(entry, scratch)
+    limits = KeyLimits.read(scratch.toBytes(), windowMs)
   }
-  const { isAllowed, remaining, resetMs, retryMs, refused } = state.decide(call, nowMs)
+  const { isAllowed, remaining, resetMs, retryMs, refused } = limits.decide(call, nowMs)
   results.uint8(Status.ok)
   results.uint8(isAllowed ? 1 : 0)
   results.varint(remaining)
@@ -56,7 +58,7 @@ export function decideLimitedCall(
     codec: Codec.bytes,
     createdAtMs: nowMs,
     stamp: engine.invalidationStamps.highest,
-    expiresAtMs: state.endMs,
+    expiresAtMs: limits.endMs,
     graceMs: 0,
     tagCount: 0,
     tags: undefined,
@@ -64,9 +66,9 @@ export function decideLimitedCall(
     tagsEnd: 0,
   }
   writeSetStart(effects, undefined, Number.NaN, op.regionId, body, op.keyStart, op.keyEnd, fields, false)
-  bytes.clear()
-  state.write(bytes, topology.current === undefined || isSupported(topology.current, 'severalLimits'))
-  const value = bytes.toBytes()
+  scratch.clear()
+  limits.write(scratch, topology.current === undefined || isSupported(topology.current, 'severalLimits'))
+  const value = scratch.toBytes()
   effects.blob(value)
   return { isAllowed, stored: { fields, value } }
 }

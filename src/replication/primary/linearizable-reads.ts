@@ -1,6 +1,7 @@
 /**
- * Delays answers that must be current: linearizable and majority reads, and answers that show the state of an entry to
- * a client that wanted to change it (docs/internals/replication.md, "Leases and reads").
+ * A primary may have been replaced without knowing it, and would then answer with outdated data. This file delays the
+ * answers for which that must not happen: linearizable and majority reads, and writes that change nothing but reveal
+ * the state of an entry (docs/internals/replication.md, "Leases and reads").
  *
  * The value has already been read. Before it is sent, two conditions must hold:
  * - No other node was primary when it was read: a quorum acknowledges a frame that was sent after the request arrived
@@ -36,11 +37,11 @@ export interface LinearizableReadsParts extends NodeState {
 
 export interface VotersPort extends ClusterPort {
   /**
-   * Asks the voters in a round that begins after this call, and returns the number of that round. Calls `answered` for
+   * Asks the voters in a round that begins after this call, and returns the number of that round. Calls `onAnswer` for
    * each round that a majority answered without knowing a later epoch. If a port lacks this method, any contact with
    * the voters after the arrival of a request confirms that request.
    */
-  askVoters?(answered: (round: number) => void): number
+  askVoters?(onAnswer: (round: number) => void): number
 }
 
 /** The way to prove that no other node was primary when the value was read. */
@@ -50,34 +51,39 @@ export type Assurance = 'round' | 'lease'
 export interface ConfirmationRound {
   /** Called whenever the round may have been confirmed. Only rounds from `beginRound` have it. */
   readonly advanced?: (nowMs: number) => void
-  /** Frames with a later stamp were sent after the request arrived. */
+  /**
+   * Frames to followers carry rising numbers, called stamps. Those above this stamp were sent after the request
+   * arrived.
+   */
   readonly stamp: number
   readonly arrivedMs: number
-  /** The number of the round among the voters that confirms this request, once they have been asked. */
+  /** The number of the query to the voters whose answer confirms this request. It is undefined until they are asked. */
   votersRound: number | undefined
 }
 
 /** An answer that waits for its confirmation round. */
-interface Unconfirmed extends ConfirmationRound {
+interface WaitingAnswer extends ConfirmationRound {
   readonly outcome: Outcome
 }
 
 /** Tests that break the rule `confirm-after-arrival` accept an acknowledgement of this age as a confirmation. */
-const RECENT_MS = 600
+const OLD_ACK_AGE_MS_MAX = 600
 
 export class LinearizableReads {
   readonly #parts: LinearizableReadsParts
-  readonly #suspends: SuspendDetector
+  readonly #suspendDetector: SuspendDetector
   /** The waiting answers of each replica, in order of arrival. */
-  readonly #unconfirmed = new Map<Replica, Unconfirmed[]>()
-  #waiting = 0
+  readonly #answersByReplica = new Map<Replica, WaitingAnswer[]>()
+  #waitingAnswerCount = 0
   /** The confirmation rounds of requests that concern many partitions. */
   readonly #rounds = new WaitingList<ConfirmationRound>()
   /** The end of the last suspension that `wasSuspended` reported. */
   #reportedSuspensionMs = Number.NEGATIVE_INFINITY
   /** The last round that a majority of the voters answered. */
-  #votersRound = 0
-  /** The following fields have other values than true and LEASE_SHARE only in tests that break their rules. */
+  #lastAnsweredVotersRound = 0
+  /**
+   * Tests that break a rule change the following fields. Otherwise the flags are true, and the share is LEASE_SHARE.
+   */
   readonly #needsGrants: boolean
   readonly #leaseStartsAtSend: boolean
   readonly #leaseShare: number
@@ -85,12 +91,12 @@ export class LinearizableReads {
   readonly #confirmsDespiteLease: boolean
   readonly #waitsForCommit: boolean
   readonly #confirmsAfterArrival: boolean
-  readonly #loneNeedsVoters: boolean
+  readonly #lonePrimaryNeedsVoters: boolean
 
   constructor(parts: LinearizableReadsParts) {
     this.#parts = parts
     const { brokenRules } = parts
-    this.#suspends = new SuspendDetector(parts.clock)
+    this.#suspendDetector = new SuspendDetector(parts.clock)
     this.#needsGrants = keeps(brokenRules, 'lease-needs-grants')
     this.#leaseStartsAtSend = keeps(brokenRules, 'lease-from-send')
     this.#leaseShare = keeps(brokenRules, 'lease-ends-early') ? LEASE_SHARE : 1
@@ -98,11 +104,11 @@ export class LinearizableReads {
     this.#confirmsDespiteLease = keeps(brokenRules, 'confirm-despite-lease') && this.#needsLease
     this.#waitsForCommit = keeps(brokenRules, 'read-waits-for-commit')
     this.#confirmsAfterArrival = keeps(brokenRules, 'confirm-after-arrival')
-    this.#loneNeedsVoters = keeps(brokenRules, 'lone-primary-needs-voters')
+    this.#lonePrimaryNeedsVoters = keeps(brokenRules, 'lone-primary-needs-voters')
   }
 
   get waiting(): number {
-    return this.#waiting + this.#rounds.size
+    return this.#waitingAnswerCount + this.#rounds.size
   }
 
   /** Whether no other node can be primary of the partition in this event-loop turn, by the clocks of this machine. */
@@ -112,20 +118,20 @@ export class LinearizableReads {
     const nowMs = this.#parts.clock.monotonicMs()
     if (replica.quorum === 1) {
       return (
-        !this.#loneNeedsVoters ||
+        !this.#lonePrimaryNeedsVoters ||
         nowMs - this.#parts.cluster.voterContactMs() < LEASE_SHARE * this.#parts.selfFencingAfterMs
       )
     }
-    const steadySinceMs = this.#suspends.steadySinceMs()
-    let granted = 1
+    const steadySinceMs = this.#suspendDetector.steadySinceMs()
+    let grantCount = 1
     for (const member of replica.members) {
       if (!member.hasAdopted) continue
       const peer = this.#parts.shipping.peer(member.node)
       if (peer === undefined) continue
       const sinceMs = this.#leaseStartsAtSend ? peer.grantSentMs : peer.lastAckMs
-      if (sinceMs >= steadySinceMs && nowMs - sinceMs < this.#leaseShare * LEASE_MS) granted++
+      if (sinceMs >= steadySinceMs && nowMs - sinceMs < this.#leaseShare * LEASE_MS) grantCount++
     }
-    return granted >= replica.quorum
+    return grantCount >= replica.quorum
   }
 
   /** The monotonic time until which `hasLease` stays true even if no further lease is granted. */
@@ -133,29 +139,29 @@ export class LinearizableReads {
     if (replica.role !== 'primary') return Number.NEGATIVE_INFINITY
     if (replica.quorum === 1)
       return this.#parts.cluster.voterContactMs() + LEASE_SHARE * this.#parts.selfFencingAfterMs
-    const steadySinceMs = this.#suspends.steadySinceMs()
-    const grantedMs: number[] = []
+    const steadySinceMs = this.#suspendDetector.steadySinceMs()
+    const grantTimesMs: number[] = []
     for (const member of replica.members) {
       const peer = member.hasAdopted ? this.#parts.shipping.peer(member.node) : undefined
-      if (peer !== undefined && peer.grantSentMs >= steadySinceMs) grantedMs.push(peer.grantSentMs)
+      if (peer !== undefined && peer.grantSentMs >= steadySinceMs) grantTimesMs.push(peer.grantSentMs)
     }
-    const last = grantedMs.sort((a, b) => b - a)[replica.quorum - 2] ?? Number.NEGATIVE_INFINITY
-    return last + LEASE_SHARE * LEASE_MS
+    const quorumGrantMs = grantTimesMs.sort((a, b) => b - a)[replica.quorum - 2] ?? Number.NEGATIVE_INFINITY
+    return quorumGrantMs + LEASE_SHARE * LEASE_MS
   }
 
   /** Whether the machine was suspended since the last call. */
   wasSuspended(): boolean {
-    const sinceMs = this.#suspends.steadySinceMs()
-    const isLater = sinceMs > this.#reportedSuspensionMs
+    const sinceMs = this.#suspendDetector.steadySinceMs()
+    const isNewSuspension = sinceMs > this.#reportedSuspensionMs
     this.#reportedSuspensionMs = sinceMs
-    return isLater
+    return isNewSuspension
   }
 
   /** Whether an answer that shows the replica's present state may be sent in this event-loop turn, without a round. */
   isCurrent(replica: Replica, assurance: Assurance = 'round'): boolean {
     return (
       (replica.commitSequence >= replica.lastSequence || !this.#waitsForCommit) &&
-      this.#isAssured(replica, assurance)
+      this.#isProvenByLease(replica, assurance)
     )
   }
 
@@ -163,7 +169,7 @@ export class LinearizableReads {
    * Completes the outcome once it may be sent, perhaps at once. Its value must have been read in this event-loop turn.
    */
   admit(replica: Replica, outcome: Outcome, assurance: Assurance = 'round'): void {
-    if (this.#isAssured(replica, assurance)) {
+    if (this.#isProvenByLease(replica, assurance)) {
       this.#awaitCommit(replica, outcome)
       return
     }
@@ -171,18 +177,18 @@ export class LinearizableReads {
     const stamp = this.#parts.stamps.next()
     const arrivedMs = this.#parts.clock.monotonicMs()
     const votersRound = replica.quorum === 1 ? this.#askVoters() : undefined
-    const request: Unconfirmed = { outcome, stamp, arrivedMs, votersRound }
-    const waiting = this.#unconfirmed.get(replica)
-    if (waiting === undefined) this.#unconfirmed.set(replica, [request])
+    const request: WaitingAnswer = { outcome, stamp, arrivedMs, votersRound }
+    const waiting = this.#answersByReplica.get(replica)
+    if (waiting === undefined) this.#answersByReplica.set(replica, [request])
     else waiting.push(request)
-    this.#waiting++
+    this.#waitingAnswerCount++
     this.#parts.outcomes.confirm(replica)
     if (!this.#confirmsAfterArrival) this.check()
   }
 
   /**
-   * Begins a confirmation round for a request that concerns many partitions, by sending a frame to every peer.
-   * @param advanced called with the monotonic time after each acknowledgement and periodically, until `endRound`
+   * Begins a confirmation round for a request that concerns many partitions, by sending a frame to every peer. Until
+   * `endRound`, the callback gets the monotonic time after each acknowledgement and periodically.
    */
   beginRound(advanced: (nowMs: number) => void): ConfirmationRound {
     const { stamps, clock, outcomes } = this.#parts
@@ -200,11 +206,11 @@ export class LinearizableReads {
   /** Whether no other node was primary of the partition when the round began. */
   confirms(round: ConfirmationRound, replica: Replica): boolean {
     if (replica.quorum === 1) return this.#isConfirmedByVoters(round, this.#parts.cluster.voterContactMs())
-    let confirmed = 1
+    let confirmedCount = 1
     for (const member of replica.members)
       if (member.hasAdopted && (this.#parts.shipping.peer(member.node)?.ackedStamp ?? 0) > round.stamp)
-        confirmed++
-    return confirmed >= replica.quorum
+        confirmedCount++
+    return confirmedCount >= replica.quorum
   }
 
   endRound(round: ConfirmationRound): void {
@@ -217,12 +223,13 @@ export class LinearizableReads {
       const nowMs = this.#parts.clock.monotonicMs()
       for (const round of this.#rounds.toArray()) round.advanced?.(nowMs)
     }
-    for (const [replica, waiting] of this.#unconfirmed) {
-      const confirmed = replica.role === 'primary' ? this.#countConfirmed(replica, waiting) : waiting.length
-      if (confirmed === 0) continue
-      if (confirmed === waiting.length) this.#unconfirmed.delete(replica)
-      this.#waiting -= confirmed
-      for (const { outcome } of waiting.splice(0, confirmed)) {
+    for (const [replica, waiting] of this.#answersByReplica) {
+      const confirmedCount =
+        replica.role === 'primary' ? this.#countConfirmed(replica, waiting) : waiting.length
+      if (confirmedCount === 0) continue
+      if (confirmedCount === waiting.length) this.#answersByReplica.delete(replica)
+      this.#waitingAnswerCount -= confirmedCount
+      for (const { outcome } of waiting.splice(0, confirmedCount)) {
         if (outcome.settled) continue
         if (replica.role === 'primary') this.#awaitCommit(replica, outcome)
         else
@@ -235,12 +242,12 @@ export class LinearizableReads {
 
   /** Fails answers past their deadline. */
   expire(nowMs: number): void {
-    for (const [replica, waiting] of this.#unconfirmed) {
+    for (const [replica, waiting] of this.#answersByReplica) {
       if (!waiting.some(({ outcome }) => outcome.deadlineMs <= nowMs)) continue
-      const left = waiting.filter(({ outcome }) => outcome.deadlineMs > nowMs)
-      this.#waiting -= waiting.length - left.length
-      if (left.length === 0) this.#unconfirmed.delete(replica)
-      else this.#unconfirmed.set(replica, left)
+      const stillWaiting = waiting.filter(({ outcome }) => outcome.deadlineMs > nowMs)
+      this.#waitingAnswerCount -= waiting.length - stillWaiting.length
+      if (stillWaiting.length === 0) this.#answersByReplica.delete(replica)
+      else this.#answersByReplica.set(replica, stillWaiting)
       for (const { outcome } of waiting) {
         if (outcome.settled || outcome.deadlineMs > nowMs) continue
         outcome.fail(
@@ -260,23 +267,23 @@ export class LinearizableReads {
   }
 
   close(): void {
-    const waiting = [...this.#unconfirmed.values()].flat()
-    this.#unconfirmed.clear()
-    this.#waiting = 0
+    const waiting = [...this.#answersByReplica.values()].flat()
+    this.#answersByReplica.clear()
+    this.#waitingAnswerCount = 0
     for (const { outcome } of waiting)
       outcome.fail(new CacheError('UNAVAILABLE', 'the node stopped: use another node'))
   }
 
-  #isAssured(replica: Replica, assurance: Assurance): boolean {
+  #isProvenByLease(replica: Replica, assurance: Assurance): boolean {
     return (assurance === 'lease' || !this.#confirmsDespiteLease) && this.hasLease(replica)
   }
 
   #askVoters(): number | undefined {
-    return this.#parts.cluster.askVoters?.(this.#votersAnswered)
+    return this.#parts.cluster.askVoters?.(this.#onVotersAnswer)
   }
 
-  readonly #votersAnswered = (round: number): void => {
-    this.#votersRound = round
+  readonly #onVotersAnswer = (round: number): void => {
+    this.#lastAnsweredVotersRound = round
     this.check()
   }
 
@@ -289,16 +296,16 @@ export class LinearizableReads {
   }
 
   /** Counts the confirmed answers. They are at the start of `waiting`, because it is in order of arrival. */
-  #countConfirmed(replica: Replica, waiting: readonly Unconfirmed[]): number {
+  #countConfirmed(replica: Replica, waiting: readonly WaitingAnswer[]): number {
     let count = 0
     if (replica.quorum === 1) {
       const contactMs = this.#parts.cluster.voterContactMs()
-      while (count < waiting.length && this.#isConfirmedByVoters(waiting[count] as Unconfirmed, contactMs))
+      while (count < waiting.length && this.#isConfirmedByVoters(waiting[count] as WaitingAnswer, contactMs))
         count++
       return count
     }
     const stamp = this.#quorumStamp(replica)
-    while (count < waiting.length && (waiting[count] as Unconfirmed).stamp < stamp) count++
+    while (count < waiting.length && (waiting[count] as WaitingAnswer).stamp < stamp) count++
     return count
   }
 
@@ -307,19 +314,19 @@ export class LinearizableReads {
     request.votersRound ??= this.#askVoters()
     return request.votersRound === undefined
       ? contactMs > request.arrivedMs
-      : request.votersRound <= this.#votersRound
+      : request.votersRound <= this.#lastAnsweredVotersRound
   }
 
   /** The latest stamp up to which a quorum, this node included, has acknowledged frames. */
   #quorumStamp(replica: Replica): number {
-    const acked: number[] = []
+    const ackedStamps: number[] = []
     for (const member of replica.members) {
       const peer = member.hasAdopted ? this.#parts.shipping.peer(member.node) : undefined
       if (peer === undefined) continue
       const isRecent =
-        !this.#confirmsAfterArrival && this.#parts.clock.monotonicMs() - peer.lastAckMs < RECENT_MS
-      acked.push(isRecent ? Number.POSITIVE_INFINITY : peer.ackedStamp)
+        !this.#confirmsAfterArrival && this.#parts.clock.monotonicMs() - peer.lastAckMs < OLD_ACK_AGE_MS_MAX
+      ackedStamps.push(isRecent ? Number.POSITIVE_INFINITY : peer.ackedStamp)
     }
-    return acked.sort((a, b) => b - a)[replica.quorum - 2] ?? Number.NEGATIVE_INFINITY
+    return ackedStamps.sort((a, b) => b - a)[replica.quorum - 2] ?? Number.NEGATIVE_INFINITY
   }
 }

@@ -1,17 +1,21 @@
-/** One lock at its primary: who has it, and who waits for it, in order. */
+/**
+ * The state of one lock at its primary: the holder, and the queue of waiting clients. Both are identified by an
+ * `Attempt`, which stands for one acquisition by a client and stays the same when the request is sent again.
+ */
 
 import { type Attempt, type ClientName, isSameToken, type LockToken, NO_TOKEN } from '../../wire/locks.ts'
 import type { Outcome } from '../state/clients/outcome.ts'
 import type { Replica } from '../state/replicas/replica.ts'
 
 /** How long a client keeps its place in the queue after its stream has ended or its request has timed out. */
-const PLACE_KEPT_MS = 5000
+const PLACE_RETENTION_MS = 5000
 
 export interface Waiter {
   readonly attempt: Attempt
   readonly ttlMs: number
   /**
-   * The response that is sent when the lock is granted. It is undefined while the client is away and keeps its place.
+   * The response that is sent when the lock is granted. It is undefined if the request has timed out or its stream has
+   * ended. The client is then *away*, but keeps its place for a while.
    */
   readonly outcome: Outcome | undefined
   /** The client's stream. */
@@ -52,7 +56,7 @@ export class LockQueue {
   }
 
   isHeldBy(attempt: Attempt): boolean {
-    return this.holder !== undefined && isSame(this.holder, attempt)
+    return this.holder !== undefined && isSameAttempt(this.holder, attempt)
   }
 
   isGrant(token: LockToken): boolean {
@@ -60,7 +64,7 @@ export class LockQueue {
   }
 
   isAwaitedBy(attempt: Attempt): boolean {
-    return this.#waiters.some((waiter) => isSame(waiter.attempt, attempt))
+    return this.#waiters.some((waiter) => isSameAttempt(waiter.attempt, attempt))
   }
 
   hold(holder: Attempt, token: LockToken, ttlMs: number, endMs: number): void {
@@ -81,15 +85,15 @@ export class LockQueue {
    * @returns the pending response of the request that this one replaces, if there is one
    */
   join(waiter: Waiter, keepsPlace = true): Outcome | undefined {
-    const at = this.#waiters.findIndex(({ attempt }) => isSame(attempt, waiter.attempt))
-    const former = this.#waiters[at]?.outcome
-    if (at >= 0 && keepsPlace) {
-      this.#waiters[at] = waiter
-      return former
+    const index = this.#waiters.findIndex(({ attempt }) => isSameAttempt(attempt, waiter.attempt))
+    const replacedOutcome = this.#waiters[index]?.outcome
+    if (index >= 0 && keepsPlace) {
+      this.#waiters[index] = waiter
+      return replacedOutcome
     }
-    if (at >= 0) this.#waiters.splice(at, 1)
+    if (index >= 0) this.#waiters.splice(index, 1)
     this.#waiters.push(waiter)
-    return former
+    return replacedOutcome
   }
 
   /** The first waiter that has a pending request. Clients that are away are skipped. */
@@ -99,8 +103,8 @@ export class LockQueue {
 
   /** Removes the attempt from the queue, and returns its pending response if it has one. */
   leave(attempt: Attempt): Outcome | undefined {
-    const at = this.#waiters.findIndex((waiter) => isSame(waiter.attempt, attempt))
-    return at < 0 ? undefined : this.#waiters.splice(at, 1)[0]?.outcome
+    const index = this.#waiters.findIndex((waiter) => isSameAttempt(waiter.attempt, attempt))
+    return index < 0 ? undefined : this.#waiters.splice(index, 1)[0]?.outcome
   }
 
   /** Drops the requests of a client whose stream has ended, but keeps its places in case it reconnects. */
@@ -110,17 +114,19 @@ export class LockQueue {
     )
   }
 
-  /** Returns the responses of the requests that have timed out. Their clients keep their places for PLACE_KEPT_MS. */
+  /**
+   * Returns the responses of the requests that have timed out. Their clients keep their places for PLACE_RETENTION_MS.
+   */
   expire(nowMs: number): Outcome[] {
     if (!this.#waiters.some(({ untilMs }) => untilMs <= nowMs)) return []
-    const late: Outcome[] = []
+    const timedOutOutcomes: Outcome[] = []
     this.#waiters = this.#waiters.flatMap((waiter) => {
       if (waiter.untilMs > nowMs) return [waiter]
       if (waiter.outcome === undefined) return []
-      late.push(waiter.outcome)
+      timedOutOutcomes.push(waiter.outcome)
       return [placeholderFor(waiter, nowMs)]
     })
-    return late
+    return timedOutOutcomes
   }
 
   /** Frees the lock, empties the queue, and returns the responses that were pending. */
@@ -131,9 +137,9 @@ export class LockQueue {
 }
 
 function placeholderFor(waiter: Waiter, nowMs: number): Waiter {
-  return { ...waiter, outcome: undefined, untilMs: nowMs + PLACE_KEPT_MS }
+  return { ...waiter, outcome: undefined, untilMs: nowMs + PLACE_RETENTION_MS }
 }
 
-function isSame(a: Attempt, b: Attempt): boolean {
+function isSameAttempt(a: Attempt, b: Attempt): boolean {
   return a.number === b.number && a.client === b.client
 }

@@ -70,7 +70,7 @@ export interface LockRequest {
 const LOCKS_MAX = 65_536
 const WAITING_MAX = 65_536
 /** The size at which a page of the list of locks ends. */
-const LIST_BYTES = 64 * 1024
+const LIST_PAGE_BYTES = 64 * 1024
 /** The key of the entry which records that the wait after a data loss is over. */
 const WAIT_OVER_KEY = new Uint8Array(1)
 
@@ -79,20 +79,20 @@ export class Locks {
   /** The locks that are held or awaited, by partition and then by name. */
   readonly #locks = new Map<number, Map<string, LockQueue>>()
   /** The locks for which a client waits. */
-  readonly #contended = new Set<LockQueue>()
+  readonly #contendedLocks = new Set<LockQueue>()
   /** Partitions that this node has begun to serve, and whose locks have not been restored from their entries yet. */
-  readonly #unrestored = new Map<number, Replica>()
-  readonly #value = new ByteWriter(64)
-  #size = 0
-  #waiting = 0
+  readonly #replicasToRestore = new Map<number, Replica>()
+  readonly #entryValue = new ByteWriter(64)
+  #lockCount = 0
+  #waiterCount = 0
   #isClosed = false
   /** Counts grants. Tests that break the rule `lock-token-is-version` use this count as the token. */
-  #grants = 0
+  #grantCount = 0
   /** The following flags are false only in tests that break their rules. */
-  readonly #numbersByVersion: boolean
+  readonly #usesVersionAsToken: boolean
   readonly #answersAtQuorum: boolean
   readonly #extendsUnderLease: boolean
-  readonly #renewsAll: boolean
+  readonly #renewsOnTakeover: boolean
   readonly #waitsAfterLoss: boolean
   readonly #marksEndOfWait: boolean
   readonly #checksToken: boolean
@@ -101,10 +101,10 @@ export class Locks {
   constructor(parts: LocksParts) {
     this.#parts = parts
     const { brokenRules } = parts
-    this.#numbersByVersion = keeps(brokenRules, 'lock-token-is-version')
+    this.#usesVersionAsToken = keeps(brokenRules, 'lock-token-is-version')
     this.#answersAtQuorum = keeps(brokenRules, 'lock-held-by-quorum')
     this.#extendsUnderLease = keeps(brokenRules, 'lock-extended-under-lease')
-    this.#renewsAll = keeps(brokenRules, 'lock-renewed-by-takeover')
+    this.#renewsOnTakeover = keeps(brokenRules, 'lock-renewed-by-takeover')
     this.#waitsAfterLoss = keeps(brokenRules, 'lock-waits-after-loss')
     this.#marksEndOfWait = keeps(brokenRules, 'lock-wait-is-marked')
     this.#checksToken = keeps(brokenRules, 'lock-names-grant')
@@ -113,31 +113,31 @@ export class Locks {
 
   /** The number of clients that wait for a lock. */
   get waiting(): number {
-    return this.#waiting
+    return this.#waiterCount
   }
 
   /** Grants the lock now, or when it becomes free. Answers with the status `again` if `waitMs` passes first. */
   lock(replica: Replica, name: LockName, request: LockRequest): void {
     const { attempt, outcome, waitMs, ttlMs, client, clientName } = request
     const nowMs = this.#parts.clock.monotonicMs()
-    const known = this.#find(replica, name)
-    if (known?.isHeldBy(attempt) && nowMs < known.endMs) {
+    const existingLock = this.#find(replica, name)
+    if (existingLock?.isHeldBy(attempt) && nowMs < existingLock.endMs) {
       // This is a retry by the holder: the answer to its earlier request was lost, or is still under way.
       outcome.applied = false
-      this.#renew(known, outcome, nowMs)
+      this.#renew(existingLock, outcome, nowMs)
       return
     }
-    if (this.#waiting >= WAITING_MAX)
+    if (this.#waiterCount >= WAITING_MAX)
       throw new CacheError(
         'OVERLOADED',
         `${WAITING_MAX} clients wait for locks of this node: try again later`,
       )
-    if (known === undefined && this.#size >= LOCKS_MAX)
+    if (existingLock === undefined && this.#lockCount >= LOCKS_MAX)
       throw new CacheError('OVERLOADED', `this node has ${LOCKS_MAX} locks: release some, or add nodes`)
-    const lock = known ?? this.#add(new LockQueue(replica, name))
+    const lock = existingLock ?? this.#add(new LockQueue(replica, name))
     const waiter = { attempt, ttlMs, outcome, client, clientName, arrivedMs: nowMs, untilMs: nowMs + waitMs }
-    const former = this.#update(lock, () => lock.join(waiter, this.#keepsPlaces))
-    if (former !== undefined) answerAgain(former)
+    const replacedOutcome = this.#update(lock, () => lock.join(waiter, this.#keepsPlaces))
+    if (replacedOutcome !== undefined) askToRetry(replacedOutcome)
     this.#grantNext(lock, nowMs)
     if (!lock.isAwaitedBy(attempt)) return
     if (waitMs > 0) {
@@ -146,12 +146,12 @@ export class Locks {
       return
     }
     this.#update(lock, () => lock.leave(attempt))
-    answerAgain(outcome)
+    askToRetry(outcome)
   }
 
   /**
-   * Ends the grant with this token. With NO_TOKEN the attempt gives up, whether it still waits or has the lock. Answers
-   * `absent` if there was no such grant.
+   * Releases the lock if it is held with this token. With NO_TOKEN, the client cancels its attempt to acquire the lock,
+   * whether it still waits or already holds the lock. Answers `absent` if nothing was released.
    * @returns whether the caller has released a lock that another client held
    */
   unlock(replica: Replica, name: LockName, attempt: Attempt, token: LockToken, outcome: Outcome): boolean {
@@ -165,7 +165,7 @@ export class Locks {
       this.#release(lock)
     } else {
       const waiting = lock === undefined ? undefined : this.#update(lock, () => lock.leave(attempt))
-      if (waiting !== undefined) answerAgain(waiting)
+      if (waiting !== undefined) askToRetry(waiting)
       outcome.status = Status.absent
       outcome.applied = false
     }
@@ -197,39 +197,40 @@ export class Locks {
     regionId: number,
     from: number,
     w: ByteWriter,
-    isShown: (key: Uint8Array) => boolean,
+    isVisible: (key: Uint8Array) => boolean,
     withNames = false,
   ): void {
     this.#restoreLocks()
     const nowMs = this.#parts.clock.monotonicMs()
-    const held = [...(this.#locks.get(replica.partition)?.values() ?? [])].filter(
-      ({ name, endMs, isHeld }) => name.regionId === regionId && isHeld && endMs > nowMs && isShown(name.key),
+    const heldLocks = [...(this.#locks.get(replica.partition)?.values() ?? [])].filter(
+      ({ name, endMs, isHeld }) =>
+        name.regionId === regionId && isHeld && endMs > nowMs && isVisible(name.key),
     )
-    const listed = new ByteWriter(256)
+    const encodedLocks = new ByteWriter(256)
     const names = new ByteWriter(256)
     let next = from
-    while (next < held.length && listed.length + names.length < LIST_BYTES) {
-      const { name, token, holder, endMs, waiting } = held[next++] as LockQueue
+    while (next < heldLocks.length && encodedLocks.length + names.length < LIST_PAGE_BYTES) {
+      const { name, token, holder, endMs, waiting } = heldLocks[next++] as LockQueue
       const leftMs = Math.ceil(endMs - nowMs)
-      writeListedLock(listed, name.key, { token, holder: holder as Attempt, leftMs, waiting })
+      writeListedLock(encodedLocks, name.key, { token, holder: holder as Attempt, leftMs, waiting })
       if (withNames) writeClientName(names, this.#holderName(replica, name))
     }
     w.varint(Math.max(0, next - from))
-    w.varint(next < held.length ? next : 0)
-    w.raw(listed.bytes, 0, listed.length)
+    w.varint(next < heldLocks.length ? next : 0)
+    w.raw(encodedLocks.bytes, 0, encodedLocks.length)
     w.raw(names.bytes, 0, names.length)
   }
 
   /** Schedules the restoration of the locks of a partition that this node has begun to serve as primary. */
   began(replica: Replica): void {
     replica.servesSinceMs = this.#parts.clock.monotonicMs()
-    if (this.#unrestored.size === 0) this.#parts.scheduler.endOfTurn(() => this.#restoreLocks())
-    this.#unrestored.set(replica.partition, replica)
+    if (this.#replicasToRestore.size === 0) this.#parts.scheduler.endOfTurn(() => this.#restoreLocks())
+    this.#replicasToRestore.set(replica.partition, replica)
   }
 
   /** Forgets the locks of a partition that this node no longer leads. Waiting clients are sent to the new primary. */
   left(partition: number): void {
-    this.#unrestored.delete(partition)
+    this.#replicasToRestore.delete(partition)
     for (const lock of [...(this.#locks.get(partition)?.values() ?? [])]) {
       const waiting = this.#update(lock, () => lock.close())
       for (const outcome of waiting)
@@ -242,29 +243,29 @@ export class Locks {
   /** Drops the waiting requests of a client whose stream has ended. */
   gone(client: object): void {
     const nowMs = this.#parts.clock.monotonicMs()
-    for (const lock of this.#contended) lock.gone(client, nowMs)
+    for (const lock of this.#contendedLocks) lock.gone(client, nowMs)
   }
 
   /** Passes expired locks on, and answers requests that have timed out. Returns whether any client still waits. */
   expire(): boolean {
     const nowMs = this.#parts.clock.monotonicMs()
-    for (const lock of this.#contended) {
+    for (const lock of this.#contendedLocks) {
       this.#grantNext(lock, nowMs)
-      for (const outcome of this.#update(lock, () => lock.expire(nowMs))) answerAgain(outcome)
+      for (const outcome of this.#update(lock, () => lock.expire(nowMs))) askToRetry(outcome)
     }
-    return this.#contended.size > 0
+    return this.#contendedLocks.size > 0
   }
 
   /** Tells all waiting clients to send their requests again. */
   endWaits(): void {
-    for (const lock of this.#contended)
+    for (const lock of this.#contendedLocks)
       for (const outcome of this.#update(lock, () => lock.expire(Number.POSITIVE_INFINITY)))
-        answerAgain(outcome)
+        askToRetry(outcome)
   }
 
   /** Removes expired locks for which no client waits. Call it every quarter of a second. */
   tick(): void {
-    if (this.#size === 0) return
+    if (this.#lockCount === 0) return
     const nowMs = this.#parts.clock.monotonicMs()
     for (const locks of this.#locks.values()) {
       for (const lock of locks.values()) {
@@ -298,27 +299,27 @@ export class Locks {
     return entry === NO_ENTRY ? NO_NAME : attemptOf(engine, entry).clientName
   }
 
-  /** @throws CacheError OVERLOADED */
+  /** Registers a lock that is not in `#locks` yet. */
   #add(lock: LockQueue): LockQueue {
     const { partition } = lock.replica
     const locks = this.#locks.get(partition)
     if (locks === undefined) this.#locks.set(partition, new Map([[idOf(lock.name), lock]]))
     else locks.set(idOf(lock.name), lock)
-    this.#size++
+    this.#lockCount++
     return lock
   }
 
   /** Runs a change of the lock's holder or queue, updates the counts, and forgets the lock if it is now unused. */
   #update<T>(lock: LockQueue, change: () => T): T {
-    const before = lock.waiting
+    const waitersBefore = lock.waiting
     const result = change()
-    this.#waiting += lock.waiting - before
-    if (lock.waiting > 0) this.#contended.add(lock)
-    else this.#contended.delete(lock)
+    this.#waiterCount += lock.waiting - waitersBefore
+    if (lock.waiting > 0) this.#contendedLocks.add(lock)
+    else this.#contendedLocks.delete(lock)
     if (lock.waiting > 0 || lock.isHeld) return result
     const { partition } = lock.replica
     const locks = this.#locks.get(partition)
-    if (locks?.delete(idOf(lock.name))) this.#size--
+    if (locks?.delete(idOf(lock.name))) this.#lockCount--
     if (locks?.size === 0) this.#locks.delete(partition)
     return result
   }
@@ -335,7 +336,7 @@ export class Locks {
   #grant(lock: LockQueue, waiter: Waiter, outcome: Outcome, nowMs: number): boolean {
     const { attempt, ttlMs, arrivedMs } = waiter
     const { replica, name } = lock
-    const value = this.#value
+    const value = this.#entryValue
     value.clear()
     writeAttempt(value, attempt)
     value.varint(ttlMs)
@@ -350,14 +351,14 @@ export class Locks {
       return false
     }
     const { partitionEpoch: epoch, lastSequence: sequence } = replica
-    const token = this.#numbersByVersion
+    const token = this.#usesVersionAsToken
       ? this.#tokenOf(epoch, sequence)
-      : { epoch: 1, sequence: ++this.#grants }
+      : { epoch: 1, sequence: ++this.#grantCount }
     this.#update(lock, () => {
       lock.leave(attempt)
       lock.hold(attempt, token, ttlMs, nowMs + ttlMs)
     })
-    describeGrant(outcome, token, nowMs - arrivedMs)
+    fillGrantResponse(outcome, token, nowMs - arrivedMs)
     // The deadline may be hours away to allow for the queue. The wait for the quorum needs a shorter bound.
     outcome.deadlineMs = Math.min(outcome.deadlineMs, nowMs + LOCK_TTL_MS_MAX)
     if (this.#answersAtQuorum) this.#parts.reads.admit(replica, outcome, 'lease')
@@ -366,14 +367,14 @@ export class Locks {
   }
 
   /**
-   * Adds the founding time of the cluster to the epoch. Epochs rise more slowly than milliseconds, so the tokens of a
-   * recreated cluster are above all tokens of its predecessor.
+   * Builds a fencing token by adding the cluster's creation time in milliseconds to the epoch. Epochs rise by less than
+   * one per millisecond, so the tokens of a recreated cluster are above all tokens of its predecessor.
    */
   #tokenOf(epoch: number, sequence: number): LockToken {
     return { epoch: foundedMsOf(this.#parts.topology.current?.clusterId ?? '') + epoch, sequence }
   }
 
-  /** Passes the lock on, or removes it. */
+  /** Grants the lock to the next waiting client, or else deletes its entry. */
   #release(lock: LockQueue): void {
     const { replica, name } = lock
     lock.endMs = Number.NEGATIVE_INFINITY
@@ -394,7 +395,7 @@ export class Locks {
   #renew(lock: LockQueue, outcome: Outcome, nowMs: number): void {
     const { replica, token } = lock
     lock.endMs = nowMs + lock.ttlMs
-    describeGrant(outcome, token, 0)
+    fillGrantResponse(outcome, token, 0)
     outcome.waitSequence = token.sequence
     if (this.#extendsUnderLease) this.#parts.reads.admit(replica, outcome, 'lease')
     else outcome.complete()
@@ -408,10 +409,10 @@ export class Locks {
   }
 
   #mayGrant(replica: Replica, regionId: number, nowMs: number): boolean {
-    const needed = Math.max(this.#parts.regions.get(regionId)?.minInSync ?? 1, replica.quorum)
+    const replicasNeeded = Math.max(this.#parts.regions.get(regionId)?.minInSync ?? 1, replica.quorum)
     return (
       this.#mayLog(replica) &&
-      this.#parts.shipping.available(replica) >= needed &&
+      this.#parts.shipping.available(replica) >= replicasNeeded &&
       this.#isLossWaitOver(replica, nowMs)
     )
   }
@@ -424,26 +425,26 @@ export class Locks {
   #isLossWaitOver(replica: Replica, nowMs: number): boolean {
     const { engine } = this.#parts
     const { partition } = replica
-    const lostAt = this.#lostAt(partition)
-    if (lostAt === 0 || !this.#waitsAfterLoss) return true
+    const dataLossEpoch = this.#dataLossEpoch(partition)
+    if (dataLossEpoch === 0 || !this.#waitsAfterLoss) return true
     if (engine.hasRegion(LOCK_MARKERS_REGION)) {
       const hash = engine.hashKey(LOCK_MARKERS_REGION, WAIT_OVER_KEY, 0, WAIT_OVER_KEY.length)
-      const mark = engine.find(partition, LOCK_MARKERS_REGION, hash, WAIT_OVER_KEY, 0, WAIT_OVER_KEY.length)
-      if (mark !== NO_ENTRY && engine.versionEpoch(mark) >= lostAt) return true
+      const marker = engine.find(partition, LOCK_MARKERS_REGION, hash, WAIT_OVER_KEY, 0, WAIT_OVER_KEY.length)
+      if (marker !== NO_ENTRY && engine.versionEpoch(marker) >= dataLossEpoch) return true
     }
-    if (!this.#marksEndOfWait && lostAt < replica.termEpoch) return true
+    if (!this.#marksEndOfWait && dataLossEpoch < replica.termEpoch) return true
     if (nowMs < replica.servesSinceMs + LOCK_TTL_MS_MAX) return false
-    this.#value.clear()
+    this.#entryValue.clear()
     this.#store(replica, LOCK_MARKERS_REGION, WAIT_OVER_KEY, undefined)
     return true
   }
 
   /** The epoch in which the partition started over after losing its data, or 0 if that never happened. */
-  #lostAt(partition: number): number {
+  #dataLossEpoch(partition: number): number {
     return this.#parts.topology.current?.partitions[partition]?.recoveredAt ?? 0
   }
 
-  /** Logs an entry with the bytes of `#value`. */
+  /** Logs an entry with the bytes of `#entryValue`. */
   #store(replica: Replica, regionId: number, key: Uint8Array, outcome: Outcome | undefined): void {
     const { log, shipping } = this.#parts
     const createdAtMs = log.timeMs(replica)
@@ -460,20 +461,20 @@ export class Locks {
       { ...LOCK_ENTRY_FIELDS, createdAtMs },
       false,
     )
-    w.varint(this.#value.length)
-    w.raw(this.#value.bytes, 0, this.#value.length)
+    w.varint(this.#entryValue.length)
+    w.raw(this.#entryValue.bytes, 0, this.#entryValue.length)
     shipping.append(replica, outcome, createdAtMs, undefined)
   }
 
   /** Restores the locks of newly served partitions. Their times to live restart, as extensions are not logged (R88). */
   #restoreLocks(): void {
-    if (this.#unrestored.size === 0 || this.#isClosed) return
+    if (this.#replicasToRestore.size === 0 || this.#isClosed) return
     const { engine } = this.#parts
-    const begun = [...this.#unrestored.values()]
-    this.#unrestored.clear()
+    const newReplicas = [...this.#replicasToRestore.values()]
+    this.#replicasToRestore.clear()
     for (const regionId of engine.regionIds().filter(isLockRegion)) {
-      for (const [replica, entry] of begun.flatMap((one) =>
-        Array.from(engine.pinnedEntries(one.partition, regionId), (e) => [one, e] as const),
+      for (const [replica, entry] of newReplicas.flatMap((newReplica) =>
+        Array.from(engine.pinnedEntries(newReplica.partition, regionId), (e) => [newReplica, e] as const),
       )) {
         const key = new ByteWriter(64)
         engine.copyKey(entry, key)
@@ -481,9 +482,9 @@ export class Locks {
         const epoch = engine.versionEpoch(entry)
         const token = this.#tokenOf(epoch, engine.versionSequence(entry))
         const grantedMs = engine.createdAtMs(entry) - replica.clock.offsetMs
-        const sinceMs = this.#renewsAll ? replica.servesSinceMs : grantedMs
+        const sinceMs = this.#renewsOnTakeover ? replica.servesSinceMs : grantedMs
         // A grant from before a data loss is void, because the lost records may have given the lock to another client.
-        const isVoid = epoch < this.#lostAt(replica.partition)
+        const isVoid = epoch < this.#dataLossEpoch(replica.partition)
         const lock = new LockQueue(replica, { regionId: ownerOf(regionId), key: key.toBytes() })
         lock.hold(attempt, token, ttlMs, isVoid ? Number.NEGATIVE_INFINITY : sinceMs + ttlMs)
         this.#add(lock)
@@ -507,13 +508,13 @@ const LOCK_ENTRY_FIELDS: SetFields = {
  * Puts a grant into the response.
  * @param waitedMs the time spent in the queue, which the client need not subtract from the lock's time to live
  */
-function describeGrant(outcome: Outcome, token: LockToken, waitedMs: number): void {
+function fillGrantResponse(outcome: Outcome, token: LockToken, waitedMs: number): void {
   outcome.partitionEpoch = token.epoch
   outcome.sequence = token.sequence
   outcome.number = Math.max(0, Math.floor(waitedMs))
 }
 
-function answerAgain(outcome: Outcome): void {
+function askToRetry(outcome: Outcome): void {
   outcome.applied = false
   outcome.status = Status.again
   outcome.complete()

@@ -7,34 +7,35 @@ import type { Replica } from '../state/replicas/replica.ts'
 
 export class PendingOutcomes {
   readonly #shipping: LogShipping
-  readonly #sweep: SleepingTimer
+  readonly #deadlineTimer: SleepingTimer
 
-  /** @param sweep the timer that fails outcomes past their deadline. It is woken whenever an outcome has to wait */
-  constructor(shipping: LogShipping, sweep: SleepingTimer) {
+  /**
+   * @param deadlineTimer the timer that fails outcomes past their deadline. It is woken whenever an outcome has to wait
+   */
+  constructor(shipping: LogShipping, deadlineTimer: SleepingTimer) {
     this.#shipping = shipping
-    this.#sweep = sweep
+    this.#deadlineTimer = deadlineTimer
   }
 
   /**
-   * Completes the outcome once enough replicas hold its sequence: at once, or on an acknowledgement
-   * (`Replica.advance`).
+   * Completes the outcome once enough replicas have acknowledged the log record that it depends on, perhaps at once.
    */
-  add(replica: Replica, outcome: Outcome, by: 'quorum' | 'all'): void {
-    replica.await(outcome, by)
+  add(replica: Replica, outcome: Outcome, durability: 'quorum' | 'all'): void {
+    replica.await(outcome, durability)
     if (outcome.settled) return
-    this.#sweep.wake()
-    this.#shipping.flushFor(replica, by)
+    this.#deadlineTimer.wake()
+    this.#shipping.flushFor(replica, durability)
   }
 
   /** Asks the followers of a partition to confirm that this node is still its primary. */
   confirm(replica: Replica): void {
-    this.#sweep.wake()
+    this.#deadlineTimer.wake()
     this.#shipping.probe(replica)
   }
 
   /** Asks all peers to confirm that this node is still the primary of its partitions. */
   confirmAll(): void {
-    this.#sweep.wake()
+    this.#deadlineTimer.wake()
     this.#shipping.probeAll()
   }
 }

@@ -1,8 +1,8 @@
 /**
- * Decides STORE, AMEND and SETTLE, the writes of regions that have a database behind them
- * (docs/internals/replication.md, "Stores"). A write that the database may still lack is held as a *pending record*,
- * which is a hidden entry. Nodes never talk to the database: clients list the records, write them there, and then
- * settle them.
+ * Executes writes in regions that have a database behind them (docs/internals/replication.md, "Stores"). Nodes never
+ * talk to the database. STORE and AMEND (a partial update) therefore leave a *pending record*, a hidden entry with the
+ * write that the database may still lack. Clients list the records, write them to the database, and report the result
+ * with SETTLE.
  *
  * - A key has at most one record. The entry and its record change in one batch, so they cannot diverge (R133).
  * - Write-behind caches the value together with its record. Write-through caches it once the database has it (R140).
@@ -58,7 +58,7 @@ interface Value {
 /** The share of memory that a region's records may take at their primary. It is low, since nodes hold replicas too. */
 const MEMORY_SHARE_MAX = 1 / 8
 const NO_BYTES = new Uint8Array(0)
-const NOTE_START = Buffer.from(NOTE_PREFIX)
+const NOTE_PREFIX_BYTES = Buffer.from(NOTE_PREFIX)
 const DELETION: Value = { codec: Codec.none, bytes: NO_BYTES, staged: undefined }
 
 export class PendingWrites {
@@ -69,18 +69,18 @@ export class PendingWrites {
   readonly #scratch = new ByteWriter(256)
   readonly #tags = new ByteWriter(64)
   /** The following flags are false only in tests that break their rules. */
-  readonly #waitsForWriter: boolean
+  readonly #writeThroughWaits: boolean
   readonly #checksVersion: boolean
-  readonly #endsLoads: boolean
-  readonly #dropsWhenLate: boolean
+  readonly #settleCancelsLoads: boolean
+  readonly #lateSettleEvicts: boolean
   readonly #requiresMerge: boolean
 
   constructor(parts: PendingWritesParts) {
     this.#parts = parts
-    this.#waitsForWriter = keeps(parts.brokenRules, 'through-waits')
+    this.#writeThroughWaits = keeps(parts.brokenRules, 'through-waits')
     this.#checksVersion = keeps(parts.brokenRules, 'settle-names-version')
-    this.#endsLoads = keeps(parts.brokenRules, 'settle-ends-loads')
-    this.#dropsWhenLate = keeps(parts.brokenRules, 'late-settle-drops')
+    this.#settleCancelsLoads = keeps(parts.brokenRules, 'settle-ends-loads')
+    this.#lateSettleEvicts = keeps(parts.brokenRules, 'late-settle-drops')
     this.#requiresMerge = keeps(parts.brokenRules, 'amend-adds-up')
   }
 
@@ -104,7 +104,7 @@ export class PendingWrites {
       !isWriteBehind &&
       record !== NO_ENTRY &&
       engine.carries(record, STATE_TAGS.pending) &&
-      this.#waitsForWriter
+      this.#writeThroughWaits
     ) {
       outcome.status = Status.again
       outcome.shows(replica.lastSequence)
@@ -120,7 +120,7 @@ export class PendingWrites {
       outcome.shows(replica.lastSequence)
       return
     }
-    const note = noteOf(write)
+    const note = noteOfWrite(write)
     if (note !== undefined && !this.#mayAmend(write, record, note) && this.#requiresMerge) {
       outcome.status = Status.again
       outcome.shows(replica.lastSequence)
@@ -131,52 +131,52 @@ export class PendingWrites {
     const bytes = isDeletion || staged !== undefined ? NO_BYTES : body.subarray(op.valueStart, op.valueEnd)
     const value = isDeletion ? DELETION : { codec: op.codec, bytes, staged }
     const valueBytes = staged?.value.totalBytes ?? bytes.length
-    outcome.number = this.#admit(write, record, valueBytes) ? 1 : 0
+    outcome.number = this.#checkRecordMemory(write, record, valueBytes) ? 1 : 0
     this.#beginBatch()
-    this.#set(
+    this.#writeSetEffect(
       write,
       pendingRegionOf(op.regionId),
       this.#recordFields(write, value.codec, 'pending', note),
       value,
     )
     const budgetBytes = regions.budgetBytes(op.regionId)
-    const fits =
+    const mayCacheValue =
       (budgetBytes === 0 || valueBytes <= budgetBytes) && hasRoomForBatch(this.#parts, bytes.length)
-    if (isWriteBehind && !isDeletion && fits)
-      this.#set(write, op.regionId, this.#entryFields(write, op.codec), value)
+    if (isWriteBehind && !isDeletion && mayCacheValue)
+      this.#writeSetEffect(write, op.regionId, this.#entryFields(write, op.codec), value)
     else
       this.#writeKeyEffect(
         write,
         op.regionId,
         isWriteBehind && isDeletion ? EffectKind.deleted : EffectKind.evicted,
       )
-    this.#append(write, staged)
+    this.#logBatch(write, staged)
     fillLeases.written(replica.partition, hash)
   }
 
   /**
    * Decides SETTLE and SETTLE_ROW. Answers `absent` unless the key's record has the version that the condition names.
    * @param hash the hash of the entry's key
-   * @param found the entry, fresh or not
+   * @param storedEntry the entry, fresh or not
    */
-  settle(write: Write, hash: number, found: EntryIndex): void {
+  settle(write: Write, hash: number, storedEntry: EntryIndex): void {
     const { replica, op, body, outcome } = write
     const { engine, fillLeases } = this.#parts
     if (op.condition !== ConditionCode.version) throw invalidArgument('SETTLE must name a version')
     const record = findRecord(engine, replica.partition, op, body)
-    const isRow = op.opcode === Opcode.settleRow
-    if (isRow && op.codec === Codec.none) throw invalidArgument('SETTLE_ROW needs a value')
-    const mode = isRow ? SettleMode.cached : op.mode
+    const includesRow = op.opcode === Opcode.settleRow
+    if (includesRow && op.codec === Codec.none) throw invalidArgument('SETTLE_ROW needs a value')
+    const mode = includesRow ? SettleMode.cached : op.mode
     this.#beginBatch()
     if (record === NO_ENTRY || (!conditionHolds(engine, op, record) && this.#checksVersion)) {
       outcome.status = Status.absent
       // The record was lost or dropped, and its write may have reached the database since the entry was loaded.
-      const isLate = record === NO_ENTRY && mode <= SettleMode.cached && this.#dropsWhenLate
-      if (isLate) fillLeases.written(replica.partition, hash)
-      if (isLate && found !== NO_ENTRY) {
+      const isLateSettle = record === NO_ENTRY && mode <= SettleMode.cached && this.#lateSettleEvicts
+      if (isLateSettle) fillLeases.written(replica.partition, hash)
+      if (isLateSettle && storedEntry !== NO_ENTRY) {
         this.#writeKeyEffect(write, op.regionId, EffectKind.evicted)
         // The operation id is not logged, because a retry would then be told that it has settled a record.
-        this.#append({ ...write, id: undefined }, undefined)
+        this.#logBatch({ ...write, id: undefined }, undefined)
       } else outcome.shows(replica.lastSequence)
       return
     }
@@ -184,7 +184,7 @@ export class PendingWrites {
       case SettleMode.adopt:
         this.#writeKeyEffect(write, pendingRegionOf(op.regionId), EffectKind.expiry)
         this.#effects.float64(0)
-        this.#append(write, undefined)
+        this.#logBatch(write, undefined)
         return
       case SettleMode.fail:
       case SettleMode.retry:
@@ -194,7 +194,7 @@ export class PendingWrites {
       case SettleMode.cached:
       case SettleMode.drop:
         this.#removeRecord(write, record, mode)
-        if (this.#endsLoads) fillLeases.written(replica.partition, hash)
+        if (this.#settleCancelsLoads) fillLeases.written(replica.partition, hash)
         return
       default:
         throw invalidArgument(`SETTLE has no mode ${mode}`)
@@ -216,14 +216,17 @@ export class PendingWrites {
   }
 
   /** Throws OVERLOADED if the records are at their memory limit, and returns whether they fill half of it. */
-  #admit({ region }: Write, replaced: EntryIndex, valueBytes: number): boolean {
+  #checkRecordMemory({ region }: Write, replacedRecord: EntryIndex, valueBytes: number): boolean {
     const { engine, regions, memory } = this.#parts
     const limitBytes = Math.min(
       regions.pendingBytesMax(region.regionId),
       memory.limitBytes * MEMORY_SHARE_MAX,
     )
     const { bytes } = engine.regionStats(pendingRegionOf(region.regionId))
-    if (bytes >= limitBytes && (replaced === NO_ENTRY || valueBytes > engine.valueBytes(replaced)))
+    if (
+      bytes >= limitBytes &&
+      (replacedRecord === NO_ENTRY || valueBytes > engine.valueBytes(replacedRecord))
+    )
       throw new CacheError(
         'OVERLOADED',
         `this node holds ${bytes} bytes of writes to the region ${region.name} that are not in its database yet (maxPendingBytes): check the database, and \`ringcache store failed\``,
@@ -235,28 +238,29 @@ export class PendingWrites {
   #removeRecord(write: Write, record: EntryIndex, mode: number): void {
     const { region, op, body } = write
     const { engine } = this.#parts
-    const isRow = op.opcode === Opcode.settleRow
+    const includesRow = op.opcode === Opcode.settleRow
     if (mode === SettleMode.drop) this.#writeKeyEffect(write, op.regionId, EffectKind.evicted)
     else if (region.write === 'through' && engine.codec(record) === Codec.none)
       this.#writeKeyEffect(write, op.regionId, EffectKind.deleted)
-    else if (mode === SettleMode.cached && (isRow || engine.largeValue(record) === undefined)) {
-      const value = isRow
+    else if (mode === SettleMode.cached && (includesRow || engine.largeValue(record) === undefined)) {
+      const value = includesRow
         ? { codec: op.codec, bytes: body.subarray(op.valueStart, op.valueEnd), staged: undefined }
         : this.#valueOf(record)
       // A record from before a data loss is not cached, because the row in the database may be newer (R143).
       if (!this.#isFromBeforeLoss(write, record) && hasRoomForBatch(this.#parts, value.bytes.length))
-        this.#set(write, op.regionId, this.#entryFields(write, value.codec), value)
+        this.#writeSetEffect(write, op.regionId, this.#entryFields(write, value.codec), value)
     }
     this.#writeKeyEffect(write, pendingRegionOf(op.regionId), EffectKind.deleted)
-    this.#append(write, undefined)
+    this.#logBatch(write, undefined)
   }
 
   /**
-   * Changes the state of a record. Its value keeps its version, by which the database orders the row's writes (R137).
+   * Marks a record as pending or failed. The version of its value is preserved, because the database uses that version
+   * to order the writes of the row (R137).
    */
   #changeState(write: Write, record: EntryIndex, state: RecordState): void {
     const { engine, largeValues } = this.#parts
-    const note = this.#noteAt(record)
+    const note = this.#noteOfRecord(record)
     const value = this.#valueOf(record)
     const fields = {
       ...this.#recordFields(write, value.codec, state, note),
@@ -264,22 +268,24 @@ export class PendingWrites {
       valueEpoch: engine.valueEpoch(record),
       valueSequence: engine.valueSequence(record),
     }
-    this.#set(write, pendingRegionOf(write.op.regionId), fields, value)
+    this.#writeSetEffect(write, pendingRegionOf(write.op.regionId), fields, value)
     try {
-      this.#append(write, value.staged)
+      this.#logBatch(write, value.staged)
     } catch (error) {
       if (value.staged !== undefined) largeValues.end(value.staged.stageId)
       throw error
     }
   }
 
-  #noteAt(record: EntryIndex): Uint8Array | undefined {
+  #noteOfRecord(record: EntryIndex): Uint8Array | undefined {
     const { engine } = this.#parts
     this.#scratch.clear()
     engine.copyTags(record, this.#scratch)
     const tags = new ByteReader(this.#scratch.toBytes())
-    const last = Array.from({ length: engine.tagCount(record) }, () => tags.blob()).at(-1)
-    return last !== undefined && NOTE_START.equals(last.subarray(0, NOTE_START.length)) ? last : undefined
+    const lastTag = Array.from({ length: engine.tagCount(record) }, () => tags.blob()).at(-1)
+    return lastTag !== undefined && NOTE_PREFIX_BYTES.equals(lastTag.subarray(0, NOTE_PREFIX_BYTES.length))
+      ? lastTag
+      : undefined
   }
 
   /**
@@ -341,7 +347,7 @@ export class PendingWrites {
     this.#effectCount = 0
   }
 
-  #set({ op, body }: Write, regionId: number, fields: SetFields, { bytes, staged }: Value): void {
+  #writeSetEffect({ op, body }: Write, regionId: number, fields: SetFields, { bytes, staged }: Value): void {
     const w = this.#effects
     writeSetStart(
       w,
@@ -366,7 +372,7 @@ export class PendingWrites {
     this.#effectCount++
   }
 
-  #append({ replica, op, id, outcome, nowMs }: Write, staged: StagedValue | undefined): void {
+  #logBatch({ replica, op, id, outcome, nowMs }: Write, staged: StagedValue | undefined): void {
     const { log, shipping, expiryAndEviction } = this.#parts
     log.effect.clear()
     writeBatch(log.effect, id, NO_BYTES, this.#effectCount, this.#effects, staged?.stageId)
@@ -376,9 +382,9 @@ export class PendingWrites {
 }
 
 /** Returns the tag that stores the note of an AMEND. @throws CacheError INVALID_ARGUMENT if the note is too long */
-function noteOf({ op, body }: Write): Uint8Array | undefined {
+function noteOfWrite({ op, body }: Write): Uint8Array | undefined {
   if (op.opcode !== Opcode.amend && op.opcode !== Opcode.amendUploaded) return undefined
-  const note = Buffer.concat([NOTE_START, body.subarray(op.patternStart, op.patternEnd)])
+  const note = Buffer.concat([NOTE_PREFIX_BYTES, body.subarray(op.patternStart, op.patternEnd)])
   if (note.length <= TAG_BYTES_MAX) return note
-  throw invalidArgument(`a note may have ${TAG_BYTES_MAX - NOTE_START.length} bytes`)
+  throw invalidArgument(`a note may have ${TAG_BYTES_MAX - NOTE_PREFIX_BYTES.length} bytes`)
 }

@@ -37,7 +37,7 @@ export interface PrimaryParts extends WriteDeciderParts {
   readonly selfFencing: SelfFencing
 }
 
-/** A write as received from dispatch: the operation, its bytes and where the outcome goes. */
+/** A client's write: the decoded operation, the bytes of the request, and the sink that sends the response. */
 export interface WriteRequest {
   /** The address of the client. Sessions are counted per address. */
   readonly host?: string
@@ -66,7 +66,7 @@ export interface WriteRequest {
  */
 export type WriteEffect = 'logged' | 'unchanged' | 'postponed' | 'undone'
 
-const ANY_IN_SYNC = { minInSync: 1 }
+const NO_IN_SYNC_MINIMUM = { minInSync: 1 }
 
 export class Primary {
   /** The number of retries that were answered with the outcome of their first attempt. */
@@ -117,7 +117,7 @@ export class Primary {
       }
       if (isRetry && this.recorded.repeat(replica, session, op.counter, outcome)) {
         this.answeredFromTable++
-        this.#deliver(replica, outcome, durability)
+        this.#completeWhenDurable(replica, outcome, durability)
         return 'logged'
       }
       session.admit(op.counter)
@@ -127,20 +127,21 @@ export class Primary {
         ? undefined
         : { sessionLow: session.low, sessionHigh: session.high, counter: op.counter }
     this.#decider.decide({ replica, region, op, body, staged, id, outcome, nowMs })
-    // No answer is recorded after a write that was not logged, as the next operation could then overtake that write.
+    // A client may ask that an answer is logged even if nothing changed (recorded-answers.ts). That is skipped if its
+    // previous write was not logged, because its next operation could then overtake a retry of that write.
     const isRecorded =
       op.isRecorded &&
       mayChange &&
       !outcome.applied &&
       session !== undefined &&
       this.recorded.record(replica, session, op.counter, outcome)
-    this.#deliver(replica, outcome, durability)
+    this.#completeWhenDurable(replica, outcome, durability)
     if (outcome.applied || isRecorded) return 'logged'
     return outcome.status === Status.large ? 'postponed' : 'unchanged'
   }
 
   /** Completes the outcome once it is as durable as was asked. */
-  #deliver(replica: Replica, outcome: Outcome, durability: Durability): void {
+  #completeWhenDurable(replica: Replica, outcome: Outcome, durability: Durability): void {
     outcome.partitionEpoch = replica.partitionEpoch
     if (durability === 'one' && outcome.status !== Status.conditionFailed) outcome.complete()
     // Nothing was changed, but the answer reveals the state of the entry. So it is treated as a linearizable read.
@@ -151,8 +152,8 @@ export class Primary {
   /** Delays the response in a coherent region until all near caches have acknowledged the change. */
   #invalidationBarrier(replica: Replica, { op, body, sink }: WriteRequest): InvalidationBarrier {
     const { engine, unacknowledged } = this.#parts
-    const isOfKey = specOf(op.opcode).subject === 'key'
-    const hash = isOfKey ? engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd) : undefined
+    const hasSingleKey = specOf(op.opcode).subject === 'key'
+    const hash = hasSingleKey ? engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd) : undefined
     return new InvalidationBarrier(sink, unacknowledged, replica.partition, hash)
   }
 
@@ -160,8 +161,8 @@ export class Primary {
     const durability = durabilityOf(op.durability, region)
     if (region.write !== undefined) requireAllowed(region, op)
     // SETTLE ignores `minInSync`, so that pending writes still drain to the database while new ones are refused (R141).
-    const settles = op.opcode === Opcode.settle || op.opcode === Opcode.settleRow
-    requireWritable(this.#parts, replica, settles ? ANY_IN_SYNC : region, durability)
+    const isSettle = op.opcode === Opcode.settle || op.opcode === Opcode.settleRow
+    requireWritable(this.#parts, replica, isSettle ? NO_IN_SYNC_MINIMUM : region, durability)
     if (specOf(op.opcode).creates && this.#parts.memory.level === 'full') {
       this.#parts.expiryAndEviction.evict(EVICTIONS_PER_WRITE)
       if (this.#parts.memory.level === 'full') {

@@ -40,10 +40,10 @@ export interface Verdict {
   readonly refused: number
 }
 
-const TIME_MS_END = 2 ** 47
-const SLOTS = 32
+const TIME_MS_LIMIT = 2 ** 47
+const SLOTS_PER_WINDOW = 32
 /** The most slots in a state. A caller that keeps lengthening the window could otherwise add slots without end. */
-const USES_MAX = 2 * SLOTS
+const USES_MAX = 2 * SLOTS_PER_WINDOW
 /** Sums of fractions of a millisecond may be off by this much. */
 const ROUNDING_MS = 0.001
 
@@ -96,11 +96,11 @@ export class LimitState {
 
   /** The time after which this state no longer affects any call, so that it can be dropped. */
   endMs({ algorithm, windowMs }: Pick<LimitedCall, 'algorithm' | 'windowMs'>): number {
-    const last = this.uses.at(-1)
-    const usedMs =
-      last === undefined ? 0 : last.atMs + (algorithm === LimitAlgorithm.tokenBucket ? 0 : windowMs)
-    const refusedMs = this.refused > 0 ? this.refusedSinceMs + windowMs : 0
-    return Math.ceil(Math.max(usedMs, refusedMs, this.blockedUntilMs))
+    const lastUse = this.uses.at(-1)
+    const usageEndMs =
+      lastUse === undefined ? 0 : lastUse.atMs + (algorithm === LimitAlgorithm.tokenBucket ? 0 : windowMs)
+    const refusalsEndMs = this.refused > 0 ? this.refusedSinceMs + windowMs : 0
+    return Math.ceil(Math.max(usageEndMs, refusalsEndMs, this.blockedUntilMs))
   }
 
   /** Decides the call and changes the state, unless its cost is 0. */
@@ -110,35 +110,35 @@ export class LimitState {
       this.uses = []
       this.algorithm = algorithm
     }
-    this.#forget(call, nowMs)
+    this.#dropExpired(call, nowMs)
     const isBlocked = nowMs < this.blockedUntilMs
     const allowedAtMs = this.#allowedAtMs(call, nowMs)
     const isAllowed = !isBlocked && allowedAtMs <= nowMs
-    if (cost > 0 && isAllowed) this.#use(call, nowMs)
+    if (cost > 0 && isAllowed) this.#consume(call, nowMs)
     if (cost > 0 && !isAllowed) {
       if (this.refused++ === 0) this.refusedSinceMs = nowMs
       if (!isBlocked && blockMs > 0) this.blockedUntilMs = nowMs + blockMs
     }
-    const blockedMs = nowMs < this.blockedUntilMs ? this.blockedUntilMs : 0
-    const last = this.uses.at(-1)
-    const usedMs =
-      last === undefined ? 0 : last.atMs + (algorithm === LimitAlgorithm.tokenBucket ? 0 : windowMs)
+    const blockEndMs = nowMs < this.blockedUntilMs ? this.blockedUntilMs : 0
+    const lastUse = this.uses.at(-1)
+    const usageEndMs =
+      lastUse === undefined ? 0 : lastUse.atMs + (algorithm === LimitAlgorithm.tokenBucket ? 0 : windowMs)
     return {
       isAllowed,
-      remaining: blockedMs > 0 ? 0 : this.#remaining(call, nowMs),
-      resetMs: Math.max(nowMs, usedMs, blockedMs),
-      retryMs: isAllowed ? nowMs : Math.max(allowedAtMs, blockedMs),
+      remaining: blockEndMs > 0 ? 0 : this.#remaining(call, nowMs),
+      resetMs: Math.max(nowMs, usageEndMs, blockEndMs),
+      retryMs: isAllowed ? nowMs : Math.max(allowedAtMs, blockEndMs),
       refused: this.refused,
     }
   }
 
   /** Drops the uses and refusals whose window has passed. */
-  #forget({ algorithm, windowMs }: LimitedCall, nowMs: number): void {
-    const isOver = ({ atMs }: Use): boolean =>
+  #dropExpired({ algorithm, windowMs }: LimitedCall, nowMs: number): void {
+    const isExpired = ({ atMs }: Use): boolean =>
       algorithm === LimitAlgorithm.tokenBucket ? atMs <= nowMs : atMs + windowMs <= nowMs
     const [first] = this.uses
-    if (first !== undefined && isOver(first)) {
-      this.uses = this.uses.filter((use) => !isOver(use))
+    if (first !== undefined && isExpired(first)) {
+      this.uses = this.uses.filter((use) => !isExpired(use))
       // A new fixed window also restarts the count of refusals.
       if (algorithm === LimitAlgorithm.fixed) this.refused = 0
     }
@@ -153,29 +153,29 @@ export class LimitState {
       const allowedAtMs = first.atMs + (cost * windowMs) / limit - windowMs
       return allowedAtMs <= nowMs + ROUNDING_MS ? nowMs : allowedAtMs
     }
-    let used = this.#used()
+    let usedCost = this.#usedCost()
     for (const use of this.uses) {
-      if (used + cost <= limit) break
-      used -= use.cost
-      if (used + cost <= limit) return use.atMs + windowMs
+      if (usedCost + cost <= limit) break
+      usedCost -= use.cost
+      if (usedCost + cost <= limit) return use.atMs + windowMs
     }
     return nowMs
   }
 
-  #use({ algorithm, limit, windowMs, cost }: LimitedCall, nowMs: number): void {
-    const last = this.uses.at(-1)
+  #consume({ algorithm, limit, windowMs, cost }: LimitedCall, nowMs: number): void {
+    const lastUse = this.uses.at(-1)
     if (algorithm === LimitAlgorithm.tokenBucket) {
-      this.uses = [{ atMs: (last?.atMs ?? nowMs) + (cost * windowMs) / limit, cost: 0 }]
+      this.uses = [{ atMs: (lastUse?.atMs ?? nowMs) + (cost * windowMs) / limit, cost: 0 }]
       return
     }
-    const slotMs = windowMs / SLOTS
-    if (last === undefined) {
+    const slotMs = windowMs / SLOTS_PER_WINDOW
+    if (lastUse === undefined) {
       this.uses.push({ atMs: nowMs, cost })
     } else if (algorithm === LimitAlgorithm.fixed) {
-      last.cost += cost
-    } else if (Math.floor(last.atMs / slotMs) === Math.floor(nowMs / slotMs)) {
-      last.cost += cost
-      last.atMs = nowMs
+      lastUse.cost += cost
+    } else if (Math.floor(lastUse.atMs / slotMs) === Math.floor(nowMs / slotMs)) {
+      lastUse.cost += cost
+      lastUse.atMs = nowMs
     } else {
       this.uses.push({ atMs: nowMs, cost })
       const [first, second] = this.uses
@@ -186,23 +186,23 @@ export class LimitState {
   }
 
   #remaining({ algorithm, limit, windowMs }: LimitedCall, nowMs: number): number {
-    if (algorithm !== LimitAlgorithm.tokenBucket) return Math.max(0, limit - this.#used())
-    const fullMs = this.uses[0]?.atMs ?? nowMs
-    return Math.max(0, Math.floor(((windowMs - (fullMs - nowMs) + ROUNDING_MS) * limit) / windowMs))
+    if (algorithm !== LimitAlgorithm.tokenBucket) return Math.max(0, limit - this.#usedCost())
+    const bucketFullAtMs = this.uses[0]?.atMs ?? nowMs
+    return Math.max(0, Math.floor(((windowMs - (bucketFullAtMs - nowMs) + ROUNDING_MS) * limit) / windowMs))
   }
 
-  #used(): number {
-    let used = 0
-    for (const { cost } of this.uses) used += cost
-    return used
+  #usedCost(): number {
+    let usedCost = 0
+    for (const { cost } of this.uses) usedCost += cost
+    return usedCost
   }
 }
 
-/** Reads a time and checks its range, because a client can store arbitrary bytes that begin like a state. */
+/** Reads a time and checks its range, because a client can store arbitrary bytes that look like a rate limit. */
 function readTime(r: ByteReader): number {
   const timeMs = r.float64()
   // The condition is negated so that NaN is refused too.
-  if (!(timeMs >= 0 && timeMs < TIME_MS_END)) throw notLimit()
+  if (!(timeMs >= 0 && timeMs < TIME_MS_LIMIT)) throw notLimit()
   return timeMs
 }
 

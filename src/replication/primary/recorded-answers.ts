@@ -26,13 +26,13 @@ export interface RecordedAnswersParts extends NodeState {
   readonly shipping: LogShipping
 }
 
-/** A recorded answer is logged as an empty batch with this `number`. No other batch has a number. */
-const RECORDED = 1
+/** A recorded answer is logged as an empty batch with this marker in its `number` field, which other batches lack. */
+const RECORDED_ANSWER_MARKER = 1
 const NO_PAYLOAD = new Uint8Array(0)
 
 export class RecordedAnswers {
   readonly #parts: RecordedAnswersParts
-  /** False only in tests that break the rule. */
+  /** False only in tests that break the rule that a retry gets the recorded answer. */
   readonly #repeatsAnswers: boolean
 
   constructor(parts: RecordedAnswersParts) {
@@ -42,7 +42,7 @@ export class RecordedAnswers {
 
   /** Whether the result of the last `session.find` is a recorded answer, and not the result of a logged write. */
   isFound({ foundNumber, foundPayload }: SessionOutcomes): boolean {
-    return foundNumber === RECORDED && foundPayload !== undefined
+    return foundNumber === RECORDED_ANSWER_MARKER && foundPayload !== undefined
   }
 
   /** Gives a retry the answer of its first attempt. @returns false if none was recorded */
@@ -69,7 +69,7 @@ export class RecordedAnswers {
     const id: OperationId = { sessionLow: session.low, sessionHigh: session.high, counter }
     const w = log.effect
     w.clear()
-    writeEffectStart(w, EffectKind.batch, id, RECORDED)
+    writeEffectStart(w, EffectKind.batch, id, RECORDED_ANSWER_MARKER)
     w.varint(1 + payload.length)
     w.uint8(status)
     w.raw(payload)

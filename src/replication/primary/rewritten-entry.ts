@@ -12,13 +12,14 @@ export function rewrittenFields(engine: Engine, entry: EntryIndex, codec: number
   const tags = new ByteWriter(64)
   engine.copyTags(entry, tags)
   const expiresAtMs = engine.expiresAtMs(entry)
-  // A tag invalidation hides only older versions, so the new version needs an earlier expiry to remain stale (R52).
-  const endMs = engine.tags.invalidatedEndMs(engine.partition(entry), entry) ?? expiresAtMs
+  // A tag invalidation affects only entries written before it, so a rewrite would make an invalidated entry fresh
+  // again. To keep it stale, its expiry is moved to the end of its grace period (R52).
+  const graceEndMs = engine.tags.invalidatedEndMs(engine.partition(entry), entry) ?? expiresAtMs
   return {
     codec,
     createdAtMs: engine.createdAtMs(entry),
     stamp: engine.stamp(entry),
-    expiresAtMs: expiresAtMs === 0 ? endMs : Math.min(endMs, expiresAtMs),
+    expiresAtMs: expiresAtMs === 0 ? graceEndMs : Math.min(graceEndMs, expiresAtMs),
     graceMs: engine.graceMs(entry),
     valueEpoch: engine.keepsValueVersions ? engine.valueEpoch(entry) : 0,
     valueSequence: engine.valueSequence(entry),

@@ -24,8 +24,8 @@ export interface SearchesParts extends CoverageParts {
 }
 
 /**
- * Does a bounded amount of work in a partition. If it returns `again`, it is called once more, unless the partition has
- * left this node.
+ * Does a bounded amount of a search's work in one partition. After the result `again`, the function is called once
+ * more, unless the partition has left this node.
  * @param isLate whether the search has used up its time without finishing any partition
  * @throws CacheError, which fails the whole search
  */
@@ -44,32 +44,35 @@ interface Search {
   /** The monotonic time at which the search stops early, provided that it has finished at least one partition. */
   stopMs: number
   /**
-   * The partitions that this node served when the search began. A partition that it takes over later is not added,
-   * because its entries may have write stamps above the invalidation stamp of this search.
+   * The partitions that this node served when the search began. Partitions that it takes over later are not added,
+   * because their entries may have later logical timestamps than this search's tag invalidation.
    */
   partitions: ServedPartitions | undefined
-  visits: readonly ServedPartition[]
-  /** The index in `visits` of the next partition to visit. */
-  next: number
-  /** The partitions of `visits` that were skipped, because this node could no longer serve them. */
-  readonly refused: ServedPartition[]
-  readonly found: number[]
+  partitionsToVisit: readonly ServedPartition[]
+  /** The index in `partitionsToVisit` of the next partition to visit. */
+  nextIndex: number
+  /** The partitions of `partitionsToVisit` that were skipped, because this node could no longer serve them. */
+  readonly skippedPartitions: ServedPartition[]
+  readonly matchedPartitions: number[]
   /** Why the first partition was left out. */
-  refusal: CacheError | undefined
+  firstSkipError: CacheError | undefined
 }
 
 /** The work of one event-loop turn, which short searches share. */
 interface Slice {
   readonly beganMs: number
-  steps: number
-  isOver: boolean
+  cost: number
+  isUsedUp: boolean
 }
 
 const SEARCHES_MAX = 4096
 const SLICE_MS = 2
-/** The work limit of a slice. A visit without matches costs 1. Other visits and the end of a search cost WORK_STEPS. */
-const SLICE_STEPS = 2048
-const WORK_STEPS = 64
+/**
+ * The work limit of a slice. A visit without matches costs 1. Other visits and the end of a search cost
+ * HEAVY_STEP_COST.
+ */
+const SLICE_COST_MAX = 2048
+const HEAVY_STEP_COST = 64
 /** A search stops early after running for this time, so that it does not hold up the queue. */
 const RUN_MS_MAX = 200
 
@@ -77,10 +80,10 @@ export class Searches {
   readonly #parts: SearchesParts
   readonly #queue: Search[] = []
   /** The searches that have finished their visits, and wait for acknowledgements. */
-  readonly #waiting = new WaitingList<Coverage>()
-  /** Caches the admitted partitions for each list that requests name, if the whole list was admitted. */
-  readonly #admitted = new WeakMap<readonly AskedPartition[], ServedPartitions>()
-  /** False only in tests that break the rule. */
+  readonly #pendingAnswers = new WaitingList<Coverage>()
+  /** Maps a request's list of partitions to the result of `#admitAll`, if this node could serve all of them. */
+  readonly #admissionCache = new WeakMap<readonly AskedPartition[], ServedPartitions>()
+  /** False only in tests that break the rule that a partition must have the epoch which the client named. */
   readonly #checksEpoch: boolean
 
   constructor(parts: SearchesParts) {
@@ -90,7 +93,7 @@ export class Searches {
 
   /** Queues a search, which may be answered before this returns. @throws CacheError OVERLOADED if the queue is full */
   add(request: SearchRequest, visit: Visit, begin?: Begin): void {
-    if (this.#queue.length + this.#waiting.size >= SEARCHES_MAX) {
+    if (this.#queue.length + this.#pendingAnswers.size >= SEARCHES_MAX) {
       throw new CacheError(
         'OVERLOADED',
         `${SEARCHES_MAX} invalidations are under way at this node: try again`,
@@ -107,41 +110,42 @@ export class Searches {
       begin,
       stopMs,
       partitions: undefined,
-      visits: [],
-      next: 0,
-      refused: [],
-      found: [],
-      refusal: undefined,
+      partitionsToVisit: [],
+      nextIndex: 0,
+      skippedPartitions: [],
+      matchedPartitions: [],
+      firstSkipError: undefined,
     })
     if (this.#queue.length === 1) this.#runSlice()
   }
 
   close(): void {
     for (const { request } of this.#queue.splice(0)) failSearch(request, 'UNAVAILABLE', 'the node stopped')
-    for (const coverage of this.#waiting.toArray()) coverage.fail('UNAVAILABLE', 'the node stopped')
+    for (const coverage of this.#pendingAnswers.toArray()) coverage.fail('UNAVAILABLE', 'the node stopped')
   }
 
   #runSlice(): void {
     const { clock, scheduler, selfFencing } = this.#parts
-    const slice: Slice = { beganMs: clock.monotonicMs(), steps: 0, isOver: false }
+    const slice: Slice = { beganMs: clock.monotonicMs(), cost: 0, isUsedUp: false }
     selfFencing.refresh(slice.beganMs)
-    const ends: (() => void)[] = []
-    while (this.#queue.length > 0 && !slice.isOver) {
-      const end = this.#advance(this.#queue[0] as Search, slice)
-      if (end === undefined) break
-      ends.push(end)
+    const finishers: (() => void)[] = []
+    while (this.#queue.length > 0 && !slice.isUsedUp) {
+      const finish = this.#advance(this.#queue[0] as Search, slice)
+      if (finish === undefined) break
+      finishers.push(finish)
       this.#queue.shift()
-      if (this.#queue.length > 0) this.#spend(slice, WORK_STEPS)
+      if (this.#queue.length > 0) this.#spend(slice, HEAVY_STEP_COST)
     }
     if (this.#queue.length > 0) scheduler.nextTurn(() => this.#runSlice())
     // The searches are answered last, because an answer may start the client's next request and so change the queue.
-    for (const end of ends) end()
+    for (const finish of finishers) finish()
   }
 
-  #spend(slice: Slice, steps: number): void {
-    slice.steps += steps
-    if (steps === 1 && slice.steps % 8 !== 0) return
-    slice.isOver = slice.steps >= SLICE_STEPS || this.#parts.clock.monotonicMs() >= slice.beganMs + SLICE_MS
+  #spend(slice: Slice, cost: number): void {
+    slice.cost += cost
+    if (cost === 1 && slice.cost % 8 !== 0) return
+    slice.isUsedUp =
+      slice.cost >= SLICE_COST_MAX || this.#parts.clock.monotonicMs() >= slice.beganMs + SLICE_MS
   }
 
   /** Continues a search. Returns the function that finishes it, or undefined if it needs another slice. */
@@ -150,70 +154,76 @@ export class Searches {
     if (slice.beganMs >= request.outcome.deadlineMs)
       return () => failSearch(request, 'TIMEOUT', 'the search took too long')
     search.stopMs = Math.min(search.stopMs, slice.beganMs + RUN_MS_MAX)
-    const isFirst = search.partitions === undefined
+    const isFirstSlice = search.partitions === undefined
     search.partitions ??= this.#admitAll(search)
     const { partitions } = search
     try {
-      if (isFirst && partitions.all.length > 0) search.visits = search.begin?.(partitions) ?? partitions.all
-      this.#visitSome(search, isFirst, slice)
+      if (isFirstSlice && partitions.all.length > 0)
+        search.partitionsToVisit = search.begin?.(partitions) ?? partitions.all
+      this.#visitSome(search, isFirstSlice, slice)
     } catch (error) {
       return () => request.outcome.fail(toCacheError(error))
     }
-    const stopsEarly = slice.beganMs >= search.stopMs && hasSearched(search)
-    if (search.next < search.visits.length && !stopsEarly) return undefined
-    const { refusal, found } = search
-    if (!hasSearched(search) && refusal !== undefined)
-      return () => failSearch(request, refusal.code, refusal.message)
-    const coverage: Coverage = new Coverage(this.#parts, request, searchedOf(search, partitions), found, () =>
-      this.#waiting.delete(coverage),
+    const stopsEarly = slice.beganMs >= search.stopMs && hasFinishedAnyPartition(search)
+    if (search.nextIndex < search.partitionsToVisit.length && !stopsEarly) return undefined
+    const { firstSkipError, matchedPartitions } = search
+    if (!hasFinishedAnyPartition(search) && firstSkipError !== undefined)
+      return () => failSearch(request, firstSkipError.code, firstSkipError.message)
+    const coverage: Coverage = new Coverage(
+      this.#parts,
+      request,
+      finishedPartitions(search, partitions),
+      matchedPartitions,
+      () => this.#pendingAnswers.delete(coverage),
     )
-    this.#waiting.add(coverage)
+    this.#pendingAnswers.add(coverage)
     return () => coverage.await()
   }
 
-  #visitSome(search: Search, areAdmitted: boolean, slice: Slice): void {
-    while (search.next < search.visits.length && !slice.isOver) {
-      const served = search.visits[search.next] as ServedPartition
-      const isAdmitted = areAdmitted || this.#admits(search, served)
+  #visitSome(search: Search, skipsAdmission: boolean, slice: Slice): void {
+    while (search.nextIndex < search.partitionsToVisit.length && !slice.isUsedUp) {
+      const served = search.partitionsToVisit[search.nextIndex] as ServedPartition
+      const isAdmitted = skipsAdmission || this.#admits(search, served)
       const result = isAdmitted
-        ? search.visit(served.replica, slice.beganMs >= search.stopMs && !hasSearched(search))
+        ? search.visit(served.replica, slice.beganMs >= search.stopMs && !hasFinishedAnyPartition(search))
         : 'none'
-      if (!isAdmitted) search.refused.push(served)
-      if (result === 'found') search.found.push(served.partition)
-      if (result !== 'again') search.next++
-      this.#spend(slice, result === 'none' ? 1 : WORK_STEPS)
+      if (!isAdmitted) search.skippedPartitions.push(served)
+      if (result === 'found') search.matchedPartitions.push(served.partition)
+      if (result !== 'again') search.nextIndex++
+      this.#spend(slice, result === 'none' ? 1 : HEAVY_STEP_COST)
     }
   }
 
   #admitAll(search: Search): ServedPartitions {
     const { replicas } = this.#parts
-    const asked = search.request.partitions
-    const known = this.#admitted.get(asked)
-    if (known?.samples.every((sample) => this.#admits(search, sample))) return known
-    search.refusal = undefined
+    const requestedPartitions = search.request.partitions
+    const cachedPartitions = this.#admissionCache.get(requestedPartitions)
+    if (cachedPartitions?.samples.every((sample) => this.#admits(search, sample))) return cachedPartitions
+    search.firstSkipError = undefined
     const admitted: ServedPartition[] = []
-    for (const one of asked) {
-      const replica = replicas.get(one.partition)
+    for (const candidate of requestedPartitions) {
+      const replica = replicas.get(candidate.partition)
       if (replica === undefined) {
-        search.refusal ??= notServed(one)
+        search.firstSkipError ??= notServedError(candidate)
         continue
       }
-      const { partitionEpoch } = this.#checksEpoch ? one : replica
-      const served = { partition: one.partition, partitionEpoch, replica }
+      const { partitionEpoch } = this.#checksEpoch ? candidate : replica
+      const served = { partition: candidate.partition, partitionEpoch, replica }
       if (this.#admits(search, served)) admitted.push(served)
     }
     const partitions = new ServedPartitions(admitted, replicas)
-    if (admitted.length === asked.length) this.#admitted.set(asked, partitions)
+    if (admitted.length === requestedPartitions.length)
+      this.#admissionCache.set(requestedPartitions, partitions)
     return partitions
   }
 
   #admits(search: Search, served: ServedPartition): boolean {
     if (!isServed(served)) {
-      search.refusal ??= notServed(served)
+      search.firstSkipError ??= notServedError(served)
       return false
     }
     if (this.#parts.selfFencing.isIsolated) {
-      search.refusal ??= new CacheError(
+      search.firstSkipError ??= new CacheError(
         'UNAVAILABLE',
         'this node has lost contact with the cluster: use another node',
       )
@@ -223,24 +233,32 @@ export class Searches {
       requireWritable(this.#parts, served.replica, search.request.region, search.request.durability)
       return true
     } catch (error) {
-      search.refusal ??= toCacheError(error)
+      search.firstSkipError ??= toCacheError(error)
       return false
     }
   }
 }
 
 /** Whether the search has finished any partition, including those that needed no visit. */
-function hasSearched({ partitions, visits, next, refused }: Search): boolean {
-  return (partitions?.all.length ?? 0) > visits.length - next + refused.length
+function hasFinishedAnyPartition({
+  partitions,
+  partitionsToVisit,
+  nextIndex,
+  skippedPartitions,
+}: Search): boolean {
+  return (partitions?.all.length ?? 0) > partitionsToVisit.length - nextIndex + skippedPartitions.length
 }
 
-function searchedOf({ visits, next, refused }: Search, partitions: ServedPartitions): ServedPartitions {
-  if (next === visits.length && refused.length === 0) return partitions
-  const leftOut = new Set([...refused, ...visits.slice(next)])
-  return partitions.filter((one) => !leftOut.has(one))
+function finishedPartitions(
+  { partitionsToVisit, nextIndex, skippedPartitions }: Search,
+  partitions: ServedPartitions,
+): ServedPartitions {
+  if (nextIndex === partitionsToVisit.length && skippedPartitions.length === 0) return partitions
+  const leftOut = new Set([...skippedPartitions, ...partitionsToVisit.slice(nextIndex)])
+  return partitions.filter((candidate) => !leftOut.has(candidate))
 }
 
-function notServed({ partition, partitionEpoch }: AskedPartition): CacheError {
+function notServedError({ partition, partitionEpoch }: AskedPartition): CacheError {
   return new CacheError(
     'NOT_PRIMARY',
     `this node does not serve partition ${partition} under epoch ${partitionEpoch}`,

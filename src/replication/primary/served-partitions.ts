@@ -1,10 +1,10 @@
 /**
- * The partitions of a search (a request that visits many partitions) that this node served under the epochs which the
- * client named. Searches that name the same partitions and epochs share one instance.
+ * A search is a request that visits many partitions, each named by the client with its epoch. This class lists those
+ * that this node served as primary in that epoch. Searches that name the same partitions share one instance.
  *
- * Hundreds of partitions have only a few different in-sync sets. Partitions with the same `Replica.standing` agree on
- * whether they can take a write, and on whether a quorum has confirmed their primary. So a search checks only one
- * *sample* of each standing. The samples are chosen again after any replica has changed.
+ * A search must check that each partition can take a write, and that a quorum has confirmed its primary. The result is
+ * the same for all partitions with the same *standing* (`Replica.standing`), a summary of the replica's state and its
+ * in-sync set. Hundreds of partitions have only a few standings, so a search checks one *sample* partition of each.
  */
 
 import { type AskedPartition, CoveredList } from '../../wire/searches.ts'
@@ -24,22 +24,23 @@ export class ServedPartitions {
   readonly #byNumber = new Map<number, ServedPartition>()
   #samples: readonly ServedPartition[] = []
   /** The value of the change counter `ReplicaTable.standings` when the samples were chosen. */
-  #standings = -1
-  #covered: CoveredList | undefined
+  #sampledAtChangeCount = -1
+  #answerEncoder: CoveredList | undefined
 
   constructor(all: readonly ServedPartition[], replicas: ReplicaTable) {
     this.all = all
     this.numbers = Int32Array.from(all, ({ partition }) => partition)
     this.#replicas = replicas
-    for (const one of all) this.#byNumber.set(one.partition, one)
+    for (const served of all) this.#byNumber.set(served.partition, served)
   }
 
   /** One partition of each standing, plus one partition that is no longer served, if there is any. */
   get samples(): readonly ServedPartition[] {
-    if (this.#standings !== this.#replicas.standings) {
-      this.#standings = this.#replicas.standings
+    if (this.#sampledAtChangeCount !== this.#replicas.standings) {
+      this.#sampledAtChangeCount = this.#replicas.standings
       const byStanding = new Map<string | undefined, ServedPartition>()
-      for (const one of this.all) byStanding.set(isServed(one) ? one.replica.standing : undefined, one)
+      for (const served of this.all)
+        byStanding.set(isServed(served) ? served.replica.standing : undefined, served)
       this.#samples = [...byStanding.values()]
     }
     return this.#samples
@@ -49,18 +50,20 @@ export class ServedPartitions {
     return this.#byNumber.get(partition)
   }
 
-  filter(isWanted: (one: ServedPartition) => boolean): ServedPartitions {
+  filter(isWanted: (served: ServedPartition) => boolean): ServedPartitions {
     return new ServedPartitions(this.all.filter(isWanted), this.#replicas)
   }
 
-  /** Encodes the answer of a search that has covered all these partitions, with matches in those of `found`. */
-  encode(found: readonly number[]): Uint8Array {
-    this.#covered ??= new CoveredList(this.all)
-    return this.#covered.encode(found)
+  /**
+   * Encodes the answer of a search that has covered all these partitions, with matches in those of `matchedPartitions`.
+   */
+  encode(matchedPartitions: readonly number[]): Uint8Array {
+    this.#answerEncoder ??= new CoveredList(this.all)
+    return this.#answerEncoder.encode(matchedPartitions)
   }
 }
 
-/** Whether this node still serves the partition under that epoch. */
+/** Whether this node is still primary of the partition, in the epoch that the client named. */
 export function isServed({ replica, partitionEpoch }: ServedPartition): boolean {
   return replica.role === 'primary' && replica.partitionEpoch === partitionEpoch
 }

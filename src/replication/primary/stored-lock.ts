@@ -1,4 +1,4 @@
-/** Reads what the entry of a lock says about its holder. */
+/** A granted lock is stored as a hidden entry. This file decodes the holder and the time to live from that entry. */
 
 import type { Engine, EntryIndex } from '../../engine/engine.ts'
 import { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
@@ -7,7 +7,7 @@ import { type Attempt, type ClientName, readClientName } from '../../wire/locks.
 
 export const NO_NAME: ClientName = { name: '', address: '' }
 
-/** Decodes the entry of a lock. Entries written before feature level 7 lack the client's name, and yield NO_NAME. */
+/** Decodes the entry of a lock. The client's name is empty in entries that were written before feature level 7. */
 export function attemptOf(
   engine: Engine,
   entry: EntryIndex,

@@ -30,23 +30,21 @@ export interface TagRequest extends SearchRequest {
   readonly staleMs: number
   /** The keys that the caller may delete, or undefined if it may delete all keys. */
   readonly scopes: readonly StampScope[] | undefined
-  /**
-   * Throws a CacheError if the caller may not delete the entry. It is undefined if the caller may delete all entries.
-   */
+  /** Throws a CacheError if the caller may not delete the entry. Callers that may delete all entries need no check. */
   readonly require: ((entry: EntryIndex) => void) | undefined
   /** The log record that has announced this invalidation to other sites, if the region has any. */
   readonly announcement: Announcement | undefined
 }
 
 /** The most records that one visit of a partition logs before it lets other work run. */
-const MATCHES_PER_VISIT = 8
-/** With more tags, the partitions are not preselected by their filters, because that would block the event loop. */
+const RECORDS_PER_VISIT = 8
+/** Above this number of tags, all partitions are visited, because testing their filters at once would take too long. */
 const FILTERED_TAGS_MAX = 32
 
 export class TagInvalidator {
   readonly #parts: TagInvalidatorParts
   readonly #searches: Searches
-  /** False only in tests that break the rule. */
+  /** False only in tests that break the rule that stale entries are invalidated too. */
   readonly #findsStale: boolean
 
   constructor(parts: TagInvalidatorParts) {
@@ -58,9 +56,9 @@ export class TagInvalidator {
   /** @throws CacheError OVERLOADED */
   invalidate(request: TagRequest): void {
     const { engine } = this.#parts
-    const hashes = request.tags.map((tag) => engine.hashTag(request.region.regionId, tag, 0, tag.length))
-    this.#searches.add(request, this.#visitor(request, hashes), (partitions) =>
-      this.#begin(request, hashes, partitions),
+    const tagHashes = request.tags.map((tag) => engine.hashTag(request.region.regionId, tag, 0, tag.length))
+    this.#searches.add(request, this.#createVisit(request, tagHashes), (partitions) =>
+      this.#stampAndSelectPartitions(request, tagHashes, partitions),
     )
   }
 
@@ -69,52 +67,52 @@ export class TagInvalidator {
   }
 
   /** Gives the tags their invalidation stamp, and returns the partitions that may need a log record. */
-  #begin(
+  #stampAndSelectPartitions(
     request: TagRequest,
-    hashes: readonly number[],
+    tagHashes: readonly number[],
     { all, numbers }: ServedPartitions,
   ): readonly ServedPartition[] {
     const { engine, clock, curves } = this.#parts
-    engine.invalidationStamps.stampTags(hashes, request.staleMs, clock.monotonicMs(), request.scopes)
-    for (const hash of hashes) curves.invalidated(request.region.regionId, hash)
+    engine.invalidationStamps.stampTags(tagHashes, request.staleMs, clock.monotonicMs(), request.scopes)
+    for (const hash of tagHashes) curves.invalidated(request.region.regionId, hash)
     request.outcome.applied = true
     if (request.outcome.invalidationStamp !== undefined)
       request.outcome.invalidationStamp = engine.invalidationStamps.highest
-    if (request.announcement !== undefined || hashes.length > FILTERED_TAGS_MAX) return all
-    return engine.tags.select(numbers, hashes).map((at) => all[at] as ServedPartition)
+    if (request.announcement !== undefined || tagHashes.length > FILTERED_TAGS_MAX) return all
+    return engine.tags.select(numbers, tagHashes).map((index) => all[index] as ServedPartition)
   }
 
-  #visitor(request: TagRequest, hashes: readonly number[]): Visit {
+  #createVisit(request: TagRequest, tagHashes: readonly number[]): Visit {
     const { engine, tagSweeps } = this.#parts
     const { tags } = request
-    let [visited, next, isFound] = [-1, 0, false]
+    let [currentPartition, next, hasLogged] = [-1, 0, false]
     return (replica) => {
-      if (replica.partition !== visited) {
-        visited = replica.partition
+      if (replica.partition !== currentPartition) {
+        currentPartition = replica.partition
         next = 0
-        isFound = false
+        hasLogged = false
       }
       const isSentToSites = this.#wasCopiedSinceAnnouncement(replica, request)
-      for (let matches = 0; next < tags.length; next++) {
+      for (let recordCount = 0; next < tags.length; next++) {
         const tag = tags[next] as Uint8Array
-        const mayMatch = engine.tags.mayHave(visited, hashes[next] as number)
-        const isIndexMissing = mayMatch && !engine.tags.awaitIndex(visited)
+        const mayMatch = engine.tags.mayHave(currentPartition, tagHashes[next] as number)
+        const isIndexMissing = mayMatch && !engine.tags.awaitIndex(currentPartition)
         // A new primary that is still building its tag index logs the invalidation without looking for entries. It has
         // to wait for the index only if the caller's permission must be checked for each entry.
         if (isIndexMissing && request.require !== undefined) return 'again'
-        const isMatch = isIndexMissing || (mayMatch && this.#matches(replica, request, tag))
+        const isMatch = isIndexMissing || (mayMatch && this.#mayHaveTaggedEntry(replica, request, tag))
         if (!isMatch && !isSentToSites) continue
-        if (matches++ === MATCHES_PER_VISIT || !tagSweeps.makeRoom(replica)) return 'again'
-        this.#log(replica, request, tag, isSentToSites)
-        isFound = true
+        if (recordCount++ === RECORDS_PER_VISIT || !tagSweeps.makeRoom(replica)) return 'again'
+        this.#logInvalidation(replica, request, tag, isSentToSites)
+        hasLogged = true
       }
-      return isFound ? 'found' : 'none'
+      return hasLogged ? 'found' : 'none'
     }
   }
 
   /**
-   * Whether entries were copied to other sites since the announcement. Those sites take the copies for newer than the
-   * invalidation, so it has to be sent to them again from this partition (X12).
+   * Whether entries were copied to other sites after this invalidation was announced to them. Those sites would treat
+   * the copies as newer than the invalidation, so this partition must send the invalidation again (X12).
    */
   #wasCopiedSinceAnnouncement(replica: Replica, { region, announcement }: TagRequest): boolean {
     if (announcement === undefined) return false
@@ -126,7 +124,7 @@ export class TagInvalidator {
    * Whether an entry may carry the tag. Stale and hidden entries count, because this invalidation may end them sooner.
    * @throws CacheError if `require` refuses an entry
    */
-  #matches(replica: Replica, { region, require }: TagRequest, tag: Uint8Array): boolean {
+  #mayHaveTaggedEntry(replica: Replica, { region, require }: TagRequest, tag: Uint8Array): boolean {
     const { engine, log } = this.#parts
     const { entries, next } =
       require === undefined
@@ -140,10 +138,15 @@ export class TagInvalidator {
     return entries.some((entry) => this.#findsStale || engine.isFresh(entry, nowMs))
   }
 
-  #log(replica: Replica, { region, staleMs }: TagRequest, tag: Uint8Array, isSentToSites: boolean): void {
+  #logInvalidation(
+    replica: Replica,
+    { region, staleMs }: TagRequest,
+    tag: Uint8Array,
+    isSentToSites: boolean,
+  ): void {
     const { log, shipping, tagSweeps } = this.#parts
     const nowMs = log.timeMs(replica)
-    const settled = tagSweeps.settled(replica)
+    const sweptSequence = tagSweeps.settled(replica)
     log.effect.clear()
     if (isSentToSites) log.notes.own(log.effect, replica.partition, region.regionId, 'tag')
     writeInvalidation(
@@ -154,7 +157,7 @@ export class TagInvalidator {
       tag,
       nowMs,
       staleMs,
-      settled,
+      sweptSequence,
     )
     shipping.append(replica, undefined, nowMs, undefined)
     tagSweeps.begin(replica)

@@ -1,6 +1,7 @@
 /**
- * Removes the entries of invalidated tags. The invalidation has hidden them already; this frees their memory, in steps.
- * It works slowly while clients are active, because each removal takes CPU time on every replica of the entry.
+ * Invalidating a tag only hides its entries. A *sweep* then removes them in steps to free their memory, and until then
+ * the invalidation is *pending*. Sweeps are slow while clients are active, because each removal takes CPU time on every
+ * replica of the entry.
  *
  * Each removal is logged, so that all replicas remove the same entries (R11). An entry with a grace period remains as a
  * stale entry, and its expiry is set to the end of that period.
@@ -35,23 +36,21 @@ const DELAY_MS = 1000
  */
 const RAMP_UP_MS = 4000
 const STEP_MS = 10
-/**
- * A step removes STEP_ENTRIES entries while clients are active, and STEP_ENTRIES_MAX if they are not or it is urgent.
- */
+/** A step removes STEP_ENTRIES entries, or STEP_ENTRIES_MAX if clients are idle or the removal is urgent. */
 const STEP_ENTRIES = 50
 const STEP_ENTRIES_MAX = 500
-/** With more pending invalidations in a partition, removal is urgent, because new ones are held up at PENDING_MAX. */
-const PENDING_HIGH = PENDING_MAX / 4
+/** Above this number of pending invalidations, sweeping is urgent, because a partition accepts only PENDING_MAX. */
+const URGENT_PENDING_COUNT = PENDING_MAX / 4
 /** Examining this number of entries takes about as long as removing one entry. */
-const LOOKS_PER_REMOVAL = 16
+const SCANS_PER_REMOVAL = 16
 
 /** The progress of removing the entries of the tags that one operation invalidated. */
 interface Sweep {
   readonly replica: Replica
   readonly sequence: number
-  /** The tags whose entries are not all listed yet. The listing of the first tag continues at `from`. */
+  /** The tags whose entries are not all listed yet. The listing of the first tag continues at `cursor`. */
   readonly tags: PendingInvalidation[]
-  from: number
+  cursor: number
   /** The entries that were listed and still have to be removed. */
   readonly entries: EntryIndex[]
 }
@@ -59,24 +58,24 @@ interface Sweep {
 export class TagSweeps {
   readonly #parts: TagSweepsParts
   /** Partitions with invalidations whose entries are not removed yet. */
-  readonly #due = new Set<Replica>()
-  readonly #steps: SleepingTimer
-  #sweep: Sweep | undefined
-  /** The monotonic time since which `#due` has not been empty. */
-  #dueSinceMs = 0
+  readonly #replicasToSweep = new Set<Replica>()
+  readonly #stepTimer: SleepingTimer
+  #currentSweep: Sweep | undefined
+  /** The monotonic time since which `#replicasToSweep` has not been empty. */
+  #busySinceMs = 0
   #isUrgent = false
 
   constructor(parts: TagSweepsParts) {
     this.#parts = parts
-    this.#steps = onDemand(parts.scheduler, STEP_MS, () => this.#step())
+    this.#stepTimer = onDemand(parts.scheduler, STEP_MS, () => this.#step())
   }
 
   /** @throws CacheError OVERLOADED while too many invalidated entries wait for their removal */
-  admit(replica: Replica, tags: number): void {
+  admit(replica: Replica, tagCount: number): void {
     const pending = this.#parts.engine.tags.invalidations(replica.partition)?.pending.length ?? 0
-    if (pending > PENDING_HIGH) this.#isUrgent = true
-    if (pending === 0 || pending + tags <= PENDING_MAX) return
-    this.#add(replica)
+    if (pending > URGENT_PENDING_COUNT) this.#isUrgent = true
+    if (pending === 0 || pending + tagCount <= PENDING_MAX) return
+    this.#enqueue(replica)
     throw new CacheError(
       'OVERLOADED',
       `the entries of ${pending} invalidated tags are still being removed: try again in a moment`,
@@ -86,10 +85,10 @@ export class TagSweeps {
   /** Whether another invalidation may be logged. If not, this removes some entries of earlier invalidations. */
   makeRoom(replica: Replica): boolean {
     const pending = this.#parts.engine.tags.invalidations(replica.partition)?.pending.length ?? 0
-    if (pending > PENDING_HIGH) this.#isUrgent = true
+    if (pending > URGENT_PENDING_COUNT) this.#isUrgent = true
     if (pending < PENDING_MAX) return true
-    if (this.#sweep?.replica !== replica) this.#sweep = this.#oldest(replica)
-    this.#run(STEP_ENTRIES_MAX)
+    if (this.#currentSweep?.replica !== replica) this.#currentSweep = this.#oldestSweep(replica)
+    this.#removeEntries(STEP_ENTRIES_MAX)
     return false
   }
 
@@ -99,108 +98,110 @@ export class TagSweeps {
     return oldest === undefined ? replica.lastSequence : oldest.sequence - 1
   }
 
-  /** A tag was invalidated: removes its entries at once if they are few, otherwise later. */
+  /** Starts the sweep of an invalidation that was just logged. If it has few entries, they are removed at once. */
   begin(replica: Replica): void {
-    const sweep = this.#due.has(replica) ? undefined : this.#oldest(replica)
-    for (let left = sweep?.tags.length ?? 0; sweep !== undefined && left > 0 && sweep.from === 0; left--)
-      if (sweep.entries.length <= IMMEDIATE_ENTRIES_MAX) this.#list(sweep, IMMEDIATE_ENTRIES_MAX + 1)
+    const sweep = this.#replicasToSweep.has(replica) ? undefined : this.#oldestSweep(replica)
+    for (let left = sweep?.tags.length ?? 0; sweep !== undefined && left > 0 && sweep.cursor === 0; left--)
+      if (sweep.entries.length <= IMMEDIATE_ENTRIES_MAX) this.#listPage(sweep, IMMEDIATE_ENTRIES_MAX + 1)
     if (sweep?.tags.length === 0 && sweep.entries.length <= IMMEDIATE_ENTRIES_MAX) {
       for (const entry of sweep.entries) this.#removeOrExpire(replica, entry)
       this.#parts.engine.tags.invalidations(replica.partition)?.settle(sweep.sequence)
       if (this.settled(replica) === replica.lastSequence) return
     }
-    this.#add(replica)
-    this.#steps.wake()
+    this.#enqueue(replica)
+    this.#stepTimer.wake()
   }
 
   /** Schedules all partitions with pending invalidations, which a former primary may have left unfinished. */
   tick(): void {
     const { engine, replicas } = this.#parts
     for (const replica of replicas.primaries)
-      if ((engine.tags.invalidations(replica.partition)?.pending.length ?? 0) > 0) this.#add(replica)
-    if (this.#due.size > 0) this.#steps.wake()
+      if ((engine.tags.invalidations(replica.partition)?.pending.length ?? 0) > 0) this.#enqueue(replica)
+    if (this.#replicasToSweep.size > 0) this.#stepTimer.wake()
   }
 
   close(): void {
-    this.#steps.cancel()
+    this.#stepTimer.cancel()
   }
 
-  #add(replica: Replica): void {
-    if (this.#due.size === 0) this.#dueSinceMs = this.#parts.clock.monotonicMs()
-    this.#due.add(replica)
+  #enqueue(replica: Replica): void {
+    if (this.#replicasToSweep.size === 0) this.#busySinceMs = this.#parts.clock.monotonicMs()
+    this.#replicasToSweep.add(replica)
   }
 
   /** @returns whether there may be more to do */
   #step(): boolean {
     const { clock, pace, memory } = this.#parts
     if (pace.isShared && !this.#isUrgent && memory.level === 'normal') {
-      const growth = Math.min(1, (clock.monotonicMs() - this.#dueSinceMs - DELAY_MS) / RAMP_UP_MS)
-      if (growth > 0) this.#run(Math.ceil(growth * STEP_ENTRIES))
-    } else this.#run(STEP_ENTRIES_MAX)
-    if (this.#due.size === 0) this.#isUrgent = false
-    return this.#due.size > 0
+      const rampUpShare = Math.min(1, (clock.monotonicMs() - this.#busySinceMs - DELAY_MS) / RAMP_UP_MS)
+      if (rampUpShare > 0) this.#removeEntries(Math.ceil(rampUpShare * STEP_ENTRIES))
+    } else this.#removeEntries(STEP_ENTRIES_MAX)
+    if (this.#replicasToSweep.size === 0) this.#isUrgent = false
+    return this.#replicasToSweep.size > 0
   }
 
   /** Removes at most `limit` entries. */
-  #run(limit: number): void {
+  #removeEntries(limit: number): void {
     let left = limit
     while (left > 0) {
-      const sweep = this.#sweep ?? this.#next()
+      const sweep = this.#currentSweep ?? this.#nextSweep()
       if (sweep === undefined) break
-      this.#sweep = sweep
+      this.#currentSweep = sweep
       if (!this.#maySweep(sweep.replica)) {
-        this.#due.delete(sweep.replica)
-        this.#sweep = undefined
+        this.#replicasToSweep.delete(sweep.replica)
+        this.#currentSweep = undefined
         continue
       }
       while (left > 0 && sweep.entries.length + sweep.tags.length > 0) {
         const entry = sweep.entries.pop()
-        if (entry === undefined) left -= this.#list(sweep) / LOOKS_PER_REMOVAL
+        if (entry === undefined) left -= this.#listPage(sweep) / SCANS_PER_REMOVAL
         else if (this.#removeOrExpire(sweep.replica, entry)) left--
       }
       if (sweep.entries.length + sweep.tags.length > 0) break
       this.#parts.engine.tags.invalidations(sweep.replica.partition)?.settle(sweep.sequence)
-      this.#sweep = undefined
+      this.#currentSweep = undefined
     }
   }
 
-  #next(): Sweep | undefined {
-    for (const replica of this.#due) {
+  #nextSweep(): Sweep | undefined {
+    for (const replica of this.#replicasToSweep) {
       // The partition may have left this node since.
-      const sweep = this.#parts.engine.hasPartition(replica.partition) ? this.#oldest(replica) : undefined
+      const sweep = this.#parts.engine.hasPartition(replica.partition)
+        ? this.#oldestSweep(replica)
+        : undefined
       if (sweep !== undefined) return sweep
-      this.#due.delete(replica)
+      this.#replicasToSweep.delete(replica)
     }
     return undefined
   }
 
   /** The sweep for the oldest pending invalidations. */
-  #oldest(replica: Replica): Sweep | undefined {
+  #oldestSweep(replica: Replica): Sweep | undefined {
     const pending = this.#parts.engine.tags.invalidations(replica.partition)?.pending ?? []
     const sequence = pending[0]?.sequence
     if (sequence === undefined || !this.#maySweep(replica)) return undefined
     return {
       replica,
       sequence,
-      tags: pending.filter((one) => one.sequence === sequence),
-      from: 0,
+      tags: pending.filter((invalidation) => invalidation.sequence === sequence),
+      cursor: 0,
       entries: [],
     }
   }
 
   /** Lists one page of entries. @returns how many entries it has looked at */
-  #list(sweep: Sweep, limit?: number): number {
+  #listPage(sweep: Sweep, limit?: number): number {
     const { regionId, tag } = sweep.tags[0] as PendingInvalidation
     const { entries, next, work } = this.#parts.engine.tags.page(
       sweep.replica.partition,
       regionId,
       tag,
-      sweep.from,
+      sweep.cursor,
       limit,
     )
     sweep.entries.push(...entries)
     if (next === undefined) sweep.tags.shift()
-    sweep.from = next ?? 0
+    sweep.cursor = next ?? 0
     return work
   }
 

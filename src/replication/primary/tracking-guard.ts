@@ -1,12 +1,10 @@
 /**
- * Stops tracking keys for near caches in partitions whose lease has ended (docs/internals/replication.md, "Near
- * caches").
+ * A primary tracks the keys that clients hold in their near caches, and notifies them of changes
+ * (docs/internals/replication.md, "Near caches"). Each response implies that the client has missed no notification.
  *
- * Each response to a client with a near cache implies that the client has been notified of every change. This node can
- * promise that only while its lease rules out another primary. So it gives up the tracked keys of all other partitions
- * before the response is sent (R72).
- *
- * The leases are checked together when the earliest of them may have ended, which is about once a second.
+ * This node can promise that only while its lease on a partition rules out another primary. So before a response is
+ * sent, it stops tracking the keys of partitions whose lease has ended (R72). All leases are checked together when the
+ * earliest may have ended, which is about once a second.
  */
 
 import type { Clock } from '../../kernel/clock.ts'
@@ -25,24 +23,28 @@ export interface TrackingGuardParts {
 
 export class TrackingGuard {
   readonly #parts: TrackingGuardParts
-  /** False only in tests that break the rule. */
+  /** False only in tests that break the rule that tracking needs a lease. */
   readonly #requiresLease: boolean
   /** The monotonic time until which all checked leases are valid. */
   #leasedUntilMs = Number.NEGATIVE_INFINITY
   /** The value of `tracker.begun` at the last check. It changes when tracking begins in another partition. */
-  #begunAtLastCheck = 0
+  #trackingStartsAtLastCheck = 0
 
   constructor(parts: TrackingGuardParts) {
     this.#parts = parts
     this.#requiresLease = keeps(parts.brokenRules, 'near-needs-lease')
   }
 
-  /** Gives up the partitions without a lease. Call it before each response to a client with a near cache. */
+  /** Stops tracking in partitions without a lease. Call it before each response to a client with a near cache. */
   checkLeases(): void {
     const { clock, tracker, replicas, reads } = this.#parts
     if (tracker.partitions.size === 0 || !this.#requiresLease) return
     const nowMs = clock.monotonicMs()
-    if (nowMs < this.#leasedUntilMs && this.#begunAtLastCheck === tracker.begun && !reads.wasSuspended())
+    if (
+      nowMs < this.#leasedUntilMs &&
+      this.#trackingStartsAtLastCheck === tracker.begun &&
+      !reads.wasSuspended()
+    )
       return
     this.#leasedUntilMs = Number.POSITIVE_INFINITY
     for (const partition of tracker.partitions) {
@@ -51,6 +53,6 @@ export class TrackingGuard {
       if (untilMs <= nowMs) tracker.left(partition)
       else this.#leasedUntilMs = Math.min(this.#leasedUntilMs, untilMs)
     }
-    this.#begunAtLastCheck = tracker.begun
+    this.#trackingStartsAtLastCheck = tracker.begun
   }
 }

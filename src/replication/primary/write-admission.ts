@@ -8,7 +8,10 @@ import type { LogShipping } from '../followers/log-shipping.ts'
 import type { SelfFencing } from '../state/cluster/self-fencing.ts'
 import type { Replica } from '../state/replicas/replica.ts'
 
-/** @throws CacheError UNAVAILABLE, NOT_ENOUGH_REPLICAS */
+/**
+ * Checks that the partition accepts writes now, and that enough replicas are reachable for the durability.
+ * @throws CacheError UNAVAILABLE, NOT_ENOUGH_REPLICAS
+ */
 export function requireWritable(
   { selfFencing, shipping }: { readonly selfFencing: SelfFencing; readonly shipping: LogShipping },
   replica: Replica,
@@ -58,13 +61,13 @@ export function requireStore({ name, write }: RegionRecord): void {
  * @param code the DurabilityCode of the operation
  */
 export function durabilityOf(code: number, region: RegionRecord): Durability {
-  const durability = givenDurability(code, region)
+  const durability = requestedDurability(code, region)
   return durability === 'one' && (region.coherent === true || region.write !== undefined)
     ? 'quorum'
     : durability
 }
 
-function givenDurability(code: number, region: RegionRecord): Durability {
+function requestedDurability(code: number, region: RegionRecord): Durability {
   switch (code) {
     case DurabilityCode.one:
       return 'one'

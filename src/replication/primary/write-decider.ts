@@ -77,8 +77,8 @@ export class WriteDecider {
   readonly #log: ReplicationLog
   /** The next two flags are false only in tests that break their rules. */
   readonly #rewriteKeepsStamp: boolean
-  readonly #recordBarsLoads: boolean
-  readonly #value: ByteWriter = new ByteWriter(64)
+  readonly #pendingWriteBlocksLoads: boolean
+  readonly #scratch: ByteWriter = new ByteWriter(64)
   readonly #valueReader: ByteReader = new ByteReader(new Uint8Array(0))
   readonly #fields: { -readonly [K in keyof SetFields]: SetFields[K] } = {
     codec: 0,
@@ -96,7 +96,7 @@ export class WriteDecider {
     this.#parts = parts
     this.#log = parts.log
     this.#rewriteKeepsStamp = keeps(parts.brokenRules, 'rewrite-keeps-stamp')
-    this.#recordBarsLoads = keeps(parts.brokenRules, 'record-bars-loads')
+    this.#pendingWriteBlocksLoads = keeps(parts.brokenRules, 'record-bars-loads')
   }
 
   /** Logs the effect of the write, if any, and fills in its outcome. @throws CacheError if the write is refused */
@@ -112,16 +112,16 @@ export class WriteDecider {
       return
     }
     const hash = engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd)
-    const found = engine.find(replica.partition, op.regionId, hash, body, op.keyStart, op.keyEnd)
-    const freshness = found === NO_ENTRY ? Freshness.gone : engine.freshness(found, nowMs)
+    const storedEntry = engine.find(replica.partition, op.regionId, hash, body, op.keyStart, op.keyEnd)
+    const freshness = storedEntry === NO_ENTRY ? Freshness.gone : engine.freshness(storedEntry, nowMs)
     // Atomic groups and imports check the roles for each of their keys themselves.
-    const isOwnKey = op.opcode !== Opcode.atomic && op.opcode !== Opcode.importUploaded
-    if (isOwnKey && isReservedForOthers(engine, found, op.roles, nowMs)) {
+    const hasSingleKey = op.opcode !== Opcode.atomic && op.opcode !== Opcode.importUploaded
+    if (hasSingleKey && isReservedForOthers(engine, storedEntry, op.roles, nowMs)) {
       if (specOf(op.opcode).creates) throw reservedForOthers('this key holds an entry that is')
       this.#answerAbsent(replica, outcome)
       return
     }
-    const entry = freshness === Freshness.fresh ? found : undefined
+    const entry = freshness === Freshness.fresh ? storedEntry : undefined
     switch (op.opcode) {
       case Opcode.fill:
       case Opcode.fillUploaded:
@@ -140,12 +140,12 @@ export class WriteDecider {
         return
       case Opcode.rewrite:
       case Opcode.rewriteUploaded:
-        if (freshness === Freshness.gone || !this.#conditionHolds(op, found))
+        if (freshness === Freshness.gone || !this.#conditionHolds(op, storedEntry))
           this.#answerAbsent(replica, outcome)
-        else this.#store(write, this.#rewritten(found, op.codec), undefined)
+        else this.#logSet(write, this.#fieldsForRewrite(storedEntry, op.codec), undefined)
         return
       case Opcode.delete:
-        if (op.beforeStamp >= 0 && this.#sparesEntry(op, found, freshness)) {
+        if (op.beforeStamp >= 0 && this.#mustSkipDelete(op, storedEntry, freshness)) {
           this.#answerAbsent(replica, outcome)
           return
         }
@@ -156,8 +156,8 @@ export class WriteDecider {
         // Loads of the key are cancelled even if no entry exists, because their values may predate this delete (R49).
         this.#parts.fillLeases.written(replica.partition, hash)
         this.#parts.curves.deleted(op.regionId, hash)
-        if (freshness === Freshness.gone) this.#deleteNothing(write)
-        else this.#delete(write, found, freshness)
+        if (freshness === Freshness.gone) this.#deleteAbsentKey(write)
+        else this.#delete(write, storedEntry, freshness)
         return
       case Opcode.expire:
       case Opcode.touch:
@@ -168,7 +168,7 @@ export class WriteDecider {
         this.#increment(write, entry)
         return
       case Opcode.atomic:
-        this.#atomic(write)
+        this.#decideAtomicGroup(write)
         return
       case Opcode.store:
       case Opcode.storeUploaded:
@@ -185,7 +185,7 @@ export class WriteDecider {
       case Opcode.settle:
       case Opcode.settleRow:
         requireStore(write.region)
-        this.#parts.pendingWrites.settle(write, hash, found)
+        this.#parts.pendingWrites.settle(write, hash, storedEntry)
         return
       default:
         if (specOf(op.opcode).result !== 'answer')
@@ -202,7 +202,7 @@ export class WriteDecider {
     const { engine, fillLeases } = this.#parts
     const isPending = region.write !== undefined && findRecord(engine, partition, op, body) !== NO_ENTRY
     return (
-      !(isPending && this.#recordBarsLoads) &&
+      !(isPending && this.#pendingWriteBlocksLoads) &&
       fillLeases.mayFill(partition, hash, op.token, tagViews(op, body))
     )
   }
@@ -213,7 +213,7 @@ export class WriteDecider {
     return current === undefined || isSupported(current, 'grace')
   }
 
-  #rewritten(entry: EntryIndex, codec: number): SetFields {
+  #fieldsForRewrite(entry: EntryIndex, codec: number): SetFields {
     const { engine } = this.#parts
     const fields = rewrittenFields(engine, entry, codec)
     return this.#rewriteKeepsStamp ? fields : { ...fields, stamp: engine.invalidationStamps.highest }
@@ -229,7 +229,7 @@ export class WriteDecider {
     entry: EntryIndex | undefined,
     outcome: Outcome,
   ): void {
-    const w = this.#value
+    const w = this.#scratch
     w.clear()
     writeCurrent(this.#parts.engine, entry, w, op.clientVersion)
     outcome.status = Status.conditionFailed
@@ -238,15 +238,15 @@ export class WriteDecider {
   }
 
   /**
-   * Whether a delete with `beforeStamp` leaves the key alone. A client sends such a delete in place of a write that its
-   * own later invalidation has overtaken. It must neither remove nor reveal an entry that was written afterwards
-   * (R158).
+   * Whether a delete with `beforeStamp` must leave the key alone. If a client's tag invalidation overtakes its earlier
+   * write, the client sends this delete in place of the write. The delete must neither remove nor reveal an entry that
+   * was written after the invalidation, whose Lamport timestamp is `beforeStamp` (R158).
    */
-  #sparesEntry(op: Operation, found: EntryIndex, freshness: Freshness): boolean {
-    const namesEntry = op.condition !== ConditionCode.none
-    if (freshness === Freshness.gone) return namesEntry && op.beforeStamp === 0
-    if (this.#parts.engine.stamp(found) < op.beforeStamp) return false
-    return !namesEntry || !this.#conditionHolds(op, freshness === Freshness.fresh ? found : undefined)
+  #mustSkipDelete(op: Operation, storedEntry: EntryIndex, freshness: Freshness): boolean {
+    const hasCondition = op.condition !== ConditionCode.none
+    if (freshness === Freshness.gone) return hasCondition && op.beforeStamp === 0
+    if (this.#parts.engine.stamp(storedEntry) < op.beforeStamp) return false
+    return !hasCondition || !this.#conditionHolds(op, freshness === Freshness.fresh ? storedEntry : undefined)
   }
 
   /** Answers that there is no such entry. That reveals state, so the answer waits until the log so far is committed. */
@@ -255,7 +255,7 @@ export class WriteDecider {
     outcome.shows(replica.lastSequence)
   }
 
-  #set(write: Write, replaced: EntryIndex | undefined): void {
+  #set(write: Write, replacedEntry: EntryIndex | undefined): void {
     const { replica, region, op, body, nowMs } = write
     const fields = this.#fields
     const { engine, fillLeases } = this.#parts
@@ -267,18 +267,18 @@ export class WriteDecider {
     fields.stamp = load?.stamp ?? stampOf(engine, op, body)
     fields.graceMs = isFill(op) && this.#supportsGrace() ? op.graceMs : 0
     if (!keepsExpiry(op)) fields.expiresAtMs = expiryOf(ttlOf(write), fields.graceMs, nowMs)
-    else if (replaced === undefined) fields.expiresAtMs = 0
-    else fields.expiresAtMs = freshUntilMs(engine.expiresAtMs(replaced), engine.graceMs(replaced))
+    else if (replacedEntry === undefined) fields.expiresAtMs = 0
+    else fields.expiresAtMs = freshUntilMs(engine.expiresAtMs(replacedEntry), engine.graceMs(replacedEntry))
     fields.tagCount = op.tagCount
     fields.tags = body
     fields.tagsStart = op.tagsStart
     fields.tagsEnd = op.tagsEnd
     const tagsSeen =
       isLoad && region.sites !== undefined ? fillLeases.tagsSeen(replica.partition, hash) : undefined
-    this.#store(write, fields, isLoad ? 'load' : 'set', tagsSeen)
+    this.#logSet(write, fields, isLoad ? 'load' : 'set', tagsSeen)
   }
 
-  /** Begins the effect of a write with its note for other sites. Without a `kind`, the write is not sent to them. */
+  /** Starts a new effect with the metadata that other sites need. Without a `kind`, the write is not sent to them. */
   #beginEffect(
     { replica, region }: Write,
     kind: ChangeKind | undefined,
@@ -292,7 +292,7 @@ export class WriteDecider {
   }
 
   /** Logs a set of the request's value. */
-  #store(write: Write, fields: SetFields, kind: ChangeKind | undefined, tagsSeen?: readonly Cursor[]): void {
+  #logSet(write: Write, fields: SetFields, kind: ChangeKind | undefined, tagsSeen?: readonly Cursor[]): void {
     const { replica, region, op, body, staged, id, outcome, nowMs } = write
     const valueBytes = staged === undefined ? op.valueEnd - op.valueStart : staged.value.totalBytes
     const budgetBytes = this.#parts.regions.budgetBytes(op.regionId)
@@ -304,7 +304,8 @@ export class WriteDecider {
       )
     }
     const w = this.#beginEffect(write, kind, tagsSeen)
-    // Followers set their clocks by the creation time of a set that has no number. A backdated set therefore gets one.
+    // Followers set their clocks by the creation time of a set, unless it has a numeric result. A loaded value is dated
+    // from the start of its load, so it gets the result 0 to keep those clocks from going back.
     const number = fields.createdAtMs === nowMs ? NO_NUMBER : 0
     writeSetStart(w, id, number, op.regionId, body, op.keyStart, op.keyEnd, fields, staged !== undefined)
     if (staged === undefined) {
@@ -318,7 +319,7 @@ export class WriteDecider {
   }
 
   /** Answers a delete that changes nothing here. It is logged anyway if other sites may hold the key (X1). */
-  #deleteNothing(write: Write): void {
+  #deleteAbsentKey(write: Write): void {
     const { replica, op, body, id, outcome, nowMs } = write
     if (!this.#log.notes.sends(op.regionId) || !keeps(this.#parts.brokenRules, 'site-logs-absent-delete')) {
       this.#answerAbsent(replica, outcome)
@@ -331,16 +332,16 @@ export class WriteDecider {
     this.#parts.shipping.append(replica, outcome, nowMs, undefined)
   }
 
-  #delete(write: Write, found: EntryIndex, freshness: Freshness): void {
+  #delete(write: Write, storedEntry: EntryIndex, freshness: Freshness): void {
     const { replica, op, body, id, outcome, nowMs } = write
     const { engine } = this.#parts
-    const graceMs = op.flags & Flag.stale ? engine.graceMs(found) : 0
+    const graceMs = op.flags & Flag.stale ? engine.graceMs(storedEntry) : 0
     const isStale = freshness === Freshness.stale
     if (isStale) {
       outcome.status = Status.absent
       outcome.number = NO_FRESH_ENTRY
       if (graceMs > 0) {
-        this.#deleteNothing(write)
+        this.#deleteAbsentKey(write)
         return
       }
     }
@@ -353,13 +354,13 @@ export class WriteDecider {
     )
     writeKey(w, op.regionId, body, op.keyStart, op.keyEnd)
     if (graceMs > 0) {
-      const endMs = engine.expiresAtMs(found)
+      const endMs = engine.expiresAtMs(storedEntry)
       w.float64(endMs > 0 ? Math.min(endMs, nowMs + graceMs) : nowMs + graceMs)
     }
     this.#parts.shipping.append(replica, outcome, nowMs, undefined)
   }
 
-  /** Deletes the entry after a load found that its source is gone, so that it is not even served as stale (R132). */
+  /** Deletes the entry after a loader found no value for the key, so that it is not even served as stale (R132). */
   #deleteAfterEmptyLoad({ replica, op, body, id, outcome, nowMs }: Write): void {
     const w = this.#log.effect
     w.clear()
@@ -376,8 +377,8 @@ export class WriteDecider {
       if (op.opcode === Opcode.expire) throw invalidArgument('expire needs a time to live')
       // A touch without a time to live renews the expiry: by the region's time to live, or by the entry's original one.
       const endMs = engine.expiresAtMs(entry)
-      const lifeMs = endMs > 0 ? endMs - engine.graceMs(entry) - engine.createdAtMs(entry) : 0
-      ttlMs = region.ttlMs > 0 ? region.ttlMs : lifeMs
+      const originalTtlMs = endMs > 0 ? endMs - engine.graceMs(entry) - engine.createdAtMs(entry) : 0
+      ttlMs = region.ttlMs > 0 ? region.ttlMs : originalTtlMs
     }
     const w = this.#beginEffect(write, 'expiry')
     writeEffectStart(w, EffectKind.expiry, id, NO_NUMBER)
@@ -406,7 +407,7 @@ export class WriteDecider {
           'the value is not a counter: only a value created by increment() or count() can be incremented, and counters are never encrypted',
         )
       }
-      const value = this.#value
+      const value = this.#scratch
       value.clear()
       engine.copyValue(entry, value)
       sum = this.#valueReader.reset(value.bytes, 0, 8).float64() + op.by
@@ -457,7 +458,7 @@ export class WriteDecider {
         throw reservedForOthers('some of the entries with these tags are')
     }
     tagSweeps.admit(replica, op.tagCount)
-    const settled = tagSweeps.settled(replica)
+    const sweptSequence = tagSweeps.settled(replica)
     const w = this.#log.effect
     w.clear()
     if (op.tagCount > 1) {
@@ -465,11 +466,20 @@ export class WriteDecider {
       w.blob(NO_RESULTS)
       w.varint(op.tagCount)
     }
-    const ownId = op.tagCount > 1 ? undefined : id
+    const effectOperationId = op.tagCount > 1 ? undefined : id
     for (const { start, end } of tagRanges(op, body)) {
       const tag = body.subarray(start, end)
       this.#log.notes.own(w, replica.partition, op.regionId, 'tag')
-      writeInvalidation(w, EffectKind.tagInvalidated, ownId, op.regionId, tag, nowMs, op.graceMs, settled)
+      writeInvalidation(
+        w,
+        EffectKind.tagInvalidated,
+        effectOperationId,
+        op.regionId,
+        tag,
+        nowMs,
+        op.graceMs,
+        sweptSequence,
+      )
     }
     this.#parts.shipping.append(replica, outcome, nowMs, undefined)
     tagSweeps.begin(replica)
@@ -500,12 +510,12 @@ export class WriteDecider {
     this.#parts.expiryAndEviction.makeRoom(replica, op.regionId)
   }
 
-  #atomic(write: Write): void {
+  #decideAtomicGroup(write: Write): void {
     const { replica, op, body, outcome, nowMs } = write
     const { atomic } = this.#parts
     const { partition, partitionEpoch } = replica
     const sequence = replica.lastSequence + 1
-    const failed = atomic.decide(
+    const failedCheckIndex = atomic.decide(
       partition,
       partitionEpoch,
       sequence,
@@ -517,8 +527,8 @@ export class WriteDecider {
     )
     const w = this.#log.effect
     w.clear()
-    if (failed >= 0) {
-      w.varint(failed)
+    if (failedCheckIndex >= 0) {
+      w.varint(failedCheckIndex)
       outcome.status = Status.conditionFailed
       outcome.payload = w.toBytes()
       outcome.shows(replica.lastSequence)

@@ -29,31 +29,38 @@ export class WriteStages {
   }
 
   /**
-   * Sends a large value to the followers. `ready` is called once enough of them hold it for the write to be logged,
+   * Sends a large value to the followers. `onReady` is called once enough of them hold it for the write to be logged,
    * perhaps before this returns. Returns a function that cancels the transfer.
    * @throws CacheError OVERLOADED
    */
   begin(
     replica: Replica,
     value: LargeValue,
-    ready: (staged: StagedValue | undefined, error: CacheError | undefined) => void,
+    onReady: (staged: StagedValue | undefined, error: CacheError | undefined) => void,
   ): () => void {
-    const members = replica.members.filter((one) => one.state !== 'needs-sync').map((one) => one.node)
-    const nodes = this.#isCarried(value, members, replica.quorum - 1) ? [] : members
+    const members = replica.members
+      .filter((member) => member.state !== 'needs-sync')
+      .map((member) => member.node)
+    const recipients = this.#isSentWithRecord(value, members, replica.quorum - 1) ? [] : members
     let stageId = -1
     let synchronousResult: { error: CacheError | undefined } | undefined
     const finish = (error: CacheError | undefined): void => {
       if (error === undefined) {
-        ready({ stageId, value }, undefined)
+        onReady({ stageId, value }, undefined)
         return
       }
       this.#largeValues.end(stageId)
-      ready(undefined, error)
+      onReady(undefined, error)
     }
-    stageId = this.#largeValues.begin(value, nodes, Math.min(replica.quorum - 1, nodes.length), (error) => {
-      if (stageId < 0) synchronousResult = { error }
-      else finish(error)
-    })
+    stageId = this.#largeValues.begin(
+      value,
+      recipients,
+      Math.min(replica.quorum - 1, recipients.length),
+      (error) => {
+        if (stageId < 0) synchronousResult = { error }
+        else finish(error)
+      },
+    )
     if (synchronousResult !== undefined)
       finish((synchronousResult as { error: CacheError | undefined }).error)
     return () => this.#largeValues.end(stageId)
@@ -65,8 +72,8 @@ export class WriteStages {
   }
 
   /** Whether the value is sent with its record: it is of medium size, and `needed` log streams have room for it. */
-  #isCarried(value: LargeValue, members: readonly NodeIndex[], needed: number): boolean {
-    const free = members.filter((node) => this.#shipping.hasRoom(node, value.totalBytes))
-    return this.#log.isMedium(value) && free.length >= needed
+  #isSentWithRecord(value: LargeValue, members: readonly NodeIndex[], needed: number): boolean {
+    const nodesWithRoom = members.filter((node) => this.#shipping.hasRoom(node, value.totalBytes))
+    return this.#log.isMedium(value) && nodesWithRoom.length >= needed
   }
 }

@@ -67,13 +67,14 @@ export interface ImportsParts extends NodeState {
 }
 
 /** A section that is being imported. */
-interface Import {
+interface SectionImport {
   readonly replica: Replica
   readonly link: Link
   readonly origin: SiteMember
   readonly changes: readonly SiteChange[]
   /** The roles of the caller, which decide whether it may replace reserved entries. */
   readonly roles: RoleTags
+  /** The statistics of the imports from the sending site. */
   readonly arrivals: Arrivals
   readonly nowMs: number
   /** The time of the partition minus that of the wall clock. */
@@ -83,11 +84,11 @@ interface Import {
   unseen: UnseenChanges | undefined
   unnamed: UnnamedKeys | undefined
   /** Whether the batch that is being written stores `staged`. */
-  isStaged: boolean
+  batchUsesStagedValue: boolean
 }
 
 /** One change of a section, with the entry that its key has in this site. */
-interface Arrival {
+interface IncomingChange {
   readonly change: SiteChange
   readonly note: Note
   readonly entry: EntryIndex
@@ -115,14 +116,14 @@ export class Imports {
     staged?: StagedValue,
   ): boolean {
     const { links, log, clock } = this.#parts
-    this.#check(replica, link, section)
-    const known = cursorOf(links.cursors(replica.partition, link.region.regionId, false), origin.id)
-    const isGap = isAfter(section.from, known ?? START)
+    this.#validateSection(replica, link, section)
+    const storedCursor = cursorOf(links.cursors(replica.partition, link.region.regionId, false), origin.id)
+    const isGap = isAfter(section.from, storedCursor ?? START)
     if (isGap && !isFirst) return false
     const nowMs = log.timeMs(replica)
     const arrivals = link.arrivals(origin.id)
     const offsetMs = nowMs - Math.floor(clock.wallMs())
-    const run: Import = {
+    const sectionImport: SectionImport = {
       replica,
       link,
       origin,
@@ -134,36 +135,39 @@ export class Imports {
       staged,
       unseen: undefined,
       unnamed: undefined,
-      isStaged: false,
+      batchUsesStagedValue: false,
     }
-    let cursor: Position = known ?? START
-    if (isGap || known === undefined) {
+    let cursor: Position = storedCursor ?? START
+    if (isGap || storedCursor === undefined) {
       cursor = section.from
       // After a switch to a new source, this site may hold entries that the former source never sent to the new one.
-      const isMissing = isGap || link.sites.source !== ''
-      const clears = isMissing && link.sites.onGap === 'clear' && this.#keepsRule('site-gap-clears')
+      const mayLackChanges = isGap || link.sites.source !== ''
+      const clears = mayLackChanges && link.sites.onGap === 'clear' && this.#keepsRule('site-gap-clears')
       if (clears) links.emptying(link, replica.partition, isGap ? 'gap' : 'new-source')
-      this.#log(run, cursor, clears ? [removal('clear', NO_BYTES, cursor)] : [], [])
-      if (known !== undefined) arrivals.gaps++
+      this.#logChanges(sectionImport, cursor, clears ? [removal('clear', NO_BYTES, cursor)] : [], [])
+      if (storedCursor !== undefined) arrivals.gaps++
     }
     const { changes } = section
     for (let from = 0, to = 0; from < changes.length; from = to) {
       const { position } = changes[from] as SiteChange
       while (to < changes.length && !isAfter((changes[to] as SiteChange).position, position)) to++
       if (!isAfter(position, cursor) && this.#keepsRule('site-skips-repeats')) continue
-      this.#log(run, position, changes.slice(from, to), stamps.slice(from, to))
+      this.#logChanges(sectionImport, position, changes.slice(from, to), stamps.slice(from, to))
       arrivals.imported += to - from
       cursor = position
     }
-    if (isAfter(section.to, cursor)) this.#log(run, section.to, [], [])
+    if (isAfter(section.to, cursor)) this.#logChanges(sectionImport, section.to, [], [])
     arrivals.arrived(section.stream, section.asOfMs, isAfter(cursor, section.to), clock.monotonicMs())
     return true
   }
 
-  /** Skips a bounded number of log records that the section had seen, to keep `apply` short. Returns true when done. */
+  /**
+   * Does part of the work of `apply` in advance, so that `apply` does not block the event loop: it skips a bounded
+   * number of local log records that the sender had already seen. Returns true when none are left.
+   */
   prepare(replica: Replica, link: Link, origin: SiteMember, { changes }: Section): boolean {
     const first = changes.find(({ kind }) => !isRemoval(kind))
-    return first === undefined || skipSeen(this.#scan(replica, link, origin, first))
+    return first === undefined || skipSeen(this.#describeScan(replica, link, origin, first))
   }
 
   /**
@@ -173,10 +177,16 @@ export class Imports {
   uploaded({ replica, op, body, staged, outcome }: Write): void {
     const link = this.#parts.links.require(op.regionId)
     const { origin, sections } = decode(IMPORT_REQUEST, body.subarray(op.patternStart, op.patternEnd))
-    const [only] = sections
-    if (only === undefined || sections.length > 1 || only.section.changes.length > 1 || staged === undefined)
+    const [onlySection] = sections
+    if (
+      onlySection === undefined ||
+      sections.length > 1 ||
+      onlySection.section.changes.length > 1 ||
+      staged === undefined
+    )
       throw invalidArgument('only a single large value can be uploaded for an import')
-    if (!this.apply(replica, link, link.admit(origin), only, op.roles, staged)) outcome.status = Status.absent
+    if (!this.apply(replica, link, link.admit(origin), onlySection, op.roles, staged))
+      outcome.status = Status.absent
     outcome.shows(replica.lastSequence)
   }
 
@@ -184,26 +194,31 @@ export class Imports {
     return keeps(this.#parts.brokenRules, rule)
   }
 
-  #check({ partition }: Replica, link: Link, { stream, from, to, changes }: Section): void {
+  #validateSection({ partition }: Replica, link: Link, { stream, from, to, changes }: Section): void {
     const { region } = link
     if (stream >= link.tagStream || link.partitionOf(stream) !== partition)
       throw new CacheError('PROTOCOL_ERROR', `the stream ${stream} is not in partition ${partition}`)
     let previous = from
     for (const { kind, name, position } of changes) {
-      const isOfKey = kind !== 'clear' && kind !== 'restart' && kind !== 'tag'
-      const isPlaced =
-        !isOfKey || this.#parts.regions.locate(region.regionId, name, 0, name.length) === partition
+      const hasSingleKey = kind !== 'clear' && kind !== 'restart' && kind !== 'tag'
+      const isInPartition =
+        !hasSingleKey || this.#parts.regions.locate(region.regionId, name, 0, name.length) === partition
       const isOrdered = position.epoch > 0 && !isAfter(previous, position) && !isAfter(position, to)
-      if (!isPlaced || !isOrdered || isOfTagStream(kind))
+      if (!isInPartition || !isOrdered || isOfTagStream(kind))
         throw new CacheError('PROTOCOL_ERROR', 'a change does not belong into its section')
       previous = position
     }
   }
 
   /** Logs changes and moves the cursor. The cursor comes first: if there is no memory for it, nothing has changed. */
-  #log(run: Import, position: Position, changes: readonly SiteChange[], stamps: readonly Stamps[]): void {
+  #logChanges(
+    sectionImport: SectionImport,
+    position: Position,
+    changes: readonly SiteChange[],
+    stamps: readonly Stamps[],
+  ): void {
     const { log, shipping, tagSweeps, expiryAndEviction } = this.#parts
-    const { replica, link, origin, nowMs } = run
+    const { replica, link, origin, nowMs } = sectionImport
     const tags = changes.filter(({ kind }) => kind === 'tag').length
     if (tags > 0) tagSweeps.admit(replica, tags)
     const hasClears = changes.some(({ kind }) => kind === 'clear' || kind === 'restart')
@@ -211,15 +226,17 @@ export class Imports {
     const w = this.#effects
     w.clear()
     log.notes.moveCursor(w, replica.partition, link, false, { ...position, site: origin.id }, nowMs)
-    for (const [i, arrived] of changes.entries()) {
-      const change = isUnnamed(arrived) ? this.#resolveKey(run, arrived) : arrived
+    for (const [i, receivedChange] of changes.entries()) {
+      const change = isUnnamed(receivedChange)
+        ? this.#resolveKey(sectionImport, receivedChange)
+        : receivedChange
       const { kind, timeMs, seen } = change
       const note = { ...EMPTY_NOTE, site: origin.id, kind, position, timeMs, seen }
       writeNote(w, note)
-      this.#decide(run, change, note, stamps[i] ?? NO_STAMPS)
+      this.#decide(sectionImport, change, note, stamps[i] ?? NO_STAMPS)
     }
-    const staged = run.isStaged ? run.staged : undefined
-    run.isStaged = false
+    const staged = sectionImport.batchUsesStagedValue ? sectionImport.staged : undefined
+    sectionImport.batchUsesStagedValue = false
     log.effect.clear()
     writeBatch(log.effect, undefined, NO_BYTES, 1 + changes.length, w, staged?.stageId)
     shipping.append(replica, undefined, nowMs, staged)
@@ -229,28 +246,29 @@ export class Imports {
   }
 
   /**
-   * Finds the key of an unnamed removal, which has only a digest because its sender may not see the entry (X14). The
-   * change stays unnamed if no key matches, and becomes a clear if the key is ambiguous.
+   * Finds the key of an *unnamed* removal, which has only a digest of the key because the sender lacks permission to
+   * read the entry (X14). The change stays unnamed if no key matches, and becomes a clear if the key is ambiguous.
    */
-  #resolveKey(run: Import, change: SiteChange): SiteChange {
-    run.unnamed ??= unnamedKeys(
+  #resolveKey(sectionImport: SectionImport, change: SiteChange): SiteChange {
+    sectionImport.unnamed ??= unnamedKeys(
       this.#parts.engine,
-      run.replica.partition,
-      run.link.region.regionId,
-      run.changes,
+      sectionImport.replica.partition,
+      sectionImport.link.region.regionId,
+      sectionImport.changes,
     )
-    const key = run.unnamed.get(change.expiresAtMs)
+    const key = sectionImport.unnamed.get(change.expiresAtMs)
     if (key === undefined) return change
-    if (key === 'many') this.#parts.links.emptying(run.link, run.replica.partition, 'reserved-key')
+    if (key === 'many')
+      this.#parts.links.emptying(sectionImport.link, sectionImport.replica.partition, 'reserved-key')
     return key === 'many'
       ? removal('clear', NO_BYTES, change.position)
       : removal('dropped', key, change.position)
   }
 
   /** Decides a change. It must write exactly one effect, because the batch counts one for each change. */
-  #decide(run: Import, change: SiteChange, note: Note, stamps: Stamps): void {
+  #decide(sectionImport: SectionImport, change: SiteChange, note: Note, stamps: Stamps): void {
     const { engine, fillLeases, tagSweeps } = this.#parts
-    const { replica, link, nowMs } = run
+    const { replica, link, nowMs } = sectionImport
     const { regionId } = link.region
     const { kind, name, value } = change
     const w = this.#effects
@@ -265,47 +283,59 @@ export class Imports {
       return
     }
     if (kind === 'clear' || kind === 'restart') {
-      if (kind === 'restart') run.arrivals.gaps++
+      if (kind === 'restart') sectionImport.arrivals.gaps++
       const isKept = kind === 'restart' && link.sites.onGap === 'keep'
       if (kind === 'restart' && !isKept) this.#parts.links.emptying(link, replica.partition, 'other-restart')
       if (!isKept && name.length === 0)
-        run.arrivals.emptiedAt.set(replica.partition, this.#parts.log.backlog.end)
+        sectionImport.arrivals.emptiedAt.set(replica.partition, this.#parts.log.backlog.end)
       const effect = isKept ? EffectKind.unchanged : this.#parts.log.clearKind(replica.partition, regionId)
       writeNamed(w, effect, regionId, name)
       return
     }
     if (kind === 'tag') {
       const staleMs = Math.min(change.graceMs, TTL_MS_MAX)
-      const settled = tagSweeps.settled(replica)
-      writeInvalidation(w, EffectKind.tagInvalidated, undefined, regionId, name, nowMs, staleMs, settled)
+      const sweptSequence = tagSweeps.settled(replica)
+      writeInvalidation(
+        w,
+        EffectKind.tagInvalidated,
+        undefined,
+        regionId,
+        name,
+        nowMs,
+        staleMs,
+        sweptSequence,
+      )
       return
     }
     const hash = engine.hashKey(regionId, name, 0, name.length)
     const entry = engine.find(replica.partition, regionId, hash, name, 0, name.length)
-    const arrival = { change, note, entry, stamps }
+    const incoming = { change, note, entry, stamps }
     // Loads of the key are cancelled, because their values may predate the change.
     if (kind !== 'expiry' && this.#keepsRule('site-import-ends-loads'))
       fillLeases.written(replica.partition, hash)
-    if (kind === 'dropped') run.arrivals.dropped++
-    if (value !== undefined) this.#importValue(run, arrival, value)
-    else if (kind === 'expiry') this.#importExpiry(run, arrival)
+    if (kind === 'dropped') sectionImport.arrivals.dropped++
+    if (value !== undefined) this.#importValue(sectionImport, incoming, value)
+    else if (kind === 'expiry') this.#importExpiry(sectionImport, incoming)
     else if (kind === 'stale' && entry !== NO_ENTRY && engine.graceMs(entry) > 0)
-      this.#setExpiry(run, arrival, nowMs + engine.graceMs(entry), false)
-    else this.#removeOrKeep(run, arrival, true)
+      this.#setExpiry(sectionImport, incoming, nowMs + engine.graceMs(entry), false)
+    else this.#removeOrKeep(sectionImport, incoming, true)
   }
 
   /** Writes an effect that deletes the entry if `removes` is set, and otherwise one that changes nothing. */
-  #removeOrKeep({ link }: Import, { change, entry }: Arrival, removes: boolean): void {
+  #removeOrKeep({ link }: SectionImport, { change, entry }: IncomingChange, removes: boolean): void {
     const kind = removes && entry !== NO_ENTRY ? EffectKind.deleted : EffectKind.unchanged
     writeNamed(this.#effects, kind, link.region.regionId, change.name)
   }
 
-  #unseen(run: Import, change: SiteChange): UnseenChanges {
-    run.unseen ??= new UnseenChanges(this.#scan(run.replica, run.link, run.origin, change), run.changes)
-    return run.unseen
+  #unseenChangesOf(sectionImport: SectionImport, change: SiteChange): UnseenChanges {
+    sectionImport.unseen ??= new UnseenChanges(
+      this.#describeScan(sectionImport.replica, sectionImport.link, sectionImport.origin, change),
+      sectionImport.changes,
+    )
+    return sectionImport.unseen
   }
 
-  #scan(replica: Replica, link: Link, origin: SiteMember, { seen }: SiteChange): Scan {
+  #describeScan(replica: Replica, link: Link, origin: SiteMember, { seen }: SiteChange): Scan {
     const { log, links } = this.#parts
     const horizon = links.knownHorizon(replica, link, false)
     return { backlog: log.backlog, replica, link, horizon, origin: origin.id, seen }
@@ -315,83 +345,93 @@ export class Imports {
    * Imports an expiry. Shortening always applies, but extending only if the sender had seen all changes of the key
    * (X7).
    */
-  #importExpiry(run: Import, arrival: Arrival): void {
-    const { change } = arrival
-    const unseen = this.#unseen(run, change)
+  #importExpiry(sectionImport: SectionImport, incoming: IncomingChange): void {
+    const { change } = incoming
+    const unseen = this.#unseenChangesOf(sectionImport, change)
     // Only in the mode `copy` do the sites hold the same value. In other modes, an extension concerns another value.
-    const isShared = run.link.sites.mode === 'copy'
+    const sitesShareValues = sectionImport.link.sites.mode === 'copy'
     const hasSeenAll =
-      isShared &&
-      !this.#isReserved(run, arrival) &&
+      sitesShareValues &&
+      !this.#isReservedForOtherRoles(sectionImport, incoming) &&
       unseen.areKnown(change) &&
       unseen.of(change, []).length === 0
     this.#setExpiry(
-      run,
-      arrival,
-      expiryOf(run, change),
+      sectionImport,
+      incoming,
+      expiryOf(sectionImport, change),
       hasSeenAll || !this.#keepsRule('site-extends-seen-only'),
     )
   }
 
   /** Sets the expiry of a fresh entry (Infinity means never), or removes the entry if there is no memory for that. */
-  #setExpiry(run: Import, arrival: Arrival, endMs: number, mayExtend: boolean): void {
+  #setExpiry(
+    sectionImport: SectionImport,
+    incoming: IncomingChange,
+    endMs: number,
+    mayExtend: boolean,
+  ): void {
     const { engine } = this.#parts
-    const { entry, change } = arrival
-    const isFresh = entry !== NO_ENTRY && engine.freshness(entry, run.nowMs) === Freshness.fresh
+    const { entry, change } = incoming
+    const isFresh = entry !== NO_ENTRY && engine.freshness(entry, sectionImport.nowMs) === Freshness.fresh
     const applies = isFresh && (mayExtend || endMs < (engine.expiresAtMs(entry) || Number.POSITIVE_INFINITY))
     if (!applies || !this.#hasRoom(0)) {
-      this.#removeOrKeep(run, arrival, applies)
+      this.#removeOrKeep(sectionImport, incoming, applies)
       return
     }
-    writeNamed(this.#effects, EffectKind.expiry, run.link.region.regionId, change.name)
+    writeNamed(this.#effects, EffectKind.expiry, sectionImport.link.region.regionId, change.name)
     this.#effects.float64(Number.isFinite(endMs) ? endMs : 0)
   }
 
   /** Imports a value, which is stored only if it wins against every change that it had not seen (X5, X6). */
-  #importValue(run: Import, arrival: Arrival, value: ChangedValue): void {
+  #importValue(sectionImport: SectionImport, incoming: IncomingChange, value: ChangedValue): void {
     const { engine, brokenRules } = this.#parts
-    const { change, note, entry, stamps } = arrival
-    const { link } = run
+    const { change, note, entry, stamps } = incoming
+    const { link } = sectionImport
     const tags = tagsOf(value)
-    const backlog = this.#unseen(run, change)
-    const isUnsure = !backlog.areKnown(change) && this.#keepsRule('site-unsure-drops')
+    const backlog = this.#unseenChangesOf(sectionImport, change)
+    const isHistoryIncomplete = !backlog.areKnown(change) && this.#keepsRule('site-unsure-drops')
     const isInvalidated =
       isOutdated(this.#parts, link, change.name, tags, stamps.ofOwn) &&
       this.#keepsRule('site-tags-bar-values')
-    if (isUnsure || isInvalidated || !this.#fits(run, change, value)) {
-      this.#drop(run, arrival)
+    if (isHistoryIncomplete || isInvalidated || !this.#fits(sectionImport, change, value)) {
+      this.#drop(sectionImport, incoming)
       return
     }
     const unseen = this.#keepsRule('site-reads-backlog') ? backlog.of(change, tags) : []
-    const wins = (other: LoggedChange): boolean => beats(note, other.note, link, brokenRules)
-    const present = entry === NO_ENTRY ? undefined : writerOf(unseen, link, engine.valueSequence(entry))
-    const stays = present !== undefined && !wins(present)
-    const isStored = unseen.every(wins) && expiryOf(run, change) > run.nowMs
-    if (isStored && this.#isReserved(run, arrival)) {
-      this.#drop(run, arrival)
+    const winsAgainst = (other: LoggedChange): boolean => beats(note, other.note, link, brokenRules)
+    const currentWriter = entry === NO_ENTRY ? undefined : writerOf(unseen, link, engine.valueSequence(entry))
+    const keepsCurrentValue = currentWriter !== undefined && !winsAgainst(currentWriter)
+    const isStored = unseen.every(winsAgainst) && expiryOf(sectionImport, change) > sectionImport.nowMs
+    if (isStored && this.#isReservedForOtherRoles(sectionImport, incoming)) {
+      this.#drop(sectionImport, incoming)
       return
     }
-    if (isStored) this.#store(run, arrival, value)
-    else this.#removeOrKeep(run, arrival, !stays)
-    if (change.kind !== 'set' || !(isStored || stays) || unseen.some((other) => isRemoval(other.note.kind)))
+    if (isStored) this.#store(sectionImport, incoming, value)
+    else this.#removeOrKeep(sectionImport, incoming, !keepsCurrentValue)
+    if (
+      change.kind !== 'set' ||
+      !(isStored || keepsCurrentValue) ||
+      unseen.some((other) => isRemoval(other.note.kind))
+    )
       return
-    const own = unseen.findLast((other) => other.note.site === link.self.id && other.note.kind === 'set')
+    const localSet = unseen.findLast((other) => other.note.site === link.self.id && other.note.kind === 'set')
     // A conflict is reported only while the key has one of the two values. Otherwise a merge would replace a newer one.
-    if (own !== undefined && (isStored || own === present)) this.#conflict(run, arrival, value, own, isStored)
+    if (localSet !== undefined && (isStored || localSet === currentWriter))
+      this.#reportConflict(sectionImport, incoming, value, localSet, isStored)
   }
 
-  #drop(run: Import, arrival: Arrival): void {
-    run.arrivals.dropped++
+  #drop(sectionImport: SectionImport, incoming: IncomingChange): void {
+    sectionImport.arrivals.dropped++
     // A copy of an existing entry is not a new write, so dropping it leaves the local entry valid.
-    this.#removeOrKeep(run, arrival, arrival.change.kind !== 'copy')
+    this.#removeOrKeep(sectionImport, incoming, incoming.change.kind !== 'copy')
   }
 
   /** Whether the entry is reserved for roles that the caller lacks. An import must not replace or extend it (X14). */
-  #isReserved({ roles, nowMs }: Import, { entry }: Arrival): boolean {
+  #isReservedForOtherRoles({ roles, nowMs }: SectionImport, { entry }: IncomingChange): boolean {
     return isReservedForOthers(this.#parts.engine, entry, roles, nowMs)
   }
 
-  #fits({ link, staged }: Import, { name }: SiteChange, value: ChangedValue): boolean {
+  #fits({ link, staged }: SectionImport, { name }: SiteChange, value: ChangedValue): boolean {
     const { regions, limits, memory } = this.#parts
     const bytes = staged?.value.totalBytes ?? value.bytes.length
     return (
@@ -408,13 +448,13 @@ export class Imports {
     return hasRoomForBatch(this.#parts, this.#effects.length + bytes)
   }
 
-  #store(run: Import, { change, stamps }: Arrival, value: ChangedValue): void {
+  #store(sectionImport: SectionImport, { change, stamps }: IncomingChange, value: ChangedValue): void {
     const { name, timeMs, graceMs } = change
-    const { nowMs, staged } = run
-    const endMs = expiryOf(run, change)
+    const { nowMs, staged } = sectionImport
+    const endMs = expiryOf(sectionImport, change)
     const fields = {
       codec: value.codec,
-      createdAtMs: Math.max(0, Math.min(nowMs, timeMs + run.offsetMs)),
+      createdAtMs: Math.max(0, Math.min(nowMs, timeMs + sectionImport.offsetMs)),
       stamp: value.isOld ? 0 : Math.min(stamps.ofOthers, this.#parts.engine.invalidationStamps.highest),
       expiresAtMs: Number.isFinite(endMs) ? endMs : 0,
       graceMs: Math.min(graceMs, TTL_MS_MAX),
@@ -424,17 +464,17 @@ export class Imports {
       tagsEnd: value.tags.length,
     }
     const w = this.#effects
-    run.isStaged = staged !== undefined
+    sectionImport.batchUsesStagedValue = staged !== undefined
     writeSetStart(
       w,
       undefined,
       Number.NaN,
-      run.link.region.regionId,
+      sectionImport.link.region.regionId,
       name,
       0,
       name.length,
       fields,
-      run.isStaged,
+      sectionImport.batchUsesStagedValue,
     )
     if (staged === undefined) w.blob(value.bytes)
     else w.uint32(staged.stageId)
@@ -444,39 +484,39 @@ export class Imports {
    * Handles two concurrent sets. Both sites count the conflict, but only the site with the lower name resolves it
    * (X10).
    */
-  #conflict(
-    run: Import,
-    { change, note, entry }: Arrival,
+  #reportConflict(
+    sectionImport: SectionImport,
+    { change, note, entry }: IncomingChange,
     value: ChangedValue,
-    own: LoggedChange,
+    localSet: LoggedChange,
     isStored: boolean,
   ): void {
     const { engine, log, brokenRules } = this.#parts
-    const { replica, link, origin } = run
+    const { replica, link, origin } = sectionImport
     // The other site has emptied the partition since the local set, and a merge would bring the cleared value back.
-    if (own.record < (run.arrivals.emptiedAt.get(replica.partition) ?? 0)) return
-    run.arrivals.conflicts++
-    const isRaised = link.self.name < origin.name || !this.#keepsRule('site-one-resolver')
-    if (!isRaised || !link.takesConflicts || own.record < log.backlog.first) return
-    const logged = notedEffects(log.backlog, own.record).findLast(
+    if (localSet.record < (sectionImport.arrivals.emptiedAt.get(replica.partition) ?? 0)) return
+    sectionImport.arrivals.conflicts++
+    const resolvesHere = link.self.name < origin.name || !this.#keepsRule('site-one-resolver')
+    if (!resolvesHere || !link.takesConflicts || localSet.record < log.backlog.first) return
+    const localEffect = notedEffects(log.backlog, localSet.record).findLast(
       ({ effect, bytes }) =>
         effect.kind === EffectKind.set &&
         effect.regionId === link.region.regionId &&
         Buffer.compare(bytes.subarray(effect.keyStart, effect.keyEnd), change.name) === 0,
     )
-    if (logged === undefined || logged.effect.staged) return
-    const { codec, valueStart, valueEnd, tagCount, tagsStart, tagsEnd } = logged.effect
-    const ownTags = tagCount > 0 ? logged.bytes.subarray(tagsStart, tagsEnd) : NO_BYTES
-    const tags = [ownTags, value.tags].map((one) => new Uint8Array(one))
-    const bytes = new Uint8Array(logged.bytes.subarray(valueStart, valueEnd))
-    const ours = { site: link.self.name, timeMs: own.note.timeMs, codec, bytes }
+    if (localEffect === undefined || localEffect.effect.staged) return
+    const { codec, valueStart, valueEnd, tagCount, tagsStart, tagsEnd } = localEffect.effect
+    const ownTags = tagCount > 0 ? localEffect.bytes.subarray(tagsStart, tagsEnd) : NO_BYTES
+    const tags = [ownTags, value.tags].map((tagBytes) => new Uint8Array(tagBytes))
+    const bytes = new Uint8Array(localEffect.bytes.subarray(valueStart, valueEnd))
+    const ours = { site: link.self.name, timeMs: localSet.note.timeMs, codec, bytes }
     const theirs = {
       site: origin.name,
       timeMs: note.timeMs,
       codec: value.codec,
       bytes: new Uint8Array(value.bytes),
     }
-    const [winner, loser] = beats(note, own.note, link, brokenRules) ? [theirs, ours] : [ours, theirs]
+    const [winner, loser] = beats(note, localSet.note, link, brokenRules) ? [theirs, ours] : [ours, theirs]
     const version = isStored
       ? { epoch: replica.partitionEpoch, sequence: replica.lastSequence + 1 }
       : { epoch: engine.versionEpoch(entry), sequence: engine.versionSequence(entry) }
@@ -498,7 +538,7 @@ function writerOf(
 }
 
 /** Converts the expiry of a change to the clock of the partition. Returns Infinity if it never expires. */
-function expiryOf({ nowMs, offsetMs }: Import, { expiresAtMs }: SiteChange): number {
+function expiryOf({ nowMs, offsetMs }: SectionImport, { expiresAtMs }: SiteChange): number {
   if (expiresAtMs === 0) return Number.POSITIVE_INFINITY
   return Math.max(1, Math.min(expiresAtMs + offsetMs, nowMs + 2 * TTL_MS_MAX))
 }

@@ -1,13 +1,14 @@
 /**
- * Replicates tag invalidations between sites (rules X11 and X12 of docs/internals/sites.md).
+ * Replicates tag invalidations between sites (rules X11 and X12 of docs/internals/sites.md). A tag spans partitions, so
+ * its invalidation needs one log position that other sites can refer to.
  *
- * Every invalidation, whether local or imported, is first *announced* by one log record in the region's first
- * partition. It is then carried out in all partitions as usual. The announcement has an invalidation stamp (a Lamport
- * timestamp, `invalidationStamp`), and the tags get a higher one.
+ * Every invalidation, whether local or imported, is therefore first *announced* by one log record in the region's first
+ * partition, and then carried out in all partitions. The announcement has an invalidation stamp (a Lamport timestamp),
+ * and the tags get a higher stamp.
  *
- * A value from another site says which announcements it had seen, and the importer turns that into write stamps
- * (sites/announcements.ts). The value is then treated like a load that began at that time: if one of its tags has a
- * later invalidation stamp, the value is refused, or hidden from reads that name the tag.
+ * A value from another site says which announcements that site had received. From them, the importer derives the
+ * value's own Lamport timestamp, its write stamp (sites/announcements.ts). If a tag of the value has a later
+ * invalidation stamp, the value is refused, or hidden from reads that name the tag.
  */
 
 import { Freshness } from '../../../engine/engine.ts'
@@ -40,10 +41,10 @@ export interface TagStreamParts extends NodeState {
 /** Stands for all tags, since no real tag is empty. Its invalidation stamp is checked for every arriving value. */
 const ANY_TAG = NO_BYTES
 /** A dummy tag hash. Stamping it raises the highest invalidation stamp, which is then replicated to the other nodes. */
-const ANNOUNCED = [0]
+const DUMMY_TAG_HASHES = [0]
 /** A page of announcements ends when it reaches either of these limits. */
-const PAGE_RECORDS = 10_000
-const PAGE_BYTES = 128 * 1024
+const PAGE_RECORDS_MAX = 10_000
+const PAGE_BYTES_MAX = 128 * 1024
 
 export class TagStream {
   readonly #parts: TagStreamParts
@@ -64,7 +65,7 @@ export class TagStream {
       writeNote(this.#effects, { ...EMPTY_NOTE, site, kind: 'regionTag', timeMs, invalidationStamp, staleMs })
       writeNamed(this.#effects, EffectKind.unchanged, link.region.regionId, tag)
     }
-    this.#append(replica, tags.length)
+    this.#logBatch(replica, tags.length)
     return { site, position: { epoch: replica.lastEpoch, sequence: replica.lastSequence }, invalidationStamp }
   }
 
@@ -75,8 +76,8 @@ export class TagStream {
     const { step, from, to } = request
     const site = origin.id
     links.knownHorizon(replica, link, true)
-    const known = cursorOf(links.cursors(replica.partition, regionId, true), site)
-    const cursor = known ?? START
+    const storedCursor = cursorOf(links.cursors(replica.partition, regionId, true), site)
+    const cursor = storedCursor ?? START
     const arrivals = link.arrivals(site)
     const isNew = isAfter(to, cursor)
     const isGap = isNew && (isAfter(from, cursor) || isAfter(request.restart ?? START, cursor))
@@ -84,20 +85,20 @@ export class TagStream {
     this.#effects.clear()
     if (step === 'begin' && isNew && (clears || request.changes > 0)) {
       const invalidationStamp = this.#nextInvalidationStamp()
-      const fresh = request.tags.filter(({ position }) => isAfter(position, cursor))
-      const tags = clears || fresh.length === 0 ? [{ tag: ANY_TAG, position: to }] : fresh
+      const newTags = request.tags.filter(({ position }) => isAfter(position, cursor))
+      const tags = clears || newTags.length === 0 ? [{ tag: ANY_TAG, position: to }] : newTags
       for (const { tag, position } of tags) {
         writeNote(this.#effects, { ...EMPTY_NOTE, site, kind: 'regionTag', position, invalidationStamp })
         writeNamed(this.#effects, EffectKind.unchanged, regionId, tag)
       }
-      this.#append(replica, tags.length)
+      this.#logBatch(replica, tags.length)
       return { cursor, announcement: { site, position: to, invalidationStamp }, clears }
     }
-    if (isNew || known === undefined) {
+    if (isNew || storedCursor === undefined) {
       log.notes.moveCursor(this.#effects, replica.partition, link, true, { ...to, site }, log.timeMs(replica))
-      this.#append(replica, 1)
+      this.#logBatch(replica, 1)
       arrivals.imported += request.changes
-      if (isGap && known !== undefined) arrivals.gaps++
+      if (isGap && storedCursor !== undefined) arrivals.gaps++
     }
     arrivals.arrived(link.tagStream, request.asOfMs, isAfter(cursor, to), clock.monotonicMs())
     return { cursor, announcement: undefined, clears: false }
@@ -106,36 +107,37 @@ export class TagStream {
   /**
    * Returns a page of the announcements in the recent log. Any that are logged later get higher invalidation stamps.
    */
-  announcements(replica: Replica, link: Link, asked: AnnouncementsPlace): AnnouncementsAnswer {
+  announcements(replica: Replica, link: Link, startPlace: AnnouncementsPlace): AnnouncementsAnswer {
     const { links, log, engine } = this.#parts
     const { backlog } = log
     // The reader must start over if the primary changes, since record numbers are local to a node, or if the list of
-    // sites changes. Both numbers only rise, so their sum changes whenever either does.
+    // sites changes. The epoch and the list's version only rise, so their sum changes whenever either does.
     const generation = replica.partitionEpoch + link.sites.version
-    let last = asked.generation === generation ? asked.record - 1 : -1
+    let lastRecord = startPlace.generation === generation ? startPlace.record - 1 : -1
     const canResume =
-      last >= Math.max(replica.firstRecord, backlog.first) &&
-      last < backlog.end &&
-      backlog.partition(last) === replica.partition
-    let record = canResume ? backlog.next(last) : replica.firstRecord
+      lastRecord >= Math.max(replica.firstRecord, backlog.first) &&
+      lastRecord < backlog.end &&
+      backlog.partition(lastRecord) === replica.partition
+    let record = canResume ? backlog.next(lastRecord) : replica.firstRecord
     const announced = []
     for (
-      let left = PAGE_RECORDS, bytes = 0;
-      record >= backlog.first && left > 0 && bytes < PAGE_BYTES;
-      left--
+      let recordsLeft = PAGE_RECORDS_MAX, bytes = 0;
+      record >= backlog.first && recordsLeft > 0 && bytes < PAGE_BYTES_MAX;
+      recordsLeft--
     ) {
-      const noted = backlog.firstByte(record) === EffectKind.batch ? notedEffects(backlog, record) : []
-      for (const { note, effect, bytes: view } of noted) {
+      const effectsWithNotes =
+        backlog.firstByte(record) === EffectKind.batch ? notedEffects(backlog, record) : []
+      for (const { note, effect, bytes: view } of effectsWithNotes) {
         const isOfRegion = isOfTagStream(note.kind) && effect.regionId === link.region.regionId
         if (!isOfRegion || link.sender(note.site) === undefined) continue
         announced.push({ announcement: note, tag: view.subarray(effect.keyStart, effect.keyEnd) })
         bytes += 24 + effect.keyEnd - effect.keyStart
       }
-      last = record
+      lastRecord = record
       record = backlog.next(record)
     }
     return {
-      place: { generation, record: last + 1 },
+      place: { generation, record: lastRecord + 1 },
       lost: links
         .knownHorizon(replica, link, true)
         .lost.filter(({ site }) => link.sender(site) !== undefined),
@@ -166,11 +168,11 @@ export class TagStream {
 
   #nextInvalidationStamp(): number {
     const { engine, clock } = this.#parts
-    engine.invalidationStamps.stampTags(ANNOUNCED, 0, clock.monotonicMs())
+    engine.invalidationStamps.stampTags(DUMMY_TAG_HASHES, 0, clock.monotonicMs())
     return engine.invalidationStamps.highest
   }
 
-  #append(replica: Replica, count: number): void {
+  #logBatch(replica: Replica, count: number): void {
     const { log, shipping } = this.#parts
     log.effect.clear()
     writeBatch(log.effect, undefined, NO_BYTES, count, this.#effects)

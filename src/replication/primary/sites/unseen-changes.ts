@@ -1,6 +1,7 @@
 /**
- * Finds the logged changes that a change from another site had not *seen*, which means that its site had not received
- * them when it was made. Also decides which of two such changes wins (rules X5 and X6 of docs/internals/sites.md).
+ * Two sites can change a key concurrently. A change has *seen* the changes that its site had received when it was made,
+ * and may conflict with all others. For a change from another site, this file finds the unseen changes in the local
+ * log, and decides which change wins (rules X5 and X6 of docs/internals/sites.md).
  *
  * The backlog (the buffer of recent log records) is read once for each section, a run of changes that arrive together.
  * Reading starts at the first record that the sender's previous change had not seen. So the cost depends on the writes
@@ -66,14 +67,14 @@ export class UnseenChanges {
   constructor(scan: Scan, changes: readonly SiteChange[]) {
     this.#scan = scan
     // A site that follows a single source has no concurrent changes, so it need not read its backlog.
-    if (scan.link.sites.source === '') this.#read(scan, changes)
+    if (scan.link.sites.source === '') this.#readBacklog(scan, changes)
   }
 
   /** Whether all changes that this change had not seen were still in the backlog, and have been read. */
   areKnown({ seen }: SiteChange): boolean {
-    const isLost = (lost: Cursor): boolean =>
+    const isUnseenAndGone = (lost: Cursor): boolean =>
       mayConflict(this.#scan, lost.site) && !hasSeen(seen, lost.site, lost)
-    return this.#isComplete && !this.#scan.horizon.lost.some(isLost)
+    return this.#isComplete && !this.#scan.horizon.lost.some(isUnseenAndGone)
   }
 
   /**
@@ -90,15 +91,19 @@ export class UnseenChanges {
     )
   }
 
-  #read(scan: Scan, changes: readonly SiteChange[]): void {
+  #readBacklog(scan: Scan, changes: readonly SiteChange[]): void {
     const { backlog } = scan
     const hashes = new Set(changes.map(({ name }) => shortHash(name, 0, name.length)))
-    const concerns: NoteFilter = (_site, kind, { keyStart, keyEnd }, bytes) =>
+    const isRelevant: NoteFilter = (_site, kind, { keyStart, keyEnd }, bytes) =>
       affectsManyKeys(kind) || hashes.has(shortHash(bytes, keyStart, keyEnd))
     skipSeen(scan, Number.POSITIVE_INFINITY)
-    let record = resumeAt(scan)
-    for (let left = RECORDS_MAX; record !== NO_RECORD && left > 0; left--, record = backlog.next(record)) {
-      for (const { note, effect, bytes } of unseenIn(scan, record, concerns)) {
+    let record = firstRecordToRead(scan)
+    for (
+      let recordsLeft = RECORDS_MAX;
+      record !== NO_RECORD && recordsLeft > 0;
+      recordsLeft--, record = backlog.next(record)
+    ) {
+      for (const { note, effect, bytes } of unseenIn(scan, record, isRelevant)) {
         const name = latin1(bytes.subarray(effect.keyStart, effect.keyEnd))
         const isStored = effect.kind === EffectKind.set
         this.#add({ note, name, record, sequence: backlog.sequence(record), isStored })
@@ -121,34 +126,35 @@ export class UnseenChanges {
  */
 export function skipSeen(scan: Scan, recordsMax: number = RECORDS_MAX): boolean {
   const { backlog, link, horizon, origin, seen } = scan
-  let record = resumeAt(scan)
+  let record = firstRecordToRead(scan)
   if (record === NO_RECORD || link.sites.source !== '') return true
   // With two sites, only local changes can be unseen. They have the positions of their records, so seen records can be
   // skipped without decoding.
-  const isPair = link.sites.members.length === 2
-  let left = recordsMax
-  for (; backlog.next(record) !== NO_RECORD && left > 0; record = backlog.next(record)) {
-    if (isPair && hasSeen(seen, link.self.id, positionOf(backlog, record))) continue
+  const hasTwoSites = link.sites.members.length === 2
+  let recordsLeft = recordsMax
+  for (; backlog.next(record) !== NO_RECORD && recordsLeft > 0; record = backlog.next(record)) {
+    if (hasTwoSites && hasSeen(seen, link.self.id, positionOf(backlog, record))) continue
     if (unseenIn(scan, record).length > 0) break
-    left--
+    recordsLeft--
   }
   horizon.scans.set(origin, { seen, record })
-  return left > 0
+  return recordsLeft > 0
 }
 
-function resumeAt({ backlog, replica, horizon, origin, seen }: Scan): number {
-  const last = horizon.scans.get(origin)
-  const isResumed = last !== undefined && last.record >= replica.firstRecord && covers(seen, last.seen)
-  const record = isResumed ? last.record : replica.firstRecord
+function firstRecordToRead({ backlog, replica, horizon, origin, seen }: Scan): number {
+  const lastScan = horizon.scans.get(origin)
+  const isResumed =
+    lastScan !== undefined && lastScan.record >= replica.firstRecord && covers(seen, lastScan.seen)
+  const record = isResumed ? lastScan.record : replica.firstRecord
   return record < backlog.first || replica.firstRecord === NO_RECORD ? NO_RECORD : record
 }
 
-function unseenIn(scan: Scan, record: number, concerns?: NoteFilter): NotedEffect[] {
+function unseenIn(scan: Scan, record: number, isRelevant?: NoteFilter): NotedEffect[] {
   const isWanted: NoteFilter = (site, kind, effect, bytes) =>
     effect.regionId === scan.link.region.regionId &&
     site !== scan.origin &&
     !isOfTagStream(kind) &&
-    (concerns === undefined || concerns(site, kind, effect, bytes))
+    (isRelevant === undefined || isRelevant(site, kind, effect, bytes))
   return notedEffects(scan.backlog, record, isWanted).filter(
     ({ note }) => mayConflict(scan, note.site) && !hasSeen(scan.seen, note.site, note.position),
   )
@@ -176,21 +182,21 @@ export function isRemoval(kind: ChangeKind): boolean {
 }
 
 /**
- * Whether an arriving change wins against a logged change that it had not seen (X5). It loses if the logged change had
- * seen it. Otherwise the rank of the kind decides, then the time, then the site name, so all sites agree.
+ * Whether an incoming change wins against a logged change that it had not seen (X5). The logged change wins if it had
+ * seen the incoming change. Otherwise RANKS decides, then the time, then the site name, so all sites agree.
  */
 export function beats(
-  arrived: Note,
+  incoming: Note,
   logged: Note,
   link: Link,
   brokenRules: BrokenRules | undefined,
 ): boolean {
-  if (hasSeen(logged.seen, arrived.site, arrived.position) && keeps(brokenRules, 'site-successor-wins'))
+  if (hasSeen(logged.seen, incoming.site, incoming.position) && keeps(brokenRules, 'site-successor-wins'))
     return false
-  const byKind = (RANKS[arrived.kind] ?? REMOVAL_RANK) - (RANKS[logged.kind] ?? REMOVAL_RANK)
-  if (byKind !== 0 && keeps(brokenRules, 'site-kind-wins')) return byKind > 0
-  if (arrived.timeMs !== logged.timeMs) return arrived.timeMs > logged.timeMs
-  return (link.sender(arrived.site)?.name ?? '') > (link.sender(logged.site)?.name ?? '')
+  const rankDifference = (RANKS[incoming.kind] ?? REMOVAL_RANK) - (RANKS[logged.kind] ?? REMOVAL_RANK)
+  if (rankDifference !== 0 && keeps(brokenRules, 'site-kind-wins')) return rankDifference > 0
+  if (incoming.timeMs !== logged.timeMs) return incoming.timeMs > logged.timeMs
+  return (link.sender(incoming.site)?.name ?? '') > (link.sender(logged.site)?.name ?? '')
 }
 
 function latin1(bytes: Uint8Array): string {
