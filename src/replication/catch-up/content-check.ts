@@ -1,9 +1,8 @@
 /**
- * Compares all that the replicas of a partition store, values included, for `cluster verify`. Digests cannot do that:
- * they cover only keys and versions.
- *
- * The primary takes the checksum of a slice of entries, and asks for the same slice in order with the log. So all
- * replicas answer at one position, and writes go on meanwhile. It reports differences and changes nothing.
+ * Compares everything that the replicas of a partition store, for `cluster verify`. The regular comparison of digests
+ * covers only keys and versions, whereas this check includes the values. It reports differences and changes nothing.
+ * The primary computes the checksum of a slice of entries, and asks each follower for its checksum of that slice. The
+ * request travels in order with the log, so all replicas answer at the same log position without pausing writes.
  */
 
 import { crc32 } from 'node:zlib'
@@ -38,14 +37,14 @@ export const HASHES: number = 2 ** 32
 /** All replicas must end a slice at the same entry, so these two limits are part of the protocol. */
 const SLICE_ENTRIES = 1024
 const SLICE_BYTES = 1024 * 1024
-const ANSWER_MS = 2000
+const ANSWER_TIMEOUT_MS = 2000
 
 export class ContentCheck {
   readonly #parts: ContentCheckParts
   readonly #w: ByteWriter = new ByteWriter(1024)
   /** The handler of answers for each running call of `compare`, by the number of its question. */
-  readonly #questions = new Map<number, (node: NodeIndex, checksum: string) => void>()
-  #lastQuestion = 0
+  readonly #answerHandlers = new Map<number, (node: NodeIndex, checksum: string) => void>()
+  #lastQuestionNumber = 0
 
   constructor(parts: ContentCheckParts) {
     this.#parts = parts
@@ -63,41 +62,44 @@ export class ContentCheck {
     for (const { node } of members) shipping.peer(node)?.flush()
     if (members.some(({ state, sent }) => state !== 'replicating' || sent !== lastSequence))
       throw unavailable(partition, 'a replica is behind')
-    const own = this.#slice(partition, fromHash)
-    const votes = new Map([[self, own.checksum]])
-    const question = ++this.#lastQuestion
-    const answered = new Promise<void>((resolve) => {
-      this.#questions.set(question, (node, checksum) => {
-        if (votes.set(node, checksum).size > members.length) resolve()
+    const ownSlice = this.#checksumSlice(partition, fromHash)
+    const checksums = new Map([[self, ownSlice.checksum]])
+    const question = ++this.#lastQuestionNumber
+    const allAnswered = new Promise<void>((resolve) => {
+      this.#answerHandlers.set(question, (node, checksum) => {
+        if (checksums.set(node, checksum).size > members.length) resolve()
       })
     })
     for (const { node } of members)
       shipping.peer(node)?.send(encodeVerify({ partition, partitionEpoch, lastSequence, question, fromHash }))
-    if (members.length > 0) await within(scheduler, ANSWER_MS, answered, () => {})
-    this.#questions.delete(question)
-    if (members.some(({ node }) => !votes.get(node)))
+    if (members.length > 0) await within(scheduler, ANSWER_TIMEOUT_MS, allAnswered, () => {})
+    this.#answerHandlers.delete(question)
+    if (members.some(({ node }) => !checksums.get(node)))
       throw unavailable(partition, 'a replica is behind or does not answer')
-    const wrong = suspects(votes)
-    const differing = wrong.length === 0 ? [] : faults.differs(replica, wrong, 'verify').nodeIds
-    return { ...own, replicas: votes.size, differing }
+    const suspectNodes = suspects(checksums)
+    const differing = suspectNodes.length === 0 ? [] : faults.differs(replica, suspectNodes, 'verify').nodeIds
+    return { ...ownSlice, replicas: checksums.size, differing }
   }
 
   /** Builds a follower's answer. The checksum is empty if the follower is at another log position. */
   answer(from: NodeIndex, verify: Verify): Uint8Array {
     const { partition, question, fromHash } = verify
-    const isThere = this.#parts.replicas.get(partition)?.followsAt(from, verify) === true
-    return encodeVerified({ question, checksum: isThere ? this.#slice(partition, fromHash).checksum : '' })
+    const isAtSamePosition = this.#parts.replicas.get(partition)?.followsAt(from, verify) === true
+    return encodeVerified({
+      question,
+      checksum: isAtSamePosition ? this.#checksumSlice(partition, fromHash).checksum : '',
+    })
   }
 
   answered(node: NodeIndex, { question, checksum }: Verified): void {
-    this.#questions.get(question)?.(node, checksum)
+    this.#answerHandlers.get(question)?.(node, checksum)
   }
 
   /**
    * Computes the checksum of a slice. Replicas may order entries with the same hash differently, so a slice never ends
    * between them, and the checksums of the entries are added up.
    */
-  #slice(partition: number, fromHash: number): Slice {
+  #checksumSlice(partition: number, fromHash: number): Slice {
     const { engine } = this.#parts
     let entries = 0
     let bytes = 0

@@ -1,7 +1,8 @@
 /**
- * The entries that a learner already holds in the hash buckets that differ from the primary's. They are listed by
- * ascending hash, each with its version. A version is assigned once, so an entry of the primary with the same hash and
- * version is identical, and need not be sent (R43).
+ * A learner (a replica that is not in sync yet) may still have an older copy of its partition. To avoid receiving
+ * everything again, it sends the primary the hash and version of its entries, in ascending order of hash. This class
+ * stores that list at the primary. A version is assigned only once, so an entry with the same hash and version is
+ * identical on both nodes, and need not be sent (R43).
  *
  * Two entries with one hash may have the same version, if one batch wrote them. So entries that share a hash at either
  * node are always sent in full.
@@ -13,8 +14,8 @@ import { CacheError } from '../../kernel/errors.ts'
 
 /** The most entries that a learner lists in one sync attempt. All further entries are sent in full. */
 export const HELD_VERSIONS_MAX = 32_768
-/** With fewer listed entries, `hashesPerEntry` is infinite: the learner holds too little to need smaller ranges. */
-const SAMPLE_MIN = 512
+/** The fewest entries from which `hashesPerEntry` is estimated. Below that it is infinite, and limits no range. */
+const ESTIMATE_ENTRIES_MIN = 512
 
 export class HeldVersions {
   #hashes: Uint32Array = new Uint32Array(64)
@@ -38,17 +39,17 @@ export class HeldVersions {
   }
 
   has(hash: number, epoch: number, sequence: number): boolean {
-    const at = this.#find(hash)
+    const at = this.#indexOf(hash)
     return at >= 0 && this.#epochs[at] === epoch && this.#sequences[at] === sequence
   }
 
   hasHash(hash: number): boolean {
-    return this.#find(hash) >= 0
+    return this.#indexOf(hash) >= 0
   }
 
   /** The mean distance between the listed hashes. It estimates how many entries the learner holds in any hash range. */
   get hashesPerEntry(): number {
-    if (this.size < SAMPLE_MIN) return Number.POSITIVE_INFINITY
+    if (this.size < ESTIMATE_ENTRIES_MIN) return Number.POSITIVE_INFINITY
     return ((this.#hashes[this.size - 1] as number) - (this.#hashes[0] as number)) / (this.size - 1)
   }
 
@@ -60,14 +61,14 @@ export class HeldVersions {
     this.#sequences = new Float64Array(64)
   }
 
-  #find(hash: number): number {
+  #indexOf(hash: number): number {
     let low = 0
     let high = this.size - 1
     while (low <= high) {
       const middle = (low + high) >>> 1
-      const found = this.#hashes[middle] as number
-      if (found === hash) return middle
-      if (found < hash) low = middle + 1
+      const middleHash = this.#hashes[middle] as number
+      if (middleHash === hash) return middle
+      if (middleHash < hash) low = middle + 1
       else high = middle - 1
     }
     return -1

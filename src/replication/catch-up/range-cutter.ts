@@ -1,6 +1,6 @@
 /**
- * Cuts the entries that a learner lacks into ranges of hashes that fit a frame. A range contains all entries in it at
- * the moment of the cut.
+ * A primary copies a partition to a learner (a replica that is not in sync yet) in ranges of key hashes. This class
+ * chooses where each range ends, so that it fits a frame. A range holds the entries that exist when it is cut.
  *
  * Entries with the same hash stay together, since a range cannot separate them. If the learner has listed an entry with
  * the same version, the entry is only *named*: just its hash and version are sent (R43).
@@ -16,11 +16,11 @@ import { EntryEncoder } from '../log/entry-encoder.ts'
 import type { HeldVersions } from './held-versions.ts'
 import { isAlone } from './sync-target.ts'
 
-/** Limit of a staged range. Only entries with the same hash can exceed it, since they stay together. */
+/** The size limit of a range whose large values are staged. Only entries that share a hash can exceed it. */
 const RANGE_BYTES_MAX = 768 * 1024
 /** Size of an entry that is only named. */
-const LISTED_BYTES = 16
-const HASHES = 2 ** 32
+const NAMED_ENTRY_BYTES = 16
+const HASH_SPACE_SIZE = 2 ** 32
 
 /** The size limits of a range whose large values have not been staged yet. */
 export interface RangeSize {
@@ -31,28 +31,28 @@ export interface RangeSize {
 
 export class RangeCutter {
   readonly #engine: Engine
-  readonly #keepsByVersion: boolean
+  readonly #comparesVersions: boolean
   readonly #encoder: EntryEncoder
   readonly #entries: EntryIndex[] = []
   /** Entries of the last cut that the learner already holds. */
-  readonly #held = new Set<EntryIndex>()
+  readonly #namedEntries = new Set<EntryIndex>()
 
-  /** @param keepsByVersion false only in tests that break R43: listed entries are then named whatever their version */
-  constructor(engine: Engine, keepsByVersion: boolean) {
+  /** @param comparesVersions false only in tests that break R43: a listed hash then matches any version */
+  constructor(engine: Engine, comparesVersions: boolean) {
     this.#engine = engine
-    this.#keepsByVersion = keepsByVersion
+    this.#comparesVersions = comparesVersions
     this.#encoder = new EntryEncoder(engine)
   }
 
   /**
    * Takes the entries from `fromHash` up to `lastHash`, or until a frame is full.
-   * @param held what the learner listed
+   * @param learnerVersions what the learner listed
    * @param isStaged whether the learner has the large values up to `lastHash`: then all entries go into one frame
    * @returns where the range ends, and the large values in it that must be sent
    */
   cut(
     partition: number,
-    held: HeldVersions,
+    learnerVersions: HeldVersions,
     fromHash: number,
     lastHash: number,
     isStaged: boolean,
@@ -61,39 +61,40 @@ export class RangeCutter {
     const engine = this.#engine
     const entries = this.#entries
     entries.length = 0
-    this.#held.clear()
+    this.#namedEntries.clear()
     const large: LargeValue[] = []
     let bytes = 0
     let largeBytes = 0
     let hash = fromHash
-    const target = isStaged ? RANGE_BYTES_MAX : limits.rangeBytes
+    const targetBytes = isStaged ? RANGE_BYTES_MAX : limits.rangeBytes
     while (hash <= lastHash) {
-      const first = entries.length
-      const next = engine.collectFrom(partition, hash, entries)
-      const page = entries.splice(first).sort((a, b) => engine.hash(a) - engine.hash(b))
+      const pageStart = entries.length
+      const nextHash = engine.collectFrom(partition, hash, entries)
+      const page = entries.splice(pageStart).sort((a, b) => engine.hash(a) - engine.hash(b))
       for (let i = 0; i < page.length; i++) {
         const e = page[i] as EntryIndex
-        const at = engine.hash(e)
-        if (at > lastHash) return { toHash: lastHash, large }
+        const entryHash = engine.hash(e)
+        if (entryHash > lastHash) return { toHash: lastHash, large }
         const previous = entries.at(-1)
-        const isHeld = this.#isHeld(held, page, i)
-        const size = isHeld ? LISTED_BYTES : this.#encoder.bytes(e)
+        const isHeld = this.#learnerHolds(learnerVersions, page, i)
+        const size = isHeld ? NAMED_ENTRY_BYTES : this.#encoder.bytes(e)
         const value = isHeld ? undefined : engine.largeValue(e)
-        const full =
-          bytes + size > target || (!isStaged && value !== undefined && largeBytes > limits.largeBytes)
-        if (full && previous !== undefined && engine.hash(previous) !== at) return { toHash: at - 1, large }
+        const isFull =
+          bytes + size > targetBytes || (!isStaged && value !== undefined && largeBytes > limits.largeBytes)
+        if (isFull && previous !== undefined && engine.hash(previous) !== entryHash)
+          return { toHash: entryHash - 1, large }
         entries.push(e)
-        if (isHeld) this.#held.add(e)
+        if (isHeld) this.#namedEntries.add(e)
         bytes += size
         if (value !== undefined) {
           large.push(value)
           largeBytes += value.totalBytes
         }
       }
-      hash = next
-      if (bytes > target / 2 && hash <= lastHash) return { toHash: hash - 1, large }
+      hash = nextHash
+      if (bytes > targetBytes / 2 && hash <= lastHash) return { toHash: hash - 1, large }
     }
-    return { toHash: Math.min(lastHash, HASHES - 1), large }
+    return { toHash: Math.min(lastHash, HASH_SPACE_SIZE - 1), large }
   }
 
   /** The number of entries in the last cut. */
@@ -104,7 +105,7 @@ export class RangeCutter {
   /** Large values of entries that the last cut only names. */
   namedValues(): Set<LargeValue> {
     const named = new Set<LargeValue>()
-    for (const e of this.#held) {
+    for (const e of this.#namedEntries) {
       const value = this.#engine.largeValue(e)
       if (value !== undefined) named.add(value)
     }
@@ -113,30 +114,30 @@ export class RangeCutter {
 
   /**
    * Writes the entries of the last cut.
-   * @param stageOf returns the id under which a large value was staged. If there is none, the value arrives with the
+   * @param stageIdOf returns the id under which a large value was staged. If there is none, the value arrives with the
    * log, and the range only tells the learner to keep that entry.
    */
-  write(w: ByteWriter, stageOf: (value: LargeValue) => number | undefined): void {
+  write(w: ByteWriter, stageIdOf: (value: LargeValue) => number | undefined): void {
     const engine = this.#engine
     for (const e of this.#entries) {
-      if (this.#held.has(e)) {
+      if (this.#namedEntries.has(e)) {
         w.uint8(HeldCode.listed)
         writeListed(w, engine.hash(e), engine.versionEpoch(e), engine.versionSequence(e))
       } else {
-        this.#encoder.write(e, w, stageOf)
+        this.#encoder.write(e, w, stageIdOf)
       }
     }
   }
 
   /** Whether the learner listed entry `i` of a page that is sorted by hash. */
-  #isHeld(held: HeldVersions, page: readonly EntryIndex[], i: number): boolean {
-    if (held.size === 0) return false
+  #learnerHolds(learnerVersions: HeldVersions, page: readonly EntryIndex[], i: number): boolean {
+    if (learnerVersions.size === 0) return false
     const engine = this.#engine
     const e = page[i] as EntryIndex
     const hash = engine.hash(e)
-    const isListed = this.#keepsByVersion
-      ? held.has(hash, engine.versionEpoch(e), engine.versionSequence(e))
-      : held.hasHash(hash)
+    const isListed = this.#comparesVersions
+      ? learnerVersions.has(hash, engine.versionEpoch(e), engine.versionSequence(e))
+      : learnerVersions.hasHash(hash)
     return isListed && isAlone(engine, page, i)
   }
 }

@@ -1,6 +1,7 @@
 /**
- * A partition is copied to a learner in ranges of hashes. This class *stages* the large values of those ranges: each is
- * sent ahead of its range under a stage id, and held until the range is applied.
+ * A partition is copied to a learner (a replica that is not in sync yet) in ranges of key hashes. Large values do not
+ * fit into a range's frame, so they are *staged*: each value is sent ahead of its range, and held until the learner has
+ * applied the range. One such transfer is a *stage*, and the range refers to it by a stage id.
  *
  * At most one range waits for its values. Each stage ends exactly once: when its range is abandoned, when the learner
  * has applied the range, or when the sync attempt ends.
@@ -14,6 +15,7 @@ import type { LargeValueSender } from '../large-values/large-value-sender.ts'
 /** A range whose large values are being sent to the learner. */
 interface StagedRange {
   readonly toHash: number
+  /** The stage id of each value. */
   readonly stages: Map<LargeValue, number>
   /** Values that are not sent, since the learner reported that it already holds their entries. */
   readonly listed: ReadonlySet<LargeValue>
@@ -22,45 +24,48 @@ interface StagedRange {
 }
 
 export class RangeStages {
-  readonly #outbox: LargeValueSender
+  readonly #sender: LargeValueSender
   readonly #node: NodeIndex
   /** Stages of ranges that were sent and not yet applied, by range number. */
-  readonly #sent = new Map<number, readonly number[]>()
-  #range: StagedRange | undefined
+  readonly #stageIdsByRange = new Map<number, readonly number[]>()
+  #waitingRange: StagedRange | undefined
   /** The count of lost streams to the learner when the range began. If it has risen, values may have been lost. */
-  #lostStreams = 0
+  #lostStreamsAtBegin = 0
 
-  constructor(outbox: LargeValueSender, node: NodeIndex) {
-    this.#outbox = outbox
+  constructor(sender: LargeValueSender, node: NodeIndex) {
+    this.#sender = sender
     this.#node = node
   }
 
   /** The range that waits for its values. */
   get range(): StagedRange | undefined {
-    return this.#range
+    return this.#waitingRange
   }
 
   /** Whether a value was refused, or lost with its stream. */
   get hasFailed(): boolean {
-    const range = this.#range
-    return range !== undefined && (range.failed || this.#outbox.lostStreams(this.#node) !== this.#lostStreams)
+    const range = this.#waitingRange
+    return (
+      range !== undefined &&
+      (range.failed || this.#sender.lostStreams(this.#node) !== this.#lostStreamsAtBegin)
+    )
   }
 
   /** Whether the range that was sent under this number refers to staged values. */
-  isStaged(number: number): boolean {
-    return this.#sent.has(number)
+  isStaged(rangeNumber: number): boolean {
+    return this.#stageIdsByRange.has(rangeNumber)
   }
 
   /** Size of the values that have not arrived yet. */
   get waitingBytes(): number {
-    return this.#range?.waitingBytes ?? 0
+    return this.#waitingRange?.waitingBytes ?? 0
   }
 
   /** The part of `waitingBytes` that has not left this node. */
   get unsentBytes(): number {
     let bytes = 0
-    for (const stageId of this.#range?.stages.values() ?? [])
-      bytes += this.#outbox.unsentBytes(this.#node, stageId)
+    for (const stageId of this.#waitingRange?.stages.values() ?? [])
+      bytes += this.#sender.unsentBytes(this.#node, stageId)
     return bytes
   }
 
@@ -69,34 +74,34 @@ export class RangeStages {
    * entry has since got another version. Any other new value reaches the learner with the log.
    */
   lacks(value: LargeValue): boolean {
-    const range = this.#range
+    const range = this.#waitingRange
     return range === undefined || (range.listed.has(value) && !range.stages.has(value))
   }
 
   /**
    * Starts to send the large values of a range. A range that was still waiting is abandoned.
    * @param listed values that the learner already holds
-   * @param settled called each time a value of `large` has arrived or failed
+   * @param onValueSettled called each time a value of `large` has arrived or failed
    */
   begin(
     toHash: number,
     large: readonly LargeValue[],
     listed: ReadonlySet<LargeValue>,
-    settled: () => void,
+    onValueSettled: () => void,
   ): void {
-    this.#endRange()
+    this.#abandonWaitingRange()
     const range: StagedRange = { toHash, stages: new Map(), listed, waitingBytes: 0, failed: false }
-    this.#range = range
-    this.#lostStreams = this.#outbox.lostStreams(this.#node)
+    this.#waitingRange = range
+    this.#lostStreamsAtBegin = this.#sender.lostStreams(this.#node)
     // The set removes duplicates: an entry and its pending write-behind record share one value.
     for (const value of new Set(large)) {
       if (range.failed) continue
       range.waitingBytes += value.totalBytes
       try {
-        const stageId = this.#outbox.begin(value, [this.#node], 1, (error) => {
+        const stageId = this.#sender.begin(value, [this.#node], 1, (error) => {
           range.waitingBytes -= value.totalBytes
           if (error !== undefined) range.failed = true
-          settled()
+          onValueSettled()
         })
         range.stages.set(value, stageId)
       } catch (error) {
@@ -107,28 +112,28 @@ export class RangeStages {
     }
   }
 
-  /** The range that waited was sent under this number. */
-  sent(number: number): void {
-    const range = this.#range
+  /** Records that the waiting range was sent, under this range number. */
+  sent(rangeNumber: number): void {
+    const range = this.#waitingRange
     if (range === undefined) return
-    this.#range = undefined
-    this.#sent.set(number, [...range.stages.values()])
+    this.#waitingRange = undefined
+    this.#stageIdsByRange.set(rangeNumber, [...range.stages.values()])
   }
 
-  /** The learner applied the range. */
-  applied(number: number): void {
-    for (const stageId of this.#sent.get(number) ?? []) this.#outbox.end(stageId)
-    this.#sent.delete(number)
+  /** Ends the stages of a range that the learner has applied. */
+  applied(rangeNumber: number): void {
+    for (const stageId of this.#stageIdsByRange.get(rangeNumber) ?? []) this.#sender.end(stageId)
+    this.#stageIdsByRange.delete(rangeNumber)
   }
 
   endAll(): void {
-    for (const number of [...this.#sent.keys()]) this.applied(number)
-    this.#endRange()
+    for (const rangeNumber of [...this.#stageIdsByRange.keys()]) this.applied(rangeNumber)
+    this.#abandonWaitingRange()
   }
 
-  #endRange(): void {
-    const range = this.#range
-    this.#range = undefined
-    for (const stageId of range?.stages.values() ?? []) this.#outbox.end(stageId)
+  #abandonWaitingRange(): void {
+    const range = this.#waitingRange
+    this.#waitingRange = undefined
+    for (const stageId of range?.stages.values() ?? []) this.#sender.end(stageId)
   }
 }

@@ -1,6 +1,7 @@
 /**
- * One attempt to copy a partition to a learner, on one stream and under one epoch. After any failure the attempt is
- * discarded, and the next attempt finds out from the learner what is left to do (R145).
+ * One attempt of a primary to copy a partition to a learner (a replica that is not in sync yet). An attempt is bound to
+ * one stream and one epoch. After any failure it is discarded, and the next attempt asks the learner what is left to do
+ * (R145). The phase `ids` sends the stored results for retried writes, and `walking` sends the entries.
  *
  * ```
  * beginning ─► ids ─► walking ─► ending
@@ -49,16 +50,17 @@ type Phase =
   | { readonly kind: 'beginning' | 'walking' | 'ending' }
   | { readonly kind: 'ids'; readonly sessions: Iterator<SessionOutcomes> }
 
-const HASHES = 2 ** 32
-const BUCKET_HASHES = HASHES / 64
+const HASH_SPACE_SIZE = 2 ** 32
+const HASHES_PER_BUCKET = HASH_SPACE_SIZE / 64
 /** The limit of unacknowledged range bytes per attempt. */
 const WINDOW_BYTES = 1024 * 1024
 /**
  * The learner visits all its own entries in a range, even if the primary sends none. So a range ends after about this
- * many of the learner's entries, and each of them counts as HELD_BYTES in flight.
+ * many of the learner's entries.
  */
-const HELD_PER_RANGE = 2048
-const HELD_BYTES = 64
+const LEARNER_ENTRIES_PER_RANGE = 2048
+/** Each entry that the learner has to visit counts as this many bytes in flight. */
+const LEARNER_ENTRY_COST_BYTES = 64
 /**
  * Each sent entry counts as at least this many bytes in flight, which reflects the time to apply it. Otherwise ranges
  * of small entries would delay the log records that are queued behind them.
@@ -66,6 +68,7 @@ const HELD_BYTES = 64
 const ENTRY_BYTES_MIN = 1024
 
 export class SyncAttempt {
+  /** Identifies the attempt in each of its frames. */
   readonly name: SyncName
   /** Entries of the differing buckets that the learner listed. */
   readonly held: HeldVersions = new HeldVersions()
@@ -76,19 +79,19 @@ export class SyncAttempt {
   readonly #parts: SyncAttemptParts
   #phase: Phase = { kind: 'beginning' }
   /** Buckets that differ, as a bit mask in two words. */
-  #low = 0
-  #high = 0
+  #differingLow = 0
+  #differingHigh = 0
   /** The next hash to send; 2^32 after the last. */
   #nextHash = 0
   #rangeNumber = 0
   /** Bytes of the ranges that were sent and not yet applied, by number. */
   readonly #inFlight = new Map<number, number>()
-  /** The next range has large values, for which there was no room. */
+  /** Set while the next range waits for room to stage its large values. */
   #waitsToStage = false
-  #progressMs: number
+  #lastProgressMs: number
   #unsentBytes = 0
 
-  /** Sends SYNC_BEGIN. The learner follows the log from its present end. */
+  /** Sends SYNC_BEGIN. The learner then receives every record that is logged from now on. */
   constructor(name: SyncName, replica: Replica, peer: LogSender, parts: SyncAttemptParts) {
     this.name = name
     this.#replica = replica
@@ -96,9 +99,9 @@ export class SyncAttempt {
     this.#parts = parts
     this.stages = new RangeStages(parts.largeValues, peer.node)
     const { engine, clock, brokenRules } = parts
-    this.#progressMs = clock.monotonicMs()
+    this.#lastProgressMs = clock.monotonicMs()
     const { partition, lastEpoch, lastSequence, termEpoch, termSequence } = replica
-    const clockMs = Math.floor(replica.clock.nowMs(this.#progressMs))
+    const clockMs = Math.floor(replica.clock.nowMs(this.#lastProgressMs))
     const begin = {
       lastEpoch,
       lastSequence,
@@ -117,20 +120,20 @@ export class SyncAttempt {
     return this.#phase.kind
   }
 
-  /** The learner reported which buckets differ. */
+  /** Starts to send, after the learner has reported the differing buckets as a bit mask in two words. */
   begun(low: number, high: number): void {
-    this.#low = low
-    this.#high = high
-    this.#nextHash = this.#firstFrom(0, 'differing')
+    this.#differingLow = low
+    this.#differingHigh = high
+    this.#nextHash = this.#firstHashFrom(0, 'differing')
     this.#phase = { kind: 'ids', sessions: this.#parts.operations.all() }
-    this.#progressMs = this.#parts.clock.monotonicMs()
+    this.#lastProgressMs = this.#parts.clock.monotonicMs()
   }
 
   applied(number: number): void {
     this.inFlightBytes -= this.#inFlight.get(number) ?? 0
     this.#inFlight.delete(number)
     this.stages.applied(number)
-    this.#progressMs = this.#parts.clock.monotonicMs()
+    this.#lastProgressMs = this.#parts.clock.monotonicMs()
   }
 
   /**
@@ -141,28 +144,28 @@ export class SyncAttempt {
     const { unsentBytes, waitingBytes } = this.stages
     const awaitsAnswer =
       this.phase === 'beginning' || this.phase === 'ending' || this.inFlightBytes + waitingBytes > 0
-    if (isReachable && (!awaitsAnswer || unsentBytes !== this.#unsentBytes)) this.#progressMs = nowMs
+    if (isReachable && (!awaitsAnswer || unsentBytes !== this.#unsentBytes)) this.#lastProgressMs = nowMs
     this.#unsentBytes = unsentBytes
-    return nowMs - this.#progressMs
+    return nowMs - this.#lastProgressMs
   }
 
   /** Sends the next part of the copy. @returns roughly the bytes sent, or 0 if there is nothing to do now */
-  step(room: Room): number {
+  step(limits: Room): number {
     const phase = this.#phase
-    if (phase.kind === 'ids') return this.#sendIds(phase.sessions)
+    if (phase.kind === 'ids') return this.#sendOutcomes(phase.sessions)
     if (phase.kind !== 'walking') return 0
-    if (this.#nextHash >= HASHES) return this.#sendEnd()
-    return room.rangeBytes === 0 || this.inFlightBytes >= WINDOW_BYTES ? 0 : this.#sendRange(room)
+    if (this.#nextHash >= HASH_SPACE_SIZE) return this.#sendEnd()
+    return limits.rangeBytes === 0 || this.inFlightBytes >= WINDOW_BYTES ? 0 : this.#sendRange(limits)
   }
 
   close(): void {
     this.stages.endAll()
   }
 
-  #sendIds(sessions: Iterator<SessionOutcomes>): number {
+  #sendOutcomes(sessions: Iterator<SessionOutcomes>): number {
     const { w, brokenRules } = this.#parts
     beginSyncFrame(w, FrameType.syncIds, this.name)
-    const empty = w.length
+    const headerBytes = w.length
     let bytes = 0
     while (bytes === 0) {
       const next = sessions.next()
@@ -171,25 +174,32 @@ export class SyncAttempt {
         break
       }
       for (const part of partsOf(next.value.outcomesOf(this.name.partition))) {
-        writeIds(w, next.value, part)
+        writeOutcomes(w, next.value, part)
         if (w.length < REQUEST_FRAME_BYTES_TARGET) continue
         bytes += this.#send()
         beginSyncFrame(w, FrameType.syncIds, this.name)
       }
     }
-    return bytes + (w.length === empty ? 1 : this.#send())
+    return bytes + (w.length === headerBytes ? 1 : this.#send())
   }
 
-  #sendRange(room: Room): number {
-    const { mayStage } = room
+  #sendRange(limits: Room): number {
+    const { mayStage } = limits
     const { cutter, w, spent, wake } = this.#parts
     const { stages, held, name } = this
     const { range } = stages
     if (stages.waitingBytes > 0 || (this.#waitsToStage && !mayStage)) return 0
     const fromHash = this.#nextHash
-    const heldEnd = fromHash + Math.ceil(HELD_PER_RANGE * held.hashesPerEntry)
-    const lastHash = range?.toHash ?? Math.min(heldEnd, this.#firstFrom(fromHash, 'equal')) - 1
-    const { toHash, large } = cutter.cut(name.partition, held, fromHash, lastHash, range !== undefined, room)
+    const learnerLimitHash = fromHash + Math.ceil(LEARNER_ENTRIES_PER_RANGE * held.hashesPerEntry)
+    const lastHash = range?.toHash ?? Math.min(learnerLimitHash, this.#firstHashFrom(fromHash, 'equal')) - 1
+    const { toHash, large } = cutter.cut(
+      name.partition,
+      held,
+      fromHash,
+      lastHash,
+      range !== undefined,
+      limits,
+    )
     const mustStage = large.some((value) => stages.lacks(value))
     this.#waitsToStage = mustStage && !mayStage
     if (this.#waitsToStage) return 0
@@ -206,11 +216,11 @@ export class SyncAttempt {
     cutter.write(w, (value) => range?.stages.get(value))
     stages.sent(number)
     const bytes = this.#send()
-    const heldBytes = Math.floor((toHash - fromHash) / held.hashesPerEntry) * HELD_BYTES
-    const counted = Math.max(bytes, heldBytes, cutter.count * ENTRY_BYTES_MIN)
-    this.#inFlight.set(number, counted)
-    this.inFlightBytes += counted
-    this.#nextHash = this.#firstFrom(toHash + 1, 'differing')
+    const learnerCostBytes = Math.floor((toHash - fromHash) / held.hashesPerEntry) * LEARNER_ENTRY_COST_BYTES
+    const costBytes = Math.max(bytes, learnerCostBytes, cutter.count * ENTRY_BYTES_MIN)
+    this.#inFlight.set(number, costBytes)
+    this.inFlightBytes += costBytes
+    this.#nextHash = this.#firstHashFrom(toHash + 1, 'differing')
     return bytes
   }
 
@@ -234,28 +244,28 @@ export class SyncAttempt {
   }
 
   /** The first hash from `hash` on whose bucket is of the `wanted` kind, or 2^32 if there is none. */
-  #firstFrom(hash: number, wanted: 'differing' | 'equal'): number {
+  #firstHashFrom(hash: number, wanted: 'differing' | 'equal'): number {
     let at = hash
-    while (at < HASHES) {
-      const bucket = Math.floor(at / BUCKET_HASHES)
-      const differs = (((bucket < 32 ? this.#low : this.#high) >>> (bucket & 31)) & 1) === 1
+    while (at < HASH_SPACE_SIZE) {
+      const bucket = Math.floor(at / HASHES_PER_BUCKET)
+      const differs = (((bucket < 32 ? this.#differingLow : this.#differingHigh) >>> (bucket & 31)) & 1) === 1
       if (differs === (wanted === 'differing')) break
-      at = (bucket + 1) * BUCKET_HASHES
+      at = (bucket + 1) * HASHES_PER_BUCKET
     }
     return at
   }
 }
 
-const IDS_PER_PART = 500
-const NOTHING = new Uint8Array(0)
+const OUTCOMES_PER_PART = 500
+const NO_PAYLOAD = new Uint8Array(0)
 
-/** Divides outcomes so that a part fits a frame. An outcome may hold a value of 64 KiB, or the results of a group. */
+/** Splits outcomes into parts that each fit a frame. A single outcome can be large, such as a value of 64 KiB. */
 function* partsOf(outcomes: readonly KeptOutcome[]): Generator<readonly KeptOutcome[]> {
   let from = 0
   let bytes = 0
   for (const [at, { payload }] of outcomes.entries()) {
     bytes += payload?.length ?? 0
-    if (at + 1 < outcomes.length && at + 1 - from < IDS_PER_PART && bytes < REQUEST_FRAME_BYTES_TARGET)
+    if (at + 1 < outcomes.length && at + 1 - from < OUTCOMES_PER_PART && bytes < REQUEST_FRAME_BYTES_TARGET)
       continue
     yield outcomes.slice(from, at + 1)
     from = at + 1
@@ -263,16 +273,16 @@ function* partsOf(outcomes: readonly KeptOutcome[]): Generator<readonly KeptOutc
   }
 }
 
-function writeIds(w: ByteWriter, session: SessionOutcomes, outcomes: readonly KeptOutcome[]): void {
+function writeOutcomes(w: ByteWriter, session: SessionOutcomes, outcomes: readonly KeptOutcome[]): void {
   w.uint32(session.low)
   w.uint32(session.high)
   w.varint(session.watermark)
   w.varint(outcomes.length)
-  for (const one of outcomes) {
-    w.varint(one.counter)
-    w.varint(one.epoch)
-    w.uint48(one.sequence)
-    w.float64(one.number)
-    w.blob(one.payload ?? NOTHING)
+  for (const outcome of outcomes) {
+    w.varint(outcome.counter)
+    w.varint(outcome.epoch)
+    w.uint48(outcome.sequence)
+    w.float64(outcome.number)
+    w.blob(outcome.payload ?? NO_PAYLOAD)
   }
 }

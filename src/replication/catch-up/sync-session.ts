@@ -1,13 +1,15 @@
 /**
- * State of one learner's sync session at the primary. sync-source.ts drives it.
+ * The primary's state of one sync session, which brings a new or outdated replica (a learner) up to date. The session
+ * makes attempts to copy the partition until one succeeds. The primary then proposes to promote the learner to the
+ * in-sync set. sync-source.ts moves the session through these phases:
  *
  * ```
  * queued ─► copying ─► caught-up ─► promoting
  *   ▲__________│___________│
  * ```
  *
- * All state of a copy belongs to its attempt, and ends with the phase `copying` (R145). No attempt begins from
- * `promoting`: while the outcome of that proposal is unknown, the learner may become a member at any moment, so it must
+ * The progress of an attempt is discarded when the phase `copying` ends (R145). No attempt begins from
+ * `promoting`: while the proposed promotion is undecided, the learner may become a member at any moment, so it must
  * stay caught up (R44). A new epoch of the partition voids the proposal.
  */
 
@@ -24,13 +26,14 @@ export type SyncPhase =
 export class SyncSession {
   readonly replica: Replica
   readonly learner: FollowerProgress
-  readonly #termEpoch: number
+  /** The epoch in which this node became primary. If the replica's value differs, there was another takeover. */
+  readonly #primarySinceEpoch: number
   #phase: SyncPhase = { kind: 'queued', notBeforeMs: 0 }
   /** Whether the learner has begun an attempt. Only then does its log position refer to this primary's log. */
   isOnLog = false
   /**
-   * When an attempt first began to overwrite the learner's earlier copy. Undefined before that, and once it is caught
-   * up.
+   * The time at which an attempt first began to overwrite the learner's old data. Undefined before the first attempt,
+   * and after the learner has caught up.
    */
   overwritingSinceMs: number | undefined
   failures = 0
@@ -38,7 +41,7 @@ export class SyncSession {
   constructor(replica: Replica, learner: FollowerProgress) {
     this.replica = replica
     this.learner = learner
-    this.#termEpoch = replica.termEpoch
+    this.#primarySinceEpoch = replica.termEpoch
   }
 
   get node(): NodeIndex {
@@ -53,10 +56,12 @@ export class SyncSession {
     return this.#phase.kind === 'copying' ? this.#phase.attempt : undefined
   }
 
-  /** Whether the learner was promoted or dropped, or another node may have been its primary meanwhile. */
+  /**
+   * Whether the session has ended: the learner was promoted or dropped, or this node did not stay primary throughout.
+   */
   get isOver(): boolean {
     const { role, termEpoch, learners } = this.replica
-    return role !== 'primary' || termEpoch !== this.#termEpoch || !learners.includes(this.learner)
+    return role !== 'primary' || termEpoch !== this.#primarySinceEpoch || !learners.includes(this.learner)
   }
 
   enter(phase: SyncPhase): void {

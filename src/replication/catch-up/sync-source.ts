@@ -1,5 +1,6 @@
 /**
- * Synchronizes learners: the primary's side of sync sessions (docs/internals/replication.md, "Learners").
+ * The sending side of sync sessions. In a session, a primary copies a partition to a learner: a replica that is not in
+ * sync yet (docs/internals/replication.md, "Learners").
  *
  * It decides when each session makes an attempt (sync-attempt.ts), shares time and bandwidth among the attempts, and
  * proposes caught-up learners for promotion to the in-sync set.
@@ -60,10 +61,10 @@ const NODE_WINDOW_BYTES = 4 * 1024 * 1024
  */
 const LARGE_WINDOW_STEP = 64 * 1024
 /**
- * A primary without followers copies to one learner at a time. A learner whose attempts fail blocks the others this
- * long.
+ * A primary without followers copies to one learner at a time. If that learner's attempts keep failing, the next
+ * learner may begin after this time.
  */
-const LEARNER_SLOT_MS = 30_000
+const EXCLUSIVE_COPY_MS = 30_000
 /** A slice of work ends at either limit. Large entries reach the byte limit first, and small entries the time limit. */
 const SLICE_BYTES = 256 * 1024
 const SLICE_MS = 2
@@ -71,17 +72,17 @@ const SLICE_MS = 2
 const THROTTLED_RANGE_BYTES = 32 * 1024
 const THROTTLED_WINDOW_BYTES = 256 * 1024
 /** The most throttled sessions that one slice serves. */
-const MOVES_PER_SLICE = 2
+const THROTTLED_SESSIONS_PER_SLICE = 2
 /** An attempt that waits this long for its learner is dropped. */
 const STUCK_MS = 5000
 const RETRY: Backoff = { firstMs: 200, maxMs: 1000 }
 /** A node that answered `busy` is asked again after this time. */
-const BUSY_MS = 40
+const BUSY_RETRY_MS = 40
 /**
  * After a failed attempt, the next attempts to that node are delayed so that wasted traffic stays below this rate
  * (R152).
  */
-const LOST_BYTES_PER_MS = 4096
+const WASTED_BYTES_PER_MS = 4096
 /** The wasted traffic that is assumed when a learner has refused large values. */
 const REFUSED_BYTES = 1024 * 1024
 
@@ -91,14 +92,14 @@ export class SyncSource {
   /** False only in tests that break a safety rule. */
   readonly #promotesOnlyCaughtUp: boolean
   readonly #sessions = new Map<FollowerProgress, SyncSession>()
-  readonly #listed: ListedEntry = { hash: 0, versionEpoch: 0, sequence: 0 }
+  readonly #listedEntry: ListedEntry = { hash: 0, versionEpoch: 0, sequence: 0 }
   /** Nodes that answered `busy` or failed, with the time until which they are not asked again. */
   readonly #busyUntilMs = new Map<NodeIndex, number>()
   /** The limit of large-value bytes in flight to each node. Nodes without an entry have NODE_WINDOW_BYTES. */
   readonly #largeWindows = new Map<NodeIndex, number>()
   readonly #copyPace: CopyPace
-  #attempts = 0
-  #pumpDue = false
+  #lastAttemptNumber = 0
+  #isSliceScheduled = false
   #retryTimer: Timer | undefined
   #closed = false
   /** The number of sessions that ended with a caught-up learner. */
@@ -116,13 +117,13 @@ export class SyncSource {
       spent: (bytes) => {
         this.sentBytes += bytes
       },
-      wake: () => this.#pumpSoon(),
+      wake: () => this.#runSliceSoon(),
     }
     this.#copyPace = new CopyPace(
       clock,
       scheduler,
       () => parts.pace.waits,
-      () => this.#pumpSoon(),
+      () => this.#runSliceSoon(),
     )
   }
 
@@ -130,14 +131,14 @@ export class SyncSource {
     return this.#sessions.size
   }
 
-  /** The learner reported its position: for the first time, on a new stream, or under a new epoch. */
+  /** Handles the log position that a learner reports at first, on each new stream and under each new epoch. */
   ready(replica: Replica, learner: FollowerProgress, position: Position): void {
-    if (this.#sessions.get(learner)?.isOver === true) this.#forgetGone()
+    if (this.#sessions.get(learner)?.isOver === true) this.#removeEndedSessions()
     const session = this.#sessions.get(learner) ?? new SyncSession(replica, learner)
     this.#sessions.set(learner, session)
     const { phase } = session
     if (phase.kind === 'copying') this.#queue(session, 0)
-    // A proposal is void under another epoch than its own: the learner must be proposed again.
+    // A proposed promotion is valid only in the epoch in which it was made, so it must be proposed again.
     if (phase.kind === 'promoting' && phase.partitionEpoch !== replica.partitionEpoch)
       session.enter({ kind: 'caught-up' })
     // The learner gets the records that it missed even if another attempt follows. That keeps its finished buckets
@@ -145,7 +146,7 @@ export class SyncSource {
     if (session.isOnLog && position.lastSequence <= replica.lastSequence)
       this.#parts.shipping.peer(learner.node)?.follow(replica, learner, position.lastSequence)
     else this.#retry(session, 'it lost its position in the log')
-    this.#pumpSoon()
+    this.#runSliceSoon()
   }
 
   /**
@@ -155,14 +156,14 @@ export class SyncSource {
   listed(node: NodeIndex, body: Uint8Array): void {
     const r = new ByteReader(body, 1)
     const attempt = this.#find(node, readSyncName(r))?.attempt
-    const one = this.#listed
+    const entry = this.#listedEntry
     while (r.remaining > 0) {
-      readListed(r, one)
-      if (attempt?.phase === 'beginning') attempt.held.add(one.hash, one.versionEpoch, one.sequence)
+      readListed(r, entry)
+      if (attempt?.phase === 'beginning') attempt.held.add(entry.hash, entry.versionEpoch, entry.sequence)
     }
   }
 
-  /** The learner's answer to a frame of its session. */
+  /** Handles SYNC_STATE, the learner's answer to a frame of its session. */
   answered(node: NodeIndex, state: SyncState): void {
     const session = this.#find(node, state)
     const attempt = session?.attempt
@@ -173,7 +174,7 @@ export class SyncSource {
         if (attempt.phase !== 'beginning') return
         session.isOnLog = true
         attempt.begun(state.low, state.high)
-        if (!this.#promotesOnlyCaughtUp) this.#promote(session, nowMs)
+        if (!this.#promotesOnlyCaughtUp) this.#proposePromotion(session, nowMs)
         break
       case SyncStatus.applied:
         if (attempt.stages.isStaged(state.low))
@@ -193,38 +194,38 @@ export class SyncSource {
         session.overwritingSinceMs = undefined
         session.failures = 0
         this.completed++
-        this.#promote(session, nowMs)
+        this.#proposePromotion(session, nowMs)
         break
       case SyncStatus.busy:
         // The learner is busy receiving other partitions. This is no failure, so the retry delay does not grow.
         if (!session.isOnLog) session.overwritingSinceMs = undefined
-        this.#queue(session, BUSY_MS)
-        this.#busyUntilMs.set(node, Math.max(nowMs + BUSY_MS, this.#busyUntilMs.get(node) ?? 0))
+        this.#queue(session, BUSY_RETRY_MS)
+        this.#busyUntilMs.set(node, Math.max(nowMs + BUSY_RETRY_MS, this.#busyUntilMs.get(node) ?? 0))
         break
       default:
         this.#retry(session, 'it could not continue')
     }
-    this.#pumpSoon()
+    this.#runSliceSoon()
   }
 
-  /** The learner can no longer follow the log: its session starts again. */
+  /** Restarts the session of a learner that can no longer follow the log. */
   broken(learner: FollowerProgress, why: string): void {
     const session = this.#sessions.get(learner)
     learner.state = 'probing'
     if (session !== undefined) this.#retry(session, why)
   }
 
-  /** To be called every quarter of a second. */
+  /** Repeats promotions and restarts stuck attempts. Call it every quarter of a second. */
   tick(): void {
-    this.#forgetGone()
+    this.#removeEndedSessions()
     const nowMs = this.#parts.clock.monotonicMs()
     for (const session of this.#sessions.values()) {
       if (session.phase.kind === 'caught-up' || session.phase.kind === 'promoting')
-        this.#promote(session, nowMs)
+        this.#proposePromotion(session, nowMs)
       if ((session.attempt?.stuckMs(nowMs, this.#isReachable(session)) ?? 0) > STUCK_MS)
         this.#retry(session, 'it got stuck')
     }
-    this.#pumpSoon()
+    this.#runSliceSoon()
   }
 
   close(): void {
@@ -233,7 +234,7 @@ export class SyncSource {
     this.#retryTimer?.cancel()
   }
 
-  /** The session whose present attempt has this name. */
+  /** Finds the session that a frame belongs to. Undefined if the frame is not from the current attempt. */
   #find(node: NodeIndex, { partition, partitionEpoch, attempt }: SyncName): SyncSession | undefined {
     const replica = this.#parts.replicas.get(partition)
     const learner = replica?.partitionEpoch === partitionEpoch ? replica.follower(node) : undefined
@@ -241,7 +242,7 @@ export class SyncSource {
     return session?.attempt?.name.attempt === attempt ? session : undefined
   }
 
-  #forgetGone(): void {
+  #removeEndedSessions(): void {
     for (const session of this.#sessions.values()) {
       if (!session.isOver) continue
       this.#sessions.delete(session.learner)
@@ -255,9 +256,9 @@ export class SyncSource {
     if (kind === 'promoting' && this.#promotesOnlyCaughtUp) return
     if (kind === 'queued') return
     const { node, attempt } = session
-    const lostBytes = (attempt?.inFlightBytes ?? 0) + (attempt?.stages.range?.failed ? REFUSED_BYTES : 0)
+    const wastedBytes = (attempt?.inFlightBytes ?? 0) + (attempt?.stages.range?.failed ? REFUSED_BYTES : 0)
     const fromMs = Math.max(this.#parts.clock.monotonicMs(), this.#busyUntilMs.get(node) ?? 0)
-    this.#busyUntilMs.set(node, fromMs + Math.floor(lostBytes / LOST_BYTES_PER_MS))
+    this.#busyUntilMs.set(node, fromMs + Math.floor(wastedBytes / WASTED_BYTES_PER_MS))
     this.#queue(session, backoffMs(RETRY, session.failures++))
     this.#parts.logger.info('restarting the catch-up of a learner', {
       partition: session.replica.partition,
@@ -277,9 +278,9 @@ export class SyncSource {
     return this.#largeWindows.get(node) ?? NODE_WINDOW_BYTES
   }
 
-  #promote(session: SyncSession, nowMs: number): void {
+  #proposePromotion(session: SyncSession, nowMs: number): void {
     const { replica, node } = session
-    // The topology ignores a promotion until the partition's earlier in-sync sets are settled.
+    // The topology ignores a promotion while it still lists earlier in-sync sets of the partition.
     if (replica.settleSequence !== Number.POSITIVE_INFINITY) return
     if (this.#parts.antiEntropy.isInDoubt(replica)) return
     if (session.phase.kind === 'promoting' && nowMs - session.phase.sinceMs < PROPOSE_AGAIN_MS) return
@@ -292,57 +293,57 @@ export class SyncSource {
     })
   }
 
-  #pumpSoon(): void {
-    if (this.#pumpDue || this.#closed || this.#sessions.size === 0) return
-    this.#pumpDue = true
+  #runSliceSoon(): void {
+    if (this.#isSliceScheduled || this.#closed || this.#sessions.size === 0) return
+    this.#isSliceScheduled = true
     this.#parts.scheduler.nextTurn(() => {
-      this.#pumpDue = false
-      if (!this.#closed) this.#pump()
+      this.#isSliceScheduled = false
+      if (!this.#closed) this.#runSlice()
     })
   }
 
   /** Does one slice of work. */
-  #pump(): void {
-    this.#forgetGone()
+  #runSlice(): void {
+    this.#removeEndedSessions()
     const { clock, sessionsMax, pace } = this.#parts
     const nowMs = clock.monotonicMs()
-    let active = 0
-    for (const session of this.#sessions.values()) if (session.attempt !== undefined) active++
-    let left = SLICE_BYTES
-    let movesLeft = this.#copyPace.isResting ? 0 : MOVES_PER_SLICE
-    let more = false
-    const isShared = pace.isShared
+    let activeAttempts = 0
+    for (const session of this.#sessions.values()) if (session.attempt !== undefined) activeAttempts++
+    let bytesLeft = SLICE_BYTES
+    let throttledSessionsLeft = this.#copyPace.isResting ? 0 : THROTTLED_SESSIONS_PER_SLICE
+    let hasMoreWork = false
+    const isServingClients = pace.isShared
     for (const session of this.#sessions.values()) {
       const { phase } = session
-      const isThrottled = isShared && this.#parts.topology.hasAllCopies(session.replica.partition)
-      if (isThrottled && movesLeft === 0) continue
+      const isThrottled = isServingClients && this.#parts.topology.hasAllCopies(session.replica.partition)
+      if (isThrottled && throttledSessionsLeft === 0) continue
       let didWork = false
-      const mayBegin = active < sessionsMax && (!isThrottled || this.#copyPace.mayBegin)
+      const mayBegin = activeAttempts < sessionsMax && (!isThrottled || this.#copyPace.mayBegin)
       if (phase.kind === 'queued' && mayBegin && nowMs >= this.#dueMs(session)) {
         didWork = this.#begin(session, nowMs)
-        if (didWork) active++
+        if (didWork) activeAttempts++
         if (didWork && isThrottled) this.#copyPace.begun()
       }
-      while (left > 0 && clock.monotonicMs() - nowMs < SLICE_MS) {
+      while (bytesLeft > 0 && clock.monotonicMs() - nowMs < SLICE_MS) {
         const bytes = this.#step(session, isThrottled)
         if (bytes === 0) break
-        left -= bytes
+        bytesLeft -= bytes
         didWork = true
       }
-      if (didWork && isThrottled) movesLeft--
-      if (left <= 0 || clock.monotonicMs() - nowMs >= SLICE_MS) {
-        more = true
+      if (didWork && isThrottled) throttledSessionsLeft--
+      if (bytesLeft <= 0 || clock.monotonicMs() - nowMs >= SLICE_MS) {
+        hasMoreWork = true
         break
       }
     }
-    if (movesLeft < MOVES_PER_SLICE && !this.#copyPace.isResting)
+    if (throttledSessionsLeft < THROTTLED_SESSIONS_PER_SLICE && !this.#copyPace.isResting)
       this.#copyPace.spend(clock.monotonicMs() - nowMs)
-    if (more) this.#pumpSoon()
-    else if (active < sessionsMax) this.#pumpWhenDue(nowMs)
+    if (hasMoreWork) this.#runSliceSoon()
+    else if (activeAttempts < sessionsMax) this.#runSliceWhenDue(nowMs)
   }
 
-  /** Wakes sessions that may begin before the next tick. */
-  #pumpWhenDue(nowMs: number): void {
+  /** Sets a timer for the earliest queued session, so that it need not wait for the next `tick`. */
+  #runSliceWhenDue(nowMs: number): void {
     let dueMs = Number.POSITIVE_INFINITY
     for (const session of this.#sessions.values()) {
       if (session.phase.kind !== 'queued') continue
@@ -351,7 +352,7 @@ export class SyncSource {
     }
     if (dueMs === Number.POSITIVE_INFINITY) return
     this.#retryTimer?.cancel()
-    this.#retryTimer = this.#parts.scheduler.after(dueMs - nowMs, () => this.#pumpSoon())
+    this.#retryTimer = this.#parts.scheduler.after(dueMs - nowMs, () => this.#runSliceSoon())
   }
 
   /** When a queued session may begin. */
@@ -373,7 +374,7 @@ export class SyncSource {
     // All records ordered so far are sent first: the learner follows the log from here.
     peer.flush()
     const { partition, partitionEpoch, lastSequence } = replica
-    const name = { partition, partitionEpoch, session: learner.session, attempt: ++this.#attempts }
+    const name = { partition, partitionEpoch, session: learner.session, attempt: ++this.#lastAttemptNumber }
     session.enter({ kind: 'copying', attempt: new SyncAttempt(name, replica, peer, this.#attemptParts) })
     learner.acked = 0
     peer.follow(replica, learner, lastSequence)
@@ -390,12 +391,12 @@ export class SyncSource {
       const other = this.#sessions.get(learner)
       return (
         other?.overwritingSinceMs !== undefined &&
-        (other.attempt !== undefined || nowMs - other.overwritingSinceMs < LEARNER_SLOT_MS)
+        (other.attempt !== undefined || nowMs - other.overwritingSinceMs < EXCLUSIVE_COPY_MS)
       )
     })
   }
 
-  /** Whether the stream and the epoch of the attempt still last. */
+  /** Whether the learner is connected, and has reported its position under the current epoch. */
   #isReachable({ node, learner }: SyncSession): boolean {
     return this.#parts.shipping.peer(node)?.linked === true && learner.state !== 'probing'
   }
@@ -407,12 +408,12 @@ export class SyncSource {
   #step(session: SyncSession, isThrottled: boolean): number {
     const { attempt } = session
     if (attempt === undefined || !this.#isReachable(session)) return 0
-    if (!attempt.stages.hasFailed) return attempt.step(this.#roomFor(session.node, isThrottled))
+    if (!attempt.stages.hasFailed) return attempt.step(this.#limitsFor(session.node, isThrottled))
     this.#retry(session, 'a large value could not be sent to it')
     return 0
   }
 
-  #roomFor(learner: NodeIndex, isThrottled: boolean): Room {
+  #limitsFor(learner: NodeIndex, isThrottled: boolean): Room {
     let allBytes = 0
     let rangeBytes = 0
     let largeBytes = 0

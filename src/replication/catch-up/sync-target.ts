@@ -1,5 +1,7 @@
 /**
- * Receives sync sessions: the learner's side (docs/internals/replication.md, "Learners").
+ * The receiving side of a sync session, in which a primary copies a partition to a learner: a replica that is not in
+ * sync yet (docs/internals/replication.md, "Learners"). A session makes attempts until one succeeds. Each frame carries
+ * a `SyncName`, which identifies its partition, session and attempt.
  *
  * The data that the learner had before is unverified. Hash buckets whose digest equals the primary's are verified at
  * once. For the other buckets the learner lists its entries by hash and version. The primary then sends ranges of
@@ -63,12 +65,12 @@ export class SyncTarget {
   readonly #forgetsEarlierLog: boolean
   readonly #replacesUnverified: boolean
   readonly #checksSession: boolean
-  readonly #keepsByVersion: boolean
+  readonly #comparesVersions: boolean
   readonly #reader: ByteReader = new ByteReader(new Uint8Array(0))
   readonly #w: ByteWriter = new ByteWriter(4096)
-  readonly #listed: ListedEntry = { hash: 0, versionEpoch: 0, sequence: 0 }
-  /** The unfinished runs of `#list`, oldest first. The oldest advances by one step in each event-loop turn. */
-  readonly #lists: Iterator<void>[] = []
+  readonly #namedEntry: ListedEntry = { hash: 0, versionEpoch: 0, sequence: 0 }
+  /** The unfinished runs of `#listEntries`, oldest first. The oldest advances by one step per event-loop turn. */
+  readonly #pendingListings: Iterator<void>[] = []
 
   constructor(parts: SyncTargetParts) {
     this.#parts = parts
@@ -76,27 +78,27 @@ export class SyncTarget {
     this.#forgetsEarlierLog = keeps(brokenRules, 'learner-forgets')
     this.#replacesUnverified = keeps(brokenRules, 'unverified-replaced')
     this.#checksSession = keeps(brokenRules, 'learner-session')
-    this.#keepsByVersion = keeps(brokenRules, 'listed-by-version')
+    this.#comparesVersions = keeps(brokenRules, 'listed-by-version')
   }
 
   /** Handles SYNC_BEGIN, which starts an attempt. @throws CacheError PROTOCOL_ERROR if the frame is malformed */
   begin(from: NodeIndex, body: Uint8Array): void {
     const r = this.#reader.reset(body, 1)
-    const name = readSyncName(r)
+    const syncName = readSyncName(r)
     const begin = decodeSyncBegin(r)
-    const replica = this.#replicaOf(from, name)
+    const replica = this.#replicaOf(from, syncName)
     const state = replica?.state
     if (replica === undefined || state?.kind !== 'learner') {
-      this.#answer(from, name, SyncStatus.broken)
+      this.#answer(from, syncName, SyncStatus.broken)
       return
     }
     const { learner } = state
-    if (this.#checksSession && learner.session !== name.session) {
-      this.#answer(from, name, SyncStatus.broken)
+    if (this.#checksSession && learner.session !== syncName.session) {
+      this.#answer(from, syncName, SyncStatus.broken)
       return
     }
     if (learner.phase.kind !== 'syncing' && this.#syncingCount() >= this.#parts.sessionsMax) {
-      this.#answer(from, name, SyncStatus.busy)
+      this.#answer(from, syncName, SyncStatus.busy)
       return
     }
     if (replica.lastEpoch < begin.termEpoch && replica.lastSequence > begin.termSequence)
@@ -113,8 +115,9 @@ export class SyncTarget {
     const { low, high } = learner.distrustsDigests
       ? ALL_BUCKETS
       : differing(begin.digests, this.#parts.engine.digest(replica.partition))
-    learner.begin(name.attempt, name.partitionEpoch, begin.lastSequence, low, high)
-    if (this.#lists.push(this.#list(from, name, low, high)) === 1) this.#listSome()
+    learner.begin(syncName.attempt, syncName.partitionEpoch, begin.lastSequence, low, high)
+    if (this.#pendingListings.push(this.#listEntries(from, syncName, low, high)) === 1)
+      this.#continueListing()
   }
 
   /**
@@ -123,9 +126,9 @@ export class SyncTarget {
    */
   ids(from: NodeIndex, body: Uint8Array): void {
     const r = this.#reader.reset(body, 1)
-    const name = readSyncName(r)
-    const replica = this.#replicaOf(from, name)
-    if (replica === undefined || !this.#isCurrentAttempt(replica, name)) return
+    const syncName = readSyncName(r)
+    const replica = this.#replicaOf(from, syncName)
+    if (replica === undefined || !this.#isCurrentAttempt(replica, syncName)) return
     forgetEarlierIds(replica, this.#parts.operations)
     while (r.remaining > 0) {
       const session = this.#parts.operations.session(r.uint32(), r.uint32())
@@ -157,37 +160,41 @@ export class SyncTarget {
    */
   range(from: NodeIndex, body: Uint8Array): void {
     const r = this.#reader.reset(body, 1)
-    const name = readSyncName(r)
-    const replica = this.#replicaOf(from, name)
-    if (replica === undefined || !this.#isCurrentAttempt(replica, name)) {
-      this.#answer(from, name, SyncStatus.broken)
+    const syncName = readSyncName(r)
+    const replica = this.#replicaOf(from, syncName)
+    if (replica === undefined || !this.#isCurrentAttempt(replica, syncName)) {
+      this.#answer(from, syncName, SyncStatus.broken)
       return
     }
     forgetEarlierIds(replica, this.#parts.operations)
     const number = r.varint()
     const fromHash = r.uint32()
     const toHash = r.uint32()
-    const ok = this.#replace(replica, from, body, r, fromHash, toHash)
+    const isReplaced = this.#replace(replica, from, body, r, fromHash, toHash)
     if (replica.state.kind === 'learner') {
       // A failure ends the attempt, because a later range would make the failed range count as verified (R145).
-      if (ok) replica.state.learner.covered(toHash)
+      if (isReplaced) replica.state.learner.covered(toHash)
       else replica.state.learner.interrupt()
     }
-    this.#answer(from, name, ok ? SyncStatus.applied : SyncStatus.broken, number)
+    this.#answer(from, syncName, isReplaced ? SyncStatus.applied : SyncStatus.broken, number)
   }
 
   /** Handles SYNC_END, which follows the last range. @throws CacheError PROTOCOL_ERROR if the frame is malformed */
   end(from: NodeIndex, body: Uint8Array): void {
     const r = this.#reader.reset(body, 1)
-    const name = readSyncName(r)
-    const replica = this.#replicaOf(from, name)
-    if (replica === undefined || replica.state.kind !== 'learner' || !this.#isCurrentAttempt(replica, name)) {
-      this.#answer(from, name, SyncStatus.broken)
+    const syncName = readSyncName(r)
+    const replica = this.#replicaOf(from, syncName)
+    if (
+      replica === undefined ||
+      replica.state.kind !== 'learner' ||
+      !this.#isCurrentAttempt(replica, syncName)
+    ) {
+      this.#answer(from, syncName, SyncStatus.broken)
       return
     }
     const { learner } = replica.state
     if (learner.isCaughtUp) {
-      this.#answer(from, name, SyncStatus.caughtUp)
+      this.#answer(from, syncName, SyncStatus.caughtUp)
       return
     }
     forgetEarlierIds(replica, this.#parts.operations)
@@ -196,16 +203,18 @@ export class SyncTarget {
     if (report !== undefined) this.#send(from, report)
   }
 
-  #replicaOf(from: NodeIndex, name: SyncName): Replica | undefined {
-    const replica = this.#parts.replicas.get(name.partition)
+  #replicaOf(from: NodeIndex, syncName: SyncName): Replica | undefined {
+    const replica = this.#parts.replicas.get(syncName.partition)
     if (replica?.role !== 'learner') return undefined
-    return replica.primary === from && replica.partitionEpoch === name.partitionEpoch ? replica : undefined
+    return replica.primary === from && replica.partitionEpoch === syncName.partitionEpoch
+      ? replica
+      : undefined
   }
 
-  #isCurrentAttempt(replica: Replica, name: SyncName): boolean {
+  #isCurrentAttempt(replica: Replica, syncName: SyncName): boolean {
     const { state } = replica
     if (state.kind !== 'learner') return false
-    return state.learner.follows(name.session, name.attempt) || !this.#checksSession
+    return state.learner.follows(syncName.session, syncName.attempt) || !this.#checksSession
   }
 
   #syncingCount(): number {
@@ -226,20 +235,21 @@ export class SyncTarget {
   ): boolean {
     const { engine, applier, largeValues } = this.#parts
     const entries = this.#entriesIn(replica.partition, fromHash, toHash)
-    const old = new Set(entries)
-    const taken: number[] = []
+    const entriesToRemove = new Set(entries)
+    const usedStageIds: number[] = []
     let byHash: ReadonlyMap<number, EntryIndex> | undefined
     try {
       while (r.remaining > 0) {
         const code = r.uint8()
         if (code === HeldCode.listed) {
-          readListed(r, this.#listed)
-          byHash ??= this.#byHash(entries)
-          const entry = byHash.get(this.#listed.hash)
-          // The entry has not changed since it was listed: only the log can change it, and that would have changed the
-          // primary's too.
-          if (entry === undefined || !old.has(entry) || !this.#isListed(entry)) return false
-          old.delete(entry)
+          readListed(r, this.#namedEntry)
+          byHash ??= this.#indexByHash(entries)
+          const entry = byHash.get(this.#namedEntry.hash)
+          // The entry must still have the version that the range names. Only a log record can have changed the entry
+          // since it was listed, and the primary has applied the same record.
+          if (entry === undefined || !entriesToRemove.has(entry) || !this.#hasNamedVersion(entry))
+            return false
+          entriesToRemove.delete(entry)
           continue
         }
         if (code === HeldCode.kept) {
@@ -250,7 +260,7 @@ export class SyncTarget {
           const entry = engine.find(replica.partition, regionId, hash, body, start, start + bytes)
           // This entry's large value comes with the log, and may not have arrived yet. The old entry stays only if it
           // is verified, because the whole range counts as verified afterwards (R45).
-          if (old.has(entry) && this.#isVerified(replica, entry)) old.delete(entry)
+          if (entriesToRemove.has(entry) && this.#isVerified(replica, entry)) entriesToRemove.delete(entry)
           continue
         }
         const versionEpoch = r.varint()
@@ -266,83 +276,85 @@ export class SyncTarget {
           sequence,
           (stageId) => {
             const value = largeValues.peek(from, stageId)
-            if (value !== undefined) taken.push(stageId)
+            if (value !== undefined) usedStageIds.push(stageId)
             return value
           },
           !this.#replacesUnverified,
         )
-        old.delete(entry)
+        entriesToRemove.delete(entry)
       }
     } catch (error) {
       // Memory is full, or a value was lost with its stream: the session must start again.
       if (!(error instanceof CacheError) || error.code === 'PROTOCOL_ERROR') throw error
       return false
     }
-    for (const entry of old) engine.remove(entry)
-    for (const stageId of taken) largeValues.take(from, stageId)
+    for (const entry of entriesToRemove) engine.remove(entry)
+    for (const stageId of usedStageIds) largeValues.take(from, stageId)
     return true
   }
 
-  #listSome(): void {
-    if (this.#lists[0]?.next().done === true) this.#lists.shift()
-    if (this.#lists.length > 0) this.#parts.scheduler.nextTurn(() => this.#listSome())
+  #continueListing(): void {
+    if (this.#pendingListings[0]?.next().done === true) this.#pendingListings.shift()
+    if (this.#pendingListings.length > 0) this.#parts.scheduler.nextTurn(() => this.#continueListing())
   }
 
   /** Sends the primary the list of this node's entries in the differing buckets, and then the status `begun`. */
-  *#list(from: NodeIndex, name: SyncName, low: number, high: number): Generator<void> {
+  *#listEntries(from: NodeIndex, syncName: SyncName, low: number, high: number): Generator<void> {
     const { engine, receivers } = this.#parts
     const receiver = receivers.get(from)
-    const isOver = (): boolean => {
-      const replica = this.#replicaOf(from, name)
+    const hasAttemptEnded = (): boolean => {
+      const replica = this.#replicaOf(from, syncName)
       return (
-        receivers.get(from) !== receiver || replica === undefined || !this.#isCurrentAttempt(replica, name)
+        receivers.get(from) !== receiver ||
+        replica === undefined ||
+        !this.#isCurrentAttempt(replica, syncName)
       )
     }
-    if (isOver()) return
+    if (hasAttemptEnded()) return
     const w = this.#w
     const page: EntryIndex[] = []
-    let left = HELD_VERSIONS_MAX
-    let pauseAt = left - LISTED_PER_TURN
-    beginSyncFrame(w, FrameType.syncHeld, name)
-    const empty = w.length
+    let entriesLeft = HELD_VERSIONS_MAX
+    let pauseAtEntriesLeft = entriesLeft - LISTED_PER_TURN
+    beginSyncFrame(w, FrameType.syncHeld, syncName)
+    const headerBytes = w.length
     for (let bucket = 0; bucket < 64; bucket++) {
       if ((((bucket < 32 ? low : high) >>> (bucket & 31)) & 1) === 0) continue
       const end = (bucket + 1) * 2 ** 26
-      for (let hash = bucket * 2 ** 26; hash < end && left > 0; ) {
+      for (let hash = bucket * 2 ** 26; hash < end && entriesLeft > 0; ) {
         page.length = 0
-        hash = engine.collectFrom(name.partition, hash, page)
+        hash = engine.collectFrom(syncName.partition, hash, page)
         page.sort((a, b) => engine.hash(a) - engine.hash(b))
-        for (let i = 0; i < page.length && left > 0; i++) {
+        for (let i = 0; i < page.length && entriesLeft > 0; i++) {
           const e = page[i] as EntryIndex
-          const at = engine.hash(e)
-          if (at >= end) break
+          const entryHash = engine.hash(e)
+          if (entryHash >= end) break
           if (!isAlone(engine, page, i)) continue
-          writeListed(w, at, engine.versionEpoch(e), engine.versionSequence(e))
-          left--
+          writeListed(w, entryHash, engine.versionEpoch(e), engine.versionSequence(e))
+          entriesLeft--
         }
-        if (left > pauseAt) continue
-        pauseAt = left - LISTED_PER_TURN
+        if (entriesLeft > pauseAtEntriesLeft) continue
+        pauseAtEntriesLeft = entriesLeft - LISTED_PER_TURN
         this.#send(from, finishFrame(w))
         yield
-        if (isOver()) return
-        beginSyncFrame(w, FrameType.syncHeld, name)
+        if (hasAttemptEnded()) return
+        beginSyncFrame(w, FrameType.syncHeld, syncName)
       }
     }
-    if (w.length > empty) this.#send(from, finishFrame(w))
-    this.#answer(from, name, SyncStatus.begun, low, high)
+    if (w.length > headerBytes) this.#send(from, finishFrame(w))
+    this.#answer(from, syncName, SyncStatus.begun, low, high)
   }
 
   /** Indexes the entries by hash, leaving out those that share their hash with another entry. */
-  #byHash(entries: readonly EntryIndex[]): Map<number, EntryIndex> {
+  #indexByHash(entries: readonly EntryIndex[]): Map<number, EntryIndex> {
     const { engine } = this.#parts
     const byHash = new Map<number, EntryIndex>()
-    const several = new Set<number>()
+    const sharedHashes = new Set<number>()
     for (const e of entries) {
       const hash = engine.hash(e)
-      if (byHash.has(hash)) several.add(hash)
+      if (byHash.has(hash)) sharedHashes.add(hash)
       byHash.set(hash, e)
     }
-    for (const hash of several) byHash.delete(hash)
+    for (const hash of sharedHashes) byHash.delete(hash)
     return byHash
   }
 
@@ -354,11 +366,11 @@ export class SyncTarget {
     )
   }
 
-  #isListed(e: EntryIndex): boolean {
+  #hasNamedVersion(e: EntryIndex): boolean {
     const { engine } = this.#parts
-    const { versionEpoch, sequence } = this.#listed
+    const { versionEpoch, sequence } = this.#namedEntry
     return (
-      !this.#keepsByVersion ||
+      !this.#comparesVersions ||
       (engine.versionEpoch(e) === versionEpoch && engine.versionSequence(e) === sequence)
     )
   }
@@ -375,8 +387,9 @@ export class SyncTarget {
     this.#parts.receivers.get(node)?.send(message)
   }
 
-  #answer(node: NodeIndex, name: SyncName, status: number, low = 0, high = 0): void {
-    this.#send(node, encodeSyncState({ ...name, status, low, high }))
+  /** Sends SYNC_STATE. For `begun`, `low` and `high` mask the differing buckets. After a range, `low` is its number. */
+  #answer(node: NodeIndex, syncName: SyncName, status: number, low = 0, high = 0): void {
+    this.#send(node, encodeSyncState({ ...syncName, status, low, high }))
   }
 }
 

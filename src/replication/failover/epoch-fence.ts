@@ -1,6 +1,7 @@
 /**
- * Answers a primary's ASK frame with this node's log positions. The replica adopts the asked epoch in the same
- * event-loop turn (R30). From then on it refuses older epochs, even those in which this node itself was primary.
+ * When a partition gets a new epoch, its primary sends each replica a question (an ASK frame) about its log position.
+ * This class answers those questions. The replica adopts the new epoch in the same event-loop turn (R30). From then on
+ * it refuses older epochs, so a former primary cannot add to the log that was reported.
  *
  * The asker may learn the topology with that epoch before this node does. But adopting an epoch that is never committed
  * would block the partition. So a question that this node can't verify is refused, and answered again once the topology
@@ -42,9 +43,9 @@ interface PostponedAsk {
 export class EpochFence {
   readonly #parts: EpochFenceParts
   /** True only in tests that break R30: the node then answers without adopting the epoch. */
-  readonly #answersUnadopted: boolean
+  readonly #skipsAdoption: boolean
   /** True only in tests that break a safety rule: a learner that is not caught up then answers as a member. */
-  readonly #anyLearnerCounts: boolean
+  readonly #treatsLearnerAsMember: boolean
   /** True only in tests that break R100: the node then adopts any epoch. */
   readonly #adoptsAnyEpoch: boolean
   /** False only in tests that break R125. */
@@ -54,41 +55,41 @@ export class EpochFence {
 
   constructor(parts: EpochFenceParts) {
     this.#parts = parts
-    this.#answersUnadopted = !keeps(parts.brokenRules, 'adopt-before-answer')
-    this.#anyLearnerCounts = !keeps(parts.brokenRules, 'promote-only-whole')
+    this.#skipsAdoption = !keeps(parts.brokenRules, 'adopt-before-answer')
+    this.#treatsLearnerAsMember = !keeps(parts.brokenRules, 'promote-only-whole')
     this.#adoptsAnyEpoch = !keeps(parts.brokenRules, 'asked-epoch-confirmed')
     this.#sendsInvalidationStamps = keeps(parts.brokenRules, 'marks-before-positions')
   }
 
   answer(receiver: LogReceiver, asks: readonly Ask[]): void {
     if (this.#sendsInvalidationStamps) this.#sendInvalidationStamps(receiver)
-    receiver.send(encodePositions(asks.map((ask) => this.#answer(receiver, ask))))
+    receiver.send(encodePositions(asks.map((ask) => this.#adoptAndReport(receiver, ask))))
   }
 
   /**
-   * Answers the postponed questions whose epoch the topology has reached. A question is dropped if a later contact with
-   * the voters has shown that its epoch was not committed.
+   * Answers the postponed questions whose epoch this node's topology has reached. If the voters (the nodes that decide
+   * the topology) were contacted after a question arrived and its epoch is still unknown, the question is dropped.
    */
   review(): void {
     const { topology, cluster } = this.#parts
     for (const [receiver, postponed] of this.#postponed) {
-      const due: Ask[] = []
-      let isRefuted = false
+      const answerableAsks: Ask[] = []
+      let hasUncommittedEpoch = false
       for (const [partition, { ask, arrivedMs }] of postponed) {
         if (ask.partitionEpoch <= (topology.current?.partitions[partition]?.partitionEpoch ?? 0))
-          due.push(ask)
-        else if (cluster.voterContactMs() > arrivedMs) isRefuted = true
+          answerableAsks.push(ask)
+        else if (cluster.voterContactMs() > arrivedMs) hasUncommittedEpoch = true
         else continue
         postponed.delete(partition)
       }
       if (postponed.size === 0 || receiver.isClosed) this.#postponed.delete(receiver)
       if (receiver.isClosed) continue
-      if (isRefuted)
+      if (hasUncommittedEpoch)
         cluster.refused(
           topology.nodeId(receiver.node) ?? '',
           'a partition epoch was not decided by the voters',
         )
-      while (due.length > 0) this.answer(receiver, due.splice(0, ASKS_PER_FRAME))
+      while (answerableAsks.length > 0) this.answer(receiver, answerableAsks.splice(0, ASKS_PER_FRAME))
     }
   }
 
@@ -97,32 +98,32 @@ export class EpochFence {
    * the former primary (R125).
    */
   #sendInvalidationStamps(receiver: LogReceiver): void {
-    const since = Math.max(
+    const changesAtPeer = Math.max(
       receiver.invalidationStampsSent,
       this.#parts.shipping.peer(receiver.node)?.invalidationStampsAcked ?? 0,
     )
-    for (const frame of invalidationStampFrames(this.#parts, FrameType.heldInvalidationStamps, since))
+    for (const frame of invalidationStampFrames(this.#parts, FrameType.heldInvalidationStamps, changesAtPeer))
       receiver.send(frame)
     receiver.invalidationStampsSent = this.#parts.engine.invalidationStamps.changes
   }
 
-  #answer(receiver: LogReceiver, ask: Ask): Position {
+  #adoptAndReport(receiver: LogReceiver, ask: Ask): Position {
     const from = receiver.node
     const replica = this.#parts.replicas.get(ask.partition)
     if (replica === undefined) return refusal(ask, PositionStatus.noRole, 0)
     if (ask.partitionEpoch < replica.partitionEpoch)
       return refusal(ask, PositionStatus.later, replica.partitionEpoch)
-    if (!this.#hasAskedRole(replica, ask.session))
+    if (!this.#hasExpectedRole(replica, ask.session))
       return refusal(ask, PositionStatus.noRole, replica.partitionEpoch)
     if (ask.partitionEpoch > replica.partitionEpoch && !this.#isCredible(from, ask)) {
       this.#postpone(receiver, ask)
       return refusal(ask, PositionStatus.noRole, replica.partitionEpoch)
     }
-    if (ask.partitionEpoch > replica.partitionEpoch && !this.#answersUnadopted) {
+    if (ask.partitionEpoch > replica.partitionEpoch && !this.#skipsAdoption) {
       const role = ask.session > 0 ? replica.state : BACKUP
       this.#parts.roles.enter(replica, ask.partitionEpoch, role, from, [])
       this.#parts.replicas.listSoon()
-    } else if (replica.primary !== from && !this.#answersUnadopted) {
+    } else if (replica.primary !== from && !this.#skipsAdoption) {
       const { partitionEpoch, primary } = replica
       this.#parts.faults.contradicts(
         replica,
@@ -156,28 +157,33 @@ export class EpochFence {
    * node has accepted, as a voter, a topology that names the asker primary of that epoch.
    */
   #isCredible(from: NodeIndex, { partition, partitionEpoch }: Ask): boolean {
-    const known = this.#parts.topology.current?.partitions[partition]
-    if (known?.primary === from && partitionEpoch <= known.partitionEpoch + 1) return true
-    const next = this.#parts.cluster.acceptedRecord()?.partitions[partition]
-    return (next?.primary === from && next.partitionEpoch === partitionEpoch) || this.#adoptsAnyEpoch
+    const currentRecord = this.#parts.topology.current?.partitions[partition]
+    if (currentRecord?.primary === from && partitionEpoch <= currentRecord.partitionEpoch + 1) return true
+    const acceptedRecord = this.#parts.cluster.acceptedRecord()?.partitions[partition]
+    return (
+      (acceptedRecord?.primary === from && acceptedRecord.partitionEpoch === partitionEpoch) ||
+      this.#adoptsAnyEpoch
+    )
   }
 
   #postpone(receiver: LogReceiver, ask: Ask): void {
     const postponed = this.#postponed.get(receiver) ?? new Map<number, PostponedAsk>()
     this.#postponed.set(receiver, postponed)
-    const before = postponed.get(ask.partition)
-    const isRepeated = before?.ask.partitionEpoch === ask.partitionEpoch
+    const earlierAsk = postponed.get(ask.partition)
+    const isRepeated = earlierAsk?.ask.partitionEpoch === ask.partitionEpoch
     postponed.set(ask.partition, {
       ask,
-      arrivedMs: isRepeated ? before.arrivedMs : this.#parts.clock.monotonicMs(),
+      arrivedMs: isRepeated ? earlierAsk.arrivedMs : this.#parts.clock.monotonicMs(),
     })
   }
 
-  /** Whether the replica has the role in which it is asked: learner of this session, or member. */
-  #hasAskedRole(replica: Replica, session: number): boolean {
+  /**
+   * Whether the replica has the role that the primary expects: learner of this session, or member if `session` is 0.
+   */
+  #hasExpectedRole(replica: Replica, session: number): boolean {
     const { state } = replica
     if (session > 0) return state.kind === 'learner' && state.learner.session === session
-    return state.kind !== 'learner' || state.learner.isCaughtUp || this.#anyLearnerCounts
+    return state.kind !== 'learner' || state.learner.isCaughtUp || this.#treatsLearnerAsMember
   }
 }
 

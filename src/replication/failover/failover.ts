@@ -1,8 +1,9 @@
 /**
- * Takes partitions over, settles earlier in-sync sets, and proposes to remove members that do not follow
- * (docs/internals/replication.md, "Failover"). The topology record lists an earlier in-sync set as *unsettled* until
- * the present set holds all its writes. Settled and Recovered are topology changes: the first empties that list, and
- * the second starts a partition over after it has lost its in-sync set.
+ * Runs a primary's side of failover (docs/internals/replication.md, "Failover"):
+ * - It takes over the partitions of which the topology makes this node primary.
+ * - It *settles* earlier in-sync sets: once the present set holds all their writes, the topology may forget them.
+ * - It proposes to remove members that lag or do not answer.
+ * Settled and Recovered are topology changes. Recovered restarts a partition that has lost its whole in-sync set.
  *
  * Invariants:
  * - A replica becomes `primary` only here, when its takeover allows it. The only exception is a partition's first
@@ -56,9 +57,9 @@ export interface FailoverParts extends NodeState {
 interface RunningTakeover {
   readonly replica: Replica
   readonly record: PartitionRecord
-  fetchedMs: number
-  handedOverMs: number
-  removedMs: number
+  lastFetchMs: number
+  handOverProposedMs: number
+  removalProposedMs: number
 }
 
 const FETCH_AGAIN_MS = 200
@@ -66,10 +67,10 @@ const FETCH_AGAIN_MS = 200
  * A safety factor on the time for which a lost primary may still serve, until its lease ends or it fences itself (R35).
  */
 const RECOVERED_MARGIN = 1.1
-/** A member that stays `probing` for this many replica timeouts counts as silent, even if it sends acknowledgements. */
+/** A member counts as silent if it reports no log position for this many replica timeouts, even if it sends ACKs. */
 const PROBING_TIMEOUTS = 3
 /** A member counts as reachable if it has acknowledged something within this time. */
-const ANSWERED_MS = 500
+const REACHABLE_WITHIN_MS = 500
 /** After this silence, the link to a member counts as cut. A node that nobody reaches is declared dead much sooner. */
 const CUT_AFTER_MS = 10_000
 const NEVER = Number.NEGATIVE_INFINITY
@@ -78,28 +79,28 @@ const UNKNOWN_CLIENTS: NotifiedClient = { late: () => {} }
 
 export class Failover {
   readonly #parts: FailoverParts
-  readonly #running = new Map<Replica, RunningTakeover>()
+  readonly #runningTakeovers = new Map<Replica, RunningTakeover>()
   /** When Settled was last proposed for each replica. */
   readonly #settleProposedMs = new Map<Replica, number>()
   /**
-   * Partitions that this stopping node took over with records that its last snapshot lacks. It neither settles nor
-   * shrinks their sets, since the record would then forget the earlier primaries (X15).
+   * Partitions that this node took over during its shutdown, and whose logs go beyond its final snapshot. Their in-sync
+   * sets are neither settled nor shrunk, because the topology would then forget the earlier primaries (X15).
    */
   readonly #aheadOfSnapshot = new Set<number>()
   readonly #reader: ByteReader = new ByteReader(new Uint8Array(0))
   #timer: Timer | undefined
-  #timerMs = Number.POSITIVE_INFINITY
+  #timerDueMs = Number.POSITIVE_INFINITY
   /** The last time at which this node had no contact with the voters. */
-  #isolatedMs = 0
+  #lastIsolatedMs = 0
   #closed = false
   // The following flags are false only in tests that break a safety rule.
   readonly #awaitsAllMembers: boolean
   readonly #waitsForLeases: boolean
   readonly #countsOwnGrant: boolean
-  readonly #provesProcess: boolean
-  readonly #longestWins: boolean
+  readonly #needsProofOfDeath: boolean
+  readonly #longestLogWins: boolean
   readonly #settlesByQuorum: boolean
-  readonly #recoveredWaits: boolean
+  readonly #waitsAfterRecovery: boolean
   readonly #shrinksAfterCommit: boolean
   readonly #shrinksOnlyWithContact: boolean
   readonly #awaitsClients: boolean
@@ -113,30 +114,32 @@ export class Failover {
     this.#awaitsAllMembers = keeps(brokenRules, 'takeover-hears-all')
     this.#waitsForLeases = keeps(brokenRules, 'takeover-waits-for-leases')
     this.#countsOwnGrant = keeps(brokenRules, 'lease-own-grant')
-    this.#provesProcess = keeps(brokenRules, 'proven-dead-by-process')
-    this.#longestWins = keeps(brokenRules, 'takeover-longest-log')
+    this.#needsProofOfDeath = keeps(brokenRules, 'proven-dead-by-process')
+    this.#longestLogWins = keeps(brokenRules, 'takeover-longest-log')
     this.#settlesByQuorum = keeps(brokenRules, 'settle-after-quorum')
-    this.#recoveredWaits = keeps(brokenRules, 'recovered-waits')
+    this.#waitsAfterRecovery = keeps(brokenRules, 'recovered-waits')
     this.#shrinksAfterCommit = keeps(brokenRules, 'shrink-after-commit')
     this.#shrinksOnlyWithContact = keeps(brokenRules, 'shrink-in-touch')
     this.#awaitsClients = keeps(brokenRules, 'coherent-takeover-waits')
-    this.isProvenDead = (node) => !this.#provesProcess || cluster.isProvenDead(node)
+    this.isProvenDead = (node) => !this.#needsProofOfDeath || cluster.isProvenDead(node)
   }
 
-  /** Creates the takeover for a record that names this node primary. @param before the previous record that it knew */
-  begin(replica: Replica, record: PartitionRecord, before: PartitionRecord | undefined): Takeover {
+  /** Creates the takeover for a topology record that names this node primary. */
+  begin(replica: Replica, record: PartitionRecord, previousRecord: PartitionRecord | undefined): Takeover {
     const { clock } = this.#parts
     const { self } = replica
     const members = record.inSync.filter((node) => node !== self)
-    const recovered = record.recoveredAt === record.partitionEpoch
-    const former = recovered ? lostPrimaries(record, before, self) : primariesOf(record.unsettled, self)
+    const isRecovery = record.recoveredAt === record.partitionEpoch
+    const former = isRecovery
+      ? lostPrimaries(record, previousRecord, self)
+      : primariesOf(record.unsettled, self)
     const waitMs = RECOVERED_MARGIN * Math.max(LEASE_MS, this.#parts.selfFencingAfterMs)
     return new Takeover({
       members,
-      former: this.#waitsForLeases && (!recovered || this.#recoveredWaits) ? former : [],
+      former: this.#waitsForLeases && (!isRecovery || this.#waitsAfterRecovery) ? former : [],
       ownLeaseUntilMs: this.#countsOwnGrant ? replica.leaseUntilMs : NEVER,
-      recoveredUntilMs: recovered ? clock.monotonicMs() + waitMs : undefined,
-      longestWins: this.#longestWins,
+      recoveredUntilMs: isRecovery ? clock.monotonicMs() + waitMs : undefined,
+      longestWins: this.#longestLogWins,
       ...(this.#awaitsAllMembers
         ? {}
         : { answersMin: record.inSync.length - majorityOf(record.inSync.length) }),
@@ -145,7 +148,13 @@ export class Failover {
 
   /** Starts the takeover. The replica must have entered the role `taking-over`. */
   start(replica: Replica, record: PartitionRecord): void {
-    this.#running.set(replica, { replica, record, fetchedMs: NEVER, handedOverMs: NEVER, removedMs: NEVER })
+    this.#runningTakeovers.set(replica, {
+      replica,
+      record,
+      lastFetchMs: NEVER,
+      handOverProposedMs: NEVER,
+      removalProposedMs: NEVER,
+    })
     for (const member of replica.members) this.#parts.shipping.peer(member.node)?.ask(replica)
     this.#parts.shipping.flushSoon()
     this.#step(replica)
@@ -169,13 +178,13 @@ export class Failover {
       replica.settleSequence = Number.POSITIVE_INFINITY
       this.#settleProposedMs.delete(replica)
     }
-    const running = this.#running.get(replica)
-    if (running !== undefined) this.#running.set(replica, { ...running, record })
+    const running = this.#runningTakeovers.get(replica)
+    if (running !== undefined) this.#runningTakeovers.set(replica, { ...running, record })
   }
 
-  /** The replica's role here has ended. */
+  /** Discards the state of a replica that is no longer primary or taking over. */
   forget(replica: Replica): void {
-    this.#running.delete(replica)
+    this.#runningTakeovers.delete(replica)
     this.#settleProposedMs.delete(replica)
   }
 
@@ -193,12 +202,15 @@ export class Failover {
     this.#step(replica)
   }
 
-  /** Applies a TAIL frame. @throws CacheError PROTOCOL_ERROR if it is malformed */
+  /**
+   * Applies a TAIL frame, which brings the log records that this node lacks for a takeover.
+   * @throws CacheError PROTOCOL_ERROR if the frame is malformed
+   */
   tail(from: NodeIndex, body: Uint8Array): void {
     const r = this.#reader.reset(body, 1)
     const head = decodeTailHead(r)
     const replica = this.#parts.replicas.get(head.partition)
-    const running = replica === undefined ? undefined : this.#running.get(replica)
+    const running = replica === undefined ? undefined : this.#runningTakeovers.get(replica)
     if (replica === undefined || running === undefined) return
     const { state } = replica
     if (state.kind !== 'taking-over' || head.partitionEpoch !== replica.partitionEpoch) return
@@ -206,7 +218,7 @@ export class Failover {
     if (head.status === TailStatus.unavailable) state.takeover.unavailable(from)
     // Any other answer counts as progress, even without records, because a large value may take a while to transfer.
     else state.takeover.grew(nowMs)
-    let grew = false
+    let hasLogGrown = false
     while (r.remaining > 0) {
       const sequence = r.uint48()
       const versionEpoch = r.varint()
@@ -224,14 +236,14 @@ export class Failover {
       )
       // This node has no memory for the records. It hands the partition to their holder, instead of fetching forever.
       if (result === 'full') state.takeover.unavailable(from)
-      if (result === 'applied') grew = true
+      if (result === 'applied') hasLogGrown = true
       else if (result !== 'repeated') break
     }
-    if (grew) running.fetchedMs = NEVER
+    if (hasLogGrown) running.lastFetchMs = NEVER
     this.#step(replica)
   }
 
-  /** To be called when members' acknowledgements have advanced. */
+  /** Proposes Settled if a quorum holds all writes of the earlier in-sync sets. Call it after acknowledgements. */
   advanced(replica: Replica): void {
     if (replica.heldSequence < replica.settleSequence || replica.role !== 'primary') return
     const nowMs = this.#parts.clock.monotonicMs()
@@ -241,17 +253,17 @@ export class Failover {
     this.#parts.proposals.settle(partitionAt(replica))
   }
 
-  /** To be called every quarter of a second. */
+  /** Advances takeovers, and proposes the changes that are due. Call it every quarter of a second. */
   tick(primaries: Iterable<Replica>): void {
-    for (const replica of [...this.#running.keys()]) this.#step(replica)
+    for (const replica of [...this.#runningTakeovers.keys()]) this.#step(replica)
     const nowMs = this.#parts.clock.monotonicMs()
     const { cluster, selfFencingAfterMs } = this.#parts
-    if (nowMs - cluster.voterContactMs() > selfFencingAfterMs) this.#isolatedMs = nowMs
-    for (const running of this.#running.values()) this.#removeUnreachable(running, nowMs)
+    if (nowMs - cluster.voterContactMs() > selfFencingAfterMs) this.#lastIsolatedMs = nowMs
+    for (const running of this.#runningTakeovers.values()) this.#removeUnreachable(running, nowMs)
     for (const replica of primaries) {
       if (replica.role !== 'primary') continue
       this.advanced(replica)
-      this.#shrink(replica, nowMs)
+      this.#shrinkInSyncSet(replica, nowMs)
     }
   }
 
@@ -262,7 +274,7 @@ export class Failover {
 
   #step(replica: Replica): void {
     const { state } = replica
-    const running = this.#running.get(replica)
+    const running = this.#runningTakeovers.get(replica)
     if (state.kind !== 'taking-over' || running === undefined || this.#closed) return
     const nowMs = this.#parts.clock.monotonicMs()
     const own = { epoch: replica.lastEpoch, sequence: replica.lastSequence }
@@ -274,8 +286,8 @@ export class Failover {
         this.#fetch(running, step.holder, nowMs)
         return
       case 'hand-over':
-        if (nowMs - running.handedOverMs < PROPOSE_AGAIN_MS) return
-        running.handedOverMs = nowMs
+        if (nowMs - running.handOverProposedMs < PROPOSE_AGAIN_MS) return
+        running.handOverProposedMs = nowMs
         this.#parts.proposals.move({ ...partitionAt(replica), node: step.to })
         return
       case 'wait':
@@ -287,8 +299,8 @@ export class Failover {
   }
 
   #fetch(running: RunningTakeover, holder: NodeIndex, nowMs: number): void {
-    if (nowMs - running.fetchedMs < FETCH_AGAIN_MS) return
-    running.fetchedMs = nowMs
+    if (nowMs - running.lastFetchMs < FETCH_AGAIN_MS) return
+    running.lastFetchMs = nowMs
     this.#wakeAt(nowMs + FETCH_AGAIN_MS, nowMs)
     const { partition, partitionEpoch, lastEpoch, lastSequence } = running.replica
     this.#parts.shipping
@@ -297,8 +309,8 @@ export class Failover {
   }
 
   #serve(replica: Replica, record: PartitionRecord, takeover: Takeover): void {
-    this.#running.delete(replica)
-    this.#awaitClients(replica, record, takeover)
+    this.#runningTakeovers.delete(replica)
+    this.#waitForNearCacheLeases(replica, record, takeover)
     this.takeovers++
     if (this.#parts.savedLogs.isOutdated(replica)) this.#aheadOfSnapshot.add(replica.partition)
     replica.become(PRIMARY)
@@ -328,7 +340,7 @@ export class Failover {
       }
       peer?.followFrom(replica, member, answer)
     }
-    // The term's first record is logged only now, when sending to each member has resumed from its position.
+    // The new primary logs its first record only now, after sending to each member has resumed from its position.
     this.#parts.replicas.time.add(replica)
     const hasLostWrites =
       replica.lastEpoch < record.recoveredAt && replica.resumed?.partitionEpoch !== record.recoveredAt
@@ -345,12 +357,12 @@ export class Failover {
    * regions wait until the clients' leases are over. An earlier primary that answered has reported when that is;
    * otherwise a full lease is assumed (R79).
    */
-  #awaitClients(replica: Replica, record: PartitionRecord, { answers }: Takeover): void {
+  #waitForNearCacheLeases(replica: Replica, record: PartitionRecord, { answers }: Takeover): void {
     const { clock, unacknowledged, regions } = this.#parts
     if (!regions.hasCoherent || !this.#awaitsClients) return
     const nowMs = clock.monotonicMs()
-    const recovered = record.recoveredAt === record.partitionEpoch
-    const former = recovered ? [NO_NODE] : primariesOf(record.unsettled, replica.self)
+    const isRecovery = record.recoveredAt === record.partitionEpoch
+    const former = isRecovery ? [NO_NODE] : primariesOf(record.unsettled, replica.self)
     let untilMs = NEVER
     for (const node of former)
       untilMs = Math.max(untilMs, answers.get(node)?.leaseUntilMs ?? nowMs + NEAR_LEASE_MS)
@@ -373,18 +385,24 @@ export class Failover {
     else replica.settleSequence = this.#settlesByQuorum ? replica.lastSequence : 0
   }
 
-  #shrink(replica: Replica, nowMs: number): void {
+  #shrinkInSyncSet(replica: Replica, nowMs: number): void {
     if (this.#aheadOfSnapshot.has(replica.partition)) return
-    let left = replica.members.length + 1
+    let remainingMembers = replica.members.length + 1
     for (const member of replica.members) {
-      const why = this.#whyRemove(replica, member, nowMs)
+      const why = this.#removalReason(replica, member, nowMs)
       if (why === undefined) continue
       // An in-sync set of two shrinks only if the link is cut, or if the member is connected but lags. A lagging member
       // must leave, because only a learner can be copied again.
       const linked = this.#parts.shipping.peer(member.node)?.available === true
-      if (left <= 2 && !(why === 'lags' && linked) && !this.#isCut(replica, member.node, nowMs)) continue
-      if (why === 'silent' && !this.#hasMajorityWithout(replica, member, left - 1, nowMs)) continue
-      left--
+      if (
+        remainingMembers <= 2 &&
+        !(why === 'lags' && linked) &&
+        !this.#isLinkCut(replica, member.node, nowMs)
+      )
+        continue
+      if (why === 'silent' && !this.#hasMajorityWithout(replica, member, remainingMembers - 1, nowMs))
+        continue
+      remainingMembers--
       if (nowMs - member.proposedMs < PROPOSE_AGAIN_MS) continue
       member.proposedMs = nowMs
       this.#parts.proposals.shrink({ ...partitionAt(replica), node: member.node })
@@ -398,9 +416,9 @@ export class Failover {
   }
 
   /** Whether the member has not answered for long, although this node has reached the voters all the time (R156). */
-  #isCut(replica: Replica, node: NodeIndex, nowMs: number): boolean {
+  #isLinkCut(replica: Replica, node: NodeIndex, nowMs: number): boolean {
     const lastAckMs = this.#parts.shipping.peer(node)?.lastAckMs ?? 0
-    return nowMs - Math.max(lastAckMs, replica.enteredMs, this.#isolatedMs) > CUT_AFTER_MS
+    return nowMs - Math.max(lastAckMs, replica.enteredMs, this.#lastIsolatedMs) > CUT_AFTER_MS
   }
 
   /**
@@ -410,10 +428,10 @@ export class Failover {
   #removeUnreachable(running: RunningTakeover, nowMs: number): void {
     const { replica } = running
     const { topology, proposals, logger } = this.#parts
-    if (replica.state.kind !== 'taking-over' || nowMs - running.removedMs < CUT_AFTER_MS) return
-    const node = replica.state.takeover.awaited.find((one) => this.#isCut(replica, one, nowMs))
+    if (replica.state.kind !== 'taking-over' || nowMs - running.removalProposedMs < CUT_AFTER_MS) return
+    const node = replica.state.takeover.awaited.find((member) => this.#isLinkCut(replica, member, nowMs))
     if (node === undefined || !topology.current || !isSupported(topology.current, 'silentRemoved')) return
-    running.removedMs = nowMs
+    running.removalProposedMs = nowMs
     proposals.removeSilent({ ...partitionAt(replica), node })
     logger.warn('a takeover waits for a node that this one does not reach: repair the network between them', {
       partition: replica.partition,
@@ -425,16 +443,22 @@ export class Failover {
    * Whether a majority of the remaining in-sync set has answered recently (R64). A primary that is cut off from its
    * followers must not remove one of them, because too few would be left to replace the primary.
    */
-  #hasMajorityWithout(replica: Replica, silent: FollowerProgress, left: number, nowMs: number): boolean {
+  #hasMajorityWithout(
+    replica: Replica,
+    silent: FollowerProgress,
+    remainingMembers: number,
+    nowMs: number,
+  ): boolean {
     if (!this.#shrinksOnlyWithContact) return true
-    const answered = replica.members.filter(
+    const reachableMembers = replica.members.filter(
       ({ node }) =>
-        node !== silent.node && nowMs - (this.#parts.shipping.peer(node)?.lastAckMs ?? 0) <= ANSWERED_MS,
+        node !== silent.node &&
+        nowMs - (this.#parts.shipping.peer(node)?.lastAckMs ?? 0) <= REACHABLE_WITHIN_MS,
     )
-    return 1 + answered.length >= majorityOf(left)
+    return 1 + reachableMembers.length >= majorityOf(remainingMembers)
   }
 
-  #whyRemove(replica: Replica, member: FollowerProgress, nowMs: number): 'silent' | 'lags' | undefined {
+  #removalReason(replica: Replica, member: FollowerProgress, nowMs: number): 'silent' | 'lags' | undefined {
     if (member.state === 'needs-sync') return 'lags'
     const { replicaTimeoutMs } = this.#parts
     if (member.state === 'probing' && nowMs - replica.enteredMs > PROBING_TIMEOUTS * replicaTimeoutMs)
@@ -444,12 +468,13 @@ export class Failover {
   }
 
   #wakeAt(atMs: number, nowMs: number): void {
-    if (this.#closed || (this.#timer !== undefined && this.#timerMs <= atMs && this.#timerMs > nowMs)) return
+    if (this.#closed || (this.#timer !== undefined && this.#timerDueMs <= atMs && this.#timerDueMs > nowMs))
+      return
     this.#timer?.cancel()
-    this.#timerMs = atMs
+    this.#timerDueMs = atMs
     this.#timer = this.#parts.scheduler.after(Math.max(0, atMs - nowMs), () => {
       this.#timer = undefined
-      for (const replica of [...this.#running.keys()]) this.#step(replica)
+      for (const replica of [...this.#runningTakeovers.keys()]) this.#step(replica)
     })
   }
 }
@@ -464,12 +489,12 @@ function primariesOf(sets: readonly UnsettledSet[], self: NodeIndex): NodeIndex[
  */
 function lostPrimaries(
   record: PartitionRecord,
-  before: PartitionRecord | undefined,
+  previousRecord: PartitionRecord | undefined,
   self: NodeIndex,
 ): NodeIndex[] {
-  if (before?.partitionEpoch !== record.partitionEpoch - 1) return [NO_NODE]
-  const present: UnsettledSet = { primary: before.primary, members: before.inSync }
-  return primariesOf([...before.unsettled, present], self)
+  if (previousRecord?.partitionEpoch !== record.partitionEpoch - 1) return [NO_NODE]
+  const present: UnsettledSet = { primary: previousRecord.primary, members: previousRecord.inSync }
+  return primariesOf([...previousRecord.unsettled, present], self)
 }
 
 function partitionAt(replica: Replica): Omit<NodeAt, 'node'> {

@@ -1,6 +1,6 @@
 /**
- * Hands a partition over to another member of its in-sync set, within milliseconds (docs/internals/replication.md,
- * "Failover").
+ * Hands the primary role of a partition over to another member of its in-sync set, as a planned move that takes
+ * milliseconds (docs/internals/replication.md, "Failover").
  *
  * ```
  * freezing ─► proposed ─► (the topology names the new primary)
@@ -35,7 +35,7 @@ interface Move {
 /** The longest time for which a move blocks writes. The limit grows whenever a member fails to catch up within it. */
 const MOVE_TIMEOUT: Backoff = { firstMs: 300, maxMs: 4800 }
 /** A member further behind than this many operations must catch up before writes are refused. */
-const BEHIND_MAX = 1000
+const LAG_RECORDS_MAX = 1000
 /** The limit of concurrent moves. With more, each move would block writes for longer. */
 const MOVES_MAX = 32
 
@@ -44,10 +44,10 @@ export class PrimaryMoves {
   readonly #scheduler: Scheduler
   readonly #proposals: ChangeBatcher
   readonly #shipping: LogShipping
-  readonly #tracker: NearCacheTracker
-  readonly #unacknowledged: UnacknowledgedChanges
+  readonly #nearCaches: NearCacheTracker
+  readonly #unacknowledgedChanges: UnacknowledgedChanges
   readonly #moves = new Map<Replica, Move>()
-  readonly #limit = new GrowingLimit(MOVE_TIMEOUT)
+  readonly #timeout = new GrowingLimit(MOVE_TIMEOUT)
 
   constructor(
     { clock, scheduler }: { readonly clock: Clock; readonly scheduler: Scheduler },
@@ -56,8 +56,8 @@ export class PrimaryMoves {
     tracker: NearCacheTracker,
     unacknowledged: UnacknowledgedChanges,
   ) {
-    this.#tracker = tracker
-    this.#unacknowledged = unacknowledged
+    this.#nearCaches = tracker
+    this.#unacknowledgedChanges = unacknowledged
     this.#clock = clock
     this.#scheduler = scheduler
     this.#proposals = proposals
@@ -68,29 +68,29 @@ export class PrimaryMoves {
   begin(replica: Replica, node: NodeIndex): boolean {
     const target = replica.member(node)
     if (replica.role !== 'primary' || target?.state !== 'replicating' || replica.frozen) return false
-    // The topology ignores a move until the partition's earlier in-sync sets are settled.
+    // The topology ignores a move while it still lists earlier in-sync sets of the partition.
     if (replica.settleSequence !== Number.POSITIVE_INFINITY || this.#moves.size >= MOVES_MAX) return false
-    if (replica.lastSequence - target.acked > BEHIND_MAX) return false
+    if (replica.lastSequence - target.acked > LAG_RECORDS_MAX) return false
     replica.frozen = true
-    const limitMs = this.#limit.ms
-    const timer = this.#scheduler.after(limitMs, () => {
-      if (this.#moves.get(replica)?.phase === 'freezing') this.#limit.timedOut(limitMs)
+    const timeoutMs = this.#timeout.ms
+    const timer = this.#scheduler.after(timeoutMs, () => {
+      if (this.#moves.get(replica)?.phase === 'freezing') this.#timeout.timedOut(timeoutMs)
       this.end(replica)
     })
     const begunMs = this.#clock.monotonicMs()
     const { partitionEpoch } = replica
     this.#moves.set(replica, { replica, target, partitionEpoch, begunMs, timer, phase: 'freezing' })
     this.#shipping.flushSoon()
-    if (this.#tracker.hasLeases && this.#tracker.dropsBeforeMove) {
+    if (this.#nearCaches.hasLeases && this.#nearCaches.dropsBeforeMove) {
       // Near caches drop the partition's keys, so that the next primary need not wait for their leases (R79).
-      this.#tracker.left(replica.partition)
-      this.#unacknowledged.whenAcknowledged(replica.partition, undefined, () => this.advanced(replica))
+      this.#nearCaches.left(replica.partition)
+      this.#unacknowledgedChanges.whenAcknowledged(replica.partition, undefined, () => this.advanced(replica))
     }
     this.advanced(replica)
     return true
   }
 
-  /** To be called when acknowledgements have advanced. */
+  /** Proposes the move once the target has the whole log and near caches have confirmed. Call it after each ACK. */
   advanced(replica: Replica): void {
     const move = this.#moves.get(replica)
     if (move === undefined || move.phase !== 'freezing') return
@@ -99,9 +99,9 @@ export class PrimaryMoves {
       return
     }
     if (move.target.acked < replica.lastSequence) return
-    if (!this.#unacknowledged.isAcknowledged(replica.partition, undefined)) return
+    if (!this.#unacknowledgedChanges.isAcknowledged(replica.partition, undefined)) return
     move.phase = 'proposed'
-    this.#limit.succeeded(this.#clock.monotonicMs() - move.begunMs)
+    this.#timeout.succeeded(this.#clock.monotonicMs() - move.begunMs)
     this.#proposals.move({
       partition: replica.partition,
       partitionEpoch: replica.partitionEpoch as NodeAt['partitionEpoch'],

@@ -33,24 +33,25 @@ export type PartitionChange =
   | { readonly kind: 'learn-on' }
   /** The node becomes a learner in a new sync session. */
   | { readonly kind: 'learn'; readonly session: number }
-  /**
-   * The node becomes a retained replica (role `'kept'`): an unsettled set names it, so a takeover may need its data.
-   */
+  /** The node has left the in-sync set, but retains its data (role `'kept'`), because a takeover may still need it. */
   | { readonly kind: 'set-aside' }
   /** The role has ended: memory is freed. */
   | { readonly kind: 'drop' }
 
 const FIRST_EPOCH = 1
 
-/** @param isOverruled whether the replica follows another primary than the record names (R100) */
+/**
+ * Chooses the transition that the record requires.
+ * @param followsWrongPrimary whether the replica follows a primary other than the one that the record names (R100)
+ */
 export function roleTransition(
   record: PartitionRecord,
   self: NodeIndex,
-  held: HeldReplica | undefined,
-  isOverruled = false,
+  replica: HeldReplica | undefined,
+  followsWrongPrimary = false,
 ): PartitionChange {
   const session = record.learners.find((learner) => learner.node === self)?.session
-  const wanted =
+  const assignedRole =
     self < 0
       ? 'none'
       : record.primary === self
@@ -62,8 +63,8 @@ export function roleTransition(
             : isKept(record, self)
               ? 'kept'
               : 'none'
-  if (held === undefined) {
-    switch (wanted) {
+  if (replica === undefined) {
+    switch (assignedRole) {
       case 'none':
       case 'kept':
         return { kind: 'none' }
@@ -75,35 +76,38 @@ export function roleTransition(
         return { kind: 'learn', session: session as number }
     }
   }
-  if (record.partitionEpoch < held.partitionEpoch) return { kind: 'ignore' }
-  const { state } = held
-  const isNew = record.partitionEpoch > held.partitionEpoch || isOverruled
-  switch (wanted) {
+  if (record.partitionEpoch < replica.partitionEpoch) return { kind: 'ignore' }
+  const { state } = replica
+  const mustEnterEpoch = record.partitionEpoch > replica.partitionEpoch || followsWrongPrimary
+  switch (assignedRole) {
     case 'none':
       return { kind: 'drop' }
     case 'kept':
-      if (isNew) return { kind: 'set-aside' }
+      if (mustEnterEpoch) return { kind: 'set-aside' }
       return { kind: state.kind === 'kept' ? 'keep' : 'ignore' }
     case 'learner':
       if (state.kind === 'learner' && state.learner.session === session)
-        return { kind: isNew ? 'learn-on' : 'keep' }
+        return { kind: mustEnterEpoch ? 'learn-on' : 'keep' }
       return { kind: 'learn', session: session as number }
     case 'backup':
-      if (isNew) return { kind: 'follow' }
+      if (mustEnterEpoch) return { kind: 'follow' }
       return { kind: state.kind === 'backup' ? 'keep' : 'ignore' }
     case 'primary':
-      if (!isNew)
+      if (!mustEnterEpoch)
         return { kind: state.kind === 'primary' || state.kind === 'taking-over' ? 'keep' : 'ignore' }
-      return { kind: state.kind === 'primary' && ledThroughout(record, self, held) ? 'lead-on' : 'take-over' }
+      return {
+        kind:
+          state.kind === 'primary' && wasPrimaryThroughout(record, self, replica) ? 'lead-on' : 'take-over',
+      }
   }
 }
 
-/** Whether this node was primary in every epoch since the held one (R38). */
-function ledThroughout(record: PartitionRecord, self: NodeIndex, held: HeldReplica): boolean {
-  const changes = record.partitionEpoch - held.partitionEpoch
+/** Whether this node was primary in every epoch from the replica's to the record's (R38). */
+function wasPrimaryThroughout(record: PartitionRecord, self: NodeIndex, replica: HeldReplica): boolean {
+  const epochsPassed = record.partitionEpoch - replica.partitionEpoch
   const { unsettled } = record
-  if (record.recoveredAt > held.partitionEpoch) return false
-  if (changes === 1) return true
+  if (record.recoveredAt > replica.partitionEpoch) return false
+  if (epochsPassed === 1) return true
   // A pair of primary and in-sync set is listed once, however often it recurs. So the list does not show which pairs
   // are recent, and all of them must name this node as primary.
   return unsettled.length > 0 && unsettled.every((set) => set.primary === self)

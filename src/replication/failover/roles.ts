@@ -3,7 +3,7 @@
  *
  * - Data from an earlier role never passes as current data. A learner keeps it as unverified; every other role starts
  *   empty.
- * - The next ACK notifies the former primary that this node no longer counts for it. The lease granted to it may still
+ * - The next ACK notifies the former primary that this node has left its epoch. That primary's lease may still
  *   run; its end is stored here.
  * - The data of a role that ends becomes a spare copy (state/replicas/spare-copies.ts). A new primary starts with such
  *   a copy only if it is complete, and the partition has lost its in-sync set (the topology change Recovered).
@@ -42,49 +42,52 @@ export interface RolesParts extends NodeState {
 
 export class Roles {
   readonly #parts: RolesParts
-  /** Partitions no longer held: when the last granted lease ends at the latest, and where the log ended. */
-  readonly #former = new Map<number, { leaseUntilMs: number; lastEpoch: number; lastSequence: number }>()
+  /** For each dropped replica: where its log ended, and when the last lease that it granted ends at the latest. */
+  readonly #droppedReplicas = new Map<
+    number,
+    { leaseUntilMs: number; lastEpoch: number; lastSequence: number }
+  >()
   #self: NodeIndex = NO_NODE
   // The remaining fields have fixed values in production. Tests change them to break one safety rule each.
-  readonly #keepsAcks: boolean
-  readonly #unknownIfApplied: boolean
+  readonly #countsOldEpochAcks: boolean
+  readonly #reportsUnknownOutcome: boolean
   readonly #recoversOnlyCompleteCopies: boolean
-  readonly #vouchesForAll: boolean
+  readonly #trustsUnverifiedData: boolean
   readonly #countsLearners: boolean
-  readonly #quorumLess: number
+  readonly #quorumReduction: number
   readonly #endsFillLeasesWithRole: boolean
   readonly #endsFillLeasesWithEpoch: boolean
-  readonly #recordOverrulesClaim: boolean
+  readonly #trustsTopologyOverPeer: boolean
 
   constructor(parts: RolesParts) {
     this.#parts = parts
     const { brokenRules } = parts
-    this.#keepsAcks = !keeps(brokenRules, 'acks-per-epoch')
-    this.#unknownIfApplied = keeps(brokenRules, 'applied-is-unknown')
+    this.#countsOldEpochAcks = !keeps(brokenRules, 'acks-per-epoch')
+    this.#reportsUnknownOutcome = keeps(brokenRules, 'applied-is-unknown')
     this.#recoversOnlyCompleteCopies = keeps(brokenRules, 'recovered-whole')
-    this.#vouchesForAll = !keeps(brokenRules, 'unverified-touch-drops')
+    this.#trustsUnverifiedData = !keeps(brokenRules, 'unverified-touch-drops')
     this.#countsLearners = !keeps(brokenRules, 'learner-not-counted')
-    this.#quorumLess = keeps(brokenRules, 'set-majority') ? 0 : 1
+    this.#quorumReduction = keeps(brokenRules, 'set-majority') ? 0 : 1
     this.#endsFillLeasesWithRole = keeps(brokenRules, 'fill-lease-ends-with-role')
     this.#endsFillLeasesWithEpoch = !keeps(brokenRules, 'fill-lease-outlasts-epoch')
-    this.#recordOverrulesClaim = keeps(brokenRules, 'record-overrules-claim')
+    this.#trustsTopologyOverPeer = keeps(brokenRules, 'record-overrules-claim')
   }
 
   /**
    * Applies the record of one partition.
-   * @param before the partition's record that was known last
+   * @param previousRecord the partition's record in this node's previous topology
    * @param hasNewIndex whether this process had another node index in the previous topology
-   * @param mayBeLate whether the partition may have been created after its nodes connected. The members have then not
+   * @param mustAskMembers true if the partition may be newer than the connections. The members have then not
    * reported their positions in it, and must be asked.
    */
   adopt(
     record: PartitionRecord,
-    before: PartitionRecord | undefined,
+    previousRecord: PartitionRecord | undefined,
     partition: number,
     self: NodeIndex,
     hasNewIndex: boolean,
-    lacksReplica: boolean,
-    mayBeLate: boolean,
+    isUnderReplicated: boolean,
+    mustAskMembers: boolean,
   ): void {
     this.#self = self
     const { engine, failover, spares } = this.#parts
@@ -95,13 +98,13 @@ export class Roles {
       this.#drop(replica, partitionEpoch)
       replica = undefined
     }
-    const change = roleTransition(
+    const transition = roleTransition(
       record,
       self,
       replica,
-      this.#recordOverrulesClaim && replica?.primary !== primary,
+      this.#trustsTopologyOverPeer && replica?.primary !== primary,
     )
-    switch (change.kind) {
+    switch (transition.kind) {
       case 'none':
       case 'ignore':
         return
@@ -110,14 +113,14 @@ export class Roles {
       case 'begin':
         replica = this.#createReplica(partition, partitionEpoch, primary, inSync)
         if (replica.role === 'primary') engine.setPrimary(partition, true)
-        if (mayBeLate) this.#askMembers(replica)
+        if (mustAskMembers) this.#askMembers(replica)
         break
       case 'lead-on':
         replica = replica as Replica
         this.enter(replica, partitionEpoch, PRIMARY, self, inSync)
         break
       case 'take-over': {
-        const spare = this.#startsOverWith(record, partition)
+        const spare = this.#recoveryCopy(record, partition)
         if (replica?.hasAllEntries === false && spare === undefined && this.#recoversOnlyCompleteCopies) {
           // A learner without a complete copy starts with nothing (R46).
           this.#drop(replica, partitionEpoch)
@@ -128,8 +131,8 @@ export class Roles {
         if (spare?.stop !== undefined && spare.completeUntilEpoch === partitionEpoch - 1)
           this.#parts.savedLogs.resume(replica, spare.stop.log, partitionEpoch)
         spares.spoil(partition)
-        if (replica.primary !== self) this.#captureLease(replica)
-        const takeover = failover.begin(replica, record, before)
+        if (replica.primary !== self) this.#recordLeaseEnd(replica)
+        const takeover = failover.begin(replica, record, previousRecord)
         this.enter(replica, partitionEpoch, { kind: 'taking-over', takeover }, self, inSync)
         failover.start(replica, record)
         return
@@ -148,7 +151,7 @@ export class Roles {
         this.enter(
           replica,
           partitionEpoch,
-          { kind: 'learner', learner: new LearnerState(change.session, this.#vouchesForAll) },
+          { kind: 'learner', learner: new LearnerState(transition.session, this.#trustsUnverifiedData) },
           primary,
           inSync,
         )
@@ -158,7 +161,7 @@ export class Roles {
         this.enter(replica, partitionEpoch, KEPT, primary, inSync)
         break
       case 'drop':
-        if (replica !== undefined) this.#drop(replica, partitionEpoch, lacksReplica)
+        if (replica !== undefined) this.#drop(replica, partitionEpoch, isUnderReplicated)
         return
     }
     if (replica === undefined) return
@@ -166,14 +169,14 @@ export class Roles {
       replica.setLearners(record.learners)
       for (const learner of replica.learners)
         if (learner.state === 'probing') this.#parts.shipping.peer(learner.node)?.ask(replica)
-      if (change.kind === 'lead-on') failover.leadOn(replica, record)
+      if (transition.kind === 'lead-on') failover.leadOn(replica, record)
     }
     failover.listed(replica, record)
   }
 
   /**
-   * Members may not know the new partition yet, or have left its first epoch already. Until they say that they hold it,
-   * their ACKs grant no lease and confirm no read (R20).
+   * Asks the members of a new partition for their positions. A member may not know the partition yet, or may have left
+   * its first epoch. So its ACKs grant no lease and confirm no read until it has answered (R20).
    */
   #askMembers(replica: Replica): void {
     for (const member of replica.members) {
@@ -183,10 +186,10 @@ export class Roles {
   }
 
   /**
-   * The spare copy with which the new primary starts after Recovered. Its epoch must be lower, so that new versions are
-   * above all earlier ones.
+   * The spare copy from which this node restarts a partition that has lost its in-sync set. The copy must be from an
+   * earlier epoch, so that new entry versions are higher than all versions in the copy.
    */
-  #startsOverWith(
+  #recoveryCopy(
     { recoveredAt, partitionEpoch }: PartitionRecord,
     partition: number,
   ): CompleteCopy | undefined {
@@ -224,13 +227,13 @@ export class Roles {
     )
     replica.enteredMs = nowMs
     replica.countsLearners = this.#countsLearners
-    replica.quorumLess = this.#quorumLess
-    const former = this.#former.get(partition)
-    if (former !== undefined) {
-      this.#former.delete(partition)
-      replica.leaseUntilMs = former.leaseUntilMs
+    replica.quorumLess = this.#quorumReduction
+    const droppedReplica = this.#droppedReplicas.get(partition)
+    if (droppedReplica !== undefined) {
+      this.#droppedReplicas.delete(partition)
+      replica.leaseUntilMs = droppedReplica.leaseUntilMs
       if (!keepsData) this.#parts.operations.forget(partition)
-      if (keepsData) replica.restart(former.lastEpoch, former.lastSequence)
+      if (keepsData) replica.restart(droppedReplica.lastEpoch, droppedReplica.lastSequence)
     }
     this.#parts.replicas.set(partition, replica)
     return replica
@@ -246,9 +249,9 @@ export class Roles {
   ): void {
     const formerPrimary = replica.primary
     const wasPrimary = replica.role === 'primary'
-    if (formerPrimary !== primary) this.#captureLease(replica)
+    if (formerPrimary !== primary) this.#recordLeaseEnd(replica)
     this.#parts.moves.end(replica)
-    replica.enter(partitionEpoch, role, primary, inSync, this.#keepsAcks)
+    replica.enter(partitionEpoch, role, primary, inSync, this.#countsOldEpochAcks)
     replica.enteredMs = this.#parts.clock.monotonicMs()
     if (wasPrimary) replica.clock.lead(replica.enteredMs)
     if (wasPrimary && role.kind !== 'primary') this.#stopServing(replica)
@@ -266,7 +269,7 @@ export class Roles {
    * it (R32, R33). Every role needs this: a primary may not know yet that a retained replica has left the in-sync set,
    * and that replica is asked in takeovers if it returns.
    */
-  #captureLease(replica: Replica): void {
+  #recordLeaseEnd(replica: Replica): void {
     replica.leaseUntilMs = Math.max(replica.leaseUntilMs, this.#parts.grants.untilMs(replica.primary))
   }
 
@@ -281,7 +284,7 @@ export class Roles {
       'another node became primary: send the request to that node',
     )
     replica.abandon(
-      this.#unknownIfApplied
+      this.#reportsUnknownOutcome
         ? new CacheError(
             'OUTCOME_UNKNOWN',
             'the write was applied, then another node became primary: read the key to find out whether it took effect',
@@ -298,11 +301,11 @@ export class Roles {
   }
 
   /** Ends this node's role in the partition. Its memory is freed in slices. */
-  #drop(replica: Replica, partitionEpoch: number, retain = false): void {
+  #drop(replica: Replica, partitionEpoch: number, retainsData = false): void {
     const { partition } = replica
-    this.#captureLease(replica)
+    this.#recordLeaseEnd(replica)
     const { leaseUntilMs, lastEpoch, lastSequence } = replica
-    this.#former.set(partition, { leaseUntilMs, lastEpoch, lastSequence })
+    this.#droppedReplicas.set(partition, { leaseUntilMs, lastEpoch, lastSequence })
     this.#parts.failover.forget(replica)
     this.#stopServing(replica)
     const receiver = this.#parts.receivers.get(replica.primary)
@@ -312,6 +315,6 @@ export class Roles {
     // Code that still holds this object now sees a follower without a primary, which cannot acknowledge anything.
     replica.enter(partitionEpoch, BACKUP, NO_NODE, [])
     this.#parts.replicas.set(partition, undefined)
-    this.#parts.spares.release(partition, retain)
+    this.#parts.spares.release(partition, retainsData)
   }
 }

@@ -1,5 +1,6 @@
 /**
- * Removes unresponsive (silent) processes from individual partitions, without declaring them dead
+ * A frozen or unreachable process blocks its partitions long before the cluster declares it dead. This class has such a
+ * *silent* process removed from their in-sync sets, by the topology change SilentRemoved
  * (docs/internals/replication.md, "Silent processes").
  *
  * A member that receives nothing from its primary asks the other members whether they do. So does a new primary that
@@ -33,7 +34,7 @@ export interface SilenceWatchParts extends NodeState {
 }
 
 /** A silent process that blocks a partition. */
-interface Awaited {
+interface Blocker {
   readonly replica: Replica
   readonly record: PartitionRecord
   readonly node: NodeIndex
@@ -45,7 +46,7 @@ interface Question {
   /** For each silent process, the other nodes that have reported it as silent too. */
   readonly reporters: ReadonlyMap<NodeIndex, Set<NodeIndex>>
   /** Partitions for which a removal was proposed. */
-  readonly reported: Set<number>
+  readonly proposedPartitions: Set<number>
 }
 
 /** The report of a single member is not enough, because the fault may be in its own connection. */
@@ -55,39 +56,38 @@ const ASK_AGAIN_MS_MAX = 4000
 
 export class SilenceWatch {
   readonly #parts: SilenceWatchParts
-  readonly #askAgain: GrowingLimit
+  readonly #askInterval: GrowingLimit
   #round = 0
   /**
-   * The number of the first question since the interval changed. Late answers to older questions do not lengthen it
-   * again.
+   * The first round that used the current interval. Late answers to earlier rounds do not lengthen the interval again.
    */
-  #firstOfInterval = 1
+  #firstRoundOfInterval = 1
   #question: Question | undefined
   #timer: Timer | undefined
   #closed = false
   // The remaining fields have fixed values in production. Tests change them to break a safety rule.
   readonly #reportersMin: number
   readonly #needsMajority: boolean
-  readonly #readsFirst: boolean
+  readonly #readsSocketsFirst: boolean
   readonly #helpsTakeovers: boolean
-  readonly #needsLatest: boolean
+  readonly #ignoresOldAnswers: boolean
 
   constructor(parts: SilenceWatchParts) {
     this.#parts = parts
-    this.#askAgain = new GrowingLimit({ firstMs: parts.askAgainMs, maxMs: ASK_AGAIN_MS_MAX })
+    this.#askInterval = new GrowingLimit({ firstMs: parts.askAgainMs, maxMs: ASK_AGAIN_MS_MAX })
     const { brokenRules } = parts
     this.#needsMajority = keeps(brokenRules, 'silence-of-majority')
     this.#reportersMin = this.#needsMajority ? REPORTERS_MIN : 1
-    this.#readsFirst = keeps(brokenRules, 'silence-after-reading')
+    this.#readsSocketsFirst = keeps(brokenRules, 'silence-after-reading')
     this.#helpsTakeovers = keeps(brokenRules, 'silence-in-takeover')
-    this.#needsLatest = keeps(brokenRules, 'silence-latest-question')
-    this.#arm(parts.peerActivity.silentAfterMs)
+    this.#ignoresOldAnswers = keeps(brokenRules, 'silence-latest-question')
+    this.#scheduleCheck(parts.peerActivity.silentAfterMs)
   }
 
   /** Checks at once after a topology change, since a partition may now depend on a process that is already silent. */
   adopted(): void {
     // While a question is open, a new question would discard its answers.
-    if (this.#question === undefined && this.#silent().length > 0) this.#arm(0)
+    if (this.#question === undefined && this.#silentNodes().length > 0) this.#scheduleCheck(0)
   }
 
   /**
@@ -97,25 +97,26 @@ export class SilenceWatch {
   asked({ round, incarnations }: Silence, send: (message: Uint8Array) => void): void {
     this.#afterSocketReads(() => {
       const nodes = this.#parts.topology.current?.nodes ?? []
-      const silent = this.#silent().map((node) => nodes[node]?.incarnation as string)
-      const both = incarnations.filter((incarnation) => silent.includes(incarnation))
-      if (both.length > 0) send(encodeSilence(FrameType.silent, { round, incarnations: both }))
+      const silent = this.#silentNodes().map((node) => nodes[node]?.incarnation as string)
+      const silentHereToo = incarnations.filter((incarnation) => silent.includes(incarnation))
+      if (silentHereToo.length > 0)
+        send(encodeSilence(FrameType.silent, { round, incarnations: silentHereToo }))
     })
   }
 
   answered(from: NodeIndex, { round, incarnations }: Silence): void {
     const question = this.#question
     if (question === undefined) return
-    if (question.round !== round && this.#needsLatest) {
-      if (round < this.#firstOfInterval) return
-      this.#askAgain.timedOut()
-      this.#firstOfInterval = this.#round + 1
+    if (question.round !== round && this.#ignoresOldAnswers) {
+      if (round < this.#firstRoundOfInterval) return
+      this.#askInterval.timedOut()
+      this.#firstRoundOfInterval = this.#round + 1
       return
     }
     const nodes = this.#parts.topology.current?.nodes ?? []
     for (const [node, reporters] of question.reporters)
       if (incarnations.includes(nodes[node]?.incarnation as string)) reporters.add(from)
-    this.#report(question, this.#awaited())
+    this.#proposeRemovals(question, this.#findBlockers())
   }
 
   close(): void {
@@ -123,7 +124,7 @@ export class SilenceWatch {
     this.#timer?.cancel()
   }
 
-  #arm(delayMs: number): void {
+  #scheduleCheck(delayMs: number): void {
     this.#timer?.cancel()
     if (this.#closed) return
     this.#timer = this.#parts.scheduler.after(delayMs, () => {
@@ -132,88 +133,87 @@ export class SilenceWatch {
     })
   }
 
-  /** Runs the task once what arrived during a stall has been read. */
+  /** Runs the task after the sockets were read, so that frames which arrived during a stall are counted. */
   #afterSocketReads(task: () => void): void {
     const { scheduler } = this.#parts
     const run = (): void => {
       if (!this.#closed) task()
     }
-    if (this.#readsFirst) scheduler.nextTurn(() => scheduler.nextTurn(run))
+    if (this.#readsSocketsFirst) scheduler.nextTurn(() => scheduler.nextTurn(run))
     else run()
   }
 
   #check(): void {
-    const awaited = this.#awaited()
-    if (awaited.length > 0) this.#ask(awaited)
+    const blockers = this.#findBlockers()
+    if (blockers.length > 0) this.#ask(blockers)
     else {
       this.#question = undefined
-      this.#askAgain.reset()
-      this.#firstOfInterval = this.#round + 1
+      this.#askInterval.reset()
+      this.#firstRoundOfInterval = this.#round + 1
     }
-    if (this.#timer === undefined) this.#arm(awaited.length > 0 ? this.#askAgain.ms : this.#nextMs())
+    if (this.#timer === undefined)
+      this.#scheduleCheck(blockers.length > 0 ? this.#askInterval.ms : this.#nextCheckDelayMs())
   }
 
-  #ask(awaited: readonly Awaited[]): void {
+  #ask(blockers: readonly Blocker[]): void {
     const { shipping, topology } = this.#parts
     const question: Question = {
       round: ++this.#round,
-      reporters: new Map(awaited.map(({ node }) => [node, new Set()])),
-      reported: new Set(),
+      reporters: new Map(blockers.map(({ node }) => [node, new Set()])),
+      proposedPartitions: new Set(),
     }
     this.#question = question
     const incarnations = [...question.reporters.keys()].map(
       (node) => topology.current?.nodes[node]?.incarnation as string,
     )
     const frame = { round: question.round, incarnations }
-    const asked = new Set(awaited.flatMap(({ record }) => record.inSync))
-    for (const node of asked)
+    const recipients = new Set(blockers.flatMap(({ record }) => record.inSync))
+    for (const node of recipients)
       if (!question.reporters.has(node)) shipping.peer(node)?.send(encodeSilence(FrameType.silence, frame))
-    this.#report(question, awaited)
+    this.#proposeRemovals(question, blockers)
   }
 
   /** Proposes the removals for which enough members have answered. */
-  #report(question: Question, awaited: readonly Awaited[]): void {
+  #proposeRemovals(question: Question, blockers: readonly Blocker[]): void {
     const { topology, logger, proposals } = this.#parts
     const { self } = topology
-    const reported = new Map<NodeIndex, number>()
-    for (const { replica, record, node } of awaited) {
+    const removalCounts = new Map<NodeIndex, number>()
+    for (const { replica, record, node } of blockers) {
       const { partition, partitionEpoch } = replica
       const reporters = question.reporters.get(node)
-      if (reporters === undefined || question.reported.has(partition)) continue
+      if (reporters === undefined || question.proposedPartitions.has(partition)) continue
       const count = record.inSync.filter((member) => member === self || reporters.has(member)).length
       if (count < this.#reportersNeeded(record)) continue
-      question.reported.add(partition)
-      const at = { partition, partitionEpoch: partitionEpoch as NodeAt['partitionEpoch'], node }
-      proposals.removeSilent(at)
-      reported.set(node, (reported.get(node) ?? 0) + 1)
+      question.proposedPartitions.add(partition)
+      const removal = { partition, partitionEpoch: partitionEpoch as NodeAt['partitionEpoch'], node }
+      proposals.removeSilent(removal)
+      removalCounts.set(node, (removalCounts.get(node) ?? 0) + 1)
     }
-    for (const [node, partitions] of reported)
+    for (const [node, partitions] of removalCounts)
       logger.warn('replacing an unresponsive node', { peer: topology.nodeId(node), partitions })
   }
 
-  /**
-   * How many members must report a process, so that it can have no majority to acknowledge writes or to hold a lease.
-   */
+  /** The number of members that must report a process as silent, so that the rest cannot form a majority with it. */
   #reportersNeeded({ inSync }: PartitionRecord): number {
-    const without = this.#needsMajority ? inSync.length - majorityOf(inSync.length) + 1 : 1
-    return Math.max(this.#reportersMin, without)
+    const countToDenyMajority = this.#needsMajority ? inSync.length - majorityOf(inSync.length) + 1 : 1
+    return Math.max(this.#reportersMin, countToDenyMajority)
   }
 
   /** The silent processes that partitions of this node wait for, one per partition. */
-  #awaited(): Awaited[] {
+  #findBlockers(): Blocker[] {
     const { topology, replicas } = this.#parts
     const { current, self } = topology
-    const silent = this.#silent()
+    const silent = this.#silentNodes()
     if (current === undefined || silent.length === 0 || !isSupported(current, 'silentRemoved')) return []
-    const awaited: Awaited[] = []
+    const blockers: Blocker[] = []
     for (const replica of replicas) {
       const record = current.partitions[replica.partition]
       if (record?.partitionEpoch !== replica.partitionEpoch || !record.inSync.includes(self)) continue
       const waitsFor = record.primary === self ? this.#awaitedByTakeover(replica) : [record.primary]
-      const node = waitsFor.find((one) => silent.includes(one))
-      if (node !== undefined) awaited.push({ replica, record, node })
+      const node = waitsFor.find((peer) => silent.includes(peer))
+      if (node !== undefined) blockers.push({ replica, record, node })
     }
-    return awaited
+    return blockers
   }
 
   #awaitedByTakeover({ state }: Replica): readonly NodeIndex[] {
@@ -221,7 +221,7 @@ export class SilenceWatch {
   }
 
   /** The processes that are up in the topology, but from which this node has received nothing for too long. */
-  #silent(): NodeIndex[] {
+  #silentNodes(): NodeIndex[] {
     const { topology, clock, peerActivity } = this.#parts
     const nowMs = clock.monotonicMs()
     return (topology.current?.nodes ?? []).flatMap(({ state }, node) =>
@@ -229,8 +229,8 @@ export class SilenceWatch {
     )
   }
 
-  /** Time until the next process may be silent. */
-  #nextMs(): number {
+  /** The time until the next peer would count as silent, if nothing more arrived. */
+  #nextCheckDelayMs(): number {
     const { topology, clock, peerActivity } = this.#parts
     const { silentAfterMs } = peerActivity
     const nowMs = clock.monotonicMs()

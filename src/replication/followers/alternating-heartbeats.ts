@@ -11,24 +11,28 @@
 
 export const HEARTBEAT_MS = 250
 /**
- * Heartbeats within this time count as simultaneous. This tolerance, one interval and a stall of 0.8 s together are
- * still shorter than the silence after which a node is replaced.
+ * Heartbeats within this time count as simultaneous. The tolerance is small enough that a node can stall for 0.8 s
+ * after a full interval without being replaced as unresponsive.
  */
-const COINCIDE_MS = 25
+const TOLERANCE_MS = 25
 
 /**
  * Whether this node may skip the heartbeat that is due now, because the peer sends one.
- * @param sentAgoMs age of the last frame of the log to the peer, which it has acknowledged
+ * @param sentAgoMs age of the last log frame to the peer. The peer must have acknowledged that frame.
  * @param receivedAgoMs age of the last log frame from the peer
- * @param yields breaks the tie while both nodes still send: it is true at the node that skips first
+ * @param skipsFirst breaks the tie while both nodes still send: it is true at exactly one of them
  */
-export function isPeersHeartbeat(sentAgoMs: number, receivedAgoMs: number, yields: boolean): boolean {
-  if (!isAbout(sentAgoMs, 1)) return false
+export function isPeersHeartbeat(sentAgoMs: number, receivedAgoMs: number, skipsFirst: boolean): boolean {
+  if (!isAboutIntervals(sentAgoMs, 1)) return false
   // There are three cases: the peer's heartbeat has just arrived; the peer skipped its previous heartbeat, so it sends
   // now; or both nodes sent the previous heartbeat, and this node skips first.
-  return isAbout(receivedAgoMs, 0) || isAbout(receivedAgoMs, 2) || (yields && isAbout(receivedAgoMs, 1))
+  return (
+    isAboutIntervals(receivedAgoMs, 0) ||
+    isAboutIntervals(receivedAgoMs, 2) ||
+    (skipsFirst && isAboutIntervals(receivedAgoMs, 1))
+  )
 }
 
-function isAbout(ms: number, heartbeats: number): boolean {
-  return Math.abs(ms - heartbeats * HEARTBEAT_MS) <= COINCIDE_MS
+function isAboutIntervals(ms: number, intervals: number): boolean {
+  return Math.abs(ms - intervals * HEARTBEAT_MS) <= TOLERANCE_MS
 }

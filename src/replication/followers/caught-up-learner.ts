@@ -1,6 +1,8 @@
 /**
- * Decides whether a learner has caught up: at the log position that SYNC_END names, it must have the same number of
- * entries and the same digests as its primary (R146). The check is independent of the copying, so it detects its bugs.
+ * Decides whether a learner (a replica that is being copied from its primary) has caught up. The copy ends with a
+ * SYNC_END frame, which names a log position. At that position, the learner must have the same number of entries and
+ * the same digests as its primary (R146). This check is independent of the copying, so it detects bugs in the
+ * copying.
  */
 
 import { keeps } from '../../kernel/rule-switch.ts'
@@ -10,8 +12,8 @@ import { differing } from '../state/replicas/digests.ts'
 import type { Replica } from '../state/replicas/replica.ts'
 
 /**
- * To be called after SYNC_END and after each log record.
- * @returns the frame for the primary, if the attempt has ended
+ * Ends the sync attempt if the learner has reached the final position. Call it after SYNC_END and each log record.
+ * @returns the frame that reports the result to the primary, or undefined if no attempt ended
  */
 export function concludeCopy(replica: Replica, node: NodeState): Uint8Array | undefined {
   if (replica.state.kind !== 'learner') return undefined
@@ -21,16 +23,16 @@ export function concludeCopy(replica: Replica, node: NodeState): Uint8Array | un
   if (phase.kind !== 'syncing' || phase.end === undefined || lastSequence < phase.end.lastSequence)
     return undefined
   const { attempt, end } = phase
-  const name = { partition, partitionEpoch, session, attempt }
+  const syncName = { partition, partitionEpoch, session, attempt }
   if (end.content !== undefined && keeps(node.brokenRules, 'copy-compared')) {
     const { low, high } = differing(end.content.digests, node.engine.digest(partition))
     const digestsDiffer = low !== 0 || high !== 0
     if (digestsDiffer || end.content.entries !== node.engine.entries(partition)) {
       learner.distrustsDigests ||= !digestsDiffer
       learner.refute()
-      return encodeSyncState({ ...name, status: SyncStatus.differs, low, high })
+      return encodeSyncState({ ...syncName, status: SyncStatus.differs, low, high })
     }
   }
   learner.phase = { kind: 'caught-up', attempt }
-  return encodeSyncState({ ...name, status: SyncStatus.caughtUp, low: 0, high: 0 })
+  return encodeSyncState({ ...syncName, status: SyncStatus.caughtUp, low: 0, high: 0 })
 }

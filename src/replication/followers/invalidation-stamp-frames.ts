@@ -10,7 +10,8 @@ import type { NodeState } from '../state/node-state.ts'
 export type InvalidationStampsParts = Pick<NodeState, 'engine' | 'clock'>
 
 /**
- * Yields frames with the stamps that changed after change number `since`. Below feature level 7 there are no stamps.
+ * The engine numbers the changes to its stamps. This yields frames with the stamps that changed after number `since`. A
+ * cluster below feature level 7 has no stamps, so it gets no frames.
  */
 export function* invalidationStampFrames(
   { engine, clock }: InvalidationStampsParts,
@@ -18,8 +19,7 @@ export function* invalidationStampFrames(
   since: number,
 ): Generator<Uint8Array> {
   for (const section of engine.invalidationStamps.sections(since, () => clock.monotonicMs())) {
-    // Most frames hold a single stamp. Buffer takes such small sizes from a pool, while a ByteWriter would allocate
-    // twice.
+    // Most frames hold a single stamp. `Buffer` takes such small sizes from a pool, so it is cheaper than a ByteWriter.
     const message = Buffer.allocUnsafe(FRAME_HEADROOM + 1 + section.length)
     message[FRAME_HEADROOM] = type
     message.set(section, FRAME_HEADROOM + 1)

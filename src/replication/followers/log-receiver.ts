@@ -1,5 +1,5 @@
 /**
- * Applies the log of one peer in order, and acknowledges what was applied.
+ * The follower's side of replication: applies the log records of one peer in order, and acknowledges them.
  *
  * Each record is checked alone (R17): its epoch must be the replica's, its sender the replica's primary, its sequence
  * the next. A repeated record is acknowledged again. After a gap, a missing large value or full memory, the partition's
@@ -26,7 +26,7 @@ import type { NodeState } from '../state/node-state.ts'
 import type { Replica } from '../state/replicas/replica.ts'
 import { concludeCopy } from './caught-up-learner.ts'
 
-const TIME_MS_END = 2 ** 48
+const TIMESTAMP_LIMIT_MS = 2 ** 48
 
 export interface LogReceiverParts extends NodeState {
   readonly follower: LogFollower
@@ -44,22 +44,23 @@ export class LogReceiver {
   readonly #takesAnyEpoch: boolean
   readonly #stream: FrameStream
   readonly #reader: ByteReader = new ByteReader(new Uint8Array(0))
-  readonly #ack: ByteWriter = new ByteWriter(32)
-  readonly #carried: CarriedValue
-  #ackDue = false
-  #lastFrame = 0
+  readonly #ackWriter: ByteWriter = new ByteWriter(32)
+  /** Collects the chunks of a value that is sent just before its log record. */
+  readonly #incomingValue: CarriedValue
+  #isAckScheduled = false
+  #lastFrameNumber = 0
   /** Whether a frame of the log arrived since the last ACK. */
-  #hasFrame = false
-  #rejected: Map<number, RejectedPartition> = new Map()
+  #hasUnackedFrame = false
+  #pendingRejections: Map<number, RejectedPartition> = new Map()
   #closed = false
-  /** How many changes of this node's invalidation stamps were sent back to the peer on this stream. */
+  /** How many updates of this node's tag invalidations were sent to the peer on this stream. */
   invalidationStampsSent = 0
 
   constructor(node: NodeIndex, stream: FrameStream, parts: LogReceiverParts) {
     this.node = node
     this.#stream = stream
     this.#parts = parts
-    this.#carried = new CarriedValue(parts.engine)
+    this.#incomingValue = new CarriedValue(parts.engine)
     this.#takesAnyEpoch = !keeps(parts.brokenRules, 'backup-epoch-fence')
     parts.receivers.set(node, this)
   }
@@ -84,16 +85,16 @@ export class LogReceiver {
    * @throws CacheError PROTOCOL_ERROR if the frame is malformed
    */
   recordValue(body: Uint8Array): void {
-    if (!this.#closed) this.#carried.chunk(decodeStage(this.#reader.reset(body, 1)), body)
+    if (!this.#closed) this.#incomingValue.chunk(decodeStage(this.#reader.reset(body, 1)), body)
   }
 
   /** Applies a REPLICATE frame. @throws CacheError PROTOCOL_ERROR: the stream must be closed; what was applied stays */
   replicate(body: Uint8Array): void {
     const r = this.#reader.reset(body, 1)
-    this.#lastFrame = r.uint32()
-    this.#hasFrame = true
+    this.#lastFrameNumber = r.uint32()
+    this.#hasUnackedFrame = true
     const senderWallMs = r.float64()
-    if (!(senderWallMs >= 0 && senderWallMs < TIME_MS_END)) {
+    if (!(senderWallMs >= 0 && senderWallMs < TIMESTAMP_LIMIT_MS)) {
       throw new CacheError('PROTOCOL_ERROR', `a log sent at the time ${senderWallMs}`)
     }
     this.#parts.follower.arrived(this.node, senderWallMs)
@@ -114,7 +115,7 @@ export class LogReceiver {
       if (versionEpoch === 0 || versionEpoch > 0xffff_ffff) {
         throw new CacheError('PROTOCOL_ERROR', `a record of the epoch ${versionEpoch}`)
       }
-      if (this.#rejected.size > 0 && this.#rejected.has(partition)) continue
+      if (this.#pendingRejections.size > 0 && this.#pendingRejections.has(partition)) continue
       this.#applyRecord(
         body,
         partition,
@@ -126,13 +127,13 @@ export class LogReceiver {
         senderWallMs,
       )
     }
-    this.#carried.drop()
+    this.#incomingValue.drop()
   }
 
   close(): void {
     if (this.#closed) return
     this.#closed = true
-    this.#carried.drop()
+    this.#incomingValue.drop()
     const { receivers } = this.#parts
     if (receivers.get(this.node) === this) receivers.delete(this.node)
   }
@@ -142,21 +143,22 @@ export class LogReceiver {
     if (!this.#closed) this.#stream.send(message)
   }
 
-  /** The replica entered another epoch of this sender: earlier refusals no longer apply. */
+  /**
+   * Forgets the partition's pending refusal, because the replica has entered a new epoch with this sender as primary.
+   */
   admit(partition: number): void {
-    this.#rejected.delete(partition)
+    this.#pendingRejections.delete(partition)
   }
 
-  /**
-   * The replica left this sender's epoch. The next ACK reports it; from then on the sender no longer counts this node.
-   */
+  /** Reports in the next ACK that the replica has left the sender's epoch, so that it counts for no quorum or lease. */
   revoke(partition: number, partitionEpoch: number, lastSequence: number): void {
     this.#reject(partition, Rejection.epoch, partitionEpoch, lastSequence)
     this.#acknowledgeSoon()
   }
 
   /**
-   * This node was dropped as a learner within the epoch. It reports no log position, since it may never have had one.
+   * Reports in the next ACK that this node no longer has a role in the partition. The report has no log position,
+   * because a dropped learner may never have had one.
    */
   dismiss(partition: number, partitionEpoch: number): void {
     this.#reject(partition, Rejection.noRole, partitionEpoch, 0)
@@ -164,8 +166,8 @@ export class LogReceiver {
   }
 
   #acknowledgeSoon(): void {
-    if (this.#ackDue || this.#closed) return
-    this.#ackDue = true
+    if (this.#isAckScheduled || this.#closed) return
+    this.#isAckScheduled = true
     this.#parts.scheduler.endOfTurn(() => this.#acknowledge())
   }
 
@@ -185,12 +187,12 @@ export class LogReceiver {
       this.#reject(partition, Rejection.noRole, replica?.partitionEpoch ?? 0, 0)
       return
     }
-    const fenced = replica.partitionEpoch !== partitionEpoch || replica.primary !== this.node
-    if (fenced && !this.#takesAnyEpoch) {
+    const isWrongEpochOrSender = replica.partitionEpoch !== partitionEpoch || replica.primary !== this.node
+    if (isWrongEpochOrSender && !this.#takesAnyEpoch) {
       this.#reject(partition, Rejection.epoch, replica.partitionEpoch, replica.lastSequence)
       return
     }
-    const { whole, isRefused } = this.#carried
+    const { whole, isRefused } = this.#incomingValue
     const { follower } = this.#parts
     switch (
       follower.apply(replica, this.node, body, start, end, versionEpoch, sequence, senderWallMs, whole)
@@ -227,23 +229,23 @@ export class LogReceiver {
   }
 
   #reject(partition: number, reason: number, partitionEpoch: number, lastSequence: number): void {
-    this.#rejected.set(partition, { partition, reason, partitionEpoch, lastSequence })
+    this.#pendingRejections.set(partition, { partition, reason, partitionEpoch, lastSequence })
   }
 
   #acknowledge(): void {
-    this.#ackDue = false
+    this.#isAckScheduled = false
     if (this.#closed) return
-    const rejected = this.#rejected.size === 0 ? [] : [...this.#rejected.values()]
-    if (this.#rejected.size > 0) this.#rejected = new Map()
-    if (this.#hasFrame) {
-      this.#hasFrame = false
+    const rejected = this.#pendingRejections.size === 0 ? [] : [...this.#pendingRejections.values()]
+    if (this.#pendingRejections.size > 0) this.#pendingRejections = new Map()
+    if (this.#hasUnackedFrame) {
+      this.#hasUnackedFrame = false
       const { grants, peerActivity, clock } = this.#parts
       const nowMs = clock.monotonicMs()
       peerActivity.receivedLog(this.node, nowMs)
       // Only the ACK of a new frame extends the lease. An ACK that just reports refusals does not.
       grants.granted(this.node, nowMs)
     }
-    this.#stream.send(encodeAck(this.#lastFrame, rejected, this.#ack))
+    this.#stream.send(encodeAck(this.#lastFrameNumber, rejected, this.#ackWriter))
   }
 }
 

@@ -50,14 +50,14 @@ export interface LogSenderParts extends NodeState {
 
 /** Numbers the frames to all followers, to tell which were sent after a given moment. */
 export class FrameStamps {
-  #last = 0
+  #lastStamp = 0
 
   next(): number {
-    return ++this.#last
+    return ++this.#lastStamp
   }
 }
 
-/** A follower that adopted the epoch it was asked for. The caller decides what it is sent. */
+/** The log position that a follower reported when it adopted the primary's epoch. */
 export interface AdoptedPosition {
   readonly replica: Replica
   readonly follower: FollowerProgress
@@ -72,7 +72,7 @@ interface CatchUp {
   isOffer: boolean
 }
 
-const SPARE_FRAMES = 64
+const POOLED_FRAMES_MAX = 64
 const SESSIONS_PER_FRAME = 3000
 
 export class LogSender {
@@ -80,32 +80,32 @@ export class LogSender {
   readonly #parts: LogSenderParts
   readonly #windowBytes: number
   /** True only in tests that break R18: acknowledgements of an older epoch then count. */
-  readonly #keepsAcks: boolean
+  readonly #countsOldEpochAcks: boolean
   /** False only in tests that break a safety rule: a member that refuses the epoch then still grants leases. */
-  readonly #heedsRefusals: boolean
+  readonly #refusalEndsLease: boolean
   #stream: FrameStream | undefined
   /** Set once the peer has reported its positions. Records are sent only then. */
   #isLinked = false
-  /** A write waits for records that are held back until the next acknowledgement. */
+  /** Set while records that a write waits for are held back until the next acknowledgement. */
   #flushesAfterAck = false
   /** The last flush stopped at the limit of unacknowledged bytes, so the next acknowledgement must continue it. */
   #wasWindowFull = false
   #available = false
-  #cursor = 0
+  #backlogCursor = 0
   #frameNumber = 0
   #inFlightBytes = 0
   #inFlightRecords = 0
   #roundTrips = new RoundTrips()
-  readonly #sent: SentFrame[] = []
-  readonly #spare: SentFrame[] = []
+  readonly #unackedFrames: SentFrame[] = []
+  readonly #framePool: SentFrame[] = []
   readonly #catchUps: CatchUp[] = []
   readonly #refusals: Refusals
   #w: ByteWriter = new ByteWriter(16 * 1024)
   #ackMs = 0
-  /** This node skipped its heartbeat in favour of the peer's, and has sent no frame since. */
+  /** Set if this node skipped its heartbeat because the peer sent one, and has sent no frame since. */
   #hasSkippedHeartbeat = false
   lastSentMs = 0
-  /** When the newest acknowledged frame was sent. The peer's lease counts from then (R20). */
+  /** When the newest acknowledged frame was sent. The lease that the peer's ACK grants runs from that time (R20). */
   grantSentMs: number = Number.NEGATIVE_INFINITY
   /** The number from `FrameStamps` of the newest acknowledged frame. */
   ackedStamp = 0
@@ -118,8 +118,8 @@ export class LogSender {
   /** False only in tests that break R125. */
   readonly #resendsInvalidationStamps: boolean
   /** Partitions for which the peer is to be asked for its position. */
-  readonly #asks = new Set<Replica>()
-  /** Client sessions whose new watermark (lowest unfinished operation) the peer does not know yet. */
+  readonly #replicasToAsk = new Set<Replica>()
+  /** Client sessions whose new watermark (lowest unfinished operation) has not been sent to the peer yet. */
   moved: Set<SessionOutcomes> = new Set()
   /** Records sent again after a reconnect or refusal. */
   resent = 0
@@ -128,8 +128,8 @@ export class LogSender {
     this.node = node
     this.#parts = parts
     this.#refusals = new Refusals(node)
-    this.#keepsAcks = !keeps(parts.brokenRules, 'acks-per-epoch')
-    this.#heedsRefusals = keeps(parts.brokenRules, 'refusal-ends-lease')
+    this.#countsOldEpochAcks = !keeps(parts.brokenRules, 'acks-per-epoch')
+    this.#refusalEndsLease = keeps(parts.brokenRules, 'refusal-ends-lease')
     this.#resendsInvalidationStamps = keeps(parts.brokenRules, 'marks-resent')
     this.#windowBytes = windowBytes
   }
@@ -165,36 +165,36 @@ export class LogSender {
    * @returns the replicas in which the peer's acknowledged sequence has advanced
    */
   start(stream: FrameStream, positions: readonly ReplicaPosition[]): ReadonlySet<Replica> {
-    const touched = new Set<Replica>()
+    const advancedReplicas = new Set<Replica>()
     this.#stream = stream
     if (this.#resendsInvalidationStamps) this.#invalidationStampsSent = this.invalidationStampsAcked
     this.#isLinked = true
     this.#available = true
     this.#ackMs = this.#parts.clock.monotonicMs()
-    this.#cursor = this.#parts.log.backlog.end
-    const held = new Map<number, ReplicaPosition>()
-    for (const position of positions) held.set(position.partition, position)
+    this.#backlogCursor = this.#parts.log.backlog.end
+    const peerPositions = new Map<number, ReplicaPosition>()
+    for (const position of positions) peerPositions.set(position.partition, position)
     for (const replica of this.#parts.replicas.led) {
       const member = replica.follower(this.node)
       if (member === undefined || member.state === 'needs-sync') continue
-      const position = held.get(replica.partition)
-      const known = position !== undefined && position.partitionEpoch === replica.partitionEpoch
+      const position = peerPositions.get(replica.partition)
+      const isSameEpoch = position !== undefined && position.partitionEpoch === replica.partitionEpoch
       // A peer that has not answered under this epoch may hold another log, which the sequence alone does not show.
-      if (known && replica.role === 'primary' && member.session === 0 && member.state !== 'probing') {
+      if (isSameEpoch && replica.role === 'primary' && member.session === 0 && member.state !== 'probing') {
         const { acked } = member
         this.#resume(replica, member, position.lastSequence)
-        if (member.acked > acked) touched.add(replica)
+        if (member.acked > acked) advancedReplicas.add(replica)
       } else {
         // The peer may have left the epoch while it was disconnected, so it is asked again.
         this.#withdrawAnswer(replica)
         this.ask(replica)
       }
     }
-    // Watermarks that moved while the peer was disconnected. Without them it would keep outcomes that no client needs.
+    // Watermarks may have advanced while the peer was disconnected. The peer needs them to free stored write results.
     for (const session of this.#parts.operations.all()) this.moved.add(session)
     this.flush()
     while (this.moved.size > 0) this.heartbeat()
-    return touched
+    return advancedReplicas
   }
 
   stop(): void {
@@ -205,10 +205,10 @@ export class LogSender {
     this.#inFlightBytes = 0
     this.#inFlightRecords = 0
     this.#roundTrips = new RoundTrips()
-    this.#sent.length = 0
+    this.#unackedFrames.length = 0
     this.#catchUps.length = 0
     this.#refusals.takeAll()
-    this.#asks.clear()
+    this.#replicasToAsk.clear()
     this.#flushesAfterAck = false
     this.#wasWindowFull = false
     this.moved.clear()
@@ -219,14 +219,14 @@ export class LogSender {
     const member = replica.follower(this.node)
     if (member === undefined) return
     member.state = 'probing'
-    if (this.#isLinked) this.#asks.add(replica)
+    if (this.#isLinked) this.#replicasToAsk.add(replica)
   }
 
   /** Asks again for positions that were not reported. */
   askAgain(): void {
     if (!this.#isLinked) return
     for (const replica of this.#parts.replicas.led) {
-      if (replica.follower(this.node)?.state === 'probing') this.#asks.add(replica)
+      if (replica.follower(this.node)?.state === 'probing') this.#replicasToAsk.add(replica)
     }
   }
 
@@ -237,7 +237,7 @@ export class LogSender {
       const replica = this.#parts.replicas.get(position.partition)
       const member = replica?.follower(this.node)
       if (replica === undefined || member === undefined) continue
-      this.#reportedEpoch(replica, member, position.heldEpoch)
+      this.#onEpochReported(replica, member, position.heldEpoch)
       if (member.state !== 'probing') continue
       if (position.partitionEpoch !== replica.partitionEpoch || position.status !== PositionStatus.adopted)
         continue
@@ -293,7 +293,7 @@ export class LogSender {
    * its answer is overdue, they wait for the next acknowledgement and share a frame (kernel/round-trips.ts).
    */
   flushUnlessBusy(): void {
-    if (this.#asks.size === 0 && this.#isWorthWaiting()) this.#flushesAfterAck = true
+    if (this.#replicasToAsk.size === 0 && this.#isWorthWaiting()) this.#flushesAfterAck = true
     else this.flush()
   }
 
@@ -305,30 +305,30 @@ export class LogSender {
   }
 
   #isWorthWaiting(): boolean {
-    const oldest = this.#sent[0]
+    const oldest = this.#unackedFrames[0]
     if (oldest === undefined) return false
     if (this.#roundTrips.isBusy(this.#inFlightRecords)) return true
     return this.#roundTrips.isOverdue(this.#parts.clock.monotonicMs() - Math.max(oldest.sentMs, this.#ackMs))
   }
 
-  /** Sends pending records, together with the watermarks in `moved`, as far as the window allows. */
+  /** Sends pending records and watermarks, as far as the limit of unacknowledged bytes allows. */
   flush(): void {
     this.#flushesAfterAck = false
     this.#wasWindowFull = false
-    if (this.#asks.size > 0) this.#sendAsks()
+    if (this.#replicasToAsk.size > 0) this.#sendAsks()
     while (this.#isLinked && this.#inFlightBytes < this.#windowBytes) {
-      const frame = this.#spare.pop() ?? new SentFrame()
+      const frame = this.#framePool.pop() ?? new SentFrame()
       frame.count = 0
-      const watermarks = this.#beginFrame()
+      const watermarkCount = this.#beginFrame()
       this.#fillFromCatchUps(frame)
       this.#fillFromCursor(frame)
       // Watermarks are not urgent: they are sent with records and with the heartbeat.
       if (frame.count === 0) {
         this.#frameNumber = (this.#frameNumber - 1) >>> 0
-        this.#spare.push(frame)
+        this.#framePool.push(frame)
         return
       }
-      this.#send(frame, watermarks)
+      this.#send(frame, watermarkCount)
     }
     this.#wasWindowFull = this.#isLinked
   }
@@ -336,17 +336,17 @@ export class LogSender {
   /** Sends a frame without records, so that an idle peer acknowledges and receives the watermarks. */
   heartbeat(): void {
     if (!this.#isLinked) return
-    const frame = this.#spare.pop() ?? new SentFrame()
+    const frame = this.#framePool.pop() ?? new SentFrame()
     frame.count = 0
     this.#send(frame, this.#beginFrame())
   }
 
-  /** Sends a heartbeat, unless there is nothing new and the peer sends this interval's (alternating-heartbeats.ts). */
+  /** Sends a heartbeat, unless the peer is up to date and is due to send one itself (alternating-heartbeats.ts). */
   alternateHeartbeat(): void {
     const { clock, engine, peerActivity, topology } = this.#parts
     const nowMs = clock.monotonicMs()
     const isUpToDate =
-      this.#sent.length === 0 &&
+      this.#unackedFrames.length === 0 &&
       this.moved.size === 0 &&
       this.#invalidationStampsSent === engine.invalidationStamps.changes
     const receivedAgoMs = nowMs - peerActivity.logMs(this.node)
@@ -365,11 +365,11 @@ export class LogSender {
     this.#ackMs = this.#parts.clock.monotonicMs()
     this.#parts.peerActivity.received(this.node, this.#ackMs)
     const { rejected } = ack
-    const touched = new Set<Replica>()
-    let done = 0
-    for (const frame of this.#sent) {
+    const advancedReplicas = new Set<Replica>()
+    let ackedFrameCount = 0
+    for (const frame of this.#unackedFrames) {
       if (isLater(frame.frameNumber, ack.frameNumber)) break
-      done++
+      ackedFrameCount++
       this.grantSentMs = frame.sentMs
       this.ackedStamp = frame.stamp
       this.invalidationStampsAcked = frame.invalidationStamps
@@ -378,7 +378,7 @@ export class LogSender {
       this.#roundTrips.measured(this.#ackMs - frame.sentMs)
       for (let i = 0; i < frame.count; i++) {
         const partition = frame.partitions[i] as number
-        if (rejected.length > 0 && rejected.some((one) => one.partition === partition)) continue
+        if (rejected.length > 0 && rejected.some((rejection) => rejection.partition === partition)) continue
         const replica = this.#parts.replicas.get(partition)
         const member = replica?.follower(this.node)
         if (replica === undefined || member === undefined) continue
@@ -387,23 +387,28 @@ export class LogSender {
         const sequence = frame.sequences[i] as number
         if (sequence > member.acked) {
           member.acked = sequence
-          touched.add(replica)
+          advancedReplicas.add(replica)
         }
       }
     }
-    for (const frame of this.#sent.splice(0, done))
-      if (this.#spare.length < SPARE_FRAMES) this.#spare.push(frame)
-    const hasRoomAgain = this.#refusals.isAnyOf(touched)
+    for (const frame of this.#unackedFrames.splice(0, ackedFrameCount))
+      if (this.#framePool.length < POOLED_FRAMES_MAX) this.#framePool.push(frame)
+    const hasRoomAgain = this.#refusals.isAnyOf(advancedReplicas)
     if (hasRoomAgain)
       for (const { replica, member } of this.#refusals.takeAll()) this.#catchUp(replica, member)
-    for (const one of rejected) this.#rejected(one, touched)
-    for (const replica of touched) replica.advance()
-    return touched
+    for (const rejection of rejected) this.#onRejection(rejection, advancedReplicas)
+    for (const replica of advancedReplicas) replica.advance()
+    return advancedReplicas
   }
 
   /** To be called after `acked`: sends what waited for the acknowledgement. */
   flushWaiting(): void {
-    if (this.#flushesAfterAck || this.#wasWindowFull || this.#catchUps.length > 0 || this.#asks.size > 0)
+    if (
+      this.#flushesAfterAck ||
+      this.#wasWindowFull ||
+      this.#catchUps.length > 0 ||
+      this.#replicasToAsk.size > 0
+    )
       this.flush()
   }
 
@@ -422,13 +427,13 @@ export class LogSender {
     this.flush()
   }
 
-  /** To be called with each heartbeat: a peer that had no room may have some now. */
+  /** Resends a few refused records, since the peer may have room by now. Call it with each heartbeat. */
   offerAgain(): void {
     this.#refusals.offerRoundRobin(({ replica, member }) => this.#catchUp(replica, member, true))
     this.staged()
   }
 
-  #reportedEpoch(replica: Replica, member: FollowerProgress, partitionEpoch: number): void {
+  #onEpochReported(replica: Replica, member: FollowerProgress, partitionEpoch: number): void {
     member.movedTo = Math.max(member.movedTo, partitionEpoch)
     if (partitionEpoch > replica.partitionEpoch) this.#withdrawAnswer(replica)
   }
@@ -441,48 +446,52 @@ export class LogSender {
     if (state.kind === 'taking-over') state.takeover.answers.delete(this.node)
   }
 
-  #rejected(one: RejectedPartition, touched: Set<Replica>): void {
-    const replica = this.#parts.replicas.get(one.partition)
+  #onRejection(rejection: RejectedPartition, advancedReplicas: Set<Replica>): void {
+    const replica = this.#parts.replicas.get(rejection.partition)
     const member = replica?.follower(this.node)
     if (replica === undefined || member === undefined) return
-    if (one.reason === Rejection.epoch) this.#reportedEpoch(replica, member, one.partitionEpoch)
+    if (rejection.reason === Rejection.epoch) this.#onEpochReported(replica, member, rejection.partitionEpoch)
     if (member.state === 'needs-sync' || member.state === 'probing') return
-    const sameEpoch = one.partitionEpoch === replica.partitionEpoch
-    if (sameEpoch && one.lastSequence > member.acked && one.lastSequence <= replica.lastSequence) {
-      member.acked = one.lastSequence
-      touched.add(replica)
+    const sameEpoch = rejection.partitionEpoch === replica.partitionEpoch
+    if (
+      sameEpoch &&
+      rejection.lastSequence > member.acked &&
+      rejection.lastSequence <= replica.lastSequence
+    ) {
+      member.acked = rejection.lastSequence
+      advancedReplicas.add(replica)
     }
-    switch (one.reason) {
+    switch (rejection.reason) {
       case Rejection.gap:
         // After a refusal, the records that were already in flight cause a gap. That must not trigger a resend.
-        if (member.state === 'refused') member.sent = one.lastSequence
-        else this.#resume(replica, member, one.lastSequence)
+        if (member.state === 'refused') member.sent = rejection.lastSequence
+        else this.#resume(replica, member, rejection.lastSequence)
         return
       case Rejection.notStaged:
-        member.sent = one.lastSequence
-        this.#resume(replica, member, one.lastSequence)
+        member.sent = rejection.lastSequence
+        this.#resume(replica, member, rejection.lastSequence)
         return
       case Rejection.full:
-        member.sent = one.lastSequence
+        member.sent = rejection.lastSequence
         this.#refusals.add(replica, member)
         this.#parts.faults.isFull(replica, member)
         return
       case Rejection.later:
-        member.sent = one.lastSequence
+        member.sent = rejection.lastSequence
         this.#refusals.add(replica, member)
         return
       case Rejection.epoch:
         // If the epochs are equal, the peer has only refused late records of an older epoch, so sending can resume.
-        if (sameEpoch) this.#resume(replica, member, one.lastSequence)
-        else if (one.partitionEpoch < replica.partitionEpoch) this.ask(replica)
-        else if (this.#heedsRefusals) member.state = 'probing'
+        if (sameEpoch) this.#resume(replica, member, rejection.lastSequence)
+        else if (rejection.partitionEpoch < replica.partitionEpoch) this.ask(replica)
+        else if (this.#refusalEndsLease) member.state = 'probing'
         return
       default:
         this.ask(replica)
     }
   }
 
-  /** The member holds everything up to `lastSequence`: continues from there. */
+  /** Continues sending after `lastSequence`, up to which the member holds the log. */
   #resume(replica: Replica, member: FollowerProgress, lastSequence: number): void {
     if (lastSequence > replica.lastSequence) {
       this.#parts.faults.contradicts(
@@ -513,9 +522,9 @@ export class LogSender {
       return 0
     }
     member.state = 'catching-up'
-    const waiting = this.#catchUps.find((one) => one.replica === replica)
-    if (waiting === undefined) this.#catchUps.push({ replica, member, record, isOffer })
-    else Object.assign(waiting, { member, record, isOffer })
+    const queuedCatchUp = this.#catchUps.find((catchUp) => catchUp.replica === replica)
+    if (queuedCatchUp === undefined) this.#catchUps.push({ replica, member, record, isOffer })
+    else Object.assign(queuedCatchUp, { member, record, isOffer })
     return backlog.effectBytes(record) + (backlog.pinned(record)?.byteLength ?? 0)
   }
 
@@ -534,11 +543,15 @@ export class LogSender {
 
   #fillFromCatchUps(frame: SentFrame): void {
     const { backlog } = this.#parts.log
-    for (let one = this.#catchUps[0]; one !== undefined && this.#hasRoom(frame); one = this.#catchUps[0]) {
-      const { member, replica } = one
+    for (
+      let catchUp = this.#catchUps[0];
+      catchUp !== undefined && this.#hasRoom(frame);
+      catchUp = this.#catchUps[0]
+    ) {
+      const { member, replica } = catchUp
       let finished = member.state !== 'catching-up'
       while (!finished && this.#hasRoom(frame)) {
-        const { record } = one
+        const { record } = catchUp
         if (record < backlog.first) {
           this.#exclude(replica, member, 'the records that it lacks have left the backlog')
           finished = true
@@ -549,10 +562,10 @@ export class LogSender {
           this.#write(replica, member, record, frame)
           this.resent++
           const next = backlog.next(record)
-          finished = next === NO_RECORD || one.isOffer
-          if (one.isOffer) this.#refusals.add(replica, member)
+          finished = next === NO_RECORD || catchUp.isOffer
+          if (catchUp.isOffer) this.#refusals.add(replica, member)
           else if (finished) member.state = 'replicating'
-          one.record = next
+          catchUp.record = next
         }
       }
       if (finished) this.#catchUps.shift()
@@ -561,9 +574,9 @@ export class LogSender {
 
   #fillFromCursor(frame: SentFrame): void {
     const { backlog } = this.#parts.log
-    if (this.#cursor < backlog.first) this.#cursor = backlog.first
-    while (this.#cursor < backlog.end && this.#hasRoom(frame)) {
-      const record = this.#cursor++
+    if (this.#backlogCursor < backlog.first) this.#backlogCursor = backlog.first
+    while (this.#backlogCursor < backlog.end && this.#hasRoom(frame)) {
+      const record = this.#backlogCursor++
       const replica = this.#parts.replicas.get(backlog.partition(record))
       const member = replica?.follower(this.node)
       if (replica === undefined || member === undefined || member.state !== 'replicating') continue
@@ -604,7 +617,7 @@ export class LogSender {
     frame.add(replica.partition, replica.partitionEpoch, sequence)
   }
 
-  /** Writes the head of a frame. @returns how many watermarks from `moved` it contains */
+  /** Writes the head of a frame. @returns how many pending watermarks it contains */
   #beginFrame(): number {
     const w = this.#w
     beginFrame(w, FrameType.replicate)
@@ -628,9 +641,11 @@ export class LogSender {
     this.#hasSkippedHeartbeat = false
   }
 
-  #send(frame: SentFrame, watermarks: number): void {
-    if (watermarks > 0)
-      this.moved = new Set(watermarks < this.moved.size ? [...this.moved].slice(watermarks) : undefined)
+  #send(frame: SentFrame, watermarkCount: number): void {
+    if (watermarkCount > 0)
+      this.moved = new Set(
+        watermarkCount < this.moved.size ? [...this.moved].slice(watermarkCount) : undefined,
+      )
     if (this.#hasSkippedHeartbeat) this.#endSkippedHeartbeat()
     frame.frameNumber = this.#frameNumber
     frame.stamp = this.#parts.stamps.next()
@@ -639,7 +654,7 @@ export class LogSender {
     frame.bytes = this.#w.length + (carried?.value.totalBytes ?? 0)
     this.#inFlightBytes += frame.bytes
     this.#inFlightRecords += frame.count
-    this.#sent.push(frame)
+    this.#unackedFrames.push(frame)
     this.lastSentMs = this.#parts.clock.monotonicMs()
     frame.sentMs = this.lastSentMs
     if (this.#stream === undefined) return
@@ -664,18 +679,18 @@ export class LogSender {
   }
 
   #countsEpoch(partitionEpoch: number, replica: Replica): boolean {
-    return partitionEpoch === replica.partitionEpoch || this.#keepsAcks
+    return partitionEpoch === replica.partitionEpoch || this.#countsOldEpochAcks
   }
 
   #sendAsks(): void {
     const asks: Ask[] = []
-    for (const replica of this.#asks) {
+    for (const replica of this.#replicasToAsk) {
       const member = replica.follower(this.node)
       if (member?.state !== 'probing') continue
       const { partition, partitionEpoch } = replica
       asks.push({ partition, partitionEpoch, session: member.session })
     }
-    this.#asks.clear()
+    this.#replicasToAsk.clear()
     for (let at = 0; at < asks.length; at += ASKS_PER_FRAME)
       this.send(encodeAsk(asks.slice(at, at + ASKS_PER_FRAME)))
   }

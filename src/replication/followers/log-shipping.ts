@@ -6,7 +6,7 @@
  * The other followers receive it within LAZY_MS, in fewer and larger frames. Probes, which a peer must acknowledge
  * although no record is pending, are sent early too.
  *
- * A position in the topology belongs to one process. Another process at that position is another peer, with its own log
+ * A peer is one process. If another process takes over its node index in the topology, that process gets a new log
  * sender.
  */
 
@@ -27,31 +27,32 @@ const LAZY_MS = 4
 
 export class LogShipping {
   readonly #parts: LogSenderParts
-  readonly #open: (node: NodeIndex) => LogSender
+  readonly #createSender: (node: NodeIndex) => LogSender
   #peers: (LogSender | undefined)[] = []
   /** The peers that are flushed in the next event-loop turn, once all sockets were read. */
-  #eager = new Set<LogSender>()
+  #peersToFlush = new Set<LogSender>()
   /** Peers that must acknowledge a frame sent from now on. */
-  #probed = new Set<LogSender>()
+  #peersToProbe = new Set<LogSender>()
   /** The bytes of medium values logged since the last flush. These are large values that travel on the log's stream. */
   #mediumBytes = 0
-  #flushDue = false
+  #isFlushScheduled = false
   #lazyTimer: Timer | undefined
   #closed = false
 
-  /** @param open creates the sender for a new peer */
+  /** @param createSender creates the sender for a new peer */
   constructor(
     parts: LogSenderParts,
-    open: (node: NodeIndex) => LogSender = (node) => new LogSender(node, parts),
+    createSender: (node: NodeIndex) => LogSender = (node) => new LogSender(node, parts),
   ) {
     this.#parts = parts
-    this.#open = open
+    this.#createSender = createSender
   }
 
   /**
-   * Appends the effect in `log.effect` to the replica's log. Followers receive it within LAZY_MS, or sooner if a write
-   * waits for them (`flushFor`).
-   * @param nowMs from `log.timeMs`
+   * Appends the encoded result of a write, which is in `log.effect`, to the replica's log. Followers receive it within
+   * LAZY_MS, or sooner if a write waits for them (`flushFor`).
+   * @param nowMs the partition's time, from `log.timeMs`
+   * @param staged the write's large value, if it is sent separately from the record
    */
   append(
     replica: Replica,
@@ -69,18 +70,18 @@ export class LogShipping {
 
   /**
    * Logs the first record of a new primary. Earlier records are committed only together with it (R36).
-   * @param cleared regions whose entries the record removes
-   * @param more further effects to include in the record
+   * @param clearedRegionIds regions whose entries the record removes
+   * @param extraEffects further effects to include in the record
    */
-  beginTerm(replica: Replica, cleared: readonly number[] = [], more?: Effects): void {
+  beginTerm(replica: Replica, clearedRegionIds: readonly number[] = [], extraEffects?: Effects): void {
     const { log } = this.#parts
     const w = log.effect
     w.clear()
     writeEffectStart(w, EffectKind.batch, undefined, NO_NUMBER)
     w.varint(0)
-    w.varint(cleared.length + (more?.count ?? 0))
-    if (more !== undefined) w.raw(more.effects.bytes, 0, more.effects.length)
-    for (const regionId of cleared) {
+    w.varint(clearedRegionIds.length + (extraEffects?.count ?? 0))
+    if (extraEffects !== undefined) w.raw(extraEffects.effects.bytes, 0, extraEffects.effects.length)
+    for (const regionId of clearedRegionIds) {
       writeEffectStart(w, log.clearKind(replica.partition, regionId), undefined, NO_NUMBER)
       writeKey(w, regionId, w.bytes, 0, 0)
     }
@@ -94,15 +95,18 @@ export class LogShipping {
   adopt(before: Topology | undefined, topology: Topology, self: NodeIndex): void {
     const count = Math.max(topology.nodes.length, this.#peers.length)
     for (let node = 0; node < count; node++) {
-      const now = topology.nodes[node]
-      const old = before?.nodes[node]
-      const isSame = now !== undefined && now.nodeId === old?.nodeId && now.incarnation === old.incarnation
-      const wanted = now !== undefined && self >= 0 && node !== self
-      if (this.#peers[node] !== undefined && (!isSame || !wanted)) {
+      const current = topology.nodes[node]
+      const previous = before?.nodes[node]
+      const isSameProcess =
+        current !== undefined &&
+        current.nodeId === previous?.nodeId &&
+        current.incarnation === previous.incarnation
+      const needsSender = current !== undefined && self >= 0 && node !== self
+      if (this.#peers[node] !== undefined && (!isSameProcess || !needsSender)) {
         this.#peers[node]?.stop()
         this.#peers[node] = undefined
       }
-      if (wanted) this.#peers[node] ??= this.#open(node)
+      if (needsSender) this.#peers[node] ??= this.#createSender(node)
     }
   }
 
@@ -115,7 +119,7 @@ export class LogShipping {
     return (this.#peers[node]?.inFlightBytes ?? 0) + this.#mediumBytes + bytes <= MEDIUM_UNDER_WAY_BYTES_MAX
   }
 
-  /** Whether the peer is linked and answers. */
+  /** Whether the peer is connected and has answered recently. */
   isAvailable(node: NodeIndex): boolean {
     return this.#peers[node]?.available ?? false
   }
@@ -144,17 +148,18 @@ export class LogShipping {
   }
 
   /** Sends pending records early to as many followers as a waiting write with this durability needs. */
-  flushFor(replica: Replica, by: Durability): void {
-    let needed = by === 'all' ? replica.members.length : by === 'quorum' ? replica.quorum - 1 : 0
+  flushFor(replica: Replica, durability: Durability): void {
+    let acksNeeded =
+      durability === 'all' ? replica.members.length : durability === 'quorum' ? replica.quorum - 1 : 0
     const nowMs = this.#parts.clock.monotonicMs()
     for (const member of replica.members) {
       const peer = this.#peers[member.node]
       if (peer === undefined || !peer.available || member.state === 'needs-sync') continue
-      if (needed > 0 || nowMs - peer.lastSentMs >= LAZY_MS) this.#eager.add(peer)
-      needed--
+      if (acksNeeded > 0 || nowMs - peer.lastSentMs >= LAZY_MS) this.#peersToFlush.add(peer)
+      acksNeeded--
     }
-    if (needed > 0) this.flushSoon()
-    else if (this.#eager.size > 0) this.#flushEagerSoon()
+    if (acksNeeded > 0) this.flushSoon()
+    else if (this.#peersToFlush.size > 0) this.#flushEagerSoon()
   }
 
   /** Sends each member a frame in the next event-loop turn: pending records, or an empty one. */
@@ -162,20 +167,21 @@ export class LogShipping {
     for (const member of replica.members) {
       const peer = this.#peers[member.node]
       if (peer === undefined) continue
-      this.#eager.add(peer)
-      this.#probed.add(peer)
+      this.#peersToFlush.add(peer)
+      this.#peersToProbe.add(peer)
     }
     this.#flushEagerSoon()
   }
 
   /** Sends every peer a frame to acknowledge in the next event-loop turn. */
   probeAll(): void {
-    for (const peer of this.#peers) if (peer !== undefined) this.#probed.add(peer)
+    for (const peer of this.#peers) if (peer !== undefined) this.#peersToProbe.add(peer)
     this.flushSoon()
   }
 
   /**
-   * Whether any peer that answered after `sinceMs` has yet to acknowledge a frame sent after `stamp` (`FrameStamps`).
+   * Whether an acknowledgement is outstanding for the frames after `stamp`, which is a number from `FrameStamps`. Peers
+   * that have not answered since `sinceMs` are ignored.
    */
   isAwaited(stamp: number, sinceMs: number): boolean {
     return this.#peers.some(
@@ -185,7 +191,7 @@ export class LogShipping {
 
   /** Sends pending records to every peer in the next event-loop turn. */
   flushSoon(): void {
-    for (const peer of this.#peers) if (peer !== undefined) this.#eager.add(peer)
+    for (const peer of this.#peers) if (peer !== undefined) this.#peersToFlush.add(peer)
     this.#flushEagerSoon()
   }
 
@@ -200,8 +206,8 @@ export class LogShipping {
   }
 
   /**
-   * Sends each peer an empty frame, whatever else it was sent (R59), and asks again for missing answers.
-   * @param silentMs a peer silent for this long counts as unavailable
+   * Sends each peer an empty frame, even if it was just sent records (R59), and repeats unanswered requests.
+   * @param silentMs a peer that is silent for this long counts as unavailable
    */
   heartbeat(silentMs: number): void {
     for (const peer of this.#peers) {
@@ -246,20 +252,20 @@ export class LogShipping {
   }
 
   #flushEagerSoon(): void {
-    if (this.#flushDue || this.#closed) return
-    this.#flushDue = true
+    if (this.#isFlushScheduled || this.#closed) return
+    this.#isFlushScheduled = true
     // `endOfTurn` would run after each socket's callback. `nextTurn` lets the requests of all clients share a frame.
     this.#parts.scheduler.nextTurn(this.#flushEager)
   }
 
   readonly #flushEager = (): void => {
-    this.#flushDue = false
+    this.#isFlushScheduled = false
     this.#mediumBytes = 0
     if (this.#closed) return
-    for (const peer of this.#probed) peer.probe()
-    for (const peer of this.#eager) peer.flushUnlessBusy()
+    for (const peer of this.#peersToProbe) peer.probe()
+    for (const peer of this.#peersToFlush) peer.flushUnlessBusy()
     // A new set is faster than `Set.clear`, which also allocates in V8's old generation.
-    this.#eager = new Set()
-    if (this.#probed.size > 0) this.#probed = new Set()
+    this.#peersToFlush = new Set()
+    if (this.#peersToProbe.size > 0) this.#peersToProbe = new Set()
   }
 }

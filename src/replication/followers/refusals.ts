@@ -1,5 +1,6 @@
 /**
- * The partitions whose next record one peer has refused, mostly for lack of memory (R152).
+ * A follower may refuse a log record, mostly for lack of memory. This class tracks, at the primary, the partitions
+ * whose next record one peer has refused (R152).
  *
  * Resending all waiting records would flood a node that is already in trouble. So each heartbeat offers only the next
  * record of a few partitions, chosen round-robin. Once the peer accepts one record, all partitions resume.
@@ -19,7 +20,7 @@ const OFFERED_BYTES_MAX = 64 * 1024
 export class Refusals {
   readonly #node: NodeIndex
   /** The round-robin queue. A replica whose follower is no longer `refused` is removed when it reaches the front. */
-  readonly #replicas = new Set<Replica>()
+  readonly #queue = new Set<Replica>()
 
   constructor(node: NodeIndex) {
     this.#node = node
@@ -27,30 +28,30 @@ export class Refusals {
 
   add(replica: Replica, member: FollowerProgress): void {
     member.state = 'refused'
-    this.#replicas.add(replica)
+    this.#queue.add(replica)
   }
 
   /** @param offer sends the next record of one partition again, and returns its size in bytes */
   offerRoundRobin(offer: (refusal: Refusal) => number): void {
     let bytes = 0
-    for (const replica of [...this.#replicas]) {
+    for (const replica of [...this.#queue]) {
       if (bytes >= OFFERED_BYTES_MAX) return
-      this.#replicas.delete(replica)
+      this.#queue.delete(replica)
       const member = replica.follower(this.#node)
       if (member?.state !== 'refused') continue
-      this.#replicas.add(replica)
+      this.#queue.add(replica)
       bytes += offer({ replica, member })
     }
   }
 
-  /** Whether any acknowledged replica had a refused record, which shows that the peer accepts records again. */
-  isAnyOf(acknowledged: ReadonlySet<Replica>): boolean {
-    return this.#replicas.size > 0 && [...acknowledged].some((replica) => this.#replicas.has(replica))
+  /** Whether the queue holds any of these replicas. An ACK for a queued replica shows that the peer has room again. */
+  isAnyOf(ackedReplicas: ReadonlySet<Replica>): boolean {
+    return this.#queue.size > 0 && [...ackedReplicas].some((replica) => this.#queue.has(replica))
   }
 
   takeAll(): Refusal[] {
-    const replicas = [...this.#replicas]
-    this.#replicas.clear()
+    const replicas = [...this.#queue]
+    this.#queue.clear()
     return replicas.flatMap((replica) => {
       const member = replica.follower(this.#node)
       return member?.state === 'refused' ? [{ replica, member }] : []

@@ -16,9 +16,9 @@ export class SentFrame {
   /** The medium value of the frame's last record, until the value is sent. */
   carried: StagedValue | undefined
   sentMs = 0
-  /** The frame's number in the order of sending, over all peers (`FrameStamps` in log-sender.ts). */
+  /** The frame's place in the order of all frames to all peers. `frameNumber` counts only the frames to one peer. */
   stamp = 0
-  /** How many changes of invalidation stamps had been sent before this frame. Its acknowledgement covers them too. */
+  /** The number of tag invalidation updates that were sent before this frame. The frame's ACK confirms them too. */
   invalidationStamps = 0
   partitions: Int32Array = new Int32Array(64)
   epochs: Uint32Array = new Uint32Array(64)
@@ -43,8 +43,8 @@ export class SentFrame {
 }
 
 /**
- * Sends the value without copying it. It is retained until it is written, since its record may leave the backlog
- * earlier.
+ * Sends a medium value without copying it. Each chunk holds a reference to the value until the chunk is written,
+ * because the log may release the value before then.
  */
 export function sendValue(stream: FrameStream, { stageId, value }: StagedValue): void {
   const { totalBytes } = value

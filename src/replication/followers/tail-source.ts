@@ -1,6 +1,7 @@
 /**
- * Sends a new primary the end of the log that it lacks, from this node's backlog (docs/internals/replication.md, R31).
- * The primary requests one frame after the other, so nothing is queued here.
+ * A node that takes over as primary may lack the newest log records of the partition: the *tail* of the log. This class
+ * sends them from this node's backlog, its buffer of recent records (docs/internals/replication.md, R31). The new
+ * primary requests one frame at a time, so nothing is queued here.
  */
 
 import { ByteWriter } from '../../kernel/bytes.ts'
@@ -26,19 +27,23 @@ export class TailSource {
    * Builds the TAIL frame for a node that takes over. Undefined if that node is not the replica's primary in this
    * epoch.
    */
-  answer(from: NodeIndex, fetch: FetchTail): Uint8Array | undefined {
+  answer(from: NodeIndex, request: FetchTail): Uint8Array | undefined {
     const { backlog } = this.#log
-    const replica = this.#replicas.get(fetch.partition)
-    if (replica === undefined || replica.partitionEpoch !== fetch.partitionEpoch || replica.primary !== from)
+    const replica = this.#replicas.get(request.partition)
+    if (
+      replica === undefined ||
+      replica.partitionEpoch !== request.partitionEpoch ||
+      replica.primary !== from
+    )
       return undefined
     const w = this.#w
     const head = {
-      partition: fetch.partition,
-      partitionEpoch: fetch.partitionEpoch,
+      partition: request.partition,
+      partitionEpoch: request.partitionEpoch,
       clockMs: replica.clock.reachedMs,
     }
-    // The requester's log may end with records that this node does not have. This log cannot continue it then.
-    let record = this.#isPrefix(replica, fetch) ? this.#recordOf(replica, fetch.fromSequence) : NO_RECORD
+    // If the requester's log ends with records that this node lacks, the logs have diverged, and no tail fits.
+    let record = this.#isPrefix(replica, request) ? this.#recordOf(replica, request.fromSequence) : NO_RECORD
     if (record === NO_RECORD || this.#log.wasRefused(from, record)) {
       beginTail(w, { ...head, status: TailStatus.unavailable })
       return finishFrame(w)
@@ -60,10 +65,10 @@ export class TailSource {
   }
 
   /** Whether the backlog shows that the requester's log is a prefix of this replica's log. */
-  #isPrefix(replica: Replica, fetch: FetchTail): boolean {
-    if (fetch.fromSequence === 1) return true
-    const before = this.#recordOf(replica, fetch.fromSequence - 1)
-    return before !== NO_RECORD && this.#log.backlog.epoch(before) === fetch.lastEpoch
+  #isPrefix(replica: Replica, request: FetchTail): boolean {
+    if (request.fromSequence === 1) return true
+    const previousRecord = this.#recordOf(replica, request.fromSequence - 1)
+    return previousRecord !== NO_RECORD && this.#log.backlog.epoch(previousRecord) === request.lastEpoch
   }
 
   #recordOf(replica: Replica, sequence: number): number {

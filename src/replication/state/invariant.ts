@@ -1,5 +1,6 @@
 /**
- * The error for a state that only a bug of this node can cause. Throwing it stops the step at which the state arises.
+ * Builds the error for a broken invariant: a state that only a bug in this node can cause. Throwing the error stops the
+ * current operation before it does more damage.
  *
  * What a peer or a client sends is validated where it arrives, and must never be able to fail such a check. Callers
  * test the condition themselves, so a check that passes costs a comparison and builds no message.

@@ -31,15 +31,16 @@ export interface NodeState {
   readonly regions: RegionTable
   /** The regions that are replicated to or from other sites. */
   readonly links: Links
-  /** Leases to load entries of which this node is primary. */
+  /** The leases that let one client at a time load a missing key, for the partitions of which this node is primary. */
   readonly fillLeases: FillLeases
   /** Tracks which clients hold which keys in their near caches. */
   readonly tracker: NearCacheTracker
-  /** Changes in coherent regions that near caches have not acknowledged yet. */
+  /** Changes that near caches have yet to acknowledge, in regions whose near caches must never be stale. */
   readonly unacknowledged: UnacknowledgedChanges
   /** Estimates the hit ratio that each region would have at other sizes. */
   readonly curves: HitCurves
   readonly replicas: ReplicaTable
+  /** The results of recent writes, with which retries are answered. */
   readonly operations: OperationTable
   readonly faults: ReplicaFaults
   readonly peerActivity: PeerActivity

@@ -1,10 +1,10 @@
 /**
- * The leases to load entries, at the primary: for each key, one client at a time may load the value and store it
- * (docs/internals/replication.md, "Loading").
+ * When many clients miss the same key, only one should load it from the data source. The primary grants that client a
+ * *fill lease*, which is identified by a token, and the other clients wait (docs/internals/replication.md, "Loading").
  *
  * - The lease ends when the value is stored, when its holder gives it up or loses its stream, and at the time limit of
- *   the load. It passes to the next who asks once the holder has been silent for `SILENCE_MS`.
- * - Every write and delete of the key ends it, also if nothing is stored: the loaded value may be older (R49). Expiry
+ *   the load. Another client may take the lease once the holder has been silent for `RENEW_WITHIN_MS`.
+ * - Every write and delete of the key ends the lease, even without an entry: the load may be outdated (R49). Expiry
  *   and eviction do not.
  * - A value is refused if one of its tags was invalidated since the lease was granted: by an invalidation stamp (a
  *   Lamport timestamp) above the stamp of the lease (R127), or by an INVALIDATE operation (R50).
@@ -29,13 +29,14 @@ import type { Outcome } from './outcome.ts'
 import { isGrantedAfter, type PassedValues, TOKEN_NUMBERS } from './passed-values.ts'
 
 /** A lease that is not renewed for this long may pass to another client. A live holder renews it more often. */
-const SILENCE_MS = 2_000
+const RENEW_WITHIN_MS = 2_000
 const LEASES_MAX = 65_536
 const TAGS_MAX = 1_024
 const TAG_BYTES_MAX = 16 * 1024 * 1024
 /** The memory that a recorded tag takes besides its bytes. */
 const TAG_OVERHEAD_BYTES = 32
-const EPOCHS = 2 ** 24
+/** A token contains the partition epoch modulo this number, so that it stays a safe integer. */
+const EPOCH_MODULUS = 2 ** 24
 
 interface FillLease {
   readonly token: number
@@ -53,10 +54,11 @@ interface FillLease {
   /** The tags that INVALIDATE has named since the lease was granted, as Latin-1 strings. */
   readonly tags: string[]
   /** The callers that are answered once the lease ends, with their tickets (passed-values.ts). */
-  readonly waiting: Map<Outcome, number>
+  readonly waiters: Map<Outcome, number>
 }
 
 export class FillLeases {
+  /** The results of loads, kept briefly for the callers that waited for them. */
   readonly passed: PassedValues
   readonly #engine: Engine
   readonly #clock: Clock
@@ -70,7 +72,7 @@ export class FillLeases {
   readonly #checksTags: boolean
   readonly #checksToken: boolean
   readonly #isExclusive: boolean
-  readonly #datesLoads: boolean
+  readonly #backdatesLoads: boolean
   readonly #stampsAtGrant: boolean
   readonly #passesOnlyNewer: boolean
 
@@ -92,7 +94,7 @@ export class FillLeases {
     this.#checksTags = keeps(brokenRules, 'tag-refuses-load')
     this.#checksToken = keeps(brokenRules, 'load-needs-token')
     this.#isExclusive = keeps(brokenRules, 'one-load-at-a-time')
-    this.#datesLoads = keeps(brokenRules, 'load-dated-by-grant')
+    this.#backdatesLoads = keeps(brokenRules, 'load-dated-by-grant')
     this.#stampsAtGrant = keeps(brokenRules, 'load-stamped-at-grant')
     this.#passesOnlyNewer = keeps(brokenRules, 'passed-value-is-newer')
   }
@@ -113,15 +115,16 @@ export class FillLeases {
     hash: number,
     regionId: number,
     holder: object,
-    longestMs: number,
+    loadTimeoutMs: number,
     key: Uint8Array,
     tagsSeen?: readonly Cursor[],
   ): number | undefined {
     const nowMs = this.#clock.monotonicMs()
-    const held = this.#leases.get(partition)?.get(hash)
-    if (held !== undefined) {
-      if (!isOver(held, nowMs) && nowMs < held.renewByMs) return this.#isExclusive ? undefined : held.token
-      this.#end(partition, hash, held)
+    const currentLease = this.#leases.get(partition)?.get(hash)
+    if (currentLease !== undefined) {
+      if (!hasExpired(currentLease, nowMs) && nowMs < currentLease.renewByMs)
+        return this.#isExclusive ? undefined : currentLease.token
+      this.#end(partition, hash, currentLease)
     }
     if (this.#count >= LEASES_MAX) {
       throw new CacheError(
@@ -131,7 +134,7 @@ export class FillLeases {
     }
     this.#tokenCounter = (this.#tokenCounter % (TOKEN_NUMBERS - 1)) + 1
     const lease: FillLease = {
-      token: (partitionEpoch % EPOCHS) * TOKEN_NUMBERS + this.#tokenCounter,
+      token: (partitionEpoch % EPOCH_MODULUS) * TOKEN_NUMBERS + this.#tokenCounter,
       regionId,
       // The key is copied, because a view would keep the whole request frame in memory.
       key: new Uint8Array(key),
@@ -139,10 +142,10 @@ export class FillLeases {
       grantedMs: nowMs,
       stamp: this.#engine.invalidationStamps.highest,
       tagsSeen,
-      endMs: nowMs + longestMs,
-      renewByMs: nowMs + SILENCE_MS,
+      endMs: nowMs + loadTimeoutMs,
+      renewByMs: nowMs + RENEW_WITHIN_MS,
       tags: [],
-      waiting: new Map(),
+      waiters: new Map(),
     }
     const ofPartition = this.#leases.get(partition)
     if (ofPartition === undefined) this.#leases.set(partition, new Map([[hash, lease]]))
@@ -160,22 +163,22 @@ export class FillLeases {
   ticketFor(partition: number, hash: number, ticket: number, deadlineMs: number): number {
     const token = this.#leases.get(partition)?.get(hash)?.token
     if (token === undefined) return ticket
-    const issued = this.#passesOnlyNewer ? token : token - 1
-    const valid = isGrantedAfter(token, ticket) ? ticket : issued
-    this.passed.awaited(partition, hash, valid, deadlineMs)
-    return valid
+    const newTicket = this.#passesOnlyNewer ? token : token - 1
+    const callerTicket = isGrantedAfter(token, ticket) ? ticket : newTicket
+    this.passed.awaited(partition, hash, callerTicket, deadlineMs)
+    return callerTicket
   }
 
   /**
-   * A load has ended: with a value (FILL), or with nothing found (LEASE). Wakes the waiting callers for which the
-   * result is new enough. They ask again and receive it (R159).
+   * Handles the end of a load: a FILL operation with the value, or a LEASE operation if nothing was found. Wakes the
+   * waiting callers for which the result is new enough, so that they ask again and receive it (R159).
    */
   loaded(partition: number, hash: number, op: Operation, body: Uint8Array, large?: LargeValue): void {
     if (!this.passed.offer(partition, hash, op, body, large)) return
-    const waiting = this.#leases.get(partition)?.get(hash)?.waiting
-    for (const [outcome, ticket] of waiting ?? []) {
+    const waiters = this.#leases.get(partition)?.get(hash)?.waiters
+    for (const [outcome, ticket] of waiters ?? []) {
       if (!isGrantedAfter(op.token, ticket)) continue
-      waiting?.delete(outcome)
+      waiters?.delete(outcome)
       outcome.complete()
     }
   }
@@ -190,18 +193,18 @@ export class FillLeases {
       return
     }
     outcome.wait()
-    lease.waiting.set(outcome, ticket)
+    lease.waiters.set(outcome, ticket)
   }
 
   /** Whether the holder of this token may store a value now. @param tags the tags of the value */
   mayFill(partition: number, hash: number, token: number, tags: Iterable<Uint8Array>): boolean {
     if (!this.#checksToken) return true
     const lease = this.#leases.get(partition)?.get(hash)
-    if (lease?.token !== token || isOver(lease, this.#clock.monotonicMs())) return false
-    return this.#isCurrent(lease, tags)
+    if (lease?.token !== token || hasExpired(lease, this.#clock.monotonicMs())) return false
+    return this.#areTagsStillValid(lease, tags)
   }
 
-  #isCurrent(lease: FillLease, tags: Iterable<Uint8Array>): boolean {
+  #areTagsStillValid(lease: FillLease, tags: Iterable<Uint8Array>): boolean {
     const engine = this.#engine
     const { regionId, key, stamp } = lease
     if ((lease.tags.length === 0 && stamp === engine.invalidationStamps.highest) || !this.#checksTags)
@@ -217,15 +220,16 @@ export class FillLeases {
   }
 
   /**
-   * When the load began. Its value may be older than invalidations since then (R57, R126).
-   * @returns `ageMs`: whole milliseconds since then if INVALIDATE named a tag of the region meanwhile, else 0
+   * Tells when the load began, because its value must count as older than all later invalidations (R57, R126).
+   * @returns the lease's invalidation stamp and age. The age is 0 unless INVALIDATE has named a tag of the region
+   * since.
    */
   begun(partition: number, hash: number, token: number): { ageMs: number; stamp: number } | undefined {
     const lease = this.#leases.get(partition)?.get(hash)
     if (lease?.token !== token) return undefined
-    const isDated = lease.tags.length > 0 && this.#datesLoads
+    const isBackdated = lease.tags.length > 0 && this.#backdatesLoads
     return {
-      ageMs: isDated ? Math.ceil(this.#clock.monotonicMs() - lease.grantedMs) : 0,
+      ageMs: isBackdated ? Math.ceil(this.#clock.monotonicMs() - lease.grantedMs) : 0,
       stamp: this.#stampsAtGrant ? lease.stamp : this.#engine.invalidationStamps.highest,
     }
   }
@@ -238,8 +242,8 @@ export class FillLeases {
   renew(partition: number, hash: number, token: number): boolean {
     const lease = this.#leases.get(partition)?.get(hash)
     const nowMs = this.#clock.monotonicMs()
-    if (lease?.token !== token || isOver(lease, nowMs)) return false
-    lease.renewByMs = nowMs + SILENCE_MS
+    if (lease?.token !== token || hasExpired(lease, nowMs)) return false
+    lease.renewByMs = nowMs + RENEW_WITHIN_MS
     return true
   }
 
@@ -255,17 +259,17 @@ export class FillLeases {
     const lease = this.#leases.get(partition)?.get(hash)
     if (lease?.token !== token) return false
     this.#end(partition, hash, lease)
-    return this.#isCurrent(lease, tags)
+    return this.#areTagsStillValid(lease, tags)
   }
 
-  /** The key was written or deleted. */
+  /** Ends the lease of a key that was written or deleted. */
   written(partition: number, hash: number): void {
     if (this.#count === 0 || !this.#endsOnWrite) return
     const lease = this.#leases.get(partition)?.get(hash)
     if (lease !== undefined) this.#end(partition, hash, lease)
   }
 
-  /** Entries of a region were cleared. */
+  /** Ends the leases of a region that was cleared. */
   cleared(partition: number, regionId: number): void {
     const leases = this.#leases.get(partition)
     if (leases === undefined || !this.#endsOnWrite) return
@@ -286,12 +290,12 @@ export class FillLeases {
     }
   }
 
-  /** This node is no longer primary of the partition. */
+  /** Ends the leases of a partition of which this node is no longer primary. */
   left(partition: number): void {
     for (const [hash, lease] of this.#leases.get(partition) ?? []) this.#end(partition, hash, lease)
   }
 
-  /** The stream of a client has ended. */
+  /** Ends the leases of a client whose stream has closed. */
   gone(holder: object): void {
     if (this.#count === 0) return
     for (const [partition, leases] of this.#leases)
@@ -301,7 +305,7 @@ export class FillLeases {
   /** Answers all waiting callers, which makes them ask again. */
   endWaits(): void {
     for (const leases of this.#leases.values())
-      for (const { waiting } of leases.values()) answerLate(waiting, Number.POSITIVE_INFINITY)
+      for (const { waiters } of leases.values()) answerOverdue(waiters, Number.POSITIVE_INFINITY)
   }
 
   /** Ends expired leases, and answers callers whose wait is over. @returns whether any lease or awaited key is left */
@@ -309,8 +313,8 @@ export class FillLeases {
     const nowMs = this.#clock.monotonicMs()
     for (const [partition, leases] of this.#leases) {
       for (const [hash, lease] of leases) {
-        if (isOver(lease, nowMs)) this.#end(partition, hash, lease)
-        else answerLate(lease.waiting, nowMs < lease.renewByMs ? nowMs : Number.POSITIVE_INFINITY)
+        if (hasExpired(lease, nowMs)) this.#end(partition, hash, lease)
+        else answerOverdue(lease.waiters, nowMs < lease.renewByMs ? nowMs : Number.POSITIVE_INFINITY)
       }
     }
     return this.passed.expire(nowMs) || this.#count > 0
@@ -328,7 +332,7 @@ export class FillLeases {
     if (leases.size === 0) this.#leases.delete(partition)
     this.#count--
     for (const tag of lease.tags) this.#tagBytes -= tag.length + TAG_OVERHEAD_BYTES
-    for (const outcome of lease.waiting.keys()) outcome.complete()
+    for (const outcome of lease.waiters.keys()) outcome.complete()
   }
 }
 
@@ -336,14 +340,14 @@ function latin1(tag: Uint8Array): string {
   return Buffer.from(tag).toString('latin1')
 }
 
-function isOver(lease: FillLease, nowMs: number): boolean {
+function hasExpired(lease: FillLease, nowMs: number): boolean {
   return lease.endMs <= nowMs
 }
 
-function answerLate(waiting: Map<Outcome, number>, nowMs: number): void {
-  for (const outcome of waiting.keys()) {
+function answerOverdue(waiters: Map<Outcome, number>, nowMs: number): void {
+  for (const outcome of waiters.keys()) {
     if (outcome.deadlineMs > nowMs) continue
-    waiting.delete(outcome)
+    waiters.delete(outcome)
     outcome.complete()
   }
 }

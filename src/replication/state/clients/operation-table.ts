@@ -1,6 +1,7 @@
 /**
- * Stores the outcomes of operation ids, so that a retried write gets the outcome of its first attempt and is not
- * executed again (RIFL: Lee et al., "Implementing Linearizability at Large Scale and Low Latency", SOSP 2015).
+ * Stores the outcome of each write under its operation id, which consists of a client's session id and a counter. A
+ * retried write then gets the outcome of its first attempt, and is not executed again (RIFL: Lee et al., "Implementing
+ * Linearizability at Large Scale and Low Latency", SOSP 2015).
  *
  * Each session has a ring of outcomes, indexed by counter, from its watermark (the smallest counter that the client has
  * not finished) upwards.
@@ -10,8 +11,8 @@
  *   write. That is longer than any client retries (R15).
  * - A counter below the watermark is refused as stale.
  * - A write is refused (OVERLOADED) before it is executed if the ring would span more than `windowMax` counters or the
- *   table would exceed `bytesMax`. One client must not take the memory of all: of bytes and sessions there is a reserve
- * for addresses that have few (kernel/shares.ts).
+ *   table would exceed `bytesMax`. So that one client cannot take everything, some bytes and sessions are reserved
+ *   for client addresses that use little (kernel/shares.ts).
  *
  * The limits apply where a primary admits a write. Followers store all that primaries logged, since a refusal would
  * contradict them. So a node stores at most what all primaries together admit.
@@ -24,7 +25,7 @@ import { CacheError } from '../../../kernel/errors.ts'
 import { Shares } from '../../../kernel/shares.ts'
 
 export interface OperationTableOptions {
-  /** Counters between a session's watermark and its newest write. Default 131,072. */
+  /** The most counters between a session's watermark and its newest write. Default 131,072. */
   readonly windowMax?: number
   /** Sessions kept at one time. Default 10,000. */
   readonly sessionsMax?: number
@@ -45,7 +46,7 @@ interface SharedLimits {
   /** Above this memory use, the answers of operations that changed nothing are no longer recorded. */
   readonly answerBytesMax: number
   /** How often `forget` was called for each partition. Outcomes that were stored under a lower count are ignored. */
-  readonly forgotten: number[]
+  readonly forgetCounts: number[]
 }
 
 /** The outcome of one write. */
@@ -61,16 +62,16 @@ export interface KeptOutcome {
 const INITIAL_SLOTS = 4
 /** A ring of at most this size is not worth shrinking. */
 const SMALL_SLOTS = 64
-/** The fields of a slot. Its counter is −1 while it is empty. */
+/** The offsets of the fields in a slot of the ring. The counter of an empty slot is −1. */
 const COUNTER = 0
-const LOG = 1
+const LOG_ID = 1
 const EPOCH = 2
 const SEQUENCE = 3
 const NUMBER = 4
-const FIELDS = 5
-export const SLOT_BYTES: number = FIELDS * Float64Array.BYTES_PER_ELEMENT
-/** An upper bound of partition numbers, with which `logOf` packs two values into one number. */
-const PARTITIONS = 2 ** 24
+const FIELDS_PER_SLOT = 5
+export const SLOT_BYTES: number = FIELDS_PER_SLOT * Float64Array.BYTES_PER_ELEMENT
+/** An upper bound of partition numbers, with which `logIdOf` packs two values into one number. */
+const PARTITIONS_MAX = 2 ** 24
 
 /**
  * The limit of sessions for a node with this memory. A client has one session for each node, the replicas store them
@@ -80,7 +81,7 @@ export function sessionsFor(memoryLimitBytes: number): number {
   return Math.min(2 ** 18, Math.max(10_000, Math.floor(memoryLimitBytes / 8192)))
 }
 
-/** The outcomes of one session. The `found` fields hold the last outcome that `find` returned. */
+/** The outcomes of one session. To avoid an allocation, `find` puts its result into the `found…` fields. */
 export class SessionOutcomes {
   /** Whether the table has dropped this session. */
   isReleased = false
@@ -91,12 +92,12 @@ export class SessionOutcomes {
   lastWriteMs = 0
   /** The address that opened the session (kernel/shares.ts). Empty if the session is known from a peer's log. */
   readonly host: string
-  readonly #room: SharedLimits
+  readonly #limits: SharedLimits
   #heldBytes = 0
   #mask = INITIAL_SLOTS - 1
-  #newest = 0
-  #ring: Float64Array = new Float64Array(INITIAL_SLOTS * FIELDS).fill(-1)
-  /** Results of batches, which are more than a number. */
+  #newestCounter = 0
+  #ring: Float64Array = new Float64Array(INITIAL_SLOTS * FIELDS_PER_SLOT).fill(-1)
+  /** The encoded results that do not fit into a slot, such as those of batches, by counter. */
   #payloads: Map<number, Uint8Array> | undefined
 
   foundPartition = 0
@@ -105,23 +106,23 @@ export class SessionOutcomes {
   foundNumber: number = Number.NaN
   foundPayload: Uint8Array | undefined
 
-  constructor(low: number, high: number, room: SharedLimits, host: string) {
+  constructor(low: number, high: number, limits: SharedLimits, host: string) {
     this.low = low
     this.high = high
     this.host = host
-    this.#room = room
-    this.#hold(INITIAL_SLOTS * SLOT_BYTES)
+    this.#limits = limits
+    this.#accountBytes(INITIAL_SLOTS * SLOT_BYTES)
   }
 
   /** Whether this counter has an outcome. If so, it is in the `found` fields. */
   find(counter: number): boolean {
     const ring = this.#ring
-    const at = (counter & this.#mask) * FIELDS
+    const at = (counter & this.#mask) * FIELDS_PER_SLOT
     if (ring[at + COUNTER] !== counter || counter < this.watermark) return false
-    if (this.#newest - counter >= this.#room.foundMax) return false
-    const log = ring[at + LOG] as number
-    const partition = log % PARTITIONS
-    if (log !== logOf(this.#room, partition)) return false
+    if (this.#newestCounter - counter >= this.#limits.foundMax) return false
+    const logId = ring[at + LOG_ID] as number
+    const partition = logId % PARTITIONS_MAX
+    if (logId !== logIdOf(this.#limits, partition)) return false
     this.foundPartition = partition
     this.foundEpoch = ring[at + EPOCH] as number
     this.foundSequence = ring[at + SEQUENCE] as number
@@ -142,7 +143,7 @@ export class SessionOutcomes {
       )
     }
     const span = counter - this.watermark + 1
-    const { windowMax, bytes } = this.#room
+    const { windowMax, bytes } = this.#limits
     if (span > windowMax) {
       throw new CacheError(
         'OVERLOADED',
@@ -150,8 +151,8 @@ export class SessionOutcomes {
       )
     }
     const slots = this.#mask + 1
-    const needed = span <= slots ? 0 : (powerOfTwo(span) - slots) * SLOT_BYTES
-    if (!bytes.allows(this.host, needed)) {
+    const extraBytes = span <= slots ? 0 : (powerOfTwo(span) - slots) * SLOT_BYTES
+    if (!bytes.allows(this.host, extraBytes)) {
       throw new CacheError(
         'OVERLOADED',
         `outcomes of unfinished writes take ${bytes.used} bytes, as many as are allowed: wait for some to finish`,
@@ -166,7 +167,7 @@ export class SessionOutcomes {
    * @returns whether there is room
    */
   admitAnswer(counter: number): boolean {
-    if (this.#room.bytes.used > this.#room.answerBytesMax) return false
+    if (this.#limits.bytes.used > this.#limits.answerBytesMax) return false
     try {
       this.admit(counter)
       return true
@@ -179,7 +180,7 @@ export class SessionOutcomes {
   reserve(counter: number): void {
     const span = counter - this.watermark + 1
     if (span <= this.#mask + 1) return
-    if (span > 2 * this.#room.windowMax) {
+    if (span > 2 * this.#limits.windowMax) {
       throw new CacheError(
         'PROTOCOL_ERROR',
         `operation ${counter} of a session that stands at ${this.watermark}`,
@@ -198,21 +199,21 @@ export class SessionOutcomes {
     payload: Uint8Array | undefined,
   ): void {
     if (counter < this.watermark) return
-    if (counter > this.#newest) this.#newest = counter
+    if (counter > this.#newestCounter) this.#newestCounter = counter
     const ring = this.#ring
-    const at = (counter & this.#mask) * FIELDS
-    const former = ring[at + COUNTER] === counter ? this.#payloads?.get(counter) : undefined
+    const at = (counter & this.#mask) * FIELDS_PER_SLOT
+    const oldPayload = ring[at + COUNTER] === counter ? this.#payloads?.get(counter) : undefined
     ring[at + COUNTER] = counter
-    ring[at + LOG] = logOf(this.#room, partition)
+    ring[at + LOG_ID] = logIdOf(this.#limits, partition)
     ring[at + EPOCH] = epoch
     ring[at + SEQUENCE] = sequence
     ring[at + NUMBER] = number
-    if (former !== undefined) {
+    if (oldPayload !== undefined) {
       this.#payloads?.delete(counter)
-      this.#hold(-former.length)
+      this.#accountBytes(-oldPayload.length)
     }
     if (payload === undefined) return
-    this.#hold(payload.length)
+    this.#accountBytes(payload.length)
     this.#payloads ??= new Map()
     this.#payloads.set(counter, payload)
   }
@@ -225,7 +226,7 @@ export class SessionOutcomes {
     for (const [counter, payload] of this.#payloads) {
       if (counter >= watermark) continue
       this.#payloads.delete(counter)
-      this.#hold(-payload.length)
+      this.#accountBytes(-payload.length)
     }
   }
 
@@ -233,10 +234,10 @@ export class SessionOutcomes {
   outcomesOf(partition: number): KeptOutcome[] {
     const outcomes: KeptOutcome[] = []
     const ring = this.#ring
-    const log = logOf(this.#room, partition)
-    for (let counter = this.watermark; counter <= this.#newest; counter++) {
-      const at = (counter & this.#mask) * FIELDS
-      if (ring[at + COUNTER] !== counter || ring[at + LOG] !== log) continue
+    const logId = logIdOf(this.#limits, partition)
+    for (let counter = this.watermark; counter <= this.#newestCounter; counter++) {
+      const at = (counter & this.#mask) * FIELDS_PER_SLOT
+      if (ring[at + COUNTER] !== counter || ring[at + LOG_ID] !== logId) continue
       outcomes.push({
         counter,
         epoch: ring[at + EPOCH] as number,
@@ -250,14 +251,14 @@ export class SessionOutcomes {
 
   /** Shrinks the ring after a burst of writes has finished. */
   shrink(): void {
-    const span = Math.max(SMALL_SLOTS, this.#newest - this.watermark + 1)
+    const span = Math.max(SMALL_SLOTS, this.#newestCounter - this.watermark + 1)
     if (this.#mask + 1 >= 4 * span) this.#resize(span)
   }
 
   /** Releases the memory of a dropped session. */
   release(): void {
     this.isReleased = true
-    this.#hold(-this.#heldBytes)
+    this.#accountBytes(-this.#heldBytes)
   }
 
   /** Bytes of the results and recorded answers, for tests. */
@@ -269,22 +270,22 @@ export class SessionOutcomes {
     return this.#mask + 1
   }
 
-  #hold(bytes: number): void {
+  #accountBytes(bytes: number): void {
     this.#heldBytes += bytes
-    this.#room.bytes.add(this.host, bytes)
+    this.#limits.bytes.add(this.host, bytes)
   }
 
   #resize(span: number): void {
     const slots = powerOfTwo(span)
-    this.#hold((slots - this.slots) * SLOT_BYTES)
+    this.#accountBytes((slots - this.slots) * SLOT_BYTES)
     const old = this.#ring
-    const ring = new Float64Array(slots * FIELDS).fill(-1)
+    const ring = new Float64Array(slots * FIELDS_PER_SLOT).fill(-1)
     const mask = slots - 1
-    for (let counter = this.watermark; counter <= this.#newest; counter++) {
-      const from = (counter & this.#mask) * FIELDS
+    for (let counter = this.watermark; counter <= this.#newestCounter; counter++) {
+      const from = (counter & this.#mask) * FIELDS_PER_SLOT
       if (old[from + COUNTER] !== counter) continue
-      const to = (counter & mask) * FIELDS
-      for (let field = 0; field < FIELDS; field++) ring[to + field] = old[from + field] as number
+      const to = (counter & mask) * FIELDS_PER_SLOT
+      for (let field = 0; field < FIELDS_PER_SLOT; field++) ring[to + field] = old[from + field] as number
     }
     this.#ring = ring
     this.#mask = mask
@@ -292,33 +293,33 @@ export class SessionOutcomes {
 }
 
 export class OperationTable {
-  readonly #room: SharedLimits
-  readonly #shares: Shares
+  readonly #limits: SharedLimits
+  readonly #sessionShares: Shares
   readonly #idleMs: number
   /** The sessions, listed by the low half of their id. The key is signed, so that V8 stores it as a small integer. */
   readonly #sessions = new Map<number, SessionOutcomes[]>()
-  #last: SessionOutcomes | undefined
+  #lastUsedSession: SessionOutcomes | undefined
 
   constructor(options: OperationTableOptions = {}) {
     const { bytesMax = 128 * 1024 * 1024 } = options
-    this.#room = {
+    this.#limits = {
       windowMax: options.windowMax ?? 131_072,
       foundMax: options.foundMax ?? Number.POSITIVE_INFINITY,
-      forgotten: [],
+      forgetCounts: [],
       bytes: new Shares(bytesMax),
       answerBytesMax: bytesMax / 2,
     }
-    this.#shares = new Shares(options.sessionsMax ?? 10_000)
+    this.#sessionShares = new Shares(options.sessionsMax ?? 10_000)
     this.#idleMs = options.idleMs ?? 60_000
   }
 
   get sessionCount(): number {
-    return this.#shares.used
+    return this.#sessionShares.used
   }
 
   /** Bytes that all sessions hold. */
   get heldBytes(): number {
-    return this.#room.bytes.used
+    return this.#limits.bytes.used
   }
 
   /**
@@ -329,43 +330,46 @@ export class OperationTable {
   admit(low: number, high: number, host = ''): SessionOutcomes {
     const session = this.open(low, high, host)
     if (session === undefined) {
-      throw new CacheError('OVERLOADED', `${this.#shares.used} client sessions are open: close some clients`)
+      throw new CacheError(
+        'OVERLOADED',
+        `${this.#sessionShares.used} client sessions are open: close some clients`,
+      )
     }
     return session
   }
 
   /** Finds or creates a client's session. Returns undefined if a new session would exceed the limit. */
   open(low: number, high: number, host = ''): SessionOutcomes | undefined {
-    if (this.#shares.allows(host)) return this.session(low, high, host)
-    return this.#sessions.get(low | 0)?.find((one) => one.high === high)
+    if (this.#sessionShares.allows(host)) return this.session(low, high, host)
+    return this.#sessions.get(low | 0)?.find((session) => session.high === high)
   }
 
   /** The outcomes of a session, which is created if necessary, without a limit. */
   session(low: number, high: number, host = ''): SessionOutcomes {
-    const last = this.#last
+    const last = this.#lastUsedSession
     if (last !== undefined && last.low === low && last.high === high) return last
     const list = this.#sessions.get(low | 0)
-    let found = list?.find((one) => one.high === high)
+    let found = list?.find((session) => session.high === high)
     if (found === undefined) {
-      found = new SessionOutcomes(low, high, this.#room, host)
+      found = new SessionOutcomes(low, high, this.#limits, host)
       this.#sessions.set(low | 0, list === undefined ? [found] : [...list, found])
-      this.#shares.add(host, 1)
+      this.#sessionShares.add(host, 1)
     }
-    this.#last = found
+    this.#lastUsedSession = found
     return found
   }
 
   /** Drops sessions without a write for `idleMs`, and shrinks the rings of the others. */
   sweep(nowMs: number): void {
-    const isKept = (one: SessionOutcomes): boolean => nowMs - one.lastWriteMs < this.#idleMs
+    const isActive = (session: SessionOutcomes): boolean => nowMs - session.lastWriteMs < this.#idleMs
     for (const [low, list] of this.#sessions) {
-      for (const one of list) one.shrink()
-      if (list.every(isKept)) continue
-      const kept = list.filter(isKept)
-      for (const one of list) if (!kept.includes(one)) this.#drop(one)
-      if (kept.length === 0) this.#sessions.delete(low)
-      else this.#sessions.set(low, kept)
-      this.#last = undefined
+      for (const session of list) session.shrink()
+      if (list.every(isActive)) continue
+      const activeSessions = list.filter(isActive)
+      for (const session of list) if (!activeSessions.includes(session)) this.#drop(session)
+      if (activeSessions.length === 0) this.#sessions.delete(low)
+      else this.#sessions.set(low, activeSessions)
+      this.#lastUsedSession = undefined
     }
   }
 
@@ -375,26 +379,26 @@ export class OperationTable {
 
   /** Drops the outcomes of one partition, whose log is copied again. Their memory is freed as watermarks pass them. */
   forget(partition: number): void {
-    const { forgotten } = this.#room
-    forgotten[partition] = (forgotten[partition] ?? 0) + 1
+    const { forgetCounts } = this.#limits
+    forgetCounts[partition] = (forgetCounts[partition] ?? 0) + 1
   }
 
   /** Drops everything. */
   close(): void {
     for (const session of this.all()) this.#drop(session)
     this.#sessions.clear()
-    this.#last = undefined
+    this.#lastUsedSession = undefined
   }
 
   #drop(session: SessionOutcomes): void {
     session.release()
-    this.#shares.add(session.host, -1)
+    this.#sessionShares.add(session.host, -1)
   }
 }
 
 /** A number that identifies the partition's present log. `forget` changes it, which hides all earlier outcomes. */
-function logOf({ forgotten }: SharedLimits, partition: number): number {
-  return (forgotten[partition] ?? 0) * PARTITIONS + partition
+function logIdOf({ forgetCounts }: SharedLimits, partition: number): number {
+  return (forgetCounts[partition] ?? 0) * PARTITIONS_MAX + partition
 }
 
 /** The smallest power of two that is at least `n` and INITIAL_SLOTS. */

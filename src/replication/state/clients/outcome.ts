@@ -1,6 +1,6 @@
 /**
- * The outcome of an operation, kept until the requested durability is reached or its deadline has passed. It completes
- * or fails exactly once; later calls have no effect.
+ * The result of an operation on its way to the client. The result is held back until enough replicas have the
+ * operation, or until its deadline has passed. An outcome completes or fails exactly once; later calls have no effect.
  */
 
 import type { LargeValue } from '../../../engine/engine.ts'
@@ -41,6 +41,7 @@ export class Outcome {
   applied = true
   /** The sequence that enough replicas must hold. */
   waitSequence = 0
+  /** Whether the outcome has completed or failed. */
   settled = false
   /** Whether `wait` was called, and the sink was notified of it. */
   waits = false
@@ -55,7 +56,8 @@ export class Outcome {
   }
 
   /**
-   * The operation changed nothing. Its answer shows the state at this sequence, so it waits until that is committed.
+   * Marks an operation that changed nothing. Its result reveals the data at this log sequence, so it must not be
+   * delivered until that sequence is committed.
    */
   shows(sequence: number): void {
     this.applied = false

@@ -1,13 +1,15 @@
 /**
- * Loaded values that the primary passes on to callers of other processes, whether or not it could store them (R159).
+ * When several clients miss the same key, one client gets a *fill lease* and loads the value, while the others wait. If
+ * the key is invalidated during the load, the primary must not store the value. This class lets the primary still pass
+ * that value to the waiting clients for which it is new enough (R159).
  *
  * Only the holder of a key's fill lease loads it. Another caller waits and gets a *ticket*: the token of that lease. A
- * lease with a higher token was granted after the call began, so its value is new enough for that caller, even if the
+ * lease with a higher token was granted after the call began, so its result is new enough for that caller, even if the
  * key has been invalidated since. Without this, each load of a key that is invalidated often would serve only the
  * process that made it.
  *
- * A caller asks again whenever a lease ends, so it may be on its way when the value arrives. The value is therefore
- * kept for a moment. Nothing is copied for an ordinary miss, because its callers wait for the very lease that stores
+ * A caller asks again whenever a lease ends, and its request may arrive just after the value. The value is therefore
+ * kept for a moment. Nothing is kept if all callers began to wait during the lease of the load that produced
  * the value.
  *
  * Bounds: `KEYS_MAX` keys, `BYTES_MAX` bytes of values or an eighth of the node's memory, and `MEDIUM_VALUE_BYTES_MAX`
@@ -19,14 +21,14 @@ import type { RoleTags } from '../../../kernel/role-tags.ts'
 import { MEDIUM_VALUE_BYTES_MAX } from '../../../wire/frames.ts'
 import { type Operation, tagViews } from '../../../wire/operations.ts'
 
-/** A token is `epoch * TOKEN_NUMBERS + counter`, so no two primaries of a partition issue the same token. */
+/** A token is `epoch * TOKENS_PER_EPOCH + counter`, so no two primaries of a partition issue the same token. */
 export const TOKEN_NUMBERS: number = 2 ** 28
 
 /** A caller asks again within this time after its wait has ended. */
-const RETURN_MS = 1000
+const ASK_AGAIN_WITHIN_MS = 1000
 const KEYS_MAX = 65_536
 const BYTES_MAX = 16 * 1024 * 1024
-const HASHES = 2 ** 32
+const HASH_SPACE_SIZE = 2 ** 32
 
 export interface PassedValue {
   readonly token: number
@@ -44,7 +46,7 @@ interface AwaitedKey {
   /** The lowest ticket of the waiting callers. */
   ticket: number
   untilMs: number
-  passed: PassedValue | undefined
+  loadResult: PassedValue | undefined
 }
 
 /**
@@ -70,15 +72,15 @@ export class PassedValues {
     return this.#keys.size === 0 && this.#bytes === 0
   }
 
-  /** A caller with this ticket waits, at most until the monotonic time `deadlineMs`. */
+  /** Records that a caller with this ticket waits for the key, at most until the monotonic time `deadlineMs`. */
   awaited(partition: number, hash: number, ticket: number, deadlineMs: number): void {
-    const known = this.#keys.get(idOf(partition, hash))
-    const untilMs = deadlineMs + RETURN_MS
-    if (known !== undefined) {
-      if (!isGrantedAfter(ticket, known.ticket)) known.ticket = ticket
-      known.untilMs = Math.max(known.untilMs, untilMs)
+    const awaitedKey = this.#keys.get(idOf(partition, hash))
+    const untilMs = deadlineMs + ASK_AGAIN_WITHIN_MS
+    if (awaitedKey !== undefined) {
+      if (!isGrantedAfter(ticket, awaitedKey.ticket)) awaitedKey.ticket = ticket
+      awaitedKey.untilMs = Math.max(awaitedKey.untilMs, untilMs)
     } else if (this.#keys.size < KEYS_MAX) {
-      this.#keys.set(idOf(partition, hash), { ticket, untilMs, passed: undefined })
+      this.#keys.set(idOf(partition, hash), { ticket, untilMs, loadResult: undefined })
     }
   }
 
@@ -88,14 +90,15 @@ export class PassedValues {
    * @returns whether it was kept
    */
   offer(partition: number, hash: number, op: Operation, body: Uint8Array, large?: LargeValue): boolean {
-    const awaited = this.#keys.get(idOf(partition, hash))
-    if (awaited === undefined || !isGrantedAfter(op.token, awaited.ticket)) return false
-    if (awaited.passed !== undefined && isGrantedAfter(awaited.passed.token, op.token)) return false
+    const awaitedKey = this.#keys.get(idOf(partition, hash))
+    if (awaitedKey === undefined || !isGrantedAfter(op.token, awaitedKey.ticket)) return false
+    if (awaitedKey.loadResult !== undefined && isGrantedAfter(awaitedKey.loadResult.token, op.token))
+      return false
     const bytes = large?.totalBytes ?? op.valueEnd - op.valueStart
-    this.#release(awaited)
+    this.#release(awaitedKey)
     if (bytes > MEDIUM_VALUE_BYTES_MAX || this.#bytes + bytes > this.#bytesMax) return false
     this.#bytes += bytes
-    awaited.passed = {
+    awaitedKey.loadResult = {
       token: op.token,
       regionId: op.regionId,
       key: Buffer.from(body.subarray(op.keyStart, op.keyEnd)),
@@ -107,40 +110,40 @@ export class PassedValues {
     return true
   }
 
-  /** The value that is new enough for the ticket of a FETCH, if its caller may see it. */
+  /** Finds a value that is new enough for the ticket of a FETCH operation, and that the caller's roles may read. */
   find(partition: number, hash: number, op: Operation, body: Uint8Array): PassedValue | undefined {
-    const passed = op.ticket === 0 ? undefined : this.#keys.get(idOf(partition, hash))?.passed
-    if (passed === undefined || !isGrantedAfter(passed.token, op.ticket)) return undefined
-    const isOfKey =
-      passed.regionId === op.regionId && passed.key.equals(body.subarray(op.keyStart, op.keyEnd))
-    return isOfKey && admits(passed, op.roles) ? passed : undefined
+    const loadResult = op.ticket === 0 ? undefined : this.#keys.get(idOf(partition, hash))?.loadResult
+    if (loadResult === undefined || !isGrantedAfter(loadResult.token, op.ticket)) return undefined
+    const isSameKey =
+      loadResult.regionId === op.regionId && loadResult.key.equals(body.subarray(op.keyStart, op.keyEnd))
+    return isSameKey && isReadableBy(loadResult, op.roles) ? loadResult : undefined
   }
 
   /** Forgets the keys for which nobody waits any more. @returns whether any is left */
   expire(nowMs: number): boolean {
-    for (const [id, awaited] of this.#keys) {
-      if (awaited.untilMs > nowMs) continue
-      this.#release(awaited)
+    for (const [id, awaitedKey] of this.#keys) {
+      if (awaitedKey.untilMs > nowMs) continue
+      this.#release(awaitedKey)
       this.#keys.delete(id)
     }
     return this.#keys.size > 0
   }
 
-  #release(awaited: AwaitedKey): void {
-    const { passed } = awaited
-    if (passed === undefined) return
-    awaited.passed = undefined
-    this.#bytes -= passed.bytes
-    if (!(passed.value instanceof Uint8Array)) passed.value.release()
+  #release(awaitedKey: AwaitedKey): void {
+    const { loadResult } = awaitedKey
+    if (loadResult === undefined) return
+    awaitedKey.loadResult = undefined
+    this.#bytes -= loadResult.bytes
+    if (!(loadResult.value instanceof Uint8Array)) loadResult.value.release()
   }
 }
 
 /** Identifies a key. The region is not needed, because it is an input of the hash. */
 function idOf(partition: number, hash: number): number {
-  return partition * HASHES + (hash >>> 0)
+  return partition * HASH_SPACE_SIZE + (hash >>> 0)
 }
 
-function admits({ roles }: PassedValue, callerRoles: RoleTags): boolean {
+function isReadableBy({ roles }: PassedValue, callerRoles: RoleTags): boolean {
   if (roles.length === 0 || callerRoles === undefined) return true
-  return roles.some((role) => callerRoles.some((own) => role.equals(own)))
+  return roles.some((role) => callerRoles.some((callerRole) => role.equals(callerRole)))
 }

@@ -1,6 +1,7 @@
 /**
- * Changes in coherent regions of which some clients may not know yet (docs/internals/replication.md, "Coherent
- * regions").
+ * In a coherent region, a client's near cache must never return an outdated answer. So the primary notifies clients of
+ * each change, and this class tracks the notifications that they have not acknowledged yet
+ * (docs/internals/replication.md, "Coherent regions").
  *
  * A change is *acknowledged* once each client that held the former answer in its near cache has dropped it, or can't
  * use it any more because its lease is over. Until then nobody else sees the change either: the write gets no response,
@@ -24,18 +25,18 @@ export interface NotifiedClient {
 /** A notification that one client has not acknowledged yet. */
 interface Notice {
   /** Number of the change on the client's stream. */
-  readonly item: number
+  readonly streamPosition: number
   readonly untilMs: number
   readonly partition: number
   /** Undefined if the change concerns all keys of the partition. */
   readonly hash: number | undefined
   /** Numbers the notices of all clients in the order of their creation. */
-  readonly ticket: number
+  readonly noticeId: number
 }
 
-/** A task that waits until the notices about its key, up to `ticket`, have ended. */
+/** A task that waits until the notices about its key, up to `noticeId`, have ended. */
 interface WaitingTask {
-  readonly ticket: number
+  readonly noticeId: number
   readonly hash: number | undefined
   readonly run: () => void
 }
@@ -45,14 +46,14 @@ const SWEEP_MS = 20
 
 export class UnacknowledgedChanges {
   readonly #clock: Clock
-  readonly #byClient = new Map<NotifiedClient, Notice[]>()
+  readonly #noticesByClient = new Map<NotifiedClient, Notice[]>()
   /**
    * The open notices by partition and key hash, oldest first. Notices about a whole partition have the hash undefined.
    */
-  readonly #open = new Map<number, Map<number | undefined, Set<Notice>>>()
-  readonly #parked = new Map<number, WaitingTask[]>()
+  readonly #openNotices = new Map<number, Map<number | undefined, Set<Notice>>>()
+  readonly #waitingTasks = new Map<number, WaitingTask[]>()
   readonly #sweep: SleepingTimer
-  #ticket = 0
+  #lastNoticeId = 0
 
   // The next three fields are false only in tests that break a safety rule.
   readonly #awaitsClients: boolean
@@ -71,52 +72,53 @@ export class UnacknowledgedChanges {
   /**
    * Records that a client was notified of a change, and may use the former answer until `untilMs`.
    * @param hash undefined if the change concerns all keys of the partition
-   * @param item the number of the change on the client's stream
+   * @param streamPosition the number of the change on the client's stream
    */
   wait(
     partition: number,
     hash: number | undefined,
     client: NotifiedClient,
-    item: number,
+    streamPosition: number,
     untilMs: number,
   ): void {
     if (untilMs <= this.#clock.monotonicMs() || !this.#awaitsClients) return
-    const notice = { item, untilMs, partition, hash: signed(hash), ticket: ++this.#ticket }
-    const ofClient = this.#byClient.get(client)
-    if (ofClient === undefined) this.#byClient.set(client, [notice])
+    const notice = { streamPosition, untilMs, partition, hash: signed(hash), noticeId: ++this.#lastNoticeId }
+    const ofClient = this.#noticesByClient.get(client)
+    if (ofClient === undefined) this.#noticesByClient.set(client, [notice])
     else ofClient.push(notice)
-    const ofPartition = this.#open.get(partition) ?? new Map<number | undefined, Set<Notice>>()
+    const ofPartition = this.#openNotices.get(partition) ?? new Map<number | undefined, Set<Notice>>()
     const ofHash = ofPartition.get(notice.hash)
     if (ofHash === undefined) ofPartition.set(notice.hash, new Set([notice]))
     else ofHash.add(notice)
-    this.#open.set(partition, ofPartition)
+    this.#openNotices.set(partition, ofPartition)
     this.#sweep.wake()
   }
 
-  /** The client has acknowledged the changes on its stream up to number `item`. */
-  acknowledge(client: NotifiedClient, item: number): void {
-    const notices = this.#byClient.get(client)
+  /** The client has acknowledged the changes on its stream up to number `streamPosition`. */
+  acknowledge(client: NotifiedClient, streamPosition: number): void {
+    const notices = this.#noticesByClient.get(client)
     if (notices === undefined) return
     let count = 0
-    while (count < notices.length && (notices[count] as Notice).item <= item) count++
-    this.#end(client, notices, count)
+    while (count < notices.length && (notices[count] as Notice).streamPosition <= streamPosition) count++
+    this.#removeNotices(client, notices, count)
   }
 
+  /** Whether no notice about the key is open. Notices with an id up to `since` are ignored. */
   isAcknowledged(partition: number, hash: number | undefined, since = 0): boolean {
     for (const notices of this.#noticesAbout(partition, signed(hash)))
-      for (const notice of notices) if (notice.ticket > since) return false
+      for (const notice of notices) if (notice.noticeId > since) return false
     return true
   }
 
   /** The open notices about a key, or about any key of the partition. */
   #noticesAbout(partition: number, hash: number | undefined): Iterable<Set<Notice>> {
-    const open = this.#open.get(partition)
-    if (open === undefined) return NOTHING
+    const open = this.#openNotices.get(partition)
+    if (open === undefined) return NO_NOTICES
     if (hash === undefined) return open.values()
-    const own = open.get(hash)
-    const all = open.get(undefined)
-    if (own === undefined) return all === undefined ? NOTHING : [all]
-    return all === undefined ? [own] : [own, all]
+    const keyNotices = open.get(hash)
+    const partitionNotices = open.get(undefined)
+    if (keyNotices === undefined) return partitionNotices === undefined ? NO_NOTICES : [partitionNotices]
+    return partitionNotices === undefined ? [keyNotices] : [keyNotices, partitionNotices]
   }
 
   /**
@@ -124,7 +126,7 @@ export class UnacknowledgedChanges {
    * earlier notices about its key, except in tests that break R78.
    */
   get first(): number {
-    return this.#keepsOrder ? 0 : this.#ticket
+    return this.#keepsOrder ? 0 : this.#lastNoticeId
   }
 
   /** Runs the task once all changes of the key up to now are acknowledged, perhaps at once. */
@@ -133,13 +135,13 @@ export class UnacknowledgedChanges {
       run()
       return
     }
-    const parked = { ticket: this.#ticket, hash: signed(hash), run }
-    const ofPartition = this.#parked.get(partition)
-    if (ofPartition === undefined) this.#parked.set(partition, [parked])
+    const parked = { noticeId: this.#lastNoticeId, hash: signed(hash), run }
+    const ofPartition = this.#waitingTasks.get(partition)
+    if (ofPartition === undefined) this.#waitingTasks.set(partition, [parked])
     else ofPartition.push(parked)
   }
 
-  /** How long clients may still use former answers about the partition at most. */
+  /** The longest time for which a client may still use an outdated answer about the partition. */
   leftMs(partition: number): number {
     const nowMs = this.#clock.monotonicMs()
     let leftMs = 0
@@ -154,56 +156,56 @@ export class UnacknowledgedChanges {
 
   #expire(): boolean {
     const nowMs = this.#clock.monotonicMs()
-    for (const [client, notices] of [...this.#byClient]) {
+    for (const [client, notices] of [...this.#noticesByClient]) {
       let count = 0
       while (count < notices.length && (notices[count] as Notice).untilMs <= nowMs) count++
       if (count === 0) continue
       client.late()
-      this.#end(client, notices, count)
+      this.#removeNotices(client, notices, count)
     }
-    return this.#byClient.size > 0
+    return this.#noticesByClient.size > 0
   }
 
   /** Removes the client's oldest `count` notices, and runs the tasks that no longer have to wait. */
-  #end(client: NotifiedClient, notices: Notice[], count: number): void {
+  #removeNotices(client: NotifiedClient, notices: Notice[], count: number): void {
     if (count === 0) return
     const ended = notices.splice(0, count)
-    if (notices.length === 0) this.#byClient.delete(client)
+    if (notices.length === 0) this.#noticesByClient.delete(client)
     const partitions = new Set<number>()
     for (const notice of ended) {
-      const open = this.#open.get(notice.partition)
+      const open = this.#openNotices.get(notice.partition)
       const ofHash = open?.get(notice.hash)
       ofHash?.delete(notice)
       if (ofHash?.size === 0) open?.delete(notice.hash)
-      if (open?.size === 0) this.#open.delete(notice.partition)
+      if (open?.size === 0) this.#openNotices.delete(notice.partition)
       partitions.add(notice.partition)
     }
-    for (const partition of partitions) this.#release(partition)
+    for (const partition of partitions) this.#runReadyTasks(partition)
   }
 
-  #release(partition: number): void {
-    const parked = this.#parked.get(partition)
+  #runReadyTasks(partition: number): void {
+    const parked = this.#waitingTasks.get(partition)
     if (parked === undefined) return
-    const free: WaitingTask[] = []
-    const left: WaitingTask[] = []
-    for (const one of parked) (this.#mayRun(partition, one) ? free : left).push(one)
-    if (free.length === 0) return
-    if (left.length === 0) this.#parked.delete(partition)
-    else this.#parked.set(partition, left)
-    for (const { run } of free) run()
+    const readyTasks: WaitingTask[] = []
+    const blockedTasks: WaitingTask[] = []
+    for (const task of parked) (this.#mayRun(partition, task) ? readyTasks : blockedTasks).push(task)
+    if (readyTasks.length === 0) return
+    if (blockedTasks.length === 0) this.#waitingTasks.delete(partition)
+    else this.#waitingTasks.set(partition, blockedTasks)
+    for (const { run } of readyTasks) run()
   }
 
   /** Whether all changes that the task waits for are acknowledged. */
-  #mayRun(partition: number, { ticket, hash }: WaitingTask): boolean {
+  #mayRun(partition: number, { noticeId, hash }: WaitingTask): boolean {
     for (const notices of this.#noticesAbout(partition, hash)) {
       const [oldest] = notices
-      if (oldest !== undefined && oldest.ticket <= ticket) return false
+      if (oldest !== undefined && oldest.noticeId <= noticeId) return false
     }
     return true
   }
 }
 
-const NOTHING: readonly Set<Notice>[] = []
+const NO_NOTICES: readonly Set<Notice>[] = []
 
 /** Converts a hash to a signed integer, because callers pass both signed and unsigned hashes. */
 function signed(hash: number | undefined): number | undefined {

@@ -20,7 +20,7 @@ export class AdoptedTopology {
     return this.current !== undefined && hasAllCopies(this.current, partition)
   }
 
-  /** Whether leftover data of the partition may be needed: it lacks a replica, or no node may serve it. */
+  /** Whether leftover data may still be needed: the partition lacks a replica, or no node may serve it. */
   isWanted(partition: number): boolean {
     const topology = this.current
     const record = topology?.partitions[partition]

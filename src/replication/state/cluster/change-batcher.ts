@@ -9,7 +9,7 @@ import type { NodeAt, PartitionAt, TopologyChange } from '../../../topology/chan
 /** A proposal without effect is repeated after this time. */
 export const PROPOSE_AGAIN_MS = 500
 
-const GATHER_MS = 20
+const PROMOTION_DELAY_MS = 20
 
 type BatchedKind = 'Settled' | 'InSyncShrunk' | 'PrimaryMoved' | 'LearnerPromoted' | 'SilentRemoved'
 type Promotion = Extract<TopologyChange, { kind: 'LearnerPromoted' }>['learners'][number]
@@ -17,13 +17,13 @@ type Promotion = Extract<TopologyChange, { kind: 'LearnerPromoted' }>['learners'
 export class ChangeBatcher {
   readonly #scheduler: Scheduler
   readonly #propose: (change: TopologyChange) => void
-  #settled: PartitionAt[] = []
-  #shrunk: NodeAt[] = []
-  #moved: NodeAt[] = []
-  #silent: NodeAt[] = []
-  #promoted: Promotion[] = []
-  #due = false
-  #timer: Timer | undefined
+  #partitionsToSettle: PartitionAt[] = []
+  #followersToRemove: NodeAt[] = []
+  #primaryMoves: NodeAt[] = []
+  #silentMembers: NodeAt[] = []
+  #promotions: Promotion[] = []
+  #isFlushScheduled = false
+  #promotionTimer: Timer | undefined
   /** Proposals by kind, for metrics and tests. */
   readonly counts: Record<BatchedKind, number> = {
     Settled: 0,
@@ -40,13 +40,13 @@ export class ChangeBatcher {
 
   /** Proposes to forget the partition's earlier in-sync sets, whose writes the present set now holds. */
   settle(partition: PartitionAt): void {
-    this.#settled.push(partition)
+    this.#partitionsToSettle.push(partition)
     this.#flushSoon()
   }
 
   /** Proposes to remove a follower from the in-sync set. */
   shrink(member: NodeAt): void {
-    this.#shrunk.push(member)
+    this.#followersToRemove.push(member)
     this.#flushSoon()
   }
 
@@ -55,51 +55,54 @@ export class ChangeBatcher {
    * it is a primary whose data differs from that of the majority.
    */
   removeSilent(member: NodeAt): void {
-    this.#silent.push(member)
+    this.#silentMembers.push(member)
     this.#flushSoon()
   }
 
+  /** Proposes to make another member the partition's primary. */
   move(move: NodeAt): void {
-    this.#moved.push(move)
+    this.#primaryMoves.push(move)
     this.#flushSoon()
   }
 
-  /** Promotions are not urgent: those within GATHER_MS share a commit. */
+  /** Proposes to add a learner to the in-sync set. That is not urgent, so it waits briefly for further promotions. */
   promote(learner: Promotion): void {
-    this.#promoted.push(learner)
-    this.#timer ??= this.#scheduler.after(GATHER_MS, () => {
-      this.#timer = undefined
+    this.#promotions.push(learner)
+    this.#promotionTimer ??= this.#scheduler.after(PROMOTION_DELAY_MS, () => {
+      this.#promotionTimer = undefined
       this.#flushSoon()
     })
   }
 
   close(): void {
-    this.#timer?.cancel()
+    this.#promotionTimer?.cancel()
   }
 
   #flushSoon(): void {
-    if (this.#due) return
-    this.#due = true
+    if (this.#isFlushScheduled) return
+    this.#isFlushScheduled = true
     this.#scheduler.endOfTurn(() => this.#flush())
   }
 
   #flush(): void {
-    this.#due = false
+    this.#isFlushScheduled = false
     const { counts } = this
-    if (this.#settled.length > 0) this.#propose({ kind: 'Settled', partitions: this.#settled })
-    if (this.#promoted.length > 0) this.#propose({ kind: 'LearnerPromoted', learners: this.#promoted })
-    if (this.#shrunk.length > 0) this.#propose({ kind: 'InSyncShrunk', members: this.#shrunk })
-    if (this.#silent.length > 0) this.#propose({ kind: 'SilentRemoved', members: this.#silent })
-    if (this.#moved.length > 0) this.#propose({ kind: 'PrimaryMoved', moves: this.#moved })
-    counts.Settled += this.#settled.length
-    counts.LearnerPromoted += this.#promoted.length
-    counts.InSyncShrunk += this.#shrunk.length
-    counts.SilentRemoved += this.#silent.length
-    counts.PrimaryMoved += this.#moved.length
-    this.#settled = []
-    this.#promoted = []
-    this.#shrunk = []
-    this.#silent = []
-    this.#moved = []
+    if (this.#partitionsToSettle.length > 0)
+      this.#propose({ kind: 'Settled', partitions: this.#partitionsToSettle })
+    if (this.#promotions.length > 0) this.#propose({ kind: 'LearnerPromoted', learners: this.#promotions })
+    if (this.#followersToRemove.length > 0)
+      this.#propose({ kind: 'InSyncShrunk', members: this.#followersToRemove })
+    if (this.#silentMembers.length > 0) this.#propose({ kind: 'SilentRemoved', members: this.#silentMembers })
+    if (this.#primaryMoves.length > 0) this.#propose({ kind: 'PrimaryMoved', moves: this.#primaryMoves })
+    counts.Settled += this.#partitionsToSettle.length
+    counts.LearnerPromoted += this.#promotions.length
+    counts.InSyncShrunk += this.#followersToRemove.length
+    counts.SilentRemoved += this.#silentMembers.length
+    counts.PrimaryMoved += this.#primaryMoves.length
+    this.#partitionsToSettle = []
+    this.#promotions = []
+    this.#followersToRemove = []
+    this.#silentMembers = []
+    this.#primaryMoves = []
   }
 }

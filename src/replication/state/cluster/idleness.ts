@@ -3,30 +3,30 @@
  * alternates with its peers in sending heartbeats (followers/alternating-heartbeats.ts).
  */
 
-/** This is longer than a takeover or the removal of a silent member takes, so that idling slows down neither. */
+/** A node is idle after this time without activity. Failover takes less time, so idling does not slow it down. */
 const IDLE_AFTER_MS = 5_000
 
 export class Idleness {
-  #isDisturbed = true
-  #sinceMs = 0
-  #undisturbedMs = 0
-  #logEnd = 0
+  #hasNewActivity = true
+  #lastActivityMs = 0
+  #inactiveMs = 0
+  #lastRecordCount = 0
 
   /** Ends the idle state, because something has happened that may leave work for the next heartbeat. */
   disturb(): void {
-    this.#isDisturbed = true
+    this.#hasNewActivity = true
   }
 
-  /** To be called with each heartbeat. @param logEnd the number of log records so far */
-  check(nowMs: number, logEnd: number): void {
-    if (this.#isDisturbed || logEnd !== this.#logEnd) this.#sinceMs = nowMs
-    this.#isDisturbed = false
-    this.#logEnd = logEnd
-    this.#undisturbedMs = nowMs - this.#sinceMs
+  /** Updates the time without activity. Call it with each heartbeat. @param recordCount all log records so far */
+  check(nowMs: number, recordCount: number): void {
+    if (this.#hasNewActivity || recordCount !== this.#lastRecordCount) this.#lastActivityMs = nowMs
+    this.#hasNewActivity = false
+    this.#lastRecordCount = recordCount
+    this.#inactiveMs = nowMs - this.#lastActivityMs
   }
 
   /** @param sinceRequestMs time since the last request of a client */
   isIdle(sinceRequestMs: number): boolean {
-    return !this.#isDisturbed && Math.min(this.#undisturbedMs, sinceRequestMs) >= IDLE_AFTER_MS
+    return !this.#hasNewActivity && Math.min(this.#inactiveMs, sinceRequestMs) >= IDLE_AFTER_MS
   }
 }

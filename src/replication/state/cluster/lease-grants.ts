@@ -1,13 +1,14 @@
 /**
- * Leases that this node grants. A primary with a lease may answer from memory alone, since no other node can have taken
- * over (docs/internals/replication.md, "Leases and reads").
+ * Records the leases that this node, as a follower, grants to primaries. While a primary holds a lease, no other node
+ * can take over, so it may answer reads without asking its followers (docs/internals/replication.md, "Leases and
+ * reads").
  *
  * Each ACK grants the primary a lease of `leaseMs` on every partition whose epoch both hold (R20). The holder counts it
  * from when it *sent* the acknowledged frame and ends it a tenth early (R21); the grantor counts from its ACK. So if
  * clocks drift by less than 5 %, the lease ends at the holder first. In a takeover the grantor reports how long it may
  * still run.
  *
- * Only monotonic time is used. If it and the wall clock diverge by more than 500 ms between two checks, the machine may
+ * Only monotonic time is used. If the wall clock departs from it by over 500 ms between two checks, the machine may
  * have been suspended, which monotonic clocks may not count. Earlier grants are then void (R24).
  */
 
@@ -17,7 +18,7 @@ import type { NodeIndex } from '../../../topology/topology.ts'
 export const LEASE_MS = 1000
 /** The holder uses only this share of a lease's duration, to allow for clock drift (R21). */
 export const LEASE_SHARE = 0.9
-const CLOCKS_APART_MS = 500
+const CLOCK_JUMP_MAX_MS = 500
 
 /** Leases that this node granted, by node. */
 export class LeaseGrants {
@@ -41,20 +42,20 @@ export class LeaseGrants {
 /** Detects that the machine was suspended. */
 export class SuspendDetector {
   readonly #clock: Clock
-  #apartMs: number
+  #clockOffsetMs: number
   #steadySinceMs = Number.NEGATIVE_INFINITY
 
   constructor(clock: Clock) {
     this.#clock = clock
-    this.#apartMs = clock.wallMs() - clock.monotonicMs()
+    this.#clockOffsetMs = clock.wallMs() - clock.monotonicMs()
   }
 
-  /** Monotonic time since which both clocks have agreed. Earlier grants are void. */
+  /** The monotonic time at which the two clocks were last seen to diverge. Leases granted before then are void. */
   steadySinceMs(): number {
     const nowMs = this.#clock.monotonicMs()
-    const apartMs = this.#clock.wallMs() - nowMs
-    if (Math.abs(apartMs - this.#apartMs) > CLOCKS_APART_MS) this.#steadySinceMs = nowMs
-    this.#apartMs = apartMs
+    const clockOffsetMs = this.#clock.wallMs() - nowMs
+    if (Math.abs(clockOffsetMs - this.#clockOffsetMs) > CLOCK_JUMP_MAX_MS) this.#steadySinceMs = nowMs
+    this.#clockOffsetMs = clockOffsetMs
     return this.#steadySinceMs
   }
 }

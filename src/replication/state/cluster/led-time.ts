@@ -9,7 +9,7 @@ import type { Replica } from '../replicas/replica.ts'
 
 export class LedTime {
   readonly #clock: Clock
-  /** Offset of the partition clock that is furthest behind. */
+  /** The offset from this node's monotonic clock to the partition clock that is furthest behind. */
   #offsetMs: number = Number.POSITIVE_INFINITY
 
   constructor(clock: Clock) {
@@ -28,7 +28,7 @@ export class LedTime {
   }
 
   nowMs(): number {
-    // No receiver uses the time of a node that leads no partition.
+    // A node that is primary of no partition can send any timestamp, because receivers ignore it.
     if (this.#offsetMs === Number.POSITIVE_INFINITY) return this.#clock.wallMs()
     return Math.max(0, this.#clock.monotonicMs() + this.#offsetMs)
   }

@@ -12,21 +12,21 @@ import { type BrokenRules, keeps } from '../../../kernel/rule-switch.ts'
 import type { NodeIndex, Topology } from '../../../topology/topology.ts'
 
 interface Activity {
-  lastMs: number
+  lastReceivedMs: number
   /** When the peer's last log frame arrived. */
   logMs: number
   /** When the last gap ended. */
-  sinceMs: number
-  /** For how long this node itself was stalled since `lastMs`. */
+  activeSinceMs: number
+  /** For how long this node itself was stalled since `lastReceivedMs`. */
   stalledMs: number
-  /** The number of gaps since the peer last had none for `GAPS_COUNT_MS`. */
+  /** The number of gaps since the peer last had none for `GAP_COUNT_RESET_MS`. */
   gaps: number
 }
 
 const STEADY_AFTER_MS = 5_000
 /** The longest time for which drains and rebalances wait after a peer's last gap. */
 const STEADY_AFTER_MAX_MS = 20_000
-const GAPS_COUNT_MS = 600_000
+const GAP_COUNT_RESET_MS = 600_000
 
 export class PeerActivity {
   /** A peer from which nothing was received for this long is silent, in milliseconds. */
@@ -36,7 +36,7 @@ export class PeerActivity {
   /** Indexed by node. If a peer has sent nothing yet, its silence counts from when it appeared in the topology. */
   #peers: Activity[] = []
   /** When the next `tick` is due. Any time beyond that counts as a stall of this node. */
-  #dueMs = Number.POSITIVE_INFINITY
+  #nextTickMs = Number.POSITIVE_INFINITY
 
   constructor(clock: Clock, silentAfterMs: number, brokenRules?: BrokenRules) {
     this.#steadyAfterMs = keeps(brokenRules, 'steady-before-primary') ? STEADY_AFTER_MS : 0
@@ -49,9 +49,15 @@ export class PeerActivity {
     const nowMs = this.#clock.monotonicMs()
     const activity = this.#peers
     this.#peers = topology.nodes.map(({ incarnation }, node) => {
-      const known = before?.nodes[node]?.incarnation === incarnation ? activity[node] : undefined
+      const history = before?.nodes[node]?.incarnation === incarnation ? activity[node] : undefined
       return (
-        known ?? { lastMs: nowMs, logMs: Number.NEGATIVE_INFINITY, sinceMs: nowMs, stalledMs: 0, gaps: 0 }
+        history ?? {
+          lastReceivedMs: nowMs,
+          logMs: Number.NEGATIVE_INFINITY,
+          activeSinceMs: nowMs,
+          stalledMs: 0,
+          gaps: 0,
+        }
       )
     })
   }
@@ -59,7 +65,7 @@ export class PeerActivity {
   /** Detects stalls of this node. A timer calls it. @param periodMs the planned time until the next call */
   tick(nowMs: number, periodMs: number): void {
     this.#noteStall(nowMs)
-    this.#dueMs = nowMs + periodMs
+    this.#nextTickMs = nowMs + periodMs
   }
 
   /** Records that an acknowledgement or a log frame arrived from the peer. */
@@ -68,12 +74,12 @@ export class PeerActivity {
     if (activity === undefined) return
     // After a stall, sockets may be read before timers run, so `tick` may not have noticed it yet.
     this.#noteStall(nowMs)
-    if (nowMs - activity.lastMs - activity.stalledMs > this.silentAfterMs) {
-      const wasSteady = activity.lastMs - activity.sinceMs >= GAPS_COUNT_MS
-      activity.gaps = wasSteady ? 1 : activity.gaps + 1
-      activity.sinceMs = nowMs
+    if (nowMs - activity.lastReceivedMs - activity.stalledMs > this.silentAfterMs) {
+      const resetsGapCount = activity.lastReceivedMs - activity.activeSinceMs >= GAP_COUNT_RESET_MS
+      activity.gaps = resetsGapCount ? 1 : activity.gaps + 1
+      activity.activeSinceMs = nowMs
     }
-    activity.lastMs = nowMs
+    activity.lastReceivedMs = nowMs
     activity.stalledMs = 0
   }
 
@@ -91,7 +97,7 @@ export class PeerActivity {
 
   /** The time since anything was received from the peer, in milliseconds. */
   silentMs(node: NodeIndex, nowMs: number): number {
-    return nowMs - (this.#peers[node]?.lastMs ?? nowMs)
+    return nowMs - (this.#peers[node]?.lastReceivedMs ?? nowMs)
   }
 
   isSilent(node: NodeIndex, nowMs: number): boolean {
@@ -105,17 +111,17 @@ export class PeerActivity {
     const activity = this.#peers[node]
     if (activity === undefined || this.isSilent(node, nowMs)) return false
     const waitMs = Math.min(STEADY_AFTER_MAX_MS, this.#steadyAfterMs * 2 ** (activity.gaps - 1))
-    return activity.gaps === 0 || nowMs - activity.sinceMs >= waitMs
+    return activity.gaps === 0 || nowMs - activity.activeSinceMs >= waitMs
   }
 
-  /** Whether the process gets no primaries because it was silent more than once. */
+  /** Whether the peer has had several gaps and is not steady again yet, so that it must not become primary. */
   isOftenSilent(node: NodeIndex, nowMs: number): boolean {
     return (this.#peers[node]?.gaps ?? 0) > 1 && !this.isSteady(node, nowMs)
   }
 
   #noteStall(nowMs: number): void {
-    if (nowMs <= this.#dueMs) return
-    for (const activity of this.#peers) activity.stalledMs += nowMs - this.#dueMs
-    this.#dueMs = nowMs
+    if (nowMs <= this.#nextTickMs) return
+    for (const activity of this.#peers) activity.stalledMs += nowMs - this.#nextTickMs
+    this.#nextTickMs = nowMs
   }
 }

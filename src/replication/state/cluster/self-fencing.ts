@@ -1,11 +1,12 @@
 /**
- * Makes a node refuse calls when it has had no contact with the voters for so long that it may have been replaced.
+ * The voters (the nodes that decide the topology) replace a node that they cannot reach, and that node may never be
+ * notified. So a node refuses calls by itself once it has had no contact with the voters for too long.
  *
- * - After `afterMs` the node is *isolated*, and answers only reads that accept stale values.
+ * - After `isolatedAfterMs` the node is *isolated*, and answers only reads that accept stale values.
  * - After a second, a primary without a lease may have been replaced because it was silent. Then it refuses what no
  *   quorum confirms: default reads, and writes of the durability `one` (R65).
  *
- * Each operation checks this state, and reading the clock costs as much as a lookup. So `refresh` updates the state once
+ * Each operation checks this state, and reading the clock costs as much as a lookup. So `refresh` runs only once
  * for all requests that arrive together. A timer alone would not do, because after a stall requests may be read before
  * timers run. The timer fires when the last contact becomes too old, and every CHECK_MS after that.
  */
@@ -25,28 +26,32 @@ export interface SelfFencingPorts {
 
 /** Interval of checks while the node lacks contact. */
 const CHECK_MS = 50
-/** After this time without contact, a primary without a lease may have been replaced. It spans two regular contacts. */
-const DOUBTED_AFTER_MS = 1000
+/** After this time without contact, a primary serves only with a lease. Two regular contacts fit into this time. */
+const LEASE_NEEDED_AFTER_MS = 1000
 
 export class SelfFencing {
   readonly #ports: SelfFencingPorts
-  readonly #afterMs: number
-  readonly #doubtedAfterMs: number
+  readonly #isolatedAfterMs: number
+  readonly #leaseNeededAfterMs: number
   /** The last result of `voterContactMs`. */
   #contactMs = Number.NEGATIVE_INFINITY
   #isIsolated = false
-  #isDoubtful = false
+  #needsLease = false
   #timer: Timer
 
   /**
-   * @param afterMs the time without contact after which the node is isolated
-   * @param doubtedAfterMs the time without contact after which a primary needs a lease to serve
+   * @param isolatedAfterMs the time without contact after which the node is isolated
+   * @param leaseNeededAfterMs the time without contact after which a primary needs a lease to serve
    */
-  constructor(ports: SelfFencingPorts, afterMs: number, doubtedAfterMs: number = DOUBTED_AFTER_MS) {
+  constructor(
+    ports: SelfFencingPorts,
+    isolatedAfterMs: number,
+    leaseNeededAfterMs: number = LEASE_NEEDED_AFTER_MS,
+  ) {
     this.#ports = ports
-    this.#afterMs = afterMs
-    this.#doubtedAfterMs = doubtedAfterMs
-    this.#timer = this.#checkIn(CHECK_MS)
+    this.#isolatedAfterMs = isolatedAfterMs
+    this.#leaseNeededAfterMs = leaseNeededAfterMs
+    this.#timer = this.#scheduleCheck(CHECK_MS)
   }
 
   get isIsolated(): boolean {
@@ -54,10 +59,10 @@ export class SelfFencing {
   }
 
   /**
-   * Whether another node may have replaced this one as primary. A primary alone in its set is never replaced so soon.
+   * Whether another node may have become primary. A primary without followers cannot be replaced before it is isolated.
    */
   mayBeReplaced(replica: Replica): boolean {
-    return this.#isDoubtful && replica.quorum > 1 && !this.#ports.hasLease(replica)
+    return this.#needsLease && replica.quorum > 1 && !this.#ports.hasLease(replica)
   }
 
   /**
@@ -65,13 +70,13 @@ export class SelfFencing {
    * @returns the time since the last contact, which may be overestimated while it is within both limits
    */
   refresh(nowMs: number = this.#ports.clock.monotonicMs()): number {
-    // The port may read the clock again, so it is asked only if a later contact would change something.
-    if (nowMs - this.#contactMs > Math.min(this.#afterMs, this.#doubtedAfterMs))
+    // `voterContactMs` may read the clock again, so it is called only when the cached contact time is too old.
+    if (nowMs - this.#contactMs > Math.min(this.#isolatedAfterMs, this.#leaseNeededAfterMs))
       this.#contactMs = this.#ports.voterContactMs()
-    const silentMs = nowMs - this.#contactMs
-    this.#isIsolated = silentMs > this.#afterMs
-    this.#isDoubtful = silentMs > this.#doubtedAfterMs
-    return silentMs
+    const sinceContactMs = nowMs - this.#contactMs
+    this.#isIsolated = sinceContactMs > this.#isolatedAfterMs
+    this.#needsLease = sinceContactMs > this.#leaseNeededAfterMs
+    return sinceContactMs
   }
 
   close(): void {
@@ -80,11 +85,13 @@ export class SelfFencing {
 
   #check(): void {
     this.#contactMs = this.#ports.voterContactMs()
-    const silentMs = this.refresh()
-    this.#timer = this.#checkIn(this.#isIsolated ? CHECK_MS : this.#afterMs - silentMs + 1)
+    const sinceContactMs = this.refresh()
+    this.#timer = this.#scheduleCheck(
+      this.#isIsolated ? CHECK_MS : this.#isolatedAfterMs - sinceContactMs + 1,
+    )
   }
 
-  #checkIn(delayMs: number): Timer {
+  #scheduleCheck(delayMs: number): Timer {
     const { scheduler } = this.#ports
     return scheduler.after(Math.min(delayMs, alignedMs(scheduler, delayMs)), () => this.#check())
   }

@@ -1,7 +1,8 @@
 /**
- * Estimates the hit ratio of each region at other cache sizes. This class owns one sample of keys per region
- * (region-sample.ts), and limits the memory and CPU time of all samples. Callers report what happens to the entries of
- * which this node is primary. A call about a key that is not sampled costs a comparison or two.
+ * Estimates the hit ratio that each region would have at other cache sizes. For each region, a sample of the keys runs
+ * through simulated caches of those sizes (region-sample.ts). This class owns the samples, and limits their memory and
+ * CPU time. Callers report what happens to the entries of which this node is primary. Reporting a key that is not
+ * sampled costs only a comparison or two.
  *
  * A region gets its sample with its first read or write, and loses it after an hour without one.
  */
@@ -27,27 +28,28 @@ const GROWTH_SHARE = 3 / 4
 const PERIOD_MS = 5000
 /** The limit of sampled reads and writes per period. Reaching it lowers the sampling rates of the busiest regions. */
 const CALLS_MAX = 50_000
-/** A region with more sampled calls per period lowers its rate until about `PRESENT_KEYS_ENOUGH` keys remain. */
-const CALLS_LOW = 5000
+/** Above this many sampled calls per period, a region lowers its rate until `PRESENT_KEYS_ENOUGH` keys remain. */
+const BUSY_REGION_CALLS = 5000
 /** For a good estimate, this many keys are enough in the simulated cache of the region's present size. */
 const PRESENT_KEYS_ENOUGH = 512
 const RATE_FACTOR_MIN = 1 / 16
 /**
- * With fewer keys in that cache, the estimate is poor. To keep this many, a rate may be up to four times as high as
- * `CALLS_MAX` allows.
+ * With fewer keys in the simulated cache of the present size, the estimate is poor. To keep this many keys, a sampling
+ * rate may be up to four times as high as `CALLS_MAX` allows.
  */
 const PRESENT_KEYS_LOW = 64
 /** A sample with fewer keys doubles its rate, if the limits on calls leave room. */
-const KEYS_LOW = 1024
+const SPARSE_SAMPLE_KEYS = 1024
+/** The counts decay with this half-life, so that the estimate follows the recent workload. */
 const HALF_LIFE_MS = 5 * 60_000
 const IDLE_MS = 60 * 60_000
 
-interface Sampled {
+interface SampledRegion {
   readonly sample: RegionSample
   region: RegionRecord
   /** The number of sampled reads and writes in the current period. */
   calls: number
-  usedMs: number
+  lastUsedMs: number
 }
 
 export class HitCurves {
@@ -56,13 +58,13 @@ export class HitCurves {
   readonly #regions: Pick<RegionTable, 'get'>
   readonly #bytesMax: number
   /** Indexed by region id. */
-  readonly #byId: (Sampled | undefined)[] = []
-  readonly #all = new Set<Sampled>()
-  readonly #entry = new SampledEntry()
+  readonly #byId: (SampledRegion | undefined)[] = []
+  readonly #sampledRegions = new Set<SampledRegion>()
+  readonly #scratchEntry = new SampledEntry()
   readonly #tags = new ByteWriter(64)
   readonly #tagReader = new ByteReader(new Uint8Array(0))
   /** The hash of the last entry above `maxEntryBytes`. It is evicted at once, whatever the size of its region. */
-  #oversized: number | undefined
+  #oversizedHash: number | undefined
   #bytes = 0
   #calls = 0
   #periodSinceMs: number
@@ -90,32 +92,33 @@ export class HitCurves {
    * @param entry NO_ENTRY for a miss
    */
   read(replica: Pick<Replica, 'role'>, regionId: number, hash: number, entry: EntryIndex): void {
-    const sampled = replica.role === 'primary' ? (this.#byId[regionId] ?? this.#open(regionId)) : undefined
-    if (sampled === undefined) return
-    const { sample } = sampled
+    const sampledRegion =
+      replica.role === 'primary' ? (this.#byId[regionId] ?? this.#createSample(regionId)) : undefined
+    if (sampledRegion === undefined) return
+    const { sample } = sampledRegion
     sample.counts.reads++
     if (entry !== NO_ENTRY) sample.counts.hits++
     if (!sample.includes(hash)) return
     const nowMs = this.#clock.monotonicMs()
-    sample.read(hash | 0, entry === NO_ENTRY ? undefined : this.#describe(entry, nowMs), nowMs)
-    this.#countCall(sampled, nowMs)
+    sample.read(hash | 0, entry === NO_ENTRY ? undefined : this.#toSampledEntry(entry, nowMs), nowMs)
+    this.#countCall(sampledRegion, nowMs)
   }
 
   written(regionId: number, hash: number, entry: EntryIndex): void {
-    const sampled = this.#byId[regionId] ?? this.#open(regionId)
-    if (sampled === undefined || !sampled.sample.includes(hash)) return
+    const sampledRegion = this.#byId[regionId] ?? this.#createSample(regionId)
+    if (sampledRegion === undefined || !sampledRegion.sample.includes(hash)) return
     const bytesMax = this.#regions.get(regionId)?.maxEntryBytes
     if (bytesMax && this.#engine.keyBytes(entry) + this.#engine.valueBytes(entry) > bytesMax) {
-      this.#oversized = hash
-      sampled.sample.deleted(hash | 0)
+      this.#oversizedHash = hash
+      sampledRegion.sample.deleted(hash | 0)
       return
     }
     const nowMs = this.#clock.monotonicMs()
-    sampled.sample.written(hash | 0, this.#describe(entry, nowMs), nowMs)
-    this.#countCall(sampled, nowMs)
+    sampledRegion.sample.written(hash | 0, this.#toSampledEntry(entry, nowMs), nowMs)
+    this.#countCall(sampledRegion, nowMs)
   }
 
-  /** A near cache has used the entry. */
+  /** Records that a near cache has used the entry. */
   touched(entry: EntryIndex): void {
     const hash = this.#engine.hash(entry)
     this.#sampleOf(this.#engine.regionId(entry), hash)?.touched(hash | 0, undefined)
@@ -129,8 +132,8 @@ export class HitCurves {
   evicted(regionId: number, hash: number): void {
     const sample = this.#sampleOf(regionId, hash)
     if (sample === undefined) return
-    if (hash === this.#oversized) {
-      this.#oversized = undefined
+    if (hash === this.#oversizedHash) {
+      this.#oversizedHash = undefined
       return
     }
     if (this.#engine.overBudget(regionId)) sample.counts.budgetEvictions++
@@ -165,18 +168,18 @@ export class HitCurves {
     this.#byId[regionId]?.sample.invalidated(tagHash | 0, this.#clock.monotonicMs())
   }
 
-  /** To be called every few seconds or more often. */
+  /** Ends the current period if it is over. Call it at least every few seconds. */
   tick(): void {
     const nowMs = this.#clock.monotonicMs()
     if (nowMs - this.#periodSinceMs >= PERIOD_MS) this.#endPeriod(nowMs)
   }
 
-  /** Undefined if the region has no sample. */
+  /** The region's estimated hits at each cache size, or undefined if the region has no sample. */
   curve(regionId: number): HitCurveMessage | undefined {
     this.tick()
-    const sampled = this.#byId[regionId]
-    if (sampled === undefined || !this.#followSettings(sampled)) return undefined
-    const { sample, region } = sampled
+    const sampledRegion = this.#byId[regionId]
+    if (sampledRegion === undefined || !this.#adoptSettings(sampledRegion)) return undefined
+    const { sample, region } = sampledRegion
     const { reads, hits, sampledReads, unseenHits } = sample.counts
     return {
       region: region.name,
@@ -197,7 +200,7 @@ export class HitCurves {
     return sample?.includes(hash) ? sample : undefined
   }
 
-  #open(regionId: number): Sampled | undefined {
+  #createSample(regionId: number): SampledRegion | undefined {
     const region = this.#regions.get(regionId)
     if (region === undefined || !this.#reserveBytes(SAMPLE_BYTES + SLOTS_MIN * SLOT_BYTES, 1))
       return undefined
@@ -206,10 +209,10 @@ export class HitCurves {
       mayGrow: (slots) => slots < SLOTS_MAX && this.#reserveBytes(slots * SLOT_BYTES, GROWTH_SHARE),
     })
     sample.isLru = region.policy !== 'fifo'
-    const sampled = { sample, region, calls: 0, usedMs: this.#clock.monotonicMs() }
-    this.#byId[regionId] = sampled
-    this.#all.add(sampled)
-    return sampled
+    const sampledRegion = { sample, region, calls: 0, lastUsedMs: this.#clock.monotonicMs() }
+    this.#byId[regionId] = sampledRegion
+    this.#sampledRegions.add(sampledRegion)
+    return sampledRegion
   }
 
   #reserveBytes(bytes: number, share: number): boolean {
@@ -218,32 +221,39 @@ export class HitCurves {
     return true
   }
 
-  #countCall(sampled: Sampled, nowMs: number): void {
-    sampled.calls++
+  #countCall(sampledRegion: SampledRegion, nowMs: number): void {
+    sampledRegion.calls++
     if (++this.#calls === CALLS_MAX) this.#endPeriod(nowMs)
   }
 
   #endPeriod(nowMs: number): void {
     const elapsedMs = nowMs - this.#periodSinceMs
-    const isOverspent = this.#calls === CALLS_MAX && elapsedMs < PERIOD_MS
-    const meanCalls = this.#calls / this.#all.size
-    for (const sampled of this.#all) {
-      const { sample, calls } = sampled
-      sampled.calls = 0
-      if (calls > 0) sampled.usedMs = nowMs
-      if (nowMs - sampled.usedMs >= IDLE_MS || !this.#followSettings(sampled)) {
-        this.#close(sampled)
+    const hitCallLimitEarly = this.#calls === CALLS_MAX && elapsedMs < PERIOD_MS
+    const meanCalls = this.#calls / this.#sampledRegions.size
+    for (const sampledRegion of this.#sampledRegions) {
+      const { sample, calls } = sampledRegion
+      sampledRegion.calls = 0
+      if (calls > 0) sampledRegion.lastUsedMs = nowMs
+      if (nowMs - sampledRegion.lastUsedMs >= IDLE_MS || !this.#adoptSettings(sampledRegion)) {
+        this.#dropSample(sampledRegion)
         continue
       }
       sample.counts.scale(0.5 ** (elapsedMs / HALF_LIFE_MS))
-      const isSparse = sample.rate < 1 && sample.keys < Math.min(KEYS_LOW, sample.slots / 2)
-      const surplus = sample.presentKeys / PRESENT_KEYS_ENOUGH
-      const mayRise = this.#calls < CALLS_MAX / 4 && (calls < CALLS_LOW / 2 || surplus < 0.5)
-      if (isOverspent && calls >= meanCalls) {
-        const allowed = (0.75 * elapsedMs) / PERIOD_MS
-        const needed = PRESENT_KEYS_LOW / sample.presentKeys
-        sample.scaleRate(Math.max(RATE_FACTOR_MIN, allowed, needed <= 4 * allowed ? Math.min(1, needed) : 0))
-      } else if (calls > CALLS_LOW && surplus > 1.5) sample.scaleRate(1 / surplus)
+      const isSparse = sample.rate < 1 && sample.keys < Math.min(SPARSE_SAMPLE_KEYS, sample.slots / 2)
+      const keysToTargetRatio = sample.presentKeys / PRESENT_KEYS_ENOUGH
+      const mayRise =
+        this.#calls < CALLS_MAX / 4 && (calls < BUSY_REGION_CALLS / 2 || keysToTargetRatio < 0.5)
+      if (hitCallLimitEarly && calls >= meanCalls) {
+        const allowedFactor = (0.75 * elapsedMs) / PERIOD_MS
+        const neededFactor = PRESENT_KEYS_LOW / sample.presentKeys
+        sample.scaleRate(
+          Math.max(
+            RATE_FACTOR_MIN,
+            allowedFactor,
+            neededFactor <= 4 * allowedFactor ? Math.min(1, neededFactor) : 0,
+          ),
+        )
+      } else if (calls > BUSY_REGION_CALLS && keysToTargetRatio > 1.5) sample.scaleRate(1 / keysToTargetRatio)
       else if (isSparse && mayRise) sample.scaleRate(2)
     }
     this.#calls = 0
@@ -254,22 +264,22 @@ export class HitCurves {
    * Adopts the region's current settings. A new size or policy resets the counts, which no longer apply.
    * @returns false if the region was dropped
    */
-  #followSettings(sampled: Sampled): boolean {
-    const { sample, region: before } = sampled
+  #adoptSettings(sampledRegion: SampledRegion): boolean {
+    const { sample, region: before } = sampledRegion
     const region = this.#regions.get(before.regionId)
     if (region === undefined) return false
     const { sizeBytes, maxEntries, policy } = region
     if (sizeBytes !== before.sizeBytes || maxEntries !== before.maxEntries || policy !== before.policy)
       sample.counts.scale(0)
     sample.isLru = policy !== 'fifo'
-    sampled.region = region
+    sampledRegion.region = region
     return true
   }
 
-  #close(sampled: Sampled): void {
-    this.#all.delete(sampled)
-    this.#byId[sampled.region.regionId] = undefined
-    this.#bytes -= SAMPLE_BYTES + sampled.sample.slots * SLOT_BYTES
+  #dropSample(sampledRegion: SampledRegion): void {
+    this.#sampledRegions.delete(sampledRegion)
+    this.#byId[sampledRegion.region.regionId] = undefined
+    this.#bytes -= SAMPLE_BYTES + sampledRegion.sample.slots * SLOT_BYTES
   }
 
   #expiryMs(entry: EntryIndex): number {
@@ -279,27 +289,28 @@ export class HitCurves {
     return Math.max(1, expiresAtMs - engine.clock(engine.partition(entry)).offsetMs)
   }
 
-  #describe(entry: EntryIndex, nowMs: number): SampledEntry {
+  #toSampledEntry(entry: EntryIndex, nowMs: number): SampledEntry {
     const engine = this.#engine
-    const described = this.#entry
+    const sampledEntry = this.#scratchEntry
     const expiresAtMs = engine.expiresAtMs(entry)
     const tagCount = Math.min(TAGS_MAX, engine.tagCount(entry))
-    described.bytes = engine.entryBytes(entry)
-    described.expiryMs = this.#expiryMs(entry)
-    described.lifeMs = expiresAtMs === 0 ? Number.POSITIVE_INFINITY : expiresAtMs - engine.createdAtMs(entry)
-    described.graceMs = engine.graceMs(entry)
-    described.isStale =
-      described.graceMs > 0 && !engine.isFresh(entry, engine.clock(engine.partition(entry)).nowMs(nowMs))
-    if (described.tags[0] !== 0) described.tags.fill(0)
-    if (tagCount === 0) return described
+    sampledEntry.bytes = engine.entryBytes(entry)
+    sampledEntry.expiryMs = this.#expiryMs(entry)
+    sampledEntry.lifeMs =
+      expiresAtMs === 0 ? Number.POSITIVE_INFINITY : expiresAtMs - engine.createdAtMs(entry)
+    sampledEntry.graceMs = engine.graceMs(entry)
+    sampledEntry.isStale =
+      sampledEntry.graceMs > 0 && !engine.isFresh(entry, engine.clock(engine.partition(entry)).nowMs(nowMs))
+    if (sampledEntry.tags[0] !== 0) sampledEntry.tags.fill(0)
+    if (tagCount === 0) return sampledEntry
     this.#tags.clear()
     engine.copyShownTags(entry, this.#tags)
     const tags = this.#tagReader.reset(this.#tags.bytes, 0, this.#tags.length)
     for (let at = 0; at < tagCount && tags.remaining > 0; at++) {
       const end = tags.varint() + tags.at
-      described.tags[at] = engine.hashTag(engine.regionId(entry), this.#tags.bytes, tags.at, end)
+      sampledEntry.tags[at] = engine.hashTag(engine.regionId(entry), this.#tags.bytes, tags.at, end)
       tags.at = end
     }
-    return described
+    return sampledEntry
   }
 }

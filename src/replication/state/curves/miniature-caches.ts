@@ -1,7 +1,8 @@
 /**
- * Simulated caches for the sampled keys of a region, one for each of SIZE_FACTORS. A cache stores no values, only the
- * eviction order and an expiry for each key. While any cache holds a key, the key has a slot: an index into the typed
- * arrays (columns) below.
+ * To estimate a region's hit ratio at other sizes, a sample of its keys runs through simulated caches, one for each of
+ * SIZE_FACTORS. A `cache` argument is an index into that list. A simulated cache stores no values, only the eviction
+ * order and each key's expiry. While any cache holds a key, the key has a slot: an index into the typed arrays
+ * (columns) below.
  *
  * Slot 0 holds no key. It is the head of each cache's circular list. Only `grow` allocates memory.
  */
@@ -29,8 +30,8 @@ export class MiniatureCaches {
   #bytes = new Uint32Array(0)
   /** The hash table, with chaining. Free slots form a chain, too. */
   #buckets = new Uint16Array(0)
-  #chains = new Uint16Array(0)
-  #free = NO_SLOT
+  #nextInChain = new Uint16Array(0)
+  #firstFreeSlot = NO_SLOT
   /** Indexed by `slot * CACHES + cache`. An expiry of 0 means that the cache does not hold the key. */
   #expiriesMs = new Float64Array(0)
   #older = new Uint16Array(0)
@@ -46,39 +47,39 @@ export class MiniatureCaches {
   }
 
   get isFull(): boolean {
-    return this.#free === NO_SLOT
+    return this.#firstFreeSlot === NO_SLOT
   }
 
   /** Enlarges the columns. All slots must be in use. @param slots a power of two, at most 65,536 */
   grow(slots: number): void {
     const before = Math.max(1, this.slots)
-    this.flags = filled(new Uint8Array(slots), this.flags)
-    this.graceMs = filled(new Float32Array(slots), this.graceMs)
-    this.stamps = filled(new Uint16Array(slots), this.stamps)
-    this.tags = filled(new Int32Array(slots * TAGS_MAX), this.tags)
-    this.#hashes = filled(new Int32Array(slots), this.#hashes)
-    this.#bytes = filled(new Uint32Array(slots), this.#bytes)
-    this.#expiriesMs = filled(new Float64Array(slots * CACHES), this.#expiriesMs)
-    this.#older = filled(new Uint16Array(slots * CACHES), this.#older)
-    this.#newer = filled(new Uint16Array(slots * CACHES), this.#newer)
+    this.flags = copyInto(new Uint8Array(slots), this.flags)
+    this.graceMs = copyInto(new Float32Array(slots), this.graceMs)
+    this.stamps = copyInto(new Uint16Array(slots), this.stamps)
+    this.tags = copyInto(new Int32Array(slots * TAGS_MAX), this.tags)
+    this.#hashes = copyInto(new Int32Array(slots), this.#hashes)
+    this.#bytes = copyInto(new Uint32Array(slots), this.#bytes)
+    this.#expiriesMs = copyInto(new Float64Array(slots * CACHES), this.#expiriesMs)
+    this.#older = copyInto(new Uint16Array(slots * CACHES), this.#older)
+    this.#newer = copyInto(new Uint16Array(slots * CACHES), this.#newer)
     this.#buckets = new Uint16Array(slots)
-    this.#chains = new Uint16Array(slots)
-    for (let slot = 1; slot < before; slot++) this.#index(slot)
-    for (let slot = slots - 1; slot >= before; slot--) this.#recycle(slot)
+    this.#nextInChain = new Uint16Array(slots)
+    for (let slot = 1; slot < before; slot++) this.#addToHashTable(slot)
+    for (let slot = slots - 1; slot >= before; slot--) this.#addToFreeList(slot)
   }
 
   find(hash: number): number {
     let slot = this.#buckets[hash & (this.slots - 1)] as number
-    while (slot !== NO_SLOT && this.#hashes[slot] !== hash) slot = this.#chains[slot] as number
+    while (slot !== NO_SLOT && this.#hashes[slot] !== hash) slot = this.#nextInChain[slot] as number
     return slot
   }
 
   /** Assigns a slot to the key. A slot must be free, and the caller must then `put` the key into a cache. */
   add(hash: number): number {
-    const slot = this.#free
-    this.#free = this.#chains[slot] as number
+    const slot = this.#firstFreeSlot
+    this.#firstFreeSlot = this.#nextInChain[slot] as number
     this.#hashes[slot] = hash
-    this.#index(slot)
+    this.#addToHashTable(slot)
     this.keys++
     return slot
   }
@@ -115,7 +116,7 @@ export class MiniatureCaches {
   /** Makes the key the newest of the cache. @param expiryMs must not be 0; Infinity if the key never expires */
   put(slot: number, cache: number, expiryMs: number): void {
     const at = slot * CACHES + cache
-    if (this.#expiriesMs[at] === 0) this.#count(slot, cache, 1)
+    if (this.#expiriesMs[at] === 0) this.#adjustTotals(slot, cache, 1)
     else this.#unlink(at, cache)
     const newest = this.#older[cache] as number
     this.#older[at] = newest
@@ -136,7 +137,7 @@ export class MiniatureCaches {
     if (this.#expiriesMs[at] === 0) return
     this.#expiriesMs[at] = 0
     this.#unlink(at, cache)
-    this.#count(slot, cache, -1)
+    this.#adjustTotals(slot, cache, -1)
     if (!this.isHeld(slot)) this.#release(slot)
   }
 
@@ -146,25 +147,25 @@ export class MiniatureCaches {
 
   #release(slot: number): void {
     const bucket = this.hash(slot) & (this.slots - 1)
-    const next = this.#chains[slot] as number
+    const next = this.#nextInChain[slot] as number
     let before = this.#buckets[bucket] as number
     if (before === slot) this.#buckets[bucket] = next
     else {
-      while (this.#chains[before] !== slot) before = this.#chains[before] as number
-      this.#chains[before] = next
+      while (this.#nextInChain[before] !== slot) before = this.#nextInChain[before] as number
+      this.#nextInChain[before] = next
     }
-    this.#recycle(slot)
+    this.#addToFreeList(slot)
     this.keys--
   }
 
-  #recycle(slot: number): void {
-    this.#chains[slot] = this.#free
-    this.#free = slot
+  #addToFreeList(slot: number): void {
+    this.#nextInChain[slot] = this.#firstFreeSlot
+    this.#firstFreeSlot = slot
   }
 
-  #index(slot: number): void {
+  #addToHashTable(slot: number): void {
     const bucket = this.hash(slot) & (this.slots - 1)
-    this.#chains[slot] = this.#buckets[bucket] as number
+    this.#nextInChain[slot] = this.#buckets[bucket] as number
     this.#buckets[bucket] = slot
   }
 
@@ -175,13 +176,13 @@ export class MiniatureCaches {
     this.#older[newer * CACHES + cache] = older
   }
 
-  #count(slot: number, cache: number, sign: number): void {
+  #adjustTotals(slot: number, cache: number, sign: number): void {
     this.heldEntries[cache] = (this.heldEntries[cache] as number) + sign
     this.heldBytes[cache] = (this.heldBytes[cache] as number) + sign * this.bytes(slot)
   }
 }
 
-function filled<Column extends { set(values: ArrayLike<number>): void }>(
+function copyInto<Column extends { set(values: ArrayLike<number>): void }>(
   column: Column,
   values: ArrayLike<number>,
 ): Column {

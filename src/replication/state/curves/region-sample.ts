@@ -37,7 +37,8 @@ export interface SamplePorts {
 }
 
 /**
- * `reads` and `hits` count all keys, and the other fields only sampled keys. Weighted counts are divided by the rate.
+ * The counts of a sample. `reads` and `hits` count all keys, and the other fields only sampled keys. A weighted count
+ * is divided by the sampling rate, so it estimates the count over all keys.
  */
 export class SampleCounts {
   reads = 0
@@ -67,21 +68,21 @@ export class SampleCounts {
 
 export const SLOTS_MIN = 256
 /** Hashes are compared by their upper 30 bits, which keeps them small integers. */
-const HASHES = 2 ** 30
+const HASH_SPACE_SIZE = 2 ** 30
 const RATE_STEP = 7 / 8
 /**
  * The size of the table of recent misses, which is indexed by the low bits of the hash. A write of a key in that table
  * is a fill: the application stores what it has missed.
  */
-const MISSES = 1024
+const MISS_SLOTS = 1024
 const INVALIDATIONS_MAX = 1024
 /** Limits the cost of sweeps: a sweep visits at most this many slots per sampled call since the previous sweep. */
 const SWEPT_PER_CALL = 16
 const NEARLY_FULL = 0.9
 
-/** The real cache holds the key. */
+/** Flag of a slot: the real cache holds the key. */
 const RESIDENT = 1
-/** The key was written after a miss. */
+/** Flag of a slot: the key was written after a miss. */
 const FILLED = 2
 
 export class RegionSample {
@@ -90,16 +91,16 @@ export class RegionSample {
   isLru = true
   readonly #ports: SamplePorts
   readonly #caches = new MiniatureCaches(SLOTS_MIN)
-  #threshold = HASHES
-  readonly #missed = new Int32Array(MISSES)
-  /** Misses minus twice the fills, clamped to ±MISSES. It is positive if most misses are not followed by a write. */
-  #unfilled = 0
+  #threshold = HASH_SPACE_SIZE
+  readonly #recentMisses = new Int32Array(MISS_SLOTS)
+  /** Misses minus twice the fills, clamped to ±MISS_SLOTS. It is positive if most misses lead to no write. */
+  #unfilledMissScore = 0
   /**
-   * Maps a tag's hash to the number of its last invalidation, counted since the last sweep. `stamps` holds that count
-   * at each key's write, so a higher number means that the key was invalidated.
+   * Maps a tag's hash to the number of its last invalidation, counted since the last sweep. Each slot stores the count
+   * at the time of its key's write, so a higher number here means that the key was invalidated.
    */
-  readonly #invalidated = new Map<number, number>()
-  #invalidations = 0
+  readonly #lastInvalidationByTag = new Map<number, number>()
+  #invalidationCount = 0
   #hasTags = false
   #nextExpiryMs = Number.POSITIVE_INFINITY
   #callsSinceSweep = 0
@@ -109,7 +110,7 @@ export class RegionSample {
   }
 
   get rate(): number {
-    return this.#threshold / HASHES
+    return this.#threshold / HASH_SPACE_SIZE
   }
 
   get keys(): number {
@@ -139,12 +140,12 @@ export class RegionSample {
    */
   get gains(): number[] {
     const { reads, hits, weightedHits, weightedMisses, gains } = this.counts
-    const chance = 2 / Math.sqrt(this.keys + 1)
+    const samplingErrorMax = 2 / Math.sqrt(this.keys + 1)
     return Array.from(gains, (gain) => {
       if (gain === 0) return 0
-      const [counted, weighted] = gain > 0 ? [reads - hits, weightedMisses] : [hits, weightedHits]
-      const error = Math.max(-chance, Math.min(chance, counted / weighted - 1))
-      return gain * (1 + (error * Math.abs(gain)) / weighted)
+      const [realTotal, estimatedTotal] = gain > 0 ? [reads - hits, weightedMisses] : [hits, weightedHits]
+      const error = Math.max(-samplingErrorMax, Math.min(samplingErrorMax, realTotal / estimatedTotal - 1))
+      return gain * (1 + (error * Math.abs(gain)) / estimatedTotal)
     })
   }
 
@@ -156,7 +157,7 @@ export class RegionSample {
   /** Multiplies the sampling rate. Keys that a higher rate adds enter the sample with their next hit or write. */
   scaleRate(factor: number): void {
     const caches = this.#caches
-    this.#threshold = Math.max(1, Math.min(HASHES, Math.floor(this.#threshold * factor)))
+    this.#threshold = Math.max(1, Math.min(HASH_SPACE_SIZE, Math.floor(this.#threshold * factor)))
     for (let slot = 1; slot < caches.slots; slot++)
       if (!this.includes(caches.hash(slot))) caches.dropEverywhere(slot)
   }
@@ -168,8 +169,9 @@ export class RegionSample {
     this.counts.sampledReads++
     if (entry === undefined) {
       this.counts.weightedMisses += 1 / this.rate
-      if (this.#missed[hash & (MISSES - 1)] !== hash) this.#unfilled = Math.min(MISSES, this.#unfilled + 1)
-      this.#missed[hash & (MISSES - 1)] = hash
+      if (this.#recentMisses[hash & (MISS_SLOTS - 1)] !== hash)
+        this.#unfilledMissScore = Math.min(MISS_SLOTS, this.#unfilledMissScore + 1)
+      this.#recentMisses[hash & (MISS_SLOTS - 1)] = hash
       // A resident key was not evicted, so whatever removed or hid it would have done so at any cache size.
       if (this.#hasFlag(slot, RESIDENT)) caches.dropEverywhere(slot)
       else if (slot !== NO_SLOT) this.#compare(slot, undefined, nowMs)
@@ -178,14 +180,15 @@ export class RegionSample {
     this.counts.weightedHits += 1 / this.rate
     if (slot !== NO_SLOT) this.#compare(slot, entry, nowMs)
     else if (!entry.isStale) {
-      // While the largest cache has room, it has lost nothing: the entry came with a partition or a snapshot.
+      // The largest cache evicts nothing while it has room. An unknown key was then never written here, but arrived
+      // with a copied partition or a snapshot.
       const isUnseen = this.#hasRoom(CACHES - 1)
       if (isUnseen) this.counts.unseenHits += 1 / this.rate
       for (let cache = 0; cache < CACHES; cache++)
-        if (!isUnseen || (cache < PRESENT && !this.#hasRoom(cache))) this.#gain(cache, -1)
+        if (!isUnseen || (cache < PRESENT && !this.#hasRoom(cache))) this.#addGain(cache, -1)
       slot = this.#add(hash)
       if (slot === NO_SLOT) return
-      this.#describe(slot, entry)
+      this.#storeMetadata(slot, entry)
       for (let cache = 0; cache < CACHES; cache++) this.#put(slot, cache, entry.expiryMs)
       this.#evict(slot)
     }
@@ -194,17 +197,18 @@ export class RegionSample {
   written(hash: number, entry: SampledEntry, nowMs: number): void {
     const slot = this.#find(hash, nowMs) || this.#add(hash)
     if (slot === NO_SLOT) return
-    const isFill = this.#missed[hash & (MISSES - 1)] === hash
+    const isFill = this.#recentMisses[hash & (MISS_SLOTS - 1)] === hash
     if (isFill) {
-      this.#missed[hash & (MISSES - 1)] = 0
-      this.#unfilled = Math.max(-MISSES, this.#unfilled - 2)
+      this.#recentMisses[hash & (MISS_SLOTS - 1)] = 0
+      this.#unfilledMissScore = Math.max(-MISS_SLOTS, this.#unfilledMissScore - 2)
       this.#setFlag(slot, FILLED, true)
     }
-    const freshMs = nowMs + (this.#caches.graceMs[slot] as number)
-    this.#describe(slot, entry)
-    // A cache that had a hit would not have been written, so its entry expires no later than before.
+    const freshIfAfterMs = nowMs + (this.#caches.graceMs[slot] as number)
+    this.#storeMetadata(slot, entry)
+    // After a hit the application would not have written the key, so a cache that had a hit keeps its old expiry.
     for (let cache = 0; cache < CACHES; cache++)
-      if (!isFill || this.#caches.expiryMs(slot, cache) <= freshMs) this.#put(slot, cache, entry.expiryMs)
+      if (!isFill || this.#caches.expiryMs(slot, cache) <= freshIfAfterMs)
+        this.#put(slot, cache, entry.expiryMs)
     this.#evict(slot)
   }
 
@@ -213,15 +217,15 @@ export class RegionSample {
     const caches = this.#caches
     const slot = caches.find(hash)
     for (let cache = 0; cache < CACHES; cache++) {
-      const heldMs = caches.expiryMs(slot, cache)
-      if (heldMs === 0) continue
-      if (this.isLru) caches.put(slot, cache, expiryMs ?? heldMs)
-      else caches.setExpiry(slot, cache, expiryMs ?? heldMs)
+      const oldExpiryMs = caches.expiryMs(slot, cache)
+      if (oldExpiryMs === 0) continue
+      if (this.isLru) caches.put(slot, cache, expiryMs ?? oldExpiryMs)
+      else caches.setExpiry(slot, cache, expiryMs ?? oldExpiryMs)
     }
     this.#nextExpiryMs = Math.min(this.#nextExpiryMs, expiryMs ?? Number.POSITIVE_INFINITY)
   }
 
-  /** The real cache has evicted the key, or it has expired there. Caches of other sizes decide for themselves. */
+  /** Records that the key was evicted or has expired in the real cache. The simulated caches may still hold it. */
   left(hash: number): void {
     this.#setFlag(this.#caches.find(hash), RESIDENT, false)
   }
@@ -238,8 +242,8 @@ export class RegionSample {
 
   invalidated(tagHash: number, nowMs: number): void {
     if (!this.#hasTags || tagHash === 0) return
-    this.#invalidated.set(tagHash, ++this.#invalidations)
-    if (this.#invalidations === INVALIDATIONS_MAX) this.#sweep(nowMs)
+    this.#lastInvalidationByTag.set(tagHash, ++this.#invalidationCount)
+    if (this.#invalidationCount === INVALIDATIONS_MAX) this.#sweep(nowMs)
   }
 
   /**
@@ -248,16 +252,16 @@ export class RegionSample {
    */
   #compare(slot: number, entry: SampledEntry | undefined, nowMs: number): void {
     const caches = this.#caches
-    const freshMs = entry?.isStale ? nowMs : nowMs + (caches.graceMs[slot] as number)
+    const freshIfAfterMs = entry?.isStale ? nowMs : nowMs + (caches.graceMs[slot] as number)
     let isFilled = false
     for (let cache = 0; cache < CACHES; cache++) {
       const expiryMs = caches.expiryMs(slot, cache)
-      if (expiryMs > freshMs) {
-        if (entry === undefined) this.#gain(cache, 1)
+      if (expiryMs > freshIfAfterMs) {
+        if (entry === undefined) this.#addGain(cache, 1)
         if (this.isLru) caches.put(slot, cache, expiryMs)
       } else if (entry !== undefined) {
-        this.#gain(cache, -1)
-        if (this.#unfilled > 0 && !this.#hasFlag(slot, FILLED)) continue
+        this.#addGain(cache, -1)
+        if (this.#unfilledMissScore > 0 && !this.#hasFlag(slot, FILLED)) continue
         this.#put(slot, cache, nowMs + entry.lifeMs)
         isFilled = true
       }
@@ -266,7 +270,7 @@ export class RegionSample {
   }
 
   #find(hash: number, nowMs: number): number {
-    const isDue = nowMs >= this.#nextExpiryMs || this.#invalidations > 0
+    const isDue = nowMs >= this.#nextExpiryMs || this.#invalidationCount > 0
     if (++this.#callsSinceSweep * SWEPT_PER_CALL >= this.slots && isDue) this.#sweep(nowMs)
     const slot = this.#caches.find(hash)
     if (slot === NO_SLOT || !this.#isInvalidated(slot)) return slot
@@ -285,11 +289,11 @@ export class RegionSample {
     return slot
   }
 
-  #describe(slot: number, { bytes, graceMs, tags }: SampledEntry): void {
+  #storeMetadata(slot: number, { bytes, graceMs, tags }: SampledEntry): void {
     const caches = this.#caches
     caches.setBytes(slot, bytes)
     caches.graceMs[slot] = graceMs
-    caches.stamps[slot] = this.#invalidations
+    caches.stamps[slot] = this.#invalidationCount
     for (let at = 0; at < TAGS_MAX; at++) caches.tags[slot * TAGS_MAX + at] = tags[at] as number
     this.#hasTags ||= tags[0] !== 0
     this.#setFlag(slot, RESIDENT, true)
@@ -328,9 +332,9 @@ export class RegionSample {
   /** The byte limit of a simulated cache. If no budget limits the region, its current bytes serve as its size. */
   #bytesMax({ bytes, budgetBytes, budgetEntries }: Share, cache: number): number {
     const isSmallerWithoutBudget = cache < PRESENT && budgetBytes === 0 && budgetEntries === 0
-    const present =
+    const presentBytes =
       isSmallerWithoutBudget || this.limit === 'memory' ? bytes : budgetBytes || Number.POSITIVE_INFINITY
-    return present * (SIZE_FACTORS[cache] as number) * this.rate
+    return presentBytes * (SIZE_FACTORS[cache] as number) * this.rate
   }
 
   #entriesMax({ budgetEntries }: Share, cache: number): number {
@@ -352,21 +356,21 @@ export class RegionSample {
       }
     }
     caches.stamps.fill(0)
-    this.#invalidated.clear()
-    this.#invalidations = 0
+    this.#lastInvalidationByTag.clear()
+    this.#invalidationCount = 0
     this.#nextExpiryMs = nextMs
     this.#callsSinceSweep = 0
   }
 
   #isInvalidated(slot: number): boolean {
-    if (this.#invalidations === 0) return false
+    if (this.#invalidationCount === 0) return false
     const { tags, stamps } = this.#caches
     for (let at = slot * TAGS_MAX; at < (slot + 1) * TAGS_MAX && tags[at] !== 0; at++)
-      if ((this.#invalidated.get(tags[at] as number) ?? 0) > (stamps[slot] as number)) return true
+      if ((this.#lastInvalidationByTag.get(tags[at] as number) ?? 0) > (stamps[slot] as number)) return true
     return false
   }
 
-  #gain(cache: number, hits: number): void {
+  #addGain(cache: number, hits: number): void {
     this.counts.gains[cache] = (this.counts.gains[cache] as number) + hits / this.rate
   }
 

@@ -1,7 +1,7 @@
 /**
- * Locks, pending write-behind records and the cursors of other sites are stored as entries of hidden regions. Each
- * region of the topology has one hidden region of each kind. Their entries are logged, copied and compared like any
- * others, but ordinary operations cannot reach them, and they are never evicted.
+ * Some internal state must be replicated like cache entries: locks, pending write-behind records, and the cursors that
+ * say how far the changes of other sites were imported. It is therefore stored in hidden regions, one of each kind for
+ * every user region. Ordinary operations cannot reach their entries, which are never evicted.
  *
  * Locks are not restored from snapshots, because they may have changed hands since the snapshot was written.
  */
@@ -11,33 +11,33 @@
  * and the marker records that this wait is over.
  */
 export const LOCK_MARKERS_REGION: number = 2 ** 30
-const FIRST_OF_LOCKS = LOCK_MARKERS_REGION + 1
-const FIRST_OF_CURSORS = LOCK_MARKERS_REGION + 2 ** 28
-const FIRST_OF_PENDING = LOCK_MARKERS_REGION + 2 ** 29
+const FIRST_LOCK_REGION = LOCK_MARKERS_REGION + 1
+const FIRST_CURSOR_REGION = LOCK_MARKERS_REGION + 2 ** 28
+const FIRST_PENDING_REGION = LOCK_MARKERS_REGION + 2 ** 29
 
 /** The hidden region with the locks of a region. It requires the cluster feature `locks`. */
 export function lockRegionOf(regionId: number): number {
-  return FIRST_OF_LOCKS + regionId
+  return FIRST_LOCK_REGION + regionId
 }
 
 /** The hidden region with the pending records of a region. It requires the cluster feature `stores`. */
 export function pendingRegionOf(regionId: number): number {
-  return FIRST_OF_PENDING + regionId
+  return FIRST_PENDING_REGION + regionId
 }
 
 /** The hidden region with the cursors of a region's other sites. It requires the cluster feature `sites`. */
 export function cursorRegionOf(regionId: number): number {
-  return FIRST_OF_CURSORS + regionId
+  return FIRST_CURSOR_REGION + regionId
 }
 
 export function isCursorRegion(regionId: number): boolean {
-  return regionId >= FIRST_OF_CURSORS && regionId < FIRST_OF_PENDING
+  return regionId >= FIRST_CURSOR_REGION && regionId < FIRST_PENDING_REGION
 }
 
-/** The region whose locks, pending records or cursors are in the hidden one. */
+/** The id of the user region to which a hidden region belongs. */
 export function ownerOf(hiddenRegionId: number): number {
-  if (isCursorRegion(hiddenRegionId)) return hiddenRegionId - FIRST_OF_CURSORS
-  return hiddenRegionId - (isLockRegion(hiddenRegionId) ? FIRST_OF_LOCKS : FIRST_OF_PENDING)
+  if (isCursorRegion(hiddenRegionId)) return hiddenRegionId - FIRST_CURSOR_REGION
+  return hiddenRegionId - (isLockRegion(hiddenRegionId) ? FIRST_LOCK_REGION : FIRST_PENDING_REGION)
 }
 
 export function isHiddenRegion(regionId: number): boolean {
@@ -45,5 +45,5 @@ export function isHiddenRegion(regionId: number): boolean {
 }
 
 export function isLockRegion(regionId: number): boolean {
-  return regionId >= FIRST_OF_LOCKS && regionId < FIRST_OF_CURSORS
+  return regionId >= FIRST_LOCK_REGION && regionId < FIRST_CURSOR_REGION
 }

@@ -18,7 +18,7 @@ interface KeyOfRegion {
   readonly keyEnd: number
 }
 
-/** The record of a key, or NO_ENTRY. */
+/** Finds the pending record of a key, or returns NO_ENTRY. The key's bytes are in `body`. */
 export function findRecord(
   engine: Engine,
   partition: number,

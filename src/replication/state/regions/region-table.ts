@@ -1,7 +1,7 @@
 /**
- * The regions of the topology as this node uses them: their settings, the partition of a key, and this node's share of
- * a region's size. The size of a region limits one copy in the whole cluster, so each node enforces the share of the
- * partitions of which it is primary.
+ * Looks up the regions of the topology: their settings, the partition of a key, and this node's share of each region's
+ * size. A region's size limits its data in the whole cluster, without counting followers. So each node enforces a share
+ * in proportion to the partitions of which it is primary.
  *
  * Region ids are not reused. An id below `nextRegionId` that is in no record belongs to a dropped region. It may still
  * occur in logs and copies, until the primaries have removed its entries through the log.
@@ -28,9 +28,9 @@ export class RegionTable {
   /** This node's share of each region's `maxPendingBytes`, indexed by region id. */
   #pendingBytesMax: number[] = []
   #nextRegionId = 0
-  #adopted: readonly RegionRecord[] | undefined
+  #adoptedRegions: readonly RegionRecord[] | undefined
   ids: readonly number[] = []
-  /** Whether any region is coherent. */
+  /** Whether any region is coherent, which means that its near caches never return outdated values. */
   hasCoherent = false
 
   constructor(engine: Engine) {
@@ -38,8 +38,8 @@ export class RegionTable {
   }
 
   adopt(topology: Topology): void {
-    if (topology.regions === this.#adopted) return
-    this.#adopted = topology.regions
+    if (topology.regions === this.#adoptedRegions) return
+    this.#adoptedRegions = topology.regions
     this.#regions = []
     this.#groups = []
     this.#budgetBytes = []
@@ -101,7 +101,9 @@ export class RegionTable {
       .filter((regionId) => this.#isDropped(regionId) && engine.regionStats(regionId).entries > 0)
   }
 
-  /** Locks and pending records are dropped with their region. */
+  /**
+   * Whether the region was dropped. A hidden region, such as that of locks, is dropped with the region it belongs to.
+   */
   #isDropped(regionId: number): boolean {
     if (regionId === LOCK_MARKERS_REGION) return false
     return this.#regions[isHiddenRegion(regionId) ? ownerOf(regionId) : regionId] === undefined
@@ -128,7 +130,7 @@ export class RegionTable {
 /** The share of the group's partitions that these replicas lead. */
 function shareOf({ firstPartition, partitionCount }: GroupRecord, primaries: readonly Replica[]): number {
   const end = firstPartition + partitionCount
-  let own = 0
-  for (const { partition } of primaries) if (partition >= firstPartition && partition < end) own++
-  return own / partitionCount
+  let primaryCount = 0
+  for (const { partition } of primaries) if (partition >= firstPartition && partition < end) primaryCount++
+  return primaryCount / partitionCount
 }

@@ -1,6 +1,7 @@
 /**
- * Entries that are reserved for some roles (docs/reference/security.md). To other callers there is no such entry: they
- * find nothing, and delete nothing. But they can't write the key, because that would replace it.
+ * Access control can reserve an entry for certain user roles (docs/reference/security.md). Callers without such a role
+ * see no entry: their reads miss, and their deletes do nothing. Their writes to the key are refused, because a write
+ * would replace the reserved entry.
  */
 
 import { type Engine, type EntryIndex, Freshness, NO_ENTRY } from '../../../engine/engine.ts'
@@ -27,11 +28,11 @@ export function reservedForOthers(what: string): CacheError {
   )
 }
 
-/** The limit of remembered removals. It equals the limit of records in the backlog. */
+/** The limit of remembered removals. It equals the number of recent log records that a node can hold. */
 const REMOVALS_MAX = 262_144
 const ROLE_BYTES_MAX = 16 * 1024 * 1024
 /** Tags that reserve an entry for a role that nobody can have, because its name is not valid UTF-8. */
-const NOBODY = Uint8Array.of(2, ROLE_TAG, ROLE_TAG)
+const NO_ACCESS_TAGS = Uint8Array.of(2, ROLE_TAG, ROLE_TAG)
 
 /**
  * Remembers the roles of reserved entries that a log record removed or gave a new expiry. Such a record contains the
@@ -42,36 +43,39 @@ const NOBODY = Uint8Array.of(2, ROLE_TAG, ROLE_TAG)
  * callers who may use every entry.
  */
 export class ReservedRemovals {
-  readonly #roles = new Map<string, Uint8Array>()
-  /** The removals whose roles were forgotten. They are older than all removals in `#roles`. */
-  readonly #forgotten = new Set<string>()
+  readonly #rolesByRemoval = new Map<string, Uint8Array>()
+  /** The removals whose roles were forgotten. They are older than all removals in `#rolesByRemoval`. */
+  readonly #forgottenRemovals = new Set<string>()
   #roleBytes = 0
 
   get isEmpty(): boolean {
-    return this.#roles.size === 0
+    return this.#rolesByRemoval.size === 0
   }
 
   /** @param tags the entry's encoded tags, which begin with its roles */
   note(partition: number, sequence: number, hash: number, tags: Uint8Array): void {
-    const name = nameOf(partition, sequence, hash)
+    const removalId = removalIdOf(partition, sequence, hash)
     const roles = rolesOf(tags)
-    this.#roleBytes += roles.length - (this.#roles.get(name)?.length ?? 0)
-    this.#roles.set(name, roles)
-    while (this.#roleBytes > ROLE_BYTES_MAX || this.#roles.size > REMOVALS_MAX) {
-      const [[oldest, { length }] = [name, roles]] = this.#roles
-      this.#roles.delete(oldest)
+    this.#roleBytes += roles.length - (this.#rolesByRemoval.get(removalId)?.length ?? 0)
+    this.#rolesByRemoval.set(removalId, roles)
+    while (this.#roleBytes > ROLE_BYTES_MAX || this.#rolesByRemoval.size > REMOVALS_MAX) {
+      const [[oldest, { length }] = [removalId, roles]] = this.#rolesByRemoval
+      this.#rolesByRemoval.delete(oldest)
       this.#roleBytes -= length
-      this.#forgotten.add(oldest)
+      this.#forgottenRemovals.add(oldest)
     }
-    if (this.#roles.size + this.#forgotten.size <= REMOVALS_MAX) return
-    const [oldest = name] = this.#forgotten
-    this.#forgotten.delete(oldest)
+    if (this.#rolesByRemoval.size + this.#forgottenRemovals.size <= REMOVALS_MAX) return
+    const [oldest = removalId] = this.#forgottenRemovals
+    this.#forgottenRemovals.delete(oldest)
   }
 
   /** The role tags of the entry that the record removed; undefined if the entry was not reserved. */
   tagsOf(partition: number, sequence: number, hash: number): Uint8Array | undefined {
-    const name = nameOf(partition, sequence, hash)
-    return this.#roles.get(name) ?? (this.#forgotten.has(name) ? NOBODY : undefined)
+    const removalId = removalIdOf(partition, sequence, hash)
+    return (
+      this.#rolesByRemoval.get(removalId) ??
+      (this.#forgottenRemovals.has(removalId) ? NO_ACCESS_TAGS : undefined)
+    )
   }
 }
 
@@ -83,6 +87,6 @@ function rolesOf(tags: Uint8Array): Uint8Array {
   return tags.slice(0, end)
 }
 
-function nameOf(partition: number, sequence: number, hash: number): string {
+function removalIdOf(partition: number, sequence: number, hash: number): string {
   return `${partition} ${sequence} ${hash}`
 }

@@ -1,7 +1,7 @@
 /**
- * Keeps the newest log records of this node over all partitions, in the order in which it ordered or applied them.
- * Peers read them through cursors, so no record is queued per peer, and a replica that was disconnected catches up from
- * here. Followers keep records too, so that each can supply the others when it becomes primary.
+ * A buffer of this node's newest log records, of all partitions, in the order in which they were appended. Each peer's
+ * sender has a cursor into the buffer, so no record is queued per peer, and a replica that was disconnected can catch
+ * up from here. Followers buffer records too, because any follower may become primary and have to send them.
  *
  * The effects (the encoded results of writes) are stored in a ring of bytes. Typed arrays hold each record's place in
  * the ring, its partition, its sequence and the partition's next record. Records are numbered from 0.
@@ -32,14 +32,15 @@ export class Backlog {
   readonly bytesMax: number
   readonly #recordsMax: number
   readonly #onDropped: (record: number) => void
-  readonly #onBytes: (delta: number) => void
+  readonly #onMemoryChange: (delta: number) => void
   /** The chunks of the ring. A record never spans chunks; a record above CHUNK_BYTES gets a chunk of its own. */
   readonly #chunks: (Uint8Array | undefined)[] = []
-  readonly #spare: Uint8Array[] = []
-  #chunkBase = 0
-  #chunkUsed = CHUNK_BYTES
+  readonly #spareChunks: Uint8Array[] = []
+  #firstChunkNumber = 0
+  #newestChunkUsedBytes = CHUNK_BYTES
+  /** The arrays below are columns with one slot per record. A record's slot is `record & #mask`. */
   #mask = 1023
-  #chunk: Float64Array = new Float64Array(1024)
+  #chunkNumber: Float64Array = new Float64Array(1024)
   #offset: Uint32Array = new Uint32Array(1024)
   #length: Uint32Array = new Uint32Array(1024)
   #partition: Int32Array = new Int32Array(1024)
@@ -48,30 +49,30 @@ export class Backlog {
   #next: Float64Array = new Float64Array(1024)
   readonly #pinned = new Map<number, Pinned>()
   #heldBytes = 0
-  /** The oldest record kept. */
+  /** The number of the oldest record that is still held. */
   first = 0
   /** Number of the next record. */
   end = 0
 
   /**
    * @param onDropped called for each record before it is overwritten, while it can still be read
-   * @param onBytes called with each change of the memory held
+   * @param onMemoryChange called with each change of the memory held
    */
   constructor(
     bytesMax: number,
     onDropped: (record: number) => void,
-    onBytes: (delta: number) => void,
+    onMemoryChange: (delta: number) => void,
     recordsMax = 262_144,
   ) {
     this.bytesMax = bytesMax
     this.#onDropped = onDropped
-    this.#onBytes = onBytes
+    this.#onMemoryChange = onMemoryChange
     this.#recordsMax = recordsMax
   }
 
   /** Bytes of the ring and of its spare chunks, for tests. */
   get allocatedBytes(): number {
-    return [...this.#chunks, ...this.#spare].reduce((sum, chunk) => sum + (chunk?.length ?? 0), 0)
+    return [...this.#chunks, ...this.#spareChunks].reduce((sum, chunk) => sum + (chunk?.length ?? 0), 0)
   }
 
   /** Bytes of kept effects and pinned values. */
@@ -96,11 +97,12 @@ export class Backlog {
     if (previous >= this.first && this.next(previous) !== NO_RECORD)
       throw brokenInvariant('a record of the backlog got a second successor', partition)
     const bytes = effectBytes + (pinned?.byteLength ?? 0)
-    while (this.first < this.end && (this.#heldBytes + bytes > this.bytesMax || this.#full())) this.#drop()
+    while (this.first < this.end && (this.#heldBytes + bytes > this.bytesMax || this.#isAtRecordLimit()))
+      this.#dropOldest()
     if (this.end - this.first > this.#mask) this.#growColumns()
     const record = this.end++
     const slot = record & this.#mask
-    const target = this.#place(effectBytes, slot)
+    const target = this.#reserveSpace(effectBytes, slot)
     copyBytes(effect, start, start + effectBytes, target, this.#offset[slot] as number)
     this.#length[slot] = effectBytes
     this.#partition[slot] = partition
@@ -139,7 +141,7 @@ export class Backlog {
    */
   patchStage(record: number, stageId: number): void {
     const slot = record & this.#mask
-    const chunk = this.#chunks[(this.#chunk[slot] as number) - this.#chunkBase]
+    const chunk = this.#chunks[(this.#chunkNumber[slot] as number) - this.#firstChunkNumber]
     if (chunk === undefined) return
     const at = (this.#offset[slot] as number) + (this.#length[slot] as number) - 4
     for (let i = 0; i < 4; i++) chunk[at + i] = stageId >>> (8 * i)
@@ -149,7 +151,7 @@ export class Backlog {
   copyEffect(record: number, w: ByteWriter): void {
     const slot = record & this.#mask
     const start = this.#offset[slot] as number
-    const chunk = this.#chunks[(this.#chunk[slot] as number) - this.#chunkBase]
+    const chunk = this.#chunks[(this.#chunkNumber[slot] as number) - this.#firstChunkNumber]
     if (chunk !== undefined) w.raw(chunk, start, start + (this.#length[slot] as number))
   }
 
@@ -167,24 +169,24 @@ export class Backlog {
 
   /** Releases all memory. */
   close(): void {
-    while (this.first < this.end) this.#drop()
-    this.#onBytes(-CHUNK_BYTES * this.#spare.length)
-    this.#spare.length = 0
-    for (const chunk of this.#chunks) if (chunk !== undefined) this.#onBytes(-chunk.length)
+    while (this.first < this.end) this.#dropOldest()
+    this.#onMemoryChange(-CHUNK_BYTES * this.#spareChunks.length)
+    this.#spareChunks.length = 0
+    for (const chunk of this.#chunks) if (chunk !== undefined) this.#onMemoryChange(-chunk.length)
     this.#chunks.length = 0
-    this.#chunkUsed = CHUNK_BYTES
+    this.#newestChunkUsedBytes = CHUNK_BYTES
   }
 
   /** The cast is safe, because a chunk is freed only after all its records were dropped. */
   #chunkOf(slot: number): Uint8Array {
-    return this.#chunks[(this.#chunk[slot] as number) - this.#chunkBase] as Uint8Array
+    return this.#chunks[(this.#chunkNumber[slot] as number) - this.#firstChunkNumber] as Uint8Array
   }
 
-  #full(): boolean {
+  #isAtRecordLimit(): boolean {
     return this.end - this.first >= this.#recordsMax
   }
 
-  #drop(): void {
+  #dropOldest(): void {
     const record = this.first
     const slot = record & this.#mask
     this.#onDropped(record)
@@ -199,37 +201,41 @@ export class Backlog {
     if (this.first === this.end && this.#heldBytes !== 0)
       throw brokenInvariant(`an empty backlog counts ${this.#heldBytes} bytes`)
     // Chunks before that of the oldest record are free.
-    const oldest =
-      this.first < this.end ? (this.#chunk[this.first & this.#mask] as number) : this.#newestChunk()
-    while (this.#chunkBase < oldest) {
+    const oldestChunk =
+      this.first < this.end ? (this.#chunkNumber[this.first & this.#mask] as number) : this.#newestChunk()
+    while (this.#firstChunkNumber < oldestChunk) {
       const chunk = this.#chunks.shift()
-      this.#chunkBase++
+      this.#firstChunkNumber++
       if (chunk === undefined) continue
-      if (chunk.length === CHUNK_BYTES && this.#spare.length < 4) this.#spare.push(chunk)
-      else this.#onBytes(-chunk.length)
+      if (chunk.length === CHUNK_BYTES && this.#spareChunks.length < 4) this.#spareChunks.push(chunk)
+      else this.#onMemoryChange(-chunk.length)
     }
   }
 
   #newestChunk(): number {
-    return this.#chunkBase + this.#chunks.length - 1
+    return this.#firstChunkNumber + this.#chunks.length - 1
   }
 
   /** Finds room for `bytes`, stores chunk and offset in the slot's columns, and returns the chunk. */
-  #place(bytes: number, slot: number): Uint8Array {
-    if (this.#chunks.length === 0 || this.#chunkUsed + bytes > (this.#chunks.at(-1)?.length ?? 0)) {
+  #reserveSpace(bytes: number, slot: number): Uint8Array {
+    if (
+      this.#chunks.length === 0 ||
+      this.#newestChunkUsedBytes + bytes > (this.#chunks.at(-1)?.length ?? 0)
+    ) {
       const chunk =
-        (bytes <= CHUNK_BYTES ? this.#spare.pop() : undefined) ?? this.#allocate(Math.max(bytes, CHUNK_BYTES))
+        (bytes <= CHUNK_BYTES ? this.#spareChunks.pop() : undefined) ??
+        this.#allocate(Math.max(bytes, CHUNK_BYTES))
       this.#chunks.push(chunk)
-      this.#chunkUsed = 0
+      this.#newestChunkUsedBytes = 0
     }
-    this.#chunk[slot] = this.#newestChunk()
-    this.#offset[slot] = this.#chunkUsed
-    this.#chunkUsed += bytes
+    this.#chunkNumber[slot] = this.#newestChunk()
+    this.#offset[slot] = this.#newestChunkUsedBytes
+    this.#newestChunkUsedBytes += bytes
     return this.#chunks.at(-1) as Uint8Array
   }
 
   #allocate(bytes: number): Uint8Array {
-    this.#onBytes(bytes)
+    this.#onMemoryChange(bytes)
     return new Uint8Array(bytes)
   }
 
@@ -246,7 +252,7 @@ export class Backlog {
     for (let record = this.first; record < this.end; record++) {
       const from = record & oldMask
       const to = record & (slots - 1)
-      chunk[to] = this.#chunk[from] as number
+      chunk[to] = this.#chunkNumber[from] as number
       offset[to] = this.#offset[from] as number
       length[to] = this.#length[from] as number
       partition[to] = this.#partition[from] as number
@@ -255,7 +261,7 @@ export class Backlog {
       next[to] = this.#next[from] as number
     }
     this.#mask = slots - 1
-    this.#chunk = chunk
+    this.#chunkNumber = chunk
     this.#offset = offset
     this.#length = length
     this.#partition = partition

@@ -1,4 +1,7 @@
-/** Digests of a partition's entries: 64 buckets of the hash space, 64 bits each. Equal entries give equal digests. */
+/**
+ * Compares the digests of replicas. A digest summarizes a partition's entries in 64 buckets of key hashes, with 64 bits
+ * per bucket. If replicas disagree, each replica's content counts as its vote, and the majority is taken to be right.
+ */
 
 /** Buckets that differ, as a bit mask in two words. */
 export function differing(a: Uint32Array, b: Uint32Array): { low: number; high: number } {
@@ -12,7 +15,7 @@ export function differing(a: Uint32Array, b: Uint32Array): { low: number; high: 
   return { low: low >>> 0, high: high >>> 0 }
 }
 
-/** Combines all buckets of a digest. */
+/** Combines all buckets of a digest into one 64-bit value, in two words. */
 export function foldDigest(digest: Uint32Array): { low: number; high: number } {
   let low = 0
   let high = 0
@@ -27,9 +30,9 @@ export function foldDigest(digest: Uint32Array): { low: number; high: number } {
  * The voters whose vote is not the most frequent. In a tie the earliest vote wins, so the primary's must come first.
  */
 export function outvoted<Voter>(votes: ReadonlyMap<Voter, string>): Voter[] {
-  const all = [...votes.values()]
-  const count = (vote: string): number => all.filter((one) => one === vote).length
-  const winner = all.reduce((best, vote) => (count(vote) > count(best) ? vote : best))
+  const allVotes = [...votes.values()]
+  const count = (vote: string): number => allVotes.filter((other) => other === vote).length
+  const winner = allVotes.reduce((best, vote) => (count(vote) > count(best) ? vote : best))
   return [...votes].flatMap(([voter, vote]) => (vote === winner ? [] : [voter]))
 }
 

@@ -7,9 +7,10 @@ import type { OperationTable } from '../clients/operation-table.ts'
 import type { Replica } from './replica.ts'
 
 /**
- * Discards the earlier outcomes, once per sync attempt. Call it before each frame or log record that follows
- * SYNC_BEGIN. At SYNC_BEGIN itself it would be too early, because the partition may still start over with this copy.
- * After the first record it would be too late, because that record's outcome would be discarded too.
+ * Discards the learner's old outcomes, once per attempt to copy the partition. Call it before each frame or log record
+ * that follows SYNC_BEGIN, the attempt's first frame. SYNC_BEGIN itself is too early: if the primary dies then, the
+ * partition may be recovered from the learner's old data. After the first record is too late, because that record's
+ * outcome would be discarded too.
  */
 export function forgetEarlierIds({ state, partition }: Replica, operations: OperationTable): void {
   if (state.kind !== 'learner' || !state.learner.hasEarlierIds) return

@@ -1,6 +1,7 @@
 /**
  * The state of a learner, a replica that is being copied from its primary (docs/internals/replication.md, "Learners").
- * Data that it had before is *unverified* until it has been compared with the primary's.
+ * The copying is a *session* of one or more *attempts*, each of which sends ranges of key hashes. The learner's old
+ * data is *unverified* until it has been compared with the primary's. A learner is in one of these phases:
  *
  * - `waiting`: it has unverified data or none, and no log position.
  * - `syncing`: it follows the log from the beginning of the session. Unverified data is still to be confirmed or
@@ -20,14 +21,14 @@ export type LearnerPhase =
   | {
       readonly kind: 'syncing'
       readonly attempt: number
-      /** Known once all ranges have arrived. */
+      /** The log position and content that the learner must reach. Undefined until all ranges have arrived. */
       readonly end: SyncEnd | undefined
     }
   | { readonly kind: 'interrupted' }
   | { readonly kind: 'caught-up'; readonly attempt: number }
 
 export class LearnerState {
-  /** Epoch of the commit that added the learner. It names the session (R39). */
+  /** The id of the session: the epoch of the topology that added the learner (R39). */
   readonly session: number
   phase: LearnerPhase = { kind: 'waiting' }
   /**
@@ -38,8 +39,8 @@ export class LearnerState {
   /** Whether the learner still stores outcomes of operation ids from before this attempt (earlier-ids.ts). */
   hasEarlierIds = false
   /** The hash buckets whose digests differed when the attempt began, as a bit mask in two words. */
-  #low = 0
-  #high = 0
+  #differingLow = 0
+  #differingHigh = 0
   /** All hashes below this value are verified, also in the buckets that differed. */
   #verifiedBelowHash = 0
   /**
@@ -48,11 +49,11 @@ export class LearnerState {
   #beginEpoch = 0
   #beginSequence = 0
   /** True only in tests that break R45: all data then counts as verified. */
-  readonly #vouchesForAll: boolean
+  readonly #trustsUnverifiedData: boolean
 
-  constructor(session: number, vouchesForAll = false) {
+  constructor(session: number, trustsUnverifiedData = false) {
     this.session = session
-    this.#vouchesForAll = vouchesForAll
+    this.#trustsUnverifiedData = trustsUnverifiedData
   }
 
   get isCaughtUp(): boolean {
@@ -60,11 +61,14 @@ export class LearnerState {
   }
 
   /**
-   * Whether the learner holds exactly the entries of its log position. Until it is caught up, it may lack operation
-   * ids.
+   * Whether the learner holds exactly the entries of its log position. This can be true before it is caught up, while
+   * it still lacks the stored results for retried writes.
    */
   get hasAllEntries(): boolean {
-    return this.isCaughtUp || (this.phase.kind !== 'waiting' && this.#low === 0 && this.#high === 0)
+    return (
+      this.isCaughtUp ||
+      (this.phase.kind !== 'waiting' && this.#differingLow === 0 && this.#differingHigh === 0)
+    )
   }
 
   /**
@@ -76,23 +80,25 @@ export class LearnerState {
     this.phase = { kind: 'syncing', attempt, end: undefined }
     this.#beginEpoch = partitionEpoch
     this.#beginSequence = lastSequence
-    this.#low = low
-    this.#high = high
+    this.#differingLow = low
+    this.#differingHigh = high
     this.#verifiedBelowHash = 0
   }
 
-  /** The range up to `toHash` was replaced. Ranges ascend and skip only what is verified. */
+  /** Marks all hashes up to `toHash` as verified. That is safe because ranges ascend and skip only verified buckets. */
   covered(toHash: number): void {
     if (toHash >= this.#verifiedBelowHash) this.#verifiedBelowHash = toHash + 1
   }
 
-  /** Whether an entry with this hash and version is that of the primary, as far as the log was applied. */
+  /**
+   * Whether an entry with this hash and version is known to equal the primary's entry at the learner's log position.
+   */
   vouchesFor(hash: number, versionEpoch: number, versionSequence: number): boolean {
-    if (this.isCaughtUp || this.#vouchesForAll) return true
+    if (this.isCaughtUp || this.#trustsUnverifiedData) return true
     if (this.phase.kind === 'waiting') return false
     if (versionEpoch >= this.#beginEpoch && versionSequence > this.#beginSequence) return true
     const bucket = hash >>> 26
-    const word = bucket < 32 ? this.#low : this.#high
+    const word = bucket < 32 ? this.#differingLow : this.#differingHigh
     return ((word >>> (bucket & 31)) & 1) === 0 || hash < this.#verifiedBelowHash
   }
 
@@ -104,12 +110,12 @@ export class LearnerState {
   /** Ends an attempt whose result differs from the primary's data. All earlier data counts as unverified again. */
   refute(): void {
     this.interrupt()
-    this.#low = -1
-    this.#high = -1
+    this.#differingLow = -1
+    this.#differingHigh = -1
     this.#verifiedBelowHash = 0
   }
 
-  /** All ranges were sent. The log must still be applied up to the end. */
+  /** Records that all ranges have arrived. The learner must still apply the log up to the position in `end`. */
   end(end: SyncEnd): void {
     if (this.phase.kind === 'syncing') this.phase = { ...this.phase, end }
   }

@@ -17,13 +17,13 @@ export interface ReplicationCounters {
   lagging: number
   /** Logs that contradicted each other. Always 0 without a bug. */
   diverged: number
-  /** Writes that this node had applied and the cluster continued without. None was acknowledged by a quorum. */
+  /** Writes that this node applied, but that a failover discarded. No quorum had acknowledged them. */
   rolledBackWrites: number
   /** Replicas that differed from the others. Always 0 without a bug. */
   repairs: number
 }
 
-/** Replicas of a partition held different content at the same position of its log. */
+/** A finding that replicas of a partition held different content at the same log position. */
 export interface Difference {
   readonly partition: number
   /** The nodes whose content differs from that of the majority, or all nodes if there is no majority. */
@@ -36,25 +36,25 @@ export interface Difference {
 
 export class ReplicaFaults {
   readonly counters: ReplicationCounters = { lagging: 0, diverged: 0, rolledBackWrites: 0, repairs: 0 }
-  readonly #log: Log
+  readonly #logger: Log
   readonly #topology: AdoptedTopology
   readonly #restartSync: (learner: FollowerProgress, why: string) => void
-  readonly #differed: ((difference: Difference) => void) | undefined
+  readonly #onDifference: ((difference: Difference) => void) | undefined
 
   /** @param restartSync called for a learner that cannot catch up from the log */
   constructor(
-    log: Log,
+    logger: Log,
     topology: AdoptedTopology,
     restartSync: (learner: FollowerProgress, why: string) => void,
-    differed?: (difference: Difference) => void,
+    onDifference?: (difference: Difference) => void,
   ) {
-    this.#differed = differed
-    this.#log = log
+    this.#onDifference = onDifference
+    this.#logger = logger
     this.#topology = topology
     this.#restartSync = restartSync
   }
 
-  /** The follower cannot catch up from the backlog. */
+  /** Handles a follower that cannot catch up from the log: a learner is copied again, and a member is excluded. */
   lags(replica: Replica, follower: FollowerProgress, why: string): void {
     if (follower.session > 0) {
       this.#restartSync(follower, why)
@@ -62,7 +62,7 @@ export class ReplicaFaults {
     }
     follower.state = 'needs-sync'
     this.counters.lagging++
-    this.#log.warn('a replica lags and is left out until it is brought up again', {
+    this.#logger.warn('a replica lags and is left out until it is brought up again', {
       peer: this.#topology.nodeId(follower.node),
       partition: replica.partition,
       why,
@@ -70,8 +70,8 @@ export class ReplicaFaults {
   }
 
   /**
-   * The follower's memory is full. An in-sync set of two waits until there is room, and a larger set continues without
-   * the follower.
+   * Handles a follower whose memory is full. An in-sync set of two waits until there is room, and a larger set
+   * continues without the follower.
    */
   isFull(replica: Replica, follower: FollowerProgress): void {
     if (follower.session > 0 || replica.members.length > 1) this.lags(replica, follower, 'its memory is full')
@@ -79,37 +79,40 @@ export class ReplicaFaults {
 
   contradicts(replica: Replica, what: string): void {
     this.counters.diverged++
-    // The peer may send false data. If it is a node of this cluster, this is a bug.
-    this.#log.warn('replicas of a partition contradict each other: please report it', {
+    // This is only a warning, because the cause may be a peer that sends false data rather than a bug.
+    this.#logger.warn('replicas of a partition contradict each other: please report it', {
       partition: replica.partition,
       what,
     })
   }
 
-  /** Reports replicas with different content. @param kept if there is no majority, the node whose entries stay */
+  /** Reports replicas with different content. @param keptNode if there is no majority, the node whose entries stay */
   differs(
     { partition }: Replica,
     nodes: readonly NodeIndex[],
     foundBy: Difference['foundBy'],
-    kept?: NodeIndex,
+    keptNode?: NodeIndex,
   ): Difference {
     this.counters.repairs += nodes.length
     const nodeIds = nodes.map((node) => this.#topology.nodeId(node) ?? '')
-    const keptNodeId = kept === undefined ? undefined : this.#topology.nodeId(kept)
-    this.#log.error('a replica holds something else than its primary: please report it', {
+    const keptNodeId = keptNode === undefined ? undefined : this.#topology.nodeId(keptNode)
+    this.#logger.error('a replica holds something else than its primary: please report it', {
       partition,
       peer: nodeIds.join(', '),
       foundBy,
       ...(keptNodeId && { why: `no majority shows which is right; the entries of ${keptNodeId} are kept` }),
     })
     const difference = { partition, nodeIds, foundBy, keptNodeId }
-    this.#differed?.(difference)
+    this.#onDifference?.(difference)
     return difference
   }
 
-  /** Writes applied here are not in the log with which the cluster continued. */
+  /** Reports that writes which this node had applied are discarded, because the new primary's log lacks them. */
   rolledBack(replica: Replica, writes: number): void {
     this.counters.rolledBackWrites += writes
-    this.#log.warn('discarding writes that never reached a quorum', { partition: replica.partition, writes })
+    this.#logger.warn('discarding writes that never reached a quorum', {
+      partition: replica.partition,
+      writes,
+    })
   }
 }

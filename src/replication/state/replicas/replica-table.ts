@@ -1,8 +1,7 @@
 /**
- * The replicas of this node by partition, and those it leads: as primary, or while it takes over.
- *
- * The lists of led replicas follow the roles. Many partitions can change role in one event-loop turn, so the lists are
- * rebuilt once at its end. Adopting a topology rebuilds them at once.
+ * Holds this node's replicas, indexed by partition. It also lists the replicas that the node *leads*: those that are
+ * primary or are taking over. Many partitions can change role in one event-loop turn, so the lists are rebuilt once at
+ * the end of the turn. Adopting a topology rebuilds them at once.
  */
 
 import type { CacheError } from '../../../kernel/errors.ts'
@@ -15,8 +14,8 @@ export class ReplicaTable implements ReplicaObserver {
   /** Provides the timestamp for the log frames that this node sends. */
   readonly time: LedTime
   /**
-   * Learners whose clocks may be behind, because only SYNC_BEGIN has set them. In that frame, older releases send the
-   * time of the last record instead of the present time.
+   * Learners whose partition clocks may be behind, because only the first frame of their sync (SYNC_BEGIN) has set
+   * them. In that frame, older releases send the time of the last record instead of the present time.
    */
   readonly lateClocks: Set<Replica> = new Set()
   readonly #regions: RegionTable
@@ -24,9 +23,9 @@ export class ReplicaTable implements ReplicaObserver {
   readonly #replicas: (Replica | undefined)[] = []
   #primaries: Replica[] = []
   #led: Replica[] = []
-  readonly #ahead = new Set<Replica>()
-  #standings = 0
-  #isDue = false
+  readonly #possiblyAhead = new Set<Replica>()
+  #stateVersion = 0
+  #isRebuildDue = false
   #closed = false
 
   constructor(regions: RegionTable, time: LedTime, scheduler: Scheduler) {
@@ -40,10 +39,10 @@ export class ReplicaTable implements ReplicaObserver {
   }
 
   set(partition: number, replica: Replica | undefined): void {
-    const before = this.#replicas[partition]
-    if (before !== undefined && before !== replica) {
-      this.lateClocks.delete(before)
-      this.#ahead.delete(before)
+    const previous = this.#replicas[partition]
+    if (previous !== undefined && previous !== replica) {
+      this.lateClocks.delete(previous)
+      this.#possiblyAhead.delete(previous)
     }
     this.#replicas[partition] = replica
     if (replica === undefined) return
@@ -51,27 +50,25 @@ export class ReplicaTable implements ReplicaObserver {
     this.mayBeAhead(replica)
   }
 
-  /**
-   * A change counter for caches of replica state. It rises whenever a role, an epoch or a `standing` may have changed.
-   */
+  /** Rises whenever a replica's role, epoch or `groupingKey` may have changed, so that callers can cache that state. */
   get standings(): number {
-    return this.#standings
+    return this.#stateVersion
   }
 
   standingChanged(): void {
-    this.#standings++
+    this.#stateVersion++
   }
 
   mayBeAhead(replica: Replica): void {
-    this.#ahead.add(replica)
+    this.#possiblyAhead.add(replica)
   }
 
   /** The primaries with records that a member of their in-sync set may lack. */
   ahead(): ReadonlySet<Replica> {
-    for (const replica of this.#ahead)
+    for (const replica of this.#possiblyAhead)
       if (replica.role !== 'primary' || replica.allSequence >= replica.lastSequence)
-        this.#ahead.delete(replica)
-    return this.#ahead
+        this.#possiblyAhead.delete(replica)
+    return this.#possiblyAhead
   }
 
   *[Symbol.iterator](): Generator<Replica> {
@@ -89,18 +86,18 @@ export class ReplicaTable implements ReplicaObserver {
 
   /** To be called when a role changed. Rebuilds the lists at the end of the event-loop turn. */
   listSoon(): void {
-    if (this.#isDue) return
-    this.#isDue = true
+    if (this.#isRebuildDue) return
+    this.#isRebuildDue = true
     this.#scheduler.endOfTurn(() => this.listIfDue())
   }
 
   /** Rebuilds the lists and the budgets of the regions, if a role has changed since the last rebuild. */
   listIfDue(): void {
-    if (this.#isDue && !this.#closed) this.list()
+    if (this.#isRebuildDue && !this.#closed) this.list()
   }
 
   list(): void {
-    this.#isDue = false
+    this.#isRebuildDue = false
     this.#led = this.#replicas.filter(
       (replica): replica is Replica => replica?.role === 'primary' || replica?.role === 'taking-over',
     )
@@ -111,16 +108,16 @@ export class ReplicaTable implements ReplicaObserver {
 
   /** Fails the pending responses that are past their deadline. @returns whether others still wait */
   expire(nowMs: number): boolean {
-    let isAwaited = false
+    let hasWaiters = false
     for (const replica of this.#primaries) {
       if (replica.waiting === 0) continue
       replica.expire(nowMs)
-      isAwaited ||= replica.waiting > 0
+      hasWaiters ||= replica.waiting > 0
     }
-    return isAwaited
+    return hasWaiters
   }
 
-  /** Cancels the rebuild that `listSoon` has scheduled, and all later ones. */
+  /** Cancels the scheduled rebuild of the lists, and prevents further ones. */
   close(): void {
     this.#closed = true
   }

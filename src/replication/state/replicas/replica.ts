@@ -39,11 +39,11 @@ export class FollowerProgress {
   acked = 0
   /** Highest sequence sent on the present stream. */
   sent = 0
-  /** Epoch of the commit that added a learner; 0 for a member of the in-sync set. */
+  /** For a learner, the id of its sync session: the topology epoch that added it. It is 0 for an in-sync member. */
   readonly session: number
   /** Monotonic time at which its removal was last proposed. */
   proposedMs: number = Number.NEGATIVE_INFINITY
-  /** Whether its log is known to be a prefix of this one, because it followed this primary in an earlier epoch. */
+  /** Whether the follower's log is known to be a prefix of the primary's, because it followed in an earlier epoch. */
   isKnown = false
   /** The highest partition epoch that the follower reported. Older reports may arrive later, on another stream. */
   movedTo = 0
@@ -74,11 +74,11 @@ export class FollowerProgress {
   }
 }
 
-/** Is notified when replicas change, so that a request for many partitions need not inspect each replica. */
+/** An observer of replica changes. It saves a request for many partitions from inspecting each replica. */
 export interface ReplicaObserver {
-  /** The role, the epoch or the `standing` of a replica may have changed. */
+  /** Called when the role, the epoch or the `groupingKey` of a replica may have changed. */
   standingChanged(): void
-  /** The replica may be a primary with records that a member lacks. */
+  /** Called when the replica may be a primary with records that a member lacks. */
   mayBeAhead(replica: Replica): void
 }
 
@@ -109,8 +109,8 @@ export class Replica {
   /** Monotonic time at which this node began to serve as the successor of another primary. */
   servesSinceMs: number = Number.NEGATIVE_INFINITY
   /**
-   * The first record of this primary's term. Earlier records are committed only once a quorum holds this record too
-   * (R36). Until then they could lose a takeover to the log of a former primary that ends in a later epoch.
+   * The sequence of this primary's first record. Earlier records are committed only once a quorum holds this record too
+   * (R36). Until then, a takeover could discard them in favour of another log that ends in a later epoch.
    */
   barrierSequence = 0
   /** Highest sequence that a quorum acknowledged under this epoch. */
@@ -129,7 +129,7 @@ export class Replica {
   horizons: Map<number, Horizon> | undefined
   /** Set if the partition started over with the complete log that was saved at an orderly stop. */
   resumed: Resumption | undefined
-  /** At the primary: `commitSequence` when it last promoted a learner. That replica may lack older log records. */
+  /** At the primary: `commitSequence` when a learner was last promoted. That learner may lack older log records. */
   promotedSequence = 0
   /** Whether another node had a copy in an earlier epoch. */
   hadCopies = false
@@ -147,7 +147,7 @@ export class Replica {
   #frozen = false
   /** Set at the primary while a member's entries differ from its own, until a vote decides which are right (R147). */
   isDisputed = false
-  /** Outcomes that wait for `commitSequence` and for `allSequence`, ordered by sequence. */
+  /** The responses (outcomes) that wait for `commitSequence` and for `allSequence`, ordered by sequence. */
   readonly #quorumWaiters: Outcome[] = []
   readonly #allWaiters: Outcome[] = []
 
@@ -167,7 +167,7 @@ export class Replica {
     this.#primary = primary
     this.#role = primary === self ? PRIMARY : BACKUP
     this.#quorum = majorityOf(inSync.length)
-    this.#members = primary === self ? othersOf(this, inSync, 'replicating') : NO_MEMBERS
+    this.#members = primary === self ? createMembers(this, inSync, 'replicating') : NO_MEMBERS
   }
 
   get partitionEpoch(): number {
@@ -230,14 +230,14 @@ export class Replica {
 
   /**
    * Enters another epoch, in this role. Acknowledgements under older epochs no longer count (R18).
-   * @param keepsAcks true only in tests that break that rule
+   * @param countsOldEpochAcks true only in tests that break that rule
    */
   enter(
     partitionEpoch: number,
     role: Role,
     primary: NodeIndex,
     inSync: readonly NodeIndex[],
-    keepsAcks = false,
+    countsOldEpochAcks = false,
   ): void {
     const leads = role.kind === 'primary' || role.kind === 'taking-over'
     // A dropped replica (primary NO_NODE) is exempt: it may have adopted an epoch that the topology has not reached.
@@ -255,7 +255,7 @@ export class Replica {
     this.#partitionEpoch = partitionEpoch
     this.#primary = primary
     this.#quorum = majorityOf(Math.max(1, inSync.length))
-    this.#members = leads ? othersOf(this, inSync, 'probing') : NO_MEMBERS
+    this.#members = leads ? createMembers(this, inSync, 'probing') : NO_MEMBERS
     if (!leads) this.#learners = NO_MEMBERS
     this.isDisputed &&= staysPrimary
     if (!staysPrimary) this.promotedSequence = 0
@@ -263,20 +263,20 @@ export class Replica {
       if (this.#learners.some(({ node }) => inSync.includes(node)))
         this.promotedSequence = this.commitSequence
       for (const former of [...before, ...this.#learners]) {
-        const now = this.member(former.node)
-        if (now !== undefined && former.state !== 'needs-sync')
-          now.isKnown = former.isKnown || former.state !== 'probing'
+        const current = this.member(former.node)
+        if (current !== undefined && former.state !== 'needs-sync')
+          current.isKnown = former.isKnown || former.state !== 'probing'
       }
     }
-    for (const learner of this.#learners) forget(learner)
+    for (const learner of this.#learners) resetProgress(learner)
     for (const member of before) {
-      const now = keepsAcks ? this.member(member.node) : undefined
-      if (now !== undefined) now.acked = member.acked
-      forget(member)
+      const current = countsOldEpochAcks ? this.member(member.node) : undefined
+      if (current !== undefined) current.acked = member.acked
+      resetProgress(member)
     }
     this.heldSequence = 0
     this.settleSequence = NOTHING_TO_SETTLE
-    this.#changed()
+    this.#notifyObserver()
   }
 
   /** Whether this replica is a follower of `primary`, at exactly this position. */
@@ -284,8 +284,8 @@ export class Replica {
     primary: NodeIndex,
     at: { readonly partitionEpoch: number; readonly lastSequence: number },
   ): boolean {
-    const isThere = this.#partitionEpoch === at.partitionEpoch && this.lastSequence === at.lastSequence
-    return isThere && this.role === 'backup' && this.#primary === primary
+    const isAtPosition = this.#partitionEpoch === at.partitionEpoch && this.lastSequence === at.lastSequence
+    return isAtPosition && this.role === 'backup' && this.#primary === primary
   }
 
   /** Changes the role within the epoch. */
@@ -297,7 +297,7 @@ export class Replica {
     )
       throw brokenInvariant('a primary began to serve before its takeover was over', this.partition)
     this.#role = changeRole(this.#role, role)
-    this.#changed()
+    this.#notifyObserver()
   }
 
   /** Replaces the log position: when a sync session begins (R40), or when the log starts with loaded or former data. */
@@ -311,7 +311,7 @@ export class Replica {
     this.allSequence = Math.min(this.allSequence, lastSequence)
     this.firstRecord = NO_RECORD
     this.lastRecord = NO_RECORD
-    this.#changed()
+    this.#notifyObserver()
   }
 
   /** Advances the log position by one record, which was ordered in `epoch`. */
@@ -342,17 +342,17 @@ export class Replica {
     if (learners.length === 0 && before.length === 0) return
     this.#learners = learners.map(
       ({ node, session }) =>
-        before.find((one) => one.node === node && one.session === session) ??
+        before.find((progress) => progress.node === node && progress.session === session) ??
         new FollowerProgress(this, node, session, 'probing'),
     )
-    for (const one of before) if (!this.#learners.includes(one)) forget(one)
+    for (const progress of before) if (!this.#learners.includes(progress)) resetProgress(progress)
   }
 
   /** Removes a member before its removal is committed. Only tests that break a safety rule use this. */
   removeEarly(member: FollowerProgress): void {
-    this.#members = this.#members.filter((one) => one !== member)
+    this.#members = this.#members.filter((progress) => progress !== member)
     this.#quorum = majorityOf(this.#members.length + 1)
-    this.#changed()
+    this.#notifyObserver()
   }
 
   /** The member or learner at `node`, which receives this primary's log. */
@@ -371,31 +371,31 @@ export class Replica {
     return undefined
   }
 
-  /** To be called after `lastSequence` or a member's `acked` rose. Completes outcomes that waited for it. */
+  /** Recomputes the committed sequences, and completes waiting outcomes. Call it after an append or an ACK. */
   advance(): void {
     const { members, lastSequence } = this
-    let all = lastSequence
-    for (const member of members) if (member.acked < all) all = member.acked
-    const commit = this.quorum === 1 ? lastSequence : this.#heldByQuorum()
-    if (commit > lastSequence)
-      throw brokenInvariant(`a quorum holds ${commit} records of ${lastSequence}`, this.partition)
-    this.heldSequence = commit
-    if (commit >= this.barrierSequence) {
-      if (commit > this.commitSequence) this.commitSequence = commit
-      if (all > this.allSequence) this.allSequence = all
+    let heldByAll = lastSequence
+    for (const member of members) if (member.acked < heldByAll) heldByAll = member.acked
+    const heldByQuorum = this.quorum === 1 ? lastSequence : this.#heldByQuorum()
+    if (heldByQuorum > lastSequence)
+      throw brokenInvariant(`a quorum holds ${heldByQuorum} records of ${lastSequence}`, this.partition)
+    this.heldSequence = heldByQuorum
+    if (heldByQuorum >= this.barrierSequence) {
+      if (heldByQuorum > this.commitSequence) this.commitSequence = heldByQuorum
+      if (heldByAll > this.allSequence) this.allSequence = heldByAll
     }
-    if (this.#quorumWaiters.length > 0) release(this.#quorumWaiters, this.commitSequence)
-    if (this.#allWaiters.length > 0) release(this.#allWaiters, this.allSequence)
+    if (this.#quorumWaiters.length > 0) completeUpTo(this.#quorumWaiters, this.commitSequence)
+    if (this.#allWaiters.length > 0) completeUpTo(this.#allWaiters, this.allSequence)
   }
 
   /** Completes the outcome once enough replicas hold its sequence, perhaps at once. */
-  await(outcome: Outcome, by: 'quorum' | 'all'): void {
-    if (outcome.waitSequence <= (by === 'quorum' ? this.commitSequence : this.allSequence)) {
+  await(outcome: Outcome, durability: 'quorum' | 'all'): void {
+    if (outcome.waitSequence <= (durability === 'quorum' ? this.commitSequence : this.allSequence)) {
       outcome.complete()
       return
     }
     outcome.wait()
-    const queue = by === 'quorum' ? this.#quorumWaiters : this.#allWaiters
+    const queue = durability === 'quorum' ? this.#quorumWaiters : this.#allWaiters
     let at = queue.length
     // A retry waits for the sequence of its first attempt, which may be older than those already in the queue.
     while (at > 0 && (queue[at - 1] as Outcome).waitSequence > outcome.waitSequence) at--
@@ -413,13 +413,13 @@ export class Replica {
     expireIn(this.#allWaiters, nowMs)
   }
 
-  /** Fails all waiting outcomes: with `error` if the operation was applied, and otherwise with `rejected`. */
-  abandon(error: CacheError, rejected: CacheError = error): void {
+  /** Fails all waiting outcomes: with `error` if the operation was applied, and otherwise with `notAppliedError`. */
+  abandon(error: CacheError, notAppliedError: CacheError = error): void {
     for (const queue of [this.#quorumWaiters, this.#allWaiters])
-      for (const outcome of queue.splice(0)) outcome.fail(outcome.applied ? error : rejected)
+      for (const outcome of queue.splice(0)) outcome.fail(outcome.applied ? error : notAppliedError)
   }
 
-  #changed(): void {
+  #notifyObserver(): void {
     this.observer?.standingChanged()
     this.observer?.mayBeAhead(this)
   }
@@ -442,22 +442,26 @@ export class Replica {
 const NO_MEMBERS: readonly FollowerProgress[] = []
 const NOTHING_TO_SETTLE = Number.POSITIVE_INFINITY
 
-function othersOf(replica: Replica, inSync: readonly NodeIndex[], state: FollowerState): FollowerProgress[] {
+function createMembers(
+  replica: Replica,
+  inSync: readonly NodeIndex[],
+  state: FollowerState,
+): FollowerProgress[] {
   return inSync
     .filter((node) => node !== replica.self)
     .map((node) => new FollowerProgress(replica, node, 0, state))
 }
 
 /** Resets the progress, so that stale references cause no more records to be sent. */
-function forget(member: FollowerProgress): void {
+function resetProgress(member: FollowerProgress): void {
   member.state = 'probing'
   member.acked = 0
   member.sent = 0
 }
 
-function release(queue: Outcome[], reached: number): void {
+function completeUpTo(queue: Outcome[], reachedSequence: number): void {
   let count = 0
-  while (count < queue.length && (queue[count] as Outcome).waitSequence <= reached) count++
+  while (count < queue.length && (queue[count] as Outcome).waitSequence <= reachedSequence) count++
   if (count === 0) return
   const done = queue.splice(0, count)
   for (const outcome of done) outcome.complete()
@@ -466,9 +470,9 @@ function release(queue: Outcome[], reached: number): void {
 function expireIn(queue: Outcome[], nowMs: number): void {
   if (!queue.some((outcome) => outcome.deadlineMs <= nowMs)) return
   const waiting = queue.filter((outcome) => outcome.deadlineMs > nowMs)
-  const late = queue.filter((outcome) => outcome.deadlineMs <= nowMs)
+  const overdue = queue.filter((outcome) => outcome.deadlineMs <= nowMs)
   queue.splice(0, queue.length, ...waiting)
-  for (const outcome of late) {
+  for (const outcome of overdue) {
     outcome.fail(
       outcome.applied
         ? new CacheError(

@@ -1,5 +1,5 @@
 /**
- * The roles of a node for one partition. `NEXT` lists the permitted changes.
+ * The roles of a node for one partition. `PERMITTED_NEXT_ROLES` lists the permitted changes.
  *
  * A node becomes primary only through a takeover, except in a partition's first epoch, when every log is empty. A node
  * without a role has no replica.
@@ -13,18 +13,18 @@ import type { Takeover } from './takeover.ts'
 export type Role =
   /** Orders the partition's operations and answers clients. */
   | { readonly kind: 'primary' }
-  /** Named primary by the topology. Fetches all acknowledged writes, and waits until no other node can answer. */
+  /** A newly named primary that does not serve yet. It fetches missing writes, and waits for earlier leases to end. */
   | { readonly kind: 'taking-over'; readonly takeover: Takeover }
   /** A follower, which holds a prefix of the primary's log. */
   | { readonly kind: 'backup' }
-  /** Is being synchronized and counts for no quorum. */
+  /** A replica that is still being copied from the primary, and counts for no quorum. */
   | { readonly kind: 'learner'; readonly learner: LearnerState }
   /** A retained replica. It has left the in-sync set, but keeps its data unchanged while a takeover may need it. */
   | { readonly kind: 'kept' }
 
 export type RoleName = Role['kind']
 
-const NEXT: Readonly<Record<RoleName, readonly RoleName[]>> = {
+const PERMITTED_NEXT_ROLES: Readonly<Record<RoleName, readonly RoleName[]>> = {
   primary: ['backup', 'learner', 'taking-over', 'kept'],
   'taking-over': ['primary', 'backup', 'learner', 'taking-over', 'kept'],
   backup: ['taking-over', 'learner', 'backup', 'kept'],
@@ -34,7 +34,7 @@ const NEXT: Readonly<Record<RoleName, readonly RoleName[]>> = {
 
 /** The role after a change. @throws CacheError INTERNAL if the change is not permitted */
 export function changeRole(from: Role, to: Role): Role {
-  if (NEXT[from.kind].includes(to.kind)) return to
+  if (PERMITTED_NEXT_ROLES[from.kind].includes(to.kind)) return to
   throw new CacheError('INTERNAL', `a replica turned from ${from.kind} to ${to.kind}`)
 }
 

@@ -1,5 +1,6 @@
 /**
- * Spare copies: data of partitions in which this node is not in sync. It comes from a snapshot or an earlier role.
+ * A node may hold data of a partition without being in its in-sync set, from a snapshot or from an earlier role. Such a
+ * *spare copy* shortens a later sync. If all in-sync replicas are lost, the partition can also *start over* from it.
  *
  * - A spare copy is never served. As a learner, the node keeps what equals the primary's data.
  * - It is *complete* while it holds exactly the entries of one log position: until a sync attempt begins, or its memory
@@ -14,10 +15,10 @@ import type { NodeState } from '../node-state.ts'
 import type { LogEnd } from './log-end.ts'
 import type { Replica } from './replica.ts'
 
-/** The process that saved a copy at its orderly stop, when it took no more writes. */
+/** The process that saved a copy during an orderly shutdown, after it had stopped accepting writes. */
 export interface StoppedBy {
   readonly incarnation: string
-  /** The incarnations that may have become primary after that. */
+  /** The processes (by incarnation) that may have become primary after that shutdown. */
   readonly members: readonly string[]
 }
 
@@ -56,7 +57,7 @@ export class SpareCopies {
   readonly #node: NodeState
   /** Partitions without a replica here, with the monotonic time from which their memory is freed. */
   readonly #freeAtMs = new Map<number, number>()
-  readonly #complete = new Map<number, CompleteCopy>()
+  readonly #completeCopies = new Map<number, CompleteCopy>()
   #isFreeing = false
   #timer: Timer | undefined
   #closed = false
@@ -66,7 +67,7 @@ export class SpareCopies {
   }
 
   get complete(): ReadonlyMap<number, CompleteCopy> {
-    return this.#complete
+    return this.#completeCopies
   }
 
   /**
@@ -74,12 +75,12 @@ export class SpareCopies {
    * complete.
    */
   copyOf(partition: number): CompleteCopy | undefined {
-    return inMemory(this.#node.replicas.get(partition)) ?? this.usable(partition)
+    return completeCopyOf(this.#node.replicas.get(partition)) ?? this.usable(partition)
   }
 
-  /** The complete spare copy, unless a start-over has abandoned it. */
+  /** The complete spare copy. Undefined if there is none, or if the partition has already started over without it. */
   usable(partition: number): CompleteCopy | undefined {
-    const copy = this.#complete.get(partition)
+    const copy = this.#completeCopies.get(partition)
     const record = this.#node.topology.current?.partitions[partition]
     return copy === undefined || isAbandoned(record, copy) ? undefined : copy
   }
@@ -101,7 +102,7 @@ export class SpareCopies {
     }
     const nowMs = this.#node.clock.monotonicMs()
     this.#node.engine.clock(partition).guess(end.clockMs, nowMs)
-    this.#complete.set(partition, {
+    this.#completeCopies.set(partition, {
       epoch: end.epoch,
       sequence: end.sequence,
       source: 'snapshot',
@@ -110,25 +111,25 @@ export class SpareCopies {
     this.#freeAtMs.set(partition, nowMs + RETAIN_MS)
   }
 
-  /** The coordinator has found that the partition's log ends at `end`, as long as its record has this epoch. */
+  /** Records the coordinator's finding that a copy which ends at `end` lacks no write up to this partition epoch. */
   confirm(partition: number, end: LogEnd, partitionEpoch: number): void {
-    const copy = this.#complete.get(partition)
+    const copy = this.#completeCopies.get(partition)
     if (copy?.epoch === end.epoch && copy.sequence === end.sequence)
-      this.#complete.set(partition, { ...copy, completeUntilEpoch: partitionEpoch })
+      this.#completeCopies.set(partition, { ...copy, completeUntilEpoch: partitionEpoch })
   }
 
   /** Records the replica's data as a complete spare copy, if it has all entries. Call it before the role ends. */
   note(replica: Replica): void {
-    const copy = inMemory(replica)
-    if (copy !== undefined) this.#complete.set(replica.partition, copy)
+    const copy = completeCopyOf(replica)
+    if (copy !== undefined) this.#completeCopies.set(replica.partition, copy)
   }
 
   /** Stops treating the copy as complete, because its data is about to change. */
   spoil(partition: number): void {
-    this.#complete.delete(partition)
+    this.#completeCopies.delete(partition)
   }
 
-  /** The partition gets a replica, which takes over the data or starts empty. */
+  /** Hands the spare copy to a new replica of the partition, or discards it if `keepsData` is false. */
   claim(partition: number, keepsData: boolean): void {
     if (!this.#freeAtMs.delete(partition) || keepsData) return
     this.spoil(partition)
@@ -137,22 +138,22 @@ export class SpareCopies {
 
   /**
    * Schedules the freeing of a partition that has no replica here any more.
-   * @param isWanted whether the partition has too few replicas in the cluster, so that the data is retained for a while
+   * @param isUnderReplicated whether the partition has too few replicas, so that the data is retained for a while
    */
-  release(partition: number, isWanted: boolean): void {
-    const isKept = isWanted || this.#complete.get(partition)?.source === 'snapshot'
+  release(partition: number, isUnderReplicated: boolean): void {
+    const isKept = isUnderReplicated || this.#completeCopies.get(partition)?.source === 'snapshot'
     this.#freeAtMs.set(partition, this.#node.clock.monotonicMs() + (isKept ? RETAIN_MS : 0))
     this.freeSoon()
   }
 
   /** Continues to free memory, where that is due. */
   freeSoon(): void {
-    if (this.#isFreeing || this.#closed || this.#due().next().done === true) return
+    if (this.#isFreeing || this.#closed || this.#partitionsToFree().next().done === true) return
     this.#isFreeing = true
     const { scheduler, memory } = this.#node
     // Nodes are busy for a while after a partition has moved. The pause leaves them time for that work.
-    if (memory.level === 'normal') this.#timer = scheduler.after(DROP_PAUSE_MS, () => this.#free())
-    else scheduler.nextTurn(() => this.#free())
+    if (memory.level === 'normal') this.#timer = scheduler.after(DROP_PAUSE_MS, () => this.#freeSlice())
+    else scheduler.nextTurn(() => this.#freeSlice())
   }
 
   close(): void {
@@ -160,26 +161,26 @@ export class SpareCopies {
     this.#timer?.cancel()
   }
 
-  #free(): void {
+  #freeSlice(): void {
     this.#isFreeing = false
     if (this.#closed) return
     const { engine } = this.#node
-    let left = DROPS_PER_SLICE
-    for (const partition of this.#due()) {
+    let dropsLeft = DROPS_PER_SLICE
+    for (const partition of this.#partitionsToFree()) {
       this.spoil(partition)
-      left -= engine.entries(partition)
+      dropsLeft -= engine.entries(partition)
       if (engine.dropPartition(partition, DROPS_PER_SLICE)) this.#freeAtMs.delete(partition)
-      if (left <= 0) break
+      if (dropsLeft <= 0) break
     }
     this.freeSoon()
   }
 
-  *#due(): Generator<number> {
+  *#partitionsToFree(): Generator<number> {
     const { clock, topology } = this.#node
     const nowMs = clock.monotonicMs()
     for (const [partition, atMs] of this.#freeAtMs) {
       if (atMs === Number.POSITIVE_INFINITY) continue
-      const copy = this.#complete.get(partition)
+      const copy = this.#completeCopies.get(partition)
       if (this.#lacksMemoryFor(copy)) yield partition
       else if (atMs > nowMs) continue
       else if (copy !== undefined && topology.isWanted(partition))
@@ -195,7 +196,7 @@ export class SpareCopies {
   }
 }
 
-function inMemory(replica: Replica | undefined): CompleteCopy | undefined {
+function completeCopyOf(replica: Replica | undefined): CompleteCopy | undefined {
   if (replica?.hasAllEntries !== true) return undefined
   return { epoch: replica.lastEpoch, sequence: replica.lastSequence, source: 'memory' }
 }

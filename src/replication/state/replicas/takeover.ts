@@ -1,6 +1,7 @@
 /**
- * State machine by which a new primary comes to serve a partition (docs/internals/replication.md, "Failover"). It
- * receives answers and the time, and returns the next step.
+ * Before a new primary may serve a partition, it must hold all acknowledged writes, and no earlier primary may still be
+ * serving. This state machine ensures both (docs/internals/replication.md, "Failover"). It receives the members'
+ * answers and the time, and returns the next step.
  *
  * 1. `asking`: every member of the new in-sync set adopts the epoch and reports its log position (R29, R30).
  * 2. `fetching`: the log that ends at the highest position wins, and this node fetches what it lacks (R31). If that is
@@ -17,7 +18,7 @@ import type { NodeIndex } from '../../../topology/topology.ts'
 import type { LogEnd } from './log-end.ts'
 
 export interface TakeoverAnswer extends LogEnd {
-  /** This node's monotonic time at which the lease that the member granted to an earlier primary ends at the latest. */
+  /** The latest end of any lease that the member granted to an earlier primary, on this node's monotonic clock. */
   readonly leaseUntilMs: number
   /** Digest of the member's data. */
   readonly digestLow: number
@@ -87,21 +88,21 @@ export class Takeover {
     if (this.#options.members.includes(node)) this.answers.set(node, answer)
   }
 
-  /** The holder cannot supply the rest of its log. */
+  /** Records that the node cannot send the missing records. If it holds the longest log, it is made primary instead. */
   unavailable(node: NodeIndex): void {
     if (this.#state.kind === 'fetching' && this.#state.holder === node)
       this.#state = { kind: 'handing-over', to: node }
   }
 
   /** Returns the next step. To be called after each answer, when the log has grown, and as time passes. */
-  step(own: LogEnd, nowMs: number, isProvenDead: (node: NodeIndex) => boolean): TakeoverStep {
+  step(ownLogEnd: LogEnd, nowMs: number, isProvenDead: (node: NodeIndex) => boolean): TakeoverStep {
     const { members, answersMin = members.length, fetchTimeoutMs = FETCH_TIMEOUT_MS } = this.#options
     if (this.#state.kind === 'over') return { kind: 'serve' }
     if (this.answers.size < answersMin) {
       this.#state = { kind: 'asking' }
       return { kind: 'ask', nodes: members.filter((node) => !this.answers.has(node)) }
     }
-    const holder = this.#holderOfLongerLog(own)
+    const holder = this.#holderOfLongerLog(ownLogEnd)
     if (holder !== undefined) {
       const state = this.#state
       if (state.kind === 'handing-over' && state.to === holder) return { kind: 'hand-over', to: holder }
@@ -128,13 +129,13 @@ export class Takeover {
   }
 
   /** The holder of the longest log, if that is longer than this node's. */
-  #holderOfLongerLog(own: LogEnd): NodeIndex | undefined {
+  #holderOfLongerLog(ownLogEnd: LogEnd): NodeIndex | undefined {
     if (this.#options.longestWins === false) return undefined
-    let best: LogEnd = own
+    let longestLog: LogEnd = ownLogEnd
     let holder: NodeIndex | undefined
     for (const [node, answer] of this.answers) {
-      if (compareLogs(answer, best) <= 0) continue
-      best = answer
+      if (compareLogs(answer, longestLog) <= 0) continue
+      longestLog = answer
       holder = node
     }
     return holder

@@ -1,6 +1,7 @@
 /**
- * A horizon records which changes of a cross-site stream have left a replica's backlog, both local and imported
- * changes. They can no longer be sent, or checked for conflicts (X6 and X8 in docs/internals/sites.md).
+ * Replication between sites reads its stream of changes from the backlog, a bounded buffer of recent log records. A
+ * change that has left the backlog can no longer be sent, or checked for conflicts. A *horizon* records, for one stream
+ * at one replica, which local and imported changes have left (X6 and X8 in docs/internals/sites.md).
  *
  * Every replica updates its horizons as records leave the backlog. Only changes of the stream count, so the traffic of
  * other regions causes no gap, and an idle stream needs no records at all.
@@ -23,7 +24,7 @@ export interface Resumption {
 export class Horizon {
   /** For each site, the last of its changes that may be missing in the backlog. */
   lost: readonly Cursor[] = []
-  /** Set if the replica joined the log at this position. It knows neither local nor imported changes before it. */
+  /** The position at which the replica joined the log, if it joined late. All earlier changes are unknown to it. */
   blindUntil: Position | undefined
   /** All other sites have received this site's changes up to this position. Only the primary maintains it. */
   delivered: Position = START
@@ -53,6 +54,6 @@ export class Horizon {
 }
 
 /** The key of a horizon within its replica. */
-export function horizonKey(regionId: number, isOfTags: boolean): number {
-  return 2 * regionId + (isOfTags ? 1 : 0)
+export function horizonKey(regionId: number, isTagStream: boolean): number {
+  return 2 * regionId + (isTagStream ? 1 : 0)
 }

@@ -1,6 +1,7 @@
 /**
- * This node's state for a region that is replicated between sites (docs/internals/sites.md). Synchronizers carry the
- * changes in streams: one for each partition, and one more for tag invalidations.
+ * This node's state for one region that is replicated between sites, which are separate clusters
+ * (docs/internals/sites.md). Processes called synchronizers carry the changes between the sites in streams: one stream
+ * for each partition, and one for tag invalidations. A node *leads* the streams of which it is primary.
  */
 
 import { admits } from '../../../engine/entry-tags.ts'
@@ -16,7 +17,7 @@ import type { EmptyingCause } from '../../../wire/site-status.ts'
 const CONFLICTS_MAX = 1000
 const CONFLICT_BYTES_MAX = 4 * 1024 * 1024
 
-interface RaisedConflict extends SiteConflict {
+interface QueuedConflict extends SiteConflict {
   /** The encoded tags of each of the two values. A value's tags begin with the roles for which it is reserved. */
   readonly tags: readonly Uint8Array[]
 }
@@ -35,6 +36,7 @@ export class Arrivals {
   readonly emptiedAt: Map<number, number> = new Map()
 
   /**
+   * Records that a message of the stream has arrived.
    * @param isBehind whether later changes have already arrived, because this message is a repeat or another sender is
    * ahead. The stream's time must not move back then.
    */
@@ -62,7 +64,7 @@ export class Link {
    */
   readonly deliveredMs: Map<number, number> = new Map()
   readonly #arrivals = new Map<number, Arrivals>()
-  readonly #conflicts: RaisedConflict[] = []
+  readonly #conflicts: QueuedConflict[] = []
   #conflictBytes = 0
 
   constructor(region: RegionRecord, group: GroupRecord, sites: RegionSites, self: SiteMember) {
@@ -148,7 +150,7 @@ export class Link {
     return this.#conflicts.length < CONFLICTS_MAX && this.#conflictBytes < CONFLICT_BYTES_MAX
   }
 
-  raise(conflict: RaisedConflict): void {
+  raise(conflict: QueuedConflict): void {
     this.#conflicts.push(conflict)
     this.#conflictBytes += bytesOf(conflict)
   }
@@ -167,10 +169,13 @@ export class Link {
     this.#conflictBytes -= bytes
     return this.#conflicts
       .splice(0, count)
-      .filter(({ tags }) => roles === undefined || tags.every((one) => admits(one, 0, one.length, roles)))
+      .filter(
+        ({ tags }) =>
+          roles === undefined || tags.every((valueTags) => admits(valueTags, 0, valueTags.length, roles)),
+      )
   }
 }
 
-function bytesOf({ key, winner, loser, tags }: RaisedConflict): number {
+function bytesOf({ key, winner, loser, tags }: QueuedConflict): number {
   return tags.reduce((sum, { length }) => sum + length, key.length + winner.bytes.length + loser.bytes.length)
 }

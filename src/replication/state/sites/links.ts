@@ -18,16 +18,16 @@ import type { ReplicaTable } from '../replicas/replica-table.ts'
 import { Horizon, horizonKey } from './horizon.ts'
 import { Link } from './link.ts'
 
-/** The keys of the hidden entries with a partition's cursors, and with those of the streams of tags. */
+/**
+ * Cursors are stored in hidden entries. The first key is for a partition's stream, the second for tag invalidations.
+ */
 const CURSOR_KEYS = [Uint8Array.of(0), Uint8Array.of(1)] as const
 
-/**
- * The longest time for which a partition stays at the node that resumed its log, waiting for the streams to catch up.
- */
-const RESUMING_MS = 120_000
+/** After a restart from a saved log, the primary role stays here for at most this long while the streams catch up. */
+const RESUME_TIMEOUT_MS = 120_000
 
-export function cursorKey(isOfTags: boolean): Uint8Array {
-  return CURSOR_KEYS[isOfTags ? 1 : 0]
+export function cursorKey(isTagStream: boolean): Uint8Array {
+  return CURSOR_KEYS[isTagStream ? 1 : 0]
 }
 
 export class Links {
@@ -71,14 +71,14 @@ export class Links {
 
   /** Updates the links from the topology. Call it before the roles of the replicas change. */
   adopt(topology: Topology): void {
-    const before = this.#links
+    const previousLinks = this.#links
     this.#links = new Map()
     for (const region of topology.regions) {
       const { sites, regionId } = region
       const self = sites?.members.find(({ name }) => name === sites.site)
       if (!isLinked(sites) || self === undefined) continue
       const group = groupOf(topology, region)
-      let link = before.get(regionId)
+      let link = previousLinks.get(regionId)
       if (link?.self.id === self.id) {
         const knownVersion = link.sites.version
         if (sites.members.some(({ id }) => id > knownVersion))
@@ -95,13 +95,17 @@ export class Links {
     }
   }
 
-  /** To be called after the roles have changed. The lag of a stream that is new here counts from now. */
+  /** Starts or stops measuring the lag of each stream, after the roles of the replicas have changed. */
   rolesChanged(): void {
     const wallMs = this.#clock.wallMs()
-    const led = [...this.#replicas].filter(({ primary, self }) => primary === self)
+    const ledReplicas = [...this.#replicas].filter(({ primary, self }) => primary === self)
     for (const link of this.#links.values()) {
-      const first = link.group.firstPartition
-      if (!led.some(({ partition }) => partition >= first && partition < first + link.tagStream))
+      const firstPartition = link.group.firstPartition
+      if (
+        !ledReplicas.some(
+          ({ partition }) => partition >= firstPartition && partition < firstPartition + link.tagStream,
+        )
+      )
         link.deliveredMs.clear()
       else
         for (const { id } of link.receivers)
@@ -119,11 +123,11 @@ export class Links {
   }
 
   /** How far the streams of the other sites have arrived in a partition. */
-  cursors(partition: number, regionId: number, isOfTags: boolean): readonly Cursor[] {
+  cursors(partition: number, regionId: number, isTagStream: boolean): readonly Cursor[] {
     const engine = this.#engine
     const hiddenId = cursorRegionOf(regionId)
     if (!engine.hasRegion(hiddenId)) return []
-    const key = cursorKey(isOfTags)
+    const key = cursorKey(isTagStream)
     const entry = engine.find(partition, hiddenId, engine.hashKey(hiddenId, key, 0, 1), key, 0, 1)
     if (entry === NO_ENTRY) return []
     const w = this.#scratch
@@ -133,23 +137,23 @@ export class Links {
   }
 
   /** The horizon of a stream at a replica in any role. It is created on first use. */
-  horizon(replica: Replica, regionId: number, isOfTags: boolean): Horizon {
+  horizon(replica: Replica, regionId: number, isTagStream: boolean): Horizon {
     replica.horizons ??= new Map()
-    const key = horizonKey(regionId, isOfTags)
+    const key = horizonKey(regionId, isTagStream)
     const horizon = replica.horizons.get(key) ?? new Horizon(replica.restartedAt)
     replica.horizons.set(key, horizon)
     return horizon
   }
 
   /**
-   * The horizon as a primary needs it. If the replica has not followed the log from its beginning, the earlier local
-   * changes and all imports so far are recorded as missing from the backlog.
+   * Returns the horizon with its unknown part resolved, for use at a primary. If the replica has not followed the log
+   * from its beginning, the earlier local changes and all imports so far are recorded as missing from the backlog.
    */
-  knownHorizon(replica: Replica, { region, self }: Link, isOfTags: boolean): Horizon {
-    const horizon = this.horizon(replica, region.regionId, isOfTags)
+  knownHorizon(replica: Replica, { region, self }: Link, isTagStream: boolean): Horizon {
+    const horizon = this.horizon(replica, region.regionId, isTagStream)
     if (horizon.blindUntil === undefined) return horizon
     horizon.lose(self.id, horizon.blindUntil)
-    for (const cursor of this.cursors(replica.partition, region.regionId, isOfTags))
+    for (const cursor of this.cursors(replica.partition, region.regionId, isTagStream))
       horizon.lose(cursor.site, cursor)
     horizon.blindUntil = undefined
     return horizon
@@ -161,7 +165,7 @@ export class Links {
    */
   needs(replica: Replica): boolean {
     const { resumed, partition } = replica
-    if (resumed === undefined || this.#clock.monotonicMs() - resumed.atMs > RESUMING_MS) return false
+    if (resumed === undefined || this.#clock.monotonicMs() - resumed.atMs > RESUME_TIMEOUT_MS) return false
     const streams = this.#outgoingStreams(partition)
     const isDelivered = streams.every(
       ({ link, stream }) =>
@@ -239,19 +243,19 @@ export class Links {
       .filter(({ sends }) => sends)
       .flatMap((link) => {
         const stream = partition - link.group.firstPartition
-        return (stream === 0 ? [0, link.tagStream] : [stream]).map((one) => ({ link, stream: one }))
+        return (stream === 0 ? [0, link.tagStream] : [stream]).map((index) => ({ link, stream: index }))
       })
   }
 
   /**
-   * Resets the horizons when this site joins a link: it has made no changes as a member yet, so none is missing. Only a
-   * learner's log may begin after some of them.
+   * Resets the horizons when this site joins a link. The site has made no linked changes yet, so none is missing. A
+   * learner is the exception, because its log may begin after the first such changes.
    */
   #resetHorizons(replica: Replica, regionId: number): void {
     replica.horizons ??= new Map()
-    for (const isOfTags of [false, true]) {
+    for (const isTagStream of [false, true]) {
       const blindUntil = replica.role === 'learner' ? replica.restartedAt : undefined
-      replica.horizons.set(horizonKey(regionId, isOfTags), new Horizon(blindUntil))
+      replica.horizons.set(horizonKey(regionId, isTagStream), new Horizon(blindUntil))
     }
   }
 }
