@@ -83,10 +83,10 @@ export function replay({ keys, valueBytes }: Trace, options: Replay): Replayed {
     draft.hash = hash
     draft.valueEnd = valueBytes?.[at] ?? 8
     const stored = engine.put(draft)
-    curves?.written(REGION, hash, stored)
+    curves?.recordWrite(REGION, hash, stored)
     while (engine.overBudget(REGION)) {
       const victim = engine.victim(REGION)
-      curves?.evicted(REGION, engine.hash(victim))
+      curves?.recordEviction(REGION, engine.hash(victim))
       engine.remove(victim)
     }
   }

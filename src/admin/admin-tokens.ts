@@ -13,7 +13,7 @@ export class AdminTokens {
   constructor(source: TokenSource, ports: Omit<CredentialsPorts, 'failed'>) {
     // Calls report the failure, once there is no valid token.
     this.#credentials = new Credentials(source, { ...ports, failed: () => {} })
-    this.#credentials.changed = () => this.#wake()
+    this.#credentials.onChange = () => this.#wake()
   }
 
   /** @throws CacheError UNAUTHENTICATED when the application's function fails, CLOSED */
@@ -35,10 +35,11 @@ export class AdminTokens {
       call: async (...call) => {
         const token = await this.current()
         const reply = await channel.call(...call).catch((error: unknown) => {
-          if (toCacheError(error).code !== 'UNAUTHENTICATED' || !this.#credentials.refused(token)) throw error
+          if (toCacheError(error).code !== 'UNAUTHENTICATED' || !this.#credentials.recordRefusal(token))
+            throw error
           return channel.call(...call)
         })
-        this.#credentials.accepted()
+        this.#credentials.recordAcceptance()
         return reply
       },
     }

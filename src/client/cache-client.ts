@@ -47,7 +47,7 @@ import type { Entry } from './operations/entry.ts'
 import { setMany } from './operations/many-entries.ts'
 import { deleteMany, getMany } from './operations/many-keys.ts'
 import { type RateLimitResult, rateLimit } from './operations/rate-limit.ts'
-import { getAtOnce, getTimed, read } from './operations/reads.ts'
+import { getTimed, getWithoutOptions, read } from './operations/reads.ts'
 import { changeAndReturn } from './operations/returned-values.ts'
 import { setMutation } from './operations/set.ts'
 import type { Stats } from './operations/stats.ts'
@@ -117,7 +117,7 @@ export class CacheClient<V = unknown> implements StoredCache<V> {
     const storedRegion = this.#storedRegion
     const calls = this.#calls
     if ((options === undefined || options === null) && storedRegion === undefined && !calls.isObserved)
-      return calls.meter.skips() ? getAtOnce(calls, key) : getTimed(calls, key)
+      return calls.meter.tryCountUntimed() ? getWithoutOptions(calls, key) : getTimed(calls, key)
     const value = storedRegion?.reads.get(key, options) ?? read(calls, 'get', key, options)
     return options?.fallback === undefined ? value : withFallback(value, options.fallback)
   }
@@ -391,7 +391,7 @@ export class CacheClient<V = unknown> implements StoredCache<V> {
   region<T = V>(name: string, options: RegionOptions<T> & Partial<StoreOptions<T>> = {}): StoredCache<T> {
     checkRegionOptions(options)
     const core = this.#core
-    const region = this.#calls.region.sibling(name, formatOf(core, options))
+    const region = this.#calls.region.forRegion(name, formatOf(core, options))
     const settings = storeSettings(options)
     if (settings === undefined) return new CacheClient<T>(core, region)
     const storedRegion = new StoredRegion(core, region, options, settings)

@@ -24,7 +24,7 @@ import { Credentials } from './connection/credentials.ts'
 import { DirectReads } from './connection/direct-reads.ts'
 import { LoopTurns } from './connection/loop-turns.ts'
 import { PendingCount } from './connection/pending-count.ts'
-import { PendingPlaces } from './connection/pending-places.ts'
+import { PendingByPartition } from './connection/pending-places.ts'
 import { Router } from './connection/router.ts'
 import { TurnClock } from './connection/turn-clock.ts'
 import { OwnWaits, type WorkWatcher } from './deadlocks/own-waits.ts'
@@ -112,14 +112,14 @@ export class ClientCore implements CallServices {
     this.meter = new ClientMeter(ports.clock, ports.callObserver)
     this.status = new ConnectionStatus(ports.scheduler)
     const { localNode } = ports
-    const places = localNode && new PendingPlaces()
+    const places = localNode && new PendingByPartition()
     this.pending = new PendingCount(settings.maxPending, ports.processHold, places)
     const { scheduler, random, dialer } = ports
     const codecOptions: ValueCodecOptions = {
       serializer: settings.serializer,
       compressFromBytes: settings.compressFromBytes,
       rawBytesMax: DECOMPRESSED_BYTES_MAX,
-      onMismatch: (mismatch) => this.status.mismatched(mismatch),
+      onMismatch: (mismatch) => this.status.reportMismatch(mismatch),
     }
     this.values =
       settings.encryption === undefined || keys === undefined
@@ -152,9 +152,9 @@ export class ClientCore implements CallServices {
     }
     this.copies = new CopyPool(scheduler)
     const { clock } = ports
-    const onTokenError = (error: unknown): void => this.status.tokenFailed(error)
+    const onTokenError = (error: unknown): void => this.status.reportTokenError(error)
     this.#credentials = new Credentials(settings.token, { clock, scheduler, random, failed: onTokenError })
-    this.#credentials.changed = () => this.router.renew()
+    this.#credentials.onChange = () => this.router.renewToken()
     this.router = new Router({
       clock: this.clock,
       scheduler,
@@ -171,7 +171,7 @@ export class ClientCore implements CallServices {
         this.features.clusterReplaced()
         this.status.clusterReplaced()
       },
-      countError: (code) => this.meter.failed(code),
+      countError: (code) => this.meter.recordError(code),
       direct:
         localNode &&
         new DirectReads({
@@ -257,7 +257,7 @@ export class ClientCore implements CallServices {
       timer = this.ports.scheduler.after(connectTimeoutMs, () => {
         // One node has answered, which is enough, even though other addresses are still being tried.
         if (this.router.hasTopology) return resolve()
-        const answeringAddresses = nodes.filter((address) => this.router.isGreeted(address))
+        const answeringAddresses = nodes.filter((address) => this.router.isConnectedTo(address))
         const reasons = nodes.map((address) => {
           if (answeringAddresses.includes(address)) return `${address}: the cluster is still starting`
           return `${address}: ${errors.get(address)?.message ?? 'no answer'}`
@@ -310,7 +310,7 @@ export class ClientCore implements CallServices {
 
   close(): Promise<void> {
     this.#closePromise ??= this.features.close(() => this.#shutDown())
-    this.status.change('closed')
+    this.status.setState('closed')
     return this.#closePromise
   }
 

@@ -129,7 +129,7 @@ async function startEmbedded<V>(
   const settings = resolveSettings({ ...options, nodes: [EMBEDDED_ADDRESS] })
   // Imported lazily: a client of a remote cluster does not need the engine.
   const { NodeCore } = await import('../node/node-core.ts')
-  const { backlogFor, SINGLE_NODE } = await import('../control/node-options.ts')
+  const { defaultBacklogBytes, SINGLE_NODE } = await import('../control/node-options.ts')
   const regions = resolveRegions(embedded)
   const memoryLimitBytes = resolveMemoryBytes(embedded)
   // Nobody else can use this node, so it must not keep the process alive: only pending calls do.
@@ -143,7 +143,7 @@ async function startEmbedded<V>(
       regions,
       ...(memoryLimitBytes === undefined
         ? {}
-        : { memoryLimitBytes, backlogBytes: backlogFor(memoryLimitBytes) }),
+        : { memoryLimitBytes, backlogBytes: defaultBacklogBytes(memoryLimitBytes) }),
     },
     {
       ...ports,

@@ -71,7 +71,7 @@ export class Bootstrap {
   }
 
   /** Called when a stream to another node of the list is open, and that node knows no topology. */
-  met(nodeId: string, founder: Founder): BootstrapEffect | undefined {
+  onConnected(nodeId: string, founder: Founder): BootstrapEffect | undefined {
     if (this.#isFinished || !this.#options.nodes.some((node) => node.nodeId === nodeId)) return undefined
     const known = this.#connected.get(nodeId)
     if (known?.incarnation !== founder.incarnation) this.#proposal = undefined
@@ -80,7 +80,7 @@ export class Bootstrap {
   }
 
   /** The stream to the node is closed: its acceptance no longer counts. */
-  lost(nodeId: string): void {
+  onDisconnected(nodeId: string): void {
     if (this.#connected.delete(nodeId)) this.#proposal = undefined
   }
 
@@ -88,7 +88,7 @@ export class Bootstrap {
    * Processes the proposal of another node.
    * @returns whether it is accepted.
    */
-  proposed(topology: Topology): boolean {
+  acceptsProposal(topology: Topology): boolean {
     if (this.#isFinished) return false
     return (
       topology.clusterName === this.#options.clusterName &&
@@ -121,14 +121,14 @@ export class Bootstrap {
   }
 
   /** Nodes of the list that are not connected. */
-  missing(): string[] {
+  missingNodes(): string[] {
     const { nodes, nodeId } = this.#options
     return nodes.map((node) => node.nodeId).filter((id) => id !== nodeId && !this.#connected.has(id))
   }
 
   #proposeIfReady(): BootstrapEffect | undefined {
     const { nodes, nodeId } = this.#options
-    if (this.#isFinished || this.#proposal !== undefined || this.missing().length > 0) return undefined
+    if (this.#isFinished || this.#proposal !== undefined || this.missingNodes().length > 0) return undefined
     // A node that joins a running cluster takes no part in founding one.
     if (!nodes.some((node) => node.nodeId === nodeId)) return undefined
     if (nodes.some((node) => node.nodeId < nodeId)) return undefined

@@ -13,7 +13,7 @@
  * earlier primaries in the topology (replication/failover/failover.ts), so they are checked as well.
  */
 
-import type { StoppedBy } from '../replication/state/replicas/spare-copies.ts'
+import type { StoppedProcess } from '../replication/state/replicas/spare-copies.ts'
 import type { Topology } from '../topology/topology.ts'
 import { setsToHold } from '../topology/validity.ts'
 
@@ -24,7 +24,7 @@ import { setsToHold } from '../topology/validity.ts'
 export function isLogComplete(
   { nodes, partitions }: Topology,
   partition: number,
-  savers: readonly StoppedBy[],
+  savers: readonly StoppedProcess[],
   stoppedIncarnations: ReadonlySet<string>,
 ): boolean {
   const record = partitions[partition]

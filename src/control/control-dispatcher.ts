@@ -17,7 +17,7 @@ import type { ControlLink } from './links/control-link.ts'
 import type { ControlLinks } from './links/control-links.ts'
 import type { ControlSession } from './links/control-session.ts'
 import type { NodeCalls } from './node-calls.ts'
-import { asAnswer, type TopologyFeed } from './topology-feed.ts'
+import { asFetchReply, type TopologyFeed } from './topology-feed.ts'
 import type { VoterRounds } from './voter-rounds.ts'
 
 export interface ControlDispatcherPorts {
@@ -48,7 +48,7 @@ export class ControlDispatcher {
    * Processes a message on a stream that this node opened.
    * @throws CacheError PROTOCOL_ERROR if it is not an answer
    */
-  answered(link: ControlLink, message: ControlMessage): void {
+  onReply(link: ControlLink, message: ControlMessage): void {
     const { topologyLog, consensus, bootstrap, feed, claims, votes, voterRounds, calls, perform } =
       this.#ports
     const { peer } = link
@@ -68,9 +68,9 @@ export class ControlDispatcher {
       }
       case 'contacted': {
         const { contacted } = message
-        if (!votes.isVoter(peer, contacted.voter)) return
+        if (!votes.answersInOwnName(peer, contacted.voter)) return
         voterRounds.recordAnswer(contacted)
-        claims.reported(peer, contacted.epoch)
+        claims.recordVoterEpoch(peer, contacted.epoch)
         claims.decide()
         if (contacted.epoch > topologyLog.epoch) feed.fetch(link)
         return
@@ -79,13 +79,13 @@ export class ControlDispatcher {
         feed.learn(message.slot, message.value, () => feed.fetch(link))
         return
       case 'fetchedRecord':
-        feed.received(peer, decodeTopology(message.topology))
+        feed.onRecord(peer, decodeTopology(message.topology))
         return
       case 'founded':
         perform(bootstrap.accepted(peer.nodeId, message.clusterId))
         return
       case 'called':
-        calls.answered(message, link)
+        calls.onReply(message, link)
         return
       default:
         throw new CacheError('PROTOCOL_ERROR', `expected a reply, got ${message.kind}`)
@@ -96,13 +96,13 @@ export class ControlDispatcher {
    * Processes a message on a stream that another node opened.
    * @throws CacheError PROTOCOL_ERROR if it is not a request
    */
-  asked(session: ControlSession, message: ControlMessage): void {
+  onRequest(session: ControlSession, message: ControlMessage): void {
     const { topologyLog, consensus, bootstrap, feed, votes, links, calls, copyPositions, decide } =
       this.#ports
     switch (message.kind) {
       case 'prepare':
       case 'accept':
-        if (votes.admitsQuestion(session.peer, message))
+        if (votes.admitsProposerMessage(session.peer, message))
           consensus.ask(message, (vote) => session.send({ kind: 'vote', vote }))
         return
       case 'contact':
@@ -125,7 +125,7 @@ export class ControlDispatcher {
         return
       }
       case 'call':
-        calls.asked(message, (answer) => session.send(answer))
+        calls.onRequest(message, (answer) => session.send(answer))
         return
       case 'decided':
         feed.learn(message.slot, message.value, () => {
@@ -134,14 +134,15 @@ export class ControlDispatcher {
         })
         return
       case 'fetch':
-        feed.sendMissed(message.epoch, (missed) => session.send(asAnswer(missed)))
+        feed.sendMissed(message.epoch, (missed) => session.send(asFetchReply(missed)))
         return
       case 'record':
-        feed.received(session.peer, decodeTopology(message.topology))
+        feed.onRecord(session.peer, decodeTopology(message.topology))
         return
       case 'found': {
         const topology = decodeTopology(message.topology)
-        if (bootstrap.proposed(topology)) session.send({ kind: 'founded', clusterId: topology.clusterId })
+        if (bootstrap.acceptsProposal(topology))
+          session.send({ kind: 'founded', clusterId: topology.clusterId })
         return
       }
       default:

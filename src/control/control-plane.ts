@@ -145,8 +145,8 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
     this.#ports = ports
     this.#ticker = new ControlTicker({
       scheduler: ports.scheduler,
-      beat: () => this.#tick(),
-      restMs: () => this.#idleDelayMs(),
+      tick: () => this.#tick(),
+      idleDelayMs: () => this.#idleDelayMs(),
     })
     this.identity = {
       clusterName: options.clusterName,
@@ -173,7 +173,7 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
         topologyLog: this.#topologyLog,
         rounds: this.#voterRounds,
         askVoters: () => this.#contactSoon(),
-        believed: (topology) => this.#feed.learnRecord(topology),
+        adoptRecord: (topology) => this.#feed.learnRecord(topology),
       },
       failureTimes(options).passedOverAfterMs,
     )
@@ -183,14 +183,14 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
       topologyLog: this.#topologyLog,
       links: this.#links,
       store: () => this.#store,
-      isOtherLineage: (nodeId, lineage) => this.lineage.meet(nodeId, lineage),
-      found: () => this.#bootstrap?.stop(),
+      isOtherLineage: (nodeId, lineage) => this.lineage.handlePeerLineage(nodeId, lineage),
+      onFirstRecord: () => this.#bootstrap?.stop(),
       adopted: (isStored) => this.#onTopologyAdopted(isStored),
     })
     this.lineage = new Lineage({
       ...ports,
       topology: () => this.topology,
-      force: (topology) => this.#feed.force(topology),
+      storeAndAdopt: (topology) => this.#feed.force(topology),
     })
     this.#proposals = new ProposalForwarder(options.nodeId, {
       ...ports,
@@ -205,7 +205,7 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
       clock: ports.clock,
       calls: this.calls,
       topology: () => this.topology,
-      changed: () => this.#ticker.wake(),
+      onNodeStopping: () => this.#ticker.wake(),
     })
     this.#tasks = new CoordinatorTasks(
       options,
@@ -266,7 +266,7 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
 
   /** The entry that this process would have among the nodes of the topology. */
   ownRecord(topology: Topology): Omit<NodeRecord, 'state'> {
-    return this.#joins.asRecord(topology, this.diskId)
+    return this.#joins.ownRecord(topology, this.diskId)
   }
 
   /** This process's index in the topology, or −1 if it is not a member. */
@@ -386,7 +386,7 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
     this.#loadedPositions = partitions
     this.copyPositions.recordReport(this.#options.nodeId, this.#incarnation, partitions)
     this.#links.sendToAll({ kind: 'loadedPositions', partitions })
-    this.#ticker.beatSoon()
+    this.#ticker.tickSoon()
   }
 
   /** Proposes a change without waiting. A later topology shows the result. */
@@ -434,14 +434,14 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
 
   // Events of the links.
 
-  greeted(peer: PeerWelcome): void {
+  checkPeer(peer: PeerWelcome): void {
     const { topology } = this.#topologyLog
-    if (this.lineage.meet(peer.nodeId, peer.clusterId))
+    if (this.lineage.handlePeerLineage(peer.nodeId, peer.clusterId))
       throw new CacheError('UNAVAILABLE', `a forced recovery has parted this node from ${peer.nodeId}`)
     if (topology !== undefined) requireLevel(levelOf(topology), peer.levels ?? FIRST_LEVEL, peer.nodeId)
   }
 
-  welcomed(link: ControlLink, peer: PeerWelcome): void {
+  onLinkOpened(link: ControlLink, peer: PeerWelcome): void {
     if (peer.nodeId === this.#options.nodeId) {
       // A list of seeds may contain this node itself.
       this.#links.drop(link)
@@ -452,10 +452,10 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
       link.hangUp(`${peer.nodeId} belongs to cluster ${peer.clusterId}, this node to ${ownClusterId}`)
       return
     }
-    this.#claims.reported(peer, peer.epoch)
+    this.#claims.recordVoterEpoch(peer, peer.epoch)
     if (peer.epoch > this.epoch) this.#feed.fetch(link)
     else if (this.#topologyLog.topology === undefined && peer.clusterId === '')
-      this.#performBootstrapEffect(this.#bootstrap?.met(peer.nodeId, peer))
+      this.#performBootstrapEffect(this.#bootstrap?.onConnected(peer.nodeId, peer))
     if (this.#loadedPositions !== undefined)
       link.send({ kind: 'loadedPositions', partitions: this.#loadedPositions })
     // A running proposal may be waiting for this voter, so send the voter its message again.
@@ -464,13 +464,13 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
     this.#contactSoon()
   }
 
-  answered(link: ControlLink, message: ControlMessage): void {
-    this.#dispatcher?.answered(link, message)
+  onReply(link: ControlLink, message: ControlMessage): void {
+    this.#dispatcher?.onReply(link, message)
   }
 
-  lost(link: ControlLink, error: CacheError | undefined, peer: PeerWelcome | undefined): void {
-    if (peer !== undefined) this.#bootstrap?.lost(peer.nodeId)
-    this.calls.lost(link)
+  onLinkLost(link: ControlLink, error: CacheError | undefined, peer: PeerWelcome | undefined): void {
+    if (peer !== undefined) this.#bootstrap?.onDisconnected(peer.nodeId)
+    this.calls.onLinkLost(link)
     this.#ticker.wake()
     const nodeId =
       peer?.nodeId ??
@@ -481,11 +481,11 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
 
   // Requests of other nodes on their streams.
 
-  asked(session: ControlSession, message: ControlMessage): void {
-    this.#dispatcher?.asked(session, message)
+  onRequest(session: ControlSession, message: ControlMessage): void {
+    this.#dispatcher?.onRequest(session, message)
   }
 
-  left(session: ControlSession): void {
+  onSessionClosed(session: ControlSession): void {
     this.#sessions.delete(session)
   }
 
@@ -518,7 +518,7 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
       store,
       topologyLog: this.#topologyLog,
       send: (voter, message) => this.#links.sendToVoter(voter, message),
-      decided: (slot, value) => this.#feed.decided(slot, value, this.#sessions),
+      decided: (slot, value) => this.#feed.publishDecision(slot, value, this.#sessions),
     })
     this.#dispatcher = new ControlDispatcher({
       topologyLog: this.#topologyLog,
@@ -571,8 +571,8 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
   }
 
   #contactSoon(): void {
-    this.#voterRounds.hasten()
-    this.#ticker.beatSoon()
+    this.#voterRounds.makeDue()
+    this.#ticker.tickSoon()
   }
 
   /** The feature levels a process announced on this node's stream to it. */
@@ -612,7 +612,7 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
     this.#adoptedMs = this.#ports.clock.monotonicMs()
     const { self } = this
     if (self >= 0) this.#admittedMs ??= this.#adoptedMs
-    if (this.#joins.adopted(self)) log.error('this process was removed from the cluster')
+    if (this.#joins.updateMembership(self)) log.error('this process was removed from the cluster')
     const { clusterId, epoch } = topology
     const details = { clusterId, epoch, changes: last?.changes.map((change) => change.kind) }
     // While data moves, there are several commits per second.
@@ -621,10 +621,10 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
     if (topology.recovery !== this.#lastRecoveryId) this.#resetAfterRecovery()
     this.#lastRecoveryId = topology.recovery
     this.#links.update(this.#topologyLog.topology, this.self >= 0)
-    this.#proposals.adopted(topology, last?.changes)
+    this.#proposals.onTopology(topology, last?.changes)
     this.#consensus?.adopted()
-    this.#claims.adopted()
-    this.#ticker.beatSoon()
+    this.#claims.onTopology()
+    this.#ticker.tickSoon()
     try {
       this.#ports.adopted(topology, self)
       this.#voterRounds.review()

@@ -10,9 +10,9 @@ import type { Scheduler, Timer } from '../kernel/scheduler.ts'
 
 export interface ControlTickerPorts {
   readonly scheduler: Scheduler
-  beat(): void
+  tick(): void
   /** How long the ticker may sleep, or undefined if work may become due at any time. */
-  restMs(): number | undefined
+  idleDelayMs(): number | undefined
 }
 
 /** Interval while work is under way or may become due. */
@@ -41,13 +41,13 @@ export class ControlTicker {
   }
 
   /** Wakes the ticker, and also runs the work at the end of this event-loop turn. */
-  beatSoon(): void {
+  tickSoon(): void {
     this.wake()
     if (this.#isTickScheduled || this.#closed) return
     this.#isTickScheduled = true
     this.#ports.scheduler.endOfTurn(() => {
       this.#isTickScheduled = false
-      if (!this.#closed) this.#ports.beat()
+      if (!this.#closed) this.#ports.tick()
     })
   }
 
@@ -60,8 +60,8 @@ export class ControlTicker {
     this.#timer?.cancel()
     if (this.#closed) return
     this.#timer = this.#ports.scheduler.after(delayMs, () => {
-      this.#ports.beat()
-      const restMs = this.#ports.restMs()
+      this.#ports.tick()
+      const restMs = this.#ports.idleDelayMs()
       this.#isIdle = restMs !== undefined
       this.#scheduleTick(restMs ?? TICK_MS)
     })

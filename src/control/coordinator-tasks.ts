@@ -45,7 +45,7 @@ interface Survey {
 }
 
 /** What this node knows about other nodes from its own streams to them. */
-export interface Contacts {
+export interface PeerView {
   /** Whether a stream to any process of the node is open. */
   isLinked(nodeId: string): boolean
   /** Whether the node has shown no sign of life for a second. */
@@ -61,7 +61,7 @@ export class CoordinatorTasks {
   readonly #clock: Clock
   readonly #liveness: Liveness
   readonly #positions: CopyPositions
-  readonly #contacts: Contacts
+  readonly #contacts: PeerView
   readonly #rebalance: RebalanceDriver
   readonly #levels: LevelWatch
   /** When each voter's node was first seen as failed. */
@@ -84,7 +84,7 @@ export class CoordinatorTasks {
     clock: Clock,
     liveness: Liveness,
     positions: CopyPositions,
-    contacts: Contacts,
+    contacts: PeerView,
     levelsOf: LevelsOf,
   ) {
     this.#options = options
@@ -112,7 +112,7 @@ export class CoordinatorTasks {
       stopping.length > 0 && !majorityStays(topology, (node) => stopping.includes(node))
     const voter = isClusterStopping ? undefined : this.#voterChange(topology, nowMs)
     if (voter !== undefined) changes.push(voter)
-    const levelChange = this.#levels.change(topology, nowMs)
+    const levelChange = this.#levels.dueChange(topology, nowMs)
     if (levelChange !== undefined) changes.push(levelChange)
     const members = topology === this.#lastPrunedTopology ? [] : removableMembers(topology)
     if (members.length > 0) changes.push({ kind: 'SilentRemoved', members })
@@ -149,7 +149,7 @@ export class CoordinatorTasks {
   }
 
   #startOverChange(topology: Topology, nowMs: number): TopologyChange | undefined {
-    this.#positions.keep(topology)
+    this.#positions.dropDeparted(topology)
     if (this.#options.onMajorityLoss === 'block' || topology === this.#lastValidTopology) return undefined
     const partitions: StartOver[] = []
     const invalidPartitions = new Set<number>()
@@ -294,7 +294,7 @@ export function chooseStartOver(
   if (candidates.length === 0) {
     const active = topology.nodes.flatMap((node, index) => (node.state === 'active' ? [index] : []))
     const up = topology.nodes.flatMap((node, index) => (isUp(node.state) ? [index] : []))
-    const holders = positions.newest(topology, partition, up)
+    const holders = positions.newestHolders(topology, partition, up)
     const groupNodeIds = groupOfPartition(topology, partition)?.nodes ?? []
     const eligible = holders.length > 0 ? holders : active
     const eligibleInGroup = eligible.filter((index) =>
@@ -309,6 +309,6 @@ export function chooseStartOver(
   if (best === undefined) return undefined
   const start = { partition, partitionEpoch: record.partitionEpoch, node: best }
   if (survivors.length > 0 || !isSupported(topology, 'abandonedRanges')) return start
-  const { epoch = 0, sequence = 0 } = positions.endAt(topology, partition, best) ?? {}
+  const { epoch = 0, sequence = 0 } = positions.logEndOf(topology, partition, best) ?? {}
   return { ...start, from: { epoch, sequence } }
 }

@@ -13,7 +13,7 @@
 
 import { toCacheError } from '../kernel/errors.ts'
 import type { LogEnd } from '../replication/state/replicas/log-end.ts'
-import type { StoppedBy } from '../replication/state/replicas/spare-copies.ts'
+import type { StoppedProcess } from '../replication/state/replicas/spare-copies.ts'
 import { isAbandoned } from '../topology/abandoned-ranges.ts'
 import { isUp, type NodeIndex, type NodeRecord, type Topology } from '../topology/topology.ts'
 import type { LoadedPosition } from '../wire/control-frames.ts'
@@ -21,10 +21,10 @@ import { isLogComplete } from './complete-logs.ts'
 import type { NodeCalls } from './node-calls.ts'
 
 /** The call between nodes that asks for the copies of the partitions `from` to `to`, exclusive. */
-export const COPIES: string = 'copies'
+export const COPIES_TOPIC: string = 'copies'
 
 /** The call that tells a node which of its copies lack no write. */
-export const COMPLETE_COPIES: string = 'copies.whole'
+export const COMPLETE_COPIES_TOPIC: string = 'copies.whole'
 
 export interface CopiesRequest {
   readonly from: number
@@ -37,7 +37,7 @@ export interface CopiesRequest {
 
 interface Copy extends LoadedPosition {
   /** The process that saved this copy during an orderly stop, and the replicas that the partition had then. */
-  readonly stoppedBy?: StoppedBy
+  readonly stoppedBy?: StoppedProcess
 }
 
 export interface CompleteCopies {
@@ -100,7 +100,7 @@ export class CopyPositions {
       try {
         for (let from = 0; from < partitions.length; from += PARTITIONS_PER_CALL) {
           // The cast holds because nodes answer this topic only with a `CopiesReply`.
-          const reply = (await this.#call(nodeId, COPIES, {
+          const reply = (await this.#call(nodeId, COPIES_TOPIC, {
             from,
             to: from + PARTITIONS_PER_CALL,
             withStops: true,
@@ -123,7 +123,7 @@ export class CopyPositions {
    * Drops the announcements of processes that have left the topology. Those of unknown nodes stay, because a new node
    * announces its positions only once, before it joins.
    */
-  keep({ nodes }: Topology): void {
+  dropDeparted({ nodes }: Topology): void {
     const newcomers: string[] = []
     for (const [nodeId, { incarnation }] of this.#announcedCopies) {
       const records = nodes.filter((node) => node.nodeId === nodeId)
@@ -135,7 +135,7 @@ export class CopyPositions {
   }
 
   /** Where the node's copy ends, or undefined if it has no copy with which the partition may start over. */
-  endAt({ nodes, partitions }: Topology, partition: number, index: NodeIndex): LogEnd | undefined {
+  logEndOf({ nodes, partitions }: Topology, partition: number, index: NodeIndex): LogEnd | undefined {
     const node = nodes[index]
     const end = (copiesOf(this.#surveyedCopies, node) ?? copiesOf(this.#announcedCopies, node))?.ends.get(
       partition,
@@ -144,11 +144,11 @@ export class CopyPositions {
   }
 
   /** Those of the nodes that have the newest content of a partition. Empty if none has any. */
-  newest(topology: Topology, partition: number, nodes: readonly NodeIndex[]): NodeIndex[] {
+  newestHolders(topology: Topology, partition: number, nodes: readonly NodeIndex[]): NodeIndex[] {
     let best: LogEnd & Pick<Copy, 'stoppedBy'> = { epoch: 0, sequence: 0 }
     let holders: NodeIndex[] = []
     for (const index of nodes) {
-      const end = this.endAt(topology, partition, index)
+      const end = this.logEndOf(topology, partition, index)
       if (end === undefined) continue
       const order =
         end.epoch - best.epoch ||
@@ -212,7 +212,7 @@ export class CopyPositions {
         return copy?.stoppedBy !== undefined && copy.epoch >= recoveredAt ? copy.stoppedBy : []
       })
       return isLogComplete(topology, partition, stops, stoppedIncarnations)
-        ? this.newest(topology, partition, everyNode)
+        ? this.newestHolders(topology, partition, everyNode)
         : []
     })
     const missing: string[] = []
@@ -227,7 +227,7 @@ export class CopyPositions {
       })
       try {
         for (let from = 0; from < copies.length; from += PARTITIONS_PER_CALL)
-          await this.#call(nodeId, COMPLETE_COPIES, {
+          await this.#call(nodeId, COMPLETE_COPIES_TOPIC, {
             copies: copies.slice(from, from + PARTITIONS_PER_CALL),
           } satisfies CompleteCopies)
       } catch {

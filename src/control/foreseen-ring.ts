@@ -24,7 +24,7 @@ export class ForeseenRing {
   }
 
   /** Called with each newer topology. @param self this node's index in it, or −1 if this node is not a member */
-  adopted(topology: Topology, self: NodeIndex): void {
+  onTopology(topology: Topology, self: NodeIndex): void {
     const previous = this.#lastTopology
     this.#lastTopology = topology
     if (previous?.nodes === topology.nodes && previous.ring === topology.ring) return

@@ -36,7 +36,7 @@ export class JoinRequests {
   }
 
   /** @returns whether this process has just ceased to be a member */
-  adopted(self: NodeIndex): boolean {
+  updateMembership(self: NodeIndex): boolean {
     const hasLeft = self < 0 && this.#isMember
     this.#isMember = self >= 0
     this.#wasMember ||= this.#isMember
@@ -50,7 +50,7 @@ export class JoinRequests {
     if (isUp(record?.state) || isRemoved || this.#isLeaving || nowMs < this.#nextRequestMs) return undefined
     this.#nextRequestMs = nowMs + RETRY_MS
     const { nodeId } = this.#options
-    const node = this.asRecord(topology, diskId)
+    const node = this.ownRecord(topology, diskId)
     const old = topology.nodes.find((member) => member.nodeId === nodeId && member.state !== 'gone')
     const levelField = isSupported(topology, 'levelInRecord')
       ? { levelMax: ownLevels(this.#options).max }
@@ -62,7 +62,7 @@ export class JoinRequests {
   }
 
   /** The entry that this process would have among the nodes of the topology. */
-  asRecord(topology: Topology, diskId: string): Omit<NodeRecord, 'state'> {
+  ownRecord(topology: Topology, diskId: string): Omit<NodeRecord, 'state'> {
     const { nodeId, nodes, zone } = this.#options
     const configuredNode = nodes.find((node) => node.nodeId === nodeId)
     const previousRecord = topology.nodes.find((node) => node.nodeId === nodeId)

@@ -29,7 +29,7 @@ export class LevelWatch {
   }
 
   /** Returns the change that raises the level, if it is due. The coordinator calls this on each tick. */
-  change(topology: Topology, nowMs: number): TopologyChange | undefined {
+  dueChange(topology: Topology, nowMs: number): TopologyChange | undefined {
     const members = topology.nodes
       .filter(({ state }) => state !== 'gone')
       .map(({ nodeId, incarnation }) => ({ nodeId, incarnation }))

@@ -103,7 +103,7 @@ export class NodeCalls {
   }
 
   /** Processes a call of another node. */
-  asked(message: CallRequest, answer: (message: CallReply) => void): void {
+  onRequest(message: CallRequest, answer: (message: CallReply) => void): void {
     const { call: callId, topic, timeoutMs } = message
     const work = async (signal: AbortSignal): Promise<object> =>
       this.#handle(topic, decode(message.request), signal)
@@ -118,14 +118,14 @@ export class NodeCalls {
       )
   }
 
-  answered(message: CallReply, link: CallLink): void {
+  onReply(message: CallReply, link: CallLink): void {
     const pending = this.#pending.get(message.call)
     if (pending?.link !== link) return
     const reply = decode(message.reply)
     pending.end(message.ok ? reply : errorOf(reply))
   }
 
-  lost(link: CallLink): void {
+  onLinkLost(link: CallLink): void {
     for (const pending of [...this.#pending.values()]) {
       if (pending.link === link) pending.end(new CacheError('UNAVAILABLE', 'the stream to the node broke'))
     }

@@ -147,6 +147,6 @@ export function ownLevels(options: NodeOptions): LevelRange {
 }
 
 /** The default size of the backlog, the buffer of recent log records. A small node leaves most memory to entries. */
-export function backlogFor(memoryLimitBytes: number): number {
+export function defaultBacklogBytes(memoryLimitBytes: number): number {
   return Math.min(SINGLE_NODE.backlogBytes, Math.floor(memoryLimitBytes / 8))
 }

@@ -15,9 +15,9 @@ import type { NodeCalls } from './node-calls.ts'
  * The call by which a process announces that it is stopping. Its field `heirs` lists the handoff targets. The answer
  * says whether the called process is stopping too.
  */
-export const STOPPING: string = 'snapshots.stopping'
+export const STOPPING_TOPIC: string = 'snapshots.stopping'
 /** The call by which a node announces that it is still loading its snapshots. */
-export const LOADING: string = 'snapshots.loading'
+export const LOADING_TOPIC: string = 'snapshots.loading'
 
 /** A node counts as loading for this long after its last announcement. */
 const LOADING_NOTICE_VALID_MS = 10_000
@@ -35,7 +35,7 @@ export interface NodePhasesPorts {
   readonly calls: Pick<NodeCalls, 'serve'>
   topology(): Topology | undefined
   /** A process has begun to stop. */
-  changed(): void
+  onNodeStopping(): void
 }
 
 export class NodePhases {
@@ -49,7 +49,7 @@ export class NodePhases {
 
   constructor(self: ProcessName, ports: NodePhasesPorts) {
     this.#ports = ports
-    ports.calls.serve(STOPPING, async (request) => {
+    ports.calls.serve(STOPPING_TOPIC, async (request) => {
       // A node of an earlier release does not name itself. It only asks whether this node is stopping.
       if ('nodeId' in request && 'incarnation' in request) {
         const handoffTargets = 'heirs' in request && Array.isArray(request.heirs) ? request.heirs : []
@@ -57,7 +57,7 @@ export class NodePhases {
       }
       return { isStopping: this.isStopping(self), incarnation: self.incarnation }
     })
-    ports.calls.serve(LOADING, async () => {
+    ports.calls.serve(LOADING_TOPIC, async () => {
       this.#lastLoadingNoticeMs = ports.clock.monotonicMs()
       return {}
     })
@@ -83,7 +83,7 @@ export class NodePhases {
     const memberIds = new Set<string>(this.#ports.topology()?.nodes.map((node) => node.nodeId))
     for (const stoppingId of this.#stopping.keys())
       if (!memberIds.has(stoppingId)) this.#stopping.delete(stoppingId)
-    this.#ports.changed()
+    this.#ports.onNodeStopping()
   }
 }
 

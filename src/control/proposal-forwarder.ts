@@ -68,7 +68,7 @@ export class ProposalForwarder {
     this.#proposals.drop(isUnwanted)
   }
 
-  adopted(topology: Topology, committedChanges: readonly TopologyChange[] | undefined): void {
+  onTopology(topology: Topology, committedChanges: readonly TopologyChange[] | undefined): void {
     this.#proposals.adopted(topology, committedChanges)
   }
 

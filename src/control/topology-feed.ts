@@ -41,7 +41,7 @@ export interface TopologyFeedPorts {
   /** Whether a forced recovery has separated that node from this node (recovery/lineage.ts). */
   isOtherLineage(nodeId: string, lineage: string): boolean
   /** A first record is about to be adopted. */
-  found(): void
+  onFirstRecord(): void
   /**
    * The topology log has advanced.
    * @param isStored whether the record is on the disk
@@ -113,13 +113,13 @@ export class TopologyFeed {
    * Another node sent a whole record.
    * @throws CacheError WRONG_CLUSTER, PROTOCOL_ERROR if this node cannot serve under it
    */
-  received(from: Claimant, topology: Topology): void {
+  onRecord(from: Claimant, topology: Topology): void {
     if (topology.epoch <= this.#ports.topologyLog.epoch) return
     this.#check(topology)
     // The handshake could not compare lineages if one of the two nodes had no topology then, so compare them now.
     if (this.#ports.isOtherLineage(from.nodeId, lineageOf(topology)))
       throw new CacheError('WRONG_CLUSTER', `a forced recovery has parted this node from ${from.nodeId}`)
-    this.#ports.claims.received(from, topology)
+    this.#ports.claims.onRecord(from, topology)
   }
 
   /**
@@ -136,7 +136,7 @@ export class TopologyFeed {
       this.#ports.adopted(false)
       return
     }
-    this.#ports.found()
+    this.#ports.onFirstRecord()
     const encoded = encodeTopology(topology, 'node')
     store
       .saveRecord(topology, () => encoded, { sync: true })
@@ -167,7 +167,7 @@ export class TopologyFeed {
   }
 
   /** Distributes and applies a proposal of this node that was decided. */
-  decided(slot: number, value: Uint8Array, sessions: Iterable<ControlSession>): void {
+  publishDecision(slot: number, value: Uint8Array, sessions: Iterable<ControlSession>): void {
     const links = [...this.#ports.links.all()]
     // Finish sending the previous value first, because a node that sees a gap has to fetch what it missed.
     for (const notify of this.#pendingNotifications) notify()
@@ -255,6 +255,6 @@ export class TopologyFeed {
 }
 
 /** Converts a missed commit into the form in which it answers a FETCH. */
-export function asAnswer(missed: MissedCommit): ControlMessage {
+export function asFetchReply(missed: MissedCommit): ControlMessage {
   return missed.kind === 'decided' ? { ...missed, kind: 'fetched' } : { ...missed, kind: 'fetchedRecord' }
 }

@@ -78,7 +78,7 @@ export class VoterRounds {
   }
 
   /** Makes the next `tick` begin a round, for example because a voter may have returned. */
-  hasten(): void {
+  makeDue(): void {
     this.#dueMs = 0
   }
 

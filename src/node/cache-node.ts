@@ -47,7 +47,7 @@ import { monitoringModule } from './alerts/process-module.ts'
 import { backupModule } from './backup/process-module.ts'
 import { conditionsModule } from './conditions/process-module.ts'
 import { dashboardModule } from './dashboard/process-module.ts'
-import { noteStop, readLastStop } from './events/last-stop.ts'
+import { readLastStop, writeStopNote } from './events/last-stop.ts'
 import { CompositeDialer } from './gateway/composite-dialer.ts'
 import { GatewayClient } from './gateway/gateway-client.ts'
 import { gatewayModule } from './gateway/process-module.ts'
@@ -57,7 +57,7 @@ import type { NodeContext } from './node-context.ts'
 import { NodeCore } from './node-core.ts'
 import type { NodeModule } from './node-module.ts'
 import type { NodeStatus } from './node-status.ts'
-import { stopInOrder } from './orderly-stop.ts'
+import { stopGracefully } from './orderly-stop.ts'
 import { ConfigWatch } from './process/config-watch.ts'
 import {
   auditMedium,
@@ -273,8 +273,8 @@ export class CacheNode implements AsyncDisposable {
     health.stop()
     // Running backups and jobs must not delay the last snapshot.
     core.modules.drain()
-    const snapshotError = await stopInOrder(core, systemClock, systemScheduler, timeoutMs)
-    if (snapshotError === undefined) await noteStop(store, core)
+    const snapshotError = await stopGracefully(core, systemClock, systemScheduler, timeoutMs)
+    if (snapshotError === undefined) await writeStopNote(store, core)
     await core.modules.close()
     core.close()
     await server.close(Math.min(500, timeoutMs))

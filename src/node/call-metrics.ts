@@ -24,8 +24,8 @@ export function callMetricsModule(node: NodeContext): NodeModule {
       regions = new Map(
         topology.regions.map(({ regionId, name }) => [regionId, regions.get(regionId) ?? { name }]),
       )
-      for (const regionId of node.calls.errors.keys())
-        if (!regions.has(regionId)) node.calls.errors.delete(regionId)
+      for (const regionId of node.calls.failuresByRegion.keys())
+        if (!regions.has(regionId)) node.calls.failuresByRegion.delete(regionId)
     },
     metrics(families) {
       for (const histograms of regions.values())
@@ -34,9 +34,11 @@ export function callMetricsModule(node: NodeContext): NodeModule {
           if (samples !== undefined) families.add('ringcache_request_duration_seconds', samples)
         }
       for (const [regionId, { name: region }] of regions)
-        families.set('ringcache_region_errors_total', node.calls.errors.get(regionId) ?? 0, { region })
+        families.set('ringcache_region_errors_total', node.calls.failuresByRegion.get(regionId) ?? 0, {
+          region,
+        })
       // OVERLOADED is exported even at 0, so that monitoring can distinguish "no refusals" from "no data".
-      for (const [code, count] of new Map([['OVERLOADED', 0], ...node.calls.refusals]))
+      for (const [code, count] of new Map([['OVERLOADED', 0], ...node.calls.refusalsByCode]))
         families.set('ringcache_refusals_total', count, { code })
     },
   }

@@ -75,7 +75,7 @@ export class LastComparison implements NodeModule {
     const lacksVotes = (replica: Replica): boolean =>
       replica.role === 'primary' &&
       replica.members.length + 1 >= REPLICAS_MIN &&
-      antiEntropy.leftOut(replica).some((node) => this.#isAlive(replicator.topology?.nodes[node]))
+      antiEntropy.uncomparedMembers(replica).some((node) => this.#isAlive(replicator.topology?.nodes[node]))
     const isUndecided = (replica: Replica): boolean =>
       replica.isDisputed ||
       lacksVotes(replica) ||

@@ -32,8 +32,8 @@ import { Callers } from '../security/callers.ts'
 import { DataPlane } from '../server/data-plane.ts'
 import { DirectReads } from '../server/direct-reads.ts'
 import { CallMonitor } from '../server/inspection/call-monitor.ts'
-import type { PendingOfStream } from '../server/request-runner.ts'
-import { Sends } from '../server/time-slice.ts'
+import type { PendingWork } from '../server/request-runner.ts'
+import { SendScheduler } from '../server/time-slice.ts'
 import { isUp, type NodeIndex, type Topology } from '../topology/topology.ts'
 import type { ClientMessage } from '../wire/admin.ts'
 import type { LocalNode } from '../wire/local-node.ts'
@@ -55,7 +55,7 @@ import { PeerLinks } from './peers/peer-links.ts'
 import { PeerSessions } from './peers/peer-sessions.ts'
 import { copiesModule } from './recovery/copies.ts'
 import { ForcedRecovery } from './recovery/forced-recovery.ts'
-import { ClusterAuthenticator, IDENTIFY, identifyForOthers } from './security/cluster-authenticator.ts'
+import { ClusterAuthenticator, IDENTIFY_TOPIC, identifyForOthers } from './security/cluster-authenticator.ts'
 import { falseClaimReporter } from './security/false-claims.ts'
 import { securityFounderModule } from './security/security-founder.ts'
 import { NodeSnapshots, type SnapshotMedium } from './snapshots/node-snapshots.ts'
@@ -156,7 +156,7 @@ export class NodeCore implements NodeContext {
     this.#peers = new PeerSessions(this, this.#gossip, this.#links, ports.access ?? new PeerAccess())
     this.admin = new AdminControl(this.control, () => this.#gossip.members(), {
       ...ports,
-      decided: (decision) => this.conditions.decided(decision),
+      decided: (decision) => this.conditions.awaitDecision(decision),
     })
 
     this.callers = this.#createCallers()
@@ -168,7 +168,7 @@ export class NodeCore implements NodeContext {
       callers: this.callers,
       calls: this.calls,
       taskQueue: new TaskQueue(ports.scheduler),
-      sends: new Sends(ports.scheduler),
+      sends: new SendScheduler(ports.scheduler),
       dataPlane: () => this.#plane,
       isStopping: () => this.isStopping,
       hasMajority: () => this.control.hasMajority,
@@ -212,7 +212,7 @@ export class NodeCore implements NodeContext {
   }
 
   /** The pending work of each client stream, for tests. */
-  get pendingOfClients(): PendingOfStream[] {
+  get pendingOfClients(): PendingWork[] {
     return this.#clients.all().flatMap((session) => session.pending ?? [])
   }
 
@@ -380,7 +380,7 @@ export class NodeCore implements NodeContext {
           call: (...call) => control.calls.call(...call),
         })
       : ports.authenticator
-    control.calls.serve(IDENTIFY, identifyForOthers(authenticator))
+    control.calls.serve(IDENTIFY_TOPIC, identifyForOthers(authenticator))
     return new Callers({ ...ports, authenticator })
   }
 
@@ -420,7 +420,7 @@ export class NodeCore implements NodeContext {
   #onTopology(topology: Topology, self: NodeIndex): void {
     const { clock, scheduler, log, uncompress } = this.ports
     if (this.#phase === 'stopped') return
-    this.#links.drop(topology, self)
+    this.#links.closeObsolete(topology, self)
     this.callers.adopted(topology)
     let plane = this.#plane
     if (plane === undefined) {
@@ -432,14 +432,14 @@ export class NodeCore implements NodeContext {
         uncompress,
         options: this.options,
         cluster: this.control,
-        differed: (difference) => this.replicaChecks.differed(difference),
+        differed: (difference) => this.replicaChecks.recordDifference(difference),
         brokenRules: this.ports.brokenRules,
       })
       this.#plane = plane
     } else {
       plane.adopt(topology, self)
     }
-    this.#links.add(topology, self)
+    this.#links.openMissing(topology, self)
     this.#updateGossip(topology)
     for (const session of this.#peers.all()) session.adopted(plane)
     this.#clients.pushTopology()

@@ -4,7 +4,7 @@ import { MEMORY_PURPOSES, type MemoryAccount } from '../kernel/memory-account.ts
 import type { Counters, FamilyBuilder } from '../observability/metric-families.ts'
 import type { CounterName } from '../observability/metrics.ts'
 import { pendingRegionOf } from '../replication/state/regions/hidden-regions.ts'
-import { recordsOf } from '../replication/state/regions/pending-records.ts'
+import { pendingRecordsOf } from '../replication/state/regions/pending-records.ts'
 import type { RoleName } from '../replication/state/replicas/role.ts'
 import type { DataPlane } from '../server/data-plane.ts'
 import { isUp } from '../topology/topology.ts'
@@ -109,6 +109,6 @@ function countUnflushedWrites(
   let failed = 0
   if (recordCount > 0)
     for (const { partition } of replicator.primaries)
-      failed += recordsOf(engine, partition, regionId, 'failed').length
+      failed += pendingRecordsOf(engine, partition, regionId, 'failed').length
   return { pending: Math.max(0, recordCount - failed), failed, bytes }
 }

@@ -39,7 +39,7 @@ const DRAIN_CHECK_MS = 10
  * The comparison and the drain share that time; snapshots have their own limits.
  * @returns an error if the node's data was not saved or handed over
  */
-export async function stopInOrder(
+export async function stopGracefully(
   node: Stoppable,
   clock: Clock,
   scheduler: Scheduler,

@@ -56,13 +56,13 @@ export class FollowerAnswers {
   }
 
   /** Starts to send the log on a new stream to a follower, from the positions that the follower has reported. */
-  linked(node: NodeIndex, stream: FrameStream, positions: readonly ReplicaPosition[]): void {
+  onStreamOpened(node: NodeIndex, stream: FrameStream, positions: readonly ReplicaPosition[]): void {
     const sender = this.#parts.shipping.peer(node)
-    this.#parts.memoryQuotas.end(node)
+    this.#parts.memoryQuotas.remove(node)
     if (sender !== undefined) this.#reportProgress(sender.start(stream, positions))
   }
 
-  acknowledged(node: NodeIndex, ack: Ack): void {
+  onAck(node: NodeIndex, ack: Ack): void {
     const { shipping, reads } = this.#parts
     const sender = shipping.peer(node)
     if (sender !== undefined) {
@@ -76,33 +76,33 @@ export class FollowerAnswers {
    * Processes a frame other than an ACK.
    * @throws CacheError PROTOCOL_ERROR if it is malformed or of an unknown type.
    */
-  answered(node: NodeIndex, body: Uint8Array): void {
+  onAnswer(node: NodeIndex, body: Uint8Array): void {
     const { failover, syncs, antiEntropy, silence } = this.#parts
     switch (body[0]) {
       case FrameType.positions:
         this.#handlePositions(node, decodePositions(new ByteReader(body, 1)))
         return
       case FrameType.tail:
-        failover.tail(node, body)
+        failover.onTail(node, body)
         return
       case FrameType.syncState:
-        syncs.answered(node, decodeSyncState(new ByteReader(body, 1)))
+        syncs.onAnswer(node, decodeSyncState(new ByteReader(body, 1)))
         return
       case FrameType.syncHeld:
-        syncs.listed(node, body)
+        syncs.onEntryList(node, body)
         return
       case FrameType.silent:
-        silence.answered(node, decodeSilence(new ByteReader(body, 1)))
+        silence.onAnswer(node, decodeSilence(new ByteReader(body, 1)))
         return
       case FrameType.memoryQuota:
         this.#parts.memoryQuotas.set(node, decodeMemoryQuota(new ByteReader(body, 1)))
         return
       case FrameType.compared:
         for (const comparison of decodeCompared(new ByteReader(body, 1)))
-          antiEntropy.answered(node, comparison)
+          antiEntropy.onAnswer(node, comparison)
         return
       case FrameType.verified:
-        this.#parts.contentCheck.answered(node, decodeVerified(new ByteReader(body, 1)))
+        this.#parts.contentCheck.onAnswer(node, decodeVerified(new ByteReader(body, 1)))
         return
       case FrameType.heldInvalidationStamps:
         mergeInvalidationStamps(this.#parts, body)
@@ -128,13 +128,16 @@ export class FollowerAnswers {
   #handlePositions(node: NodeIndex, positions: readonly Position[]): void {
     const { shipping, reads, failover, syncs } = this.#parts
     const sender = shipping.peer(node)
-    for (const { replica, follower, position } of sender?.positioned(positions) ?? []) {
+    for (const { replica, follower, position } of sender?.onPositions(positions) ?? []) {
       if (follower.session > 0) {
-        syncs.ready(replica, follower, position)
+        syncs.onLearnerPosition(replica, follower, position)
       } else if (replica.role === 'taking-over') {
-        failover.answered(replica, node, position)
+        failover.onPosition(replica, node, position)
       } else {
-        sender?.followFrom(replica, follower, { epoch: position.lastEpoch, sequence: position.lastSequence })
+        sender?.resumeIfPrefix(replica, follower, {
+          epoch: position.lastEpoch,
+          sequence: position.lastSequence,
+        })
         this.#reportProgress([replica])
       }
     }

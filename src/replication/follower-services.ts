@@ -41,7 +41,7 @@ export class FollowerServices {
    * Processes a request that a peer sent on a stream which that peer opened. Log frames do not come here.
    * @throws CacheError PROTOCOL_ERROR if it is malformed or of an unknown type.
    */
-  asked(receiver: LogReceiver, body: Uint8Array): void {
+  onRequest(receiver: LogReceiver, body: Uint8Array): void {
     const { fence, tails, syncs, antiEntropy, silence } = this.#parts
     const { node } = receiver
     const r = new ByteReader(body, 1)
@@ -58,10 +58,10 @@ export class FollowerServices {
         syncs.begin(node, body)
         return
       case FrameType.syncIds:
-        syncs.ids(node, body)
+        syncs.onOutcomes(node, body)
         return
       case FrameType.syncRange:
-        syncs.range(node, body)
+        syncs.onRange(node, body)
         return
       case FrameType.syncEnd:
         syncs.end(node, body)
@@ -73,7 +73,7 @@ export class FollowerServices {
         receiver.send(this.#parts.contentCheck.answer(node, decodeVerify(r)))
         return
       case FrameType.silence:
-        silence.asked(decodeSilence(r), (message) => receiver.send(message))
+        silence.onQuestion(decodeSilence(r), (message) => receiver.send(message))
         return
       case FrameType.invalidationStamps:
         mergeInvalidationStamps(this.#parts, body)

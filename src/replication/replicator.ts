@@ -70,7 +70,7 @@ import { TrackingGuard } from './primary/tracking-guard.ts'
 import { WriteStages } from './primary/write-stages.ts'
 import { FillLeases } from './state/clients/fill-leases.ts'
 import { NearCacheTracker } from './state/clients/near-cache-tracker.ts'
-import { OperationTable, type SessionOutcomes, sessionsFor } from './state/clients/operation-table.ts'
+import { OperationTable, type SessionOutcomes, sessionLimitFor } from './state/clients/operation-table.ts'
 import { PassedValues } from './state/clients/passed-values.ts'
 import { UnacknowledgedChanges } from './state/clients/unacknowledged-changes.ts'
 import { AdoptedTopology } from './state/cluster/adopted-topology.ts'
@@ -78,7 +78,7 @@ import { ChangeBatcher } from './state/cluster/change-batcher.ts'
 import { type ClusterPort, staticCluster } from './state/cluster/cluster-port.ts'
 import { Idleness } from './state/cluster/idleness.ts'
 import { LEASE_MS, LeaseGrants } from './state/cluster/lease-grants.ts'
-import { LedTime } from './state/cluster/led-time.ts'
+import { LogFrameClock } from './state/cluster/led-time.ts'
 import { PeerActivity } from './state/cluster/peer-activity.ts'
 import { SelfFencing } from './state/cluster/self-fencing.ts'
 import { HitCurves } from './state/curves/hit-curves.ts'
@@ -207,19 +207,19 @@ export class Replicator {
 
     // State
     const regions = new RegionTable(engine)
-    const replicas = new ReplicaTable(regions, new LedTime(clock), scheduler)
+    const replicas = new ReplicaTable(regions, new LogFrameClock(clock), scheduler)
     const operations = new OperationTable({
       idleMs: 2 * options.timeoutMaxMs,
-      sessionsMax: sessionsFor(memory.limitBytes),
+      sessionsMax: sessionLimitFor(memory.limitBytes),
       bytesMax: memory.limitBytes / 8,
       ...(keeps(brokenRules, 'ids-until-watermark') ? {} : { foundMax: 0 }),
     })
     const faults = new ReplicaFaults(
       logger,
       topology,
-      (learner, why) => this.syncs.broken(learner, why),
+      (learner, why) => this.syncs.restartSession(learner, why),
       (difference) => {
-        this.#idleness.disturb()
+        this.#idleness.recordActivity()
         ports.differed?.(difference)
       },
     )
@@ -262,13 +262,13 @@ export class Replicator {
     // Log and shipping
     const pace = new BulkPace(clock, scheduler)
     const largeValuesOut = new LargeValueSender(options.stagingBytes, pace, (node, refusedStageId) =>
-      this.shipping.peer(node)?.staged(refusedStageId),
+      this.shipping.peer(node)?.onValueStaged(refusedStageId),
     )
     const largeValuesIn = new LargeValueReceiver(
       engine,
       options.stagingBytes,
       options.valueBytesMax,
-      (bytes) => this.room.awaitValue(bytes),
+      (bytes) => this.room.reserveForValue(bytes),
     )
     const applier = new Applier(engine, operations, regions, { fillLeases, tracker, curves }, brokenRules)
     const { backlogBytes, clearedPerTurn, mediumBytesMax } = options
@@ -484,7 +484,7 @@ export class Replicator {
     const previous = this.#topology.current
     if (previous !== undefined && topology.epoch <= previous.epoch) return
     const hasNewIndex = previous !== undefined && this.#topology.self !== self
-    this.#idleness.disturb()
+    this.#idleness.recordActivity()
     this.#topology.current = topology
     this.#topology.self = self
     this.#peerActivity.adopt(previous, topology)
@@ -494,7 +494,7 @@ export class Replicator {
     this.#engine.keepsValueVersions = isSupported(topology, 'valueVersions')
     if (regionIds !== this.#regions.ids)
       for (const regionId of regionIds)
-        if (this.#regions.get(regionId) === undefined) this.tracker.dropped(regionId)
+        if (this.#regions.get(regionId) === undefined) this.tracker.onRegionDropped(regionId)
     this.shipping.adopt(previous, topology, self)
     topology.partitions.forEach((record, partition) => {
       // A commit changes few partitions; the records of the others are the same objects.
@@ -509,12 +509,12 @@ export class Replicator {
         partition >= (topology.groups[0]?.partitionCount ?? 0),
       )
     })
-    this.#replicas.list()
-    this.sites.rolesChanged()
+    this.#replicas.rebuildLists()
+    this.sites.onRolesChanged()
     this.room.divide()
     this.shipping.flushSoon()
-    this.#silenceWatch.adopted()
-    this.#fence.review()
+    this.#silenceWatch.onTopologyChange()
+    this.#fence.answerPostponed()
   }
 
   replica(partition: number): Replica | undefined {
@@ -546,25 +546,25 @@ export class Replicator {
   /** Forgets the results of the session's operations below `firstIncomplete`, since the client will not retry them. */
   advanceWatermark(session: SessionOutcomes, firstIncomplete: number): void {
     if (firstIncomplete <= session.watermark) return
-    this.shipping.moved(session)
+    this.shipping.onWatermarkAdvanced(session)
     session.advance(firstIncomplete)
   }
 
   /** Starts to send the log on a new stream to the peer. */
   peerLinked(node: NodeIndex, stream: FrameStream, positions: readonly ReplicaPosition[]): void {
-    this.#idleness.disturb()
-    this.#followerAnswers.linked(node, stream, positions)
+    this.#idleness.recordActivity()
+    this.#followerAnswers.onStreamOpened(node, stream, positions)
   }
 
   peerLost(node: NodeIndex): void {
-    this.#idleness.disturb()
+    this.#idleness.recordActivity()
     this.shipping.peer(node)?.stop()
-    this.#memoryQuotas.end(node)
+    this.#memoryQuotas.remove(node)
   }
 
   peerAcked(node: NodeIndex, ack: Ack): void {
-    if (ack.rejected.length > 0) this.#idleness.disturb()
-    this.#followerAnswers.acknowledged(node, ack)
+    if (ack.rejected.length > 0) this.#idleness.recordActivity()
+    this.#followerAnswers.onAck(node, ack)
   }
 
   /**
@@ -572,8 +572,8 @@ export class Replicator {
    * @throws CacheError PROTOCOL_ERROR if it is malformed or of an unknown type.
    */
   peerAnswered(node: NodeIndex, body: Uint8Array): void {
-    if (body[0] !== FrameType.compared) this.#idleness.disturb()
-    this.#followerAnswers.answered(node, body)
+    if (body[0] !== FrameType.compared) this.#idleness.recordActivity()
+    this.#followerAnswers.onAnswer(node, body)
   }
 
   /** Returns the dependencies of a `LogReceiver`, which is created for each incoming log stream. */
@@ -586,9 +586,9 @@ export class Replicator {
    * @throws CacheError PROTOCOL_ERROR if it is malformed or of an unknown type.
    */
   peerAsked(receiver: LogReceiver, body: Uint8Array): void {
-    if (body[0] !== FrameType.compare) this.#idleness.disturb()
-    this.#followerServices.asked(receiver, body)
-    this.room.check()
+    if (body[0] !== FrameType.compare) this.#idleness.recordActivity()
+    this.#followerServices.onRequest(receiver, body)
+    this.room.divideIfChanged()
   }
 
   /**
@@ -600,7 +600,9 @@ export class Replicator {
   movePrimary(partition: number, node: NodeIndex): boolean {
     const replica = this.#replicas.get(partition)
     if (!this.#peerActivity.isSteady(node, this.#clock.monotonicMs())) return false
-    return replica !== undefined && !this.sites.needs(replica) && this.#primaryMoves.begin(replica, node)
+    return (
+      replica !== undefined && !this.sites.mustStayPrimary(replica) && this.#primaryMoves.begin(replica, node)
+    )
   }
 
   get peerActivity(): Pick<PeerActivity, 'silentMs' | 'isOftenSilent'> {
@@ -641,8 +643,8 @@ export class Replicator {
       'OUTCOME_UNKNOWN',
       'the node stopped before the write was acknowledged: read to find out',
     )
-    this.#replicas.abandon(error)
-    this.shipping.unlink()
+    this.#replicas.failWaiters(error)
+    this.shipping.stopSenders()
     this.largeValuesOut.close()
     this.backlog.close()
     this.operations.close()
@@ -664,7 +666,7 @@ export class Replicator {
     )
     // Near caches drop their entries when the primary's lease ends. A node that tracks keys therefore never idles, so
     // that every heartbeat renews its leases.
-    if (isHeartbeatMissed || this.tracker.partitions.size > 0) this.#idleness.disturb()
+    if (isHeartbeatMissed || this.tracker.partitions.size > 0) this.#idleness.recordActivity()
     this.#idleness.check(this.#clock.monotonicMs(), this.backlog.end)
   }
 
@@ -679,7 +681,7 @@ export class Replicator {
     else this.shipping.heartbeat(this.#options.replicaTimeoutMs)
     if (isIdle && visitsPartitions) this.shipping.askAgain()
     this.failover.tick(visitsPartitions ? primaries : [])
-    this.#fence.review()
+    this.#fence.answerPostponed()
     this.syncs.tick()
     this.spares.freeSoon()
     if (visitsPartitions) {
@@ -692,7 +694,7 @@ export class Replicator {
       this.tagSweeps.tick()
     }
     this.locks.tick()
-    this.expiryAndEviction.clearDropped(this.#regions.dropped(), primaries)
+    this.expiryAndEviction.clearDroppedRegions(this.#regions.droppedRegionIds(), primaries)
     if (visitsPartitions) for (const replica of primaries) this.#clearSteps.add(replica)
   }
 }

@@ -26,7 +26,7 @@ export interface CallerAccessPorts {
   /** Returns the access rules, or undefined until a topology is committed. */
   table(): AccessTable | undefined
   /** Called when the caller's permissions have changed. */
-  changed(): void
+  onPermissionsChanged(): void
 }
 
 /** The shortest interval between two audit entries for the refusals of one stream. */
@@ -168,11 +168,11 @@ export class CallerAccess {
     const error =
       table()?.refusal(identity(), needs, kind, op.regionId, name) ??
       new CacheError('PERMISSION_DENIED', 'the access rules are not known yet')
-    throw this.refused(error)
+    throw this.recordRefusal(error)
   }
 
   /** Records a refusal in the audit log, and returns it. */
-  refused(error: CacheError): CacheError {
+  recordRefusal(error: CacheError): CacheError {
     const { identity, audit, address, clock } = this.#ports
     this.#unauditedRefusals++
     const nowMs = clock.monotonicMs()
@@ -186,7 +186,7 @@ export class CallerAccess {
   }
 
   /** Records in the audit log that the caller has taken a lock from its holder. */
-  brokeLock(region: string | undefined, key: Uint8Array): void {
+  recordBrokenLock(region: string | undefined, key: Uint8Array): void {
     const { identity, audit, address } = this.#ports
     const details = { region, key: Buffer.from(key).toString() }
     audit.record({ action: 'lock.broken', outcome: 'done', caller: identity(), address, details })
@@ -204,7 +204,7 @@ export class CallerAccess {
     this.#table = table
     this.#tableVersion = table?.version ?? -1
     this.#access = table?.of(identity)
-    if (!isFirst && this.#access !== previousAccess) this.#ports.changed()
+    if (!isFirst && this.#access !== previousAccess) this.#ports.onPermissionsChanged()
   }
 }
 

@@ -31,7 +31,7 @@ import {
 import type { FrameHandler, FrameStream, Remote } from '../wire/transport.ts'
 import { CallerAccess } from './caller-access.ts'
 import type { DataPlane } from './data-plane.ts'
-import { type PendingOfStream, RequestRunner, type RunnerPorts } from './request-runner.ts'
+import { type PendingWork, RequestRunner, type RunnerPorts } from './request-runner.ts'
 import { SessionCaller } from './session-caller.ts'
 import { TopologyPush } from './topology-push.ts'
 
@@ -80,9 +80,9 @@ export class ClientSession implements FrameHandler {
     this.#remote = remote
     this.host = callerOf(remote.address)
     this.#caller = new SessionCaller(ports.callers, remote, {
-      known: () => this.#welcome(),
-      refused: (error) => this.#refuse(error),
-      unchanged: (error) => this.#logRefusal(error),
+      onAuthenticated: () => this.#welcome(),
+      onRefused: (error) => this.#refuse(error),
+      onRenewalFailed: (error) => this.#logRefusal(error),
     })
     this.#access = new CallerAccess({
       clock: ports.clock,
@@ -92,7 +92,7 @@ export class ClientSession implements FrameHandler {
       identity: () => this.identity,
       table: () => ports.dataPlane()?.access,
       // The near cache may hold entries that the caller may no longer read, so the client has to empty it.
-      changed: () => this.#runner?.near.feed?.end(),
+      onPermissionsChanged: () => this.#runner?.near.feed?.end(),
     })
     this.#openedMs = ports.clock.monotonicMs()
     this.#topologyPush = new TopologyPush(stream, ports)
@@ -132,14 +132,14 @@ export class ClientSession implements FrameHandler {
     try {
       if (this.#state === 'open') this.#receive(body)
       else if (this.#state === 'greeting') this.#receiveHello(body)
-      else this.#caller.keep(body)
+      else this.#caller.bufferEarlyFrame(body)
     } catch (error) {
       this.#refuse(toCacheError(error))
     }
   }
 
   drained(): void {
-    if (this.#state === 'open') this.#runner?.drained()
+    if (this.#state === 'open') this.#runner?.onDrain()
   }
 
   closed(): void {
@@ -158,7 +158,7 @@ export class ClientSession implements FrameHandler {
     this.#sendRefusingState()
     // A bulk stream carries only large values. The client receives the topology on its operations stream.
     if (this.hello?.lane !== 'bulk') this.#topologyPush.push(plane)
-    this.#runner?.proceed()
+    this.#runner?.runQueue()
   }
 
   /** The node is about to stop: tells the client to send further operations to other nodes. */
@@ -185,13 +185,13 @@ export class ClientSession implements FrameHandler {
   }
 
   /** The stream's unfinished work, or undefined until the handshake is over. */
-  get pending(): PendingOfStream | undefined {
+  get pending(): PendingWork | undefined {
     return this.#runner?.pending
   }
 
   /** Whether a large value or a topology is still to be sent. */
   get isSending(): boolean {
-    return this.#runner?.isSending === true || this.#topologyPush.isDue
+    return this.#runner?.isSending === true || this.#topologyPush.isPushPending
   }
 
   close(): void {
@@ -244,7 +244,7 @@ export class ClientSession implements FrameHandler {
     this.#state = 'open'
     if (hello.lane === 'operations' && version >= REFUSING_VERSION) this.#isRefusing = this.#refusesCalls()
     if (hello.lane === 'bulk' || carriesMediumValues) this.#stream.widen?.(hello.lane)
-    this.#topologyPush.greeted(version, plane?.topology)
+    this.#topologyPush.onWelcome(version, plane?.topology)
     this.#stream.send(
       encodeWelcome({
         version,
@@ -260,7 +260,7 @@ export class ClientSession implements FrameHandler {
         isRefusing: this.#isRefusing === true,
       }),
     )
-    for (const body of this.#caller.takeEarly()) this.frame(body)
+    for (const body of this.#caller.takeEarlyFrames()) this.frame(body)
   }
 
   /** A node without a topology does not count as refusing, because its WELCOME already shows that it is not ready. */
@@ -279,7 +279,7 @@ export class ClientSession implements FrameHandler {
   #receive(body: Uint8Array): void {
     // If the node serves again, an active client learns it now instead of at the next `sweep`.
     if (this.#isRefusing === true) this.#sendRefusingState()
-    this.#runner?.near.feed?.frameReceived()
+    this.#runner?.near.feed?.onFrame()
     if (body[0] === FrameType.token) this.#caller.renew(decodeToken(new ByteReader(body, 1)))
     else this.#runner?.receive(body)
   }

@@ -32,7 +32,7 @@ import { RegionCounters } from './region-counters.ts'
 import { ScanRequests } from './scan-requests.ts'
 import { SearchRequests } from './search-requests.ts'
 import { SiteRequests } from './sites/site-requests.ts'
-import { UploadRoom } from './uploads.ts'
+import { UploadBudget } from './uploads.ts'
 import { Watches } from './watches.ts'
 
 const MAINTENANCE_INTERVAL_MS = 50
@@ -79,7 +79,7 @@ export class DataPlane {
   readonly access: AccessTable = new AccessTable()
   readonly counters: RegionCounters = new RegionCounters()
   /** Space for values that clients are uploading. */
-  readonly uploadRoom: UploadRoom
+  readonly uploadRoom: UploadBudget
   readonly #ports: DataPlanePorts
   readonly #clientEncoder = new RecordEncoder('client')
   readonly #maintenance: SleepingTimer
@@ -115,7 +115,7 @@ export class DataPlane {
         memory,
         log,
         uncompress,
-        removed: (regionId, why) => this.counters.removed(regionId, why),
+        removed: (regionId, why) => this.counters.recordRemoval(regionId, why),
         maintenance: this.#maintenance,
         cluster: ports.cluster,
         differed: ports.differed,
@@ -133,7 +133,7 @@ export class DataPlane {
         timeoutMaxMs: options.timeoutMaxMs,
       },
     )
-    this.uploadRoom = new UploadRoom(Math.max(4 * options.valueBytesMax, options.memoryLimitBytes / 8))
+    this.uploadRoom = new UploadBudget(Math.max(4 * options.valueBytesMax, options.memoryLimitBytes / 8))
     this.replicator.adopt(topology, self)
     this.#adoptAccessRules(topology)
     this.dispatcher = new Dispatcher(
@@ -153,7 +153,7 @@ export class DataPlane {
       replicator: this.replicator,
       clock,
       memoryLimitBytes: options.memoryLimitBytes,
-      primaryOf: (op, body) => this.dispatcher.channel(op, body),
+      primaryOf: (op, body) => this.dispatcher.channelPrimary(op, body),
       brokenRules: ports.brokenRules,
     })
     this.watches = new Watches({
@@ -161,7 +161,7 @@ export class DataPlane {
       replicator: this.replicator,
       clock,
       scheduler,
-      primaryOf: (op) => this.dispatcher.watched(op),
+      primaryOf: (op) => this.dispatcher.namedPrimary(op),
     })
     this.sites = new SiteRequests({
       engine: this.engine,
@@ -169,7 +169,7 @@ export class DataPlane {
       clock,
       scheduler,
       brokenRules: ports.brokenRules,
-      primaryOf: (op) => this.dispatcher.watched(op),
+      primaryOf: (op) => this.dispatcher.namedPrimary(op),
     })
     this.locks = new LockRequests({ replicator: this.replicator, clock, options })
     this.scans = new ScanRequests({
@@ -260,7 +260,7 @@ export class DataPlane {
     this.#adoptAccessRules(topology)
     this.replicator.adopt(topology, self)
     this.#handovers.adopted()
-    this.#foreseenRing.adopted(topology, self)
+    this.#foreseenRing.onTopology(topology, self)
   }
 
   #adoptAccessRules(topology: Topology): void {

@@ -27,7 +27,7 @@ export class DirectReads implements LocalNode {
     if (plane === undefined || this.#ports.isStopping()) return undefined
     const { pace, selfFencing } = plane.replicator
     // Transfers of large values slow down while small requests arrive.
-    pace.sawSmall(nowMs)
+    pace.recordSmallOperation(nowMs)
     // The process may have been paused since the last request, so check whether the node is isolated by now.
     selfFencing.refresh(nowMs)
     const w = this.#result
@@ -48,10 +48,10 @@ export class DirectReads implements LocalNode {
     const { calls } = this.#ports
     const { regionId, opcode } = op
     const nowMs = calls.clock.monotonicMs()
-    calls.timed(
+    calls.recordLatency(
       { regionId, opcode, kind: 'read', durationMs: nowMs - startMs, weight: sampleWeight, error: undefined },
       nowMs,
     )
-    calls.requested(engine, op, body, 'reads', sampleWeight, OWN_PROCESS.name)
+    calls.recordKeyRequests(engine, op, body, 'reads', sampleWeight, OWN_PROCESS.name)
   }
 }

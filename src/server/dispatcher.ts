@@ -15,15 +15,15 @@ import type { ByteWriter } from '../kernel/bytes.ts'
 import type { Clock } from '../kernel/clock.ts'
 import { CacheError } from '../kernel/errors.ts'
 import { type BrokenRules, keeps } from '../kernel/rule-switch.ts'
-import { writeCurrent, writeEntryHead } from '../replication/primary/entry-result.ts'
+import { writeCurrentEntry, writeEntryHead } from '../replication/primary/entry-result.ts'
 import { InvalidationBarrier } from '../replication/primary/invalidation-barrier.ts'
-import type { Assurance } from '../replication/primary/linearizable-reads.ts'
-import type { WriteEffect, WriteRequest } from '../replication/primary/primary.ts'
+import type { LeadershipProof } from '../replication/primary/linearizable-reads.ts'
+import type { WriteDisposition, WriteRequest } from '../replication/primary/primary.ts'
 import { checkKey, checkWrite, type WriteLimits } from '../replication/primary/write-limits.ts'
 import type { Replicator } from '../replication/replicator.ts'
 import type { SessionOutcomes } from '../replication/state/clients/operation-table.ts'
 import { Outcome } from '../replication/state/clients/outcome.ts'
-import { isReservedForOthers, reservedForOthers } from '../replication/state/regions/reserved-entries.ts'
+import { isReservedForOthers, reservedEntryError } from '../replication/state/regions/reserved-entries.ts'
 import type { Replica } from '../replication/state/replicas/replica.ts'
 import { isSupported } from '../topology/feature-levels/features.ts'
 import { INLINE_VALUE_BYTES_MAX } from '../wire/frames.ts'
@@ -91,7 +91,7 @@ export class Dispatcher {
     const { op, body, requestId } = context
     const { engine, clock, limits } = this.#ports
     checkKey(op, limits.keyBytesMax)
-    const replica = this.#replicas.readable(op, body)
+    const replica = this.#replicas.replicaForRead(op, body)
     const isCoherent = this.#replicas.isCoherent(op)
     if (!isCoherent && this.#lacksAssurance(op, replica)) {
       this.#readAndDeferAnswer(replica, context)
@@ -99,7 +99,7 @@ export class Dispatcher {
     }
     const nowMs = replica.clock.nowMs(clock.monotonicMs())
     const hash = engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd)
-    const entry = this.#lookup.visible(replica, op, body, hash, nowMs)
+    const entry = this.#lookup.findVisible(replica, op, body, hash, nowMs)
     const mustWaitForCoherence =
       isCoherent && (!this.#canAnswerCoherently(replica, hash, entry) || this.#lacksAssurance(op, replica))
     if (mustWaitForCoherence || this.#mustConfirmStamp(op)) {
@@ -109,7 +109,7 @@ export class Dispatcher {
     if (nearFeed !== undefined && !(op.flags & Flag.allowStale))
       this.#track(nearFeed, replica, op, hash, requestId, entry, nowMs)
     this.#ports.replicator.curves.read(replica, op.regionId, hash, entry)
-    this.#writeReadResult(op, entry, nowMs, requestId, context.results, context.large)
+    this.#writeReadResult(op, entry, nowMs, requestId, context.results, context.largeResults)
   }
 
   /**
@@ -123,16 +123,16 @@ export class Dispatcher {
     const { engine, limits, replicator } = this.#ports
     const { recorded } = replicator.primary
     checkKey(op, limits.keyBytesMax)
-    const replica = this.#replicas.readable(op, body)
+    const replica = this.#replicas.replicaForRead(op, body)
     const hash = engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd)
     const outcome = this.#newReadOutcome(replica, hash, context)
-    let isRecorded = session !== undefined && recorded.repeat(replica, session, op.counter, outcome)
+    let isRecorded = session !== undefined && recorded.replayAnswer(replica, session, op.counter, outcome)
     // The recorded answer may depend on an invalidation stamp, so assume that it does if the read names tags.
     if (isRecorded) op.hasInvalidationStamp = op.tagCount > 0
     else {
       const entry = this.#readInto(outcome, replica, hash, context)
       if (entry === NO_ENTRY && this.#replicas.isCoherent(op))
-        replicator.tracker.ended(replica.partition, hash)
+        replicator.tracker.onEntryEnded(replica.partition, hash)
       isRecorded = session !== undefined && recorded.record(replica, session, op.counter, outcome)
     }
     this.#sendWhenCurrent(replica, op, outcome)
@@ -146,11 +146,11 @@ export class Dispatcher {
   readAtOnce(op: Operation, body: Uint8Array, monotonicMs: number, w: ByteWriter): boolean {
     const { engine, limits } = this.#ports
     if (op.keyEnd - op.keyStart > limits.keyBytesMax) return false
-    const replica = this.#replicas.readableNow(op, body)
+    const replica = this.#replicas.tryReplicaForRead(op, body)
     if (replica === undefined || this.#lacksAssurance(op, replica)) return false
     const nowMs = replica.clock.nowMs(monotonicMs)
     const hash = engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd)
-    const entry = this.#lookup.visible(replica, op, body, hash, nowMs)
+    const entry = this.#lookup.findVisible(replica, op, body, hash, nowMs)
     if (
       (this.#replicas.isCoherent(op) && !this.#canAnswerCoherently(replica, hash, entry)) ||
       this.#mustConfirmStamp(op)
@@ -173,7 +173,7 @@ export class Dispatcher {
   ): void {
     const { engine, counters } = this.#ports
     if (entry === NO_ENTRY) {
-      counters.miss(op.regionId)
+      counters.recordMiss(op.regionId)
       writeResult(w, requestId, Status.absent)
       return
     }
@@ -226,12 +226,12 @@ export class Dispatcher {
       }
       writeResult(w, requestId, status)
       w.raw(result.bytes, 0, result.length)
-      if (large !== undefined) context.large.send(requestId, large)
+      if (large !== undefined) context.largeResults.send(requestId, large)
       else if (entry !== NO_ENTRY) engine.copyValue(entry, w)
       return
     }
     const outcome = newOutcome()
-    outcome.shows(replica.lastSequence)
+    outcome.markReadOnlyAt(replica.lastSequence)
     outcome.status = status
     if (large !== undefined) outcome.large = large.retain()
     else if (entry !== NO_ENTRY) engine.copyValue(entry, result)
@@ -270,16 +270,16 @@ export class Dispatcher {
    * Answers with a value that another client has loaded and passed on to waiting clients, if it is new enough (R159).
    */
   #answerWithLoadedValue({ partition }: Replica, hash: number, context: OperationContext): boolean {
-    const { op, body, requestId, results: w, large } = context
+    const { op, body, requestId, results: w, largeResults } = context
     const loadedValue = this.#ports.replicator.fillLeases.passed.find(partition, hash, op, body)
     if (loadedValue === undefined) return false
     const { codec, value, bytes } = loadedValue
-    if (!(value instanceof Uint8Array) && large.statusFor(bytes) !== Status.ok) return false
+    if (!(value instanceof Uint8Array) && largeResults.statusFor(bytes) !== Status.ok) return false
     writeResult(w, requestId, Status.passed)
     w.uint8(codec)
     w.varint(bytes)
     if (value instanceof Uint8Array) w.raw(value)
-    else large.send(requestId, value)
+    else largeResults.send(requestId, value)
     return true
   }
 
@@ -288,13 +288,13 @@ export class Dispatcher {
     const { engine, clock } = this.#ports
     const entry = engine.find(replica.partition, op.regionId, hash, body, op.keyStart, op.keyEnd)
     if (isReservedForOthers(engine, entry, op.roles, replica.clock.nowMs(clock.monotonicMs())))
-      throw reservedForOthers('this key holds an entry that is')
+      throw reservedEntryError('this key holds an entry that is')
   }
 
   /** Returns the entry of the operation's key if it is fresh, and otherwise NO_ENTRY. */
   #freshEntry(replica: Replica, op: Operation, body: Uint8Array, hash: number): EntryIndex {
     const nowMs = replica.clock.nowMs(this.#ports.clock.monotonicMs())
-    return this.#lookup.visible(replica, op, body, hash, nowMs, false)
+    return this.#lookup.findVisible(replica, op, body, hash, nowMs, false)
   }
 
   /**
@@ -305,20 +305,20 @@ export class Dispatcher {
     const { op, body } = context
     const { engine, clock, counters, replicator } = this.#ports
     const nowMs = replica.clock.nowMs(clock.monotonicMs())
-    const freshEntry = this.#lookup.visible(replica, op, body, hash, nowMs, false)
+    const freshEntry = this.#lookup.findVisible(replica, op, body, hash, nowMs, false)
     if (freshEntry === NO_ENTRY || op.mode === FetchMode.load)
       replicator.curves.read(replica, op.regionId, hash, freshEntry)
     if (freshEntry !== NO_ENTRY) {
       engine.touch(freshEntry)
       if (op.mode === FetchMode.load) {
         const status = this.#writeFetched(freshEntry, context, w)
-        if (status !== Status.large) counters.hit(op.regionId)
+        if (status !== Status.large) counters.recordHit(op.regionId)
         return status
       }
     }
     const status = this.#tryFillLease(replica, hash, freshEntry, nowMs, context, w)
     // After `again` the client repeats the FETCH, so the miss is counted only for the final answer.
-    if (freshEntry === NO_ENTRY && status !== Status.again) counters.miss(op.regionId)
+    if (freshEntry === NO_ENTRY && status !== Status.again) counters.recordMiss(op.regionId)
     return status
   }
 
@@ -354,7 +354,7 @@ export class Dispatcher {
       replicator.sites.get(op.regionId)?.tagsSeen,
     )
     const freshOrStaleEntry =
-      freshEntry !== NO_ENTRY ? freshEntry : this.#lookup.visible(replica, op, body, hash, nowMs, true)
+      freshEntry !== NO_ENTRY ? freshEntry : this.#lookup.findVisible(replica, op, body, hash, nowMs, true)
     const currentEntry = freshOrStaleEntry === NO_ENTRY ? undefined : freshOrStaleEntry
     if (token !== undefined) {
       w.varint(token)
@@ -379,18 +379,18 @@ export class Dispatcher {
   }
 
   /**
-   * Writes the current entry, if any. Unlike `writeCurrent`, it includes a value above the inline limit if that fits.
+   * Writes the current entry, if any. Unlike `writeCurrentEntry`, it includes a value above the inline limit if that fits.
    */
   #writeCurrent(entry: EntryIndex | undefined, context: OperationContext, w: ByteWriter): void {
     if (entry !== undefined && this.#fitsInResult(entry, context)) {
       w.uint8(1)
       this.#writeFetched(entry, context, w)
-    } else writeCurrent(this.#ports.engine, entry, w, context.op.clientVersion)
+    } else writeCurrentEntry(this.#ports.engine, entry, w, context.op.clientVersion)
   }
 
-  #fitsInResult(entry: EntryIndex, { large }: OperationContext): boolean {
+  #fitsInResult(entry: EntryIndex, { largeResults }: OperationContext): boolean {
     const bytes = this.#ports.engine.valueBytes(entry)
-    return bytes <= INLINE_VALUE_BYTES_MAX || large.statusFor(bytes) === Status.ok
+    return bytes <= INLINE_VALUE_BYTES_MAX || largeResults.statusFor(bytes) === Status.ok
   }
 
   /** LEASE: renews or releases the lease to load an entry. The result is `absent` if the client has lost the lease. */
@@ -399,7 +399,7 @@ export class Dispatcher {
     const { partition } = this.#replicas.primaryOf(this.#replicas.partitionOf(op, body), op)
     const hash = engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd)
     const { fillLeases } = replicator
-    if (op.leaseMs === 0 && op.flags & Flag.foundNothing) fillLeases.loaded(partition, hash, op, body)
+    if (op.leaseMs === 0 && op.flags & Flag.foundNothing) fillLeases.onLoadEnded(partition, hash, op, body)
     const heldLease =
       op.leaseMs > 0
         ? fillLeases.renew(partition, hash, op.token)
@@ -485,7 +485,7 @@ export class Dispatcher {
         // If the value is too large, the client asks again on its bulk stream, and that read counts as the hit.
         if (this.#writeValue(op, entry, requestId, w, large) === Status.large) return
     }
-    counters.hit(op.regionId)
+    counters.recordHit(op.regionId)
   }
 
   /**
@@ -496,7 +496,7 @@ export class Dispatcher {
     const { engine, replicator } = this.#ports
     const { partition, commitSequence } = replica
     // The entry may have expired or been invalidated since a near cache got it, which also counts as a change.
-    if (entry === NO_ENTRY) replicator.tracker.ended(partition, hash)
+    if (entry === NO_ENTRY) replicator.tracker.onEntryEnded(partition, hash)
     const sequence = entry === NO_ENTRY ? replica.lastSequence : engine.versionSequence(entry)
     return (
       sequence <= commitSequence &&
@@ -514,7 +514,7 @@ export class Dispatcher {
   }
 
   /** The required proof that the answer is current, if any. */
-  #requiredAssurance(op: Operation): Assurance | undefined {
+  #requiredAssurance(op: Operation): LeadershipProof | undefined {
     const kind = this.#replicas.readKind(op)
     return kind === 'linearizable' ? 'round' : kind === 'majority' ? 'lease' : undefined
   }
@@ -543,19 +543,19 @@ export class Dispatcher {
       ? new InvalidationBarrier(sink, replicator.unacknowledged, replica.partition, hash)
       : sink
     const outcome = new Outcome(resultSink, requestId, op.opcode, clock.monotonicMs() + timeoutMs)
-    outcome.shows(replica.lastSequence)
+    outcome.markReadOnlyAt(replica.lastSequence)
     return outcome
   }
 
   /** Puts the answer of a read into its outcome. @returns the entry that it found */
   #readInto(outcome: Outcome, replica: Replica, hash: number, context: OperationContext): EntryIndex {
-    const { op, body, requestId, large } = context
+    const { op, body, requestId, largeResults } = context
     const { engine, clock, counters, replicator } = this.#ports
     const nowMs = replica.clock.nowMs(clock.monotonicMs())
-    const entry = this.#lookup.visible(replica, op, body, hash, nowMs)
+    const entry = this.#lookup.findVisible(replica, op, body, hash, nowMs)
     replicator.curves.read(replica, op.regionId, hash, entry)
     if (entry === NO_ENTRY) {
-      counters.miss(op.regionId)
+      counters.recordMiss(op.regionId)
       outcome.status = Status.absent
       return entry
     }
@@ -563,7 +563,7 @@ export class Dispatcher {
     w.clear()
     engine.touch(entry)
     this.#writeHit(op, entry, nowMs, requestId, w, {
-      statusFor: (bytes) => large.statusFor(bytes),
+      statusFor: (bytes) => largeResults.statusFor(bytes),
       send: (_, value) => {
         outcome.large = value.retain()
       },
@@ -582,7 +582,7 @@ export class Dispatcher {
   }
 
   /** The replica that a write goes to. @throws CacheError when this node is not its primary */
-  writable(op: Operation, body: Uint8Array): Replica {
+  primaryForWrite(op: Operation, body: Uint8Array): Replica {
     const { replicator, limits } = this.#ports
     if (op.opcode === Opcode.clear || op.opcode === Opcode.invalidate) {
       this.#replicas.checkPartition(op)
@@ -607,7 +607,7 @@ export class Dispatcher {
    * The replica that a channel belongs to, or that SUBSCRIBE names.
    * @throws CacheError when this node is not its primary
    */
-  channel(op: Operation, body: Uint8Array): Replica {
+  channelPrimary(op: Operation, body: Uint8Array): Replica {
     checkKey(op, this.#ports.limits.keyBytesMax)
     const isPattern = op.opcode === Opcode.subscribe && op.mode === NameKind.pattern
     if (isPattern) this.#replicas.checkPartition(op)
@@ -618,7 +618,7 @@ export class Dispatcher {
    * Returns the replica of the partition whose number the operation gives.
    * @throws CacheError when this node is not its primary
    */
-  watched(op: Operation): Replica {
+  namedPrimary(op: Operation): Replica {
     return this.#replicas.namedPrimary(op)
   }
 
@@ -626,7 +626,7 @@ export class Dispatcher {
    * Passes a write to the primary, and counts it once, however often it is retried.
    * @throws CacheError when the write is refused
    */
-  write(replica: Replica, request: WriteRequest): WriteEffect {
+  write(replica: Replica, request: WriteRequest): WriteDisposition {
     const { counters, replicator } = this.#ports
     const { regionId, opcode } = request.op
     const { answeredFromTable } = replicator.primary
@@ -636,7 +636,7 @@ export class Dispatcher {
     // Some writes ask for a grant to update the backing database. If nothing was logged, the grant was not given. The
     // client usually asks again, so this attempt is not counted.
     if (replica.lastSequence > lastSequence || specOf(opcode).result !== 'grant')
-      counters.written(regionId, opcode)
+      counters.recordWrite(regionId, opcode)
     return effect
   }
 

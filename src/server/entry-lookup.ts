@@ -11,7 +11,7 @@ import { type Engine, type EntryIndex, Freshness, NO_ENTRY } from '../engine/eng
 import type { Clock } from '../kernel/clock.ts'
 import { type BrokenRules, keeps } from '../kernel/rule-switch.ts'
 import type { Replicator } from '../replication/replicator.ts'
-import { findRecord } from '../replication/state/regions/pending-records.ts'
+import { findPendingRecord } from '../replication/state/regions/pending-records.ts'
 import type { Replica } from '../replication/state/replicas/replica.ts'
 import { Codec, Flag, type Operation, ReadCode, tagRanges } from '../wire/operations.ts'
 
@@ -35,7 +35,7 @@ export class EntryLookup {
   }
 
   /** Returns the key's cached entry, or else its write-behind that has not reached the database, or else NO_ENTRY. */
-  visible(
+  findVisible(
     replica: Replica,
     op: Operation,
     body: Uint8Array,
@@ -46,7 +46,7 @@ export class EntryLookup {
     const { engine } = this.#ports
     op.hasInvalidationStamp = false
     op.isStaleByTag = false
-    if (op.readKind === ReadCode.record) return findRecord(engine, replica.partition, op, body)
+    if (op.readKind === ReadCode.record) return findPendingRecord(engine, replica.partition, op, body)
     const entry = this.#cachedEntry(replica, op, body, hash, nowMs, isStaleAccepted)
     if (entry !== NO_ENTRY) return entry
     const record = this.pendingRecord(replica, op, body)
@@ -58,7 +58,7 @@ export class EntryLookup {
   pendingRecord({ partition }: Replica, op: Operation, body: Uint8Array): EntryIndex {
     const { engine, replicator } = this.#ports
     const isWriteBehind = replicator.region(op.regionId)?.write === 'behind' && this.#seesPendingRecords
-    return isWriteBehind ? findRecord(engine, partition, op, body) : NO_ENTRY
+    return isWriteBehind ? findPendingRecord(engine, partition, op, body) : NO_ENTRY
   }
 
   /** The entry of the operation's key, if the operation may see it. */

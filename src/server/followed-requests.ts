@@ -7,7 +7,7 @@
  */
 
 /** `unchanged` is a write that had nothing to do. `undone` is a request that was refused, cancelled or postponed. */
-export type Unlogged = 'unchanged' | 'undone'
+export type UnloggedReason = 'unchanged' | 'undone'
 
 /**
  * When this many unlogged requests are remembered, the older half is forgotten and treated as `undone`. That is safe:
@@ -17,7 +17,7 @@ const REMEMBERED_MAX = 16_384
 
 export class FollowedRequests {
   /** The unlogged requests by id, in the order of their arrival. */
-  readonly #unloggedRequests = new Map<number, Unlogged>()
+  readonly #unloggedRequests = new Map<number, UnloggedReason>()
   #nextId = -1
   /** How many requests just before the present one arrived on this stream, and are remembered. */
   #rememberedCount = 0
@@ -35,7 +35,7 @@ export class FollowedRequests {
     if (this.#isFull) this.#forgetOlderHalf(requestId)
   }
 
-  note(requestId: number, reason: Unlogged): void {
+  recordUnlogged(requestId: number, reason: UnloggedReason): void {
     this.#unloggedRequests.set(requestId, reason)
     this.#isFull = this.#unloggedRequests.size >= REMEMBERED_MAX
   }
@@ -44,8 +44,8 @@ export class FollowedRequests {
    * Looks up earlier requests, each given as its distance from the current request id. Returns `undone` if any of them
    * is undone, otherwise `unchanged` if any is unchanged, and undefined if all were logged.
    */
-  worstOf(distances: readonly number[]): Unlogged | undefined {
-    let worst: Unlogged | undefined
+  worstOf(distances: readonly number[]): UnloggedReason | undefined {
+    let worst: UnloggedReason | undefined
     for (const distance of distances) {
       const reason =
         distance > this.#rememberedCount

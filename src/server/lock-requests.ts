@@ -67,7 +67,7 @@ export class LockRequests {
     const attempt = { client: op.session, number: op.counter }
     if (op.opcode === Opcode.unlock) {
       const brokeOthersLock = locks.unlock(replica, name, attempt, token, outcome)
-      if (brokeOthersLock) access.brokeLock(replicator.region(op.regionId)?.name, name.key)
+      if (brokeOthersLock) access.recordBrokenLock(replicator.region(op.regionId)?.name, name.key)
       return
     }
     const { ttlMs, leaseMs: requestedWaitMs } = op

@@ -111,11 +111,11 @@ export class NearFeed implements TrackingClient {
   }
 
   /** A result is about to be written: changes wait until it is complete. */
-  hold(): void {
+  deferNotices(): void {
     this.#isDeferring = true
   }
 
-  release(): void {
+  releaseNotices(): void {
     if (!this.#ports.tracker.notifiesInOrder) return
     this.#isDeferring = false
     const notices = this.#deferredNotices
@@ -125,7 +125,7 @@ export class NearFeed implements TrackingClient {
   }
 
   /** Called for each frame from the client, which is taken as a sign that it still reads its stream. */
-  frameReceived(): void {
+  onFrame(): void {
     this.#unreadBytes = 0
   }
 
@@ -134,7 +134,7 @@ export class NearFeed implements TrackingClient {
    * are not evicted.
    * @returns whether counts of hits follow
    */
-  used(records: ByteReader): boolean {
+  touchReportedKeys(records: ByteReader): boolean {
     const { engine, tracker, curves } = this.#ports
     const entries: EntryIndex[] = []
     for (let left = REPORTED_KEYS_MAX; records.remaining > 0; left--) {
@@ -148,7 +148,7 @@ export class NearFeed implements TrackingClient {
       for (const entry of entries) {
         if (engine.hash(entry) >>> 0 !== trackedKey.hash >>> 0) continue
         engine.touch(entry)
-        curves?.touched(entry)
+        curves?.recordTouch(entry)
       }
     }
     return false
@@ -177,10 +177,10 @@ export class NearFeed implements TrackingClient {
   /**
    * Notes that the client has applied the first `count` changes. TRACKS_NOTHING means that it has emptied its cache.
    */
-  acknowledged(count: number): void {
+  onAcknowledgement(count: number): void {
     const appliedCount = count === TRACKS_NOTHING ? Number.POSITIVE_INFINITY : count
     if (this.#previousFeed !== undefined) {
-      this.#previousFeed.acknowledged(count)
+      this.#previousFeed.onAcknowledgement(count)
       if (appliedCount >= this.#previousFeed.noticeCount) this.#previousFeed = undefined
     }
     this.#acknowledgedCount = appliedCount
@@ -191,7 +191,7 @@ export class NearFeed implements TrackingClient {
     this.#leaveTracker()
   }
 
-  late(): void {
+  onAckOverdue(): void {
     this.#penaltyUntilMs = this.#ports.clock.monotonicMs() + PENALTY_MS
   }
 
@@ -200,7 +200,7 @@ export class NearFeed implements TrackingClient {
     if (w !== undefined) this.#finishNotice(w)
   }
 
-  replaced(record: number, entry: EntryIndex): boolean {
+  offerEntry(record: number, entry: EntryIndex): boolean {
     const { clock, engine } = this.#ports
     if (!this.takesValues || engine.valueBytes(entry) > PUSHED_VALUE_BYTES_MAX) return false
     if (!this.#mayRead(entry)) return false
@@ -220,7 +220,7 @@ export class NearFeed implements TrackingClient {
     return true
   }
 
-  forgotten(partition: number, regionId: number | undefined): void {
+  onKeysUntracked(partition: number, regionId: number | undefined): void {
     const w = this.#beginNotice(Status.forgotten, partition)
     if (w === undefined) return
     w.varint(regionId === undefined ? 0 : regionId + 1)
@@ -232,7 +232,7 @@ export class NearFeed implements TrackingClient {
     if (grants !== undefined && (grants.everywhere & May.read) === 0) {
       // The tag may belong to entries that the client must not see. So the client is not sent the tag, and drops all
       // its keys of this region and partition instead.
-      if (this.#tracksTaggedKeys) this.forgotten(partition, regionId)
+      if (this.#tracksTaggedKeys) this.onKeysUntracked(partition, regionId)
       return
     }
     const w = this.#tracksTaggedKeys ? this.#beginNotice(Status.invalidated, partition) : undefined
@@ -245,7 +245,7 @@ export class NearFeed implements TrackingClient {
   /** Orders the client to drop all keys of this feed, and tracks no further keys. */
   end(): void {
     if (this.#isOver) return
-    this.forgotten(ALL_PARTITIONS, undefined)
+    this.onKeysUntracked(ALL_PARTITIONS, undefined)
     this.#isOver = true
     this.#leaveTracker()
   }
@@ -265,7 +265,7 @@ export class NearFeed implements TrackingClient {
   #leaveTracker(): void {
     const { clock, tracker, scheduler } = this.#ports
     const leftMs = this.#leaseUntilMs - clock.monotonicMs()
-    const unregister = (): void => tracker.gone(this)
+    const unregister = (): void => tracker.removeClient(this)
     if (leftMs > 0 && tracker.hasLeases && tracker.leasesOutlastStreams) scheduler.after(leftMs, unregister)
     // Wait for the next turn, because the tracker may be iterating over the clients of a key right now.
     else scheduler.nextTurn(unregister)

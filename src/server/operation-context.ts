@@ -12,7 +12,7 @@ import type { MessageOutbox } from './messages/message-outbox.ts'
 export interface LargeResults {
   /**
    * The status of a result with a value of this size. With `ok`, the value is part of the result. With `chunked`, it
-   * follows in chunks. With `large`, the client has to ask again on a bulk stream.
+   * follows in chunks. With `largeResults`, the client has to ask again on a bulk stream.
    */
   statusFor(bytes: number): number
   /** Sends the value of a result. The result must just have been written, up to and including the value's length. */
@@ -30,7 +30,7 @@ export interface OperationContext {
    * Whether the operation may wait for another client. It is false if too many operations of the stream wait already.
    */
   canWait: boolean
-  readonly large: LargeResults
+  readonly largeResults: LargeResults
   /** Receives a result that is ready at once. */
   readonly results: ByteWriter
   /** Receives a result that has to wait. */

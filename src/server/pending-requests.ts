@@ -11,12 +11,12 @@ import { type Engine, type EntryIndex, HASH_END } from '../engine/engine.ts'
 import { ByteWriter } from '../kernel/bytes.ts'
 import type { Clock } from '../kernel/clock.ts'
 import { type BrokenRules, keeps } from '../kernel/rule-switch.ts'
-import { writeCurrent } from '../replication/primary/entry-result.ts'
+import { writeCurrentEntry } from '../replication/primary/entry-result.ts'
 import { requireStore } from '../replication/primary/write-admission.ts'
 import type { Replicator } from '../replication/replicator.ts'
 import { Outcome } from '../replication/state/clients/outcome.ts'
 import { pendingRegionOf } from '../replication/state/regions/hidden-regions.ts'
-import { recordsOf, STATE_TAGS } from '../replication/state/regions/pending-records.ts'
+import { pendingRecordsOf, STATE_TAGS } from '../replication/state/regions/pending-records.ts'
 import type { Replica } from '../replication/state/replicas/replica.ts'
 import { May } from '../security/access.ts'
 import { Opcode, type Operation } from '../wire/operations.ts'
@@ -88,7 +88,7 @@ export class PendingRequests {
     }
     const replica = this.#replicas.namedPrimary(op)
     outcome.payload = this.#encodePage(context, replica, selectRecords(replica, op.bucket))
-    outcome.shows(replica.lastSequence)
+    outcome.markReadOnlyAt(replica.lastSequence)
     if (this.#waitsForCommit) replicator.reads.admit(replica, outcome)
     else outcome.complete()
   }
@@ -117,7 +117,8 @@ export class PendingRequests {
         for (endHash = fromHash ?? 0; endHash < HASH_END && candidates.length < RECORDS_PER_SCAN; )
           endHash = engine.collectFrom(partition, endHash, candidates)
         candidates = candidates.filter(isInState)
-      } else candidates = states.flatMap((state) => recordsOf(engine, partition, regionId, state, limit))
+      } else
+        candidates = states.flatMap((state) => pendingRecordsOf(engine, partition, regionId, state, limit))
       const beforeMs = minAgeMs === 0 ? Number.POSITIVE_INFINITY : replicator.timeMs(replica) - minAgeMs
       return { records: candidates.filter((record) => engine.createdAtMs(record) <= beforeMs), endHash }
     }
@@ -152,7 +153,7 @@ export class PendingRequests {
       if (grants?.allow(May.read, encodedRecords.bytes, keyStart, encodedRecords.length) === false)
         encodedRecords.length = recordStart
       else {
-        writeCurrent(engine, record, encodedRecords, op.clientVersion)
+        writeCurrentEntry(engine, record, encodedRecords, op.clientVersion)
         count++
       }
     }

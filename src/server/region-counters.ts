@@ -30,26 +30,26 @@ export class RegionCounters {
   /** The counts, indexed by region id. Only existing regions are counted. */
   readonly #counts: (RegionCounts | undefined)[] = []
 
-  hit(regionId: number): void {
+  recordHit(regionId: number): void {
     this.#countsOf(regionId).hits++
   }
 
-  miss(regionId: number): void {
+  recordMiss(regionId: number): void {
     this.#countsOf(regionId).misses++
   }
 
-  answeredNear(regionId: number, hits: number, absent: number): void {
+  recordNearHits(regionId: number, hits: number, absent: number): void {
     const counts = this.#countsOf(regionId)
     counts.nearHits += hits
     counts.nearAbsent += absent
   }
 
-  written(regionId: number, opcode: number): void {
+  recordWrite(regionId: number, opcode: number): void {
     const { statistic } = specOf(opcode)
     if (statistic !== undefined) this.#countsOf(regionId)[statistic]++
   }
 
-  removed(regionId: number, reason: 'evicted' | 'expired'): void {
+  recordRemoval(regionId: number, reason: 'evicted' | 'expired'): void {
     if (reason === 'evicted') this.#countsOf(regionId).evictions++
     else this.#countsOf(regionId).expirations++
   }

@@ -68,7 +68,7 @@ export class ReplicaAccess {
   }
 
   /** The replica that answers the read of a key. @throws CacheError when there is none */
-  readable(op: Operation, body: Uint8Array): Replica {
+  replicaForRead(op: Operation, body: Uint8Array): Replica {
     const replica = this.#checkEpoch(this.#replicator.replica(this.partitionOf(op, body)), op)
     const refusal = this.#readRefusal(replica, op)
     if (refusal !== undefined) throw this.#refusalError(refusal, replica)
@@ -76,7 +76,7 @@ export class ReplicaAccess {
   }
 
   /** The replica that answers the read of a key, or undefined if the read would be refused. */
-  readableNow(op: Operation, body: Uint8Array): Replica | undefined {
+  tryReplicaForRead(op: Operation, body: Uint8Array): Replica | undefined {
     const partition = this.#replicator.locate(op.regionId, body, op.keyStart, op.keyEnd)
     const replica = partition < 0 ? undefined : this.#replicator.replica(partition)
     if (replica === undefined || !matchesEpoch(replica, op)) return undefined
@@ -84,7 +84,7 @@ export class ReplicaAccess {
   }
 
   /** The replica that answers a SCAN. @throws CacheError when there is none */
-  scannable(op: Operation): Replica {
+  replicaForScan(op: Operation): Replica {
     const { selfFencing } = this.#replicator
     const replica = this.#checkEpoch(this.#replicator.replica(op.partition), op)
     if (selfFencing.isIsolated && !(op.flags & Flag.allowStale)) throw this.#isolationError()

@@ -40,7 +40,7 @@ export class RequestQueue {
   /** Whether the client wants the queueing and running times of `op`, for tracing. */
   isTimed = false
   /** The earlier operations that `op` must follow, each as its distance from `requestId`. */
-  readonly follows: number[] = []
+  readonly followedDistances: number[] = []
   /** Number of the current REQUEST. */
   frameNumber = 0
   /** When the current REQUEST arrived, in monotonic milliseconds. */
@@ -85,13 +85,13 @@ export class RequestQueue {
    * Makes a REQUEST the current frame of an empty queue, without copying it. Call `copyIfBorrowed` before the frame's
    * buffer is reused.
    */
-  lend(frame: Uint8Array, arrivedMs: number): void {
+  borrow(frame: Uint8Array, arrivedMs: number): void {
     this.#begin(frame, arrivedMs)
     this.#isBorrowed = true
   }
 
   /** Copies the current frame out of the socket's buffer, unless the frame is finished or already copied. */
-  keep(): void {
+  copyIfBorrowed(): void {
     if (!this.#isBorrowed || this.#body === undefined) return
     this.#isBorrowed = false
     this.#body = new Uint8Array(this.#body)
@@ -101,7 +101,7 @@ export class RequestQueue {
   /**
    * Moves to the next frame, and returns its type. Read a REQUEST with `nextOperation`, and other frames with `reader`.
    */
-  take(): number | undefined {
+  nextFrame(): number | undefined {
     const queued = this.#frames.shift()
     if (queued === undefined) return undefined
     const type = queued.bytes[0]
@@ -115,7 +115,7 @@ export class RequestQueue {
    * @returns false when the operation was replaced by a no-op
    * @throws CacheError PROTOCOL_ERROR when it is malformed
    */
-  next(): boolean {
+  nextOperation(): boolean {
     const { op, reader } = this
     this.requestId = this.#nextRequestId
     this.#nextRequestId = (this.requestId + 1) >>> 0
@@ -159,7 +159,7 @@ export class RequestQueue {
 
   #readPrefixes(): void {
     const { op, reader } = this
-    if (this.follows.length > 0) this.follows.length = 0
+    if (this.followedDistances.length > 0) this.followedDistances.length = 0
     this.isTimed = false
     op.isRecorded = false
     op.beforeStamp = -1
@@ -170,7 +170,7 @@ export class RequestQueue {
       // Optional prefixes precede the opcode. Their codes range from TICKET to TIMED.
       if (prefix < TICKET || prefix > TIMED) return
       reader.skip(1)
-      if (prefix === FOLLOWS) this.follows.push(reader.varint())
+      if (prefix === FOLLOWS) this.followedDistances.push(reader.varint())
       else if (prefix === RECORD) readRecord(reader, op)
       else if (prefix === BEFORE) readBefore(reader, op)
       else if (prefix === TICKET) op.ticket = reader.varint()

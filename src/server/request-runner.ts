@@ -33,11 +33,11 @@ import type { NearFeed } from './near-feed.ts'
 import type { OperationContext } from './operation-context.ts'
 import { RequestQueue } from './request-queue.ts'
 import { ResponseWriter } from './response-writer.ts'
-import { route, type SessionParts } from './route.ts'
-import { SessionNear } from './session-near.ts'
+import { route, type SessionHandlers } from './route.ts'
+import { SessionNearCache } from './session-near.ts'
 import { SessionResults } from './session-results.ts'
 import { SessionWrites } from './session-writes.ts'
-import { type Sends, TimeSlice } from './time-slice.ts'
+import { type SendScheduler, TimeSlice } from './time-slice.ts'
 import { UploadedWrites } from './uploaded-writes.ts'
 
 export interface RunnerPorts {
@@ -47,7 +47,7 @@ export interface RunnerPorts {
   readonly options: NodeOptions
   /** A stream that has used up its time slice waits in this queue for the next slice. All sessions share the queue. */
   readonly taskQueue: TaskQueue
-  readonly sends: Sends
+  readonly sends: SendScheduler
   readonly calls: CallMonitor
   readonly brokenRules?: BrokenRules | undefined
   /** Undefined until a topology is committed. */
@@ -57,7 +57,7 @@ export interface RunnerPorts {
 }
 
 /** A stream whose handshake is over. */
-export interface GreetedStream {
+export interface EstablishedStream {
   readonly stream: FrameStream
   readonly hello: Hello
   readonly version: number
@@ -74,7 +74,7 @@ export interface GreetedStream {
 }
 
 /** What the node holds for the unfinished operations of a stream. */
-export interface PendingOfStream {
+export interface PendingWork {
   readonly hasQueuedFrames: boolean
   readonly operations: number
   readonly resultBytes: number
@@ -84,11 +84,11 @@ export interface PendingOfStream {
 
 const NO_BODY = new Uint8Array(0)
 
-export class RequestRunner implements SessionParts {
+export class RequestRunner implements SessionHandlers {
   readonly calls: CallTimer
-  readonly near: SessionNear
+  readonly near: SessionNearCache
   readonly #ports: RunnerPorts
-  readonly #connection: GreetedStream
+  readonly #connection: EstablishedStream
   readonly #stream: FrameStream
   readonly #isBulk: boolean
   readonly #defaultTimeoutMs: number
@@ -119,7 +119,7 @@ export class RequestRunner implements SessionParts {
   #paused = false
   #isClosed = false
 
-  constructor(connection: GreetedStream, ports: RunnerPorts) {
+  constructor(connection: EstablishedStream, ports: RunnerPorts) {
     const { stream, hello, address, host, access } = connection
     const { clock, scheduler, options, sends } = ports
     this.#ports = ports
@@ -151,7 +151,7 @@ export class RequestRunner implements SessionParts {
       runner: this,
     })
     this.#writes = new SessionWrites(clock, this.#results, host, hello.session)
-    this.near = new SessionNear(ports, access, this.#responses)
+    this.near = new SessionNearCache(ports, access, this.#responses)
     this.#messages = new MessageOutbox(stream, sends, host)
     this.#context = {
       op: this.#requests.op,
@@ -159,9 +159,9 @@ export class RequestRunner implements SessionParts {
       requestId: 0,
       timeoutMs: 0,
       canWait: false,
-      large: this.#results,
+      largeResults: this.#results,
       results: this.#out,
-      sink: this.#results.reads,
+      sink: this.#results.readSink,
       stream: this,
       client: { name: hello.clientName, address },
       access,
@@ -178,9 +178,9 @@ export class RequestRunner implements SessionParts {
         access.check(op, body)
         this.#writes.write(dispatcher, op, body, requestId, this.#timeoutMs(op), staged)
       },
-      refused: (requestId, error) => this.#results.refused(requestId, error),
-      uploadUsed: (requestId, bytes, sinceMs) => this.calls.transfers(requestId, bytes, sinceMs),
-      rested: () => this.#pauseOrResumeStream(),
+      onRefused: (requestId, error) => this.#results.sendError(requestId, error),
+      onUploadUsed: (requestId, bytes, sinceMs) => this.calls.recordLargeValue(requestId, bytes, sinceMs),
+      onPauseEnded: () => this.#pauseOrResumeStream(),
     })
   }
 
@@ -189,7 +189,7 @@ export class RequestRunner implements SessionParts {
    * cannot conflict with the next primary.
    */
   get isSettled(): boolean {
-    return this.#results.waiting === 0 && this.#uploadedWrites.waiting === 0
+    return this.#results.waitingCount === 0 && this.#uploadedWrites.waitingCount === 0
   }
 
   /** Whether a large value is still to be sent. */
@@ -197,10 +197,10 @@ export class RequestRunner implements SessionParts {
     return this.#results.downloads.count > 0
   }
 
-  get pending(): PendingOfStream {
+  get pending(): PendingWork {
     return {
       hasQueuedFrames: !this.#requests.isEmpty,
-      operations: this.#results.waiting + this.#uploadedWrites.waiting,
+      operations: this.#results.waitingCount + this.#uploadedWrites.waitingCount,
       resultBytes: this.#results.heldBytes,
       uploads: this.#uploadedWrites.uploadCount,
       downloads: this.#results.downloads.count,
@@ -217,23 +217,23 @@ export class RequestRunner implements SessionParts {
           return
         }
         this.#requests.push(body.slice())
-        this.proceed()
+        this.runQueue()
         return
       case FrameType.request: {
         const nowMs = this.#ports.clock.monotonicMs()
-        if (!this.#isBulk) this.#ports.dataPlane()?.replicator.pace.sawSmall(nowMs)
-        const arrivedMs = this.#ports.calls.stalls.arrival(nowMs)
+        if (!this.#isBulk) this.#ports.dataPlane()?.replicator.pace.recordSmallOperation(nowMs)
+        const arrivedMs = this.#ports.calls.stallDetector.recordArrival(nowMs)
         if (this.#requests.isEmpty && !this.#isBusy) {
-          this.#requests.lend(body, arrivedMs)
+          this.#requests.borrow(body, arrivedMs)
           this.#beginRequest()
         } else this.#requests.push(new Uint8Array(body), arrivedMs)
-        this.proceed(nowMs)
-        this.#requests.keep()
+        this.runQueue(nowMs)
+        this.#requests.copyIfBorrowed()
         return
       }
       case FrameType.uploadDrop:
         this.#requests.push(body)
-        this.proceed()
+        this.runQueue()
         return
       case FrameType.cancel:
         this.#cancel(new ByteReader(body, 1))
@@ -241,25 +241,30 @@ export class RequestRunner implements SessionParts {
       case FrameType.used: {
         const plane = this.#ports.dataPlane()
         if (plane !== undefined)
-          this.near.used(plane, new ByteReader(body, 1), this.#clientName, this.#requests.op.clientVersion)
+          this.near.onHitReport(
+            plane,
+            new ByteReader(body, 1),
+            this.#clientName,
+            this.#requests.op.clientVersion,
+          )
         return
       }
       case FrameType.noticesAck:
-        this.near.feed?.acknowledged(new ByteReader(body, 1).varint())
+        this.near.feed?.onAcknowledgement(new ByteReader(body, 1).varint())
         return
       default:
         throw new CacheError('PROTOCOL_ERROR', `unexpected frame type 0x${(body[0] ?? 0).toString(16)}`)
     }
   }
 
-  drained(): void {
+  onDrain(): void {
     this.#results.downloads.drained()
     this.#messages.drained()
-    this.proceed()
+    this.runQueue()
   }
 
   /** Runs the queue until it is empty or blocked, or the slice is used up. */
-  proceed(nowMs: number = this.#ports.clock.monotonicMs()): void {
+  runQueue(nowMs: number = this.#ports.clock.monotonicMs()): void {
     if (this.#isClosed || this.#isSliceScheduled || this.#isBusy) return
     this.calls.begin(nowMs)
     this.#slice.begin(nowMs)
@@ -270,10 +275,10 @@ export class RequestRunner implements SessionParts {
         this.#runOperations()
         if (this.#slice.isOver) {
           this.#isSliceScheduled = true
-          this.#ports.dataPlane()?.replicator.pace.sawWait()
+          this.#ports.dataPlane()?.replicator.pace.recordWait()
           this.#ports.taskQueue.await(() => {
             this.#isSliceScheduled = false
-            this.proceed()
+            this.runQueue()
           })
           break
         }
@@ -290,7 +295,7 @@ export class RequestRunner implements SessionParts {
 
   /** Continues with the queue if the stream was paused. */
   resume(): void {
-    if (this.#paused) this.proceed()
+    if (this.#paused) this.runQueue()
   }
 
   /** Sends the results that are ready. */
@@ -313,10 +318,10 @@ export class RequestRunner implements SessionParts {
     this.#requests.clear()
     this.#uploadedWrites.close()
     this.#messages.close()
-    this.#ports.dataPlane()?.messages.gone(this.#messages)
+    this.#ports.dataPlane()?.messages.removeStream(this.#messages)
     this.near.feed?.close()
-    this.#ports.dataPlane()?.replicator.fillLeases.gone(this)
-    this.#ports.dataPlane()?.replicator.locks.gone(this)
+    this.#ports.dataPlane()?.replicator.fillLeases.endClientLeases(this)
+    this.#ports.dataPlane()?.replicator.locks.onClientDisconnected(this)
   }
 
   nearFeed(plane: DataPlane): NearFeed | undefined {
@@ -326,7 +331,7 @@ export class RequestRunner implements SessionParts {
   readAndRecord(plane: DataPlane): void {
     const { op, requestId } = this.#context
     const isRecorded = plane.dispatcher.readAndRecord(this.#context, this.#writes.sessionOfRead(plane, op))
-    if (!isRecorded) this.#followedRequests.note(requestId, 'undone')
+    if (!isRecorded) this.#followedRequests.recordUnlogged(requestId, 'undone')
   }
 
   write({ dispatcher }: DataPlane): void {
@@ -341,8 +346,8 @@ export class RequestRunner implements SessionParts {
       this.#mayChangeData,
     )
     if (effect === 'undone') this.#askToResend(requestId)
-    else if (effect === 'unchanged') this.#followedRequests.note(requestId, effect)
-    else if (effect === 'postponed') this.#followedRequests.note(requestId, 'undone')
+    else if (effect === 'unchanged') this.#followedRequests.recordUnlogged(requestId, effect)
+    else if (effect === 'postponed') this.#followedRequests.recordUnlogged(requestId, 'undone')
   }
 
   widen(): void {
@@ -362,7 +367,7 @@ export class RequestRunner implements SessionParts {
   #isBlocked(): boolean {
     const { options } = this.#ports
     return (
-      this.#results.waiting + this.#uploadedWrites.waiting >= options.operationsMax ||
+      this.#results.waitingCount + this.#uploadedWrites.waitingCount >= options.operationsMax ||
       this.#results.heldBytes + this.#stream.queuedBytes > options.creditBytes
     )
   }
@@ -379,7 +384,7 @@ export class RequestRunner implements SessionParts {
   #nextRequest(): boolean {
     const requests = this.#requests
     for (;;) {
-      switch (requests.take()) {
+      switch (requests.nextFrame()) {
         case undefined:
           return false
         case FrameType.request:
@@ -407,29 +412,29 @@ export class RequestRunner implements SessionParts {
     const { op } = requests
     this.#ports.dataPlane()?.replicator.selfFencing.refresh()
     while (requests.hasNext && !this.#slice.isOver) {
-      const isOperation = requests.next()
-      this.#slice.counts()
+      const isOperation = requests.nextOperation()
+      this.#slice.countOperation()
       const { requestId } = requests
       this.#followedRequests.begin(requestId)
       if (!isOperation) {
-        this.#followedRequests.note(requestId, 'undone')
+        this.#followedRequests.recordUnlogged(requestId, 'undone')
         continue
       }
       if (requests.takeCancellation()) {
         this.#dropUploadOf(op)
         writeErrorResult(this.#out, requestId, 'ABORTED', 'cancelled before it was carried out')
-        this.#followedRequests.note(requestId, 'undone')
+        this.#followedRequests.recordUnlogged(requestId, 'undone')
         continue
       }
       if (!this.#mayRun(op)) {
         this.#askToResend(requestId)
         continue
       }
-      if (specOf(op.opcode).keepsFrame) requests.keep()
-      this.near.feed?.hold()
+      if (specOf(op.opcode).keepsFrame) requests.copyIfBorrowed()
+      this.near.feed?.deferNotices()
       this.#execute(op, requests.body ?? NO_BODY, requestId)
-      this.near.feed?.release()
-      this.#slice.carriedOut(op.opcode)
+      this.near.feed?.releaseNotices()
+      this.#slice.checkTimeAfter(op.opcode)
       if (this.#responses.isFull && requests.hasNext) {
         this.#messages.flush()
         this.#responses.flush(0)
@@ -456,20 +461,21 @@ export class RequestRunner implements SessionParts {
    * was not logged, its retry could break that order, so the client usually has to resend the operation (R155).
    */
   #mayRun(op: Operation): boolean {
-    const { follows } = this.#requests
-    const unloggedReason = follows.length === 0 ? undefined : this.#followedRequests.worstOf(follows)
+    const { followedDistances } = this.#requests
+    const unloggedReason =
+      followedDistances.length === 0 ? undefined : this.#followedRequests.worstOf(followedDistances)
     this.#mayChangeData = unloggedReason === undefined || !keeps(this.#ports.brokenRules, 'follows-logged')
     return this.#mayChangeData || (unloggedReason === 'unchanged' && specOf(op.opcode).kind === 'write')
   }
 
   #askToResend(requestId: number): void {
     writeResult(this.#out, requestId, Status.early)
-    this.#followedRequests.note(requestId, 'undone')
+    this.#followedRequests.recordUnlogged(requestId, 'undone')
   }
 
   #execute(op: Operation, body: Uint8Array, requestId: number): void {
     const resultStart = this.#out.length
-    const { waiting, tooLarge } = this.#results
+    const { waitingCount, tooLargeCount } = this.#results
     const downloads = this.#results.downloads.count
     const { isTimed, arrivedMs } = this.#requests
     if (isTimed) this.#tracedCalls.begin(requestId, arrivedMs)
@@ -486,7 +492,7 @@ export class RequestRunner implements SessionParts {
       context.body = body
       context.requestId = requestId
       context.timeoutMs = this.#timeoutMs(op)
-      context.canWait = this.#results.waiting < this.#ports.options.operationsMax / 2
+      context.canWait = this.#results.waitingCount < this.#ports.options.operationsMax / 2
       route(plane, context, this)
     } catch (error) {
       // Removes a partly written result before the error.
@@ -499,13 +505,13 @@ export class RequestRunner implements SessionParts {
       refusal = cacheError.code
       this.#dropUploadOf(op)
     }
-    if (refusal !== undefined || this.#results.tooLarge > tooLarge)
-      this.#followedRequests.note(requestId, 'undone')
+    if (refusal !== undefined || this.#results.tooLargeCount > tooLargeCount)
+      this.#followedRequests.recordUnlogged(requestId, 'undone')
     // New output alone does not show that the result is written: a waiting write may have added near cache notices.
-    const isUnanswered = this.#results.waiting > waiting || this.#out.length === resultStart
-    if (isTimed && !isUnanswered) this.#tracedCalls.answered(requestId)
+    const isUnanswered = this.#results.waitingCount > waitingCount || this.#out.length === resultStart
+    if (isTimed && !isUnanswered) this.#tracedCalls.appendTimes(requestId)
     const waits = isUnanswered || this.#results.downloads.count > downloads
-    this.calls.ran(op, body, requestId, refusal, waits, !this.#requests.hasNext)
+    this.calls.onExecuted(op, body, requestId, refusal, waits, !this.#requests.hasNext)
   }
 
   /** Frees the uploaded value of a write that will not run. */
@@ -520,7 +526,7 @@ export class RequestRunner implements SessionParts {
   }
 
   #receiveChunk(r: ByteReader): void {
-    this.#uploadedWrites.chunk(r, this.#isBulk)
+    this.#uploadedWrites.receiveChunk(r, this.#isBulk)
     if (this.#uploadedWrites.isResting) this.#pauseOrResumeStream()
   }
 

@@ -8,7 +8,7 @@ import type { NearFeed } from './near-feed.ts'
 import type { OperationContext } from './operation-context.ts'
 
 /** The handlers that need the state of the client's session. They act on the session's current operation. */
-export interface SessionParts {
+export interface SessionHandlers {
   /** @returns undefined unless the client wants the answer for its near cache */
   nearFeed(plane: DataPlane): NearFeed | undefined
   /** Runs a read and logs its answer, so that a retry gets the same answer. */
@@ -20,7 +20,7 @@ export interface SessionParts {
   uploadedWrite(plane: DataPlane): void
 }
 
-type Route = (plane: DataPlane, context: OperationContext, session: SessionParts) => void
+type Route = (plane: DataPlane, context: OperationContext, session: SessionHandlers) => void
 
 const ROUTES: Readonly<Record<OperationKind, Route>> = {
   read: (plane, context, session) => {
@@ -56,7 +56,7 @@ const ROUTE_BY_OPCODE: readonly Route[] = Array.from(
 )
 
 /** @throws CacheError when the operation is refused: nothing happened */
-export function route(plane: DataPlane, context: OperationContext, session: SessionParts): void {
+export function route(plane: DataPlane, context: OperationContext, session: SessionHandlers): void {
   const run = ROUTE_BY_OPCODE[context.op.opcode] ?? ROUTES.none
   run(plane, context, session)
 }

@@ -50,7 +50,7 @@ export class ScanRequests {
     if (op.bucket >= BUCKET_COUNT) {
       throw invalidArgument(`bucket ${op.bucket}; a partition has buckets 0 to ${BUCKET_COUNT - 1}`)
     }
-    const replica = this.#replicas.scannable(op)
+    const replica = this.#replicas.replicaForScan(op)
     if (replicator.region(op.regionId) === undefined) throw unknownRegion(op.regionId)
     const bytesMax = Math.min(Math.max(1, op.bytesMax), SCAN_BYTES_MAX)
     const begunMs = clock.monotonicMs()
@@ -76,7 +76,8 @@ export class ScanRequests {
       isOutOfTime = clock.monotonicMs() - begunMs >= SCAN_MS_MAX
     }
     // A scan that includes stale entries also lists the keys that are being loaded, so that they can be invalidated.
-    const loads = op.flags & Flag.stale ? replicator.fillLeases.loading(op.partition, op.regionId) : []
+    const loads =
+      op.flags & Flag.stale ? replicator.fillLeases.keysBeingLoaded(op.partition, op.regionId) : []
     for (const { hash, key } of loads) {
       const loadBucket = hash >>> BUCKET_SHIFT
       if (loadBucket < op.bucket || loadBucket >= bucket || !glob.matches(key, 0, key.length)) continue
@@ -98,7 +99,7 @@ export class ScanRequests {
       ? new InvalidationBarrier(sink, replicator.unacknowledged, replica.partition, undefined)
       : sink
     const outcome = new Outcome(pageSink, requestId, op.opcode, begunMs + timeoutMs)
-    outcome.shows(replica.lastSequence)
+    outcome.markReadOnlyAt(replica.lastSequence)
     outcome.payload = w.bytes.slice(start, w.length)
     w.length = start
     replicator.reads.admit(replica, outcome)

@@ -18,7 +18,7 @@ import type { Visit } from '../replication/primary/searches.ts'
 import { durabilityOf } from '../replication/primary/write-admission.ts'
 import type { Replicator } from '../replication/replicator.ts'
 import { Outcome } from '../replication/state/clients/outcome.ts'
-import { reservedForOthers } from '../replication/state/regions/reserved-entries.ts'
+import { reservedEntryError } from '../replication/state/regions/reserved-entries.ts'
 import { May } from '../security/access.ts'
 import { isSupported } from '../topology/feature-levels/features.ts'
 import { Opcode, type Operation, RECORD_VERSION, TTL_MS_MAX, tagViews } from '../wire/operations.ts'
@@ -87,7 +87,7 @@ export class SearchRequests {
     const isImported = announcement !== undefined && this.#adoptAnnouncement(op, announcement, access)
     if (isImported && op.tagCount === 0) {
       const { keySearches, tagStream, sites } = this.#replicator
-      keySearches.add(request, tagStream.clearing(sites.require(op.regionId)))
+      keySearches.add(request, tagStream.createClearVisit(sites.require(op.regionId)))
       return
     }
     // This client does not know of the other sites yet. The error makes it fall back on INVALIDATE, which each
@@ -126,7 +126,7 @@ export class SearchRequests {
     const isImported = link?.sender(site) !== undefined && site !== link.self.id
     if (isImported && ((access.keys(op.regionId)?.everywhere ?? May.write) & May.write) === 0) {
       const why = 'invalidating tags for another site needs `write` on the whole region'
-      throw access.refused(new CacheError('PERMISSION_DENIED', why))
+      throw access.recordRefusal(new CacheError('PERMISSION_DENIED', why))
     }
     if (invalidationStamp > this.#engine.invalidationStamps.highest + STAMP_LEAD_MAX)
       throw invalidArgument(`no tag has the mark ${invalidationStamp}`)
@@ -146,11 +146,11 @@ export class SearchRequests {
     // An entry that gets reserved for roles from now on is newer than the request, so it needs no check.
     if (!isLimited && (roles === undefined || !engine.hasReserved)) return undefined
     return (entry) => {
-      if (!engine.admits(entry, roles)) throw reservedForOthers('some of the entries with these tags are')
+      if (!engine.admits(entry, roles)) throw reservedEntryError('some of the entries with these tags are')
       const key = this.#keyOf(entry)
       if (!isLimited || grants.allow(May.delete, key.bytes, 0, key.length)) return
       // The error names no key, because the caller may not be allowed to know the key.
-      throw access.refused(
+      throw access.recordRefusal(
         new CacheError(
           'PERMISSION_DENIED',
           'entries that this caller may not delete carry one of these tags: grant it `delete` on their keys, or give them other tags. Entries that it may delete may be invalidated already',
@@ -174,7 +174,7 @@ export class SearchRequests {
       if (replica.partition !== currentPartition) {
         currentPartition = replica.partition
         hash = 0
-        const loads = this.#replicator.fillLeases.loading(currentPartition, regionId)
+        const loads = this.#replicator.fillLeases.keysBeingLoaded(currentPartition, regionId)
         if (loads.some(({ key }) => matches(key, key.length))) return 'found'
       }
       const entries: EntryIndex[] = []

@@ -16,10 +16,10 @@ const EARLY_BYTES_MAX = 65_536
 
 export interface SessionCallerEvents {
   /** Called when the caller is authenticated, so that the handshake can continue. */
-  known(): void
-  refused(error: CacheError): void
+  onAuthenticated(): void
+  onRefused(error: CacheError): void
   /** Called when a new token was not accepted. The previous token stays in force. */
-  unchanged(error: CacheError): void
+  onRenewalFailed(error: CacheError): void
 }
 
 export class SessionCaller {
@@ -45,25 +45,25 @@ export class SessionCaller {
     const accept = (identity: Identity): void => {
       if (this.#isClosed) return
       this.identity = identity
-      this.#events.known()
+      this.#events.onAuthenticated()
     }
     const identityOrPromise = this.#callers.identify(this.#remote, token)
     if (identityOrPromise instanceof Promise)
       identityOrPromise.then(accept).catch((error: unknown) => {
-        if (!this.#isClosed) this.#events.refused(toCacheError(error))
+        if (!this.#isClosed) this.#events.onRefused(toCacheError(error))
       })
     else accept(identityOrPromise)
   }
 
   /** Keeps a frame that arrived before the caller was known. @throws CacheError PROTOCOL_ERROR if there are too many */
-  keep(body: Uint8Array): void {
+  bufferEarlyFrame(body: Uint8Array): void {
     this.#earlyBytes += body.length
     if (this.#earlyBytes > EARLY_BYTES_MAX)
       throw new CacheError('PROTOCOL_ERROR', `more than ${EARLY_BYTES_MAX} bytes before WELCOME`)
     this.#earlyFrames.push(body.slice())
   }
 
-  takeEarly(): readonly Uint8Array[] {
+  takeEarlyFrames(): readonly Uint8Array[] {
     const frames = this.#earlyFrames
     this.#earlyFrames = []
     return frames
@@ -87,7 +87,7 @@ export class SessionCaller {
   /** Ends the stream if the credentials have expired or were revoked. */
   check(): void {
     const refusal = this.#callers.refusal(this.identity)
-    if (refusal !== undefined) this.#events.refused(refusal)
+    if (refusal !== undefined) this.#events.onRefused(refusal)
   }
 
   close(): void {
@@ -103,14 +103,14 @@ export class SessionCaller {
         this.identity = identity
         return
       }
-      this.#events.refused(
+      this.#events.onRefused(
         new CacheError(
           'UNAUTHENTICATED',
           `the new token is that of ${identity.name} with other roles, or of a caller other than ${this.identity.name}: connect again`,
         ),
       )
     } catch (error) {
-      if (!this.#isClosed) this.#events.unchanged(toCacheError(error))
+      if (!this.#isClosed) this.#events.onRenewalFailed(toCacheError(error))
     }
   }
 }

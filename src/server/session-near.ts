@@ -13,7 +13,7 @@ import type { CallMonitor } from './inspection/call-monitor.ts'
 import { NearFeed } from './near-feed.ts'
 import type { ResponseWriter } from './response-writer.ts'
 
-export interface SessionNearPorts {
+export interface SessionNearCachePorts {
   readonly clock: Clock
   readonly scheduler: Scheduler
   readonly options: NodeOptions
@@ -23,14 +23,14 @@ export interface SessionNearPorts {
 /** Reported hits are capped at this number, which is more than a client can make between two reports. */
 const HITS_MAX = 2 ** 26
 
-export class SessionNear {
+export class SessionNearCache {
   /** Notifies the client of changes. It is created with the first read whose key is to be tracked. */
   feed: NearFeed | undefined
-  readonly #ports: SessionNearPorts
+  readonly #ports: SessionNearCachePorts
   readonly #access: CallerAccess
   readonly #responses: ResponseWriter
 
-  constructor(ports: SessionNearPorts, access: CallerAccess, responses: ResponseWriter) {
+  constructor(ports: SessionNearCachePorts, access: CallerAccess, responses: ResponseWriter) {
     this.#ports = ports
     this.#access = access
     this.#responses = responses
@@ -48,26 +48,26 @@ export class SessionNear {
       const [access, results] = [this.#access, this.#responses.results]
       const ports = { clock, scheduler, engine, tracker, curves, unacknowledged, access, results, flushSoon }
       this.feed = new NearFeed(ports, this.feed)
-      this.feed.hold()
+      this.feed.deferNotices()
     }
     if (isAlwaysTracked && op.flags & Flag.update) this.feed.takesValues = true
     return this.feed
   }
 
   /** Handles a report of near cache hits. They count as requests, so that a key stays hot while clients cache it. */
-  used(plane: DataPlane, r: ByteReader, clientName: string, protocolVersion: number): void {
-    if (this.feed?.used(r) !== true) return
+  onHitReport(plane: DataPlane, r: ByteReader, clientName: string, protocolVersion: number): void {
+    if (this.feed?.touchReportedKeys(r) !== true) return
     const { regions, keys } = readNearHits(r, protocolVersion)
     for (const { regionId, hits, absent } of regions) {
       if (plane.replicator.region(regionId) === undefined) continue
       if (((this.#access.keys(regionId)?.somewhere ?? May.read) & May.read) === 0) continue
-      plane.counters.answeredNear(regionId, Math.min(hits, HITS_MAX), Math.min(absent, hits, HITS_MAX))
+      plane.counters.recordNearHits(regionId, Math.min(hits, HITS_MAX), Math.min(absent, hits, HITS_MAX))
     }
     for (const { regionId, key, hits } of keys) {
       const isValidKey = key.length <= this.#ports.options.keyBytesMax && plane.replicator.region(regionId)
       if (!isValidKey || this.#access.keys(regionId)?.allow(May.read, key, 0, key.length) === false) continue
       const keyRange = { regionId, keyStart: 0, keyEnd: key.length }
-      this.#ports.calls.requested(
+      this.#ports.calls.recordKeyRequests(
         plane.engine,
         keyRange,
         key,
@@ -80,6 +80,6 @@ export class SessionNear {
 
   #isHot({ regionId, keyStart, keyEnd }: Operation, body: Uint8Array, engine: DataPlane['engine']): boolean {
     const { hotKeys } = this.#ports.calls
-    return hotKeys.hasHot && hotKeys.isHot(engine.hashKey(regionId, body, keyStart, keyEnd))
+    return hotKeys.hasHotKeys && hotKeys.isHot(engine.hashKey(regionId, body, keyStart, keyEnd))
   }
 }

@@ -32,25 +32,25 @@ export class SessionResults implements OutcomeSink, LargeResults {
   /**
    * The number of operations without a result yet. A write is counted before it runs, a read when it starts to wait.
    */
-  waiting = 0
+  waitingCount = 0
   /** Bytes held by results that wait. */
   heldBytes = 0
   /** How often the client was told to ask for a large value again on a bulk stream. */
-  tooLarge = 0
+  tooLargeCount = 0
   readonly downloads: Downloads
   /** Receives the results of reads that had to wait. */
-  readonly reads: OutcomeSink = {
+  readonly readSink: OutcomeSink = {
     waits: (outcome) => {
-      this.waiting++
+      this.waitingCount++
       this.waits(outcome)
     },
     completed: (outcome) => {
       // A read that never waited was not counted, so balance the decrement that follows.
-      if (!outcome.waits) this.waiting++
+      if (!outcome.waits) this.waitingCount++
       this.completed(outcome)
     },
     failed: (outcome, error) => {
-      if (!outcome.waits) this.waiting++
+      if (!outcome.waits) this.waitingCount++
       this.failed(outcome, error)
     },
   }
@@ -65,18 +65,18 @@ export class SessionResults implements OutcomeSink, LargeResults {
     this.#responses = parts.responses
     this.#out = parts.responses.results
     this.#callTimer = parts.calls
-    this.downloads = new Downloads(parts.stream, (requestId) => parts.calls.answered(requestId))
+    this.downloads = new Downloads(parts.stream, (requestId) => parts.calls.onAnswered(requestId))
   }
 
   completed(outcome: Outcome): void {
-    this.waiting--
+    this.waitingCount--
     if (this.#isClosed) return
     this.heldBytes -= outcome.heldBytes
     // A FETCH with the status `again` has waited for another client's load, which does not make it a slow call.
     if (outcome.status === Status.again) this.#callTimer.forget(outcome.requestId)
-    else if (outcome.status !== Status.chunked) this.#callTimer.answered(outcome.requestId)
+    else if (outcome.status !== Status.chunked) this.#callTimer.onAnswered(outcome.requestId)
     this.#writeOutcome(outcome)
-    this.#parts.traced.answered(outcome.requestId)
+    this.#parts.traced.appendTimes(outcome.requestId)
     this.#flushAndResume()
     if (outcome.status !== Status.chunked) return
     // The result must precede the chunks.
@@ -85,20 +85,20 @@ export class SessionResults implements OutcomeSink, LargeResults {
   }
 
   failed(outcome: Outcome, error: CacheError): void {
-    this.waiting--
+    this.waitingCount--
     this.heldBytes -= outcome.heldBytes
-    this.refused(outcome.requestId, error)
+    this.sendError(outcome.requestId, error)
   }
 
   waits(outcome: Outcome): void {
     this.heldBytes += outcome.heldBytes
   }
 
-  refused(requestId: number, error: CacheError): void {
+  sendError(requestId: number, error: CacheError): void {
     if (this.#isClosed) return
     writeErrorResult(this.#out, requestId, error.code, error.message)
-    this.#parts.traced.answered(requestId)
-    this.#callTimer.answered(requestId, error.code)
+    this.#parts.traced.appendTimes(requestId)
+    this.#callTimer.onAnswered(requestId, error.code)
     this.#flushAndResume()
   }
 
@@ -107,14 +107,14 @@ export class SessionResults implements OutcomeSink, LargeResults {
     if (isBulk) return Status.chunked
     const unsentBytes = stream.queuedBytes + this.#responses.bytes + this.heldBytes + bytes
     if (bytes <= mediumBytesMax && unsentBytes <= MEDIUM_UNDER_WAY_BYTES_MAX) return Status.ok
-    this.tooLarge++
+    this.tooLargeCount++
     return Status.large
   }
 
   send(requestId: number, value: LargeValue): void {
     if (this.#parts.isBulk) {
       this.downloads.start(requestId, value)
-      this.#callTimer.transfers(requestId, value.totalBytes)
+      this.#callTimer.recordLargeValue(requestId, value.totalBytes)
     } else this.#responses.attach(value)
   }
 
@@ -133,7 +133,7 @@ export class SessionResults implements OutcomeSink, LargeResults {
       } catch (error) {
         const { code, message } = toCacheError(error)
         writeErrorResult(this.#out, outcome.requestId, code, message)
-        this.#callTimer.answered(outcome.requestId, code)
+        this.#callTimer.onAnswered(outcome.requestId, code)
         return
       }
     }

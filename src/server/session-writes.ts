@@ -6,7 +6,7 @@
 import type { Clock } from '../kernel/clock.ts'
 import { invalidArgument } from '../kernel/errors.ts'
 import type { StagedValue } from '../replication/large-values/large-value-sender.ts'
-import type { WriteEffect, WriteRequest } from '../replication/primary/primary.ts'
+import type { WriteDisposition, WriteRequest } from '../replication/primary/primary.ts'
 import type { SessionOutcomes } from '../replication/state/clients/operation-table.ts'
 import type { Operation } from '../wire/operations.ts'
 import type { DataPlane } from './data-plane.ts'
@@ -46,8 +46,8 @@ export class SessionWrites {
     timeoutMs: number,
     staged: StagedValue | undefined,
     mayChange = true,
-  ): WriteEffect {
-    const replica = dispatcher.writable(op, body)
+  ): WriteDisposition {
+    const replica = dispatcher.primaryForWrite(op, body)
     const isOwnSession = op.session === ''
     if (!isOwnSession) this.#admitForeignSession(op.session)
     const request: WriteRequest = {
@@ -62,13 +62,13 @@ export class SessionWrites {
       staged,
       mayChange,
     }
-    this.#results.waiting++
+    this.#results.waitingCount++
     try {
       const effect = dispatcher.write(replica, request)
-      if (effect === 'undone') this.#results.waiting--
+      if (effect === 'undone') this.#results.waitingCount--
       return effect
     } catch (error) {
-      this.#results.waiting--
+      this.#results.waitingCount--
       throw error
     }
   }

@@ -34,11 +34,11 @@ export class TimeSlice {
   }
 
   /** Counts one operation against the slice. */
-  counts(): void {
+  countOperation(): void {
     this.#operationsLeft--
   }
 
-  carriedOut(opcode: number): void {
+  checkTimeAfter(opcode: number): void {
     if (specOf(opcode).isSlow && this.#clock.monotonicMs() >= this.#deadlineMs) this.#operationsLeft = 0
   }
 }
@@ -47,7 +47,7 @@ export class TimeSlice {
  * Schedules what streams send. When one change concerns very many clients, the streams beyond STREAMS_PER_TURN wait for
  * later turns.
  */
-export class Sends implements TurnScheduler {
+export class SendScheduler implements TurnScheduler {
   readonly #scheduler: TurnScheduler
   readonly #taskQueue: TaskQueue
   #endOfTurnSendCount = 0

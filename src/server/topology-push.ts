@@ -37,13 +37,13 @@ export class TopologyPush {
   }
 
   /** Records the client's protocol version and the topology that it received with WELCOME. */
-  greeted(protocolVersion: number, topology: Topology | undefined): void {
+  onWelcome(protocolVersion: number, topology: Topology | undefined): void {
     this.#supportsChangeFrames = protocolVersion >= TOPOLOGY_CHANGE_VERSION
     this.#lastSentTopology = topology
   }
 
   /** Whether the newest topology is still to be sent. */
-  get isDue(): boolean {
+  get isPushPending(): boolean {
     return this.#timer !== undefined
   }
 

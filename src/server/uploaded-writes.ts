@@ -13,7 +13,7 @@ import type { ByteReader } from '../kernel/bytes.ts'
 import type { Clock } from '../kernel/clock.ts'
 import { CacheError, invalidArgument, toCacheError } from '../kernel/errors.ts'
 import type { Scheduler, Timer } from '../kernel/scheduler.ts'
-import type { BulkSteps } from '../replication/large-values/bulk-pace.ts'
+import type { StreamThrottle } from '../replication/large-values/bulk-pace.ts'
 import type { StagedValue } from '../replication/large-values/large-value-sender.ts'
 import { Operation } from '../wire/operations.ts'
 import type { DataPlane } from './data-plane.ts'
@@ -36,11 +36,11 @@ export interface UploadedWritesPorts {
     staged: StagedValue | undefined,
   ): void
   /** Called when a write that waited for its replicas was refused. */
-  refused(requestId: number, error: CacheError): void
+  onRefused(requestId: number, error: CacheError): void
   /** Called when a write refers to an upload, with the upload's size and the arrival time of its first chunk. */
-  uploadUsed(requestId: number, bytes: number, sinceMs: number): void
+  onUploadUsed(requestId: number, bytes: number, sinceMs: number): void
   /** Called when the pause between two steps is over, so that further chunks may be processed. */
-  rested(): void
+  onPauseEnded(): void
 }
 
 /** A large write whose value is being copied to the replicas. */
@@ -53,7 +53,7 @@ export class UploadedWrites {
   readonly #ports: UploadedWritesPorts
   readonly #stagingWrites = new Map<number, StagingWrite>()
   #uploads: Uploads | undefined
-  #pacer: BulkSteps | undefined
+  #pacer: StreamThrottle | undefined
   #closed = false
 
   constructor(ports: UploadedWritesPorts) {
@@ -61,7 +61,7 @@ export class UploadedWrites {
   }
 
   /** The number of writes that wait for their replicas to hold the value. */
-  get waiting(): number {
+  get waitingCount(): number {
     return this.#stagingWrites.size
   }
 
@@ -71,18 +71,18 @@ export class UploadedWrites {
 
   /** Whether the processing of chunks is paused until `onPauseEnded` is called. */
   get isResting(): boolean {
-    return this.#pacer?.isResting === true
+    return this.#pacer?.isPaused === true
   }
 
   /**
    * Handles an UPLOAD frame; `r` is positioned after the type byte.
    * @throws CacheError PROTOCOL_ERROR when the chunk is out of order
    */
-  chunk(r: ByteReader, isBulk: boolean): void {
+  receiveChunk(r: ByteReader, isBulk: boolean): void {
     this.#uploads ??= new Uploads(this.#ports.valueBytesMax, () => this.#ports.dataPlane())
-    this.#pacer ??= this.#ports.dataPlane()?.replicator.pace.steps(() => this.#ports.rested())
+    this.#pacer ??= this.#ports.dataPlane()?.replicator.pace.createThrottle(() => this.#ports.onPauseEnded())
     const bytes = r.remaining
-    this.#uploads.chunk(r, this.#ports.clock.monotonicMs())
+    this.#uploads.receiveChunk(r, this.#ports.clock.monotonicMs())
     if (isBulk) this.#pacer?.spend(bytes)
   }
 
@@ -98,12 +98,12 @@ export class UploadedWrites {
   set(plane: DataPlane, op: Operation, body: Uint8Array, requestId: number): void {
     const uploadState = this.#uploads?.peek(op.uploadId)
     if (uploadState !== undefined)
-      this.#ports.uploadUsed(requestId, uploadState.totalBytes, uploadState.firstMs)
+      this.#ports.onUploadUsed(requestId, uploadState.totalBytes, uploadState.firstChunkMs)
     // The upload was refused for lack of memory. Eviction for a retry starts only here, because the chunks alone did
     // not show that the caller may write.
     if (uploadState?.lacksMemory === true) {
-      plane.dispatcher.writable(op, body)
-      plane.replicator.room.awaitValue(uploadState.totalBytes, op.regionId)
+      plane.dispatcher.primaryForWrite(op, body)
+      plane.replicator.room.reserveForValue(uploadState.totalBytes, op.regionId)
     }
     const upload = this.#uploads?.take(op.uploadId)
     if (upload === undefined) {
@@ -148,7 +148,7 @@ export class UploadedWrites {
     if (this.#stagingWrites.has(requestId)) {
       throw invalidArgument(`request ${requestId} is still pending: use a new number for each request`)
     }
-    const replica = plane.dispatcher.writable(op, body)
+    const replica = plane.dispatcher.primaryForWrite(op, body)
     const { stages } = plane.replicator
     const opCopy: Operation = Object.assign(new Operation(), op)
     let settled = false
@@ -159,13 +159,13 @@ export class UploadedWrites {
       this.#stagingWrites.delete(requestId)
       if (staged === undefined || this.#closed) {
         if (staged !== undefined) stages.end(staged)
-        if (error !== undefined) this.#ports.refused(requestId, error)
+        if (error !== undefined) this.#ports.onRefused(requestId, error)
         return
       }
       try {
         this.#ports.write(plane.dispatcher, opCopy, body, requestId, staged)
       } catch (thrown) {
-        this.#ports.refused(requestId, toCacheError(thrown))
+        this.#ports.onRefused(requestId, toCacheError(thrown))
       } finally {
         stages.end(staged)
       }

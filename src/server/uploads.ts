@@ -21,12 +21,12 @@ export interface Upload {
   readonly lacksMemory: boolean
   receivedBytes: number
   /** Monotonic times of the first and the last chunk. */
-  readonly firstMs: number
-  lastMs: number
+  readonly firstChunkMs: number
+  lastChunkMs: number
 }
 
 /** The space for uploads, shared by all streams of a node. */
-export class UploadRoom {
+export class UploadBudget {
   readonly bytesMax: number
   heldBytes = 0
 
@@ -36,20 +36,20 @@ export class UploadRoom {
 }
 
 /** The memory for uploads, which exists once the node has its first topology. */
-export interface UploadPlace {
+export interface UploadStorage {
   readonly engine: Engine
-  readonly uploadRoom: UploadRoom
+  readonly uploadRoom: UploadBudget
 }
 
 export class Uploads {
   readonly #valueBytesMax: number
-  readonly #getStorage: () => UploadPlace | undefined
+  readonly #getStorage: () => UploadStorage | undefined
   /** The node's shared space for uploads. It is set when the first upload is accepted. */
-  #budget: UploadRoom | undefined
+  #budget: UploadBudget | undefined
   readonly #uploads = new Map<number, Upload>()
   #heldBytes = 0
 
-  constructor(valueBytesMax: number, storage: () => UploadPlace | undefined) {
+  constructor(valueBytesMax: number, storage: () => UploadStorage | undefined) {
     this.#valueBytesMax = valueBytesMax
     this.#getStorage = storage
   }
@@ -63,7 +63,7 @@ export class Uploads {
    * Handles an UPLOAD frame; `r` is positioned after the type byte.
    * @throws CacheError PROTOCOL_ERROR when the chunk is out of order
    */
-  chunk(r: ByteReader, nowMs: number): void {
+  receiveChunk(r: ByteReader, nowMs: number): void {
     const uploadId = r.uint32()
     const totalBytes = r.varint()
     const offset = r.varint()
@@ -89,7 +89,7 @@ export class Uploads {
       upload.target?.append(r.bytes, r.at, r.end)
     }
     upload.receivedBytes += bytes
-    upload.lastMs = nowMs
+    upload.lastChunkMs = nowMs
   }
 
   peek(uploadId: number): Readonly<Upload> | undefined {
@@ -99,7 +99,7 @@ export class Uploads {
   /** Drops uploads without a new chunk since `cutoffMs`. */
   sweep(cutoffMs: number): void {
     for (const upload of this.#uploads.values()) {
-      if (upload.target === undefined || upload.lastMs > cutoffMs) continue
+      if (upload.target === undefined || upload.lastChunkMs > cutoffMs) continue
       this.#release(upload)
       upload.refusal = new CacheError('TIMEOUT', 'the upload stalled for too long; send the value again')
     }
@@ -133,7 +133,7 @@ export class Uploads {
     for (const uploadId of [...this.#uploads.keys()]) this.drop(uploadId)
   }
 
-  #begin(uploadId: number, totalBytes: number, firstMs: number): void {
+  #begin(uploadId: number, totalBytes: number, firstChunkMs: number): void {
     let target: LargeValue | Uint8Array | undefined
     let refusal: CacheError | undefined
     let lacksMemory = false
@@ -174,8 +174,8 @@ export class Uploads {
       refusal,
       lacksMemory,
       receivedBytes: 0,
-      firstMs,
-      lastMs: 0,
+      firstChunkMs,
+      lastChunkMs: 0,
     })
   }
 

@@ -239,8 +239,8 @@ export class Watches {
     if (cursor.isNew) {
       // This comes before the check of the budget, so that a watch begins in all partitions at once.
       cursor.isNew = false
-      replica.watchedMs = clock.monotonicMs()
-      Object.assign(cursor, this.#reader.end(replica))
+      replica.lastWatchedMs = clock.monotonicMs()
+      Object.assign(cursor, this.#reader.endPlace(replica))
       this.#writeEmptySection(cursor, SectionState.known)
       return
     }
@@ -248,13 +248,13 @@ export class Watches {
       this.#unfinishedPartitions.add(cursor.partition)
       return
     }
-    replica.watchedMs = clock.monotonicMs()
+    replica.lastWatchedMs = clock.monotonicMs()
     if (cursor.sequence === replica.lastSequence && cursor.epoch === replica.lastEpoch) return
     // A partition that started over after a loss has no log of the lost changes, so an older position has a gap.
     const recoveredAt = replicator.topology?.partitions[cursor.partition]?.recoveredAt ?? 0
-    const first = cursor.epoch < recoveredAt ? undefined : this.#reader.after(replica, cursor)
+    const first = cursor.epoch < recoveredAt ? undefined : this.#reader.recordAfter(replica, cursor)
     if (first === undefined) {
-      Object.assign(cursor, this.#reader.end(replica))
+      Object.assign(cursor, this.#reader.endPlace(replica))
       this.#writeEmptySection(cursor, SectionState.gap)
       return
     }

@@ -7,7 +7,7 @@
 import type { Cache } from '../client/cache.ts'
 import { CacheClient } from '../client/cache-client.ts'
 import type { Link } from '../client/calls/pending.ts'
-import { KEY_BYTES_ROOM, storedKey } from '../client/calls/target.ts'
+import { KEY_BUFFER_BYTES, writeStoredKey } from '../client/calls/target.ts'
 import type { CallOptions } from '../client/options/client-options.ts'
 import { allAnswers } from '../client/searches/search.ts'
 import { CacheError, invalidArgument, toCacheError } from '../kernel/errors.ts'
@@ -37,7 +37,7 @@ export class Copies {
   readonly #cache: CacheClient<unknown>
   readonly #client: SiteClient
   readonly #bus: Bus
-  readonly #room = new Uint8Array(KEY_BYTES_ROOM)
+  readonly #room = new Uint8Array(KEY_BUFFER_BYTES)
   #others: SiteClients | undefined
 
   constructor(cache: Cache<unknown>, bus: Bus) {
@@ -77,7 +77,7 @@ export class Copies {
     const send = async (names: readonly string[]): Promise<void> => {
       const room = this.#room
       const keys = names.map((name) =>
-        Buffer.from(room.subarray(0, storedKey(this.#cache.handle, name, room, 0))),
+        Buffer.from(room.subarray(0, writeStoredKey(this.#cache.handle, name, room, 0))),
       )
       const answers = await allAnswers(keys.map((key) => copy(key, false)))
       for (const [i, key] of keys.entries()) if (answers[i]?.outcome === 'large') await copy(key, true)

@@ -6,7 +6,7 @@
 import { setMaxListeners } from 'node:events'
 import type { Cache } from '../client/cache.ts'
 import type { CacheClient } from '../client/cache-client.ts'
-import { LateValue } from '../client/codecs/late-value.ts'
+import { KeyFetchNeeded } from '../client/codecs/late-value.ts'
 import { newVersion } from '../client/operations/version-origin.ts'
 import { CacheError, invalidArgument, toCacheError } from '../kernel/errors.ts'
 import { checkType, integerIn, refuseUnknown } from '../kernel/option-checks.ts'
@@ -269,8 +269,8 @@ class RegionSynchronizer<V> implements Synchronizer<V> {
       try {
         value = core.values.decode(codec, bytes, 0, bytes.length, false, handle.unprefixed, stored)
       } catch (error) {
-        if (!(error instanceof LateValue)) throw error
-        value = await error.later()
+        if (!(error instanceof KeyFetchNeeded)) throw error
+        value = await error.fetchKeyAndDecode()
       }
       // The type of a region's values is the application's word.
       return { site, value: value as V, writtenAt: timeMs }

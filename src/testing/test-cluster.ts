@@ -19,7 +19,7 @@ import type { BrokenRules } from '../kernel/rule-switch.ts'
 import { sleep } from '../kernel/sleep.ts'
 import type { PeerAccess } from '../membership/peer-access.ts'
 import { NodeCore } from '../node/node-core.ts'
-import { stopInOrder } from '../node/orderly-stop.ts'
+import { stopGracefully } from '../node/orderly-stop.ts'
 import type { Authenticator } from '../security/authenticator.ts'
 import { immediateCompression } from '../snapshot/compression.ts'
 import { checkNodeOptions, checkRegions, NAMES } from './cluster-options.ts'
@@ -239,7 +239,7 @@ export class TestCluster {
   async stopNode(node: TestNode): Promise<CacheError | undefined> {
     const { core, host } = node
     if (core === undefined) return undefined
-    const unsaved = await stopInOrder(core, host, host)
+    const unsaved = await stopGracefully(core, host, host)
     core.close()
     // Lets the last frames arrive.
     await sleep(host, LAST_FRAMES_MS)

@@ -11,7 +11,7 @@ const PORT = 21_350
 
 it('tells the node that writes need not wait for it', async () => {
   await using _cluster = await startNodeCluster(PORT, 1, { regions: { default: { coherent: true } } })
-  const acknowledged = vi.spyOn(NearFeed.prototype, 'acknowledged')
+  const acknowledged = vi.spyOn(NearFeed.prototype, 'onAcknowledgement')
   const ended = vi.spyOn(NearFeed.prototype, 'close')
   onTestFinished(() => void vi.restoreAllMocks())
   const cache = await connect({ ...PATIENT, nodes: [`127.0.0.1:${PORT}`], nearCache: true })

@@ -18,8 +18,8 @@ function adminOf(node: number): AccessAdmin {
   if (core === undefined) throw new Error(`node ${node} is down`)
   return new AccessAdmin({
     control: core.admin,
-    table: () => core.dataPlane?.access,
-    areCallersProven: () => core.callers.requiresAuthentication,
+    accessTable: () => core.dataPlane?.access,
+    requiresAuthentication: () => core.callers.requiresAuthentication,
   })
 }
 
@@ -174,8 +174,8 @@ describe('while a node runs an earlier release', () => {
       if (core === undefined) throw new Error('a node is down')
       const admin = new AccessAdmin({
         control: core.admin,
-        table: () => core.dataPlane?.access,
-        areCallersProven: () => core.callers.requiresAuthentication,
+        accessTable: () => core.dataPlane?.access,
+        requiresAuthentication: () => core.callers.requiresAuthentication,
       })
       const given = { pattern: '*', regions: [], channels: [], permissions: ['read'], roles: ['web'] }
       const changed = cluster.run(admin.changeAccess({ action: 'ALLOW', rule: given, open: false }))
@@ -192,8 +192,8 @@ it('the first rule is refused where nobody could prove a role, because it would 
   if (core === undefined) throw new Error('no node')
   const admin = new AccessAdmin({
     control: core.admin,
-    table: () => core.dataPlane?.access,
-    areCallersProven: () => core.callers.requiresAuthentication,
+    accessTable: () => core.dataPlane?.access,
+    requiresAuthentication: () => core.callers.requiresAuthentication,
   })
   const rule = { pattern: 'a*', regions: [], channels: [], permissions: ['read'], roles: ['web'] }
   await expect(admin.changeAccess({ action: 'ALLOW', rule, open: false })).rejects.toMatchObject({

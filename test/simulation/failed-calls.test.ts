@@ -2,7 +2,7 @@
 
 import { describe, expect, it } from 'vitest'
 import type { Cache } from '../../src/client/cache.ts'
-import { backlogFor } from '../../src/control/node-options.ts'
+import { defaultBacklogBytes } from '../../src/control/node-options.ts'
 import { CacheError } from '../../src/kernel/errors.ts'
 import { SeededRandom, uniform } from '../../src/kernel/random.ts'
 import { sleep } from '../../src/kernel/sleep.ts'
@@ -141,7 +141,7 @@ const WRITERS = {
   permissions: ['read', 'write', 'delete'],
   roles: ['writer'],
 } as const
-const SMALL_NODE = { memoryLimitBytes: 16 * MIB, backlogBytes: backlogFor(16 * MIB) }
+const SMALL_NODE = { memoryLimitBytes: 16 * MIB, backlogBytes: defaultBacklogBytes(16 * MIB) }
 
 const FAILURES: Readonly<Record<string, Failure>> = {
   'access rules': {

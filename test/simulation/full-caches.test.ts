@@ -3,7 +3,7 @@
 import { describe, expect, it } from 'vitest'
 import type { StoredCache } from '../../src/client/cache.ts'
 import { connect } from '../../src/client/connect.ts'
-import { backlogFor } from '../../src/control/node-options.ts'
+import { defaultBacklogBytes } from '../../src/control/node-options.ts'
 import { memoryStore } from '../../src/testing/memory-data-store.ts'
 import { createTestCluster, type TestCluster } from '../../src/testing/test-cluster.ts'
 import { keysText } from '../support/encryption-keys.ts'
@@ -52,7 +52,7 @@ async function start({ nodes, limitMib, fillerBytes }: Case) {
   const memoryLimitBytes = limitMib * MIB
   const cluster = await createTestCluster({
     nodes,
-    node: { memoryLimitBytes, backlogBytes: backlogFor(memoryLimitBytes) },
+    node: { memoryLimitBytes, backlogBytes: defaultBacklogBytes(memoryLimitBytes) },
     regions: [{ name: PAGES }, { name: STORED, write: 'through' }],
     network: { slowShare: 0, bufferBytes: 4 * MIB, receiveBytes: 4 * MIB },
   })
@@ -153,7 +153,7 @@ describe('a full node of 16 MiB', () => {
   const SMALL: Case = { nodes: 1, limitMib: 16, fillerBytes: 8000 }
 
   it('stores the changes of another site', async () => {
-    const node = { memoryLimitBytes: 16 * MIB, backlogBytes: backlogFor(16 * MIB) }
+    const node = { memoryLimitBytes: 16 * MIB, backlogBytes: defaultBacklogBytes(16 * MIB) }
     const { eu, us, run, settle } = await linkedSites(['eu', 'us'], {
       cluster: { node, regions: [{ name: PAGES }] },
       sites: { regions: ['default'] },

@@ -20,7 +20,7 @@ async function run(kind: string, spec: object, isDryRun = false): Promise<EndedR
   const { jobs } = first()
   const work = { kind, spec, timeLimitMs: 60_000 }
   const name = await cluster.run(jobs.run({ job: kind, work, isDryRun }))
-  return cluster.run(jobs.ended(name))
+  return cluster.run(jobs.whenEnded(name))
 }
 
 describe('cleanup', () => {
@@ -70,7 +70,7 @@ describe('cleanup', () => {
     const name = await cluster.run(jobs.run({ job: 'cleanup', work }))
     await cluster.time.advance(20)
     cluster.killNode(owner)
-    const ended = await cluster.run(first().jobs.ended(name))
+    const ended = await cluster.run(first().jobs.whenEnded(name))
     expect(ended).toMatchObject({ outcome: 'done', attempt: 2 })
     expect((await cluster.run(cache.mget(keys))).filter((value) => value !== undefined)).toEqual([])
   })
@@ -88,7 +88,7 @@ describe('work that all nodes share', () => {
     const name = await cluster.run(jobs.run({ job: 'cleanup', work }))
     await cluster.time.advance(3)
     cluster.killNode(cluster.nodes[2] as TestNode)
-    const ended = await cluster.run(jobs.ended(name))
+    const ended = await cluster.run(jobs.whenEnded(name))
     expect(ended).toMatchObject({ outcome: 'done', attempt: 1 })
     expect(ended.result).toContain('on 2 nodes')
     expect((await cluster.run(cache.mget(keys))).filter((value) => value !== undefined)).toEqual([])
@@ -155,7 +155,10 @@ describe('a run that somebody asks for', () => {
     const name = await cluster.run(jobs.run({ job: 'x', work }))
     await expect(cluster.run(jobs.run({ job: 'x', work }))).rejects.toThrow('x is running on node-1 since')
     await cluster.run(jobs.cancel('x'))
-    expect(await cluster.run(jobs.ended(name))).toMatchObject({ outcome: 'cancelled', result: 'cancelled' })
+    expect(await cluster.run(jobs.whenEnded(name))).toMatchObject({
+      outcome: 'cancelled',
+      result: 'cancelled',
+    })
     await expect(cluster.run(jobs.cancel('x'))).rejects.toThrow('x is not running')
     await expect(cluster.run(jobs.run({ job: 'y' }))).rejects.toThrow('there is no job y')
   })
@@ -173,7 +176,7 @@ describe('a run that somebody asks for', () => {
     const name = await cluster.run(
       jobs.run({ job: 'x', work: { kind: 'long', spec: {}, timeLimitMs: 3000 } }),
     )
-    const ended = await cluster.run(jobs.ended(name))
+    const ended = await cluster.run(jobs.whenEnded(name))
     expect(ended.outcome).toBe('failed')
     expect(ended.result).toContain('it took longer than its time limit of 3000 ms')
   })

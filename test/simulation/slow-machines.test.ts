@@ -9,7 +9,7 @@ import { sleep } from '../../src/kernel/sleep.ts'
 import type { NodeCore } from '../../src/node/node-core.ts'
 import {
   ClusterAuthenticator,
-  IDENTIFY,
+  IDENTIFY_TOPIC,
   identifyForOthers,
 } from '../../src/node/security/cluster-authenticator.ts'
 import { ANYONE } from '../../src/security/identity.ts'
@@ -201,7 +201,7 @@ describe('over long round trips', () => {
     const cluster = await formed()
     cluster.slowLinks(1400)
     const known = { identify: () => ANYONE }
-    for (const at of [1, 2]) cluster.core(at).control.calls.serve(IDENTIFY, identifyForOthers(known))
+    for (const at of [1, 2]) cluster.core(at).control.calls.serve(IDENTIFY_TOPIC, identifyForOthers(known))
     const { calls } = cluster.core(0).control
     const authenticator = new ClusterAuthenticator({
       clock: cluster.time,

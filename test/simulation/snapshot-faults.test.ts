@@ -4,7 +4,7 @@ import { afterEach, describe, expect, it } from 'vitest'
 import type { Cache } from '../../src/client/cache.ts'
 import type { SnapshotOptions } from '../../src/control/node-options.ts'
 import { SeededRandom } from '../../src/kernel/random.ts'
-import { stopInOrder } from '../../src/node/orderly-stop.ts'
+import { stopGracefully } from '../../src/node/orderly-stop.ts'
 import { idOfKey, manifestKey } from '../../src/snapshot/layout.ts'
 import type { SimulatedDisk } from '../../src/testing/simulated-disk.ts'
 import { createTestCluster, type TestCluster, type TestNode } from '../../src/testing/test-cluster.ts'
@@ -281,7 +281,7 @@ describe('the snapshot of an orderly stop', () => {
     const { core, host } = at(0)
     if (core === undefined) throw new Error('the node does not run')
     const begunMs = cluster.time.monotonicMs()
-    const unsaved = await cluster.run(stopInOrder(core, host, host), 120_000)
+    const unsaved = await cluster.run(stopGracefully(core, host, host), 120_000)
     return { unsaved, tookMs: cluster.time.monotonicMs() - begunMs }
   }
 
@@ -323,7 +323,7 @@ describe('the snapshot of an orderly stop', () => {
     await fill('a')
     const stops = cluster.nodes.slice(0, count).map((node) => {
       diskOf(node).slowness = 1300
-      return node.core && stopInOrder(node.core, node.host, node.host)
+      return node.core && stopGracefully(node.core, node.host, node.host)
     })
     await soon(() => cluster.nodes.slice(0, count).every((node) => diskOf(node).unsynced > 0))
     await cluster.time.advance(100)

@@ -3,7 +3,7 @@
 import { describe, expect, it, onTestFinished } from 'vitest'
 import type { Cache } from '../../src/client/cache.ts'
 import type { NodeOptions } from '../../src/control/node-options.ts'
-import { STOPPING } from '../../src/control/node-phases.ts'
+import { STOPPING_TOPIC } from '../../src/control/node-phases.ts'
 import { SeededRandom } from '../../src/kernel/random.ts'
 import { createTestCluster, TestCluster, type TestNode } from '../../src/testing/test-cluster.ts'
 import { type LinkedSite, linkedSites } from '../support/linked-sites.ts'
@@ -89,7 +89,7 @@ describe('while the cluster goes on', () => {
   it('a node does not wait for a coordinator of an earlier release to hand over', async () => {
     const { cluster, cache } = await filled(3, { replicationFactor: 1, featureLevels: { min: 1, max: 8 } })
     const [coordinator, , last] = cluster.nodes as [TestNode, TestNode, TestNode]
-    coordinator.core?.control.calls.serve(STOPPING, async () => ({ isStopping: false }))
+    coordinator.core?.control.calls.serve(STOPPING_TOPIC, async () => ({ isStopping: false }))
     const error = await cluster.run(cluster.stopNode(last), 3000)
     expect(error?.message).toMatch(/node-1 coordinates and runs an earlier release/)
     cluster.startNode(last)

@@ -42,11 +42,11 @@ export class WatchedTable extends WatchedStore<Row> {
         const names = Object.keys(this.defaults)
         source.layout = {
           members: new Set(names),
-          isChosen: false,
+          hasColumnSelection: false,
           writable: names,
-          local: this.local,
+          localTimeColumns: this.local,
           keyColumns: ['id'],
-          numbers: new Map(['id', ...names].map((name, i) => [name, i + 1])),
+          columnNumbers: new Map(['id', ...names].map((name, i) => [name, i + 1])),
           createsRows: this.createsRows,
           canonicalKey: (key) => key.toLowerCase(),
         }

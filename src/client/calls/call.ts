@@ -48,7 +48,7 @@ export abstract class OneCall<T> {
    * True while the answer to an attempt that was rerouted to another node is being read. Only the new node's answer
    * counts, so this one must neither settle the call nor finish its operation id.
    */
-  protected isLate = false
+  protected isReadingLateResult = false
   /** Whether the promise was returned to the application. The stack trace of an error then shows who awaits it. */
   isAwaited = false
   /** The operation as the call order tracks it, which keeps it behind earlier calls on its key. */
@@ -81,7 +81,7 @@ export abstract class OneCall<T> {
   }
 
   get settled(): boolean {
-    return this.#resolve === undefined || this.isLate
+    return this.#resolve === undefined || this.isReadingLateResult
   }
 
   isSettled(_slot: number): boolean {
@@ -91,11 +91,11 @@ export abstract class OneCall<T> {
   abstract result(slot: number, status: number, r: ByteReader, link: Link, requestId: number): void
 
   lateResult(slot: number, status: number, r: ByteReader, link: Link, requestId: number): void {
-    this.isLate = true
+    this.isReadingLateResult = true
     try {
       this.result(slot, status, r, link, requestId)
     } finally {
-      this.isLate = false
+      this.isReadingLateResult = false
     }
   }
 
@@ -113,8 +113,8 @@ export abstract class OneCall<T> {
 
   resolve(value: T): void {
     const resolve = this.#resolve
-    if (resolve === undefined) this.pending?.answeredLate(value)
-    if (resolve === undefined || this.isLate) return
+    if (resolve === undefined) this.pending?.recordLateAnswer(value)
+    if (resolve === undefined || this.isReadingLateResult) return
     this.#resolve = undefined
     this.#reject = undefined
     this.leaveOrder(0, value)
@@ -125,7 +125,7 @@ export abstract class OneCall<T> {
   reject(slot: number, error: CacheError): void {
     const resolve = this.#resolve
     const reject = this.#reject
-    if (resolve === undefined || reject === undefined || this.isLate) return
+    if (resolve === undefined || reject === undefined || this.isReadingLateResult) return
     this.#resolve = undefined
     this.#reject = undefined
     this.leaveOrder(0, error)

@@ -13,7 +13,7 @@ import type { CallOrder, ReadTicket } from '../order/call-order.ts'
 import { PendingOperation, type Reader } from '../order/pending-operation.ts'
 import { type CallServices, type Deadline, OneCall } from './call.ts'
 import type { Link } from './pending.ts'
-import { expectStatus, LargeRead, readValue, writeRead, writeTaggedRead } from './read-call.ts'
+import { encodeRead, encodeTaggedRead, expectStatus, LargeRead, readValue } from './read-call.ts'
 import type { RegionHandle, Target } from './target.ts'
 
 export class ManyReads extends OneCall<unknown[]> implements Reader {
@@ -167,14 +167,14 @@ export class ManyReads extends OneCall<unknown[]> implements Reader {
   }
 
   encode(slot: number, w: ByteWriter, target: Target, link: Link): void {
-    const flags = this.#flags | (this.#nearReads?.[slot]?.flags(link, target.regionId) ?? 0)
-    if (this.#tags === undefined) writeRead(w, Opcode.get, flags, this.#timeoutMs, target)
-    else writeTaggedRead(w, Opcode.get, this.#flags, this.#timeoutMs, target, this.#tags, link)
+    const flags = this.#flags | (this.#nearReads?.[slot]?.trackingFlags(link, target.regionId) ?? 0)
+    if (this.#tags === undefined) encodeRead(w, Opcode.get, flags, this.#timeoutMs, target)
+    else encodeTaggedRead(w, Opcode.get, this.#flags, this.#timeoutMs, target, this.#tags, link)
   }
 
   result(slot: number, status: number, r: ByteReader, link: Link, requestId: number): void {
     const start = r.at
-    this.#nearReads?.[slot]?.answered(link, requestId)
+    this.#nearReads?.[slot]?.onAnswer(link, requestId)
     this.#readResult(slot, status, r)
     this.bytes += r.at - start
   }
@@ -194,7 +194,7 @@ export class ManyReads extends OneCall<unknown[]> implements Reader {
   }
 
   receive(slot: number, value: unknown): void {
-    if (this.isLate) return
+    if (this.isReadingLateResult) return
     this.leaveOrder(slot, undefined)
     this.#values[slot] = value
     if (--this.#unansweredCount === 0) this.resolve(this.#values)

@@ -2,7 +2,7 @@
 
 import type { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import { type CacheError, toCacheError } from '../../kernel/errors.ts'
-import { LateValue } from '../codecs/late-value.ts'
+import { KeyFetchNeeded } from '../codecs/late-value.ts'
 import type { NearCaches } from '../near/near-caches.ts'
 import type { NearStream } from '../near/near-stream.ts'
 import type { CallOrder } from '../order/call-order.ts'
@@ -12,7 +12,7 @@ import { type CallServices, type Deadline, OneCall } from './call.ts'
 import type { Mutation, WriteOutcome } from './mutation.ts'
 import type { OperationIds } from './operation-ids.ts'
 import type { Call, Link } from './pending.ts'
-import { needVersion } from './protocol-version.ts'
+import { requireProtocolVersion } from './protocol-version.ts'
 import type { RegionHandle, Target } from './target.ts'
 
 export class ManyWritesItem {
@@ -96,7 +96,7 @@ export class ManyWrites extends OneCall<readonly ManyWritesItem[]> implements Ca
 
   encode(slot: number, w: ByteWriter, target: Target, link: Link): void {
     const item = this.#item(slot)
-    needVersion(item.mutation.version, link)
+    requireProtocolVersion(item.mutation.version, link)
     if (item.ids === undefined) {
       item.counter = link.ids.next()
       item.ids = link.ids
@@ -106,18 +106,18 @@ export class ManyWrites extends OneCall<readonly ManyWritesItem[]> implements Ca
   }
 
   forget(near: NearCaches, slot: number, answeringStream: NearStream | undefined): void {
-    near.wrote(this.#region, this.#item(slot).key, answeringStream)
+    near.onWrite(this.#region, this.#item(slot).key, answeringStream)
   }
 
   result(slot: number, status: number, r: ByteReader): void {
     const item = this.#item(slot)
     const outcome = item.mutation.readResult(status, r, this.#services, this.#region, item.key)
-    if (!(outcome instanceof LateValue)) item.pending?.answeredLate(outcome)
-    if (!(outcome instanceof LateValue) || this.isLate) {
+    if (!(outcome instanceof KeyFetchNeeded)) item.pending?.recordLateAnswer(outcome)
+    if (!(outcome instanceof KeyFetchNeeded) || this.isReadingLateResult) {
       this.#settle(item, outcome)
       return
     }
-    ;(outcome as LateValue<WriteOutcome>).later().then(
+    ;(outcome as KeyFetchNeeded<WriteOutcome>).fetchKeyAndDecode().then(
       (decodedOutcome) => this.#settle(item, decodedOutcome),
       (error: unknown) => this.#settle(item, toCacheError(error)),
     )
@@ -144,7 +144,7 @@ export class ManyWrites extends OneCall<readonly ManyWritesItem[]> implements Ca
   }
 
   #settle(item: ManyWritesItem, outcome: WriteOutcome | CacheError): void {
-    if (this.isLate) return
+    if (this.isReadingLateResult) return
     item.ids?.finish(item.counter)
     if (item.outcome !== undefined) return
     item.outcome = outcome

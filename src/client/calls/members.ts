@@ -11,7 +11,7 @@ import type { Scheduler } from '../../kernel/scheduler.ts'
 import { nextTurn } from '../../kernel/sleep.ts'
 import type { KeyReservation, ReservedList } from '../order/key-reservation.ts'
 import type { StoredEntry } from '../order/pending-writes.ts'
-import { overloaded } from './pending.ts'
+import { overloadedError } from './pending.ts'
 import { PORTION_MAX } from './portions.ts'
 import type { RegionCalls } from './region-calls.ts'
 
@@ -41,7 +41,7 @@ export class Members<T, R> implements ReservedList {
   readonly isWrite: boolean
   readonly prefix: string
   /** How many members `take` has handed out. */
-  taken = 0
+  takenCount = 0
   readonly #calls: RegionCalls
   readonly #list: Iterable<T> | AsyncIterable<T>
   /** The members, if they are known in advance. */
@@ -87,16 +87,17 @@ export class Members<T, R> implements ReservedList {
    */
   reserve(end: Promise<unknown>): void {
     const { core, region, near } = this.#calls
-    if (this.#state !== 'open' || (this.#list === this.#knownMembers && this.taken === this.length)) return
+    if (this.#state !== 'open' || (this.#list === this.#knownMembers && this.takenCount === this.length))
+      return
     this.#reservation = core.order.reserve(region, this, end)
     this.#callEnd = end.catch(() => {})
     // The keys leave the near cache now. Otherwise it would answer later reads with the values that this call replaces.
     if (!this.isWrite || near === undefined) return
-    if (this.length > CHECKS_PER_TURN_MAX) core.near?.wroteMany(region)
+    if (this.length > CHECKS_PER_TURN_MAX) core.near?.onBulkWrite(region)
     else
-      for (let position = this.taken; position < this.length; position++) {
+      for (let position = this.takenCount; position < this.length; position++) {
         const key = this.keyAt(position)
-        if (typeof key === 'string') core.near?.wrote(region, key)
+        if (typeof key === 'string') core.near?.onWrite(region, key)
       }
   }
 
@@ -122,10 +123,10 @@ export class Members<T, R> implements ReservedList {
   }
 
   sendEarly(position: number): void {
-    if (position < this.taken || this.#earlyResults.has(position) || !this.#maySend()) return
+    if (position < this.takenCount || this.#earlyResults.has(position) || !this.#maySend()) return
     const { pending } = this.#calls.core
     // Throwing here refuses the later call that needs the key, instead of failing a member of this list.
-    if (pending.count >= pending.max) throw overloaded(pending)
+    if (pending.count >= pending.max) throw overloadedError(pending)
     this.#earlyResults.set(
       position,
       this.submit(() => this.#handling.sendEarly(this.#knownMembers[position] as T)),
@@ -146,7 +147,7 @@ export class Members<T, R> implements ReservedList {
       return { region, key, tags: [tags].flat() as string[], position, isVersionless }
     })
     const unsent = this.#undroppableEntries.filter(
-      (entry) => entry.position >= this.taken && isAffected(entry),
+      (entry) => entry.position >= this.takenCount && isAffected(entry),
     )
     if (unsent.length > Math.min(PORTION_MAX, (core.pending.max - core.pending.count) / 2))
       return this.#callEnd
@@ -233,7 +234,7 @@ export class Members<T, R> implements ReservedList {
       this.#state = 'taken'
       return false
     }
-    const position = this.taken++
+    const position = this.takenCount++
     if (position >= this.#checkedCount) this.#handling.check?.(step.value)
     const early = this.#earlyResults.size === 0 ? undefined : this.#earlyResults.get(position)
     if (early !== undefined) this.#earlyResults.delete(position)

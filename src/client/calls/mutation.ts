@@ -159,7 +159,8 @@ export class Mutation {
     uploadId: number,
     link: Link,
   ): void {
-    if (this.copy?.isFree === true) throw new CacheError('INTERNAL', 'a write that is over was sent again')
+    if (this.copy?.isReleased === true)
+      throw new CacheError('INTERNAL', 'a write that is over was sent again')
     let flags = session === undefined ? this.flags : this.flags | Flag.session
     if (this.replication > 0) {
       const durability = durabilityFor(this.replication, (flags & Flag.durability) >> 2, target)
@@ -171,7 +172,7 @@ export class Mutation {
     if (flags & Flag.ttl)
       w.varint(this.keepsExpiry && link.protocolVersion >= TTL_KEPT_VERSION ? TTL_KEPT : this.ttlMs)
     if ((flags & Flag.condition) >> 4 === ConditionCode.version) {
-      w.varint(epochFor(this.conditionEpoch, this.conditionCluster, target, link))
+      w.varint(conditionEpochToSend(this.conditionEpoch, this.conditionCluster, target, link))
       w.varint(this.conditionSequence)
     }
     this.writeFields(w, uploadId)
@@ -206,7 +207,7 @@ export class Mutation {
  * That offset is removed for older nodes, which know only the entry's version. A version from another cluster gets
  * epoch 0, which no entry has, so the condition fails.
  */
-export function epochFor(
+export function conditionEpochToSend(
   conditionEpoch: number,
   clusterId: string | undefined,
   { topology }: Target,

@@ -7,7 +7,7 @@ import { Status } from '../../wire/results.ts'
 import { type Deadline, OneCall, PrimaryCall } from './call.ts'
 import type { OperationIds } from './operation-ids.ts'
 import type { Call, Link } from './pending.ts'
-import { needOperation, needVersion } from './protocol-version.ts'
+import { requireOpcodeSupport, requireProtocolVersion } from './protocol-version.ts'
 import { expectStatus } from './read-call.ts'
 import { durabilityFor } from './replication.ts'
 import type { RegionHandle, Target } from './target.ts'
@@ -66,7 +66,7 @@ export class ScanCall extends OneCall<ScanPage> implements Call {
   }
 
   encode(_slot: number, w: ByteWriter, target: Target, link: Link): void {
-    needVersion(this.#thorough?.versionMin ?? 0, link)
+    requireProtocolVersion(this.#thorough?.versionMin ?? 0, link)
     writeOperationStart(
       w,
       Opcode.scan,
@@ -137,7 +137,7 @@ abstract class PartitionWrite<T> extends PrimaryCall<T> implements Call {
   result(_slot: number, status: number, r: ByteReader): void {
     expectStatus(status, Status.ok)
     const value = this.readResult(r)
-    if (!this.isLate) this.#ids?.finish(this.#counter)
+    if (!this.isReadingLateResult) this.#ids?.finish(this.#counter)
     this.resolve(value)
   }
 
@@ -212,7 +212,7 @@ export class InvalidateCall extends PartitionWrite<void> {
   }
 
   override encode(slot: number, w: ByteWriter, target: Target, link: Link): void {
-    needOperation(Opcode.invalidate, link)
+    requireOpcodeSupport(Opcode.invalidate, link)
     super.encode(slot, w, target, link)
   }
 

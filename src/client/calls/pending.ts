@@ -8,7 +8,7 @@
 import type { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import type { NodePart } from '../../observability/call-observer.ts'
-import type { PendingPlaces } from '../connection/pending-places.ts'
+import type { PendingByPartition } from '../connection/pending-places.ts'
 import type { NearCaches } from '../near/near-caches.ts'
 import type { NearStream } from '../near/near-stream.ts'
 import type { OperationIds } from './operation-ids.ts'
@@ -59,7 +59,7 @@ export interface Call {
   /** Fills in the target of the operation. @throws CacheError when it has none. */
   locate(slot: number, target: Target): void
   /** If a call has this method, the router calls it once the target is known, and sends nothing. */
-  located?(): void
+  onLocated?(): void
   /** Appends the operation. */
   encode(slot: number, w: ByteWriter, target: Target, link: Link): void
   /**
@@ -94,7 +94,7 @@ export interface CallSlot {
 }
 
 /** An operation that is to be sent to another node. */
-export interface Moved extends CallSlot {
+export interface ReroutedOperation extends CallSlot {
   /** Whether it may have taken effect. */
   readonly wasSent: boolean
 }
@@ -106,12 +106,12 @@ export interface PendingBudget {
   /** The total size of the values of pending writes. */
   bytes: number
   /** Counts the pending operations per partition. It is set only if the client reads from a node in its own process. */
-  readonly places?: PendingPlaces | undefined
+  readonly places?: PendingByPartition | undefined
 }
 
 /** Counts one more operation. @throws CacheError OVERLOADED at the limit. */
 export function reserve(budget: PendingBudget): void {
-  if (budget.count >= budget.max) throw overloaded(budget)
+  if (budget.count >= budget.max) throw overloadedError(budget)
   budget.count++
 }
 
@@ -130,7 +130,7 @@ export function reserveBytes(budget: PendingBudget, bytes: number): void {
   budget.bytes += bytes
 }
 
-export function overloaded({ max }: PendingBudget): CacheError {
+export function overloadedError({ max }: PendingBudget): CacheError {
   return new CacheError(
     'OVERLOADED',
     `${max} operations are pending (maxPending): wait for some before issuing more`,
@@ -143,7 +143,7 @@ export class Frame {
   readonly firstId: number
   count = 0
   /** How many of the frame's operations have not finished yet. */
-  live = 0
+  pendingCount = 0
   hasOnlyWrites = true
   /** The earliest deadline of its operations. */
   deadlineMs: number = Number.POSITIVE_INFINITY

@@ -8,7 +8,7 @@
 
 import type { Scheduler } from '../../kernel/scheduler.ts'
 import { nextTurn, sleep } from '../../kernel/sleep.ts'
-import { overloaded, type PendingBudget } from './pending.ts'
+import { overloadedError, type PendingBudget } from './pending.ts'
 
 /** Most operations in a portion. */
 export const PORTION_MAX = 1024
@@ -28,7 +28,7 @@ export interface Portion {
   readonly end: Promise<number>
 }
 
-export interface Pace {
+export interface PortionLimits {
   readonly pending: PendingBudget
   readonly scheduler: Scheduler
   /** How long to wait for room among the pending operations. The first portion does not wait. */
@@ -41,7 +41,7 @@ export interface Pace {
  * @throws CacheError OVERLOADED when there is no room, or what `sendNext` or a portion rejects with
  */
 export async function sendInPortions(
-  { pending, scheduler, timeoutMs }: Pace,
+  { pending, scheduler, timeoutMs }: PortionLimits,
   sendNext: (countMax: number) => Promise<Portion | undefined>,
   mayHaveLargeResults = true,
 ): Promise<void> {
@@ -76,7 +76,7 @@ export async function sendInPortions(
         concurrency = CONCURRENT_MAX
         continue
       }
-      if (waitLeftMs <= 0) throw overloaded(pending)
+      if (waitLeftMs <= 0) throw overloadedError(pending)
       waitLeftMs -= ROOM_POLL_INTERVAL_MS
       await sleep(scheduler, ROOM_POLL_INTERVAL_MS)
     }

@@ -27,12 +27,12 @@ export const TIMED_VERSION: number = 7
 export const UNNUMBERED_VERSION = 7
 
 /** Checks that the node supports the operation, and throws the errors of `requireProtocolVersion` otherwise. */
-export function needOperation(opcode: Opcode, link: Link): void {
-  needVersion(specOf(opcode).since, link)
+export function requireOpcodeSupport(opcode: Opcode, link: Link): void {
+  requireProtocolVersion(specOf(opcode).since, link)
 }
 
 /** @throws CacheError UNSUPPORTED if the node is too old, UNAVAILABLE if its release is not known yet. */
-export function needVersion(needed: number, link: Link): void {
+export function requireProtocolVersion(needed: number, link: Link): void {
   const { protocolVersion: version, name: node } = link
   // Every node knows version 1, also one that has not answered yet.
   if (version >= needed || needed <= 1) return

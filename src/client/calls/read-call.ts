@@ -9,7 +9,7 @@ import type { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError, toCacheError } from '../../kernel/errors.ts'
 import { Flag, Opcode, type Operation, writeOperationStart, writeTarget } from '../../wire/operations.ts'
 import { Status } from '../../wire/results.ts'
-import { LateValue } from '../codecs/late-value.ts'
+import { KeyFetchNeeded } from '../codecs/late-value.ts'
 import { ValueMismatch } from '../codecs/value-format.ts'
 import type { BulkCall } from '../connection/bulk.ts'
 import type { NearRead } from '../near/near-read.ts'
@@ -18,7 +18,7 @@ import type { CallOrder } from '../order/call-order.ts'
 import type { Reader } from '../order/pending-operation.ts'
 import { type CallServices, type Deadline, OneRead } from './call.ts'
 import type { Link } from './pending.ts'
-import { LOADING_VERSION, needVersion } from './protocol-version.ts'
+import { LOADING_VERSION, requireProtocolVersion } from './protocol-version.ts'
 import type { RegionHandle, Target } from './target.ts'
 
 export type ReadOpcode = typeof Opcode.get | typeof Opcode.getEntry | typeof Opcode.has | typeof Opcode.ttl
@@ -113,13 +113,13 @@ export class ReadCall extends OneRead<unknown> implements Reader, ValueReceiver 
   }
 
   encode(_slot: number, w: ByteWriter, target: Target, link: Link): void {
-    const flags = this.#flags | (this.#nearRead?.flags(link, target.regionId) ?? 0)
-    if (this.#tags === undefined) writeRead(w, this.#opcode, flags, this.#timeoutMs, target)
-    else writeTaggedRead(w, this.#opcode, this.#flags, this.#timeoutMs, target, this.#tags, link)
+    const flags = this.#flags | (this.#nearRead?.trackingFlags(link, target.regionId) ?? 0)
+    if (this.#tags === undefined) encodeRead(w, this.#opcode, flags, this.#timeoutMs, target)
+    else encodeTaggedRead(w, this.#opcode, this.#flags, this.#timeoutMs, target, this.#tags, link)
   }
 
   result(slot: number, status: number, r: ByteReader, link: Link, requestId: number): void {
-    this.#nearRead?.answered(link, requestId)
+    this.#nearRead?.onAnswer(link, requestId)
     switch (this.#opcode) {
       case Opcode.has:
         expectStatus(status, Status.ok, Status.absent)
@@ -234,8 +234,8 @@ export class LargeRead implements BulkCall {
   }
 
   encode(_slot: number, w: ByteWriter, target: Target, link: Link): void {
-    if (this.#tags === undefined) writeRead(w, this.#opcode, this.#flags, this.#timeoutMs, target)
-    else writeTaggedRead(w, this.#opcode, this.#flags, this.#timeoutMs, target, this.#tags, link)
+    if (this.#tags === undefined) encodeRead(w, this.#opcode, this.#flags, this.#timeoutMs, target)
+    else encodeTaggedRead(w, this.#opcode, this.#flags, this.#timeoutMs, target, this.#tags, link)
   }
 
   result(_slot: number, status: number, r: ByteReader): void {
@@ -263,7 +263,7 @@ export class LargeRead implements BulkCall {
     if (status !== Status.chunked) r.skip(length)
   }
 
-  downloaded(bytes: Uint8Array): void {
+  onDownloaded(bytes: Uint8Array): void {
     decodeAndDeliver(
       this.#receiver,
       this.#receiverSlot,
@@ -315,7 +315,7 @@ function readRemainingTtlMs(r: ByteReader): number {
 }
 
 /** Writes a GET, GET_ENTRY, HAS or TTL of the target's key. */
-export function writeRead(
+export function encodeRead(
   w: ByteWriter,
   opcode: ReadOpcode,
   flags: number,
@@ -327,7 +327,7 @@ export function writeRead(
 }
 
 /** Writes a read that names tags. An entry written before an invalidation of one of the tags is taken as absent. */
-export function writeTaggedRead(
+export function encodeTaggedRead(
   w: ByteWriter,
   opcode: ReadOpcode,
   flags: number,
@@ -336,8 +336,8 @@ export function writeTaggedRead(
   tags: Uint8Array,
   link: Link,
 ): void {
-  needVersion(LOADING_VERSION, link)
-  writeRead(w, opcode, flags | Flag.tags, timeoutMs, target)
+  requireProtocolVersion(LOADING_VERSION, link)
+  encodeRead(w, opcode, flags | Flag.tags, timeoutMs, target)
   w.raw(tags)
 }
 
@@ -409,15 +409,15 @@ function handleDecodeError(
   head: EntryHead | undefined,
   error: unknown,
 ): void {
-  if (error instanceof LateValue) {
+  if (error instanceof KeyFetchNeeded) {
     // The node has answered, so later calls need not wait for the key that decrypts the value.
     receiver.leaveOrder?.(slot, undefined)
-    error.later().then(
+    error.fetchKeyAndDecode().then(
       (value) =>
         receiver.receive(slot, head === undefined ? value : makeEntry(head, value, services.wallMs())),
       (failure: unknown) => {
         // Decoding is retried only once, so that the read cannot wait for ever.
-        if (failure instanceof LateValue) receiver.reject(slot, failure)
+        if (failure instanceof KeyFetchNeeded) receiver.reject(slot, failure)
         else handleDecodeError(receiver, slot, services, region, key, head, failure)
       },
     )

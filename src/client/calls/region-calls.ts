@@ -17,7 +17,7 @@ import { type OneCall, PrimaryCall, watchSignal } from './call.ts'
 import { errorOfCall, rejectWithCallers, withStackAbove } from './call-error.ts'
 import type { WriteDefaults } from './mutation.ts'
 import type { Call } from './pending.ts'
-import type { Pace } from './portions.ts'
+import type { PortionLimits } from './portions.ts'
 import type { RegionHandle, Target } from './target.ts'
 
 /** Carries out a call with its checked options. */
@@ -64,7 +64,7 @@ export class RegionCalls {
     uncheckedOptions: O | null | undefined,
     run: Run<T, O>,
   ): Promise<T> {
-    if (!this.isObserved && this.meter.skips()) return this.#run(method, key, uncheckedOptions, run)
+    if (!this.isObserved && this.meter.tryCountUntimed()) return this.#run(method, key, uncheckedOptions, run)
     return this.#runInstrumented(method, key, uncheckedOptions, run)
   }
 
@@ -90,7 +90,7 @@ export class RegionCalls {
   send<T>(step: OneCall<T> & Step, options: CallOptions | undefined): Promise<T> {
     const { core } = this
     if (options?.signal !== undefined) watchSignal(step, options.signal, core)
-    core.meter.sends(step)
+    core.meter.traceRequest(step)
     if (step.submit !== undefined) step.submit()
     else if (!step.isSettled(0)) core.router.submit(step, 0)
     step.isAwaited = true
@@ -104,7 +104,7 @@ export class RegionCalls {
   }
 
   /** Returns the limits for sending a call of many keys in portions. @throws CacheError INVALID_ARGUMENT */
-  pace(options: CallOptions | undefined): Pace {
+  portionLimits(options: CallOptions | undefined): PortionLimits {
     const { pending, scheduler } = this.core
     return { pending, scheduler, timeoutMs: this.core.timeoutMs(options) }
   }
@@ -123,7 +123,7 @@ export class RegionCalls {
     const runCall = (): Promise<T> => this.#run(method, key, uncheckedOptions, run)
     const runWithObserver = (): Promise<T> =>
       this.#observer?.call({ method, region: this.region.name, key }, runCall) ?? runCall()
-    return this.meter.skips() ? runWithObserver() : this.meter.time(method, runWithObserver)
+    return this.meter.tryCountUntimed() ? runWithObserver() : this.meter.time(method, runWithObserver)
   }
 
   #run<T, O extends CallOptions>(
@@ -139,7 +139,7 @@ export class RegionCalls {
     } catch (error) {
       const done = COUNTS_PROGRESS.has(method) ? 0 : undefined
       const callError = errorOfCall(toCacheError(error), { operation: method, key, done })
-      this.core.meter.failed(callError.code)
+      this.core.meter.recordError(callError.code)
       return Promise.reject(withStackAbove(callError, this.#run))
     }
   }
@@ -175,7 +175,7 @@ class TopologyWait extends PrimaryCall<void> implements Call {
     target.setPartition(this.#region, 0)
   }
 
-  located(): void {
+  onLocated(): void {
     this.resolve()
   }
 

@@ -11,7 +11,7 @@ import { Status } from '../../wire/results.ts'
 import { readCovered, type SearchAnswer, skipIfAllCovered, writeAsked } from '../../wire/searches.ts'
 import { type Deadline, PrimaryCall } from './call.ts'
 import type { Call, Link } from './pending.ts'
-import { needOperation } from './protocol-version.ts'
+import { requireOpcodeSupport } from './protocol-version.ts'
 import { expectStatus } from './read-call.ts'
 import type { RegionHandle, Target } from './target.ts'
 
@@ -80,7 +80,7 @@ export class SearchCall extends PrimaryCall<SearchAnswer> implements Call {
   }
 
   encode(_slot: number, w: ByteWriter, { topology, regionId }: Target, link: Link): void {
-    needOperation(this.#search.opcode, link)
+    requireOpcodeSupport(this.#search.opcode, link)
     writeOperationStart(w, this.#search.opcode, this.#search.flags, this.#timeoutMs)
     w.varint(regionId)
     w.raw(this.#list.encode(topology))

@@ -6,7 +6,7 @@
 import type { ByteReader } from '../../kernel/bytes.ts'
 import { CacheError, toCacheError } from '../../kernel/errors.ts'
 import type { Version } from '../../kernel/ids.ts'
-import { LateValue } from '../codecs/late-value.ts'
+import { KeyFetchNeeded } from '../codecs/late-value.ts'
 import { type Entry, makeEntry, readEntryHead } from '../operations/entry.ts'
 import type { CallServices } from './call.ts'
 import type { RegionHandle } from './target.ts'
@@ -21,23 +21,23 @@ export type SetResult<V> =
   | { readonly ok: false; readonly current: Entry<V> | undefined }
 
 /** The value of the entry is too large to be part of the result. */
-export const SHOWN_IS_LARGE: unique symbol = Symbol('large')
+export const ATTACHED_VALUE_TOO_LARGE: unique symbol = Symbol('large')
 /** A sentinel result, compared with `===`: the condition failed, and the current entry must be read separately. */
 export const CURRENT_IS_LARGE: SetResult<unknown> = { ok: false, current: undefined }
 
 /** Reads the current entry after a failed condition; without `services`, skips it. */
-export function readCurrent(
+export function readFailedCondition(
   r: ByteReader,
   services: CallServices | undefined,
   region: RegionHandle,
   key: string,
 ): SetResult<unknown> | CacheError {
   try {
-    const current = readShownEntry(r, services, region, key)
-    return current === SHOWN_IS_LARGE ? CURRENT_IS_LARGE : { ok: false, current }
+    const current = readAttachedEntry(r, services, region, key)
+    return current === ATTACHED_VALUE_TOO_LARGE ? CURRENT_IS_LARGE : { ok: false, current }
   } catch (error) {
-    if (error instanceof LateValue)
-      return (error as LateValue<Entry<unknown>>).map((current) => ({ ok: false, current }))
+    if (error instanceof KeyFetchNeeded)
+      return (error as KeyFetchNeeded<Entry<unknown>>).map((current) => ({ ok: false, current }))
     const failure = toCacheError(error)
     if (failure.code === 'PROTOCOL_ERROR') throw failure
     return failure
@@ -49,19 +49,19 @@ export function readCurrent(
  * @throws CacheError PROTOCOL_ERROR if the entry is malformed. Other errors mean that its value cannot be decoded. The
  * reader has then moved past the entry, so the next result can still be read.
  */
-export function readShownEntry(
+export function readAttachedEntry(
   r: ByteReader,
   services: CallServices | undefined,
   region: RegionHandle,
   key: string,
-): Entry<unknown> | typeof SHOWN_IS_LARGE | undefined {
+): Entry<unknown> | typeof ATTACHED_VALUE_TOO_LARGE | undefined {
   // 0 means no entry, 1 an entry with its value, and 2 an entry whose large value is left out.
   const presence = r.uint8()
   if (presence === 0) return undefined
   if (presence > 2) throw new CacheError('PROTOCOL_ERROR', `a result shows an entry as ${presence}`)
   const head = readEntryHead(r, services?.router.topology.clusterId ?? '')
   const codec = r.uint8()
-  if (presence === 2) return SHOWN_IS_LARGE
+  if (presence === 2) return ATTACHED_VALUE_TOO_LARGE
   const length = r.varint()
   const start = r.skip(length)
   if (services === undefined) return undefined
@@ -69,7 +69,7 @@ export function readShownEntry(
   try {
     return entryOf(services.values.decode(codec, r.bytes, start, start + length, false, region, key))
   } catch (error) {
-    if (error instanceof LateValue) throw error.map(entryOf)
+    if (error instanceof KeyFetchNeeded) throw error.map(entryOf)
     throw error
   }
 }

@@ -10,7 +10,7 @@ import { type Opcode, ReadCode, writeOperationStart } from '../../wire/operation
 import { Status } from '../../wire/results.ts'
 import { type Deadline, OneCall } from './call.ts'
 import type { Call, Link } from './pending.ts'
-import { needOperation } from './protocol-version.ts'
+import { requireOpcodeSupport } from './protocol-version.ts'
 import { expectStatus } from './read-call.ts'
 import type { RegionCalls } from './region-calls.ts'
 import type { RegionHandle, Target } from './target.ts'
@@ -64,7 +64,7 @@ export class SiteCall<T> extends OneCall<T> implements Call {
 
   encode(_slot: number, w: ByteWriter, target: Target, link: Link): void {
     const { opcode, request } = this.#siteOperation
-    needOperation(opcode, link)
+    requireOpcodeSupport(opcode, link)
     writeOperationStart(w, opcode, 0, this.#timeoutMs)
     w.varint(target.regionId)
     w.varint(target.partitionEpoch)

@@ -59,7 +59,7 @@ export class RegionHandle {
   }
 
   /** Returns a handle for another region, with the same key prefix and the same treatment of long keys. */
-  sibling(name: string, format?: ValueFormat): RegionHandle {
+  forRegion(name: string, format?: ValueFormat): RegionHandle {
     return new RegionHandle(name, this.prefix, this.hashesLongKeys, format)
   }
 
@@ -125,14 +125,19 @@ export class Target {
 }
 
 /** The size of the buffer that `writeStoredKey` needs. */
-export const KEY_BYTES_ROOM: number = KEY_BYTES_MAX * 4
+export const KEY_BUFFER_BYTES: number = KEY_BYTES_MAX * 4
 
 /**
  * Writes the key in its stored form, with the prefix, into the buffer.
  * @returns the number of bytes written
  * @throws CacheError INVALID_ARGUMENT or KEY_TOO_LARGE
  */
-export function storedKey(region: RegionHandle, key: string, buffer: Uint8Array, offset: number): number {
+export function writeStoredKey(
+  region: RegionHandle,
+  key: string,
+  buffer: Uint8Array,
+  offset: number,
+): number {
   return encodeStoredKey(region, key, buffer, offset)
 }
 

@@ -6,7 +6,7 @@
 import type { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError, toCacheError } from '../../kernel/errors.ts'
 import { Opcode, ReadCode } from '../../wire/operations.ts'
-import { LateValue } from '../codecs/late-value.ts'
+import { KeyFetchNeeded } from '../codecs/late-value.ts'
 import type { PooledCopy } from '../connection/copy-pool.ts'
 import type { NearCaches } from '../near/near-caches.ts'
 import type { NearStream } from '../near/near-stream.ts'
@@ -20,7 +20,7 @@ import { type CallServices, type Deadline, OneCall } from './call.ts'
 import type { Mutation, WriteOutcome } from './mutation.ts'
 import type { OperationIds } from './operation-ids.ts'
 import type { Call, Link } from './pending.ts'
-import { needVersion } from './protocol-version.ts'
+import { requireProtocolVersion } from './protocol-version.ts'
 import { LargeRead, type ValueReceiver } from './read-call.ts'
 import type { RegionCalls } from './region-calls.ts'
 import { CURRENT_IS_LARGE } from './shown-entry.ts'
@@ -105,7 +105,7 @@ export class WriteCall extends OneCall<WriteOutcome> implements Call, ValueRecei
   /**
    * Makes this call the next step of `write`, whose place in the call order it takes over. Call it before submitting.
    */
-  continues(write: PendingOperation): void {
+  continueWrite(write: PendingOperation): void {
     this.pending = write
     write.call = this
   }
@@ -127,7 +127,7 @@ export class WriteCall extends OneCall<WriteOutcome> implements Call, ValueRecei
   }
 
   encode(_slot: number, w: ByteWriter, target: Target, link: Link): void {
-    needVersion(this.#mutation.version, link)
+    requireProtocolVersion(this.#mutation.version, link)
     if (this.#ids === undefined) {
       this.#counter = link.ids.next()
       this.#ids = link.ids
@@ -138,13 +138,13 @@ export class WriteCall extends OneCall<WriteOutcome> implements Call, ValueRecei
   }
 
   forget(near: NearCaches, _slot: number, answeringStream: NearStream | undefined): void {
-    near.wrote(this.#region, this.#key, answeringStream)
+    near.onWrite(this.#region, this.#key, answeringStream)
   }
 
   result(_slot: number, status: number, r: ByteReader): void {
     const outcome = this.#mutation.readResult(status, r, this.#services, this.#region, this.#key)
     this.#finishOperationId()
-    if (outcome instanceof LateValue) settleLater(outcome, this)
+    if (outcome instanceof KeyFetchNeeded) settleLater(outcome, this)
     else if (outcome instanceof CacheError) this.reject(0, outcome)
     else if (outcome === CURRENT_IS_LARGE && this.#returnsCurrent && !this.settled) this.#readCurrent()
     else this.resolve(outcome)
@@ -185,14 +185,14 @@ export class WriteCall extends OneCall<WriteOutcome> implements Call, ValueRecei
   }
 
   #finishOperationId(): void {
-    if (!this.isLate) this.#ids?.finish(this.#counter)
+    if (!this.isReadingLateResult) this.#ids?.finish(this.#counter)
   }
 }
 
 /** Settles a call whose result contains a value that can be decoded only once its encryption key has been fetched. */
-function settleLater(pendingValue: LateValue, call: WriteCall): void {
+function settleLater(pendingValue: KeyFetchNeeded, call: WriteCall): void {
   call.leaveOrder(0, undefined)
-  pendingValue.later().then(
+  pendingValue.fetchKeyAndDecode().then(
     (outcome) => call.resolve(outcome as WriteOutcome),
     (error: unknown) => call.reject(0, toCacheError(error)),
   )

@@ -24,10 +24,17 @@ import {
 import type { MasterKey } from '../../security/encryption-keys.ts'
 import type { KeyRing } from '../../security/key-ring.ts'
 import { Codec } from '../../wire/operations.ts'
-import { KEY_BYTES_ROOM, type RegionHandle, storedKey } from '../calls/target.ts'
+import { KEY_BUFFER_BYTES, type RegionHandle, writeStoredKey } from '../calls/target.ts'
 import { asBuffer } from './compression.ts'
-import { COUNTER_BYTES, FORMAT, HEADER_BYTES_MAX, headerEnd, ID_AT, keyIdOf } from './encrypted-value.ts'
-import { LateValue } from './late-value.ts'
+import {
+  COUNTER_BYTES,
+  ENCRYPTED_FORMAT_VERSION,
+  HEADER_BYTES_MAX,
+  headerEnd,
+  KEY_ID_OFFSET,
+  keyIdOf,
+} from './encrypted-value.ts'
+import { KeyFetchNeeded } from './late-value.ts'
 import type { RawValue } from './raw-value.ts'
 import { releaseIfLarge } from './release.ts'
 import type { EncodedValue } from './value-codec.ts'
@@ -89,7 +96,7 @@ export class EncryptingCodec extends ValueCodec {
   readonly #unwrappedKeys = new Map<string, UnwrappedKey>()
   readonly #nonce = Buffer.alloc(NONCE_BYTES)
   /** Holds the purpose, region and key. The first two are rewritten only when they change. */
-  readonly #associatedData = Buffer.alloc(3 + REGION_BYTES_MAX + KEY_BYTES_ROOM)
+  readonly #associatedData = Buffer.alloc(3 + REGION_BYTES_MAX + KEY_BUFFER_BYTES)
   #associatedRegion: RegionHandle | undefined
   #associatedPurpose = -1
   #associatedKeyOffset = 0
@@ -181,7 +188,7 @@ export class EncryptingCodec extends ValueCodec {
    * Whether the stored value is encrypted with the master key that encrypts now.
    * @throws CacheError SERIALIZATION; CONFIGURATION if the value was encrypted with a different key of the same id
    */
-  hasFirstKey(key: string, { codec, bytes }: RawValue): boolean {
+  usesCurrentMasterKey(key: string, { codec, bytes }: RawValue): boolean {
     const { id } = this.#ports.keys.current
     if (codec !== Codec.encrypted || keyIdOf(bytes, 0, bytes.length) !== id) return false
     const wrappedEnd = headerEnd(bytes, 0, bytes.length) - COUNTER_BYTES
@@ -201,7 +208,7 @@ export class EncryptingCodec extends ValueCodec {
    * codec's fields.
    * @throws CacheError SERIALIZATION
    */
-  encodeAnew(region: RegionHandle, key: string, { codec, bytes }: RawValue): void {
+  reencrypt(region: RegionHandle, key: string, { codec, bytes }: RawValue): void {
     const plain =
       codec === Codec.encrypted
         ? this.#decrypt(bytes, 0, bytes.length, region, key, Purpose.value)
@@ -277,11 +284,11 @@ export class EncryptingCodec extends ValueCodec {
     )
       return activeKey
     const dataKey = newDataKey(master, random)
-    const header = Buffer.alloc(ID_AT + master.id.length + WRAPPED_BYTES + COUNTER_BYTES)
-    header[0] = FORMAT
+    const header = Buffer.alloc(KEY_ID_OFFSET + master.id.length + WRAPPED_BYTES + COUNTER_BYTES)
+    header[0] = ENCRYPTED_FORMAT_VERSION
     header[1] = master.id.length
-    header.write(master.id, ID_AT, 'latin1')
-    header.set(dataKey.wrapped, ID_AT + master.id.length)
+    header.write(master.id, KEY_ID_OFFSET, 'latin1')
+    header.set(dataKey.wrapped, KEY_ID_OFFSET + master.id.length)
     this.#activeKey = { master, dataKey, header, sinceMs: nowMs, values: 0, bytes: 0 }
     return this.#activeKey
   }
@@ -310,8 +317,10 @@ export class EncryptingCodec extends ValueCodec {
     try {
       plain = this.#decrypt(bytes, start, end, region, key, purpose)
     } catch (error) {
-      if (error instanceof LateValue)
-        throw (error as LateValue<EncodedValue>).map((plaintext) => this.#decodePlaintext(plaintext, format))
+      if (error instanceof KeyFetchNeeded)
+        throw (error as KeyFetchNeeded<EncodedValue>).map((plaintext) =>
+          this.#decodePlaintext(plaintext, format),
+        )
       throw error
     }
     this.#lastPlaintext = plain
@@ -415,7 +424,7 @@ export class EncryptingCodec extends ValueCodec {
       if ((await fetchKey()) === undefined) throw new CacheError('SERIALIZATION', message)
       return this.#decrypt(valueCopy, 0, valueCopy.length, region, key, purpose)
     }
-    return new LateValue(message, fetchAndDecrypt, fetchKey)
+    return new KeyFetchNeeded(message, fetchAndDecrypt, fetchKey)
   }
 
   #associatedDataOf(region: RegionHandle, key: string, purpose: number): Buffer {
@@ -430,7 +439,7 @@ export class EncryptingCodec extends ValueCodec {
     }
     return data.subarray(
       0,
-      this.#associatedKeyOffset + storedKey(region, key, data, this.#associatedKeyOffset),
+      this.#associatedKeyOffset + writeStoredKey(region, key, data, this.#associatedKeyOffset),
     )
   }
 }

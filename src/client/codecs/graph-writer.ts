@@ -9,9 +9,16 @@
 
 import { types } from 'node:util'
 import { CacheError } from '../../kernel/errors.ts'
-import { isLeafObject, isMatch, isNegativeZero, isWellFormed } from './plain-value.ts'
-import { type Refusal, refusal, refuseAlways, refuseEmptyLeaf, refuseOpaque, stepTo } from './unstorable.ts'
-import { type Form, formOf, isArrayPrototype, leafOf } from './value-form.ts'
+import { isLeafObject, isNegativeZero, isRegExpMatch, isWellFormed } from './plain-value.ts'
+import {
+  imitationRefusalOf,
+  opaqueRefusalOf,
+  pathStepTo,
+  type Refusal,
+  unconditionalRefusalOf,
+  unstorableError,
+} from './unstorable.ts'
+import { type Form, formOf, isArrayPrototype, toBuiltInLeaf } from './value-form.ts'
 import { type Node, Tag } from './value-graph.ts'
 
 /** The most holes in one sparse array. Each hole is written out, so more would take too much memory. */
@@ -110,18 +117,18 @@ class GraphWriter {
   #storableFormOf(value: object, parent: number, pathStep: string): unknown {
     const form = formOf(value)
     if (form === 'boxed') return value.valueOf()
-    if (form === 'leaf') throw this.#refusalError(refuseEmptyLeaf(value), parent, pathStep)
+    if (form === 'leaf') throw this.#refusalError(imitationRefusalOf(value), parent, pathStep)
     if (form !== 'instance') return value
-    const leaf = leafOf(value)
+    const leaf = toBuiltInLeaf(value)
     if (leaf !== undefined) return leaf
-    this.#throwIfRefused(refuseAlways(value), parent, pathStep)
+    this.#throwIfRefused(unconditionalRefusalOf(value), parent, pathStep)
     const { toJSON } = value as { toJSON?: unknown }
     const replacement: unknown = typeof toJSON === 'function' ? toJSON.call(value, '') : value
     if (typeof replacement !== 'object' || replacement === null) return replacement
     const replacementForm = replacement === value ? form : formOf(replacement)
     if (replacementForm === 'boxed') return replacement.valueOf()
     if (replacementForm === 'instance') {
-      this.#throwIfRefused(refuseOpaque(replacement), parent, pathStep)
+      this.#throwIfRefused(opaqueRefusalOf(replacement), parent, pathStep)
     }
     return replacement
   }
@@ -201,7 +208,7 @@ class GraphWriter {
       }
     }
     // Listing the names is as slow as writing the items, so it is done only for subclasses and RegExp matches.
-    if (isArrayPrototype(Object.getPrototypeOf(array)) && !isMatch(array)) return
+    if (isArrayPrototype(Object.getPrototypeOf(array)) && !isRegExpMatch(array)) return
     const isIndex = (name: string): boolean => String(Number(name) >>> 0) === name
     this.#addNamedMembers(
       array,
@@ -242,10 +249,10 @@ class GraphWriter {
       try {
         node.push(
           this.#encodeMember(name, nodeIndex, '.key'),
-          this.#encodeMember(source[name], nodeIndex, stepTo(name)),
+          this.#encodeMember(source[name], nodeIndex, pathStepTo(name)),
         )
       } catch (cause) {
-        throw this.#unreadableError(cause, nodeIndex, stepTo(name))
+        throw this.#unreadableError(cause, nodeIndex, pathStepTo(name))
       }
     }
   }
@@ -255,7 +262,7 @@ class GraphWriter {
   }
 
   #refusalError(reason: Refusal, parent: number, pathStep: string): CacheError {
-    return refusal(this.#pathTo(parent, pathStep), reason)
+    return unstorableError(this.#pathTo(parent, pathStep), reason)
   }
 
   /** Builds the error for a getter or method of the value that threw. */

@@ -16,7 +16,7 @@ import { readGraph } from './graph-reader.ts'
 import { writeGraph } from './graph-writer.ts'
 import { NOT_PLAIN, PlainReader } from './plain-reader.ts'
 import { isPlain, isWellFormed } from './plain-value.ts'
-import { NEEDS_GRAPH, PlainWriter, UNDECIDED } from './plain-writer.ts'
+import { NEEDS_GRAPH, NO_BUFFER_SPACE, PlainWriter } from './plain-writer.ts'
 import { releaseIfLarge } from './release.ts'
 
 const GRAPH_TYPE = 0x47
@@ -78,7 +78,7 @@ export class MsgpackCodec {
   encodeText(text: string, output: ByteRange): boolean {
     const end = this.#plainWriter.writeText(text)
     if (end >= 0) this.#usePlainWriterOutput(end, output)
-    if (end !== UNDECIDED) return end >= 0
+    if (end !== NO_BUFFER_SPACE) return end >= 0
     if (!isWellFormed(text)) return false
     output.bytes = Buffer.from(text, 'utf8')
     output.start = 0
@@ -116,7 +116,7 @@ export class MsgpackCodec {
     try {
       const end = this.#plainWriter.write(value)
       if (end === NEEDS_GRAPH) return false
-      if (end !== UNDECIDED) this.#usePlainWriterOutput(end, output)
+      if (end !== NO_BUFFER_SPACE) this.#usePlainWriterOutput(end, output)
       else if (isPlain(value)) this.#pack(value, output)
       else return false
     } catch {

@@ -212,7 +212,7 @@ export class PlainReader {
   /** If the next property name has followed this shape before, consumes it and returns the extended shape. */
   #readPredictedName(shape: Shape): Shape | undefined {
     const start = this.#at
-    for (let next = shape.next; next !== undefined; next = next.sibling) {
+    for (let next = shape.newestSuccessor; next !== undefined; next = next.sibling) {
       const { words } = next
       const last = words.length - 1
       let matchingWords = 0

@@ -57,7 +57,7 @@ function isPlainObject(value: object, depth: number): boolean {
   const prototype = Object.getPrototypeOf(value)
   if (prototype === Object.prototype) return hasPlainMembers(value, depth)
   if (Array.isArray(value)) {
-    if (!isArrayPrototype(prototype) || isMatch(value)) return false
+    if (!isArrayPrototype(prototype) || isRegExpMatch(value)) return false
     partsLeft -= value.length
     for (let i = 0; i < value.length; i++) {
       const item: unknown = value[i]
@@ -74,7 +74,7 @@ function isPlainObject(value: object, depth: number): boolean {
  * Whether an array is a RegExp match, whose named members MessagePack would lose. Other arrays are not checked for
  * named members, because that would take as long as encoding them.
  */
-export function isMatch(array: readonly unknown[]): boolean {
+export function isRegExpMatch(array: readonly unknown[]): boolean {
   return typeof array[0] === 'string' && 'groups' in array
 }
 

@@ -7,7 +7,14 @@
  * NO_BUFFER_SPACE. All values share one buffer.
  */
 
-import { DEPTH_MAX, isLeafObject, isMatch, isNegativeZero, isWellFormed, PARTS_MAX } from './plain-value.ts'
+import {
+  DEPTH_MAX,
+  isLeafObject,
+  isNegativeZero,
+  isRegExpMatch,
+  isWellFormed,
+  PARTS_MAX,
+} from './plain-value.ts'
 import { type Members, type Shape, Shapes } from './shapes.ts'
 import { isArrayPrototype, isRecordPrototype } from './value-form.ts'
 
@@ -17,7 +24,7 @@ export const NEEDS_GRAPH = -1
  * The caller must check and encode the value another way. Either it is too large for the buffer, or the buffer is in
  * use because a getter of the value being written has called the cache.
  */
-export const UNDECIDED = -2
+export const NO_BUFFER_SPACE = -2
 
 const BUFFER_BYTES_MIN = 1024
 /** Limits the memory that the buffer retains, and the output that is wasted before a cyclic value is given up. */
@@ -48,7 +55,7 @@ export class PlainWriter {
 
   /** @returns the length, NEEDS_GRAPH or NO_BUFFER_SPACE. @throws what a getter or a Proxy throws */
   write(value: unknown): number {
-    if (this.#isWriting) return UNDECIDED
+    if (this.#isWriting) return NO_BUFFER_SPACE
     this.#isWriting = true
     this.#partsLeft = PARTS_MAX
     try {
@@ -60,12 +67,12 @@ export class PlainWriter {
 
   /** Writes a string as bare UTF-8, without a header. @returns the length, NEEDS_GRAPH or NO_BUFFER_SPACE */
   writeText(text: string): number {
-    return this.#isWriting || !this.#ensureRoom(3 * text.length) ? UNDECIDED : this.#writeUtf8(text, 0)
+    return this.#isWriting || !this.#ensureRoom(3 * text.length) ? NO_BUFFER_SPACE : this.#writeUtf8(text, 0)
   }
 
   #writeValue(value: unknown, at: number, depth: number): number {
     if (typeof value === 'string') return this.#writeString(value, at)
-    if (!this.#ensureRoom(at + SCALAR_BYTES_MAX)) return UNDECIDED
+    if (!this.#ensureRoom(at + SCALAR_BYTES_MAX)) return NO_BUFFER_SPACE
     if (typeof value === 'number') return this.#writeNumber(value, at)
     if (typeof value === 'object')
       return value === null ? this.#writeByte(0xc0, at) : this.#writeObject(value, at, depth)
@@ -79,7 +86,7 @@ export class PlainWriter {
     const prototype = Object.getPrototypeOf(value)
     if (prototype === Object.prototype) return this.#writeRecord(value, at, depth + 1)
     if (Array.isArray(value)) {
-      return isArrayPrototype(prototype) && !isMatch(value)
+      return isArrayPrototype(prototype) && !isRegExpMatch(value)
         ? this.#writeArray(value, at, depth + 1)
         : NEEDS_GRAPH
     }
@@ -88,7 +95,7 @@ export class PlainWriter {
     if (prototype === Buffer.prototype) return this.#writeBuffer(value as Buffer, at)
     if (isLeafObject(value)) {
       const fits = this.#ensureRoom(at + (value as ArrayBufferView).byteLength)
-      return fits ? this.#writeRaw(this.#writeElement(value), at) : UNDECIDED
+      return fits ? this.#writeRaw(this.#writeElement(value), at) : NO_BUFFER_SPACE
     }
     const isRecord = prototype === null || isRecordPrototype(prototype)
     return isRecord ? this.#writeRecord(value, at, depth + 1) : NEEDS_GRAPH
@@ -113,7 +120,7 @@ export class PlainWriter {
     for (const key in record) {
       // biome-ignore lint/suspicious/noPrototypeBuiltins: in a for-in loop, V8 optimizes only this form away
       if (!Object.prototype.hasOwnProperty.call(record, key)) return NEEDS_GRAPH
-      let next: Shape | undefined = shape?.next
+      let next: Shape | undefined = shape?.newestSuccessor
       while (next !== undefined && next.key !== key) next = next.sibling
       const end =
         next !== undefined
@@ -137,7 +144,7 @@ export class PlainWriter {
   }
 
   #writeCachedName({ words, byteCount }: Shape, at: number): number {
-    if (!this.#ensureRoom(at + byteCount + 3)) return UNDECIDED
+    if (!this.#ensureRoom(at + byteCount + 3)) return NO_BUFFER_SPACE
     const view = this.#view
     for (let i = 0; i < words.length; i++) view.setInt32(at + 4 * i, words[i] as number, true)
     return at + byteCount
@@ -145,7 +152,7 @@ export class PlainWriter {
 
   #writeString(text: string, at: number): number {
     const { length } = text
-    if (!this.#ensureRoom(at + 5 + 3 * length)) return UNDECIDED
+    if (!this.#ensureRoom(at + 5 + 3 * length)) return NO_BUFFER_SPACE
     // Size the header for one byte per character. If the UTF-8 is longer, the header may have to grow afterwards.
     const start = at + stringHeaderBytes(length)
     let end = this.#writeUtf8(text, start)
@@ -238,7 +245,7 @@ export class PlainWriter {
   }
 
   #writeRaw(bytes: Uint8Array, at: number): number {
-    if (!this.#ensureRoom(at + bytes.length)) return UNDECIDED
+    if (!this.#ensureRoom(at + bytes.length)) return NO_BUFFER_SPACE
     this.bytes.set(bytes, at)
     return at + bytes.length
   }
@@ -275,7 +282,7 @@ export class PlainWriter {
 
   /** Moves the bytes from `start` to `end` to make room for a longer header. */
   #move(start: number, end: number, by: number): number {
-    if (!this.#ensureRoom(end + by)) return UNDECIDED
+    if (!this.#ensureRoom(end + by)) return NO_BUFFER_SPACE
     this.bytes.copyWithin(start + by, start, end)
     return end + by
   }

@@ -51,10 +51,10 @@ export class Shape {
   /** The bits of the last word that belong to the name. */
   readonly lastMask: number
   /** The newest successor. The other successors are linked through its `sibling`. */
-  next: Shape | undefined = undefined
+  newestSuccessor: Shape | undefined = undefined
   sibling: Shape | undefined = undefined
-  successors = 0
-  builds = 0
+  successorCount = 0
+  buildCount = 0
   builder: Builder | undefined = undefined
 
   constructor(parent: Shape | undefined, key: string, encoded: Uint8Array) {
@@ -89,23 +89,23 @@ export class Shapes {
       if (++this.#missesWhileFull === MISSES_PER_CLEAR) this.#clear()
       return undefined
     }
-    if (parent.successors === SUCCESSORS_MAX) {
+    if (parent.successorCount === SUCCESSORS_MAX) {
       this.#misses = (this.#misses + 1) % MISSES_PER_REPLACEMENT
       if (this.#misses > 0) return undefined
       dropOldestSuccessor(parent)
     }
     this.#shapeCount++
     const shape = new Shape(parent, key, bytes.subarray(start, end))
-    shape.sibling = parent.next
-    parent.next = shape
-    parent.successors++
+    shape.sibling = parent.newestSuccessor
+    parent.newestSuccessor = shape
+    parent.successorCount++
     return shape
   }
 
   /** Builds an object from the names of the shape and the first `shape.size` values. */
   build(shape: Shape, values: readonly unknown[]): Members {
     if (shape.builder !== undefined) return shape.builder(values)
-    if (++shape.builds === BUILDS_BEFORE_COMPILING) shape.builder = this.#generateBuilder(shape)
+    if (++shape.buildCount === BUILDS_BEFORE_COMPILING) shape.builder = this.#generateBuilder(shape)
     const object: Members = {}
     assign(object, shape, values)
     return object
@@ -157,8 +157,8 @@ function assign(object: Members, shape: Shape, values: readonly unknown[]): void
 }
 
 function dropOldestSuccessor(parent: Shape): void {
-  let successor = parent.next
+  let successor = parent.newestSuccessor
   while (successor?.sibling?.sibling !== undefined) successor = successor.sibling
   if (successor !== undefined) successor.sibling = undefined
-  parent.successors--
+  parent.successorCount--
 }

@@ -30,7 +30,7 @@ const PRIVATE_FIELD =
   /[{};\n]\s*#[\p{ID_Start}$_][\p{ID_Continue}$]*\s*[=;}\n]|\b_\w+\.set\(this, |(?:__privateAdd|_classPrivateFieldInitSpec)\(this, (?!\w+_instances\b)/u
 
 /** Returns a refusal for objects that cannot be stored even if they have a `toJSON`. */
-export function refuseAlways(value: object): Refusal | undefined {
+export function unconditionalRefusalOf(value: object): Refusal | undefined {
   if (types.isPromise(value) || typeof (value as { then?: unknown }).then === 'function') {
     return { what: kindWithArticle(value), advice: 'await it first' }
   }
@@ -40,23 +40,23 @@ export function refuseAlways(value: object): Refusal | undefined {
 }
 
 /** Returns the refusal for an object that has the prototype of a Date or typed array, but not its content. */
-export function refuseEmptyLeaf(value: object): Refusal {
+export function imitationRefusalOf(value: object): Refusal {
   if (types.isProxy(value)) return { what: 'a Proxy', advice: 'store the object behind it' }
   return { what: `${kindWithArticle(value)} without content`, advice: 'leave it out or convert it' }
 }
 
 /** Returns a refusal if storing this class instance as its enumerable members would lose its content. */
-export function refuseOpaque(value: object): Refusal | undefined {
+export function opaqueRefusalOf(value: object): Refusal | undefined {
   return isOpaque(value) ? { what: kindWithArticle(value), advice: adviceFor(value) } : undefined
 }
 
 /** Builds the error for a refusal. @param path where the object is, such as `the value.user.photo` */
-export function refusal(path: string, { what, advice }: Refusal): CacheError {
+export function unstorableError(path: string, { what, advice }: Refusal): CacheError {
   return new CacheError('SERIALIZATION', `${path} is ${what}, which can't be stored: ${advice}`)
 }
 
 /** Formats a member name as a step of a path: `.name` or `["other name"]`. */
-export function stepTo(key: string): string {
+export function pathStepTo(key: string): string {
   return /^[\p{L}_$][\p{L}\p{N}_$]*$/u.test(key) ? `.${key}` : `[${JSON.stringify(key)}]`
 }
 

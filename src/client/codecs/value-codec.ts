@@ -17,18 +17,18 @@ import { Codec } from '../../wire/operations.ts'
 import type { RegionHandle } from '../calls/target.ts'
 import { asBuffer, compress, decompress, readRawBytes } from './compression.ts'
 import { keyIdOf } from './encrypted-value.ts'
-import { LateValue } from './late-value.ts'
+import { KeyFetchNeeded } from './late-value.ts'
 import { type ByteRange, MsgpackCodec } from './msgpack.ts'
 import { isLeafObject } from './plain-value.ts'
 import { releaseIfLarge } from './release.ts'
 import { decodeText } from './text.ts'
-import { leafOf } from './value-form.ts'
+import { toBuiltInLeaf } from './value-form.ts'
 import {
   type Mismatch,
-  otherVersion,
   type Serializer,
   type ValueFormat,
   ValueMismatch,
+  versionMismatchError,
 } from './value-format.ts'
 
 /** Added to `Codec.bytes` if the value was a Buffer. */
@@ -172,8 +172,12 @@ export class ValueCodec implements ByteRange {
         if (!(failure instanceof ValueMismatch)) throw failure
         this.countMismatch(region, key, failure)
       }
-      if (error instanceof LateValue)
-        throw new LateValue(error.message, () => error.later().catch(treatMismatchAsMiss), error.learn)
+      if (error instanceof KeyFetchNeeded)
+        throw new KeyFetchNeeded(
+          error.message,
+          () => error.fetchKeyAndDecode().catch(treatMismatchAsMiss),
+          error.fetchKey,
+        )
       return treatMismatchAsMiss(error)
     }
   }
@@ -240,7 +244,7 @@ export class ValueCodec implements ByteRange {
   ): unknown {
     const { version, codec, start } =
       outerCodec === VERSIONED ? readVersionHead(bytes) : { version: 0, codec: outerCodec, start: 0 }
-    if (format === undefined) throw otherVersion(version, 0)
+    if (format === undefined) throw versionMismatchError(version, 0)
     const serializer = format.serializer ?? this.#options.serializer
     // Nodes write counters without a version, so a counter is treated as having the current one.
     return format.read(codec === Codec.counter ? format.version : version, () =>
@@ -254,7 +258,7 @@ export class ValueCodec implements ByteRange {
       return
     }
     if (ArrayBuffer.isView(value)) {
-      const bytes = isLeafObject(value) ? value : leafOf(value)
+      const bytes = isLeafObject(value) ? value : toBuiltInLeaf(value)
       if (types.isUint8Array(bytes)) {
         this.#setResult(Buffer.isBuffer(bytes) ? Codec.bytes | BUFFER_BIT : Codec.bytes, bytes)
         return
@@ -309,7 +313,7 @@ export class ValueCodec implements ByteRange {
       case Codec.custom: {
         // Copy bytes that are not owned, because a serializer may keep referring to them, as `v8.deserialize` does.
         const view = bytes.subarray(start, end)
-        return decodeCustom(serializer, owned ? view : ownBuffer(view))
+        return decodeCustom(serializer, owned ? view : unpooledCopy(view))
       }
       case Codec.encrypted:
         throw new CacheError(
@@ -332,7 +336,7 @@ export class ValueCodec implements ByteRange {
 /**
  * Copies bytes outside the Buffer pool, so that the copy can be transferred to a worker and retains no other memory.
  */
-export function ownBuffer(bytes: Uint8Array): Buffer {
+export function unpooledCopy(bytes: Uint8Array): Buffer {
   const copy = Buffer.allocUnsafeSlow(bytes.length)
   copy.set(bytes)
   return copy

@@ -107,7 +107,7 @@ function isError(value: object): boolean {
  * Converts a Date or typed array of another realm or of a subclass to the plain class of this realm. Returns undefined
  * for other objects, and for subclasses that define their own JSON form.
  */
-export function leafOf(value: object): object | undefined {
+export function toBuiltInLeaf(value: object): object | undefined {
   if (types.isDate(value)) {
     const isPlainDate = isNative(value.toISOString) && isNative(value.toJSON)
     return isPlainDate ? new Date(Date.prototype.getTime.call(value)) : undefined

@@ -50,7 +50,7 @@ export interface Mismatch {
 }
 
 /** Builds the error for a value of the wrong version. The number 0 means that there is no version. */
-export function otherVersion(storedVersion: number, regionVersion: number): ValueMismatch {
+export function versionMismatchError(storedVersion: number, regionVersion: number): ValueMismatch {
   const describe = (version: number): string => (version === 0 ? 'no version' : `the version v${version}`)
   return new ValueMismatch(
     `the stored value has ${describe(storedVersion)}, and this region has ${describe(regionVersion)}`,

@@ -29,17 +29,17 @@ import {
   type FailureStage,
   Frame,
   type Link,
-  type Moved,
   type PendingBudget,
   PendingRing,
   Request,
+  type ReroutedOperation,
   reserve,
 } from '../calls/pending.ts'
 import { TIMED_VERSION, UNNUMBERED_VERSION } from '../calls/protocol-version.ts'
 import type { Target } from '../calls/target.ts'
 import type { OrderedCall } from '../order/pending-operation.ts'
-import { blank, cancelFrames } from './cancelling.ts'
-import { type CopyPool, POOLED_FROM_BYTES } from './copy-pool.ts'
+import { encodeCancelFrames, overwriteWithNoOp } from './cancelling.ts'
+import { type CopyPool, POOLED_BYTES_MIN } from './copy-pool.ts'
 import { FramesInFlight } from './frames-in-flight.ts'
 import type { TurnClock } from './turn-clock.ts'
 
@@ -69,9 +69,9 @@ export interface BatcherOptions {
   readonly budget: PendingBudget
   readonly copies: CopyPool
   /** Decides whether a failed operation is retried. */
-  failed(call: Call, slot: number, error: CacheError, stage: FailureStage): void
+  onFailure(call: Call, slot: number, error: CacheError, stage: FailureStage): void
   /** A frame has waited too long for its answer. */
-  stuck(): void
+  onAnswerTimeout(): void
 }
 
 export class Batcher {
@@ -80,7 +80,7 @@ export class Batcher {
   /**
    * The value of `inFlight.unansweredSinceMs` when the last stream ended, so that the node's silence keeps counting.
    */
-  leftUnansweredMs: number = Number.POSITIVE_INFINITY
+  lastStreamUnansweredSinceMs: number = Number.POSITIVE_INFINITY
   readonly #options: BatcherOptions
   readonly #writer = new ByteWriter(INITIAL_BUFFER_BYTES)
   #stream: FrameStream | undefined
@@ -114,16 +114,16 @@ export class Batcher {
   constructor(options: BatcherOptions) {
     this.#options = options
     this.#unnumberedCheck = onDemand(options.scheduler, UNNUMBERED_CHECK_MS, () => {
-      if (this.#unnumberedFrame === undefined || this.#unnumberedFrame.live === 0) return false
+      if (this.#unnumberedFrame === undefined || this.#unnumberedFrame.pendingCount === 0) return false
       if (options.clock.nowMs() - this.#noResponseSinceMs < UNNUMBERED_CHECK_MS) return true
-      this.ask()
+      this.probe()
       // `probe` sends no probe while a numbered frame is in flight. In that case the check has to run again.
       return this.#unnumberedFrame !== undefined
     })
   }
 
   /** Operations sent and not answered. */
-  get sentLive(): number {
+  get unansweredCount(): number {
     return this.#unansweredCount
   }
 
@@ -148,7 +148,7 @@ export class Batcher {
       if (frame === this.#openFrame) w.length = start
       throw error
     }
-    pending?.queued(link, this.ring, id, target)
+    pending?.recordAttempt(link, this.ring, id, target)
     if (this.#flushScheduled || this.#stream === undefined) return
     if (this.#queue.length > 0 || !this.inFlight.isBusy) this.#scheduleFlush()
   }
@@ -162,14 +162,14 @@ export class Batcher {
   }
 
   /** Stops sending frames until `start` is called again. Frames already sent are still answered. */
-  hold(): void {
+  pause(): void {
     this.#stream = undefined
   }
 
   /** The stream is lost: fails what was sent and keeps the rest. */
   stop(error: CacheError): void {
-    this.hold()
-    this.leftUnansweredMs = this.inFlight.unansweredSinceMs
+    this.pause()
+    this.lastStreamUnansweredSinceMs = this.inFlight.unansweredSinceMs
     this.inFlight.clear()
     this.#reportFailures(
       this.#takeAll((frame) => frame.state === 'sent'),
@@ -191,20 +191,20 @@ export class Batcher {
   }
 
   /** The response to a frame has been read. */
-  answered(frameNumber: number): void {
+  onResponse(frameNumber: number): void {
     this.#noResponseSinceMs = this.#options.clock.nowMs()
-    this.inFlight.received(frameNumber, this.#noResponseSinceMs)
+    this.inFlight.recordResponse(frameNumber, this.#noResponseSinceMs)
     if (this.#stream !== undefined && (this.#queue.length > 0 || this.#openFrame !== undefined))
       this.#scheduleFlush()
   }
 
   /** Probes the node with an empty frame, to learn whether it answers. Does nothing if a frame is in flight anyway. */
-  ask(): void {
+  probe(): void {
     if (this.#stream === undefined || !this.inFlight.isEmpty) return
     const w = new ByteWriter(32)
     beginRequest(w, this.#takeFrameNumber(), this.#nextId, this.#options.link.ids.firstIncomplete)
     const nowMs = this.#options.clock.nowMs()
-    this.inFlight.sent(0, nowMs)
+    this.inFlight.recordSent(0, nowMs)
     this.#unnumberedFrame = undefined
     this.#stream.send(finishFrame(w))
     const answerDeadlineMs = nowMs + this.#answerTimeout.ms
@@ -237,8 +237,8 @@ export class Batcher {
    * Takes back the operations for which another node is responsible. Their answers have no effect any more.
    * @param isMoved whether the operation now belongs to another node
    */
-  takeMoved(isMoved: (call: Call, slot: number) => boolean): Moved[] {
-    const moved: Moved[] = []
+  takeMoved(isMoved: (call: Call, slot: number) => boolean): ReroutedOperation[] {
+    const moved: ReroutedOperation[] = []
     const cancelledIds: number[] = []
     for (const request of this.ring.all()) {
       const { call, slot, frame } = request
@@ -259,7 +259,7 @@ export class Batcher {
     this.#timer?.cancel()
     this.#timer = undefined
     this.#unnumberedCheck.cancel()
-    this.hold()
+    this.pause()
   }
 
   /**
@@ -282,7 +282,7 @@ export class Batcher {
     this.#options.budget.places?.add(partition)
     this.#nextId = (this.#nextId + 1) >>> 0
     frame.count++
-    frame.live++
+    frame.pendingCount++
     if (!call.isWrite) frame.hasOnlyWrites = false
     if (call.deadlineMs < frame.deadlineMs) {
       frame.deadlineMs = call.deadlineMs
@@ -324,7 +324,7 @@ export class Batcher {
     this.#openFrame = undefined
     frame.state = 'queued'
     frame.bytes = this.#writer.length
-    if (frame.bytes >= POOLED_FROM_BYTES) frame.copy = this.#options.copies.copy(this.#writer.lend())
+    if (frame.bytes >= POOLED_BYTES_MIN) frame.copy = this.#options.copies.copy(this.#writer.lend())
     const message = frame.copy?.bytes ?? this.#writer.take()
     sealFrame(message)
     frame.message = message
@@ -350,7 +350,7 @@ export class Batcher {
     if (this.#stream !== undefined && this.#queue.length === 0 && !isFilling && open !== undefined) {
       open.bytes = this.#writer.length
       // Most frames need not wait, so they are sent from the writer, without a copy for the queue.
-      if (open.live > 0 && this.#hasCredit(open)) {
+      if (open.pendingCount > 0 && this.#hasCredit(open)) {
         const message = this.#stream.copies === true ? this.#writer.lend() : this.#writer.take()
         sealFrame(message)
         this.#openFrame = undefined
@@ -361,12 +361,12 @@ export class Batcher {
     for (let stream = this.#stream; stream !== undefined; stream = this.#stream) {
       if (this.#queue.length === 0 && !isFilling) this.#closeFrame()
       const frame = this.#queue[0]
-      if (frame === undefined || (frame.live > 0 && !this.#hasCredit(frame))) return
+      if (frame === undefined || (frame.pendingCount > 0 && !this.#hasCredit(frame))) return
       this.#queue.shift()
       const { message, copy } = frame
       frame.message = frame.copy = undefined
       // All its operations may have been abandoned.
-      if (frame.live === 0 || message === undefined) continue
+      if (frame.pendingCount === 0 || message === undefined) continue
       this.#send(stream, frame, message, nowMs)
       // A stream that does not copy the message still uses the buffer, so it cannot return to the pool.
       if (stream.copies === true) copy?.release()
@@ -376,16 +376,16 @@ export class Batcher {
   #send(stream: FrameStream, frame: Frame, message: Uint8Array, nowMs: number): void {
     frame.state = 'sent'
     if (this.#needsNumber(frame)) {
-      this.inFlight.sent(frame.count, nowMs)
+      this.inFlight.recordSent(frame.count, nowMs)
       this.#unnumberedFrame = undefined
     } else {
       unnumberRequest(message)
-      if ((this.#unnumberedFrame?.live ?? 0) === 0) this.#noResponseSinceMs = nowMs
+      if ((this.#unnumberedFrame?.pendingCount ?? 0) === 0) this.#noResponseSinceMs = nowMs
       this.#unnumberedFrame = frame
       this.#unnumberedCheck.wake()
     }
     this.#sentBytes += frame.bytes
-    this.#unansweredCount += frame.live
+    this.#unansweredCount += frame.pendingCount
     stream.send(message)
   }
 
@@ -405,16 +405,16 @@ export class Batcher {
 
   /** Records that one operation of the frame has finished, and releases the frame after its last operation. */
   #onOperationFinished(frame: Frame): void {
-    frame.live--
+    frame.pendingCount--
     if (frame.state === 'sent') this.#unansweredCount--
-    if (frame.live > 0) return
+    if (frame.pendingCount > 0) return
     // An open frame may get further operations, so it must forget the deadlines of the finished ones.
     if (frame.state === 'open') frame.deadlineMs = Number.POSITIVE_INFINITY
     if (frame.state === 'sent') this.#sentBytes -= frame.bytes
     if (frame.state !== 'open') frame.message = frame.copy = undefined
     if (frame.state === 'sent' && this.#frames.at(-1) === frame) this.#frames.pop()
     else if (++this.#finishedFrameCount >= 64 && this.#finishedFrameCount * 2 >= this.#frames.length) {
-      this.#frames = this.#frames.filter((other) => other.live > 0 || other.state === 'open')
+      this.#frames = this.#frames.filter((other) => other.pendingCount > 0 || other.state === 'open')
       this.#finishedFrameCount = 0
     }
   }
@@ -423,7 +423,7 @@ export class Batcher {
   #takeAll(matches: (frame: Frame) => boolean): CallSlot[] {
     const failures: CallSlot[] = []
     for (const frame of [...this.#frames]) {
-      if (frame.live === 0 || !matches(frame)) continue
+      if (frame.pendingCount === 0 || !matches(frame)) continue
       for (let n = 0; n < frame.count; n++) {
         const request = this.ring.find((frame.firstId + n) >>> 0)
         if (request?.frame !== frame) continue
@@ -435,7 +435,7 @@ export class Batcher {
   }
 
   #reportFailures(failures: readonly CallSlot[], error: CacheError, stage: FailureStage): void {
-    for (const { call, slot } of failures) this.#options.failed(call, slot, error, stage)
+    for (const { call, slot } of failures) this.#options.onFailure(call, slot, error, stage)
   }
 
   #giveUp(request: Request, error: CacheError, cancelledIds: number[]): void {
@@ -445,19 +445,19 @@ export class Batcher {
       request.state = 'abandoned'
       cancelledIds.push(request.id)
     } else this.#withdraw(request)
-    this.#options.failed(request.call, request.slot, error, wasSent ? 'lost' : 'unsent')
+    this.#options.onFailure(request.call, request.slot, error, wasSent ? 'lost' : 'unsent')
   }
 
   /** Replaces an operation that is not sent yet with a no-op. */
   #withdraw(request: Request): void {
-    blank(request.frame.message ?? this.#writer.bytes, request.start, request.end)
+    overwriteWithNoOp(request.frame.message ?? this.#writer.bytes, request.start, request.end)
     this.finish(request)
   }
 
   /** Tells the node to drop these operations. */
   cancel(ids: readonly number[]): void {
     if (this.#stream === undefined) return
-    for (const frame of cancelFrames(ids)) this.#stream.send(frame)
+    for (const frame of encodeCancelFrames(ids)) this.#stream.send(frame)
   }
 
   #setTimer(deadlineMs: number): void {
@@ -479,7 +479,7 @@ export class Batcher {
     const cancelledIds: number[] = []
     let nextMs = Number.POSITIVE_INFINITY
     for (const frame of [...this.#frames]) {
-      if (frame.live === 0) continue
+      if (frame.pendingCount === 0) continue
       if (frame.deadlineMs <= nowMs) this.#expireFrame(frame, nowMs, cancelledIds)
       nextMs = Math.min(nextMs, frame.deadlineMs)
     }
@@ -489,7 +489,7 @@ export class Batcher {
     if (nowMs >= answerDeadlineMs) {
       this.#answerTimeout.timedOut()
       this.#timeoutRaisedAtMs = nowMs
-      this.#options.stuck()
+      this.#options.onAnswerTimeout()
     } else nextMs = Math.min(nextMs, answerDeadlineMs)
     if (nextMs < this.#timerDueMs) this.#setTimer(nextMs)
   }

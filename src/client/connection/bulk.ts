@@ -13,7 +13,7 @@ import { CacheError, quoteKey, toCacheError } from '../../kernel/errors.ts'
 import type { Scheduler, Timer } from '../../kernel/scheduler.ts'
 import { beginFrame, FrameType, finishFrame, UPLOAD_CHUNK_BYTES } from '../../wire/frames.ts'
 import { Status } from '../../wire/results.ts'
-import type { Call, FailureStage, Link, Moved } from '../calls/pending.ts'
+import type { Call, FailureStage, Link, ReroutedOperation } from '../calls/pending.ts'
 import type { Target } from '../calls/target.ts'
 import type { NearCaches } from '../near/near-caches.ts'
 import type { NearStream } from '../near/near-stream.ts'
@@ -37,7 +37,7 @@ export interface BulkCall extends OrderedCall {
   readonly downloadBytes: number
   keyOf(slot: number): string
   /** All bytes have arrived. */
-  downloaded(bytes: Uint8Array): void
+  onDownloaded(bytes: Uint8Array): void
 }
 
 /** The node that transfers go to. */
@@ -50,7 +50,7 @@ export interface BulkHost extends Link {
   reserve(partition: number): void
   release(partition: number): void
   /** Reports a failed operation, to be retried or rejected. */
-  report(call: Call, slot: number, error: CacheError, stage: FailureStage): void
+  reportFailure(call: Call, slot: number, error: CacheError, stage: FailureStage): void
 }
 
 export class BulkTransfers {
@@ -99,8 +99,8 @@ export class BulkTransfers {
   }
 
   /** Takes back the transfers for which another node is responsible. */
-  takeMoved(isMoved: (call: Call, slot: number) => boolean): Moved[] {
-    const moved: Moved[] = []
+  takeMoved(isMoved: (call: Call, slot: number) => boolean): ReroutedOperation[] {
+    const moved: ReroutedOperation[] = []
     for (const transfer of [...this.#queue, ...this.#active]) {
       const { call, slot, stage, requestId } = transfer
       if (!isMoved(call, slot)) continue
@@ -125,8 +125,8 @@ export class BulkTransfers {
   }
 
   /** Passes on the client's new authentication token, which is undefined if it no longer has a valid one. */
-  renew(token: string | undefined): void {
-    this.#connection?.renew(token)
+  renewToken(token: string | undefined): void {
+    this.#connection?.renewToken(token)
   }
 
   close(error: CacheError): void {
@@ -135,13 +135,13 @@ export class BulkTransfers {
   }
 
   /** The stream is open. */
-  ready(): void {
+  onReady(): void {
     this.#isStreamFull = false
     this.#startQueued()
   }
 
   /** The stream's buffer has room again. */
-  drained(): void {
+  onDrained(): void {
     this.#isStreamFull = false
     this.#sendChunks()
   }
@@ -157,7 +157,7 @@ export class BulkTransfers {
   }
 
   /** Bytes of a value arrived. Those of an abandoned transfer are dropped. */
-  value(requestId: number, bytes: Uint8Array): void {
+  onValueChunk(requestId: number, bytes: Uint8Array): void {
     this.#lastReceivedMs = this.#link.clock.nowMs()
     const transfer = this.#downloads.get(requestId)
     if (transfer === undefined) return
@@ -169,11 +169,11 @@ export class BulkTransfers {
     transfer.receivedBytes += bytes.length
     if (transfer.receivedBytes < buffer.length) return
     this.#finish(transfer)
-    transfer.call.downloaded(buffer)
+    transfer.call.onDownloaded(buffer)
   }
 
   /** An operation of one of these transfers failed. */
-  failed(call: Call, error: CacheError, stage: FailureStage): void {
+  onFailure(call: Call, error: CacheError, stage: FailureStage): void {
     if (!(call instanceof Transfer)) return
     // The batcher's timer may fire just before the transfer's. The transfer's error is better, since it explains the
     // wait.
@@ -213,7 +213,7 @@ export class BulkTransfers {
       const transfer = this.#uploading.shift()
       if (transfer === undefined) return
       const copy = transfer.call.upload
-      if (copy === undefined || copy.isFree) {
+      if (copy === undefined || copy.isReleased) {
         const message = 'an upload of a write that is over'
         this.#fail(transfer, new CacheError('INTERNAL', message), 'unsent')
         continue
@@ -285,7 +285,7 @@ export class BulkTransfers {
   #fail(transfer: Transfer, error: CacheError, stage: FailureStage): void {
     if (transfer.sentBytes > 0 && stage === 'unsent' && transfer.stage !== 'finished')
       this.#dropUpload(transfer)
-    if (this.#finish(transfer)) this.#link.report(transfer.call, transfer.slot, error, stage)
+    if (this.#finish(transfer)) this.#link.reportFailure(transfer.call, transfer.slot, error, stage)
   }
 
   /** Tells the node to free an upload that no write will use. */

@@ -11,7 +11,7 @@ const IDS_PER_FRAME_MAX = 4096
  * Overwrites an operation with a no-op of the same length. A no-op is an opcode, a flags byte, and the number of bytes
  * to skip as a varint of one or three bytes.
  */
-export function blank(bytes: Uint8Array, start: number, end: number): void {
+export function overwriteWithNoOp(bytes: Uint8Array, start: number, end: number): void {
   const length = end - start
   bytes[start] = Opcode.none
   bytes[start + 1] = 0
@@ -25,7 +25,7 @@ export function blank(bytes: Uint8Array, start: number, end: number): void {
   bytes[start + 4] = skippedBytes >>> 14
 }
 
-export function* cancelFrames(ids: readonly number[]): Generator<Uint8Array> {
+export function* encodeCancelFrames(ids: readonly number[]): Generator<Uint8Array> {
   for (let from = 0; from < ids.length; from += IDS_PER_FRAME_MAX) {
     const w = new ByteWriter(16 + 4 * Math.min(IDS_PER_FRAME_MAX, ids.length - from))
     beginFrame(w, FrameType.cancel)

@@ -50,15 +50,16 @@ export class ClusterSwitch {
    * Handles a node's refusal of the cluster id in HELLO.
    * @returns the error for the stream, which is retryable if the client may adopt a new cluster
    */
-  refused(link: NodeLink, error: CacheError): CacheError {
+  onWrongCluster(link: NodeLink, error: CacheError): CacheError {
     if (!this.#options.adoptsNewCluster) return error
-    if (!this.#foreignLinks.has(link)) this.#options.scheduler.endOfTurn(() => link.operations.tryNow())
+    if (!this.#foreignLinks.has(link))
+      this.#options.scheduler.endOfTurn(() => link.operations.skipReconnectDelay())
     this.#foreignLinks.add(link)
     return notYetAdoptedError('it has seen the name of that cluster')
   }
 
   /** The node belongs to the client's cluster. */
-  confirmed(link: NodeLink): void {
+  onOwnCluster(link: NodeLink): void {
     this.#foreignLinks.delete(link)
     this.#probedAtMs = Number.NEGATIVE_INFINITY
   }
@@ -67,7 +68,7 @@ export class ClusterSwitch {
    * Handles a node that has no topology yet.
    * @throws CacheError if HELLO named no cluster, because the node might then turn out to belong to any cluster
    */
-  starting(link: NodeLink): void {
+  onNodeStarting(link: NodeLink): void {
     if (this.#foreignLinks.delete(link)) throw new CacheError('UNAVAILABLE', 'is still starting')
   }
 
@@ -87,11 +88,11 @@ export class ClusterSwitch {
       )
     }
     this.#foreignLinks.add(link)
-    const { all, given, ofNodes } = this.#links
-    if (!given.includes(link.address))
+    const { all, seedAddresses, byNodeIndex } = this.#links
+    if (!seedAddresses.includes(link.address))
       throw notYetAdoptedError('it answers at an address that the client was given')
     const others = all.filter((otherLink) => otherLink !== link)
-    if (others.some((otherLink) => otherLink.operations.isReady && ofNodes.includes(otherLink))) {
+    if (others.some((otherLink) => otherLink.operations.isReady && byNodeIndex.includes(otherLink))) {
       this.#probedAtMs = Number.NEGATIVE_INFINITY
     } else if (clock.nowMs() - this.#probedAtMs > PROBE_VALIDITY_MS) {
       this.#probedAtMs = clock.nowMs()

@@ -68,7 +68,7 @@ export class ClusterView {
   /** The link to each partition's primary, indexed by partition. */
   primaries: (NodeLink | undefined)[] = []
   /** When the topology last changed. */
-  adoptedMs = 0
+  topologyChangedAtMs = 0
   isClosed = false
   readonly reachability: Reachability
   /** Holds the current topology. The router reuses this object to locate each operation. */
@@ -104,7 +104,7 @@ export class ClusterView {
   }
 
   get nodes(): readonly NodeLink[] {
-    return this.links.ofNodes.filter((link) => link !== undefined)
+    return this.links.byNodeIndex.filter((link) => link !== undefined)
   }
 
   /** Opens links to these addresses. `onContact` gets each failure, and undefined once a topology is known. */
@@ -113,8 +113,8 @@ export class ClusterView {
     onContact: (error: CacheError | undefined, address: string) => void,
   ): void {
     this.#onContact = onContact
-    this.links.given = addresses
-    for (const address of addresses) this.links.to(address).operations.connect()
+    this.links.seedAddresses = addresses
+    for (const address of addresses) this.links.getOrCreate(address).operations.connect()
     this.reachability.watch()
   }
 
@@ -127,15 +127,15 @@ export class ClusterView {
         this.#clientId ??= session
         return this.#clientId
       },
-      wrongCluster: (from, error) => this.#clusterSwitch.refused(from, error),
+      wrongCluster: (from, error) => this.#clusterSwitch.onWrongCluster(from, error),
       welcomed: (from, welcome) => this.#onWelcome(from, welcome),
       topology: (from, bytes) => this.#onTopology(from, from.name, this.#topologyCache.decode(bytes)),
       topologyChange: (from, r) =>
         this.#onTopology(from, from.name, readPartitionChanges(r, this.topology, 'client')),
-      refusing: (from) => (from.isPresent ? this.reachability.answered() : undefined),
+      refusing: (from) => (from.isPresent ? this.reachability.onNodeAnswer() : undefined),
       lost: (from, error) => {
         this.#events.streamLost(from)
-        this.reachability.lost()
+        this.reachability.onConnectionLost()
         this.#onContact?.(error, from.address)
         this.#reassignLinks()
       },
@@ -147,7 +147,7 @@ export class ClusterView {
       this.#onTopology(link, welcome.nodeId, this.#topologyCache.decode(welcome.topology))
       return
     }
-    this.#clusterSwitch.starting(link)
+    this.#clusterSwitch.onNodeStarting(link)
     // The node is still starting, and may yet get a role. Sending to it is safe, since it answers NOT_READY until then.
     link.hasRole = true
     this.#reportContact()
@@ -160,24 +160,24 @@ export class ClusterView {
       this.#replaceCluster(topology)
       return
     }
-    this.#clusterSwitch.confirmed(link)
-    const isNewlyIdentified = link.answersAs === undefined && link.operations.isOpen
+    this.#clusterSwitch.onOwnCluster(link)
+    const isNewlyIdentified = link.connectedNodeId === undefined && link.operations.isOpen
     link.name = nodeId
-    if (isNewlyIdentified) link.answersAs = nodeId
+    if (isNewlyIdentified) link.connectedNodeId = nodeId
     this.#adopt(topology)
     if (isNewlyIdentified) this.#reassignLinks()
     this.#updateRole(link)
     // A cluster that restarted as a whole has no roles at first, and serves nothing.
-    if (!link.hasRole || !this.links.ofNodes.includes(link)) return
-    link.present()
-    this.reachability.answered()
+    if (!link.hasRole || !this.links.byNodeIndex.includes(link)) return
+    link.markPresent()
+    this.reachability.onNodeAnswer()
   }
 
   /** Starts over with new links, so that nothing that was encoded for the old cluster is sent. */
   #replaceCluster(topology: Topology): void {
     const error = new CacheError('UNAVAILABLE', 'the cluster was created anew')
     this.links.clear(error)
-    this.links.ofNodes = []
+    this.links.byNodeIndex = []
     this.primaries = []
     this.#setTopology(topology, EMPTY_TOPOLOGY)
     this.#events.clusterReplaced(error)
@@ -216,9 +216,9 @@ export class ClusterView {
   #updateRole(link: NodeLink): void {
     const { nodes } = this.topology
     const isLinkedProcess = (node: NodeRecord, index: number): boolean =>
-      this.links.ofNodes[index] === link && node.incarnation === link.incarnation
+      this.links.byNodeIndex[index] === link && node.incarnation === link.incarnation
     link.hasRole =
-      link.incarnation === '' || !this.links.ofNodes.includes(link) || nodes.some(isLinkedProcess)
+      link.incarnation === '' || !this.links.byNodeIndex.includes(link) || nodes.some(isLinkedProcess)
   }
 
   #adopt(topology: Topology): void {
@@ -235,13 +235,13 @@ export class ClusterView {
 
   #setTopology(topology: Topology, former: Topology): void {
     this.target.topology = topology
-    this.adoptedMs = this.#options.clock.nowMs()
+    this.topologyChangedAtMs = this.#options.clock.nowMs()
     const replaced = new Set<NodeLink>()
     if (topology.nodes === former.nodes) {
       // Most changes concern a few partitions only; the records of the others are the same objects.
       topology.partitions.forEach((partition, p) => {
         if (partition !== former.partitions[p])
-          this.#setPrimary(p, this.links.ofNodes[partition.primary], replaced)
+          this.#setPrimary(p, this.links.byNodeIndex[partition.primary], replaced)
       })
     } else this.#adoptNodes(topology, former.nodes, replaced)
     this.#events.primariesUpdated()
@@ -259,7 +259,7 @@ export class ClusterView {
   #updatePrimaries({ partitions }: Topology, replaced: Set<NodeLink>): void {
     for (const link of this.nodes) this.#updateRole(link)
     for (const [p, { primary }] of partitions.entries())
-      this.#setPrimary(p, this.links.ofNodes[primary], replaced)
+      this.#setPrimary(p, this.links.byNodeIndex[primary], replaced)
   }
 
   #adoptNodes(topology: Topology, former: readonly NodeRecord[], replaced: Set<NodeLink>): void {
@@ -267,7 +267,7 @@ export class ClusterView {
     this.#updatePrimaries(topology, replaced)
     this.links.explore(topology.nodes)
     topology.nodes.forEach((node, i) => {
-      const link = this.links.ofNodes[i]
+      const link = this.links.byNodeIndex[i]
       // Unanswered operations move to the nodes that took over.
       if (node.state === 'failed') link?.giveUp(`node ${node.nodeId} was declared dead by the cluster`)
       // Reconnect now, because the node may get partitions back before the next scheduled attempt.

@@ -32,24 +32,24 @@ export interface ConnectionEvents {
    */
   token(): string | CacheError | undefined
   /** The node did not accept the token. @returns whether another token is available or being fetched */
-  tokenRefused(token: string): boolean
+  onTokenRefused(token: string): boolean
   /** Encodes the HELLO frame, which opens the next stream. */
   hello(lane: 'operations' | 'bulk', token: string): Uint8Array
   /** The node has refused the cluster that HELLO named. @returns the error with which the stream ends */
-  wrongCluster(error: CacheError): CacheError
+  onWrongCluster(error: CacheError): CacheError
   /** The node has accepted the stream. @throws CacheError if the node belongs to another cluster */
-  welcomed(welcome: Welcome): void
+  onWelcome(welcome: Welcome): void
   /** The stream is open and accepts frames. */
-  ready(): void
+  onReady(): void
   /** A newer topology was pushed. */
-  topology(bytes: Uint8Array): void
+  onTopology(bytes: Uint8Array): void
   /** The node pushed the changes since the last topology on this stream. */
-  topologyChange(r: ByteReader): void
+  onTopologyChange(r: ByteReader): void
   /** The node refuses calls from now on, or serves them again. */
-  refusing(isRefusing: boolean): void
+  onRefusingChanged(isRefusing: boolean): void
   /** Messages arrived for channels to which the client has subscribed. */
-  messages(r: ByteReader): void
-  failed(call: Call, slot: number, error: CacheError, stage: FailureStage): void
+  onMessages(r: ByteReader): void
+  onFailure(call: Call, slot: number, error: CacheError, stage: FailureStage): void
   /** The node answered an operation that the client had already abandoned or rerouted. */
   answeredLate(ring: PendingRing, requestId: number): void
   /**
@@ -58,11 +58,11 @@ export interface ConnectionEvents {
    */
   replaced(ring: PendingRing): void
   /** A write was answered. */
-  wrote(call: Call, slot: number, near: NearStream | undefined): void
+  onWriteAnswered(call: Call, slot: number, near: NearStream | undefined): void
   /** Bytes of a value arrived on a bulk stream. */
-  value(requestId: number, bytes: Uint8Array): void
+  onValueChunk(requestId: number, bytes: Uint8Array): void
   /** The stream's buffer has room again. */
-  drained(): void
+  onDrained(): void
   /** The stream was lost, or could not be opened. */
-  lost(error: CacheError): void
+  onStreamLost(error: CacheError): void
 }

@@ -129,7 +129,7 @@ export class ConnectionStatus {
     }
   }
 
-  change(state: ConnectionState): void {
+  setState(state: ConnectionState): void {
     if (state === this.#state || this.#state === 'closed') return
     this.#state = state
     this.#emit(state)
@@ -143,7 +143,7 @@ export class ConnectionStatus {
     this.#emit('newCluster')
   }
 
-  loaderFailed(detail: LoaderError): void {
+  reportLoaderError(detail: LoaderError): void {
     const { key, error } = detail
     this.#emitFailure(
       'loaderError',
@@ -153,7 +153,7 @@ export class ConnectionStatus {
     )
   }
 
-  storeFailed(detail: StoreError): void {
+  reportStoreError(detail: StoreError): void {
     const { region, error } = detail
     this.#emitFailure(
       'storeError',
@@ -167,7 +167,7 @@ export class ConnectionStatus {
     this.#emit('notStored', detail)
   }
 
-  mismatched(detail: Mismatch): void {
+  reportMismatch(detail: Mismatch): void {
     this.#mismatchCounts.set(detail.region, this.mismatchesOf(detail.region) + 1)
     this.#emit('mismatch', detail)
   }
@@ -179,7 +179,7 @@ export class ConnectionStatus {
     return this.#mismatchCounts.get(region) ?? 0
   }
 
-  tokenFailed(error: unknown): void {
+  reportTokenError(error: unknown): void {
     this.#emitFailure(
       'tokenError',
       error,

@@ -90,8 +90,8 @@ export class Connection {
       scheduler: ports.scheduler,
       budget: ports.budget,
       copies: ports.copies,
-      failed: (call, slot, error, stage) => events.failed(call, slot, error, stage),
-      stuck: () => this.#reset(this.#unavailableError('stopped answering')),
+      onFailure: (call, slot, error, stage) => events.onFailure(call, slot, error, stage),
+      onAnswerTimeout: () => this.#reset(this.#unavailableError('stopped answering')),
     })
   }
 
@@ -146,7 +146,7 @@ export class Connection {
   }
 
   /** Connects at once, without effect on the delays of later attempts. */
-  tryNow(): void {
+  skipReconnectDelay(): void {
     const state = this.#state
     if (state.kind !== 'waiting') return
     state.timer.cancel()
@@ -154,7 +154,7 @@ export class Connection {
   }
 
   /** Sends the client's new authentication token, if it has one. Without an open stream, reconnects at once instead. */
-  renew(token: string | undefined): void {
+  renewToken(token: string | undefined): void {
     const state = this.#state
     if (state.kind !== 'ready') this.retryNow()
     else if (token !== undefined && this.#link.protocolVersion >= SECURITY_VERSION) {
@@ -261,7 +261,7 @@ export class Connection {
 
   onDrained(stream: FrameStream): void {
     const state = this.#state
-    if ('stream' in state && state.stream === stream) this.#events.drained()
+    if ('stream' in state && state.stream === stream) this.#events.onDrained()
   }
 
   onClosed(stream: FrameStream, error: CacheError | undefined): void {
@@ -276,7 +276,7 @@ export class Connection {
     const { ring } = this.batcher
     const link = this.#link
     const { near } = this
-    near?.begin(this.batcher.inFlight.askedMs)
+    near?.beginResults(this.batcher.inFlight.oldestSentAtMs)
     let traced: TracedResult | undefined
     while (r.at < r.end) {
       const requestId = r.uint32()
@@ -305,7 +305,7 @@ export class Connection {
         if (pending === undefined)
           throw new CacheError('PROTOCOL_ERROR', `node ${link.name} sent request ${requestId} back`)
         this.batcher.finish(request)
-        if (!isAbandoned) pending.sentBack()
+        if (!isAbandoned) pending.onSentBack()
         continue
       }
       if (call.timed !== undefined)
@@ -313,21 +313,21 @@ export class Connection {
       if (status >= Status.error) {
         const error = readErrorResult(r, status, link.name)
         this.batcher.finish(request)
-        if (!isAbandoned) this.#events.failed(call, slot, error, 'answered')
+        if (!isAbandoned) this.#events.onFailure(call, slot, error, 'answered')
         continue
       }
       if (request.state === 'rerouted') call.lateResult(slot, status, r, link, requestId)
       else call.result(slot, status, r, link, requestId)
-      if (call.isWrite) this.#events.wrote(call, slot, near)
+      if (call.isWrite) this.#events.onWriteAnswered(call, slot, near)
       this.batcher.finish(request)
     }
     if (near !== undefined) {
-      if (frameNumber !== 0) near.answered()
+      if (frameNumber !== 0) near.onAnswer()
       const acknowledgement = near.takeAcknowledgement()
       if (acknowledgement !== undefined) this.send(acknowledgement)
     }
-    this.batcher.answered(frameNumber)
-    if (this.#state.kind === 'draining' && this.batcher.sentLive === 0)
+    this.batcher.onResponse(frameNumber)
+    if (this.#state.kind === 'draining' && this.batcher.unansweredCount === 0)
       this.#reset(this.#unavailableError('went away'))
   }
 
@@ -343,19 +343,19 @@ export class Connection {
     if (kind !== 'connecting') {
       switch (type) {
         case FrameType.value:
-          this.#events.value(r.uint32(), r.raw(r.remaining))
+          this.#events.onValueChunk(r.uint32(), r.raw(r.remaining))
           return
         case FrameType.topology:
-          this.#events.topology(r.blob())
+          this.#events.onTopology(r.blob())
           return
         case FrameType.topologyChange:
-          this.#events.topologyChange(r)
+          this.#events.onTopologyChange(r)
           return
         case FrameType.message:
-          this.#events.messages(r)
+          this.#events.onMessages(r)
           return
         case FrameType.refusing:
-          this.#events.refusing(decodeRefusing(r))
+          this.#events.onRefusingChanged(decodeRefusing(r))
           return
         case FrameType.goAway:
           this.#onGoAway()
@@ -370,9 +370,9 @@ export class Connection {
 
   /** Interprets the error with which the node ends the stream. It becomes retryable if a new token may resolve it. */
   #interpretRefusal(error: CacheError, kind: State['kind']): CacheError {
-    if (error.code === 'WRONG_CLUSTER') return this.#events.wrongCluster(error)
+    if (error.code === 'WRONG_CLUSTER') return this.#events.onWrongCluster(error)
     if (error.code !== 'UNAUTHENTICATED') return error
-    const hasOtherToken = this.#events.tokenRefused(this.#token)
+    const hasOtherToken = this.#events.onTokenRefused(this.#token)
     if (kind === 'connecting' && !hasOtherToken) return error
     return new CacheError('UNAVAILABLE', `ended the stream: ${error.message}`, { cause: error })
   }
@@ -382,7 +382,7 @@ export class Connection {
     if (state.kind !== 'connecting') return
     // This comes first, because the topology in the welcome may lead to `retryNow`.
     this.#connectTimeout.succeeded(this.#ports.clock.nowMs())
-    this.#events.welcomed(welcome)
+    this.#events.onWelcome(welcome)
     // The calls above may have closed this connection.
     if (this.#state !== state) return
     state.timer.cancel()
@@ -393,16 +393,16 @@ export class Connection {
     this.batcher.inFlight.begin(this.#readyAtMs - this.#openedAtMs)
     this.batcher.start(state.stream, welcome.creditBytes, welcome.operationsMax)
     this.#events.replaced(this.batcher.ring)
-    this.#events.ready()
+    this.#events.onReady()
   }
 
   #onGoAway(): void {
     const state = this.#state
     if (state.kind !== 'ready') return
     this.#state = { kind: 'draining', stream: state.stream }
-    this.batcher.hold()
+    this.batcher.pause()
     this.batcher.failUnsent(this.#unavailableError('is going away'))
-    if (this.batcher.sentLive === 0) this.#reset(this.#unavailableError('went away'))
+    if (this.batcher.unansweredCount === 0) this.#reset(this.#unavailableError('went away'))
   }
 
   /** Closes the stream from this side. */
@@ -448,7 +448,7 @@ export class Connection {
     this.batcher.stop(error)
     const downError = this.downError
     if (downError !== undefined) this.batcher.failUnsent(downError)
-    this.#events.lost(error)
+    this.#events.onStreamLost(error)
   }
 
   #scheduleReconnect(): void {

@@ -14,7 +14,7 @@ import type { Scheduler, Timer } from '../../kernel/scheduler.ts'
 /** The limit fits four values of the default maximum size, because four uploads to a node run at a time. */
 const FREE_BYTES_MAX = 64 * 1024 * 1024
 /** Smaller copies bypass the pool, because a slice of an existing shared buffer is cheaper for them. */
-export const POOLED_FROM_BYTES: number = 4 * 1024
+export const POOLED_BYTES_MIN: number = 4 * 1024
 const CLEAR_AFTER_IDLE_MS = 2_000
 
 export class CopyPool {
@@ -92,7 +92,7 @@ export class PooledCopy {
     this.#free = free
   }
 
-  get isFree(): boolean {
+  get isReleased(): boolean {
     return this.#references === 0
   }
 

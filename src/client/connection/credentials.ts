@@ -54,7 +54,7 @@ const TIMER_MS_MAX = 3_600_000
 
 export class Credentials {
   /** Called after each attempt to fetch a token, whether it succeeded or failed. */
-  changed: () => void = () => {}
+  onChange: () => void = () => {}
   readonly #source: TokenSource
   readonly #ports: CredentialsPorts
   #token: Token | undefined
@@ -95,13 +95,13 @@ export class Credentials {
   }
 
   /** A node accepted the token. */
-  accepted(): void {
+  recordAcceptance(): void {
     this.#wasRefused = false
     this.#refusedToken = undefined
   }
 
   /** A node did not accept this token. @returns whether another token is available or being fetched */
-  refused(text: string): boolean {
+  recordRefusal(text: string): boolean {
     if (typeof this.#source === 'string') return false
     if (text !== this.#token?.text) return true
     this.#refusedToken = text
@@ -155,7 +155,7 @@ export class Credentials {
       this.#failures = 0
       if (token.renewMs !== undefined) this.#scheduleRenewal(token.renewMs)
     }
-    this.changed()
+    this.onChange()
   }
 
   #onFetchFailed(cause: unknown): void {
@@ -168,7 +168,7 @@ export class Credentials {
     )
     this.#scheduleRetry()
     this.#ports.failed(cause)
-    this.changed()
+    this.onChange()
   }
 
   #scheduleRetry(): void {

@@ -18,7 +18,7 @@ import { Status } from '../../wire/results.ts'
 import { errorOfCall, withStackAbove } from '../calls/call-error.ts'
 import type { Call, PendingBudget } from '../calls/pending.ts'
 import type { RegionHandle, Target } from '../calls/target.ts'
-import { LateValue } from '../codecs/late-value.ts'
+import { KeyFetchNeeded } from '../codecs/late-value.ts'
 import type { ValueCodec } from '../codecs/value-codec.ts'
 import type { LoopTurns } from './loop-turns.ts'
 
@@ -53,7 +53,7 @@ export class DirectReads {
   }
 
   /** Tries to answer the operation directly. Returns false, without any effect, if it has to be sent in a frame. */
-  answer(call: Call, slot: number, target: Target): boolean {
+  tryAnswer(call: Call, slot: number, target: Target): boolean {
     if (!isReadingCall(call) || call.link !== undefined || !call.describe(slot, this.#op)) return false
     const r = this.#readFromNode(target)
     if (r === undefined) return false
@@ -87,8 +87,8 @@ export class DirectReads {
     } catch (error) {
       const toCallError = (cause: unknown): CacheError =>
         errorOfCall(toCacheError(cause), { operation: 'get', key })
-      if (error instanceof LateValue)
-        return error.later().catch((cause) => Promise.reject(toCallError(cause)))
+      if (error instanceof KeyFetchNeeded)
+        return error.fetchKeyAndDecode().catch((cause) => Promise.reject(toCallError(cause)))
       const callError = toCallError(error)
       return Promise.reject(withStackAbove(callError, this.get))
     }
@@ -102,7 +102,7 @@ export class DirectReads {
     const { node, clock, budget, turns } = this.#ports
     if (budget.places?.isFree(target.partition, budget.count) !== true) return undefined
     const nowMs = clock.monotonicMs()
-    if (turns.isHeld(nowMs)) return undefined
+    if (turns.isTurnTooLong(nowMs)) return undefined
     const op = this.#op
     op.regionId = target.regionId
     op.partitionEpoch = target.partitionEpoch

@@ -32,7 +32,7 @@ export class FramesInFlight {
   }
 
   /** The send time of the frame that the next response answers, or of the last frame if none is in flight. */
-  get askedMs(): number {
+  get oldestSentAtMs(): number {
     return this.#oldest?.sentMs ?? this.#lastSentMs
   }
 
@@ -73,7 +73,7 @@ export class FramesInFlight {
   }
 
   /** A frame with a number was sent. */
-  sent(operations: number, nowMs: number): void {
+  recordSent(operations: number, nowMs: number): void {
     const frame = { sentMs: nowMs, operations, next: undefined }
     if (this.#newest === undefined) this.#oldest = frame
     else this.#newest.next = frame
@@ -83,7 +83,7 @@ export class FramesInFlight {
   }
 
   /** Records a response. @param frameNumber the frame that it answers, or 0 if it only carries delayed results */
-  received(frameNumber: number, nowMs: number): void {
+  recordResponse(frameNumber: number, nowMs: number): void {
     this.#lastReceivedMs = nowMs
     const frame = this.#oldest
     if (frameNumber === 0 || frame === undefined) return

@@ -16,9 +16,9 @@ const RECOVERY_ADVICE = 'run `ringcache cluster recover --accept-loss` to go on 
 
 export class LinkTable {
   /** The addresses that the application named. */
-  given: readonly string[] = []
+  seedAddresses: readonly string[] = []
   /** The link for each node, in the order of the topology's nodes. It is undefined for a removed node. */
-  ofNodes: readonly (NodeLink | undefined)[] = []
+  byNodeIndex: readonly (NodeLink | undefined)[] = []
   readonly #create: (address: string) => NodeLink
   readonly #byAddress = new Map<string, NodeLink>()
 
@@ -36,10 +36,10 @@ export class LinkTable {
   get isExploring(): boolean {
     const isOnFirstAttempt = (link: NodeLink): boolean =>
       link.incarnation === '' && link.operations.lastError === undefined
-    return this.all.some((link) => isOnFirstAttempt(link) && !this.ofNodes.includes(link))
+    return this.all.some((link) => isOnFirstAttempt(link) && !this.byNodeIndex.includes(link))
   }
 
-  to(address: string): NodeLink {
+  getOrCreate(address: string): NodeLink {
     const link = this.#byAddress.get(address) ?? this.#create(address)
     this.#byAddress.set(address, link)
     return link
@@ -47,52 +47,55 @@ export class LinkTable {
 
   /** Chooses a link for each node. @returns whether the link of any node has changed */
   assign(nodes: readonly NodeRecord[]): boolean {
-    const formerLinks = this.ofNodes
+    const formerLinks = this.byNodeIndex
     const assignedLinks = formerLinks.filter((link) => link !== undefined)
     const candidates = [...assignedLinks, ...this.all]
-    this.ofNodes = nodes.map(({ nodeId, address, state }) => {
+    this.byNodeIndex = nodes.map(({ nodeId, address, state }) => {
       if (state === 'gone') return undefined
       const link =
-        candidates.find(({ answersAs }) => answersAs === nodeId) ??
+        candidates.find(({ connectedNodeId }) => connectedNodeId === nodeId) ??
         assignedLinks.find(
-          (candidate) => candidate.name === nodeId && this.given.includes(candidate.address),
+          (candidate) => candidate.name === nodeId && this.seedAddresses.includes(candidate.address),
         ) ??
-        this.to(address)
-      link.name = link.answersAs ?? nodeId
+        this.getOrCreate(address)
+      link.name = link.connectedNodeId ?? nodeId
       return link
     })
-    return this.ofNodes.some((link, i) => link !== formerLinks[i])
+    return this.byNodeIndex.some((link, i) => link !== formerLinks[i])
   }
 
   /** Opens the further links that may lead to a node that is not connected, and closes those that nobody needs. */
   explore(nodes: readonly NodeRecord[]): void {
     const unconnectedNodes = nodes.filter(
-      ({ nodeId, state }, i) => isUp(state) && this.ofNodes[i]?.answersAs !== nodeId,
+      ({ nodeId, state }, i) => isUp(state) && this.byNodeIndex[i]?.connectedNodeId !== nodeId,
     )
     const addressesToTry =
-      unconnectedNodes.length === 0 ? [] : [...this.given, ...unconnectedNodes.map(({ address }) => address)]
+      unconnectedNodes.length === 0
+        ? []
+        : [...this.seedAddresses, ...unconnectedNodes.map(({ address }) => address)]
     for (const link of this.all) {
-      if (this.ofNodes.includes(link) || addressesToTry.includes(link.address)) continue
+      if (this.byNodeIndex.includes(link) || addressesToTry.includes(link.address)) continue
       this.#byAddress.delete(link.address)
       link.close(new CacheError('UNAVAILABLE', `node ${link.name} left the cluster`, { node: link.name }))
     }
     for (const address of addressesToTry)
-      if (!this.#byAddress.has(address)) this.to(address).operations.connect()
+      if (!this.#byAddress.has(address)) this.getOrCreate(address).operations.connect()
   }
 
   /**
    * Adds advice to an error if its node is down and cannot be replaced, or has never answered at its advertised
    * address.
    */
-  explain(error: CacheError, topology: Topology): CacheError {
+  withAdvice(error: CacheError, topology: Topology): CacheError {
     const { code, message, node } = error
     if ((code !== 'UNAVAILABLE' && code !== 'TIMEOUT') || node === undefined) return error
     if (isFailedPrimary(topology, node)) {
       const advice = `${node} is down, and no other node can serve its partitions: start it again, or ${RECOVERY_ADVICE} the entries that only it has`
       return new CacheError(code, `${message}. ${advice}`, { node, cause: error })
     }
-    const link = this.ofNodes.find((candidate) => candidate?.name === node)
-    if (link === undefined || link.incarnation !== '' || this.given.includes(link.address)) return error
+    const link = this.byNodeIndex.find((candidate) => candidate?.name === node)
+    if (link === undefined || link.incarnation !== '' || this.seedAddresses.includes(link.address))
+      return error
     const advice = `This client has never reached ${link.address}, which ${node} advertises (\`address\` in cluster.yaml): if the node runs, add an address that forwards to it to the client's nodes`
     return new CacheError(code, `${message}. ${advice}`, { node, cause: error })
   }
@@ -106,7 +109,7 @@ export class LinkTable {
 }
 
 /** Builds the error for a partition without a primary. It names the failed nodes, which may still hold its replicas. */
-export function noPrimary({ nodes }: Topology, partition: number): CacheError {
+export function noPrimaryError({ nodes }: Topology, partition: number): CacheError {
   const failedNodeIds = nodes.flatMap(({ nodeId, state }) => (state === 'failed' ? nodeId : []))
   const advice =
     failedNodeIds.length === 0

@@ -18,7 +18,7 @@ export class LoopTurns {
   }
 
   /** Whether the current event-loop turn has lasted too long. */
-  isHeld(nowMs: number): boolean {
+  isTurnTooLong(nowMs: number): boolean {
     if (nowMs < this.#nextCheckMs) return false
     if (this.#scheduler.isLoopHeld?.() === true) return true
     this.#nextCheckMs = nowMs + CHECK_INTERVAL_MS
@@ -27,7 +27,7 @@ export class LoopTurns {
 
   /** Resolves to the answer: at once, or in the next turn if this one has lasted too long. */
   answer<T>(answer: T | Promise<T>, nowMs: number): Promise<T> {
-    if (!this.isHeld(nowMs)) return Promise.resolve(answer)
+    if (!this.isTurnTooLong(nowMs)) return Promise.resolve(answer)
     this.#nextTurn ??= new Promise((resolve) =>
       this.#scheduler.nextTurn(() => {
         this.#nextTurn = undefined

@@ -10,7 +10,7 @@ import type { Scheduler } from '../../kernel/scheduler.ts'
 import { MEDIUM_UNDER_WAY_BYTES_MAX, PROTOCOL_VERSION_MAX, PROTOCOL_VERSION_MIN } from '../../wire/frames.ts'
 import { encodeHello, type Welcome } from '../../wire/handshake.ts'
 import { OperationIds } from '../calls/operation-ids.ts'
-import { type Call, type FailureStage, type Moved, reserve } from '../calls/pending.ts'
+import { type Call, type FailureStage, type ReroutedOperation, reserve } from '../calls/pending.ts'
 import { NOTICES_VERSION } from '../calls/protocol-version.ts'
 import type { Target } from '../calls/target.ts'
 import type { NearCaches } from '../near/near-caches.ts'
@@ -61,7 +61,7 @@ export class NodeLink implements BulkHost {
   /** The node's configured name; its address until the name is known. */
   name: string
   /** The id of the node on the open operations stream, once that node has proved to be in the client's cluster. */
-  answersAs: string | undefined
+  connectedNodeId: string | undefined
   /**
    * Identifies the run of the node's process, as given in its last WELCOME frame. It is '' before the first WELCOME.
    */
@@ -139,7 +139,7 @@ export class NodeLink implements BulkHost {
   }
 
   /** Reports a failed operation to the router, which retries or rejects it. */
-  report(call: Call, slot: number, error: CacheError, stage: FailureStage): void {
+  reportFailure(call: Call, slot: number, error: CacheError, stage: FailureStage): void {
     this.#events.failed(call, slot, error, stage)
   }
 
@@ -181,13 +181,13 @@ export class NodeLink implements BulkHost {
   }
 
   /** The node sent a topology in which it has a role. */
-  present(): void {
+  markPresent(): void {
     this.#absentSinceMs = undefined
     this.#lastRefusedMs = Number.NEGATIVE_INFINITY
   }
 
   /** The node answered UNAVAILABLE. @returns for how long it has done so, in milliseconds. */
-  refused(): number {
+  recordRefusal(): number {
     const nowMs = this.clock.nowMs()
     if (nowMs - this.#lastRefusedMs > OUTAGE_GAP_MS) this.#firstRefusedMs = nowMs
     this.#lastRefusedMs = nowMs
@@ -205,13 +205,13 @@ export class NodeLink implements BulkHost {
   }
 
   /** Passes on the client's new authentication token, which is undefined if it no longer has a valid one. */
-  renew(token: string | undefined): void {
-    this.operations.renew(token)
-    this.bulk.renew(token)
+  renewToken(token: string | undefined): void {
+    this.operations.renewToken(token)
+    this.bulk.renewToken(token)
   }
 
   /** Takes back the unanswered operations for which another node is responsible. */
-  takeMoved(isMoved: (call: Call, slot: number) => boolean): Moved[] {
+  takeMoved(isMoved: (call: Call, slot: number) => boolean): ReroutedOperation[] {
     const isMovedInline = (call: Call, slot: number): boolean =>
       call.lane === 'operations' && isMoved(call, slot)
     const inlineOperations = this.operations.batcher.takeMoved(isMovedInline)
@@ -242,12 +242,12 @@ export class NodeLink implements BulkHost {
   #createConnection(lane: 'operations' | 'bulk', transfers: BulkTransfers): Connection {
     return new Connection(this, lane, this.#options.ports, {
       token: () => this.#options.credentials.current,
-      tokenRefused: (token) => this.#options.credentials.refused(token),
+      onTokenRefused: (token) => this.#options.credentials.recordRefusal(token),
       hello: (_, token) => this.#encodeHello(lane, token),
-      wrongCluster: (error) => this.#events.wrongCluster(this, error),
-      welcomed: (welcome) => {
+      onWrongCluster: (error) => this.#events.wrongCluster(this, error),
+      onWelcome: (welcome) => {
         if (lane === 'bulk') this.#requireSameNode(welcome)
-        this.#options.credentials.accepted()
+        this.#options.credentials.recordAcceptance()
         this.incarnation = welcome.incarnation
         this.protocolVersion = welcome.version
         if (lane === 'operations') this.#setRefusing(welcome.isRefusing === true)
@@ -256,38 +256,41 @@ export class NodeLink implements BulkHost {
         this.valueBytesMax = welcome.valueBytesMax
         if (lane === 'operations') this.#mediumBytesMax = welcome.mediumBytesMax ?? 0
       },
-      topology: (bytes) => this.#events.topology(this, bytes),
-      topologyChange: (r) => this.#events.topologyChange(this, r),
-      refusing: (isRefusing) => {
+      onTopology: (bytes) => this.#events.topology(this, bytes),
+      onTopologyChange: (r) => this.#events.topologyChange(this, r),
+      onRefusingChanged: (isRefusing) => {
         this.#setRefusing(isRefusing)
         this.#events.refusing(this)
       },
-      messages: (r) => this.#events.messages(r),
-      ready: () => {
-        transfers.ready()
+      onMessages: (r) => this.#events.messages(r),
+      onReady: () => {
+        transfers.onReady()
         if (lane === 'operations') this.#openNearStream()
       },
-      wrote: (call, slot, stream) => {
+      onWriteAnswered: (call, slot, stream) => {
         const { near } = this.#options
         if (near !== undefined) call.forget?.(near, slot, stream)
       },
-      failed: (call, slot, error, stage) => {
-        if (call.lane === 'operations') this.report(call, slot, error, stage)
-        else transfers.failed(call, error, stage)
+      onFailure: (call, slot, error, stage) => {
+        if (call.lane === 'operations') this.reportFailure(call, slot, error, stage)
+        else transfers.onFailure(call, error, stage)
       },
       answeredLate: (ring, requestId) => this.#events.answeredLate(ring, requestId),
       replaced: (ring) => this.#events.replaced(ring),
-      value: (requestId, bytes) => {
+      onValueChunk: (requestId, bytes) => {
         if (lane !== 'bulk') throw new CacheError('PROTOCOL_ERROR', 'a VALUE frame outside a bulk stream')
-        transfers.value(requestId, bytes)
+        transfers.onValueChunk(requestId, bytes)
       },
-      drained: () => transfers.drained(),
-      lost: (error) => {
+      onDrained: () => transfers.onDrained(),
+      onStreamLost: (error) => {
         transfers.lost(error)
         if (lane !== 'operations') return
-        this.answersAs = undefined
+        this.connectedNodeId = undefined
         this.#closeNearStream()
-        this.#absentSinceMs ??= Math.min(this.clock.nowMs(), this.operations.batcher.leftUnansweredMs)
+        this.#absentSinceMs ??= Math.min(
+          this.clock.nowMs(),
+          this.operations.batcher.lastStreamUnansweredSinceMs,
+        )
         this.#events.lost(this, error)
       },
     })
@@ -307,7 +310,7 @@ export class NodeLink implements BulkHost {
    * If not, both streams end, so that the client tries the node's own address.
    */
   #requireSameNode({ nodeId }: Welcome): void {
-    if (this.answersAs === undefined || this.answersAs === nodeId) return
+    if (this.connectedNodeId === undefined || this.connectedNodeId === nodeId) return
     const why = `${this.address} leads to several nodes: give the client an address for each node`
     this.operations.giveUp(why)
     throw new CacheError('UNAVAILABLE', why)
@@ -317,13 +320,13 @@ export class NodeLink implements BulkHost {
     const { near } = this.#options
     if (near === undefined || this.protocolVersion < NOTICES_VERSION) return
     const { operations } = this
-    this.operations.near = near.opened(
+    this.operations.near = near.onStreamOpen(
       {
         get isReady(): boolean {
           return operations.isReady
         },
         protocolVersion: this.protocolVersion,
-        ask: () => operations.batcher.ask(),
+        ask: () => operations.batcher.probe(),
         send: (message) => operations.send(message),
       },
       this.#previousNearStream,
@@ -332,7 +335,7 @@ export class NodeLink implements BulkHost {
 
   #closeNearStream(): void {
     const { near } = this.operations
-    if (near !== undefined) this.#options.near?.closed(near)
+    if (near !== undefined) this.#options.near?.onStreamClose(near)
     this.#previousNearStream = near ?? this.#previousNearStream
     this.operations.near = undefined
   }

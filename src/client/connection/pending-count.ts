@@ -5,18 +5,18 @@
 
 import type { ProcessHold } from '../../kernel/process-hold.ts'
 import type { PendingBudget } from '../calls/pending.ts'
-import type { PendingPlaces } from './pending-places.ts'
+import type { PendingByPartition } from './pending-places.ts'
 
 export class PendingCount implements PendingBudget, ProcessHold {
   bytes = 0
   readonly max: number
-  readonly places: PendingPlaces | undefined
+  readonly places: PendingByPartition | undefined
   readonly #processHold: ProcessHold | undefined
   #count = 0
   #waitingCallCount = 0
 
   /** @param hold undefined for a client whose sockets keep the process alive until it is closed */
-  constructor(max: number, hold: ProcessHold | undefined, places?: PendingPlaces) {
+  constructor(max: number, hold: ProcessHold | undefined, places?: PendingByPartition) {
     this.max = max
     this.places = places
     this.#processHold = hold

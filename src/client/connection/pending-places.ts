@@ -6,7 +6,7 @@
  * operation that waits for a retry has no known partition, and blocks every direct read.
  */
 
-export class PendingPlaces {
+export class PendingByPartition {
   /** The number of pending operations, indexed by partition. */
   readonly #counts: number[] = []
   #total = 0

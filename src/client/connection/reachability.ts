@@ -66,9 +66,9 @@ export class Reachability {
    * Whether the next call has to go through `admit`: the cluster is away, no check is scheduled, or the client is
    * closed.
    */
-  isAlert = true
+  needsAdmission = true
   /** When the cluster last came back, in monotonic milliseconds. */
-  returnedMs = 0
+  recoveredAtMs = 0
   readonly #options: ReachabilityOptions
   readonly #silence: SilenceMeter<NodeLink>
   #timer: Timer | undefined
@@ -99,7 +99,7 @@ export class Reachability {
    * Checks a retried or held call before it is sent. Returns the error to refuse it with, or undefined if it may be
    * sent.
    */
-  admitAgain(deadlineMs: number): CacheError | undefined {
+  admitRetry(deadlineMs: number): CacheError | undefined {
     this.watch()
     if (this.#awaySinceMs === undefined) return undefined
     this.#reconnectIfDue(this.#options.clock.nowMs())
@@ -107,7 +107,7 @@ export class Reachability {
   }
 
   /** A call that was admitted is about to be sent to this node. @throws CacheError if it would wait there in vain */
-  require(link: Link, deadlineMs: number, isNew: boolean): void {
+  requireResponsive(link: Link, deadlineMs: number, isNew: boolean): void {
     if (this.#mayWait(deadlineMs, isNew)) return
     if (!this.#options.nodes().some((node) => node === link && this.#responds(node))) throw this.error
   }
@@ -125,7 +125,7 @@ export class Reachability {
   }
 
   /** A connection was lost or could not be opened. */
-  lost(): void {
+  onConnectionLost(): void {
     this.#error = undefined
     this.watch()
     // If every node refuses this client permanently, calls fail now instead of after a timeout.
@@ -133,7 +133,7 @@ export class Reachability {
   }
 
   /** A node with a role in the cluster sent a topology, or said whether it refuses calls. */
-  answered(): void {
+  onNodeAnswer(): void {
     // Drop the cached error, because its stack trace refers to the first call that it refused.
     this.#error = undefined
     const nowMs = this.#options.clock.nowMs()
@@ -141,11 +141,11 @@ export class Reachability {
     if (wasAway && this.#hasServingPrimary()) {
       this.#awaySinceMs = undefined
       this.#noPrimarySinceMs = undefined
-      this.returnedMs = nowMs
-      this.isAlert = this.#timer === undefined
+      this.recoveredAtMs = nowMs
+      this.needsAdmission = this.#timer === undefined
       this.#silence.reset(nowMs)
     }
-    if (wasAway) for (const link of this.#options.nodes()) link.operations.tryNow()
+    if (wasAway) for (const link of this.#options.nodes()) link.operations.skipReconnectDelay()
     this.watch()
     this.#updateStatus()
   }
@@ -161,7 +161,7 @@ export class Reachability {
     this.#closedError = error
     this.#timer?.cancel()
     this.#timer = undefined
-    this.isAlert = true
+    this.needsAdmission = true
   }
 
   /**
@@ -202,7 +202,7 @@ export class Reachability {
       // After a stall of the event loop, timers run before pending input is read. Read it first.
       scheduler.nextTurn(() => scheduler.nextTurn(() => this.#check()))
     })
-    this.isAlert = this.#awaySinceMs !== undefined
+    this.needsAdmission = this.#awaySinceMs !== undefined
   }
 
   #check(): void {
@@ -212,12 +212,12 @@ export class Reachability {
     const silence = this.#silence
     silence.check(clock.nowMs(), nodes)
     this.#timer = undefined
-    this.isAlert = true
+    this.needsAdmission = true
     if (this.#awaySinceMs === undefined) {
       if (this.#lacksPrimaries(clock.nowMs()) || nodes.every((link) => silence.isSilent(link)))
         this.#markAway()
     } else if (this.#hasServingPrimary()) {
-      this.answered()
+      this.onNodeAnswer()
       return
     }
     this.#updateStatus()
@@ -225,7 +225,7 @@ export class Reachability {
     const shouldProbe = nodes.some(
       (link) => !silence.isSilent(link) && silence.silentMs(link) >= timeoutMs * PROBE_AFTER_SHARE,
     )
-    if (shouldProbe) for (const link of nodes) link.operations.batcher.ask()
+    if (shouldProbe) for (const link of nodes) link.operations.batcher.probe()
     // An open stream may still bring an answer. Other silent nodes are noticed when they accept a connection.
     const mayAnswer = nodes.some((link) => link.operations.isReady && silence.isSilent(link))
     const awaitsPrimary = this.#awaySinceMs === undefined && this.#noPrimarySinceMs !== undefined
@@ -238,7 +238,7 @@ export class Reachability {
   #markAway(): void {
     this.#awaySinceMs = this.#options.clock.nowMs()
     this.#error = undefined
-    this.isAlert = true
+    this.needsAdmission = true
     this.#updateStatus()
     for (const link of this.#options.nodes())
       if (!this.#responds(link)) link.operations.batcher.failUnsent(this.error)
@@ -247,17 +247,17 @@ export class Reachability {
   #updateStatus(): void {
     const { status } = this.#options
     const nodes = this.#options.nodes()
-    if (this.#awaySinceMs !== undefined) status.change('disconnected')
+    if (this.#awaySinceMs !== undefined) status.setState('disconnected')
     // No node serves, but the cluster does not count as away yet, so the state stays as it is.
     else if (!nodes.some((link) => link.isPresent && !link.isRefusing)) return
-    else if (nodes.some((link) => this.#silence.isSilent(link))) status.change('degraded')
-    else status.change('connected')
+    else if (nodes.some((link) => this.#silence.isSilent(link))) status.setState('degraded')
+    else status.setState('connected')
   }
 
   #reconnectIfDue(nowMs: number): void {
     if (nowMs - this.#lastReconnectMs < RECONNECT_INTERVAL_MS) return
     this.#lastReconnectMs = nowMs
-    for (const link of this.#options.nodes()) link.operations.tryNow()
+    for (const link of this.#options.nodes()) link.operations.skipReconnectDelay()
   }
 
   /** The error of the first node, if every node refuses this client and waiting does not help. */

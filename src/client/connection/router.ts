@@ -18,7 +18,7 @@ import type { OrderedCall, PendingOperation } from '../order/pending-operation.t
 import type { UnconfirmedWrite } from '../order/unconfirmed-writes.ts'
 import { ClusterView, type ClusterViewOptions } from './cluster-view.ts'
 import type { DirectReads } from './direct-reads.ts'
-import { noPrimary } from './link-table.ts'
+import { noPrimaryError } from './link-table.ts'
 import type { NodeLink } from './node-link.ts'
 import { exceedsTimeout, type Reachability, TAKEOVER_MS_MAX } from './reachability.ts'
 import { Refusals } from './refusals.ts'
@@ -109,7 +109,7 @@ export class Router {
 
   /** The link to a node by its configured name. */
   link(nodeId: string): NodeLink | undefined {
-    return this.#view.links.ofNodes.find((link) => link?.name === nodeId)
+    return this.#view.links.byNodeIndex.find((link) => link?.name === nodeId)
   }
 
   /**
@@ -124,7 +124,7 @@ export class Router {
   }
 
   /** Whether a node answers at this address, even if it has no topology yet. */
-  isGreeted(address: string): boolean {
+  isConnectedTo(address: string): boolean {
     return this.#view.links.all.some((link) => link.address === address && link.operations.isReady)
   }
 
@@ -132,7 +132,7 @@ export class Router {
   submit(call: Call, slot: number): void {
     const { near } = this.#options
     if (near !== undefined && call.isWrite) call.forget?.(near, slot, undefined)
-    if (this.#reachability.isAlert) {
+    if (this.#reachability.needsAdmission) {
       const refusal = this.#reachability.admit(call.deadlineMs)
       if (refusal !== undefined) {
         this.#rejectUnsent(call, slot, refusal)
@@ -146,9 +146,10 @@ export class Router {
    * Answers a `get` without options from a node in this process. Returns undefined if the call must be submitted
    * instead.
    */
-  getNow(region: RegionHandle, key: string, readKind: number): Promise<unknown> | undefined {
+  tryDirectGet(region: RegionHandle, key: string, readKind: number): Promise<unknown> | undefined {
     const { direct } = this.#options
-    if (direct === undefined || this.#reachability.isAlert || this.order.reservingWrites > 0) return undefined
+    if (direct === undefined || this.#reachability.needsAdmission || this.order.writeReservationCount > 0)
+      return undefined
     return direct.get(region, key, readKind, this.#target)
   }
 
@@ -157,22 +158,27 @@ export class Router {
     try {
       if (isNew) call.enqueue?.(this.order, slot)
       call.locate(slot, target)
-      if (call.located !== undefined) {
-        call.located()
+      if (call.onLocated !== undefined) {
+        call.onLocated()
         return
       }
       const { order } = this
-      if (isNew && order.reservingWrites === 0 && this.#options.direct?.answer(call, slot, target) === true)
+      if (
+        isNew &&
+        order.writeReservationCount === 0 &&
+        this.#options.direct?.tryAnswer(call, slot, target) === true
+      )
         return
       const readKind = readKindOf(call.readKind, target.regionRead)
       const link = call.link ?? this.#chooseLink(target, readKind)
-      if (this.#reachability.isAlert) this.#reachability.require(link, call.deadlineMs, isNew)
+      if (this.#reachability.needsAdmission)
+        this.#reachability.requireResponsive(link, call.deadlineMs, isNew)
       const pending = call.pendingOf?.(slot)
       // A link that is down throws at once, which is better than holding the operation behind earlier calls.
       if (
         pending === undefined ||
         link.isDown ||
-        order.admits(pending, readKind, link, target.partitionEpoch)
+        order.admitOrHold(pending, readKind, link, target.partitionEpoch)
       )
         link.submit(call, slot, target)
     } catch (error) {
@@ -197,10 +203,10 @@ export class Router {
     const { timeoutMs } = this.#options
     const link = node === undefined ? undefined : this.link(node)
     // Count the outage only from the last recovery or topology change, after which the keys may soon be served again.
-    const changedMs = Math.max(this.#view.adoptedMs, this.#reachability.returnedMs)
+    const changedMs = Math.max(this.#view.topologyChangedAtMs, this.#reachability.recoveredAtMs)
     let outageMs = nowMs - Math.max(changedMs, link?.unansweredSinceMs ?? 0)
     // An isolated node does answer, but refuses everything, so its outage counts from its first refusal.
-    if (stage === 'answered') outageMs = link?.refused() ?? 0
+    if (stage === 'answered') outageMs = link?.recordRefusal() ?? 0
     return (
       outageMs >= Math.max(TAKEOVER_MS_MAX, timeoutMs) && !exceedsTimeout(call.deadlineMs - nowMs, timeoutMs)
     )
@@ -219,10 +225,10 @@ export class Router {
   }
 
   /** Tells all links that the client's authentication token has changed, or that it no longer has a valid one. */
-  renew(): void {
+  renewToken(): void {
     const { current } = this.#options.credentials
     const token = typeof current === 'string' ? current : undefined
-    for (const link of this.#view.links.all) link.renew(token)
+    for (const link of this.#view.links.all) link.renewToken(token)
   }
 
   /** Abandons every operation of this call. */
@@ -262,12 +268,12 @@ export class Router {
 
   #rejectUnsent(call: Call, slot: number, error: CacheError): void {
     this.#options.countError(error.code)
-    this.#refusals.refuse(call, slot, this.#view.links.explain(error, this.topology))
+    this.#refusals.refuse(call, slot, this.#view.links.withAdvice(error, this.topology))
   }
 
   #reject(call: Call, slot: number, error: CacheError): void {
     this.#options.countError(error.code)
-    call.reject(slot, this.#view.links.explain(error, this.topology))
+    call.reject(slot, this.#view.links.withAdvice(error, this.topology))
   }
 
   #retryLater(call: Call, slot: number, error: CacheError, stage: FailureStage): boolean {
@@ -301,7 +307,7 @@ export class Router {
     this.#options.ports.budget.count--
     if (call.isSettled(slot)) return
     const mustFail = lostWriteError !== undefined && call.isWrite && call.wasLost(slot)
-    const refusal = mustFail ? lostWriteError : this.#reachability.admitAgain(call.deadlineMs)
+    const refusal = mustFail ? lostWriteError : this.#reachability.admitRetry(call.deadlineMs)
     if (refusal === undefined) this.#send(call, slot, false)
     else this.#reject(call, slot, finalError(call, slot, refusal, 'unsent'))
   }
@@ -311,7 +317,7 @@ export class Router {
     const primary = this.#view.primaries[target.partition]
     if (primary === undefined) {
       if (this.#view.isClosed) throw new CacheError('CLOSED', 'the client was closed')
-      throw noPrimary(topology, target.partition)
+      throw noPrimaryError(topology, target.partition)
     }
     if (isOfPrimary(readKind)) return requireRole(primary)
     const inSync = topology.partitions[target.partition]?.inSync ?? []
@@ -325,7 +331,7 @@ export class Router {
     const first = this.#roundRobinCounter++
     let fallback: NodeLink | undefined
     for (let i = 0; i < nodeIndexes.length; i++) {
-      const link = this.#view.links.ofNodes[nodeIndexes[(first + i) % nodeIndexes.length] as number]
+      const link = this.#view.links.byNodeIndex[nodeIndexes[(first + i) % nodeIndexes.length] as number]
       if (link?.hasRole !== true) continue
       if (link.operations.isReady) return link
       if (link.operations.downError === undefined) fallback ??= link
@@ -337,7 +343,7 @@ export class Router {
     let best = this.#nextRoundRobin(nodeIndexes)
     if (best === undefined || !best.operations.isReady) return best
     for (const index of nodeIndexes) {
-      const link = this.#view.links.ofNodes[index]
+      const link = this.#view.links.byNodeIndex[index]
       if (link?.hasRole !== true || !link.operations.isReady) continue
       // Prefer a node only if it is at least 25 % faster, because smaller differences are noise.
       if (link.operations.batcher.inFlight.latencyMs < best.operations.batcher.inFlight.latencyMs * 0.75)
@@ -384,7 +390,7 @@ export class Router {
     const replicaIndexes = isOfPrimary(readKindOf(call.readKind, target.regionRead))
       ? []
       : target.topology.partitions[target.partition]?.inSync
-    return replicaIndexes?.some((node) => this.#view.links.ofNodes[node] === link) ?? false
+    return replicaIndexes?.some((node) => this.#view.links.byNodeIndex[node] === link) ?? false
   }
 }
 

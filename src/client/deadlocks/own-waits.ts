@@ -55,8 +55,8 @@ export class OwnWaits {
   }
 
   /** Whether waiting for the key's load or lock would deadlock. */
-  isOwn(kind: ResourceKind, region: RegionHandle, key: string): boolean {
-    return this.#graph?.isOwn(this.#nameOf(kind, region, key)) === true
+  wouldDeadlock(kind: ResourceKind, region: RegionHandle, key: string): boolean {
+    return this.#graph?.wouldDeadlock(this.#nameOf(kind, region, key)) === true
   }
 
   /** Whether the calling code runs inside a loader or a `withLock` callback of this client. */

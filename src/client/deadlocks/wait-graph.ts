@@ -6,29 +6,29 @@
 import type { ContextSlot } from '../../kernel/context-slot.ts'
 
 /** A running application function, such as a loader or a `withLock` callback, that other calls may wait for. */
-export interface Work {
+export interface HolderTask {
   /** The names of the resources that the function holds, such as locks and keys that it loads. */
   readonly names: readonly string[]
   /** The enclosing function, from which this one was called. */
-  outer: Work | undefined
+  outer: HolderTask | undefined
   /** The names of the resources that calls inside the function wait for, with one element for each call. */
-  readonly awaited: string[]
+  readonly awaitedNames: string[]
   isOver: boolean
 }
 
 export class WaitGraph {
-  readonly #asyncContext: ContextSlot<Work>
+  readonly #asyncContext: ContextSlot<HolderTask>
   /** The function that holds each resource, by the resource's name. */
-  readonly #holders = new Map<string, Work>()
+  readonly #holders = new Map<string, HolderTask>()
   #runningCount = 0
 
-  constructor(slot: ContextSlot<Work>) {
+  constructor(slot: ContextSlot<HolderTask>) {
     this.#asyncContext = slot
   }
 
   /** Runs `task` as the holder of these names. */
   async run<T>(names: readonly string[], task: () => T | Promise<T>): Promise<T> {
-    const work: Work = { names, outer: this.#asyncContext.getStore(), awaited: [], isOver: false }
+    const work: HolderTask = { names, outer: this.#asyncContext.getStore(), awaitedNames: [], isOver: false }
     for (const name of names) this.#holders.set(name, work)
     this.#runningCount++
     try {
@@ -44,9 +44,9 @@ export class WaitGraph {
   /** Records that the caller waits for the named resource. Returns a function that ends the wait. */
   wait(name: string): () => void {
     const tasks = this.#enclosingTasks()
-    for (const { awaited } of tasks) awaited.push(name)
+    for (const { awaitedNames } of tasks) awaitedNames.push(name)
     return () => {
-      for (const { awaited } of tasks) awaited.splice(awaited.indexOf(name), 1)
+      for (const { awaitedNames } of tasks) awaitedNames.splice(awaitedNames.indexOf(name), 1)
     }
   }
 
@@ -54,7 +54,7 @@ export class WaitGraph {
    * Whether waiting for the resource would deadlock: its holder is the caller, or waits directly or indirectly for the
    * caller.
    */
-  isOwn(name: string): boolean {
+  wouldDeadlock(name: string): boolean {
     const callers = this.#enclosingTasks()
     if (callers.length === 0) return false
     const names = new Set([name])
@@ -62,7 +62,7 @@ export class WaitGraph {
       const holder = this.#holders.get(next)
       if (holder === undefined) continue
       if (callers.includes(holder)) return true
-      for (const awaited of holder.awaited) names.add(awaited)
+      for (const awaited of holder.awaitedNames) names.add(awaited)
     }
     return false
   }
@@ -72,8 +72,8 @@ export class WaitGraph {
     return this.#enclosingTasks().some(({ names }) => names.includes(name))
   }
 
-  #enclosingTasks(): Work[] {
-    const tasks: Work[] = []
+  #enclosingTasks(): HolderTask[] {
+    const tasks: HolderTask[] = []
     for (let work = this.#asyncContext.getStore(); work?.isOver === false; work = work.outer) tasks.push(work)
     return tasks
   }

@@ -8,7 +8,7 @@
  */
 
 import type { ClientCore } from '../client-core.ts'
-import { otherVersion, type ValueFormat, ValueMismatch } from '../codecs/value-format.ts'
+import { type ValueFormat, ValueMismatch, versionMismatchError } from '../codecs/value-format.ts'
 import { type RegionOptions, versionNumber } from '../options/region-options.ts'
 import { requireSync, type StandardSchema, validate } from './standard-schema.ts'
 
@@ -59,7 +59,7 @@ export class RegionFormat implements ValueFormat {
   /** Converts a value of another version. @throws ValueMismatch */
   migrate(version: number, decode: () => unknown): unknown {
     const convert = this.#migrations.get(version)
-    if (convert === undefined) throw otherVersion(version, this.version)
+    if (convert === undefined) throw versionMismatchError(version, this.version)
     const oldValue = decode()
     if (oldValue === undefined) return undefined
     let value: unknown

@@ -44,12 +44,12 @@ export class Breaker {
     this.#openUntilMs = nowMs + retryAfterMs
   }
 
-  succeeded(): void {
+  recordSuccess(): void {
     this.#consecutiveFailures = 0
     this.#lastError = undefined
   }
 
-  failed(error: unknown): void {
+  recordFailure(error: unknown): void {
     this.#consecutiveFailures++
     if (this.#settings === undefined || this.#consecutiveFailures < this.#settings.failures) return
     this.#lastError = error

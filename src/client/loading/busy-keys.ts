@@ -10,9 +10,9 @@ import { type Keyed, KeyTable, slotOf } from '../../kernel/key-table.ts'
 import type { KeyMap } from './load-services.ts'
 
 export interface BusyKey<T> extends Keyed {
-  users: number
+  referenceCount: number
   /** The latest load of this key in each region. */
-  runs: KeyMap<T> | undefined
+  loads: KeyMap<T> | undefined
 }
 
 /**
@@ -24,8 +24,8 @@ const KEYS_MAX = 100_000
 export class BusyKeys<T> {
   #keys = new KeyTable<BusyKey<T>>()
 
-  runsOf(key: string): KeyMap<T> | undefined {
-    return this.#keys.get(key, slotOf(key))?.runs
+  loadsOf(key: string): KeyMap<T> | undefined {
+    return this.#keys.get(key, slotOf(key))?.loads
   }
 
   /** Adds a user of the key. Pass the result to `leave` exactly once. */
@@ -36,14 +36,14 @@ export class BusyKeys<T> {
     let busy = this.#keys.get(key, slot)
     if (busy === undefined) {
       if (this.#keys.size === KEYS_MAX) this.#keys = new KeyTable()
-      busy = { key, slot, users: 0, runs: undefined }
+      busy = { key, slot, referenceCount: 0, loads: undefined }
       this.#keys.add(busy)
     }
-    busy.users++
+    busy.referenceCount++
     return busy
   }
 
   leave(busy: BusyKey<T>): void {
-    if (--busy.users === 0) this.#keys.delete(busy)
+    if (--busy.referenceCount === 0) this.#keys.delete(busy)
   }
 }

@@ -22,16 +22,16 @@ import {
 import { Status } from '../../wire/results.ts'
 import { type CallServices, OneRead } from '../calls/call.ts'
 import type { Link } from '../calls/pending.ts'
-import { needOperation } from '../calls/protocol-version.ts'
+import { requireOpcodeSupport } from '../calls/protocol-version.ts'
 import { expectStatus, LargeRead, readValue, type ValueReceiver } from '../calls/read-call.ts'
-import { readShownEntry, SHOWN_IS_LARGE } from '../calls/shown-entry.ts'
+import { ATTACHED_VALUE_TOO_LARGE, readAttachedEntry } from '../calls/shown-entry.ts'
 import type { RegionHandle, Target } from '../calls/target.ts'
 import type { NearRead } from '../near/near-read.ts'
 import type { Entry } from '../operations/entry.ts'
 import type { CallOrder } from '../order/call-order.ts'
 import type { Reader } from '../order/pending-operation.ts'
 
-export interface Fetched {
+export interface FetchResult {
   /**
    * - `fresh`: nothing has to be loaded.
    * - `granted`: this client has the lease, and has to load the entry.
@@ -78,9 +78,9 @@ export interface FetchRequest {
 }
 
 /** The key was deleted in a write-behind region, and the database still has the old row, so it must not be loaded. */
-const DELETED_RESULT: Fetched = { kind: 'fresh', entry: undefined, token: 0 }
+const DELETED_RESULT: FetchResult = { kind: 'fresh', entry: undefined, token: 0 }
 
-export class FetchCall extends OneRead<Fetched> implements Reader, ValueReceiver {
+export class FetchCall extends OneRead<FetchResult> implements Reader, ValueReceiver {
   readonly readKind: number = ReadCode.primary
   readonly operation = 'getOrSet'
   readonly #services: CallServices
@@ -88,7 +88,7 @@ export class FetchCall extends OneRead<Fetched> implements Reader, ValueReceiver
   readonly #request: FetchRequest
   readonly #nearRead: NearRead | undefined
   /** Remembers the node's answer while a large value is read separately. */
-  #partialResult: Pick<Fetched, 'kind' | 'token'> = { kind: 'fresh', token: 0 }
+  #partialResult: Pick<FetchResult, 'kind' | 'token'> = { kind: 'fresh', token: 0 }
 
   constructor(services: CallServices, region: RegionHandle, request: FetchRequest, near?: NearRead) {
     super(request.deadlineMs, undefined)
@@ -112,7 +112,7 @@ export class FetchCall extends OneRead<Fetched> implements Reader, ValueReceiver
 
   enqueue(order: CallOrder): void {
     // Unsent writes of this key from earlier calls such as `mset` go first, so that they get lower sequence numbers.
-    if (order.reservingWrites > 0) order.sendReserved(this.#region, this.#request.key, false)
+    if (order.writeReservationCount > 0) order.sendReserved(this.#region, this.#request.key, false)
     // Unlike other reads, a fetch is always registered as pending, because a later write of the key needs the fetch's
     // request id.
     this.pending = order.newOperation(this, 0, 'fetch', this.#region, this.#request.key)
@@ -124,7 +124,7 @@ export class FetchCall extends OneRead<Fetched> implements Reader, ValueReceiver
   }
 
   encode(_slot: number, w: ByteWriter, target: Target, link: Link): void {
-    needOperation(Opcode.fetch, link)
+    requireOpcodeSupport(Opcode.fetch, link)
     const { mode, acceptsStale, loadMs, timeoutMs, ticket, tags } = this.#request
     if (ticket > 0 && link.streamVersion >= RECORD_VERSION) {
       w.uint8(TICKET)
@@ -134,7 +134,7 @@ export class FetchCall extends OneRead<Fetched> implements Reader, ValueReceiver
       (this.readKind << 2) |
       (acceptsStale ? Flag.allowStale : 0) |
       (tags === undefined ? 0 : Flag.tags) |
-      (this.#nearRead?.flags(link, target.regionId) ?? 0)
+      (this.#nearRead?.trackingFlags(link, target.regionId) ?? 0)
     writeOperationStart(w, Opcode.fetch, flags, timeoutMs / 2)
     writeTarget(w, target.regionId, target.partitionEpoch, target.key, 0, target.keyEnd)
     if (tags !== undefined) w.raw(tags)
@@ -143,14 +143,14 @@ export class FetchCall extends OneRead<Fetched> implements Reader, ValueReceiver
   }
 
   result(slot: number, status: number, r: ByteReader, link: Link, requestId: number): void {
-    this.#nearRead?.answered(link, requestId)
+    this.#nearRead?.onAnswer(link, requestId)
     switch (status) {
       case Status.again:
         if (link.protocolVersion >= RECORD_VERSION) this.#resolveAskAgain(r.varint(), r.uint8() === 1)
         else this.#resolveAskAgain(0)
         return
       case Status.passed:
-        if (!this.isLate) this.#partialResult = { kind: 'passed', token: 0 }
+        if (!this.isReadingLateResult) this.#partialResult = { kind: 'passed', token: 0 }
         if (r.bytes[r.at] === Codec.none) {
           r.skip(2)
           this.receive(slot, undefined)
@@ -223,15 +223,15 @@ export class FetchCall extends OneRead<Fetched> implements Reader, ValueReceiver
   }
 
   #readAttachedEntry(kind: 'granted' | 'stale', token: number, r: ByteReader): void {
-    if (!this.isLate) this.#partialResult = { kind, token }
-    let entry: ReturnType<typeof readShownEntry>
+    if (!this.isReadingLateResult) this.#partialResult = { kind, token }
+    let entry: ReturnType<typeof readAttachedEntry>
     try {
-      entry = readShownEntry(r, this.#services, this.#region, this.#request.key)
+      entry = readAttachedEntry(r, this.#services, this.#region, this.#request.key)
     } catch (error) {
       // A stale value that cannot be decoded is ignored, because the load will replace it.
       if (toCacheError(error).code === 'PROTOCOL_ERROR') throw error
     }
-    if (entry === SHOWN_IS_LARGE) this.#readLarge(Flag.allowStale)
+    if (entry === ATTACHED_VALUE_TOO_LARGE) this.#readLarge(Flag.allowStale)
     else this.receive(0, entry)
   }
 

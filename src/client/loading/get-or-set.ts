@@ -23,9 +23,9 @@ import { type Entry, makeEntry } from '../operations/entry.ts'
 import { parseGraceMs } from '../options/client-options.ts'
 import type { WriteWatch } from '../order/call-order.ts'
 import { type BusyKey, BusyKeys } from './busy-keys.ts'
-import { FetchCall, type Fetched } from './fetch-call.ts'
+import { FetchCall, type FetchResult } from './fetch-call.ts'
 import { LeaseCall } from './lease-call.ts'
-import { copierOf, failed, forOther, type LoadEnd } from './load-end.ts'
+import { copierOf, failureOutcome, type LoadOutcome, outcomeForWaiter } from './load-end.ts'
 import { FailedLoad, isRefreshDue, type LoadSettings } from './load-options.ts'
 import { type LoadCall, type LoadRequest, LoadRun } from './load-run.ts'
 import { KeyMap, type LoadServices } from './load-services.ts'
@@ -48,7 +48,7 @@ const REFRESH_PAUSE_MS = 100
 
 /** A load of this process that others may wait for. */
 interface JoinableLoad {
-  readonly end: Promise<LoadEnd>
+  readonly end: Promise<LoadOutcome>
   /** The time after which other calls stop waiting for this load. */
   readonly untilMs: number
   /** When the load answered its own caller. It is `Infinity` until then. */
@@ -101,9 +101,9 @@ export class GetOrSet {
     if (near !== undefined && fresh !== true) {
       const cache = near.of(call.region)
       const value = this.#readNearCache(cache, call, hasRefreshOption)
-      if (value !== MISS) return this.#services.core.turns.answer(value, cache.hitMs)
+      if (value !== MISS) return this.#services.core.turns.answer(value, cache.lastHitMs)
     }
-    const pendingFetch = this.#fetch(call, modeOf(call), settings.cacheMs)
+    const pendingFetch = this.#fetch(call, modeOf(call), settings.cacheTimeoutMs)
     const firstRequestNumber = this.#requestCount
     const busy = this.#busyKeys.enter(call.key)
     return pendingFetch.then(
@@ -134,20 +134,26 @@ export class GetOrSet {
   async #runDuringBackoff(call: LoadCall, startMs: number): Promise<unknown> {
     const { region, key, settings } = call
     const { core } = this.#services
-    const pendingFetch = this.#fetchOrError(call, FetchMode.load, settings.cacheMs)
+    const pendingFetch = this.#fetchOrError(call, FetchMode.load, settings.cacheTimeoutMs)
     const miss = { call, startMs, firstRequestNumber: this.#requestCount, busy: this.#busyKeys.enter(key) }
     const answer = await pendingFetch
     if (answer instanceof CacheError || answer.kind !== 'granted' || answer.entry === undefined)
       return this.#finishMiss(miss, answer)
     this.#busyKeys.leave(miss.busy)
-    const release = new LeaseCall(region, key, answer.token, 'end', core.clock.nowMs() + settings.cacheMs)
+    const release = new LeaseCall(
+      region,
+      key,
+      answer.token,
+      'end',
+      core.clock.nowMs() + settings.cacheTimeoutMs,
+    )
     core.router.submit(release, 0)
     // If the release fails, the lease expires by itself.
     release.promise.catch(() => {})
     return this.#serveStale(call, answer.entry)
   }
 
-  async #finishMiss(miss: Miss, firstAnswer: Fetched | CacheError): Promise<unknown> {
+  async #finishMiss(miss: Miss, firstAnswer: FetchResult | CacheError): Promise<unknown> {
     const { call, busy } = miss
     const { processHold, core } = this.#services
     processHold.hold()
@@ -165,13 +171,13 @@ export class GetOrSet {
 
   async #fetchOrLoad(
     miss: Miss,
-    firstAnswer: Fetched | CacheError,
+    firstAnswer: FetchResult | CacheError,
     writeWatch: WriteWatch,
   ): Promise<unknown> {
     const { call, startMs } = miss
     const { key, settings } = call
     const { clock, scheduler, random } = this.#services
-    const callDeadlineMs = startMs + settings.timeoutMs + settings.hardMs
+    const callDeadlineMs = startMs + settings.timeoutMs + settings.hardTimeoutMs
     const waitDeadlineMs = startMs + settings.timeoutMs + settings.leaseMs
     let mode = modeOf(call)
     let answer = firstAnswer
@@ -215,8 +221,8 @@ export class GetOrSet {
         const end = await this.#joinLocalLoad(miss, waitDeadlineMs, callDeadlineMs)
         if (end !== undefined) return this.#resultForCaller(call, end, undefined)
         const nowMs = clock.monotonicMs()
-        // The node may hold the next request for half of `cacheMs`, which would exceed the call's limit.
-        if (waitDeadlineMs - nowMs < settings.cacheMs / 2)
+        // The node may hold the next request for half of `cacheTimeoutMs`, which would exceed the call's limit.
+        if (waitDeadlineMs - nowMs < settings.cacheTimeoutMs / 2)
           return this.#resultForCaller(call, timeoutOutcome(key), undefined)
         if (answer.hasWaited !== true && nowMs - sentMs < RETRY_PAUSE_MS && nowMs - startMs > RETRY_PAUSE_MS)
           await sleep(scheduler, RETRY_PAUSE_MS * (1 + uniform(random)))
@@ -227,7 +233,7 @@ export class GetOrSet {
       const pendingFetch = this.#fetchOrError(
         call,
         mode,
-        Math.min(settings.cacheMs, waitDeadlineMs - sentMs),
+        Math.min(settings.cacheTimeoutMs, waitDeadlineMs - sentMs),
         ticket,
       )
       request = this.#requestCount
@@ -243,16 +249,16 @@ export class GetOrSet {
     miss: Miss,
     waitDeadlineMs: number,
     callDeadlineMs: number,
-  ): Promise<LoadEnd | undefined> {
+  ): Promise<LoadOutcome | undefined> {
     const { call, startMs, firstRequestNumber } = miss
     const { region, key } = call
     for (let previousLoad: LeasedLoad | undefined; ; ) {
-      const load = this.#busyKeys.runsOf(key)?.get(region, key)
+      const load = this.#busyKeys.loadsOf(key)?.get(region, key)
       if (load === undefined || load === previousLoad || load.endMs < startMs) return undefined
       const end = await this.#awaitOutcome(load.end, Math.min(waitDeadlineMs, load.untilMs))
       if (end === undefined) return undefined
-      if (end.isShared) return forOther(end) ?? (await this.#loadUnshared(call, callDeadlineMs))
-      const own = load.request > firstRequestNumber ? forOther(end) : undefined
+      if (end.isShareable) return outcomeForWaiter(end) ?? (await this.#loadUnshared(call, callDeadlineMs))
+      const own = load.request > firstRequestNumber ? outcomeForWaiter(end) : undefined
       if (own !== undefined) return own
       previousLoad = load
     }
@@ -260,7 +266,7 @@ export class GetOrSet {
 
   /** @throws CacheError INVALID_ARGUMENT on a deadlock, in which the key's running loader itself waits for this call */
   #refuseDeadlock({ region, key }: LoadCall): void {
-    if (!this.#services.core.ownWaits.isOwn('load', region, key)) return
+    if (!this.#services.core.ownWaits.wouldDeadlock('load', region, key)) return
     throw new CacheError(
       'INVALID_ARGUMENT',
       `getOrSet of ${quoteKey(key)} would wait for itself: its loader asks for this key, directly or through other loaders. Give each layer keys of its own`,
@@ -269,12 +275,17 @@ export class GetOrSet {
   }
 
   /** Loads for this caller only, and stores nothing. */
-  async #loadUnshared(call: LoadCall, callDeadlineMs: number): Promise<LoadEnd> {
+  async #loadUnshared(call: LoadCall, callDeadlineMs: number): Promise<LoadOutcome> {
     const { end } = new LoadRun(this.#services, { ...call, previous: undefined, token: 0 })
     return (await this.#awaitOutcome(end, callDeadlineMs)) ?? timeoutOutcome(call.key)
   }
 
-  #fetchOrError(call: LoadCall, mode: number, timeoutMs: number, ticket = 0): Promise<Fetched | CacheError> {
+  #fetchOrError(
+    call: LoadCall,
+    mode: number,
+    timeoutMs: number,
+    ticket = 0,
+  ): Promise<FetchResult | CacheError> {
     return this.#fetch(call, mode, timeoutMs, ticket).catch(toCacheError)
   }
 
@@ -283,7 +294,7 @@ export class GetOrSet {
     mode: number,
     timeoutMs: number,
     ticket = 0,
-  ): Promise<Fetched> {
+  ): Promise<FetchResult> {
     const { core } = this.#services
     const { leaseMs, acceptsStale } = settings
     const request = {
@@ -300,7 +311,7 @@ export class GetOrSet {
     const fillsNearCache = core.near !== undefined && mode !== FetchMode.refresh
     const near = fillsNearCache ? new NearRead(core.near.of(region), region, key) : undefined
     const call = new FetchCall(core, region, request, near)
-    core.meter.sends(call)
+    core.meter.traceRequest(call)
     core.router.submit(call, 0)
     this.#requestCount++
     return call.promise
@@ -308,7 +319,7 @@ export class GetOrSet {
 
   async #loadWithLease(
     { call, busy }: Miss,
-    { token, entry }: Fetched,
+    { token, entry }: FetchResult,
     request: number,
     callDeadlineMs: number,
     isSuperseded: boolean,
@@ -321,17 +332,17 @@ export class GetOrSet {
         : undefined
     const run = this.#startLeasedLoad(call, request, {
       token,
-      hasOtherCallers: busy.users > 1,
+      hasOtherCallers: busy.referenceCount > 1,
       previous: entry,
       returnsEarly: settings.options.returnEarly === true,
       isSuperseded,
     })
-    const softMs = stale === undefined ? Number.POSITIVE_INFINITY : settings.softMs
+    const softMs = stale === undefined ? Number.POSITIVE_INFINITY : settings.softTimeoutMs
     const softDeadlineMs = this.#services.clock.monotonicMs() + softMs
     const end = await this.#awaitOutcome(run.answer, Math.min(callDeadlineMs, softDeadlineMs))
     if (end !== undefined) return this.#resultForCaller(call, end, stale)
     // The time is up, but the load goes on in the background. If only storing is left, the caller still gets the value.
-    const loaded = run.take()
+    const loaded = run.takeOutcome()
     if (loaded !== undefined) return loaded.value
     void run.end.then((lateOutcome) => this.#reportBackgroundFailure(call, lateOutcome))
     return stale === undefined
@@ -340,14 +351,14 @@ export class GetOrSet {
   }
 
   /** Resolves to the load's outcome, or to undefined if the deadline passes first. */
-  #awaitOutcome(end: Promise<LoadEnd>, callDeadlineMs: number): Promise<LoadEnd | undefined> {
+  #awaitOutcome(end: Promise<LoadOutcome>, callDeadlineMs: number): Promise<LoadOutcome | undefined> {
     if (callDeadlineMs === Number.POSITIVE_INFINITY) return end
     const { clock, scheduler } = this.#services
     return within(
       scheduler,
       Math.max(0, callDeadlineMs - clock.monotonicMs()),
       end,
-      (): LoadEnd | undefined => undefined,
+      (): LoadOutcome | undefined => undefined,
     )
   }
 
@@ -356,8 +367,8 @@ export class GetOrSet {
     const run = new LoadRun(this.#services, { ...call, ...lease })
     const load = { ...this.#toJoinableLoad(call, run), request }
     const busy = this.#busyKeys.enter(key)
-    busy.runs ??= new KeyMap()
-    busy.runs.set(region, key, load)
+    busy.loads ??= new KeyMap()
+    busy.loads.set(region, key, load)
     // A call that begins after the loader's caller has returned must not share the outcome. The entry may have changed
     // between the node's confirmation and the start of that call.
     void run.answer.then(() => {
@@ -369,7 +380,7 @@ export class GetOrSet {
 
   #toJoinableLoad({ settings }: LoadCall, { end }: LoadRun): JoinableLoad {
     // The margin gives a load that reaches its `hardTimeout` the time to release its lease.
-    const untilMs = this.#services.clock.monotonicMs() + settings.leaseMs + settings.cacheMs / 2
+    const untilMs = this.#services.clock.monotonicMs() + settings.leaseMs + settings.cacheTimeoutMs / 2
     return { end, untilMs, endMs: Number.POSITIVE_INFINITY }
   }
 
@@ -377,7 +388,11 @@ export class GetOrSet {
    * Returns the loaded value. After a failure, returns the stale value or the fallback, or else throws the loader's
    * error.
    */
-  #resultForCaller(call: LoadCall, end: LoadEnd, stale: { readonly value: unknown } | undefined): unknown {
+  #resultForCaller(
+    call: LoadCall,
+    end: LoadOutcome,
+    stale: { readonly value: unknown } | undefined,
+  ): unknown {
     if (!end.isFailed) return end.value
     const { fallback } = call.settings.options
     if (fallback === FailedLoad) return new FailedLoad(end.error)
@@ -396,11 +411,11 @@ export class GetOrSet {
   }
 
   /** If a load failed without its caller seeing the error, reports it and starts the backoff. */
-  #reportBackgroundFailure({ region, key, settings }: LoadCall, end: LoadEnd): void {
+  #reportBackgroundFailure({ region, key, settings }: LoadCall, end: LoadOutcome): void {
     if (!shouldReportFailure(end, settings)) return
-    const { clock, report } = this.#services
+    const { clock, reportLoaderError } = this.#services
     if (settings.acceptsStale) this.#backoffUntilMs.set(region, key, clock.monotonicMs() + settings.backoffMs)
-    report(key, end.error)
+    reportLoaderError(key, end.error)
   }
 
   /**
@@ -414,11 +429,11 @@ export class GetOrSet {
   ): Promise<unknown> {
     const { region, key, settings } = call
     const { clock } = this.#services
-    const softDeadlineMs = clock.monotonicMs() + settings.softMs
+    const softDeadlineMs = clock.monotonicMs() + settings.softTimeoutMs
     const stale = this.#staleFromNearCache(call)
     // In a write-behind region the call must not load: the database row may be older than a write in the cluster
     // (R135).
-    if (this.#isWriteBehind(call)) return this.#resultForCaller(call, failed(cause), stale)
+    if (this.#isWriteBehind(call)) return this.#resultForCaller(call, failureOutcome(cause), stale)
     if (stale !== undefined && (this.#backoffUntilMs.get(region, key) ?? 0) > clock.monotonicMs())
       return this.#serveStale(call, stale)
     for (;;) {
@@ -442,7 +457,7 @@ export class GetOrSet {
         outcome = undefined
       }
       if (isJoined && outcome !== undefined)
-        outcome = forOther(outcome) ?? (await this.#loadUnshared(call, callDeadlineMs))
+        outcome = outcomeForWaiter(outcome) ?? (await this.#loadUnshared(call, callDeadlineMs))
       return this.#resultForCaller(call, outcome ?? timeoutOutcome(key), this.#staleFromNearCache(call))
     }
   }
@@ -464,7 +479,7 @@ export class GetOrSet {
     void own.end.then(({ value }) => {
       this.#offlineLoads.delete(region, key, own)
       if (value !== undefined)
-        this.#services.notStored({ region: region.name, key, reason: 'unavailable', error })
+        this.#services.reportNotStored({ region: region.name, key, reason: 'unavailable', error })
     })
     return own
   }
@@ -472,23 +487,23 @@ export class GetOrSet {
   #staleFromNearCache({ region, key, settings }: LoadCall): { readonly value: unknown } | undefined {
     const { grace } = settings.options
     if (!settings.acceptsStale || grace === undefined) return undefined
-    return this.#services.core.near?.of(region).stale(region, key, parseGraceMs(grace))
+    return this.#services.core.near?.of(region).readStale(region, key, parseGraceMs(grace))
   }
 
   /** Reloads a fresh entry in the background, if `refreshAhead` or `earlyExpiration` says that it is due. */
   #refreshIfDue(call: LoadCall, entry: Entry<unknown>): void {
-    const { random, durations, report } = this.#services
+    const { random, durations, reportLoaderError } = this.#services
     const { region, key, settings } = call
     const { refreshAhead, earlyExpiration } = settings.options
     if (refreshAhead === undefined && earlyExpiration === undefined) return
     if (!isRefreshDue(entry, settings.options, durations.of(region, key), uniform(random))) return
     const nowMs = this.#services.clock.monotonicMs()
-    const running = this.#busyKeys.runsOf(key)?.get(region, key)
+    const running = this.#busyKeys.loadsOf(key)?.get(region, key)
     if (running?.endMs === Number.POSITIVE_INFINITY && nowMs < running.untilMs) return
     // Refresh requests are throttled, because otherwise every hit in the near cache would send one.
     if ((this.#nextRefreshMs.get(region, key) ?? 0) > nowMs) return
     this.#nextRefreshMs.set(region, key, nowMs + REFRESH_PAUSE_MS)
-    const pendingFetch = this.#fetch(call, FetchMode.refresh, settings.cacheMs)
+    const pendingFetch = this.#fetch(call, FetchMode.refresh, settings.cacheTimeoutMs)
     const request = this.#requestCount
     void pendingFetch
       .then(async ({ kind, token, entry: previous }) => {
@@ -496,7 +511,7 @@ export class GetOrSet {
         const end = await this.#startLeasedLoad(call, request, { token, previous, hasOtherCallers: true }).end
         if (!shouldReportFailure(end, settings)) return
         this.#nextRefreshMs.set(region, key, this.#services.clock.monotonicMs() + settings.backoffMs)
-        report(key, end.error)
+        reportLoaderError(key, end.error)
       })
       // A failure is harmless, because the entry is still fresh and a later call tries again.
       .catch(() => {})
@@ -515,12 +530,12 @@ function modeOf({ settings, missed }: LoadCall): number {
  * Whether a background load's failure is reported. An abort is exempt only if the caller's signal has fired, because an
  * `AbortError` may also come from the loader's own time limit.
  */
-function shouldReportFailure({ isFailed, isAborted }: LoadEnd, { options }: LoadSettings): boolean {
+function shouldReportFailure({ isFailed, isAborted }: LoadOutcome, { options }: LoadSettings): boolean {
   return isFailed && !(isAborted && options.signal?.aborted === true)
 }
 
 /** The outcome of a call that ran out of time because it waited for other loads. */
-function timeoutOutcome(key: string): LoadEnd {
+function timeoutOutcome(key: string): LoadOutcome {
   const text = `loading ${quoteKey(key)} takes longer than timeout and hardTimeout together, because other loads of it took long or failed`
-  return failed(new CacheError('TIMEOUT', text, { key }))
+  return failureOutcome(new CacheError('TIMEOUT', text, { key }))
 }

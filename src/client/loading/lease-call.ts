@@ -8,7 +8,7 @@ import { Flag, Opcode, RECORD_VERSION, writeOperationStart, writeTarget } from '
 import { Status } from '../../wire/results.ts'
 import { PrimaryCall } from '../calls/call.ts'
 import type { Call, Link } from '../calls/pending.ts'
-import { needOperation, REWRITE_VERSION } from '../calls/protocol-version.ts'
+import { REWRITE_VERSION, requireOpcodeSupport } from '../calls/protocol-version.ts'
 import { expectStatus } from '../calls/read-call.ts'
 import type { RegionHandle, Target } from '../calls/target.ts'
 
@@ -49,7 +49,7 @@ export class LeaseCall extends PrimaryCall<boolean> implements Call {
   }
 
   encode(_slot: number, w: ByteWriter, target: Target, link: Link): void {
-    needOperation(Opcode.lease, link)
+    requireOpcodeSupport(Opcode.lease, link)
     const tags = link.protocolVersion >= REWRITE_VERSION ? this.#tags : undefined
     const foundNothingFlag =
       this.#step === 'found-nothing' && link.streamVersion >= RECORD_VERSION ? Flag.foundNothing : 0

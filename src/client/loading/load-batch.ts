@@ -44,7 +44,7 @@ export class LoadBatch {
   }
 
   /** Records that the lookup of a key has ended, and runs the loader if it was the last one. */
-  settled(key: string): void {
+  onLookupEnd(key: string): void {
     this.#undecidedKeys.delete(key)
     if (this.#undecidedKeys.size === 0 && this.#waiting.length > 0) void this.#run()
   }
@@ -53,7 +53,7 @@ export class LoadBatch {
     new Promise((resolve, reject) => {
       this.#waiting.push({ context, resolve, reject })
       if (this.#waiting.length === 1) void this.#runLater()
-      this.settled(context.key)
+      this.onLookupEnd(context.key)
     })
 
   /** Runs the loader after BATCH_DELAY_MS. Awaiting the timer keeps the loader in its caller's async context. */
@@ -91,14 +91,14 @@ export class LoadBatch {
   async #callLoader(keys: readonly string[], signal: AbortSignal): Promise<unknown> {
     const breaker = this.#breaker
     breaker.admit()
-    const onTimeout = (): void => breaker.failed(signal.reason)
+    const onTimeout = (): void => breaker.recordFailure(signal.reason)
     signal.addEventListener('abort', onTimeout, { once: true })
     try {
       const loaderResult = await this.#calls.meter.load(keys, async () => this.#load(keys, { signal }))
-      if (!signal.aborted) breaker.succeeded()
+      if (!signal.aborted) breaker.recordSuccess()
       return loaderResult
     } catch (error) {
-      if (!signal.aborted && !isCallersAbort(error, this.#signal)) breaker.failed(error)
+      if (!signal.aborted && !isCallersAbort(error, this.#signal)) breaker.recordFailure(error)
       throw error
     } finally {
       signal.removeEventListener('abort', onTimeout)

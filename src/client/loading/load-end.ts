@@ -8,7 +8,7 @@ import type { ValueCodec } from '../codecs/value-codec.ts'
 import { isImmutable } from '../near/shared-values.ts'
 import type { SetMutation } from '../operations/set.ts'
 
-export interface LoadEnd {
+export interface LoadOutcome {
   readonly value: unknown
   readonly error: unknown
   readonly isFailed: boolean
@@ -17,23 +17,23 @@ export interface LoadEnd {
   /**
    * Whether every waiting call may use the outcome: nothing was stored, and the entry did not change during the load.
    */
-  readonly isShared: boolean
+  readonly isShareable: boolean
   /** Makes the value for another caller. Undefined if it can't be copied. */
   readonly copy: (() => unknown) | undefined
 }
 
-export function loaded(value: unknown): LoadEnd {
-  return { value, error: undefined, isFailed: false, isAborted: false, isShared: false, copy: undefined }
+export function successOutcome(value: unknown): LoadOutcome {
+  return { value, error: undefined, isFailed: false, isAborted: false, isShareable: false, copy: undefined }
 }
 
-export function failed(error: unknown): LoadEnd {
-  return { ...loaded(undefined), error, isFailed: true }
+export function failureOutcome(error: unknown): LoadOutcome {
+  return { ...successOutcome(undefined), error, isFailed: true }
 }
 
 /** Returns the outcome for another caller that waited, or undefined if that caller has to run its own load. */
-export function forOther(end: LoadEnd): LoadEnd | undefined {
+export function outcomeForWaiter(end: LoadOutcome): LoadOutcome | undefined {
   if (end.isFailed) return end.isAborted ? undefined : end
-  return end.copy && loaded(end.copy())
+  return end.copy && successOutcome(end.copy())
 }
 
 /**

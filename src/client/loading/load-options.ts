@@ -95,17 +95,17 @@ export interface AdjustedRead {
 /** How long one client may have the lease to load an entry, unless it has a `hardTimeout`. */
 const DEFAULT_LEASE_MS = 30_000
 /** The time to live of a loaded value if the call, the client and the region all leave it unset. */
-export const LOADED_TTL_MS = 30_000
+export const DEFAULT_LOAD_TTL_MS = 30_000
 
 export interface LoadSettings {
   readonly options: GetOrSetOptions
   readonly timeoutMs: number
-  readonly softMs: number
+  readonly softTimeoutMs: number
   /** The option `hardTimeout`, or `Infinity` if there is no limit. */
-  readonly hardMs: number
+  readonly hardTimeoutMs: number
   /** How long the lease to load lasts at most. */
   readonly leaseMs: number
-  readonly cacheMs: number
+  readonly cacheTimeoutMs: number
   readonly backoffMs: number
   /** Whether a stale entry may be returned. */
   readonly acceptsStale: boolean
@@ -131,14 +131,14 @@ function settingsOf(options: GetOrSetOptions, timeoutMs: number): LoadSettings {
   replicationOf(options)
   if (options.ttl !== undefined) parseTtlMs(options.ttl)
   if (options.negativeTtl !== undefined) parseTtlMs(options.negativeTtl)
-  const hardMs = positiveMs(options.hardTimeout, 'hardTimeout', Number.POSITIVE_INFINITY)
+  const hardTimeoutMs = positiveMs(options.hardTimeout, 'hardTimeout', Number.POSITIVE_INFINITY)
   return {
     options,
     timeoutMs,
-    softMs: positiveMs(options.softTimeout, 'softTimeout', 500),
-    hardMs,
-    leaseMs: Number.isFinite(hardMs) ? Math.ceil(hardMs) : DEFAULT_LEASE_MS,
-    cacheMs: Math.min(timeoutMs, positiveMs(options.cacheTimeout, 'cacheTimeout', 1000)),
+    softTimeoutMs: positiveMs(options.softTimeout, 'softTimeout', 500),
+    hardTimeoutMs,
+    leaseMs: Number.isFinite(hardTimeoutMs) ? Math.ceil(hardTimeoutMs) : DEFAULT_LEASE_MS,
+    cacheTimeoutMs: Math.min(timeoutMs, positiveMs(options.cacheTimeout, 'cacheTimeout', 1000)),
     backoffMs: positiveMs(options.graceBackoff, 'graceBackoff', 10_000),
     acceptsStale: options.fresh !== true && options.grace !== undefined && parseGraceMs(options.grace) > 0,
   }

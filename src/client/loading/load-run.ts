@@ -19,9 +19,16 @@ import { notFoundMutation, type SetMutation, setMutation } from '../operations/s
 import { parseTtlMs, type SetOptions } from '../options/client-options.ts'
 import type { Breaker } from './breaker.ts'
 import { LeaseCall, type LeaseStep } from './lease-call.ts'
-import { copierOf, copierOfStored, failed, isCallersAbort, type LoadEnd, loaded } from './load-end.ts'
 import {
-  LOADED_TTL_MS,
+  copierOf,
+  copierOfStored,
+  failureOutcome,
+  isCallersAbort,
+  type LoadOutcome,
+  successOutcome,
+} from './load-end.ts'
+import {
+  DEFAULT_LOAD_TTL_MS,
   type LoadedOptions,
   type Loader,
   type LoaderContext,
@@ -66,11 +73,11 @@ export interface LoadRequest extends LoadCall {
 
 export class LoadRun {
   /** Resolves to the outcome once the value is stored or the lease is released. It never rejects. */
-  readonly end: Promise<LoadEnd>
+  readonly end: Promise<LoadOutcome>
   /**
    * The promise that the caller awaits. With `returnEarly` it may resolve before `end`, and otherwise it equals `end`.
    */
-  readonly answer: Promise<LoadEnd>
+  readonly answer: Promise<LoadOutcome>
   readonly #services: LoadServices
   readonly #request: LoadRequest
   /** The cluster that granted the lease. A cluster that replaces it may use the same token for a different load. */
@@ -81,11 +88,11 @@ export class LoadRun {
   readonly #addedTags: string[] = []
   #isSkipped = false
   /** The outcome, while it is being stored. */
-  #outcome: LoadEnd | undefined
+  #outcome: LoadOutcome | undefined
   /** Whether the caller has the value already, and may have changed it. */
   #callerHasValue = false
   /** Resolves `answer` ahead of `end`. It is set while a caller with `returnEarly` waits. */
-  #returnEarly: ((end: LoadEnd) => void) | undefined
+  #returnEarly: ((end: LoadOutcome) => void) | undefined
   /** The write that continues after an early return. Its bytes are retained to make copies for other callers. */
   #backgroundWrite: SetMutation | undefined
   #hasLease: boolean
@@ -107,14 +114,14 @@ export class LoadRun {
   }
 
   /** Returns the outcome to a caller that cannot wait until it is stored, or undefined while the loader still runs. */
-  take(): LoadEnd | undefined {
+  takeOutcome(): LoadOutcome | undefined {
     this.#returnEarly = undefined
     this.#callerHasValue = this.#outcome !== undefined
     return this.#outcome
   }
 
-  async #run(): Promise<LoadEnd> {
-    const { clock, core, durations, notStored } = this.#services
+  async #run(): Promise<LoadOutcome> {
+    const { clock, core, durations, reportNotStored } = this.#services
     const { region, key, settings, breaker, previous, token, isSuperseded, hasOtherCallers } = this.#request
     if (this.#hasLease) this.#renewLater()
     const startMs = clock.monotonicMs()
@@ -126,7 +133,7 @@ export class LoadRun {
         // Batch and store loaders come without a breaker. They record their own metrics, once per query.
         breaker === undefined ? this.#load() : core.meter.of(region.name).load([key], () => this.#load()),
       )
-      breaker?.succeeded()
+      breaker?.recordSuccess()
       const loadMs = clock.monotonicMs() - startMs
       durations.add(region, key, loadMs)
       const loadedValue = value === SKIPPED ? undefined : value
@@ -136,7 +143,7 @@ export class LoadRun {
           ? loadedValue
           : region.format.check(loadedValue)
       const end = {
-        ...loaded(validated),
+        ...successOutcome(validated),
         copy: hasOtherCallers === true ? copierOf(core.values, region, validated) : undefined,
       }
       this.#outcome = end
@@ -147,11 +154,11 @@ export class LoadRun {
       } else if (isStorable && token > 0) {
         const reason = await this.#store(value, loadMs)
         if (reason === undefined) return end
-        notStored({ region: region.name, key, ...reason })
+        reportNotStored({ region: region.name, key, ...reason })
       } else if (value === undefined && !this.#isSkipped) {
         core.near?.of(region).forget(key)
         if (previous !== undefined && token > 0 && (await this.#remove()))
-          return { ...end, copy: () => undefined, isShared: true }
+          return { ...end, copy: () => undefined, isShareable: true }
       }
       const copy = end.copy ?? this.#makeCopier(end.value)
       // With `accessControl`, an empty result is not passed to other processes, because their roles may see a value.
@@ -159,11 +166,11 @@ export class LoadRun {
       const released = this.#release(this.#encodedTags(), isAbsent ? 'found-nothing' : 'end')
       this.#tryReturnEarly(released, 0)
       // Waiting callers get this outcome too. Otherwise each would run the loader again, since nothing was stored.
-      return { ...end, copy, isShared: await released }
+      return { ...end, copy, isShareable: await released }
     } catch (error) {
       const isAborted = !this.#abort.signal.aborted && isCallersAbort(error, settings.options.signal)
-      if (isAdmitted && !isAborted) breaker?.failed(error)
-      return { ...failed(error), isAborted, isShared: (await this.#release()) && !isAborted }
+      if (isAdmitted && !isAborted) breaker?.recordFailure(error)
+      return { ...failureOutcome(error), isAborted, isShareable: (await this.#release()) && !isAborted }
     } finally {
       this.#hasLease = false
       this.#renewalTimer?.cancel()
@@ -176,14 +183,15 @@ export class LoadRun {
     const { region, key } = this.#request
     const returnEarly = this.#returnEarly
     this.#returnEarly = undefined
-    if (returnEarly === undefined || !this.#services.leave(region, key, request, bytes)) return false
+    if (returnEarly === undefined || !this.#services.finishInBackground(region, key, request, bytes))
+      return false
     this.#callerHasValue = true
-    returnEarly(this.#outcome as LoadEnd)
+    returnEarly(this.#outcome as LoadOutcome)
     return true
   }
 
   /** Makes copies of a value that was not stored, for the callers that wait. */
-  #makeCopier(value: unknown): LoadEnd['copy'] {
+  #makeCopier(value: unknown): LoadOutcome['copy'] {
     const { values } = this.#services.core
     const { region, key } = this.#request
     if (!this.#callerHasValue || value === undefined) return copierOf(values, region, value)
@@ -213,9 +221,9 @@ export class LoadRun {
     return new Promise((resolve, reject) => {
       const onAbort = (): void => reject(signal.reason)
       signal.addEventListener('abort', onAbort, { once: true })
-      const timeoutTimer = Number.isFinite(settings.hardMs)
-        ? scheduler.after(settings.hardMs, () => {
-            const text = `the loader of ${quoteKey(key)} took longer than ${settings.hardMs} ms (hardTimeout)`
+      const timeoutTimer = Number.isFinite(settings.hardTimeoutMs)
+        ? scheduler.after(settings.hardTimeoutMs, () => {
+            const text = `the loader of ${quoteKey(key)} took longer than ${settings.hardTimeoutMs} ms (hardTimeout)`
             this.#abort.abort(new CacheError('TIMEOUT', text, { key }))
           })
         : undefined
@@ -233,7 +241,7 @@ export class LoadRun {
 
   /** Stores the value, and returns the reason if that fails. The caller of `getOrSet` gets the value in any case. */
   async #store(value: unknown, loadMs: number): Promise<Omit<NotStored, 'region' | 'key'> | undefined> {
-    const { report } = this.#services
+    const { reportLoaderError } = this.#services
     const { key, settings } = this.#request
     try {
       if (await this.#write(this.#buildWrite(value))) return undefined
@@ -241,7 +249,7 @@ export class LoadRun {
     } catch (error) {
       // An outage is not reported as a `loaderError`, because nothing is wrong with the value.
       if (isOutage(toCacheError(error))) return { reason: 'unavailable', error }
-      report(key, error)
+      reportLoaderError(key, error)
       return { reason: 'refused', error }
     }
   }
@@ -322,9 +330,12 @@ export class LoadRun {
       mutation.copy?.release()
       return undefined
     }
-    const deadline = { deadlineMs: clock.monotonicMs() + settings.cacheMs, timeoutMs: settings.cacheMs }
+    const deadline = {
+      deadlineMs: clock.monotonicMs() + settings.cacheTimeoutMs,
+      timeoutMs: settings.cacheTimeoutMs,
+    }
     const call = new WriteCall(core, region, key, mutation, deadline, 'getOrSet', false)
-    core.meter.sends(call)
+    core.meter.traceRequest(call)
     core.router.submit(call, 0)
     return call
   }
@@ -351,7 +362,7 @@ export class LoadRun {
   #defaultTtlMs(): number {
     const { core, defaults } = this.#services
     if (defaults.ttlMs >= 0) return defaults.ttlMs
-    return this.#request.region.record(core.router.topology).ttlMs || LOADED_TTL_MS
+    return this.#request.region.record(core.router.topology).ttlMs || DEFAULT_LOAD_TTL_MS
   }
 
   #renewLater(): void {
@@ -381,7 +392,7 @@ export class LoadRun {
     const { core, clock } = this.#services
     const { region, key, token, settings } = this.#request
     if (core.router.topology.clusterId !== this.#clusterId) return Promise.resolve(false)
-    const call = new LeaseCall(region, key, token, step, clock.monotonicMs() + settings.cacheMs, tags)
+    const call = new LeaseCall(region, key, token, step, clock.monotonicMs() + settings.cacheTimeoutMs, tags)
     core.router.submit(call, 0)
     return call.promise
   }

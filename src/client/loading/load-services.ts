@@ -40,10 +40,15 @@ export interface LoadServices {
   readonly defaults: WriteDefaults
   readonly durations: LoadDurations
   /** Reports an error that no caller receives, as a `loaderError` event. */
-  readonly report: (key: string, error: unknown) => void
-  readonly notStored: (what: NotStored) => void
+  readonly reportLoaderError: (key: string, error: unknown) => void
+  readonly reportNotStored: (what: NotStored) => void
   /** Lets a request finish in the background (background-stores.ts). Returns false if the caller has to wait for it. */
-  readonly leave: (region: RegionHandle, key: string, request: Promise<unknown>, bytes: number) => boolean
+  readonly finishInBackground: (
+    region: RegionHandle,
+    key: string,
+    request: Promise<unknown>,
+    bytes: number,
+  ) => boolean
 }
 
 /** The most entries in a KeyMap. */

@@ -5,7 +5,7 @@ import { errorOfCall, rejectWithCallers } from '../calls/call-error.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
 import { untilAborted } from '../calls/signals.ts'
 import type { ClientCore } from '../client-core.ts'
-import { listOf } from '../operations/many-keys.ts'
+import { checkKeyList } from '../operations/many-keys.ts'
 import { backgroundStores } from './background-stores.ts'
 import { Breaker } from './breaker.ts'
 import { GetOrSet } from './get-or-set.ts'
@@ -38,9 +38,9 @@ function loadingFeature(core: ClientCore): { loads: GetOrSet; breaker: Breaker; 
     random,
     defaults: { ttlMs, durability },
     durations: new LoadDurations(),
-    report: (key, error) => core.status.loaderFailed({ key, error }),
-    notStored: (what) => core.status.notStored(what),
-    leave: (...request) => core.features.get(backgroundStores).admit(...request),
+    reportLoaderError: (key, error) => core.status.reportLoaderError({ key, error }),
+    reportNotStored: (what) => core.status.notStored(what),
+    finishInBackground: (...request) => core.features.get(backgroundStores).admit(...request),
   })
   return {
     loads,
@@ -73,13 +73,13 @@ export function getOrSetMany(
     try {
       if (typeof load !== 'function')
         throw invalidArgument('getOrSetMany needs a function that loads values: (keys) => values')
-      const allKeys = [...listOf(keys, 'getOrSetMany')]
+      const allKeys = [...checkKeyList(keys, 'getOrSetMany')]
       const { breaker } = calls.core.features.get(loadingFeature)
       for (let from = 0; from < allKeys.length; from += BATCH_KEYS_MAX) {
         const batchKeys = allKeys.slice(from, from + BATCH_KEYS_MAX)
         const batch = new LoadBatch(load, batchKeys, calls, breaker, options?.signal)
         const loadKey = (key: string): Promise<unknown> =>
-          getOrLoad(calls, key, batch.load, options, true).finally(() => batch.settled(key))
+          getOrLoad(calls, key, batch.load, options, true).finally(() => batch.onLookupEnd(key))
         values.push(...(await Promise.all(batchKeys.map(loadKey))))
       }
       return values

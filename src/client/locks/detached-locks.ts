@@ -9,7 +9,7 @@ import { checkKey, type RegionHandle } from '../calls/target.ts'
 import type { ClientCore } from '../client-core.ts'
 import type { CallOptions } from '../options/client-options.ts'
 import type { LockOptions } from '../options/methods.ts'
-import { HELD_SHARE } from './lock.ts'
+import { SAFE_TTL_FRACTION } from './lock.ts'
 import { ExtendCall, UnlockCall } from './lock-calls.ts'
 import { locking, settingsOf } from './locking-calls.ts'
 
@@ -51,8 +51,8 @@ export class DetachedLocks {
     const startMs = clock.monotonicMs()
     const call = new ExtendCall('extend', { region, key }, clock, startMs + core.timeoutMs(options), token)
     if (!(await this.#calls.send(call, options))) return undefined
-    const sentMs = call.sent?.ms ?? startMs
-    return Math.max(0, Math.floor(sentMs + ttlMs * HELD_SHARE - clock.monotonicMs()))
+    const sentMs = call.sentAt?.ms ?? startMs
+    return Math.max(0, Math.floor(sentMs + ttlMs * SAFE_TTL_FRACTION - clock.monotonicMs()))
   }
 
   /** Resolves to whether the cluster still had this grant. */

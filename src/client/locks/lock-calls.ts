@@ -21,12 +21,12 @@ import { Opcode, writeOperationStart, writeTarget } from '../../wire/operations.
 import { Status } from '../../wire/results.ts'
 import { PrimaryCall } from '../calls/call.ts'
 import type { Call, Link } from '../calls/pending.ts'
-import { needOperation } from '../calls/protocol-version.ts'
+import { requireOpcodeSupport } from '../calls/protocol-version.ts'
 import { expectStatus } from '../calls/read-call.ts'
 import type { RegionHandle, Target } from '../calls/target.ts'
 
 /** Identifies a lock by its region and key. */
-export interface LockPlace {
+export interface LockAddress {
   readonly region: RegionHandle
   readonly key: string
 }
@@ -34,12 +34,12 @@ export interface LockPlace {
 abstract class LockOperation<T> extends PrimaryCall<T> implements Call {
   readonly isWrite = false
   readonly operation: string
-  protected readonly place: LockPlace
+  protected readonly place: LockAddress
   protected readonly clock: Clock
   /** When the request was last sent, by the monotonic clock and the wall clock. Undefined if it was never sent. */
-  sent: { readonly ms: number; readonly wallMs: number } | undefined
+  sentAt: { readonly ms: number; readonly wallMs: number } | undefined
 
-  constructor(operation: string, place: LockPlace, clock: Clock, deadlineMs: number) {
+  constructor(operation: string, place: LockAddress, clock: Clock, deadlineMs: number) {
     super(deadlineMs, undefined)
     this.operation = operation
     this.place = place
@@ -55,10 +55,10 @@ abstract class LockOperation<T> extends PrimaryCall<T> implements Call {
   }
 
   /** Writes the fields with which every lock operation begins, and records the send time. */
-  protected begin(w: ByteWriter, opcode: Opcode, target: Target, link: Link): void {
-    needOperation(opcode, link)
+  protected writeHeader(w: ByteWriter, opcode: Opcode, target: Target, link: Link): void {
+    requireOpcodeSupport(opcode, link)
     const ms = this.clock.monotonicMs()
-    this.sent = { ms, wallMs: this.clock.wallMs() }
+    this.sentAt = { ms, wallMs: this.clock.wallMs() }
     writeOperationStart(w, opcode, 0, Math.max(1, this.deadlineMs - ms))
     writeTarget(w, target.regionId, target.partitionEpoch, target.key, 0, target.keyEnd)
   }
@@ -66,7 +66,7 @@ abstract class LockOperation<T> extends PrimaryCall<T> implements Call {
   abstract encode(slot: number, w: ByteWriter, target: Target, link: Link): void
 
   /** Builds the error for a request that may have taken effect. @param consequence what that means for the lock */
-  protected unconfirmed(cause: CacheError, consequence: string): CacheError {
+  protected outcomeUnknownError(cause: CacheError, consequence: string): CacheError {
     const { node } = cause
     return new CacheError(
       'OUTCOME_UNKNOWN',
@@ -89,7 +89,7 @@ export interface LockRequest {
   /** The monotonic time until which the request waits for the lock. */
   readonly untilMs: number
   /** Called with a grant that nobody waits for any more. */
-  readonly unwanted: (token: LockToken) => void
+  readonly onUnwantedGrant: (token: LockToken) => void
 }
 
 /**
@@ -100,14 +100,14 @@ export class LockCall extends LockOperation<Grant | undefined> {
   readonly #request: LockRequest
   #isGranted = false
 
-  constructor(operation: string, place: LockPlace, clock: Clock, deadlineMs: number, request: LockRequest) {
+  constructor(operation: string, place: LockAddress, clock: Clock, deadlineMs: number, request: LockRequest) {
     super(operation, place, clock, deadlineMs)
     this.#request = request
   }
 
   encode(_slot: number, w: ByteWriter, target: Target, link: Link): void {
     const { attempt, ttlMs, untilMs } = this.#request
-    this.begin(w, Opcode.lock, target, link)
+    this.writeHeader(w, Opcode.lock, target, link)
     writeAttempt(w, attempt)
     w.varint(ttlMs)
     w.varint(Math.max(0, Math.ceil(untilMs - this.clock.monotonicMs())))
@@ -123,8 +123,8 @@ export class LockCall extends LockOperation<Grant | undefined> {
     if (!this.settled) {
       this.#isGranted = true
       this.resolve(grant)
-    } else if (!this.isLate && !this.#isGranted) {
-      this.#request.unwanted(grant.token)
+    } else if (!this.isReadingLateResult && !this.#isGranted) {
+      this.#request.onUnwantedGrant(grant.token)
     }
   }
 
@@ -144,7 +144,7 @@ export class UnlockCall extends LockOperation<boolean> {
 
   constructor(
     operation: string,
-    place: LockPlace,
+    place: LockAddress,
     clock: Clock,
     deadlineMs: number,
     attempt: Attempt,
@@ -156,7 +156,7 @@ export class UnlockCall extends LockOperation<boolean> {
   }
 
   encode(_slot: number, w: ByteWriter, target: Target, link: Link): void {
-    this.begin(w, Opcode.unlock, target, link)
+    this.writeHeader(w, Opcode.unlock, target, link)
     writeAttempt(w, this.#attempt)
     writeToken(w, this.#token)
   }
@@ -169,7 +169,7 @@ export class UnlockCall extends LockOperation<boolean> {
 
   override reject(slot: number, error: CacheError): void {
     const consequence = 'may be free, or last until its ttl has passed'
-    super.reject(slot, this.wasLost(slot) ? this.unconfirmed(error, consequence) : error)
+    super.reject(slot, this.wasLost(slot) ? this.outcomeUnknownError(error, consequence) : error)
   }
 }
 
@@ -177,13 +177,13 @@ export class UnlockCall extends LockOperation<boolean> {
 export class ExtendCall extends LockOperation<boolean> {
   readonly #token: LockToken
 
-  constructor(operation: string, place: LockPlace, clock: Clock, deadlineMs: number, token: LockToken) {
+  constructor(operation: string, place: LockAddress, clock: Clock, deadlineMs: number, token: LockToken) {
     super(operation, place, clock, deadlineMs)
     this.#token = token
   }
 
   encode(_slot: number, w: ByteWriter, target: Target, link: Link): void {
-    this.begin(w, Opcode.extendLock, target, link)
+    this.writeHeader(w, Opcode.extendLock, target, link)
     writeToken(w, this.#token)
   }
 
@@ -194,7 +194,7 @@ export class ExtendCall extends LockOperation<boolean> {
 
   override reject(slot: number, error: CacheError): void {
     const consequence = 'may not have been extended: try again while its signal is not aborted'
-    super.reject(slot, this.wasLost(slot) ? this.unconfirmed(error, consequence) : error)
+    super.reject(slot, this.wasLost(slot) ? this.outcomeUnknownError(error, consequence) : error)
   }
 }
 
@@ -224,7 +224,7 @@ export class ListLocksCall extends PrimaryCall<LockPage> implements Call {
   }
 
   encode(_slot: number, w: ByteWriter, target: Target, link: Link): void {
-    needOperation(Opcode.locks, link)
+    requireOpcodeSupport(Opcode.locks, link)
     writeOperationStart(w, Opcode.locks, 0, 0)
     w.varint(target.regionId)
     w.varint(target.partitionEpoch)

@@ -34,7 +34,7 @@ export interface Lock extends AsyncDisposable {
 }
 
 /** The client relies on only this fraction of the ttl, because its clock and the node's may each be off by 5 %. */
-export const HELD_SHARE: number = 0.9
+export const SAFE_TTL_FRACTION: number = 0.9
 /**
  * The monotonic clock stops while a machine is suspended, so elapsed time is also measured by the wall clock. This
  * tolerance is subtracted from that measurement, because the wall clock may be adjusted.
@@ -120,7 +120,7 @@ export class HeldLock implements Lock {
     const { clock } = this.#services
     const spentMs = clock.monotonicMs() - this.#ttlStart.ms
     const wallMs = clock.wallMs() - this.#ttlStart.wallMs
-    return this.ttlMs * HELD_SHARE - Math.max(spentMs, wallMs - WALL_CLOCK_TOLERANCE_MS)
+    return this.ttlMs * SAFE_TTL_FRACTION - Math.max(spentMs, wallMs - WALL_CLOCK_TOLERANCE_MS)
   }
 
   async extend(options?: CallOptions): Promise<void> {

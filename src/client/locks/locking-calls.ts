@@ -64,7 +64,11 @@ export function withLock<T>(
 }
 
 /** Takes a lock for internal use, which expires instead of being released. Returns false if the lock is taken. */
-export async function takeLock({ core, region }: RegionCalls, key: string, ttl: number): Promise<boolean> {
+export async function tryLockUntilExpiry(
+  { core, region }: RegionCalls,
+  key: string,
+  ttl: number,
+): Promise<boolean> {
   const settings = settingsOf(core, { ttl, waitTimeout: 0 })
   return (await core.features.get(locking).acquire('tryLock', { region, key }, settings)) !== undefined
 }
@@ -123,7 +127,7 @@ async function acquire(
     if (options?.maxHold !== undefined) parseDurationMs(options.maxHold, 'maxHold')
     const settings = settingsOf(core, options)
     const address = { region, key }
-    const wouldDeadlock = (): boolean => ownWaits.isOwn('lock', region, key)
+    const wouldDeadlock = (): boolean => ownWaits.wouldDeadlock('lock', region, key)
     endWait = ownWaits.wait('lock', region, key)
     const firstWaitMs = wouldDeadlock() ? Math.min(DEADLOCK_WAIT_MS, settings.waitMs) : settings.waitMs
     let heldLock = await locks.acquire(method, address, { ...settings, waitMs: firstWaitMs })

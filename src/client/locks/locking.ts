@@ -10,7 +10,7 @@ import { type CallServices, watchSignal } from '../calls/call.ts'
 import type { ClientMeter } from '../observing/client-meter.ts'
 import { type CallOptions, parseTimeoutMs } from '../options/client-options.ts'
 import { HeldLock, type HeldLockServices, type Moment } from './lock.ts'
-import { ExtendCall, type Grant, LockCall, type LockPlace, UnlockCall } from './lock-calls.ts'
+import { ExtendCall, type Grant, type LockAddress, LockCall, UnlockCall } from './lock-calls.ts'
 
 export interface LockingPorts {
   readonly core: CallServices & { readonly meter: ClientMeter }
@@ -38,7 +38,7 @@ export class Locking {
   readonly #clientId: string
   #attemptCount = 0
   #isClosed = false
-  readonly #heldLocks = new Map<HeldLock, LockPlace>()
+  readonly #heldLocks = new Map<HeldLock, LockAddress>()
   /** These three flags are false only in tests that break their rules. */
   readonly #readsClock: boolean
   readonly #countsFromSend: boolean
@@ -55,7 +55,7 @@ export class Locking {
   /** Acquires a lock. Resolves to undefined if other clients hold it for all of `waitMs`. */
   async acquire(
     operation: string,
-    address: LockPlace,
+    address: LockAddress,
     settings: LockSettings,
   ): Promise<HeldLock | undefined> {
     const { clock } = this.#ports
@@ -77,7 +77,7 @@ export class Locking {
   }
 
   /** Whether this client has the lock. */
-  holds({ region, key }: LockPlace): boolean {
+  holds({ region, key }: LockAddress): boolean {
     return [...this.#heldLocks.values()].some((held) => held.key === key && held.region.name === region.name)
   }
 
@@ -97,7 +97,7 @@ export class Locking {
 
   #createLockCall(
     operation: string,
-    address: LockPlace,
+    address: LockAddress,
     { ttlMs, timeoutMs }: LockSettings,
     attempt: Attempt,
     untilMs: number,
@@ -108,31 +108,31 @@ export class Locking {
       attempt,
       ttlMs,
       untilMs: endMs,
-      unwanted: (token) => this.#cancelAttempt(address, attempt, token),
+      onUnwantedGrant: (token) => this.#cancelAttempt(address, attempt, token),
     })
   }
 
   async #requestGrant(
     call: LockCall,
-    address: LockPlace,
+    address: LockAddress,
     attempt: Attempt,
     signal: AbortSignal | undefined,
   ): Promise<Grant | undefined> {
     const { core } = this.#ports
     if (signal !== undefined) watchSignal(call, signal, core)
-    core.meter.sends(call)
+    core.meter.traceRequest(call)
     if (!call.isSettled(0)) core.router.submit(call, 0)
     try {
       return await call.promise
     } catch (error) {
       // The node may have queued or granted the request, so cancel the attempt.
-      if (call.sent !== undefined) this.#cancelAttempt(address, attempt, NO_TOKEN)
+      if (call.sentAt !== undefined) this.#cancelAttempt(address, attempt, NO_TOKEN)
       throw error
     }
   }
 
   /** Cancels an unwanted attempt or grant, so that other clients need not wait for it to expire (R95). */
-  #cancelAttempt(address: LockPlace, attempt: Attempt, token: LockToken): void {
+  #cancelAttempt(address: LockAddress, attempt: Attempt, token: LockToken): void {
     if (!this.#releasesUnwantedGrants) return
     void this.#unlock('lock', address, attempt, token, this.#ports.timeoutMs, undefined).catch(() => {})
   }
@@ -146,7 +146,7 @@ export class Locking {
   async #establishTtlStart(
     call: LockCall,
     { token, waitedMs }: Grant,
-    address: LockPlace,
+    address: LockAddress,
     attempt: Attempt,
     { ttlMs, timeoutMs, signal }: LockSettings,
   ): Promise<Moment | undefined> {
@@ -169,15 +169,15 @@ export class Locking {
   /** Returns the earliest moment at which the node can have granted the lock. */
   #earliestGrantTime(call: LockCall, waitedMs: number): Moment {
     const { clock } = this.#ports
-    const { sent } = call
-    if (sent === undefined || !this.#countsFromSend)
+    const { sentAt } = call
+    if (sentAt === undefined || !this.#countsFromSend)
       return { ms: clock.monotonicMs(), wallMs: clock.wallMs() }
     const safeWaitMs = waitedMs * SAFE_WAIT_FRACTION
-    return { ms: sent.ms + safeWaitMs, wallMs: sent.wallMs + safeWaitMs }
+    return { ms: sentAt.ms + safeWaitMs, wallMs: sentAt.wallMs + safeWaitMs }
   }
 
   #createHeldLock(
-    address: LockPlace,
+    address: LockAddress,
     attempt: Attempt,
     token: LockToken,
     ttlMs: number,
@@ -208,7 +208,7 @@ export class Locking {
 
   /** Resolves to when the extension began, or to undefined if the lock is lost. */
   async #extend(
-    address: LockPlace,
+    address: LockAddress,
     token: LockToken,
     timeoutMs: number,
     signal: AbortSignal | undefined,
@@ -217,12 +217,12 @@ export class Locking {
     const call = new ExtendCall('extend', address, clock, clock.monotonicMs() + timeoutMs, token)
     if (signal !== undefined) watchSignal(call, signal, core)
     if (!call.isSettled(0)) core.router.submit(call, 0)
-    return (await call.promise) ? call.sent : undefined
+    return (await call.promise) ? call.sentAt : undefined
   }
 
   async #unlock(
     operation: string,
-    address: LockPlace,
+    address: LockAddress,
     attempt: Attempt,
     token: LockToken,
     timeoutMs: number,

@@ -5,7 +5,7 @@
 
 import { BUFFERED_BYTES_MAX, BUFFERED_MAX, type Inbox } from './subscription.ts'
 
-export class LateMessages {
+export class DelayedMessageQueue {
   readonly #inbox: Inbox<unknown>
   /** The tail of the queue, which settles when all queued tasks have run. Undefined while the queue is empty. */
   #tail: Promise<void> | undefined
@@ -50,9 +50,9 @@ export class LateMessages {
     }
   }
 
-  gap(): void {
-    if (this.isEmpty) this.#inbox.gap()
-    else this.#append(() => this.#inbox.gap())
+  recordGap(): void {
+    if (this.isEmpty) this.#inbox.recordGap()
+    else this.#append(() => this.#inbox.recordGap())
   }
 
   #append(task: () => void | Promise<void>): void {

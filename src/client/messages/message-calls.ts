@@ -8,7 +8,7 @@ import { Flag, NameKind, Opcode, writeOperationStart, writeTarget } from '../../
 import { Status } from '../../wire/results.ts'
 import { type Deadline, PrimaryCall } from '../calls/call.ts'
 import type { Call, Link } from '../calls/pending.ts'
-import { needOperation, needVersion } from '../calls/protocol-version.ts'
+import { requireOpcodeSupport, requireProtocolVersion } from '../calls/protocol-version.ts'
 import { expectStatus } from '../calls/read-call.ts'
 import type { RegionHandle, Target } from '../calls/target.ts'
 
@@ -49,7 +49,7 @@ export class PublishCall extends MessageCall<number> implements Call {
   }
 
   /** Whether a node may have published the messages, or may still do so. */
-  get isUnderWay(): boolean {
+  get mayBePublished(): boolean {
     return this.#isUnderWay
   }
 
@@ -63,7 +63,7 @@ export class PublishCall extends MessageCall<number> implements Call {
   }
 
   encode(_slot: number, w: ByteWriter, target: Target, link: Link): void {
-    needOperation(Opcode.publish, link)
+    requireOpcodeSupport(Opcode.publish, link)
     const messages = this.#messages.filter((message) => !message.settled)
     writeOperationStart(w, Opcode.publish, 0, 0)
     writeTarget(w, target.regionId, target.partitionEpoch, target.key, 0, target.keyEnd)
@@ -87,7 +87,7 @@ export class PublishCall extends MessageCall<number> implements Call {
   }
 
   override reject(slot: number, error: CacheError): void {
-    super.reject(slot, this.wasLost(slot) ? unconfirmed(error) : error)
+    super.reject(slot, this.wasLost(slot) ? outcomeUnknownError(error) : error)
   }
 }
 
@@ -108,7 +108,7 @@ export class CountSubscribersCall extends MessageCall<number> implements Call {
   }
 
   encode(_slot: number, w: ByteWriter, target: Target, link: Link): void {
-    needVersion(WEIGHTS_VERSION, link)
+    requireProtocolVersion(WEIGHTS_VERSION, link)
     writeOperationStart(w, Opcode.publish, Flag.withoutPatterns, 0)
     writeTarget(w, target.regionId, target.partitionEpoch, target.key, 0, target.keyEnd)
     w.varint(0)
@@ -121,7 +121,7 @@ export class CountSubscribersCall extends MessageCall<number> implements Call {
 }
 
 /** The error of a message that some subscribers may have received. */
-export function unconfirmed(cause: CacheError): CacheError {
+export function outcomeUnknownError(cause: CacheError): CacheError {
   const { node } = cause
   return new CacheError(
     'OUTCOME_UNKNOWN',
@@ -131,7 +131,7 @@ export function unconfirmed(cause: CacheError): CacheError {
 }
 
 /** What a SubscribeCall needs of the subscription that it registers. */
-export interface Subscribing {
+export interface SubscriptionState {
   /** The subscription's number on every stream of this client. */
   readonly id: number
   readonly region: RegionHandle
@@ -145,26 +145,31 @@ export interface Subscribing {
   /** Rises whenever the weight is set. */
   readonly revision: number
   /** Called just before the request is sent to this node. */
-  asking(link: Link): void
+  onSubscribeSend(link: Link): void
   /**
    * Called when the node confirms that it forwards the messages of the partitions in `terms`. A term identifies an
    * uninterrupted period in which the node is a partition's primary.
    * @param topologyAtSend the topology when the node was asked
    * @param revision the revision of the weight that was sent to the node
    */
-  covered(link: Link, terms: ReadonlyMap<number, number>, topologyAtSend: Topology, revision: number): void
+  onSubscribeConfirmed(
+    link: Link,
+    terms: ReadonlyMap<number, number>,
+    topologyAtSend: Topology,
+    revision: number,
+  ): void
 }
 
 /** Subscribes at the primary of one partition, which answers for all partitions that it serves. */
 export class SubscribeCall extends MessageCall<void> implements Call {
   readonly operation = 'subscribe'
-  readonly #subscription: Subscribing
+  readonly #subscription: SubscriptionState
   readonly #partition: number
   readonly #timeoutMs: number
   #topologyAtSend: Topology | undefined
   #revision = 0
 
-  constructor(subscription: Subscribing, partition: number, deadline: Deadline) {
+  constructor(subscription: SubscriptionState, partition: number, deadline: Deadline) {
     super(deadline.deadlineMs, undefined)
     this.#subscription = subscription
     this.#partition = partition
@@ -179,11 +184,11 @@ export class SubscribeCall extends MessageCall<void> implements Call {
   }
 
   encode(_slot: number, w: ByteWriter, target: Target, link: Link): void {
-    needOperation(Opcode.subscribe, link)
+    requireOpcodeSupport(Opcode.subscribe, link)
     const { id, channel, pattern, weight, revision } = this.#subscription
     const hasWeight = weight !== 1 && link.protocolVersion >= WEIGHTS_VERSION
     this.#revision = revision
-    this.#subscription.asking(link)
+    this.#subscription.onSubscribeSend(link)
     this.#topologyAtSend = target.topology
     writeOperationStart(w, Opcode.subscribe, hasWeight ? Flag.weight : 0, this.#timeoutMs)
     w.varint(target.regionId)
@@ -207,7 +212,7 @@ export class SubscribeCall extends MessageCall<void> implements Call {
     for (let left = r.varint(); left > 0; left--) terms.set(r.varint(), r.varint())
     // Record this synchronously, because the stream may end before the promise's callbacks run.
     if (!this.settled && this.#topologyAtSend !== undefined)
-      this.#subscription.covered(link, terms, this.#topologyAtSend, this.#revision)
+      this.#subscription.onSubscribeConfirmed(link, terms, this.#topologyAtSend, this.#revision)
     this.resolve()
   }
 }
@@ -229,7 +234,7 @@ export class UnsubscribeCall extends MessageCall<void> implements Call {
   }
 
   encode(_slot: number, w: ByteWriter, _target: Target, link: Link): void {
-    needOperation(Opcode.unsubscribe, link)
+    requireOpcodeSupport(Opcode.unsubscribe, link)
     writeOperationStart(w, Opcode.unsubscribe, 0, 0)
     w.varint(this.#id)
   }

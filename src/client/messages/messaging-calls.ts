@@ -84,7 +84,7 @@ export async function openSubscription<T>(
     void inbox.close()
     throw error
   }
-  if (signal !== undefined) inbox.ended = core.signals.watch(signal, () => void inbox.close())
+  if (signal !== undefined) inbox.onEnd = core.signals.watch(signal, () => void inbox.close())
   inbox.release()
   return subscription
 }

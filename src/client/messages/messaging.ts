@@ -4,10 +4,10 @@ import type { ByteReader } from '../../kernel/bytes.ts'
 import { CacheError, toCacheError } from '../../kernel/errors.ts'
 import { type ReceivedMessage, readMessage } from '../../wire/messages.ts'
 import type { Link } from '../calls/pending.ts'
-import { LateValue } from '../codecs/late-value.ts'
+import { KeyFetchNeeded } from '../codecs/late-value.ts'
 import { rawBytesOf } from '../codecs/value-codec.ts'
 import type { RouterListener } from '../connection/router.ts'
-import { LateMessages } from './late-messages.ts'
+import { DelayedMessageQueue } from './late-messages.ts'
 import { Publisher, type PublisherServices } from './publisher.ts'
 import { Registration, type RegistrationServices, type SubscribedName } from './registration.ts'
 import { Inbox, type MessageHandler } from './subscription.ts'
@@ -17,7 +17,7 @@ export type MessagingServices = PublisherServices & RegistrationServices
 export interface OpenSubscription {
   readonly registration: Registration
   readonly inbox: Inbox<unknown>
-  readonly late: LateMessages
+  readonly delayQueue: DelayedMessageQueue
 }
 
 export class Messaging implements RouterListener {
@@ -51,9 +51,9 @@ export class Messaging implements RouterListener {
     const { router, scheduler } = this.#services
     const id = this.#nextId++
     const inbox = new Inbox<unknown>({ handler, onMissed, scheduler, close: () => this.end(id) })
-    const late = new LateMessages(inbox)
-    const registration = new Registration(id, name, this.#services, () => late.gap())
-    const subscription: OpenSubscription = { registration, inbox, late }
+    const delayQueue = new DelayedMessageQueue(inbox)
+    const registration = new Registration(id, name, this.#services, () => delayQueue.recordGap())
+    const subscription: OpenSubscription = { registration, inbox, delayQueue }
     this.#subscriptions.set(id, subscription)
     router.listener = this
     return subscription
@@ -80,7 +80,7 @@ export class Messaging implements RouterListener {
       const subscription = this.#subscriptions.get(r.varint())
       const droppedCount = r.varint()
       if (droppedCount > 0) {
-        subscription?.late.drop(droppedCount)
+        subscription?.delayQueue.drop(droppedCount)
         continue
       }
       readMessage(r, this.#message)
@@ -95,10 +95,10 @@ export class Messaging implements RouterListener {
   }
 
   #deliver(subscription: OpenSubscription, bytes: Uint8Array): void {
-    const { registration, inbox, late } = subscription
+    const { registration, inbox, delayQueue } = subscription
     const { partition, term, channelStart, channelEnd, codec, valueStart, valueEnd } = this.#message
     if (!registration.accepts(partition, term)) {
-      late.drop(1)
+      delayQueue.drop(1)
       return
     }
     const { channel, region } = registration
@@ -107,19 +107,19 @@ export class Messaging implements RouterListener {
     try {
       const message = values.decodeMessage(codec, bytes, valueStart, valueEnd, region, name)
       const size = valueStart - channelStart + rawBytesOf(values.plainOf(codec, bytes, valueStart, valueEnd))
-      if (late.isEmpty) inbox.deliver(message, name, size)
-      else late.add(size, () => inbox.deliver(message, name, size))
+      if (delayQueue.isEmpty) inbox.deliver(message, name, size)
+      else delayQueue.add(size, () => inbox.deliver(message, name, size))
     } catch (error) {
-      if (error instanceof LateValue)
+      if (error instanceof KeyFetchNeeded)
         this.#deliverAfterKeyFetch(
           subscription,
           name,
           codec,
           new Uint8Array(bytes.subarray(valueStart, valueEnd)),
-          error.learn(),
+          error.fetchKey(),
         )
       else {
-        late.drop(1)
+        delayQueue.drop(1)
         this.#warn(toCacheError(error))
       }
     }
@@ -130,14 +130,14 @@ export class Messaging implements RouterListener {
    * limit.
    */
   #deliverAfterKeyFetch(
-    { registration, inbox, late }: OpenSubscription,
+    { registration, inbox, delayQueue }: OpenSubscription,
     name: string,
     codec: number,
     bytes: Uint8Array,
     keysFetched: Promise<unknown>,
   ): void {
     const { values } = this.#services
-    late.add(name.length + bytes.length, async () => {
+    delayQueue.add(name.length + bytes.length, async () => {
       try {
         await keysFetched
         const message = values.decodeMessage(codec, bytes, 0, bytes.length, registration.region, name)

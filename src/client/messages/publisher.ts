@@ -13,7 +13,7 @@ import { errorOfCall, rejectWithCallers } from '../calls/call-error.ts'
 import { type PendingBudget, reserve } from '../calls/pending.ts'
 import type { RegionHandle } from '../calls/target.ts'
 import type { PublishOptions } from '../options/client-options.ts'
-import { type EncodedMessage, PublishCall, unconfirmed } from './message-calls.ts'
+import { type EncodedMessage, outcomeUnknownError, PublishCall } from './message-calls.ts'
 
 /** The most bytes of messages in one request. A larger message is sent alone. */
 const REQUEST_BYTES_TARGET = 40 * 1024
@@ -203,8 +203,8 @@ export class Publisher {
   #failMessage(queue: ChannelQueue, publication: Publication, error: CacheError): void {
     const { call, inFlight, waiting } = queue
     waiting.delete(publication)
-    const isUnderWay = call?.isUnderWay === true && inFlight.includes(publication)
-    publication.fail(isUnderWay ? unconfirmed(error) : error)
+    const isUnderWay = call?.mayBePublished === true && inFlight.includes(publication)
+    publication.fail(isUnderWay ? outcomeUnknownError(error) : error)
     if (call === undefined || !inFlight.every((message) => message.settled)) return
     const { router } = this.#services
     router.abandon(call, error)

@@ -17,7 +17,7 @@ import type { Topology } from '../../topology/topology.ts'
 import type { CallServices, Deadline } from '../calls/call.ts'
 import type { Link } from '../calls/pending.ts'
 import type { RegionHandle } from '../calls/target.ts'
-import { SubscribeCall, type Subscribing, UnsubscribeCall } from './message-calls.ts'
+import { SubscribeCall, type SubscriptionState, UnsubscribeCall } from './message-calls.ts'
 
 /** Stands for a channel's partition until the first answer names it. */
 const UNKNOWN_PARTITION = -1
@@ -50,7 +50,7 @@ interface Coverage {
   epoch: number
 }
 
-export class Registration implements Subscribing {
+export class Registration implements SubscriptionState {
   readonly id: number
   readonly region: RegionHandle
   readonly channel: string | undefined
@@ -131,11 +131,16 @@ export class Registration implements Subscribing {
     this.check()
   }
 
-  asking(link: Link): void {
+  onSubscribeSend(link: Link): void {
     this.#contactedLinks.add(link)
   }
 
-  covered(link: Link, terms: ReadonlyMap<number, number>, { partitions }: Topology, revision: number): void {
+  onSubscribeConfirmed(
+    link: Link,
+    terms: ReadonlyMap<number, number>,
+    { partitions }: Topology,
+    revision: number,
+  ): void {
     for (const [partition, term] of terms) {
       const before = this.#coverageByPartition.get(partition)
       if (before?.link !== link || before.term !== term) this.#hasGap = true

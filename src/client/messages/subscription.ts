@@ -68,7 +68,7 @@ export class Inbox<T> implements Subscription<T> {
   #gaps = 0
   #closed = false
   /** Called when the subscription ends. */
-  ended: (() => void) | undefined
+  onEnd: (() => void) | undefined
   /** Whether `onMissed` was called in this event-loop turn, and no message has reached the handler since. */
   #hasReportedLoss = false
 
@@ -145,7 +145,7 @@ export class Inbox<T> implements Subscription<T> {
   }
 
   /** Records that messages may have been lost, and that delivery has now resumed. */
-  gap(): void {
+  recordGap(): void {
     if (this.#closed) return
     this.#gaps++
     this.#reportLoss()
@@ -158,7 +158,7 @@ export class Inbox<T> implements Subscription<T> {
     this.#closed = true
     this.#buffer = []
     this.#earlyMessages = undefined
-    this.ended?.()
+    this.onEnd?.()
     for (const reader of this.#readers.splice(0)) reader({ done: true, value: undefined })
   }
 

@@ -16,13 +16,13 @@ import type { Sampler } from '../../kernel/sampler.ts'
 import type { ReadKind, Topology } from '../../topology/topology.ts'
 import { ReadCode } from '../../wire/operations.ts'
 import type { RegionHandle } from '../calls/target.ts'
-import { type EncodedValue, ownBuffer, rawBytesOf, type ValueCodec } from '../codecs/value-codec.ts'
+import { type EncodedValue, rawBytesOf, unpooledCopy, type ValueCodec } from '../codecs/value-codec.ts'
 import { lruCache } from '../late-packages.ts'
 import type { EntryHead } from '../operations/entry.ts'
 import type { NearEntry, NearStore } from './near-entry.ts'
 import type { NearSettings } from './near-options.ts'
 import type { NearStream, Replacement } from './near-stream.ts'
-import { freezeWhole, isImmutable } from './shared-values.ts'
+import { isImmutable, tryDeepFreeze } from './shared-values.ts'
 import { templateOf } from './value-template.ts'
 
 /** The result of `read` when the near cache has no usable entry. */
@@ -46,7 +46,7 @@ export interface NearCacheParts {
   /** Picks the hits that are reported to the nodes. */
   readonly sampler: Sampler
   /** Called on a hit, to start the heartbeats that keep the entry trusted. */
-  readonly wasUsed: (leaseMs: number) => void
+  readonly wakeHeartbeat: (leaseMs: number) => void
   /** Whether an earlier call with many keys has yet to write this key. A hit would then overtake that write. */
   readonly isReserved: (region: RegionHandle, key: string) => boolean
 }
@@ -56,7 +56,7 @@ export class NearCache implements NearStore {
   hits = 0
   misses = 0
   /** When the last hit was, in monotonic milliseconds. */
-  hitMs = 0
+  lastHitMs = 0
   readonly #parts: NearCacheParts
   readonly #entries: LRUCache<string, NearEntry>
   readonly #stalenessMs: number
@@ -123,7 +123,7 @@ export class NearCache implements NearStore {
    * Returns a value even if it expired up to `graceMs` ago. `maxStaleness` still applies, because another client may
    * have deleted the key.
    */
-  stale(region: RegionHandle, key: string, graceMs: number): { readonly value: unknown } | undefined {
+  readStale(region: RegionHandle, key: string, graceMs: number): { readonly value: unknown } | undefined {
     const entry = this.#find(region, key, this.#stalenessMs, graceMs)
     return entry === undefined || entry.isAbsent ? undefined : { value: this.valueOf(entry) }
   }
@@ -142,7 +142,7 @@ export class NearCache implements NearStore {
   #prepare(entry: NearEntry, value: unknown): void {
     const { values } = this.#parts.settings
     entry.isPrepared = true
-    if (values === 'shared' || (values === 'frozen' && freezeWhole(value))) entry.value = value
+    if (values === 'shared' || (values === 'frozen' && tryDeepFreeze(value))) entry.value = value
     else {
       entry.template = templateOf(value as object)
       if (entry.template === undefined) return
@@ -167,7 +167,7 @@ export class NearCache implements NearStore {
       return undefined
     }
     this.hits++
-    this.hitMs = nowMs
+    this.lastHitMs = nowMs
     const weight = this.#parts.sampler.next()
     if (weight > 0) {
       fence.stream.hits.add(entry, weight)
@@ -177,7 +177,7 @@ export class NearCache implements NearStore {
       fence.stream.used(entry)
       if (!fence.stream.isUsed) {
         fence.stream.isUsed = true
-        this.#parts.wasUsed(entry.leaseMs)
+        this.#parts.wakeHeartbeat(entry.leaseMs)
       }
     }
     return entry
@@ -219,7 +219,7 @@ export class NearCache implements NearStore {
    * @param answeringStream the stream that answered the write. An entry read over that stream is not dropped here,
    * because the node sends a change notice for it.
    */
-  wrote(key: string, answeringStream: NearStream | undefined): void {
+  onWrite(key: string, answeringStream: NearStream | undefined): void {
     const index = counterIndex(key)
     this.#writeCounts[index] = (this.#writeCounts[index] as number) + 1
     const entry = this.#entries.peek(key)
@@ -228,13 +228,13 @@ export class NearCache implements NearStore {
   }
 
   /** Drops all entries. Called before and after this client changes many keys at once. */
-  wroteMany(): void {
-    this.wroteSome()
+  onBulkWrite(): void {
+    this.invalidateReadsInFlight()
     this.#entries.clear()
   }
 
   /** Prevents all reads in flight from being cached. Called when this client changes keys that it cannot list. */
-  wroteSome(): void {
+  invalidateReadsInFlight(): void {
     this.#bulkWriteCount++
   }
 
@@ -298,7 +298,7 @@ export class NearCache implements NearStore {
     const { codec, bytes, start, end } = encoded
     entry.codec = codec
     // A copy, because the memory of the frame is reused.
-    entry.bytes = ownBuffer(bytes.subarray(start, end))
+    entry.bytes = unpooledCopy(bytes.subarray(start, end))
   }
 }
 

@@ -115,7 +115,8 @@ export class NearCaches {
         settings,
         sampler: this.#sampler,
         isReserved: this.#ports.isReserved,
-        wasUsed: (leaseMs) => (Number.isFinite(leaseMs) ? this.#leaseHeartbeat : this.#heartbeat).wake(),
+        wakeHeartbeat: (leaseMs) =>
+          (Number.isFinite(leaseMs) ? this.#leaseHeartbeat : this.#heartbeat).wake(),
       })
       this.#caches.set(region.name, cache)
     }
@@ -123,7 +124,7 @@ export class NearCaches {
   }
 
   /** The near cache of a region, if it has one yet. */
-  named(name: string): NearCache | undefined {
+  findByName(name: string): NearCache | undefined {
     return this.#caches.get(name)
   }
 
@@ -131,7 +132,7 @@ export class NearCaches {
    * Registers a newly opened stream to a node.
    * @param previousStream the previous stream to that node, which is reused only in tests that break a rule
    */
-  opened(connection: NearConnection, previousStream?: NearStream): NearStream {
+  onStreamOpen(connection: NearConnection, previousStream?: NearStream): NearStream {
     const { clock } = this.#ports
     const reused = this.#isPerStream ? undefined : previousStream
     const stream =
@@ -140,9 +141,9 @@ export class NearCaches {
         tagged: this.#tagIndex,
         sentMs: (atMs) => (this.#trustsFromSend ? atMs : clock.monotonicMs()),
         events: {
-          changed: (entry) => this.#emit('key', entry.fence.regionId, { key: entry.key }),
-          invalidated: (regionId, tag) => this.#emit('tag', regionId, { tag }),
-          forgotten: (regionId) => this.#emit(regionId === undefined ? 'flush' : 'clear', regionId, {}),
+          onKeyChanged: (entry) => this.#emit('key', entry.fence.regionId, { key: entry.key }),
+          onTagInvalidated: (regionId, tag) => this.#emit('tag', regionId, { tag }),
+          onTrackingEnded: (regionId) => this.#emit(regionId === undefined ? 'flush' : 'clear', regionId, {}),
         },
         replace: (entry, replacement) => this.#replace(entry, replacement),
       })
@@ -151,7 +152,7 @@ export class NearCaches {
   }
 
   /** Handles the end of a stream. Its entries stay usable for `maxStaleness`, and then a `flush` event is emitted. */
-  closed(stream: NearStream): void {
+  onStreamClose(stream: NearStream): void {
     if (!this.#streams.delete(stream) || !stream.hasEntries) return
     this.#lastStreamEndMs = this.#ports.clock.monotonicMs()
     this.#expiryTimer.wake()
@@ -161,22 +162,22 @@ export class NearCaches {
    * Called when this client issues a write of the key, and again when the write is answered.
    * @param answeringStream the stream that answered the write
    */
-  wrote(region: RegionHandle, key: string, answeringStream?: NearStream): void {
+  onWrite(region: RegionHandle, key: string, answeringStream?: NearStream): void {
     if (!this.#dropsOwnWrites) return
     const cache = this.#caches.get(region.name)
     if (cache === undefined) return
     const sizeBefore = cache.size
-    cache.wrote(key, answeringStream)
+    cache.onWrite(key, answeringStream)
     if (cache.size < sizeBefore)
       this.#ports.listener()?.({ kind: 'key', region: region.name, key, source: 'client' })
   }
 
   /** Empties the region's near cache. Called before and after this client changes many keys at once. */
-  wroteMany(region: RegionHandle): void {
+  onBulkWrite(region: RegionHandle): void {
     const cache = this.#caches.get(region.name)
     if (cache === undefined) return
     const sizeBefore = cache.size
-    cache.wroteMany()
+    cache.onBulkWrite()
     if (sizeBefore > 0) this.#ports.listener()?.({ kind: 'clear', region: region.name, source: 'client' })
   }
 
@@ -184,10 +185,10 @@ export class NearCaches {
    * Drops the entries with these tags, before and after this client invalidates them. The client cannot rely on the
    * nodes' notices, because entries from an ended stream get none.
    */
-  invalidated(region: RegionHandle, tags: readonly string[]): void {
+  dropTags(region: RegionHandle, tags: readonly string[]): void {
     const cache = this.#caches.get(region.name)
     if (cache === undefined) return
-    cache.wroteSome()
+    cache.invalidateReadsInFlight()
     const isOfRegion = (entry: NearEntry): boolean => entry.store === cache
     // An entry may have several of the tags, so find all tags to report before dropping any entry.
     const cachedTags = tags.filter((tag) => this.#tagIndex.find(tag, isOfRegion).length > 0)
@@ -204,7 +205,7 @@ export class NearCaches {
 
   /** Empties all near caches and emits a `flush` event. */
   flush(): void {
-    for (const cache of this.#caches.values()) cache.wroteMany()
+    for (const cache of this.#caches.values()) cache.onBulkWrite()
     this.#emit('flush', undefined, {})
   }
 
@@ -217,9 +218,9 @@ export class NearCaches {
     let hasQueued = false
     for (const [stream, connection] of this.#streams) {
       // Release the lease, or writers in coherent regions would have to wait until it expires.
-      const { leaseRelease } = stream
-      if (leaseRelease === undefined || !connection.isReady) continue
-      connection.send(leaseRelease)
+      const { leaseReleaseFrame } = stream
+      if (leaseReleaseFrame === undefined || !connection.isReady) continue
+      connection.send(leaseReleaseFrame)
       hasQueued = true
     }
     this.#streams.clear()

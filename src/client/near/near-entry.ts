@@ -5,7 +5,7 @@ import type { EntryHead } from '../operations/entry.ts'
 import type { ValueTemplate } from './value-template.ts'
 
 /** What entries need of the stream on which they arrived. near-stream.ts implements it. */
-export interface AnswerSource {
+export interface EntryStream {
   /** The monotonic time up to which all changes are known. The staleness of entries is measured from it. */
   readonly trustedMs: number
   /** Whether any entry of the stream was hit since the last heartbeat. */
@@ -22,7 +22,7 @@ export interface AnswerSource {
  * tracking that partition, which invalidates those entries without visiting them.
  */
 export interface Fence {
-  readonly stream: AnswerSource
+  readonly stream: EntryStream
   readonly regionId: number
   readonly partition: number
   isOpen: boolean

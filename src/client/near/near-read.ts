@@ -18,7 +18,7 @@ import { NearEntry } from './near-entry.ts'
 import type { NearStream } from './near-stream.ts'
 
 /** Whether a near cache may answer a call with these options. */
-export function usesNear(options: ReadOptions | undefined): boolean {
+export function mayUseNearCache(options: ReadOptions | undefined): boolean {
   return (
     options === undefined ||
     (options.read === undefined &&
@@ -68,7 +68,7 @@ export class NearRead {
   }
 
   /** Called when the read is sent. Returns the operation flags that ask the node to track the key. */
-  flags(link: Link, regionId: number): number {
+  trackingFlags(link: Link, regionId: number): number {
     this.#regionId = regionId
     // The version is 0 until the node has answered. Sending the flags is safe then, because older nodes ignore them.
     if (link.protocolVersion !== 0 && link.protocolVersion < NOTICES_VERSION) return 0
@@ -77,9 +77,9 @@ export class NearRead {
   }
 
   /** Called when the answer arrives. If the node does not track the key, any cached entry is dropped as outdated. */
-  answered(link: Link, requestId: number): void {
+  onAnswer(link: Link, requestId: number): void {
     this.#stream = link.near
-    this.#tracking = this.#stream?.take(requestId)
+    this.#tracking = this.#stream?.takeTracking(requestId)
     if (this.#tracking === undefined) this.#cache.forget(this.#key)
   }
 
@@ -91,7 +91,7 @@ export class NearRead {
     this.#tracking = undefined
     const { partition, record, freshMs, leaseMs, tags } = tracking
     const maxAgeMs = this.#cache.isHotOnly ? HOT_KEY_TTL_MS : Number.POSITIVE_INFINITY
-    const freshUntilMs = stream.askedMs + (freshMs === 0 ? maxAgeMs : Math.min(freshMs, maxAgeMs))
+    const freshUntilMs = stream.requestSentMs + (freshMs === 0 ? maxAgeMs : Math.min(freshMs, maxAgeMs))
     const fence = stream.fence(this.#regionId, partition)
     const safeLeaseMs = leaseMs === 0 ? Number.POSITIVE_INFINITY : leaseMs * SAFE_LEASE_FRACTION
     const entry = new NearEntry(

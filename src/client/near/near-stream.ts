@@ -15,14 +15,14 @@ import { beginFrame, FrameType, finishFrame } from '../../wire/frames.ts'
 import { type NearHits, writeNearHits } from '../../wire/near-hits.ts'
 import { readTagList, readTracked, Status, TRACKS_NOTHING, type Tracked } from '../../wire/results.ts'
 import { HitCounts } from './hit-counts.ts'
-import type { AnswerSource, Fence, NearEntry } from './near-entry.ts'
+import type { EntryStream, Fence, NearEntry } from './near-entry.ts'
 import type { TaggedEntries } from './tagged-entries.ts'
 
 /** Reports what happened to entries, for `cache.on('invalidation')`. */
 export interface NearEvents {
-  changed(entry: NearEntry): void
-  invalidated(regionId: number, tag: string): void
-  forgotten(regionId: number | undefined): void
+  onKeyChanged(entry: NearEntry): void
+  onTagInvalidated(regionId: number, tag: string): void
+  onTrackingEnded(regionId: number | undefined): void
 }
 
 /** A new value of an entry. */
@@ -53,11 +53,11 @@ const UNACKNOWLEDGED_BYTES_MAX = 16 * 1024
 /** The size of the id and status with which each notice begins. */
 const NOTICE_HEADER_BYTES = 5
 
-export class NearStream implements AnswerSource {
+export class NearStream implements EntryStream {
   /** When the newest answered request was sent, in monotonic milliseconds. */
   trustedMs: number = Number.NEGATIVE_INFINITY
   /** The send time of the request whose results are being read now. */
-  askedMs: number = Number.NEGATIVE_INFINITY
+  requestSentMs: number = Number.NEGATIVE_INFINITY
   /** Whether any entry of this stream was hit since the last heartbeat. */
   isUsed = false
   readonly hits: HitCounts = new HitCounts()
@@ -82,13 +82,13 @@ export class NearStream implements AnswerSource {
   }
 
   /** Called before the results of a request are read, with the time at which that request was sent. */
-  begin(sentMs: number): void {
-    this.askedMs = this.#options.sentMs(sentMs)
+  beginResults(sentMs: number): void {
+    this.requestSentMs = this.#options.sentMs(sentMs)
   }
 
   /** Records that the request was answered. Every change made before the request was sent has now been reported. */
-  answered(): void {
-    this.trustedMs = this.askedMs
+  onAnswer(): void {
+    this.trustedMs = this.requestSentMs
   }
 
   /** The frame that tells the node which changes were applied; undefined if it need not know yet. */
@@ -101,7 +101,7 @@ export class NearStream implements AnswerSource {
   }
 
   /** The frame that tells the node to stop waiting for this client, or undefined if there is no lease to release. */
-  get leaseRelease(): Uint8Array | undefined {
+  get leaseReleaseFrame(): Uint8Array | undefined {
     return this.#hasLeases ? acknowledgementFrame(TRACKS_NOTHING) : undefined
   }
 
@@ -148,7 +148,7 @@ export class NearStream implements AnswerSource {
   }
 
   /** Returns the tracking details that preceded this request's result, or undefined if the key is not tracked. */
-  take(requestId: number): Tracked | undefined {
+  takeTracking(requestId: number): Tracked | undefined {
     const tracked = this.#trackedRequestId === requestId ? this.#trackingDetails : undefined
     this.#trackingDetails = undefined
     this.#trackedRequestId = -1
@@ -217,7 +217,7 @@ export class NearStream implements AnswerSource {
   #onKeyChanged(record: number): void {
     for (let entry = this.#entries.get(record); entry !== undefined; ) {
       const { next } = entry
-      this.#options.events.changed(entry)
+      this.#options.events.onKeyChanged(entry)
       entry.store.drop(entry)
       entry = next
     }
@@ -226,7 +226,7 @@ export class NearStream implements AnswerSource {
   #onValueReplaced(record: number, replacement: Replacement): void {
     for (let entry = this.#entries.get(record); entry !== undefined; ) {
       const { next } = entry
-      this.#options.events.changed(entry)
+      this.#options.events.onKeyChanged(entry)
       this.#options.tagged.remove(entry)
       // Two keys may share a record number. If the new value is for the other key, this entry is dropped.
       if (!this.#options.replace(entry, replacement)) entry.store.drop(entry)
@@ -251,7 +251,7 @@ export class NearStream implements AnswerSource {
         ofRegion.delete(fence.partition)
       }
     }
-    if (entryCount > 0) this.#options.events.forgotten(regionId)
+    if (entryCount > 0) this.#options.events.onTrackingEnded(regionId)
   }
 
   #onTagInvalidated(partition: number, regionId: number, tag: string): void {
@@ -259,7 +259,7 @@ export class NearStream implements AnswerSource {
       fence.partition === partition && fence.regionId === regionId && fence.stream === this
     const dropped = this.#options.tagged.find(tag, isInPartition)
     for (const entry of dropped) entry.store.drop(entry)
-    if (dropped.length > 0) this.#options.events.invalidated(regionId, tag)
+    if (dropped.length > 0) this.#options.events.onTagInvalidated(regionId, tag)
   }
 }
 

@@ -10,7 +10,7 @@ export function isImmutable(value: unknown): boolean {
  * @returns false if the value holds anything else, such as a Date, Map or Buffer, which can't be frozen. Then nothing
  *   was changed.
  */
-export function freezeWhole(value: unknown): boolean {
+export function tryDeepFreeze(value: unknown): boolean {
   const objects = new Set<object>()
   const stack: unknown[] = [value]
   while (stack.length > 0) {

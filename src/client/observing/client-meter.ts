@@ -56,7 +56,7 @@ export class ClientMeter {
     return meter
   }
 
-  failed(code: ErrorCode): void {
+  recordError(code: ErrorCode): void {
     this.#errors[code] = (this.#errors[code] ?? 0) + 1
   }
 
@@ -64,19 +64,19 @@ export class ClientMeter {
    * Asks the node to time a request if the application's call is traced. It must run in the async context of that call,
    * before the request is sent.
    */
-  sends(request: Call & { readonly operation: string }): void {
+  traceRequest(request: Call & { readonly operation: string }): void {
     const onNodeTiming = this.#observer?.send()
     if (onNodeTiming !== undefined && !SHARED_OPERATIONS.has(request.operation)) request.timed = onNodeTiming
   }
 
   read(near: NearCaches | undefined): ClientMetrics {
     const regions = [...this.#regions].map(([name, meter]): [string, RegionMetrics] => {
-      const { hits = 0, misses = 0 } = near?.named(name) ?? {}
+      const { hits = 0, misses = 0 } = near?.findByName(name) ?? {}
       const latency = [...meter.latency].map(([method, durations]) => [method, durations.read()])
       return [
         name,
         {
-          calls: meter.countCalls(),
+          calls: meter.readCallCount(),
           nearHits: hits,
           nearMisses: misses,
           loads: meter.loads.read(),

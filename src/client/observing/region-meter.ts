@@ -38,7 +38,7 @@ export class RegionMeter {
   }
 
   /** Counts a call that is not timed and returns true. If it returns false, the caller must use `time` instead. */
-  skips(): boolean {
+  tryCountUntimed(): boolean {
     if (this.#skipsLeft === 0) return false
     this.#skipsLeft--
     return true
@@ -61,7 +61,7 @@ export class RegionMeter {
    * Returns the number of calls so far. It also forces the next call to be timed, because after a drop in load the next
    * sample could otherwise be thousands of calls away.
    */
-  countCalls(): number {
+  readCallCount(): number {
     this.#callCount += this.#skipCount - this.#skipsLeft
     this.#skipCount = 0
     this.#skipsLeft = 0

@@ -13,15 +13,15 @@ import { Flag, Opcode, writeOperationId, writeOperationStart, writeTarget } from
 import { Status } from '../../wire/results.ts'
 import { type CallServices, type Deadline, PrimaryCall } from '../calls/call.ts'
 import { withStackAbove } from '../calls/call-error.ts'
-import { Answer, epochFor, type Mutation, type WriteDefaults } from '../calls/mutation.ts'
+import { Answer, conditionEpochToSend, type Mutation, type WriteDefaults } from '../calls/mutation.ts'
 import type { OperationIds } from '../calls/operation-ids.ts'
 import type { Call, Link } from '../calls/pending.ts'
-import { needVersion, SECURITY_VERSION } from '../calls/protocol-version.ts'
+import { requireProtocolVersion, SECURITY_VERSION } from '../calls/protocol-version.ts'
 import { expectStatus } from '../calls/read-call.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
 import { durabilityFor, replicationOf } from '../calls/replication.ts'
 import { type RegionHandle, Target } from '../calls/target.ts'
-import { LateValue } from '../codecs/late-value.ts'
+import { KeyFetchNeeded } from '../codecs/late-value.ts'
 import type { NearCaches } from '../near/near-caches.ts'
 import type { NearStream } from '../near/near-stream.ts'
 import {
@@ -38,7 +38,7 @@ import type { CallOrder } from '../order/call-order.ts'
 import type { StoredEntry } from '../order/pending-writes.ts'
 import { type Count, CountMutation, IncrementMutation } from './counters.ts'
 import { DeleteMutation } from './delete.ts'
-import { LimitMutation, type RateLimitResult } from './rate-limit.ts'
+import { RateLimitMutation, type RateLimitResult } from './rate-limit.ts'
 import { ReturningMutation } from './returned-values.ts'
 import { checkSize, setMutation } from './set.ts'
 
@@ -172,7 +172,7 @@ export class Atomic<V = unknown, R = Version | boolean | number> {
       'atomic.rateLimit',
       key,
       options,
-      (checkedOptions) => new LimitMutation(checkedOptions, this.#defaults),
+      (checkedOptions) => new RateLimitMutation(checkedOptions, this.#defaults),
     ) as Atomic<V, R | RateLimitResult>
   }
 
@@ -346,7 +346,10 @@ class AtomicCall extends PrimaryCall<AtomicResult<unknown>> implements Call {
       memberTarget.setKey(this.#region, key)
       const checkToSend =
         check.kind === 'version'
-          ? { ...check, partitionEpoch: epochFor(check.partitionEpoch, check.clusterId, target, link) }
+          ? {
+              ...check,
+              partitionEpoch: conditionEpochToSend(check.partitionEpoch, check.clusterId, target, link),
+            }
           : check
       writeAtomicCheck(
         w,
@@ -360,7 +363,10 @@ class AtomicCall extends PrimaryCall<AtomicResult<unknown>> implements Call {
     }
     for (const { key, mutation } of this.#writes) {
       memberTarget.setKey(this.#region, key)
-      needVersion(mutation instanceof LimitMutation ? SECURITY_VERSION : mutation.version, link)
+      requireProtocolVersion(
+        mutation instanceof RateLimitMutation ? SECURITY_VERSION : mutation.version,
+        link,
+      )
       mutation.encode(w, 0, memberTarget, 0, undefined, -1, link)
     }
     if (w.length - start > GROUP_BYTES_MAX) {
@@ -372,7 +378,7 @@ class AtomicCall extends PrimaryCall<AtomicResult<unknown>> implements Call {
   }
 
   forget(near: NearCaches, _slot: number, stream: NearStream | undefined): void {
-    for (const { key } of this.#writes) near.wrote(this.#region, key, stream)
+    for (const { key } of this.#writes) near.onWrite(this.#region, key, stream)
   }
 
   result(_slot: number, status: number, r: ByteReader): void {
@@ -393,9 +399,9 @@ class AtomicCall extends PrimaryCall<AtomicResult<unknown>> implements Call {
     const pendingDecryptions: Promise<void>[] = []
     for (const [i, { key, mutation }] of this.#writes.entries()) {
       const outcome = mutation.readResult(r.uint8(), r, this.#services, this.#region, key)
-      if (outcome instanceof LateValue)
+      if (outcome instanceof KeyFetchNeeded)
         pendingDecryptions.push(
-          (outcome as LateValue<Answer>).later().then(({ value }) => {
+          (outcome as KeyFetchNeeded<Answer>).fetchKeyAndDecode().then(({ value }) => {
             results[i] = value
           }),
         )
@@ -406,12 +412,12 @@ class AtomicCall extends PrimaryCall<AtomicResult<unknown>> implements Call {
     if (failure === undefined && pendingDecryptions.length > 0)
       Promise.all(pendingDecryptions).then(succeed, (error: unknown) => this.reject(0, toCacheError(error)))
     else if (failure === undefined) succeed()
-    else if (!this.isLate) this.reject(0, failure)
+    else if (!this.isReadingLateResult) this.reject(0, failure)
   }
 
   #readRefusal(r: ByteReader): RefusedBy {
     const write = this.#writes[r.varint()]
-    if (!(write?.mutation instanceof LimitMutation))
+    if (!(write?.mutation instanceof RateLimitMutation))
       throw new CacheError('PROTOCOL_ERROR', 'an atomic group was refused by a write that is no rate limit')
     const { value } = write.mutation.readResult(Status.ok, r, this.#services)
     return { key: write.key, ...(value as RateLimitResult) }
@@ -423,7 +429,7 @@ class AtomicCall extends PrimaryCall<AtomicResult<unknown>> implements Call {
   }
 
   #finish(result: AtomicResult<unknown>): void {
-    if (!this.isLate) this.#operationIds?.finish(this.#operationNumber)
+    if (!this.isReadingLateResult) this.#operationIds?.finish(this.#operationNumber)
     this.resolve(result)
   }
 }

@@ -201,7 +201,7 @@ async function sendLargeBatch<V, T>(
     return { count: results.length - start, isLast: results.length === steps.length, end }
   }
   // If the client is too loaded to admit a portion, issue all remaining operations, so that each gets a result.
-  const completion = sendInPortions(calls.pace(undefined), sendNextPortion, false).catch(() =>
+  const completion = sendInPortions(calls.portionLimits(undefined), sendNextPortion, false).catch(() =>
     sendNextPortion(steps.length),
   )
   members.reserve(completion)

@@ -8,7 +8,7 @@ import type { CallServices } from '../calls/call.ts'
 import { Mutation, type WriteDefaults } from '../calls/mutation.ts'
 import { LOADING_VERSION } from '../calls/protocol-version.ts'
 import { expectStatus } from '../calls/read-call.ts'
-import { readCurrent } from '../calls/shown-entry.ts'
+import { readFailedCondition } from '../calls/shown-entry.ts'
 import type { RegionHandle } from '../calls/target.ts'
 import type { DeleteOptions, WriteOptions } from '../options/client-options.ts'
 
@@ -41,7 +41,7 @@ export class DeleteMutation extends Mutation {
     key: string,
   ): boolean {
     expectStatus(status, Status.ok, Status.absent, Status.conditionFailed)
-    if (status === Status.conditionFailed) readCurrent(r, undefined, region, key)
+    if (status === Status.conditionFailed) readFailedCondition(r, undefined, region, key)
     return status === Status.ok
   }
 }

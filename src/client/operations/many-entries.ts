@@ -19,7 +19,7 @@ import { writeItems } from './many-keys.ts'
 import { type SetMutation, setMutation } from './set.ts'
 
 /** `[key, value, options]` */
-export type Pair = readonly [string, unknown, SetOptions?]
+export type EntryTuple = readonly [string, unknown, SetOptions?]
 
 /** The outcomes of some entries. It never rejects. */
 type PendingOutcomes = Promise<readonly Pick<ManyWritesItem, 'key' | 'outcome'>[]>
@@ -42,12 +42,12 @@ const ENTRY_ERRORS: ReadonlySet<ErrorCode> = new Set([
 
 export async function setMany(
   calls: RegionCalls,
-  entries: Readonly<Record<string, unknown>> | Iterable<Pair>,
+  entries: Readonly<Record<string, unknown>> | Iterable<EntryTuple>,
   options: SetOptions | undefined,
 ): Promise<Map<string, Version | CacheError>> {
   const call = new SetManyCall(calls, listOf(entries), options)
   const completion = call.run()
-  call.pairs.reserve(completion)
+  call.entries.reserve(completion)
   await completion
   for (let from = 0; from < call.failures.length; from += STACK_TRACES_PER_TURN) {
     if (from > 0) await nextTurn(calls.core.scheduler)
@@ -59,7 +59,7 @@ export async function setMany(
 class SetManyCall {
   readonly outcomes = new Map<string, Version | CacheError>()
   readonly failures: CacheError[] = []
-  readonly pairs: Members<Pair, PendingOutcomes>
+  readonly entries: Members<EntryTuple, PendingOutcomes>
   readonly #calls: RegionCalls
   readonly #options: SetOptions | undefined
   /** The first error that is not in ENTRY_ERRORS. Once it is set, nothing more is sent. */
@@ -69,12 +69,12 @@ class SetManyCall {
    */
   #previousPortion: Promise<unknown> = Promise.resolve()
 
-  constructor(calls: RegionCalls, list: Iterable<Pair>, options: SetOptions | undefined) {
+  constructor(calls: RegionCalls, list: Iterable<EntryTuple>, options: SetOptions | undefined) {
     this.#calls = calls
     this.#options = options
-    this.pairs = new Members<Pair, PendingOutcomes>(calls, list, {
+    this.entries = new Members<EntryTuple, PendingOutcomes>(calls, list, {
       isWrite: true,
-      keyOf: keyOfPair,
+      keyOf: keyOfEntry,
       check: checkEntry,
       sendEarly: (entry) => this.#writeOne(entry),
       undroppableTags: ([, , entryOptions]) =>
@@ -84,17 +84,17 @@ class SetManyCall {
 
   async run(): Promise<void> {
     try {
-      const pendingCheck = this.pairs.checkAll(this.#calls.core.scheduler)
+      const pendingCheck = this.entries.checkAll(this.#calls.core.scheduler)
       if (pendingCheck !== undefined) await pendingCheck
       await sendInPortions(
-        this.#calls.pace(this.#options),
+        this.#calls.portionLimits(this.#options),
         (countMax) => this.#sendNextPortion(countMax),
         false,
       )
     } catch (error) {
       const reason = this.#stopReason === undefined ? toCacheError(error) : notSentError(this.#stopReason)
       if (this.#stopReason === undefined && reason.code !== 'OVERLOADED') {
-        await this.pairs.close()
+        await this.entries.close()
         throw error
       }
       await this.#failUnsentEntries(reason)
@@ -107,7 +107,7 @@ class SetManyCall {
     const items: ManyWritesItem[] = []
     let count = 0
     let bytes = 0
-    const pendingTake = this.pairs.take(([key, value, entryOptions], earlyWrite) => {
+    const pendingTake = this.entries.take(([key, value, entryOptions], earlyWrite) => {
       // Reserves the key's place: the result keeps the order of the entries.
       this.outcomes.set(key, NO_OUTCOME)
       count++
@@ -141,7 +141,7 @@ class SetManyCall {
     return setMutation(values, region, key, value, options, defaults, valueBytesMax, copies)
   }
 
-  async #writeOne([key, value, entryOptions]: Pair): PendingOutcomes {
+  async #writeOne([key, value, entryOptions]: EntryTuple): PendingOutcomes {
     try {
       const mutation = this.#mutationOf(key, value, entryOptions)
       if (mutation.upload !== undefined) return await this.#writeLarge(key, mutation)
@@ -152,7 +152,7 @@ class SetManyCall {
   }
 
   async #writeSmall(items: readonly ManyWritesItem[]): PendingOutcomes {
-    if (items.length > 0) await this.pairs.submit(() => writeItems(this.#calls, items, this.#options))
+    if (items.length > 0) await this.entries.submit(() => writeItems(this.#calls, items, this.#options))
     return items
   }
 
@@ -160,7 +160,7 @@ class SetManyCall {
     const { core, region } = this.#calls
     try {
       const call = new WriteCall(core, region, key, mutation, core.deadline(this.#options), 'mset', false)
-      return [{ key, outcome: await this.pairs.submit(() => this.#calls.send(call, this.#options)) }]
+      return [{ key, outcome: await this.entries.submit(() => this.#calls.send(call, this.#options)) }]
     } catch (error) {
       return [{ key, outcome: toCacheError(error) }]
     }
@@ -188,16 +188,16 @@ class SetManyCall {
     this.failures.push(error)
     if (ENTRY_ERRORS.has(error.code)) return
     this.#stopReason ??= error
-    this.pairs.stop()
+    this.entries.stop()
   }
 
   /** Fails all unsent entries with `reason`, and waits for the entries that were sent ahead of their portion. */
   async #failUnsentEntries(reason: CacheError): Promise<void> {
-    this.pairs.stop()
+    this.entries.stop()
     const sentEarly: PendingOutcomes[] = []
     for (let count = PORTION_MAX; count === PORTION_MAX; ) {
       count = 0
-      await this.pairs.take(([key], earlyWrite) => {
+      await this.entries.take(([key], earlyWrite) => {
         if (earlyWrite === undefined) this.#recordOutcome(key, reason)
         else {
           this.outcomes.set(key, NO_OUTCOME)
@@ -220,19 +220,19 @@ function notSentError({ code, message, node, outcome }: CacheError): CacheError 
   )
 }
 
-function listOf(entries: Readonly<Record<string, unknown>> | Iterable<Pair>): Iterable<Pair> {
+function listOf(entries: Readonly<Record<string, unknown>> | Iterable<EntryTuple>): Iterable<EntryTuple> {
   if (typeof entries !== 'object' || entries === null)
     throw invalidArgument('mset takes { key: value } or [[key, value, options], …]')
   return Symbol.iterator in entries
-    ? (entries as Iterable<Pair>)
+    ? (entries as Iterable<EntryTuple>)
     : Object.keys(entries).map((key) => [key, entries[key]])
 }
 
-export function keyOfPair(entry: unknown): unknown {
+export function keyOfEntry(entry: unknown): unknown {
   return Array.isArray(entry) ? entry[0] : undefined
 }
 
-function checkEntry(entry: Pair): void {
+function checkEntry(entry: EntryTuple): void {
   if (Array.isArray(entry)) return
   throw invalidArgument('each entry of mset must be [key, value] or [key, value, options]')
 }

@@ -10,7 +10,7 @@ import { encodeTags } from '../calls/mutation.ts'
 import { PORTION_MAX, type Portion, sendInPortions } from '../calls/portions.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
 import { checkKey } from '../calls/target.ts'
-import { stalenessOf, usesNear } from '../near/near-read.ts'
+import { mayUseNearCache, stalenessOf } from '../near/near-read.ts'
 import { type CallOptions, type ReadOptions, readCode, type WriteOptions } from '../options/client-options.ts'
 import { allAnswers } from '../searches/search.ts'
 import { DeleteMutation } from './delete.ts'
@@ -97,7 +97,7 @@ function createReadCall(
   const flags = options?.allowStale === true ? Flag.allowStale : 0
   const requestedKind = options?.read === undefined ? readKind : readCode(options.read)
   const tags = options?.tags === undefined ? undefined : encodeTags(options.tags)
-  const nearCache = usesNear(options) ? near : undefined
+  const nearCache = mayUseNearCache(options) ? near : undefined
   const kind =
     nearCache === undefined ? requestedKind : nearCache.readKind(requestedKind, region, core.router.topology)
   return new ManyReads(
@@ -132,7 +132,7 @@ function sendKeys<T>(
   send: (keys: readonly string[]) => Promise<KeyResults<T>>,
   results?: (T | undefined)[],
 ): Promise<void> {
-  const keys = new Members(calls, listOf(list, method), {
+  const keys = new Members(calls, checkKeyList(list, method), {
     isWrite: method === 'mdelete',
     keyOf: (key) => key,
     check: (key) => checkKey(calls.region, key),
@@ -159,10 +159,10 @@ function sendKeys<T>(
     const pendingTake = keys.take((key, earlyRequest) => {
       // Keeps the array dense, since a later portion may be answered first.
       results?.push(undefined)
-      if (earlyRequest !== undefined) answerSizes.push(storeResults(earlyRequest, [keys.taken - 1]))
+      if (earlyRequest !== undefined) answerSizes.push(storeResults(earlyRequest, [keys.takenCount - 1]))
       else {
         portion.push(key)
-        positions.push(keys.taken - 1)
+        positions.push(keys.takenCount - 1)
       }
       return portion.length + answerSizes.length < countMax
     })
@@ -176,7 +176,7 @@ function sendKeys<T>(
     try {
       const pendingCheck = keys.checkAll(calls.core.scheduler)
       if (pendingCheck !== undefined) await pendingCheck
-      await sendInPortions(calls.pace(options), sendNextPortion)
+      await sendInPortions(calls.portionLimits(options), sendNextPortion)
     } catch (error) {
       await keys.close()
       await Promise.allSettled(keys.early)
@@ -189,7 +189,7 @@ function sendKeys<T>(
 }
 
 /** Refuses a string, which is iterable but is not a list of keys. */
-export function listOf<T extends Iterable<string> | AsyncIterable<string>>(keys: T, method: string): T {
+export function checkKeyList<T extends Iterable<string> | AsyncIterable<string>>(keys: T, method: string): T {
   const isList =
     typeof keys === 'object' &&
     keys !== null &&

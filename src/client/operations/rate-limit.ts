@@ -60,7 +60,7 @@ export async function rateLimit(
       'rateLimit',
       key,
       callerOptions,
-      (options) => new LimitMutation(options, calls.defaults),
+      (options) => new RateLimitMutation(options, calls.defaults),
     )
     return (answer as Answer).value as RateLimitResult
   } catch (thrown) {
@@ -78,7 +78,7 @@ export async function rateLimit(
   }
 }
 
-export class LimitMutation extends Mutation {
+export class RateLimitMutation extends Mutation {
   readonly #algorithm: number
   readonly #limit: number
   readonly #windowMs: number

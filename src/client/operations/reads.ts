@@ -8,16 +8,19 @@ import type { Link } from '../calls/pending.ts'
 import { ReadCall } from '../calls/read-call.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
 import { MISS } from '../near/near-cache.ts'
-import { NearRead, stalenessOf, usesNear } from '../near/near-read.ts'
+import { mayUseNearCache, NearRead, stalenessOf } from '../near/near-read.ts'
 import { type ReadOptions, readCode } from '../options/client-options.ts'
 
 /** A `get` without options is the hottest path, so it bypasses `calls.enter` and allocates as little as possible. */
-export function getAtOnce({ core, region, readKind, near }: RegionCalls, key: string): Promise<unknown> {
+export function getWithoutOptions(
+  { core, region, readKind, near }: RegionCalls,
+  key: string,
+): Promise<unknown> {
   if (near !== undefined) {
     const value = near.read(region, key)
-    if (value !== MISS) return core.turns.answer(value, near.hitMs)
+    if (value !== MISS) return core.turns.answer(value, near.lastHitMs)
   } else {
-    const directResult = core.router.getNow(region, key, readKind)
+    const directResult = core.router.tryDirectGet(region, key, readKind)
     if (directResult !== undefined) return directResult
   }
   const kind = near === undefined ? readKind : near.readKind(readKind, region, core.router.topology)
@@ -31,7 +34,7 @@ export function getAtOnce({ core, region, readKind, near }: RegionCalls, key: st
 
 /** Times a `get`. This is a separate function, so that untimed calls do not allocate its closure. */
 export function getTimed(calls: RegionCalls, key: string): Promise<unknown> {
-  return calls.meter.time('get', () => getAtOnce(calls, key))
+  return calls.meter.time('get', () => getWithoutOptions(calls, key))
 }
 
 /** Checks the options and reads one key. @param link the node to ask, whatever the topology says */
@@ -59,7 +62,7 @@ export function readChecked(
   const flags = options?.allowStale === true ? Flag.allowStale : 0
   const requestedKind = options?.read === undefined ? calls.readKind : readCode(options.read)
   const tags = options?.tags === undefined ? undefined : encodeTags(options.tags)
-  const near = link === undefined && usesNear(options) ? calls.near : undefined
+  const near = link === undefined && mayUseNearCache(options) ? calls.near : undefined
   const kind = near === undefined ? requestedKind : near.readKind(requestedKind, region, core.router.topology)
   const nearRead =
     near !== undefined && (method === 'get' || method === 'getEntry')

@@ -16,7 +16,7 @@ import { expectStatus, ReadCall } from '../calls/read-call.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
 import type { RegionHandle } from '../calls/target.ts'
 import { WriteCall } from '../calls/write-call.ts'
-import { LateValue } from '../codecs/late-value.ts'
+import { KeyFetchNeeded } from '../codecs/late-value.ts'
 import { type GetAndTouchOptions, parseTtlMs } from '../options/client-options.ts'
 import type { PendingOperation } from '../order/pending-operation.ts'
 import { type Entry, type EntryHead, makeEntry } from './entry.ts'
@@ -45,8 +45,8 @@ export function changeAndReturn(
       const mutation = new ReturningMutation(method, options, defaults)
       if (entry !== undefined) mutation.setCondition({ valueVersion: entry.valueVersion })
       const call = new WriteCall(core, region, key, mutation, deadline, method)
-      if (queuePosition !== undefined) call.continues(queuePosition)
-      mutation.onLarge = () => {
+      if (queuePosition !== undefined) call.continueWrite(queuePosition)
+      mutation.onValueTooLarge = () => {
         if (!call.settled) queuePosition ??= call.pendingOf(0)
         if (queuePosition !== undefined) queuePosition.hasSteps = true
       }
@@ -93,7 +93,7 @@ class LargeValueRead extends ReadCall {
 
 /** Changes an entry and resolves to its value. With a condition, it resolves only to whether the condition held. */
 export class ReturningMutation extends Mutation {
-  onLarge: (() => void) | undefined
+  onValueTooLarge: (() => void) | undefined
 
   constructor(method: ReturningMethod, options: GetAndTouchOptions | undefined, defaults: WriteDefaults) {
     super(Opcode[method], options, defaults)
@@ -115,7 +115,7 @@ export class ReturningMutation extends Mutation {
     if (status === Status.absent) return new Answer(undefined)
     if (status === Status.large) {
       r.varint()
-      this.onLarge?.()
+      this.onValueTooLarge?.()
       return TOO_LARGE_TO_RETURN
     }
     const codec = r.uint8()
@@ -124,7 +124,7 @@ export class ReturningMutation extends Mutation {
     try {
       return new Answer(services.values.decodeOrMiss(codec, r.bytes, start, start + length, region, key))
     } catch (cause) {
-      if (cause instanceof LateValue) return cause.map((value) => new Answer(value))
+      if (cause instanceof KeyFetchNeeded) return cause.map((value) => new Answer(value))
       return new CacheError(
         'OUTCOME_UNKNOWN',
         `the entry was changed, but this client cannot decode its value: ${toCacheError(cause).message}`,

@@ -14,10 +14,10 @@ import type { CallServices } from '../calls/call.ts'
 import { encodeTags, Mutation, type WriteDefaults, type WriteOutcome } from '../calls/mutation.ts'
 import { LOADING_VERSION, NOT_FOUND_VERSION, SECURITY_VERSION } from '../calls/protocol-version.ts'
 import { expectStatus } from '../calls/read-call.ts'
-import { readCurrent } from '../calls/shown-entry.ts'
+import { readFailedCondition } from '../calls/shown-entry.ts'
 import type { RegionHandle } from '../calls/target.ts'
 import type { ValueCodec } from '../codecs/value-codec.ts'
-import { type CopyPool, POOLED_FROM_BYTES } from '../connection/copy-pool.ts'
+import { type CopyPool, POOLED_BYTES_MIN } from '../connection/copy-pool.ts'
 import { parseGraceMs, parseTtlMs, type SetOptions, type WriteOptions } from '../options/client-options.ts'
 import type { StoredEntry } from '../order/pending-writes.ts'
 import { type AccessControl, readVersion } from './entry.ts'
@@ -38,19 +38,19 @@ export class SetMutation extends Mutation {
   /** Tag count and tags, encoded. */
   tags: Uint8Array | undefined
   /** Whether the entry is reserved for roles (`accessControl`), which are encoded among the tags. */
-  isReserved = false
+  hasAccessControl = false
   codec = 0
   /** A private copy, kept until the write has finished. */
   value: Uint8Array | undefined
   /** How long the entry stays available as stale after its time to live. Only FILL and writes to a store send it. */
   graceMs = 0
   /** The token of the fill lease under which the value was loaded, or 0 if there is no lease. */
-  token = 0
+  leaseToken = 0
 
   /** The lowest protocol version that a node needs for this operation. */
   override get version(): number {
     if (this.codec === Codec.none) return NOT_FOUND_VERSION
-    if (this.isReserved) return SECURITY_VERSION
+    if (this.hasAccessControl) return SECURITY_VERSION
     // How `keepsExpiry` is encoded depends on the node's protocol version. Requiring a version above 1 makes the call
     // wait until the node's version is known.
     return this.keepsExpiry ? LOADING_VERSION : super.version
@@ -61,7 +61,7 @@ export class SetMutation extends Mutation {
   }
 
   override get isLoad(): boolean {
-    return this.token > 0
+    return this.leaseToken > 0
   }
 
   override get isDroppable(): boolean {
@@ -94,7 +94,7 @@ export class SetMutation extends Mutation {
       valueCodec.start === 0 && valueCodec.end === valueCodec.bytes.length
         ? valueCodec.bytes
         : valueCodec.bytes.subarray(valueCodec.start, valueCodec.end)
-    this.copy = length >= POOLED_FROM_BYTES ? copyPool?.copy(encoded) : undefined
+    this.copy = length >= POOLED_BYTES_MIN ? copyPool?.copy(encoded) : undefined
     this.isInline = length <= INLINE_SET_BYTES_MAX
     this.value = this.copy?.bytes ?? Buffer.allocUnsafe(length)
     if (this.copy === undefined) this.value.set(encoded)
@@ -115,9 +115,10 @@ export class SetMutation extends Mutation {
       return { partitionEpoch: 0, sequence: 0 }
     }
     // The lease had ended, so the loaded value was not stored.
-    if (status === Status.absent && this.token > 0) return false
+    if (status === Status.absent && this.leaseToken > 0) return false
     const isConditional = (this.flags & Flag.condition) !== 0
-    if (status === Status.conditionFailed && isConditional) return readCurrent(r, services, region, key)
+    if (status === Status.conditionFailed && isConditional)
+      return readFailedCondition(r, services, region, key)
     expectStatus(status, Status.ok)
     const version = readVersion(r, services.router.topology.clusterId)
     return isConditional ? { ok: true, version } : version
@@ -133,7 +134,7 @@ export class SetMutation extends Mutation {
     if (this.tags !== undefined) w.raw(this.tags)
     if (this.opcode === Opcode.fill) {
       w.varint(this.graceMs)
-      w.varint(this.token)
+      w.varint(this.leaseToken)
     }
     w.uint8(this.codec)
     if (uploadId < 0) w.blob(this.value as Uint8Array)
@@ -160,7 +161,7 @@ export function setMutation(
   const graceMs = options?.grace === undefined ? 0 : parseGraceMs(options.grace)
   const mutation = new SetMutation(graceMs > 0 || token > 0 ? Opcode.fill : Opcode.set, options, defaults)
   mutation.graceMs = graceMs
-  mutation.token = token
+  mutation.leaseToken = token
   mutation.setTtl(options?.ttl === undefined ? defaults.ttlMs : parseTtlMs(options.ttl))
   if (options !== undefined) {
     mutation.keepsExpiry = KEEP_EXPIRY in options
@@ -168,7 +169,7 @@ export function setMutation(
     const { tags, accessControl } = options
     if (tags !== undefined || accessControl !== undefined) {
       const roles = accessControl === undefined ? [] : encodeRoles(accessControl)
-      mutation.isReserved = roles.length > 0
+      mutation.hasAccessControl = roles.length > 0
       mutation.tags = encodeTags(tags === undefined ? [] : tags, roles)
       if (mutation.tags !== undefined) mutation.flags |= Flag.tags
     }
@@ -189,7 +190,7 @@ export function notFoundMutation(
   defaults: WriteDefaults,
 ): SetMutation {
   const mutation = new SetMutation(Opcode.fill, options, defaults)
-  mutation.token = token
+  mutation.leaseToken = token
   mutation.codec = Codec.none
   mutation.value = new Uint8Array(0)
   mutation.tags = tags

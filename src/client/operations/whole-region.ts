@@ -17,25 +17,25 @@ import { type NodeStats, parseNodeStats, type Stats, sumStats } from './stats.ts
  * How a call paces itself through the partitions of a region. After each step it pauses for as long as the step took,
  * up to `pauseMsMax`, to leave the nodes time for other calls.
  */
-export interface Steps {
+export interface Pacing {
   /** The number of partitions in one step, which are asked concurrently. */
   readonly partitions: number
   /** Whether partitions with the same replicas are put into the same step, so that they share network messages. */
-  readonly isGrouped: boolean
-  readonly restMsMax: number
+  readonly groupsByReplicas: boolean
+  readonly pauseMsMax: number
   /** The target duration of the call. Steps grow if it would take longer, as with many partitions or distant nodes. */
-  readonly aimMs: number
+  readonly targetDurationMs: number
 }
 
 /** A clear takes small steps, because each partition deletes all of its entries. */
-const CLEAR_PACING: Steps = {
+const CLEAR_PACING: Pacing = {
   partitions: 16,
-  isGrouped: false,
-  restMsMax: 5,
-  aimMs: Number.POSITIVE_INFINITY,
+  groupsByReplicas: false,
+  pauseMsMax: 5,
+  targetDurationMs: Number.POSITIVE_INFINITY,
 }
 /** A clear at other sites can take large steps, because each local partition only logs a small record. */
-const OTHER_SITES_PACING: Steps = { ...CLEAR_PACING, partitions: 128, isGrouped: true }
+const OTHER_SITES_PACING: Pacing = { ...CLEAR_PACING, partitions: 128, groupsByReplicas: true }
 const STEP_PARTITIONS_MAX = 128
 
 /** Clears the region and resolves to the number of deleted entries. On failure, the error's `done` has that number. */
@@ -51,7 +51,7 @@ export async function clearRegion(calls: RegionCalls, options: WriteOptions | un
       { prefix: region.prefix },
       options,
       async () => {
-        core.near?.wroteMany(region)
+        core.near?.onBulkWrite(region)
         const allPartitions = partitionsOf(calls)
         // Skip the search for non-empty partitions if all fit into one step, which is cheaper and keeps the order of
         // calls. Also skip it with the option `replication`, which a search cannot enforce.
@@ -59,14 +59,14 @@ export async function clearRegion(calls: RegionCalls, options: WriteOptions | un
           allPartitions.length <= CLEAR_PACING.partitions || replication > 0
             ? allPartitions
             : await partitionsWithKeys(calls, 'clear', region.prefixBytes, durability, options)
-        await onPartitions(calls, partitions, CLEAR_PACING, async (partition) => {
+        await forEachPartitionPaced(calls, partitions, CLEAR_PACING, async (partition) => {
           const count = await calls.send(
             new ClearCall(region, partition, durability, core.deadline(options), replication),
             options,
           )
           removedCount += count
         })
-        core.near?.wroteMany(region)
+        core.near?.onBulkWrite(region)
         return undefined
       },
     )
@@ -79,14 +79,14 @@ export async function clearRegion(calls: RegionCalls, options: WriteOptions | un
 /**
  * Asks the other sites, which are the clusters that the region is replicated to, to remove the keys with this prefix.
  */
-export function clearElsewhere(
+export function clearAtOtherSites(
   calls: RegionCalls,
   prefix: string,
   options: WriteOptions | undefined,
 ): Promise<void> {
   const { core, region, defaults } = calls
   const prefixedRegion = new RegionHandle(region.name, region.prefix + prefix)
-  return onPartitions(calls, partitionsOf(calls), OTHER_SITES_PACING, async (partition) => {
+  return forEachPartitionPaced(calls, partitionsOf(calls), OTHER_SITES_PACING, async (partition) => {
     const deadline = core.deadline(options)
     await calls.send(
       new ClearCall(prefixedRegion, partition, defaults.durability, deadline, 0, Flag.elsewhere),
@@ -99,22 +99,22 @@ export function clearElsewhere(
  * Runs `action` on each partition, in paced steps.
  * @throws the error of a failed partition. Other partitions may have been changed by then.
  */
-export async function onPartitions(
+export async function forEachPartitionPaced(
   { core }: RegionCalls,
   selectedPartitions: readonly number[],
-  pacing: Steps,
+  pacing: Pacing,
   action: (partition: number) => Promise<void>,
 ): Promise<void> {
   const { topology } = core.router
   const allPartitions = [...selectedPartitions]
   const partitionCount = allPartitions.length
-  if (pacing.isGrouped)
+  if (pacing.groupsByReplicas)
     allPartitions.sort(
       (a, b) =>
         replicaOf(topology, a, 0) - replicaOf(topology, b, 0) ||
         replicaOf(topology, a, 1) - replicaOf(topology, b, 1),
     )
-  const dueMs = core.clock.nowMs() + pacing.aimMs
+  const dueMs = core.clock.nowMs() + pacing.targetDurationMs
   let stepSize = pacing.partitions
   let previousStepMs = 0
   for (let from = 0; from < partitionCount; ) {
@@ -122,13 +122,13 @@ export async function onPartitions(
     const startMs = core.clock.nowMs()
     await allAnswers(partitions.map(action))
     from += stepSize
-    const pauseMs = Math.min(pacing.restMsMax, core.clock.nowMs() - startMs)
+    const pauseMs = Math.min(pacing.pauseMsMax, core.clock.nowMs() - startMs)
     if (pauseMs > 0 && from < partitionCount) await core.pause(pauseMs)
     const nowMs = core.clock.nowMs()
     // Estimate from the faster of the last two steps, so that one outlier does not enlarge the steps.
     const neededStepSize =
       ((partitionCount - from) * Math.min(previousStepMs, nowMs - startMs)) /
-      Math.max(pacing.aimMs / 8, dueMs - nowMs)
+      Math.max(pacing.targetDurationMs / 8, dueMs - nowMs)
     stepSize = Math.max(
       pacing.partitions,
       Math.min(Math.round(neededStepSize), 2 * stepSize, STEP_PARTITIONS_MAX),

@@ -13,13 +13,19 @@ import { IgnoredArguments } from '../../kernel/option-checks.ts'
 import { checkSignal } from '../calls/signals.ts'
 import {
   display,
-  foreignOption,
   isForeignName,
-  plainName,
-  positionalOptions,
+  normalizeOptionName,
   type Suggestion,
+  suggestionForOption,
+  suggestionsForArguments,
 } from './foreign-options.ts'
-import { type Method, OF_A_KEY, OPTIONS, STORING, WRITES } from './methods.ts'
+import {
+  DATA_SENDING_METHODS,
+  type Method,
+  OPTIONS_BY_METHOD,
+  SINGLE_KEY_METHODS,
+  STRICT_METHOD_OPTIONS,
+} from './methods.ts'
 
 const PARTIAL_CLEAR_ADVICE = 'mdelete(keys) or mdelete(cache.scan(pattern)) for some of the entries'
 const PATTERN_ADVICE = 'the first argument for the pattern'
@@ -39,7 +45,7 @@ const ADVICE_BY_METHOD: Readonly<Partial<Record<Method, Readonly<Record<string, 
   keys: { pattern: PATTERN_ADVICE, match: PATTERN_ADVICE, count: 'batchSize' },
 }
 
-/** Option names with which callers try to protect an entry, normalised by `plainName`. */
+/** Option names with which callers try to protect an entry, normalised by `normalizeOptionName`. */
 const SECURITY_OPTION_NAMES: ReadonlySet<string> = new Set([
   'accesscontrol',
   'acl',
@@ -62,7 +68,7 @@ export class CallOptionsCheck {
   check<T extends object>(method: Method, options: T | null | undefined): T | undefined {
     if (options === undefined || options === null) return undefined
     if (typeof options !== 'object') return this.#handleNonOptions(method, options)
-    const knownNames = OPTIONS[method]
+    const knownNames = OPTIONS_BY_METHOD[method]
     let isEmpty = true
     for (const name in options) {
       isEmpty = false
@@ -77,8 +83,9 @@ export class CallOptionsCheck {
 
   /** Handles an argument that is not an options object: a write throws, and a read warns. */
   #handleNonOptions(method: Method, argument: unknown): undefined {
-    if (method in WRITES) refuseArguments(method, [argument])
-    const advice = typeof argument === 'number' && OF_A_KEY.has(method) ? `; use ${mapAdvice(method)}` : ''
+    if (method in STRICT_METHOD_OPTIONS) refuseArguments(method, [argument])
+    const advice =
+      typeof argument === 'number' && SINGLE_KEY_METHODS.has(method) ? `; use ${mapAdvice(method)}` : ''
     this.#warnings.warn(
       `${method} ignored ${display(argument)}: its options are an object such as { timeout: '1s' }${advice}`,
       method,
@@ -90,10 +97,11 @@ export class CallOptionsCheck {
     const members = options as Readonly<Record<string, unknown>>
     const value = members[name]
     if (value === undefined) return
-    if (STORING.has(method) && asksForSecurity(name, value)) throw securityOptionError(method, name)
+    if (DATA_SENDING_METHODS.has(method) && asksForSecurity(name, value))
+      throw securityOptionError(method, name)
     const replacement = replacementFor(method, name, value)
-    if (replacement !== undefined && method in WRITES) refuseMembers(method, name, members)
-    if (isForeignName(name) || SECURITY_OPTION_NAMES.has(plainName(name))) {
+    if (replacement !== undefined && method in STRICT_METHOD_OPTIONS) refuseMembers(method, name, members)
+    if (isForeignName(name) || SECURITY_OPTION_NAMES.has(normalizeOptionName(name))) {
       // This name is not added to `#ignoredNames`: `nx: false` is harmless, but a later `nx: true` must be refused.
       if (value === false || value === null) return
     } else if (!this.#warnings.isFull) {
@@ -101,7 +109,7 @@ export class CallOptionsCheck {
       this.#ignoredNames[method].add(name)
     }
     const advice =
-      replacement === undefined ? `it has ${[...OPTIONS[method]].join(', ')}` : `use ${replacement}`
+      replacement === undefined ? `it has ${[...OPTIONS_BY_METHOD[method]].join(', ')}` : `use ${replacement}`
     this.#warnings.warn(
       `${method} ignored the unknown option ${display(name)}: ${advice}`,
       `${method} ${name}`,
@@ -110,12 +118,12 @@ export class CallOptionsCheck {
 }
 
 function asksForSecurity(name: string, value: unknown): boolean {
-  return value !== false && value !== null && SECURITY_OPTION_NAMES.has(plainName(name))
+  return value !== false && value !== null && SECURITY_OPTION_NAMES.has(normalizeOptionName(name))
 }
 
 function securityOptionError(method: Method, name: string): CacheError {
-  const correctName = plainName(name).startsWith('encrypt') ? 'encryption' : 'accessControl'
-  const advice = OPTIONS[method].has(correctName)
+  const correctName = normalizeOptionName(name).startsWith('encrypt') ? 'encryption' : 'accessControl'
+  const advice = OPTIONS_BY_METHOD[method].has(correctName)
     ? `use ${correctName === 'encryption' ? 'encryption: true' : 'accessControl: { roles }'}`
     : `${correctName} is an option of each set() and getOrSet(); access rules protect the rest`
   return invalidArgument(
@@ -134,7 +142,8 @@ export function mergeOptions<T extends object>(
 ): T | undefined {
   if (shared === undefined || (specific !== undefined && typeof specific !== 'object')) return specific
   const merged: Record<string, unknown> = {}
-  for (const [name, value] of Object.entries(shared)) if (OPTIONS[method].has(name)) merged[name] = value
+  for (const [name, value] of Object.entries(shared))
+    if (OPTIONS_BY_METHOD[method].has(name)) merged[name] = value
   for (const [name, value] of Object.entries(specific ?? {})) if (value !== undefined) merged[name] = value
   return merged as T
 }
@@ -143,7 +152,7 @@ export function mergeOptions<T extends object>(
 function refuseMembers(method: Method, wrongName: string, members: Readonly<Record<string, unknown>>): never {
   const advice = new Set<string>()
   for (const [name, value] of Object.entries(members)) {
-    if (value === undefined || OPTIONS[method].has(name)) continue
+    if (value === undefined || OPTIONS_BY_METHOD[method].has(name)) continue
     const replacement = replacementFor(method, name, value)
     if (replacement !== undefined) advice.add(replacement)
   }
@@ -153,16 +162,18 @@ function refuseMembers(method: Method, wrongName: string, members: Readonly<Reco
 /** Returns the advice for an unknown member, or undefined if it does not look like a cache option. */
 function replacementFor(method: Method, name: string, value: unknown): string | undefined {
   if (name === 'when' || (name === 'ttl' && method === 'touch')) return unsupportedOptionAdvice(method, name)
-  const callerName = plainName(name)
+  const callerName = normalizeOptionName(name)
   const methodAdvice = ADVICE_BY_METHOD[method]
   if (methodAdvice !== undefined && Object.hasOwn(methodAdvice, callerName)) return methodAdvice[callerName]
-  const foreign = foreignOption(name, value)
+  const foreign = suggestionForOption(name, value)
   if (foreign !== undefined) return suggestionText(method, foreign)
-  return [...OPTIONS[method]].find((knownName) => isTypoOf(callerName, knownName.toLowerCase()))
+  return [...OPTIONS_BY_METHOD[method]].find((knownName) => isTypoOf(callerName, knownName.toLowerCase()))
 }
 
-function suggestionText(method: Method, { option, write }: Suggestion): string {
-  return option === undefined || OPTIONS[method].has(option) ? write : unsupportedOptionAdvice(method, option)
+function suggestionText(method: Method, { option, snippet }: Suggestion): string {
+  return option === undefined || OPTIONS_BY_METHOD[method].has(option)
+    ? snippet
+    : unsupportedOptionAdvice(method, option)
 }
 
 /** Returns the advice for an option that exists, but not for this method. */
@@ -187,7 +198,7 @@ function adviceForArguments(method: Method, args: readonly unknown[]): string {
   if (method === 'delete' && typeof first === 'number') return mapAdvice(method)
   if (method === 'clear' && typeof first === 'string')
     return `mdelete(cache.scan(${display(first)})) to delete by pattern`
-  const suggestions = positionalOptions(args).map((suggestion) => suggestionText(method, suggestion))
+  const suggestions = suggestionsForArguments(args).map((suggestion) => suggestionText(method, suggestion))
   if (method === 'touch' && typeof first === 'number') suggestions.push(mapAdvice(method))
   return suggestions.join(', ')
 }

@@ -10,14 +10,14 @@ export interface Suggestion {
   /** The option that does the same here; undefined if none does. */
   readonly option: string | undefined
   /** The code to suggest, such as `ttl: '60s'`. */
-  readonly write: string
+  readonly snippet: string
 }
 
 const suggestIfAbsent = conditionSuggester('absent')
 const suggestIfPresent = conditionSuggester('present')
 const suggestKeepingTtl = (value: unknown): Suggestion | undefined =>
   value === false ? undefined : suggestTtl('await cache.ttl(key)')
-const suggestIfVersion = (): Suggestion => ({ option: 'when', write: 'when: { version }' })
+const suggestIfVersion = (): Suggestion => ({ option: 'when', snippet: 'when: { version }' })
 
 /** Maps each normalised name to its suggestion. A value that asks for nothing, such as `nx: false`, gets undefined. */
 const SUGGESTERS_BY_NAME: Readonly<Record<string, (value: unknown) => Suggestion | undefined>> = {
@@ -55,13 +55,13 @@ const SUGGESTERS_BY_NAME: Readonly<Record<string, (value: unknown) => Suggestion
   ifpresent: suggestIfPresent,
   ifexists: suggestIfPresent,
   onlyifpresent: suggestIfPresent,
-  condition: (value) => (typeof value === 'string' ? foreignOption(value, true) : undefined),
+  condition: (value) => (typeof value === 'string' ? suggestionForOption(value, true) : undefined),
   cas: suggestIfVersion,
   ifversion: suggestIfVersion,
   ifmatch: suggestIfVersion,
-  tag: (value) => ({ option: 'tags', write: `tags: [${display(value)}]` }),
-  timeoutms: (value) => ({ option: 'timeout', write: `timeout: ${display(value)}` }),
-  abortsignal: () => ({ option: 'signal', write: 'signal: (the AbortSignal)' }),
+  tag: (value) => ({ option: 'tags', snippet: `tags: [${display(value)}]` }),
+  timeoutms: (value) => ({ option: 'timeout', snippet: `timeout: ${display(value)}` }),
+  abortsignal: () => ({ option: 'signal', snippet: 'signal: (the AbortSignal)' }),
 }
 
 /** Words of Redis's SET that need no value after them. */
@@ -70,30 +70,30 @@ const REDIS_KEYWORD_WITH_VALUE = /^(?:ex|px|exat|pxat)$/i
 const DURATION = /^\s*\d+(?:\.\d+)?\s*(?:ms|s|m|h|d)\s*$/
 
 /** Returns undefined if no known cache library has an option of this name, or if the value asks for nothing. */
-export function foreignOption(name: string, value: unknown): Suggestion | undefined {
-  return isForeignName(name) ? SUGGESTERS_BY_NAME[plainName(name)]?.(value) : undefined
+export function suggestionForOption(name: string, value: unknown): Suggestion | undefined {
+  return isForeignName(name) ? SUGGESTERS_BY_NAME[normalizeOptionName(name)]?.(value) : undefined
 }
 
 /** Whether a known cache library has an option of this name. */
 export function isForeignName(name: string): boolean {
-  return Object.hasOwn(SUGGESTERS_BY_NAME, plainName(name))
+  return Object.hasOwn(SUGGESTERS_BY_NAME, normalizeOptionName(name))
 }
 
 /** Normalises an option name to lower case without hyphens and underscores. */
-export function plainName(name: string): string {
+export function normalizeOptionName(name: string): string {
   return name.toLowerCase().replaceAll(/[-_]/g, '')
 }
 
 /** Suggests options for positional arguments such as `'EX', 60, 'NX'`, a number, a duration or a Date. */
-export function positionalOptions(args: readonly unknown[]): Suggestion[] {
+export function suggestionsForArguments(args: readonly unknown[]): Suggestion[] {
   const suggestions: Suggestion[] = []
   for (let i = 0; i < args.length; i++) {
     const value = args[i]
     if (typeof value === 'string') {
       const suggestion = REDIS_KEYWORD_WITH_VALUE.test(value)
-        ? foreignOption(value, args[++i])
+        ? suggestionForOption(value, args[++i])
         : REDIS_FLAG.test(value)
-          ? foreignOption(value, true)
+          ? suggestionForOption(value, true)
           : DURATION.test(value) || value === 'never'
             ? suggestTtl(display(value))
             : undefined
@@ -103,9 +103,9 @@ export function positionalOptions(args: readonly unknown[]): Suggestion[] {
     } else if (value instanceof Date) {
       suggestions.push(suggestTtl('date - Date.now()'))
     } else if (value instanceof AbortSignal) {
-      suggestions.push({ option: 'signal', write: 'signal: (the AbortSignal)' })
+      suggestions.push({ option: 'signal', snippet: 'signal: (the AbortSignal)' })
     } else if (typeof value === 'function') {
-      suggestions.push({ option: undefined, write: 'the promise that the call returns' })
+      suggestions.push({ option: undefined, snippet: 'the promise that the call returns' })
     }
   }
   return suggestions
@@ -127,7 +127,7 @@ export function display(value: unknown): string {
 }
 
 function suggestTtl(text: string): Suggestion {
-  return { option: 'ttl', write: `ttl: ${text}` }
+  return { option: 'ttl', snippet: `ttl: ${text}` }
 }
 
 function suggestSeconds(value: unknown): Suggestion {
@@ -155,11 +155,11 @@ function redisExpiration(value: unknown): Suggestion {
   if (value === 'KEEPTTL') return suggestTtl('await cache.ttl(key)')
   if (typeof value !== 'object' || value === null || !('type' in value)) return suggestBothUnits(value)
   const amount = 'value' in value ? value.value : undefined
-  return foreignOption(String(value.type), amount) ?? suggestBothUnits(amount)
+  return suggestionForOption(String(value.type), amount) ?? suggestBothUnits(amount)
 }
 
 function conditionSuggester(when: 'absent' | 'present'): (value: unknown) => Suggestion | undefined {
-  return (value) => (value === false ? undefined : { option: 'when', write: `when: '${when}'` })
+  return (value) => (value === false ? undefined : { option: 'when', snippet: `when: '${when}'` })
 }
 
 function isNumeric(value: unknown): boolean {

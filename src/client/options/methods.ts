@@ -209,7 +209,7 @@ const READ_METHOD_OPTIONS: Readonly<Record<ReadMethod, ReadonlySet<string>>> = {
   stats: CALL,
 }
 
-export const WRITES: Readonly<Record<StrictMethod, ReadonlySet<string>>> = {
+export const STRICT_METHOD_OPTIONS: Readonly<Record<StrictMethod, ReadonlySet<string>>> = {
   getOrSet: LOAD,
   getOrSetMany: LOAD,
   'context.set': ENTRY,
@@ -266,7 +266,10 @@ export const WRITES: Readonly<Record<StrictMethod, ReadonlySet<string>>> = {
     optionNamesOf<Omit<RateLimitOptions, keyof WriteOptions | 'whenUnavailable'>>()(RATE_LIMIT),
 }
 
-export const OPTIONS: Readonly<Record<Method, ReadonlySet<string>>> = { ...READ_METHOD_OPTIONS, ...WRITES }
+export const OPTIONS_BY_METHOD: Readonly<Record<Method, ReadonlySet<string>>> = {
+  ...READ_METHOD_OPTIONS,
+  ...STRICT_METHOD_OPTIONS,
+}
 
 /** Methods that plan their steps from the topology. A client that has none yet waits for it first. */
 export const NEEDS_TOPOLOGY: ReadonlySet<Method> = new Set([
@@ -284,7 +287,7 @@ export const NEEDS_TOPOLOGY: ReadonlySet<Method> = new Set([
 export const COUNTS_PROGRESS: ReadonlySet<Method> = new Set(['mdelete', 'clear', 'getOrSetMany'])
 
 /** Methods whose first argument is a key, so that they may be passed to `keys.map`. */
-export const OF_A_KEY: ReadonlySet<Method> = new Set([
+export const SINGLE_KEY_METHODS: ReadonlySet<Method> = new Set([
   'get',
   'getEntry',
   'has',
@@ -300,7 +303,7 @@ export const OF_A_KEY: ReadonlySet<Method> = new Set([
  * Methods that store or send data. They refuse unknown options that ask for encryption or access control, because
  * ignoring those would leave the data unprotected.
  */
-export const STORING: ReadonlySet<Method> = new Set([
+export const DATA_SENDING_METHODS: ReadonlySet<Method> = new Set([
   'set',
   'mset',
   'an entry of mset',

@@ -20,7 +20,7 @@ import { type KeyQueue, type QueueEntry, type QueueEvents, RegionQueues } from '
 import { KeyReservation, type ReservedList } from './key-reservation.ts'
 import { type Access, type OrderedCall, PendingOperation, type Reader } from './pending-operation.ts'
 import { type PendingWrite, StepwiseWrite, type StoredEntry } from './pending-writes.ts'
-import { mayBeSent, needsRecord } from './pipelining.ts'
+import { mayBeSent, needsLoggedAnswer } from './pipelining.ts'
 import { UnconfirmedWrites } from './unconfirmed-writes.ts'
 import { type UncontendedRead, UncontendedReads } from './uncontended-reads.ts'
 
@@ -61,7 +61,7 @@ export class CallOrder implements QueueEvents<PendingOperation> {
     this.#onQueueChanged(queue, isAnswered),
   )
   /** The number of long calls that have reserved keys for writing, in all regions. */
-  reservingWrites = 0
+  writeReservationCount = 0
   readonly #parts: CallOrderParts
   readonly #regions = new Map<string, RegionQueues<PendingOperation>>()
   readonly #uncontendedReads = new UncontendedReads<Reader>(({ call, slot, number }) => {
@@ -128,7 +128,7 @@ export class CallOrder implements QueueEvents<PendingOperation> {
    * Registers a write that takes several requests, so that invalidations find it until it ends.
    * @param entry the entry that it stores, or undefined for a deletion
    */
-  enterSteps(handle: RegionHandle, entry: StoredEntry | undefined): PendingWrite {
+  enterStepwiseWrite(handle: RegionHandle, entry: StoredEntry | undefined): PendingWrite {
     const region = this.of(handle)
     const write = new StepwiseWrite(region.writes, entry)
     this.#track(write, region)
@@ -137,7 +137,7 @@ export class CallOrder implements QueueEvents<PendingOperation> {
 
   /** @returns the ticket for `leave`, or undefined if the read has joined a queue. @throws CacheError OVERLOADED */
   enterRead(call: Reader, slot: number, handle: RegionHandle, key: string): ReadTicket | undefined {
-    if (this.reservingWrites > 0) this.sendReserved(handle, key, false)
+    if (this.writeReservationCount > 0) this.sendReserved(handle, key, false)
     const number = ++this.#lastSequenceNumber
     const prefixedKey = withPrefix(handle, key)
     const keySlot = slotOf(prefixedKey)
@@ -175,10 +175,10 @@ export class CallOrder implements QueueEvents<PendingOperation> {
     const writerCount = list.isWrite && list.length > 0 ? 1 : 0
     const release = (): void => {
       reservations.splice(reservations.indexOf(reservation), 1)
-      this.reservingWrites -= writerCount
+      this.writeReservationCount -= writerCount
     }
     reservations.push(reservation)
-    this.reservingWrites += writerCount
+    this.writeReservationCount += writerCount
     end.then(release, release)
     return reservation
   }
@@ -198,7 +198,7 @@ export class CallOrder implements QueueEvents<PendingOperation> {
 
   /** Whether a long call has yet to send a write of the key. */
   isReserved(handle: RegionHandle, key: string): boolean {
-    if (this.reservingWrites === 0) return false
+    if (this.writeReservationCount === 0) return false
     return this.of(handle).reservations.some(
       (reservation) => reservation.list.isWrite && reservation.has(withPrefix(handle, key)),
     )
@@ -226,9 +226,9 @@ export class CallOrder implements QueueEvents<PendingOperation> {
   }
 
   /** Returns true if the operation may be sent now, and otherwise holds it. @throws CacheError OVERLOADED */
-  admits(operation: PendingOperation, readKind: number, link: Link, partitionEpoch: number): boolean {
+  admitOrHold(operation: PendingOperation, readKind: number, link: Link, partitionEpoch: number): boolean {
     operation.readKind = readKind
-    if (operation.concernedBy !== undefined) operation.dropIfInvalidated()
+    if (operation.matchingInvalidations !== undefined) operation.dropIfInvalidated()
     if (operation.entry === undefined) return true
     if (this.#keepsOrder && !mayBeSent(operation, { link, partitionEpoch })) {
       const { budget } = this.#parts
@@ -240,10 +240,10 @@ export class CallOrder implements QueueEvents<PendingOperation> {
     for (
       let entry: QueueEntry<PendingOperation> | undefined = operation.entry;
       entry !== undefined;
-      entry = entry.sibling
+      entry = entry.nextKeyEntry
     ) {
       entry.round = entry.queue.round
-      operation.isRecorded ||= needsRecord(entry)
+      operation.isRecorded ||= needsLoggedAnswer(entry)
       this.#onQueueChanged(entry.queue)
     }
     return true
@@ -255,17 +255,17 @@ export class CallOrder implements QueueEvents<PendingOperation> {
    */
   explainTimeout(operation: PendingOperation): CacheError | undefined {
     const { heldSinceMs, call } = operation
-    for (let entry = operation.entry; entry !== undefined && heldSinceMs >= 0; entry = entry.sibling)
-      if (entry.queue.advancedMs > (heldSinceMs + call.deadlineMs) / 2)
+    for (let entry = operation.entry; entry !== undefined && heldSinceMs >= 0; entry = entry.nextKeyEntry)
+      if (entry.queue.lastAnswerAtMs > (heldSinceMs + call.deadlineMs) / 2)
         return busyKeyError('TIMEOUT', entry.queue, 'the call timed out behind earlier calls of this client')
     return undefined
   }
 
   /** Holds an operation again, which the node returned unexecuted because it could not guarantee the order. */
-  sentBack(operation: PendingOperation): void {
+  onSentBack(operation: PendingOperation): void {
     this.#hold(operation)
-    for (let entry = operation.entry; entry !== undefined; entry = entry.sibling) {
-      entry.queue.sentBack(entry)
+    for (let entry = operation.entry; entry !== undefined; entry = entry.nextKeyEntry) {
+      entry.queue.onSentBack(entry)
       this.#onQueueChanged(entry.queue)
     }
   }
@@ -278,12 +278,12 @@ export class CallOrder implements QueueEvents<PendingOperation> {
     this.#parts.budget.bytes -= operation.bytes
     if (operation.entry === undefined && operation.access === 'write')
       operation.region.removeUncontended(operation)
-    for (let entry = operation.entry; entry !== undefined; entry = entry.sibling) {
+    for (let entry = operation.entry; entry !== undefined; entry = entry.nextKeyEntry) {
       entry.queue.remove(entry)
       this.#onQueueChanged(entry.queue, !(operation.outcome instanceof CacheError))
     }
     operation.entry = undefined
-    operation.follows = undefined
+    operation.predecessors = undefined
   }
 
   /** Makes all operations on the key wait for `end`, which must not reject. */
@@ -305,13 +305,13 @@ export class CallOrder implements QueueEvents<PendingOperation> {
     const queue = this.of(handle).queueOf(handle.prefix + key)
     const { writesEntered } = queue
     let isOver = false
-    queue.watchers++
+    queue.watcherCount++
     return {
       wasWritten: () => queue.writesEntered > writesEntered,
       end: () => {
         if (isOver) return
         isOver = true
-        queue.watchers--
+        queue.watcherCount--
         this.#onQueueChanged(queue)
       },
     }
@@ -327,7 +327,7 @@ export class CallOrder implements QueueEvents<PendingOperation> {
   #track(write: PendingWrite, { writes, reservations }: RegionQueues<PendingOperation>): void {
     writes.add(write)
     if (this.#submittingCallNumber !== NO_EARLIER_CALL)
-      reservations.find(({ number }) => number === this.#submittingCallNumber)?.submitted?.(write)
+      reservations.find(({ number }) => number === this.#submittingCallNumber)?.onWriteSubmitted?.(write)
   }
 
   #moveReadToQueue(call: Reader, slot: number, number: number): PendingOperation {
@@ -348,12 +348,12 @@ export class CallOrder implements QueueEvents<PendingOperation> {
    */
   #onQueueChanged(queue: KeyQueue<PendingOperation>, isAnswered = false): void {
     if (queue.firstHeld === undefined) {
-      queue.region.drop(queue)
+      queue.region.dropIfIdle(queue)
       return
     }
-    if (isAnswered) queue.advancedMs = this.#parts.clock.nowMs()
-    if (queue.isDue) return
-    queue.isDue = true
+    if (isAnswered) queue.lastAnswerAtMs = this.#parts.clock.nowMs()
+    if (queue.isCheckScheduled) return
+    queue.isCheckScheduled = true
     if (this.#queuesToCheck.push(queue) === 1) this.#parts.scheduler.endOfTurn(this.#resumeReadyOperations)
   }
 
@@ -365,7 +365,7 @@ export class CallOrder implements QueueEvents<PendingOperation> {
         this.#resume(operation)
         if (operation.isHeld) break
       }
-      queue.isDue = false
+      queue.isCheckScheduled = false
     }
     this.#queuesToCheck = []
   }
@@ -377,20 +377,22 @@ export class CallOrder implements QueueEvents<PendingOperation> {
 
   #hold(operation: PendingOperation): void {
     this.#parts.budget.count++
-    operation.heldAt = this.#heldOperations.push(operation) - 1
+    operation.heldIndex = this.#heldOperations.push(operation) - 1
     if (operation.heldSinceMs < 0) operation.heldSinceMs = this.#parts.clock.nowMs()
-    for (let entry = operation.entry; entry !== undefined; entry = entry.sibling) entry.queue.held(entry)
+    for (let entry = operation.entry; entry !== undefined; entry = entry.nextKeyEntry)
+      entry.queue.onHeld(entry)
     if (operation.call.deadlineMs < this.#timerDueMs) this.#setTimer(operation.call.deadlineMs)
   }
 
   #release(operation: PendingOperation): void {
     const last = this.#heldOperations.pop()
     if (last !== undefined && last !== operation) {
-      this.#heldOperations[operation.heldAt] = last
-      last.heldAt = operation.heldAt
+      this.#heldOperations[operation.heldIndex] = last
+      last.heldIndex = operation.heldIndex
     }
-    operation.heldAt = -1
-    for (let entry = operation.entry; entry !== undefined; entry = entry.sibling) entry.queue.released(entry)
+    operation.heldIndex = -1
+    for (let entry = operation.entry; entry !== undefined; entry = entry.nextKeyEntry)
+      entry.queue.onReleased(entry)
     if (this.#heldOperations.length > 0) return
     this.#timer?.cancel()
     this.#timerDueMs = Number.POSITIVE_INFINITY

@@ -10,7 +10,7 @@ import type { KeyReservation } from './key-reservation.ts'
 import { PendingWrites } from './pending-writes.ts'
 
 /** An operation, as the queues see it (pending-operation.ts). */
-export interface Queued<O extends Queued<O>> {
+export interface QueuedOperation<O extends QueuedOperation<O>> {
   readonly access: 'read' | 'fetch' | 'write'
   readonly number: number
   readonly key: string
@@ -22,15 +22,15 @@ export interface Queued<O extends Queued<O>> {
 }
 
 /** The events that operations and queues report to the client's `CallOrder`. */
-export interface QueueEvents<O extends Queued<O>> {
+export interface QueueEvents<O extends QueuedOperation<O>> {
   /** Moves the uncontended reads of all keys with this slot into their queues. */
   promoteReads(keySlot: number): void
   ended(operation: O): void
-  sentBack(operation: O): void
+  onSentBack(operation: O): void
 }
 
 /** An operation in the queue of one of its keys. */
-export class QueueEntry<O extends Queued<O>> {
+export class QueueEntry<O extends QueuedOperation<O>> {
   readonly operation: O
   readonly queue: KeyQueue<O>
   /** How many writes entered the queue before this entry. */
@@ -38,7 +38,7 @@ export class QueueEntry<O extends Queued<O>> {
   /** The value of `queue.round` when the operation was last sent. */
   round: number
   /** The entry of the operation's next key. */
-  sibling: QueueEntry<O> | undefined
+  nextKeyEntry: QueueEntry<O> | undefined
   previous: QueueEntry<O> | undefined
   next: QueueEntry<O> | undefined
   /** The nearest write ahead of this entry in the queue. */
@@ -52,7 +52,7 @@ export class QueueEntry<O extends Queued<O>> {
   }
 }
 
-export class KeyQueue<O extends Queued<O>> {
+export class KeyQueue<O extends QueuedOperation<O>> {
   readonly region: RegionQueues<O>
   /** The key, including the client's prefix. */
   readonly key: string
@@ -60,11 +60,11 @@ export class KeyQueue<O extends Queued<O>> {
   /** The first held operation. Later operations of the queue wait behind it. */
   firstHeld: QueueEntry<O> | undefined
   /** Whether a check of `firstHeld` is scheduled for the end of this event-loop turn. */
-  isDue = false
+  isCheckScheduled = false
   /** The number of abandoned write attempts that a node may still receive (unconfirmed-writes.ts). */
-  unconfirmed = 0
+  unconfirmedAttempts = 0
   /** The number of `getOrSet` calls that watch whether the key is written. */
-  watchers = 0
+  watcherCount = 0
   /**
    * The number of requests that `getOrSet` with `returnEarly` has left running. Operations on the key wait for them.
    */
@@ -78,7 +78,7 @@ export class KeyQueue<O extends Queued<O>> {
    */
   round = 0
   /** When a node last answered an operation while others were held, in monotonic milliseconds. */
-  advancedMs = -1
+  lastAnswerAtMs = -1
   #lastEntry: QueueEntry<O> | undefined
   #heldCount = 0
   #writesRemoved = 0
@@ -92,7 +92,10 @@ export class KeyQueue<O extends Queued<O>> {
   }
 
   get isIdle(): boolean {
-    return this.#lastEntry === undefined && this.unconfirmed + this.backgroundStores + this.watchers === 0
+    return (
+      this.#lastEntry === undefined &&
+      this.unconfirmedAttempts + this.backgroundStores + this.watcherCount === 0
+    )
   }
 
   /** Whether a new read has anything to wait for. */
@@ -104,7 +107,7 @@ export class KeyQueue<O extends Queued<O>> {
 
   add(operation: O): void {
     const entry = new QueueEntry(operation, this)
-    entry.sibling = operation.entry
+    entry.nextKeyEntry = operation.entry
     operation.entry = entry
     const previous = this.#lastEntry
     entry.previous = previous
@@ -136,13 +139,13 @@ export class KeyQueue<O extends Queued<O>> {
     if (this.#writeWindow > 0) this.#writeWindow++
   }
 
-  held(entry: QueueEntry<O>): void {
+  onHeld(entry: QueueEntry<O>): void {
     this.#heldCount++
     if (this.firstHeld === undefined || entry.operation.number < this.firstHeld.operation.number)
       this.firstHeld = entry
   }
 
-  released(entry: QueueEntry<O>): void {
+  onReleased(entry: QueueEntry<O>): void {
     this.#heldCount--
     if (entry !== this.firstHeld) return
     let first = this.#heldCount === 0 ? undefined : entry.next
@@ -155,7 +158,7 @@ export class KeyQueue<O extends Queued<O>> {
    * the problem. From the second time on, the window of writes in flight restarts at one and doubles with each round
    * trip. Without it, a thousand writes that keep coming back would be sent half a million times.
    */
-  sentBack(entry: QueueEntry<O>): void {
+  onSentBack(entry: QueueEntry<O>): void {
     if (entry.round === this.round && this.round++ > 0) this.#writeWindow = 1
   }
 
@@ -165,7 +168,7 @@ export class KeyQueue<O extends Queued<O>> {
 }
 
 /** The queues of one region. All handles of the region share them, whatever their format or prefix. */
-export class RegionQueues<O extends Queued<O>> {
+export class RegionQueues<O extends QueuedOperation<O>> {
   readonly name: string
   readonly events: QueueEvents<O>
   readonly writes: PendingWrites = new PendingWrites()
@@ -231,7 +234,7 @@ export class RegionQueues<O extends Queued<O>> {
   }
 
   /** Forgets the queue if nothing is pending for its key. */
-  drop(queue: KeyQueue<O>): void {
+  dropIfIdle(queue: KeyQueue<O>): void {
     if (!queue.isIdle || this.#queues.get(queue.key, queue.slot) !== queue) return
     this.#queues.delete(queue)
     this.#adjustBusyKeys(queue.slot, -1)

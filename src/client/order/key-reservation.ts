@@ -15,7 +15,7 @@ export interface ReservedList {
   /** The number of members, or 0 if they are not known in advance. */
   readonly length: number
   /** How many members from the start of the list have been sent in their portions. */
-  readonly taken: number
+  readonly takenCount: number
   readonly isWrite: boolean
   readonly prefix: string
   keyAt(position: number): unknown
@@ -28,7 +28,7 @@ export class KeyReservation<L extends ReservedList = ReservedList> {
   readonly number: number
   readonly list: L
   /** Called with each write that the reserving call submits. */
-  submitted: ((write: PendingWrite) => void) | undefined
+  onWriteSubmitted: ((write: PendingWrite) => void) | undefined
   /** For each hash bucket, the first list position in its chain. Positions are stored plus 1, so that 0 means none. */
   #heads: Int32Array | undefined
   /** For each list position, the next position in its chain, plus 1. Chains are in ascending order. */
@@ -49,11 +49,11 @@ export class KeyReservation<L extends ReservedList = ReservedList> {
     const bucket = hashOf(key) & (heads.length - 1)
     let previousPosition = -1
     for (let position = (heads[bucket] ?? 0) - 1; position >= 0; position = (next[position] ?? 0) - 1) {
-      if (position >= list.taken && list.keyAt(position) !== key) {
+      if (position >= list.takenCount && list.keyAt(position) !== key) {
         previousPosition = position
         continue
       }
-      if (position >= list.taken) list.sendEarly(position)
+      if (position >= list.takenCount) list.sendEarly(position)
       // A member that was sent leaves the chain, so that a key which is listed often is not slow to look up.
       if (previousPosition < 0) heads[bucket] = next[position] ?? 0
       else next[previousPosition] = next[position] ?? 0
@@ -68,7 +68,7 @@ export class KeyReservation<L extends ReservedList = ReservedList> {
     this.#heads ??= this.#buildIndex()
     const first = this.#heads[hashOf(key) & (this.#heads.length - 1)] ?? 0
     for (let position = first - 1; position >= 0; position = (this.#next[position] ?? 0) - 1)
-      if (position >= list.taken && list.keyAt(position) === key) return true
+      if (position >= list.takenCount && list.keyAt(position) === key) return true
     return false
   }
 
@@ -76,7 +76,7 @@ export class KeyReservation<L extends ReservedList = ReservedList> {
     const { list } = this
     const heads = new Int32Array(2 ** Math.ceil(Math.log2(list.length)))
     const next = new Int32Array(list.length)
-    for (let position = list.length - 1, first = list.taken; position >= first; position--) {
+    for (let position = list.length - 1, first = list.takenCount; position >= first; position--) {
       const key = list.keyAt(position)
       if (typeof key !== 'string') continue
       const bucket = hashOf(key) & (heads.length - 1)

@@ -7,13 +7,13 @@
  * version tells them apart.
  */
 
-import type { PendingWrite, Stored, StoredEntry } from './pending-writes.ts'
+import type { PendingWrite, StoredEntry, StoredVersion } from './pending-writes.ts'
 
 const KEYS_MAX = 65_536
 
 export class LateEntries {
   /** The stored versions. Above KEYS_MAX keys the map is discarded, and every key reads as 'unknown'. */
-  #versionsByKey: Map<string, Stored> | undefined = new Map()
+  #versionsByKey: Map<string, StoredVersion> | undefined = new Map()
   readonly #watchedWrites = new WeakSet<PendingWrite>()
 
   /**
@@ -39,9 +39,9 @@ export class LateEntries {
     this.#watchedWrites.add(write)
     const { attempts } = write
     write.observe(() => {
-      if (!write.isLate(attempts)) return
+      if (!write.mayBeOvertaken(attempts)) return
       for (const entry of write.entries) {
-        const version = write.stored(entry)
+        const version = write.storedVersionOf(entry)
         if (version !== undefined) this.#versionsByKey?.set(keyOf(entry), version)
       }
       if ((this.#versionsByKey?.size ?? 0) > KEYS_MAX) this.#versionsByKey = undefined
@@ -49,7 +49,7 @@ export class LateEntries {
   }
 
   /** Returns the version that an overtaken write stored under the key, which must include the client's prefix. */
-  get(key: string): Stored | undefined {
+  get(key: string): StoredVersion | undefined {
     return this.#versionsByKey === undefined ? 'unknown' : this.#versionsByKey.get(key)
   }
 }

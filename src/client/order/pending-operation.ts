@@ -60,7 +60,7 @@ export class PendingOperation extends PendingWrite {
   /** The bytes that the operation's values count against the client's limit for pending writes. */
   bytes = 0
   /** Its index among the held operations, or −1. */
-  heldAt = -1
+  heldIndex = -1
   /** When the operation was first held, in monotonic milliseconds, or −1 if it never was. */
   heldSinceMs = -1
   /** The ReadCode that says which replicas may answer, with the region's default resolved. It is 0 until routing. */
@@ -73,7 +73,7 @@ export class PendingOperation extends PendingWrite {
   /** Whether the node is asked to log the answer even if nothing changes, so that a retry gets the same answer. */
   isRecorded = false
   /** The unanswered operations on the same stream that the node must carry out before the next attempt of this one. */
-  follows: PendingOperation[] | undefined
+  predecessors: PendingOperation[] | undefined
 
   /** This field and the next four say where the last attempt was sent. */
   link: Link | undefined
@@ -106,7 +106,7 @@ export class PendingOperation extends PendingWrite {
 
   /** Whether it waits in the client for earlier operations. */
   get isHeld(): boolean {
-    return this.heldAt >= 0
+    return this.heldIndex >= 0
   }
 
   /** Whether it is in a frame, and waits for its answer. */
@@ -123,14 +123,14 @@ export class PendingOperation extends PendingWrite {
    * node can have applied the write (R158).
    */
   dropIfInvalidated(): void {
-    const invalidation = this.concernedBy?.find(({ hasTakenEffect }) => hasTakenEffect)
+    const invalidation = this.matchingInvalidations?.find(({ hasTakenEffect }) => hasTakenEffect)
     if (invalidation === undefined || !this.isDroppable) return
     this.droppedBy = invalidation
     this.call.mutationOf?.(this.slot).drop()
   }
 
   /** An uploaded write always counts as late, because requests on the operations stream can overtake it. */
-  override isLate(attemptsBefore: number): boolean {
+  override mayBeOvertaken(attemptsBefore: number): boolean {
     return this.attempts > attemptsBefore || this.call.lane === 'bulk'
   }
 
@@ -140,8 +140,8 @@ export class PendingOperation extends PendingWrite {
 
   /** Writes the prefixes of the attempt that gets this request id. @throws CacheError UNAVAILABLE */
   encode(w: ByteWriter, requestId: number, link: Link, partition: number): void {
-    for (const earlier of this.follows ?? NO_OPERATIONS) writeFollows(w, requestId, earlier.requestId)
-    this.follows = undefined
+    for (const earlier of this.predecessors ?? NO_OPERATIONS) writeFollows(w, requestId, earlier.requestId)
+    this.predecessors = undefined
     if (!this.isRecorded && this.overtakenBy === undefined && this.droppedBy === undefined) return
     // An earlier attempt may have put a version into the deletion (`#limitDeletion`). Clear that version, because
     // without the BEFORE prefix the node would take it for a condition.
@@ -166,12 +166,12 @@ export class PendingOperation extends PendingWrite {
   }
 
   /** Records an answer that arrived after the call had given up, so that an invalidation learns what was stored. */
-  answeredLate(outcome: unknown): void {
+  recordLateAnswer(outcome: unknown): void {
     if (this.hasEnded && !this.hasSteps) this.setOutcome(outcome)
   }
 
   /** The attempt was written into a frame. */
-  queued(link: Link, ring: PendingRing, requestId: number, target: Target): void {
+  recordAttempt(link: Link, ring: PendingRing, requestId: number, target: Target): void {
     this.attempts++
     this.link = link
     this.ring = ring
@@ -183,9 +183,9 @@ export class PendingOperation extends PendingWrite {
   /**
    * The node returned the operation unexecuted, because it could not guarantee its order behind an earlier operation.
    */
-  sentBack(): void {
+  onSentBack(): void {
     this.wasSentBack = true
-    if (!this.hasEnded) this.region.events.sentBack(this)
+    if (!this.hasEnded) this.region.events.onSentBack(this)
   }
 
   /** The operation has its outcome, and is never sent again. */
@@ -209,7 +209,7 @@ export class PendingOperation extends PendingWrite {
         ? 'unknown'
         : this.lateEntries?.get(this.key)
     if (ownVersion === 'unknown') return BEFORE_ALL
-    const lowestSparedStamp = invalidation.sparesFrom(partition)
+    const lowestSparedStamp = invalidation.lowestSparedStamp(partition)
     if (lowestSparedStamp !== undefined) this.call.mutationOf?.(this.slot).drop(ownVersion)
     return lowestSparedStamp
   }

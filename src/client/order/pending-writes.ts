@@ -19,7 +19,7 @@ export interface StoredEntry {
 }
 
 /** The version that a write has stored, or 'unknown' if it may have stored an entry whose version the client lacks. */
-export type Stored = Version | 'unknown'
+export type StoredVersion = Version | 'unknown'
 
 /** An invalidation, as seen by a write that was called before it but is sent after it (R158). */
 export interface LaterInvalidation {
@@ -34,7 +34,7 @@ export interface LaterInvalidation {
    * Returns the lowest write stamp (an entry's Lamport timestamp) that counts as newer than this invalidation. Returns
    * undefined if the nodes reported no stamps.
    */
-  sparesFrom(partition: number): number | undefined
+  lowestSparedStamp(partition: number): number | undefined
 }
 
 export abstract class PendingWrite {
@@ -48,11 +48,11 @@ export abstract class PendingWrite {
   /** The first invalidation of tags that the client made after this write. */
   overtakenBy: LaterInvalidation | undefined
   /** The later invalidations that apply to one of this write's entries. */
-  concernedBy: LaterInvalidation[] | undefined
+  matchingInvalidations: LaterInvalidation[] | undefined
   /** The invalidation because of which this write is sent as a deletion. */
   droppedBy: LaterInvalidation | undefined
   /** The versions stored by the writes that were overtaken together with this one (late-entries.ts). */
-  lateEntries: { get(key: string): Stored | undefined } | undefined
+  lateEntries: { get(key: string): StoredVersion | undefined } | undefined
   readonly #writes: PendingWrites
   #unconfirmedAttempts = 0
   #entries: readonly StoredEntry[] | undefined
@@ -69,7 +69,7 @@ export abstract class PendingWrite {
    * Whether the write may have taken effect after an invalidation.
    * @param attemptsBefore the value of `attempts` when the invalidation was sent
    */
-  abstract isLate(attemptsBefore: number): boolean
+  abstract mayBeOvertaken(attemptsBefore: number): boolean
   protected abstract findEntries(): readonly StoredEntry[]
 
   get entries(): readonly StoredEntry[] {
@@ -83,7 +83,7 @@ export abstract class PendingWrite {
   }
 
   /** Returns the version that the ended write has stored for the entry, or undefined if it stored nothing. */
-  stored({ member }: StoredEntry): Stored | undefined {
+  storedVersionOf({ member }: StoredEntry): StoredVersion | undefined {
     const { outcome } = this
     if (outcome === undefined || outcome === false || this.droppedBy !== undefined) return undefined
     if (outcome instanceof Error)
@@ -147,7 +147,7 @@ export class StepwiseWrite extends PendingWrite {
     return false
   }
 
-  override isLate(): boolean {
+  override mayBeOvertaken(): boolean {
     return true
   }
 

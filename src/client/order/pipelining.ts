@@ -37,8 +37,8 @@ export interface Route {
  * @param route undefined to assume that it goes where the earlier operations went
  */
 export function mayBeSent(operation: PendingOperation, route: Route | undefined): boolean {
-  operation.follows = undefined
-  for (let entry = operation.entry; entry !== undefined; entry = entry.sibling)
+  operation.predecessors = undefined
+  for (let entry = operation.entry; entry !== undefined; entry = entry.nextKeyEntry)
     if (!queueAllowsSending(entry, route)) return false
   return true
 }
@@ -46,7 +46,7 @@ export function mayBeSent(operation: PendingOperation, route: Route | undefined)
 /**
  * Whether the node has to log this operation's answer, so that later operations on the key can be pipelined behind it.
  */
-export function needsRecord({ operation, queue, writesBefore }: QueueEntry<PendingOperation>): boolean {
+export function needsLoggedAnswer({ operation, queue, writesBefore }: QueueEntry<PendingOperation>): boolean {
   if (operation.access === 'write') return queue.round > 0 && operation.call.lane === 'operations'
   const waitingWrites = queue.writesEntered - writesBefore
   return waitingWrites >= WAITING_WRITES_MIN && operation.access === 'read' && isOfPrimary(operation.readKind)
@@ -59,7 +59,8 @@ function queueAllowsSending(entry: QueueEntry<PendingOperation>, route: Route | 
   if (!isOfPrimary(operation.readKind)) return true
   if (queue.firstHeld !== undefined && queue.firstHeld.operation.number < operation.number) return false
   if (operation.access === 'write') {
-    if (queue.unconfirmed > 0 || (earlierWrite !== undefined && !queue.hasRoomFor(entry))) return false
+    if (queue.unconfirmedAttempts > 0 || (earlierWrite !== undefined && !queue.hasRoomFor(entry)))
+      return false
     for (let read = entry.previous; read !== undefined && read !== earlierWrite; read = read.previous)
       if (!maySendBehindRead(operation, read, route)) return false
   }
@@ -74,7 +75,7 @@ function maySendBehindRead(
 ): boolean {
   const read = entry.operation
   if (!isOfPrimary(read.readKind)) return true
-  const hasRoom = (write.follows?.length ?? 0) < FOLLOWED_READS_MAX
+  const hasRoom = (write.predecessors?.length ?? 0) < FOLLOWED_READS_MAX
   if (read.access === 'read') return read.isRecorded && hasRoom && tryPipelineBehind(write, entry, route)
   // A fetch (the read of `getOrSet`) may wait at the node for a loader, and no write should wait that long. The write
   // lists the fetch only so that the node sends the write back if the fetch has yet to read a large value.
@@ -94,7 +95,7 @@ function tryPipelineBehind(
   if ((earlier.link?.protocolVersion ?? 0) < FOLLOWS_VERSION) return false
   if (route !== undefined && (route.link !== earlier.link || route.partitionEpoch !== earlier.partitionEpoch))
     return false
-  operation.follows ??= []
-  operation.follows.push(earlier)
+  operation.predecessors ??= []
+  operation.predecessors.push(earlier)
   return true
 }

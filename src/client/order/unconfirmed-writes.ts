@@ -41,8 +41,8 @@ export class UnconfirmedWrites {
     // An uncontended write has no queue yet. It needs one now, so that later writes of the key wait.
     write.region.queueOf(write.key)
     const queues: KeyQueue<PendingOperation>[] = []
-    for (let entry = write.entry; entry !== undefined; entry = entry.sibling) queues.push(entry.queue)
-    for (const queue of queues) queue.unconfirmed++
+    for (let entry = write.entry; entry !== undefined; entry = entry.nextKeyEntry) queues.push(entry.queue)
+    for (const queue of queues) queue.unconfirmedAttempts++
     write.countUnconfirmed(1)
     this.#attemptsByRing.set(
       ring,
@@ -58,7 +58,7 @@ export class UnconfirmedWrites {
     if (attempts.size === 0) this.#attemptsByRing.delete(ring)
     attempt.write.countUnconfirmed(-1)
     for (const queue of attempt.queues) {
-      queue.unconfirmed--
+      queue.unconfirmedAttempts--
       this.#onAttemptEnded(queue, isAnswered)
     }
   }

@@ -27,7 +27,7 @@ import type { WriteDefaults } from '../calls/mutation.ts'
 import { PORTION_MAX } from '../calls/portions.ts'
 import { RegionCalls } from '../calls/region-calls.ts'
 import { untilAborted } from '../calls/signals.ts'
-import { KEY_BYTES_ROOM, type RegionHandle, storedKey } from '../calls/target.ts'
+import { KEY_BUFFER_BYTES, type RegionHandle, writeStoredKey } from '../calls/target.ts'
 import { WriteCall } from '../calls/write-call.ts'
 import { DeleteMutation } from '../operations/delete.ts'
 import type { Entry } from '../operations/entry.ts'
@@ -36,7 +36,7 @@ import type { CallOptions } from '../options/client-options.ts'
 import type { KeyReservation } from '../order/key-reservation.ts'
 import { LateEntries } from '../order/late-entries.ts'
 import type { LaterInvalidation, PendingWrite, StoredEntry } from '../order/pending-writes.ts'
-import type { GivenStamps } from './given-stamps.ts'
+import type { InvalidationStamps } from './given-stamps.ts'
 
 /**
  * What is invalidated: entries with one of the tags, those whose stored key matches the pattern, or those with the
@@ -74,7 +74,7 @@ export async function invalidateAfterWrites(
   calls: RegionCalls,
   scope: Scope,
   options: CallOptions | undefined,
-  invalidate: () => Promise<GivenStamps | undefined>,
+  invalidate: () => Promise<InvalidationStamps | undefined>,
 ): Promise<number> {
   const { core } = calls
   const { writes, reservations } = core.order.of(calls.region)
@@ -102,7 +102,7 @@ class Invalidation implements LaterInvalidation {
   /** Any one of the invalidated tags. It can stand for all, because they get the same invalidation stamp. */
   readonly #tag: string | undefined
   #hasWarned = false
-  #invalidationStamps: GivenStamps | undefined
+  #invalidationStamps: InvalidationStamps | undefined
   /** The earlier writes to wait for. It is undefined once the invalidation accepts no further writes. */
   #affectedWrites: AffectedWrite[] | undefined = []
   #matcher: { readonly glob: Glob; readonly key: Uint8Array } | undefined
@@ -119,7 +119,7 @@ class Invalidation implements LaterInvalidation {
     return this.#affectedWrites === undefined ? undefined : this.#tag
   }
 
-  sparesFrom(partition: number): number | undefined {
+  lowestSparedStamp(partition: number): number | undefined {
     // An invalidation by pattern or prefix has already deleted the key's old value, so stamp 0 spares every entry.
     return 'tags' in this.scope ? this.#invalidationStamps?.of(partition)?.highest : 0
   }
@@ -135,7 +135,7 @@ class Invalidation implements LaterInvalidation {
       const listInvalidations = byReservation.get(reservation) ?? new ListInvalidations(list)
       byReservation.set(reservation, listInvalidations)
       listInvalidations.add(this, writes.all)
-      reservation.submitted ??= (write) => listInvalidations.applyTo(write)
+      reservation.onWriteSubmitted ??= (write) => listInvalidations.applyTo(write)
       return [list]
     })
   }
@@ -146,8 +146,8 @@ class Invalidation implements LaterInvalidation {
     if ('tags' in this.scope) write.overtakenBy ??= this
     const entries = write.entries.filter((entry) => this.#appliesTo(entry))
     if (entries.length === 0) return
-    write.concernedBy ??= []
-    write.concernedBy.push(this)
+    write.matchingInvalidations ??= []
+    write.matchingInvalidations.push(this)
     // The write will be sent as a deletion, so there is nothing to wait for.
     if (this.hasTakenEffect && write.isDroppable) return
     const affected = { write, entries, attemptsBefore: write.attempts }
@@ -175,7 +175,7 @@ class Invalidation implements LaterInvalidation {
     })
   }
 
-  markEffective(invalidationStamps: GivenStamps | undefined): void {
+  markEffective(invalidationStamps: InvalidationStamps | undefined): void {
     this.hasTakenEffect = true
     this.#invalidationStamps = invalidationStamps
   }
@@ -203,9 +203,13 @@ class Invalidation implements LaterInvalidation {
     const { scope } = this
     if ('tags' in scope) return tags.some((tag) => scope.tags.has(tag))
     if ('prefix' in scope) return (region.prefix + key).startsWith(scope.prefix)
-    this.#matcher ??= { glob: new Glob(scope.pattern), key: new Uint8Array(KEY_BYTES_ROOM) }
+    this.#matcher ??= { glob: new Glob(scope.pattern), key: new Uint8Array(KEY_BUFFER_BYTES) }
     try {
-      return this.#matcher.glob.matches(this.#matcher.key, 0, storedKey(region, key, this.#matcher.key, 0))
+      return this.#matcher.glob.matches(
+        this.#matcher.key,
+        0,
+        writeStoredKey(region, key, this.#matcher.key, 0),
+      )
     } catch {
       // A write with an invalid key stores nothing.
       return false
@@ -227,8 +231,8 @@ class Invalidation implements LaterInvalidation {
       await write.until('hasEnded')
       if (write.outcome instanceof CacheError && write.outcome.outcome === 'unknown')
         await this.#awaitAttempts(write, options)
-      for (const entry of write.isLate(attemptsBefore) ? entries : []) {
-        const storedVersion = write.stored(entry)
+      for (const entry of write.mayBeOvertaken(attemptsBefore) ? entries : []) {
+        const storedVersion = write.storedVersionOf(entry)
         if (storedVersion === 'unknown') uncertainEntries.push(entry)
         else if (storedVersion !== undefined && (await this.#removeEntry(entry, storedVersion, options)))
           removedCount++
@@ -366,7 +370,7 @@ class ListInvalidations {
     for (const candidates of [this.#patternInvalidations, ...tags.map((tag) => this.#byTag.get(tag) ?? [])])
       for (const invalidation of candidates) {
         invalidation.addEarlierWrite(write)
-        if (write.isDroppable && write.concernedBy?.at(-1)?.hasTakenEffect === true) return
+        if (write.isDroppable && write.matchingInvalidations?.at(-1)?.hasTakenEffect === true) return
       }
   }
 

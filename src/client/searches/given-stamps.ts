@@ -11,7 +11,7 @@ export interface StampRange {
   readonly highest: number
 }
 
-export class GivenStamps {
+export class InvalidationStamps {
   readonly #answers: {
     invalidationStamp: number
     requestedPartitions: readonly number[]

@@ -9,7 +9,7 @@ import { sendsToOtherSites } from '../calls/site-call.ts'
 import { WriteCall } from '../calls/write-call.ts'
 import { DeleteMutation } from '../operations/delete.ts'
 import { deleteMany } from '../operations/many-keys.ts'
-import { clearElsewhere } from '../operations/whole-region.ts'
+import { clearAtOtherSites } from '../operations/whole-region.ts'
 import type { CallOptions } from '../options/client-options.ts'
 import { invalidateAfterWrites } from './earlier-writes.ts'
 import { literalStart } from './literal-start.ts'
@@ -62,7 +62,7 @@ export async function deleteMatching(
     // the literal start of the pattern (X1).
     const { prefix, isWhole } = literalStart(glob)
     if (isWhole) deletedCount = await deleteMany(calls, [prefix], options)
-    else await clearElsewhere(calls, prefix, options)
+    else await clearAtOtherSites(calls, prefix, options)
   }
   const pattern = encodePattern(calls.region.prefix, glob)
   const overtakenCount = await invalidateAfterWrites(calls, { pattern }, options, async () => {

@@ -43,7 +43,7 @@ interface PageRequest {
 export function scan(calls: RegionCalls, pattern: string, uncheckedOptions: ScanOptions | undefined): Scan {
   try {
     const options = calls.core.options.check('scan', uncheckedOptions)
-    const fetchPage = pages(calls, 'scan', options)
+    const fetchPage = createPageFetcher(calls, 'scan', options)
     return new Scan(
       calls,
       (...args) => calls.enter('scan', undefined, options, () => fetchPage(...args)),
@@ -61,7 +61,8 @@ export async function allKeys(
   options: ScanOptions | undefined,
 ): Promise<string[]> {
   const keys: string[] = []
-  for await (const key of new Scan(calls, pages(calls, 'keys', options), pattern, options)) keys.push(key)
+  for await (const key of new Scan(calls, createPageFetcher(calls, 'keys', options), pattern, options))
+    keys.push(key)
   return keys
 }
 
@@ -69,7 +70,7 @@ export async function allKeys(
  * Returns the function that requests pages.
  * @param thorough if given, pages also list stale entries and keys that are being loaded
  */
-export function pages(
+export function createPageFetcher(
   calls: RegionCalls,
   method: string,
   options: ScanOptions | undefined,

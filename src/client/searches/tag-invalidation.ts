@@ -10,12 +10,12 @@ import { checkTag, listOfTags } from '../calls/mutation.ts'
 import { InvalidateCall } from '../calls/partition-calls.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
 import { sendsToOtherSites } from '../calls/site-call.ts'
-import { onPartitions, type Steps } from '../operations/whole-region.ts'
+import { forEachPartitionPaced, type Pacing } from '../operations/whole-region.ts'
 import { type CallOptions, parseTtlMs } from '../options/client-options.ts'
 import type { InvalidateTagsOptions } from '../options/methods.ts'
 import { announceAndInvalidate } from './announced-tags.ts'
 import { invalidateAfterWrites } from './earlier-writes.ts'
-import { GivenStamps } from './given-stamps.ts'
+import { InvalidationStamps } from './given-stamps.ts'
 import { partitionsOf, search } from './search.ts'
 
 /** A request with more bytes of tags would not fit into one frame. */
@@ -24,7 +24,12 @@ const TAG_BYTES_PER_REQUEST = 32 * 1024
  * Paces the fallback that sends INVALIDATE to each partition. Each request logs a small record, and more requests at
  * once would keep a node so busy that other calls wait.
  */
-const FALLBACK_PACING: Steps = { partitions: 8, isGrouped: true, restMsMax: 2, aimMs: 700 }
+const FALLBACK_PACING: Pacing = {
+  partitions: 8,
+  groupsByReplicas: true,
+  pauseMsMax: 2,
+  targetDurationMs: 700,
+}
 
 /** Invalidates the tags. Once the promise has resolved, no read sees an older entry that carries one of them. */
 export async function invalidateTags(
@@ -49,9 +54,9 @@ export async function invalidateTags(
     { tags: uniqueTags, leavesStale: staleMs === TTL_MS_MAX },
     options,
     async () => {
-      core.near?.invalidated(region, list)
+      core.near?.dropTags(region, list)
       const invalidationStamps = await (shouldSendNow ? sendNow : sendBatched)(calls, list, staleMs, options)
-      core.near?.invalidated(region, list)
+      core.near?.dropTags(region, list)
       return invalidationStamps
     },
   )
@@ -62,7 +67,7 @@ export async function invalidateTags(
  */
 function pendingBatches(): Map<
   string,
-  { readonly tags: Set<string>; readonly done: Promise<GivenStamps | undefined> }
+  { readonly tags: Set<string>; readonly done: Promise<InvalidationStamps | undefined> }
 > {
   return new Map()
 }
@@ -76,7 +81,7 @@ async function sendBatched(
   tags: readonly string[],
   staleMs: number,
   options: CallOptions | undefined,
-): Promise<GivenStamps | undefined> {
+): Promise<InvalidationStamps | undefined> {
   const { core } = calls
   const batchKey = `${staleMs} ${core.deadline(options).timeoutMs} ${calls.region.name}`
   const batches = core.features.get(pendingBatches)
@@ -109,8 +114,8 @@ async function sendNow(
   tags: readonly string[],
   staleMs: number,
   options: CallOptions | undefined,
-): Promise<GivenStamps | undefined> {
-  const invalidationStamps = new GivenStamps()
+): Promise<InvalidationStamps | undefined> {
+  const invalidationStamps = new InvalidationStamps()
   const onStamp = invalidationStamps.add
   const operation = {
     method: 'invalidateTags',
@@ -147,7 +152,7 @@ async function sendToEachPartition(
     const w = new ByteWriter(64)
     writeTags(w, portion)
     const encoded = w.toBytes()
-    await onPartitions(calls, partitionsOf(calls), FALLBACK_PACING, (partition) =>
+    await forEachPartitionPaced(calls, partitionsOf(calls), FALLBACK_PACING, (partition) =>
       calls.send(new InvalidateCall(region, partition, encoded, staleMs, core.deadline(options)), options),
     )
   }

@@ -7,20 +7,20 @@ import { DurabilityCode, ReadCode } from '../../wire/operations.ts'
 import { SCAN_BUCKETS } from '../calls/partition-calls.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
 import type { ScanOptions } from '../options/client-options.ts'
-import { encodePattern, type FetchPage, pages, Scan } from './scan.ts'
+import { createPageFetcher, encodePattern, type FetchPage, Scan } from './scan.ts'
 import { partitionsWithKeys } from './search.ts'
 
 /**
  * Scans all matching keys, for a pass over the region such as `reencrypt`.
  * @param versionMin nodes of an older protocol version fail the scan
  */
-export function thoroughScan(
+export function scanIncludingStale(
   calls: RegionCalls,
   method: string,
   options: (ScanOptions & { readonly pattern?: string }) | undefined,
   versionMin: number,
 ): Scan {
-  const fetch = pages(calls, method, options, { readKind: ReadCode.primary, versionMin })
+  const fetch = createPageFetcher(calls, method, options, { readKind: ReadCode.primary, versionMin })
   return new Scan(calls, fetch, options?.pattern ?? '*', options)
 }
 
@@ -37,7 +37,7 @@ export async function* keysToDelete(calls: RegionCalls, pattern: string): AsyncG
   )
   const durability = defaults.durability || DurabilityCode[region.record(core.router.topology).durability]
   const readKind = durability === DurabilityCode.one ? ReadCode.primary : ReadCode.linearizable
-  const fetchFromNode = pages(calls, 'scan', undefined, { readKind, versionMin: 0 })
+  const fetchFromNode = createPageFetcher(calls, 'scan', undefined, { readKind, versionMin: 0 })
   const fetch: FetchPage = async (partition, ...rest) =>
     matchingPartitions.has(partition)
       ? fetchFromNode(partition, ...rest)

@@ -21,14 +21,14 @@ import type { RegionCalls } from '../calls/region-calls.ts'
 import {
   type PendingRecord,
   type PendingRecords,
-  RETRIED,
   type Selection,
   type Settlement,
+  TEMPORARY_REASON_PREFIX,
 } from './pending-records.ts'
 import { parseNote } from './record-note.ts'
-import { rowValue } from './row-values.ts'
+import { decodeRow } from './row-values.ts'
 import type { ShouldSplit, StoreLink, StoreWriteResult } from './store-link.ts'
-import type { Owner } from './store-mutations.ts'
+import type { RegionIncarnation } from './store-mutations.ts'
 import { StoreRollback, type TableRow, TemporaryRefusal } from './table-store.ts'
 
 export interface FlushParts {
@@ -76,7 +76,7 @@ export class FlushPass {
   /** Why some records are still pending: the first error of the cluster or the store. */
   error: CacheError | undefined
   /** Why single records are still pending, although the cluster and the store work. */
-  delay: CacheError | undefined
+  postponementError: CacheError | undefined
   /** The error for the first write-behind that this pass leaves in the failed state. */
   refusal: CacheError | undefined
   /**
@@ -85,12 +85,12 @@ export class FlushPass {
    */
   isWorthRepeating = false
   /** Whether this pass leaves a failed record that a later pass may store. */
-  leavesRetries = false
+  hasRetryableRecords = false
   readonly #parts: FlushParts
   readonly #mode: WriteMode
   readonly #mustStoreAll: boolean
   readonly #selection: Selection
-  readonly #owner: Owner
+  readonly #owner: RegionIncarnation
   /** All ages are measured at this time, so that `#canWait` gives the same answer for a record throughout the pass. */
   readonly #begunAt: number
   /** Until when a complete pass retries locked rows. It is 0 until the first rejection. */
@@ -111,8 +111,8 @@ export class FlushPass {
   }
 
   /** Returns the partitions that have records for this pass. */
-  find(): Promise<number[]> {
-    return this.#parts.records.find(this.#selection, this.#noteError)
+  findPartitions(): Promise<number[]> {
+    return this.#parts.records.findPartitions(this.#selection, this.#noteError)
   }
 
   /**
@@ -122,7 +122,7 @@ export class FlushPass {
   async run(partitions: readonly number[], signal?: AbortSignal): Promise<void> {
     let stampOf: (version: Version) => bigint
     try {
-      stampOf = await this.#parts.link.stampsOf(this.#owner)
+      stampOf = await this.#parts.link.stampFunctionFor(this.#owner)
     } catch (error) {
       return this.#onStoreFailure([], error)
     }
@@ -141,7 +141,7 @@ export class FlushPass {
   }
 
   #noteRefusal(key: string, reason: string): void {
-    this.leavesRetries ||= reason.startsWith(RETRIED)
+    this.hasRetryableRecords ||= reason.startsWith(TEMPORARY_REASON_PREFIX)
     const advice = `write it again, or see \`ringcache store failed --region ${this.#parts.calls.region.name}\``
     this.refusal ??= new CacheError(
       'INVALID_ARGUMENT',
@@ -181,7 +181,10 @@ export class FlushPass {
 
   /** Whether a failed record is tried again now. */
   #shouldRetry(record: PendingRecord): boolean {
-    if (record.reason?.startsWith(RETRIED) !== true || this.#repeatedRefusals >= REPEATED_REFUSALS_MAX)
+    if (
+      record.reason?.startsWith(TEMPORARY_REASON_PREFIX) !== true ||
+      this.#repeatedRefusals >= REPEATED_REFUSALS_MAX
+    )
       return false
     return (
       this.#mustStoreAll ||
@@ -246,7 +249,7 @@ export class FlushPass {
         listedRecord.value === undefined ? await this.#fetchLargeValue(listedRecord) : listedRecord
       if (record?.value === undefined) continue
       const { key, value, valueVersion, isDeletion, reason } = record
-      if (reason !== undefined && !reason.startsWith(RETRIED)) this.#noteRefusal(key, reason)
+      if (reason !== undefined && !reason.startsWith(TEMPORARY_REASON_PREFIX)) this.#noteRefusal(key, reason)
       else if (record.isFromBeforeLoss && !link.comparesStamps) {
         settlements.push({ record, mode: SettleMode.fail, of: 'write', reason: PREDATES_LOSS_REASON })
         this.#noteRefusal(key, PREDATES_LOSS_REASON)
@@ -259,7 +262,7 @@ export class FlushPass {
         )
       } else {
         try {
-          const decoded = isDeletion ? undefined : rowValue(calls, key, value)
+          const decoded = isDeletion ? undefined : decodeRow(calls, key, value)
           const row = {
             key,
             value: decoded instanceof Promise ? await decoded : decoded,
@@ -305,23 +308,25 @@ export class FlushPass {
     if (deletions.length === 0 || !keeps(this.#parts.calls.core.brokenRules, 'deletion-first'))
       return write(items.map(({ row }) => row))
     const rejectedDeletions = (await write(deletions)).rejections
-    const { rejections, loaded } = await write(
+    const { rejections, rowsReadBack } = await write(
       items.flatMap(({ row }) => (rejectedDeletions.has(row.key) ? [] : [row])),
     )
-    return { rejections: new Map([...rejectedDeletions, ...rejections]), loaded }
+    return { rejections: new Map([...rejectedDeletions, ...rejections]), rowsReadBack }
   }
 
   /** Decides how to settle a record after the write. Returns undefined if the record stays as it is. */
   #settlementFor(
     { record, row }: DecodedRecord,
-    { rejections, loaded }: StoreWriteResult,
+    { rejections, rowsReadBack }: StoreWriteResult,
   ): Settlement | undefined {
     const { link, report } = this.#parts
     const { key } = record
     const rejection = rejections.get(key)
     if (rejection === undefined) {
       const isCachedValueCorrect =
-        link.table === undefined || this.#mode === 'through' || isDeepStrictEqual(loaded.get(key), row.value)
+        link.table === undefined ||
+        this.#mode === 'through' ||
+        isDeepStrictEqual(rowsReadBack.get(key), row.value)
       return { record, mode: isCachedValueCorrect ? SettleMode.stored : SettleMode.drop, of: 'write' }
     }
     const isTemporary = rejection instanceof TemporaryRefusal && this.#mode === 'behind'
@@ -331,13 +336,13 @@ export class FlushPass {
       return undefined
     }
     if (rejection instanceof StoreRollback || (isTemporary && this.#canWait(record))) {
-      this.delay ??= rejectedError(key, rejection)
+      this.postponementError ??= rejectedError(key, rejection)
       return undefined
     }
     report([key], rejectedError(key, rejection))
     // A refused write-through can be dropped, because it was never acknowledged to its caller.
     if (this.#mode === 'through') return { record, mode: SettleMode.drop, of: 'state' }
-    const reason = isTemporary ? RETRIED + rejection.message : rejection.message
+    const reason = isTemporary ? TEMPORARY_REASON_PREFIX + rejection.message : rejection.message
     this.isWorthRepeating ||= isTemporary
     this.#noteRefusal(key, reason)
     return { record, mode: SettleMode.fail, of: 'write', reason }

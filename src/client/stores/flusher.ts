@@ -15,7 +15,7 @@ import { CacheError, toCacheError } from '../../kernel/errors.ts'
 import type { Timer } from '../../kernel/scheduler.ts'
 import type { WriteMode } from '../../topology/region-settings.ts'
 import { LOCK_TTL_MS_MAX } from '../../wire/locks.ts'
-import { holdLock, takeLock } from '../locks/locking-calls.ts'
+import { holdLock, tryLockUntilExpiry } from '../locks/locking-calls.ts'
 import { type FlushParts, FlushPass, type PassKind } from './flush-pass.ts'
 import type { WriteQueue } from './write-queue.ts'
 
@@ -64,13 +64,13 @@ export class Flusher {
   }
 
   /** Called when a write-behind is sent, and again when it is acknowledged. Keeps the process alive until the flush. */
-  readonly written = (isUrgent: boolean): void => {
+  readonly onWrite = (isUrgent: boolean): void => {
     if (this.#writeCounter++ === this.#flushedUpTo) this.#parts.calls.core.ports.processHold?.hold()
-    if (isUrgent) this.flushNow()
+    if (isUrgent) this.requestEarlyPass()
   }
 
   /** Starts the next pass soon, unless the last one has failed. */
-  flushNow(): void {
+  requestEarlyPass(): void {
     this.#isEarlyPassRequested = true
     if (this.#state === 'waiting') this.#schedulePass(EARLY_PASS_DELAY_MS, 'early')
   }
@@ -94,7 +94,7 @@ export class Flusher {
         let pass = await this.#runPass('complete', lockMode)
         if (pass?.isWorthRepeating === true && pass.error === undefined)
           pass = await this.#runPass('complete', lockMode)
-        const error = pass?.error ?? pass?.delay ?? pass?.refusal
+        const error = pass?.error ?? pass?.postponementError ?? pass?.refusal
         if (error !== undefined) throw error
       } finally {
         calls.core.pending.release()
@@ -109,7 +109,7 @@ export class Flusher {
     this.#timer?.cancel()
     try {
       // Wait for queued writes, so that no write is acknowledged after the last pass.
-      if (this.#mode() === 'behind') await queue.end()
+      if (this.#mode() === 'behind') await queue.whenDrained()
       if (this.#hasRetryableRecords && this.#writeCounter === this.#flushedUpTo) await this.flush()
       while (this.#writeCounter > this.#flushedUpTo) await this.flush()
     } finally {
@@ -137,7 +137,7 @@ export class Flusher {
       this.#isEarlyPassRequested = false
       if (this.#mode() === undefined) return undefined
       const ttl = Math.ceil(Math.min(flushIntervalMs * INTERVAL_LOCK_FRACTION, LOCK_TTL_MS_MAX))
-      if (!isEarly && !(await takeLock(calls, INTERVAL_LOCK, ttl))) return undefined
+      if (!isEarly && !(await tryLockUntilExpiry(calls, INTERVAL_LOCK, ttl))) return undefined
       // Only table stores refuse rows temporarily, so other stores have nothing to retry.
       const isRetrying =
         link.table !== undefined && begunMs >= this.#lastRetryAtMs + flushIntervalMs * INTERVAL_LOCK_FRACTION
@@ -174,7 +174,7 @@ export class Flusher {
     const mode = calls.region.record(calls.core.router.topology).write
     const pass = mode && new FlushPass(this.#parts, mode, kind)
     if (pass !== undefined) {
-      const partitions = await pass.find()
+      const partitions = await pass.findPartitions()
       if (partitions.length > 0 && lockMode === 'none') await pass.run(partitions)
       else if (partitions.length > 0) {
         const options = { ttl: PASS_LOCK_TTL_MS, waitTimeout: lockMode === 'wait' ? FLUSH_WAIT_MS : 0 }
@@ -186,8 +186,8 @@ export class Flusher {
       }
     }
     this.#hasRetryableRecords =
-      pass?.leavesRetries === true || (kind === 'pending' && this.#hasRetryableRecords)
-    if ((pass?.error ?? pass?.delay) === undefined) this.#markFlushed(writeCounter)
+      pass?.hasRetryableRecords === true || (kind === 'pending' && this.#hasRetryableRecords)
+    if ((pass?.error ?? pass?.postponementError) === undefined) this.#markFlushed(writeCounter)
     return pass
   }
 

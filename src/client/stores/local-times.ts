@@ -46,7 +46,7 @@ export function withExactJson(row: Row, localTimeColumns: readonly string[]): Ro
 }
 
 /** The row without its offsets, as this process would have loaded it. */
-export function inOwnZone(row: Row): Row {
+export function inProcessTimeZone(row: Row): Row {
   for (const marker in row) {
     if (row[marker] !== undefined || !marker.startsWith(MARKER_PREFIX)) continue
     const { [marker]: _, ...convertedRow }: Record<string, unknown> = row
@@ -55,7 +55,7 @@ export function inOwnZone(row: Row): Row {
       ...number[],
     ][])
       if (name in convertedRow) convertedRow[name] = toProcessZone(convertedRow[name], offsets)
-    return inOwnZone(convertedRow)
+    return inProcessTimeZone(convertedRow)
   }
   return row
 }

@@ -21,7 +21,7 @@ import { type CallServices, PrimaryCall } from '../calls/call.ts'
 import { ManyWritesItem } from '../calls/many-writes.ts'
 import { encodeTags } from '../calls/mutation.ts'
 import type { Call, Link } from '../calls/pending.ts'
-import { needOperation } from '../calls/protocol-version.ts'
+import { requireOpcodeSupport } from '../calls/protocol-version.ts'
 import { expectStatus, ReadCall } from '../calls/read-call.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
 import type { RegionHandle, Target } from '../calls/target.ts'
@@ -30,7 +30,7 @@ import { type Entry, makeEntry, readEntryHead } from '../operations/entry.ts'
 import { writeItems } from '../operations/many-keys.ts'
 import type { CallOptions } from '../options/client-options.ts'
 import { search } from '../searches/search.ts'
-import { type Owner, requireOwner, SettleMutation } from './store-mutations.ts'
+import { type RegionIncarnation, requireSameIncarnation, SettleMutation } from './store-mutations.ts'
 
 /** A write that the database may not have yet. */
 export interface PendingRecord {
@@ -53,7 +53,7 @@ export interface PendingRecord {
   readonly isFromBeforeLoss: boolean
 }
 
-export type ReadRecord = Omit<PendingRecord, 'isFromBeforeLoss'> & { readonly value: RawValue }
+export type RecordWithValue = Omit<PendingRecord, 'isFromBeforeLoss'> & { readonly value: RawValue }
 
 export interface Selection {
   readonly states: readonly RecordState[]
@@ -79,7 +79,7 @@ const CONCURRENT_PARTITIONS = 32
 /** A failure reason is stored in a tag of the record, so it is cut to a length that fits with its prefix. */
 const REASON_BYTES_MAX = 240
 /** A failure reason with this prefix is temporary, so later flushes retry the record. */
-export const RETRIED = 'for now: '
+export const TEMPORARY_REASON_PREFIX = 'for now: '
 
 export class PendingRecords {
   readonly #calls: RegionCalls
@@ -92,7 +92,7 @@ export class PendingRecords {
    * Identifies the region's current incarnation, which changes if it is recreated.
    * @throws CacheError UNKNOWN_REGION
    */
-  get owner(): Owner {
+  get owner(): RegionIncarnation {
     const { topology } = this.#calls.core.router
     return { clusterId: topology.clusterId, regionId: this.#calls.region.record(topology).regionId }
   }
@@ -101,7 +101,10 @@ export class PendingRecords {
    * Returns the partitions that have records matching the selection.
    * @param onError gets the error of each node that does not answer. The other nodes are still asked.
    */
-  async find({ states, ageMs }: Selection, onError: (error: CacheError) => void): Promise<number[]> {
+  async findPartitions(
+    { states, ageMs }: Selection,
+    onError: (error: CacheError) => void,
+  ): Promise<number[]> {
     const w = new ByteWriter(16)
     w.uint8(stateMaskOf(states))
     w.varint(ageMs)
@@ -115,7 +118,7 @@ export class PendingRecords {
    * always block the same other rows.
    */
   async *list(
-    owner: Owner,
+    owner: RegionIncarnation,
     partitions: readonly number[],
     selection: Selection,
     onError: (error: CacheError) => void,
@@ -138,7 +141,7 @@ export class PendingRecords {
   }
 
   /** The present record of a key, with its value. */
-  async read(key: string, options?: CallOptions): Promise<ReadRecord | undefined> {
+  async read(key: string, options?: CallOptions): Promise<RecordWithValue | undefined> {
     const entry = await this.readRaw(key, ReadCode.record, options)
     if (entry === undefined) return undefined
     const { version, valueVersion, createdAt, value, tags } = entry
@@ -179,7 +182,10 @@ export class PendingRecords {
   }
 
   /** Returns for each record its new version, `false` if it has changed or is gone, or the error. */
-  async settle(owner: Owner, settlements: readonly Settlement[]): Promise<(Version | false | CacheError)[]> {
+  async settle(
+    owner: RegionIncarnation,
+    settlements: readonly Settlement[],
+  ): Promise<(Version | false | CacheError)[]> {
     const items = settlements.map(({ record: { key, version, valueVersion }, mode, of, reason }) => {
       const entry =
         reason === undefined ? undefined : { tags: encodeTags(REASON_PREFIX + truncateReason(reason)) }
@@ -197,11 +203,19 @@ class PageCall extends PrimaryCall<Page> implements Call {
   readonly isWrite = false
   readonly operation = 'flush'
   readonly #region: RegionHandle
-  readonly #request: Selection & { readonly owner: Owner; readonly partition: number; readonly hash: number }
+  readonly #request: Selection & {
+    readonly owner: RegionIncarnation
+    readonly partition: number
+    readonly hash: number
+  }
 
   constructor(
     region: RegionHandle,
-    request: Selection & { readonly owner: Owner; readonly partition: number; readonly hash: number },
+    request: Selection & {
+      readonly owner: RegionIncarnation
+      readonly partition: number
+      readonly hash: number
+    },
     deadlineMs: number,
   ) {
     super(deadlineMs, undefined)
@@ -215,8 +229,8 @@ class PageCall extends PrimaryCall<Page> implements Call {
 
   encode(_slot: number, w: ByteWriter, target: Target, link: Link): void {
     const { owner, hash, states, ageMs } = this.#request
-    needOperation(Opcode.pending, link)
-    requireOwner(owner, target)
+    requireOpcodeSupport(Opcode.pending, link)
+    requireSameIncarnation(owner, target)
     writeOperationStart(w, Opcode.pending, 0, 0)
     for (const number of [target.regionId, target.partitionEpoch, target.partition, hash]) w.varint(number)
     w.uint8(stateMaskOf(states))

@@ -29,7 +29,7 @@ export function columnBitsOf(members: readonly string[], layout: Layout | undefi
 }
 
 /** Formats a note as `bits:others[:epoch.sequence]`. `others` is a hash of the members that have no bit. */
-export function noteText(
+export function formatNote(
   { columnBits, deletion }: Note,
   members: readonly string[],
   layout: Layout | undefined,
@@ -50,6 +50,6 @@ export function parseNote(text: string): Note {
 }
 
 function bitOf(name: string, layout: Layout | undefined): bigint {
-  const columnNumber = layout?.numbers.get(name)
+  const columnNumber = layout?.columnNumbers.get(name)
   return columnNumber === undefined || columnNumber > COLUMN_NUMBER_MAX ? 0n : 1n << BigInt(columnNumber)
 }

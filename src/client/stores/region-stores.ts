@@ -79,7 +79,7 @@ export class RegionStores implements FeatureHooks {
       calls,
       records: new PendingRecords(calls),
       link: new StoreLink(this.#core, name, settings),
-      report: (keys, error) => this.#core.status.storeFailed({ region: name, keys, error }),
+      report: (keys, error) => this.#core.status.reportStoreError({ region: name, keys, error }),
     }
     const needsFlusher = settings.store.write !== undefined && this.#core.status.state !== 'closed'
     const regionStore = {

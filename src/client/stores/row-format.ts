@@ -5,7 +5,7 @@ import { formOf } from '../codecs/value-form.ts'
 import { ValueMismatch } from '../codecs/value-format.ts'
 import { formatIdOf, RegionFormat } from '../formats/region-format.ts'
 import { type RegionOptions, versionNumber } from '../options/region-options.ts'
-import { inOwnZone, type Row, withExactJson, withOffsets } from './local-times.ts'
+import { inProcessTimeZone, type Row, withExactJson, withOffsets } from './local-times.ts'
 import type { Layout, TableSource } from './table-store.ts'
 
 /**
@@ -37,7 +37,7 @@ export class RowFormat extends RegionFormat {
 
   /** Prepares a row for encoding, so that its local times can be read correctly in another time zone. */
   toCached(value: unknown): unknown {
-    const localTimeColumns = this.#table.layout?.local
+    const localTimeColumns = this.#table.layout?.localTimeColumns
     if (localTimeColumns === undefined || typeof this.#serializer !== 'string' || !isRow(value)) return value
     return this.#serializer === 'json'
       ? withExactJson(value, localTimeColumns)
@@ -83,20 +83,20 @@ export function membersOf(row: Row): [name: string, member: unknown][] {
 }
 
 /** Removes the columns that the application has not selected. Another application release may have cached them. */
-export function chosenOf(row: Row, layout: Layout): Row {
-  if (!layout.isChosen || findUnknownMember(row, layout) === undefined) return row
+export function onlySelectedColumns(row: Row, layout: Layout): Row {
+  if (!layout.hasColumnSelection || findUnknownMember(row, layout) === undefined) return row
   return Object.fromEntries(membersOf(row).filter(([name]) => isKnownColumn(name, layout)))
 }
 
 function withLocalDates(value: unknown): unknown {
-  return isRow(value) ? inOwnZone(value) : value
+  return isRow(value) ? inProcessTimeZone(value) : value
 }
 
 /** @throws ValueMismatch */
 function requireWholeRow(row: Row, layout: Layout): Row {
   for (const name of layout.writable)
     if (row[name] === undefined) throw new ValueMismatch(`the value lacks the column ${JSON.stringify(name)}`)
-  if (layout.isChosen) return chosenOf(row, layout)
+  if (layout.hasColumnSelection) return onlySelectedColumns(row, layout)
   const unknownMember = findUnknownMember(row, layout)
   if (unknownMember !== undefined)
     throw new ValueMismatch(`the table has no column ${JSON.stringify(unknownMember)}`)

@@ -24,7 +24,7 @@ export class StoreInspector {
   /** The records in this state, in no order. @throws CacheError if a node does not answer */
   async *list(state: RecordState): AsyncGenerator<readonly PendingRecord[]> {
     const selection = { states: [state], ageMs: 0 }
-    const partitions = await this.#records.find(selection, rethrow)
+    const partitions = await this.#records.findPartitions(selection, rethrow)
     yield* this.#records.list(this.#records.owner, partitions, selection, rethrow)
   }
 

@@ -15,7 +15,7 @@ import type { ClientCore } from '../client-core.ts'
 import { Breaker } from '../loading/breaker.ts'
 import type { RegionMeter } from '../observing/region-meter.ts'
 import { SharedQuery } from './shared-query.ts'
-import type { Owner } from './store-mutations.ts'
+import type { RegionIncarnation } from './store-mutations.ts'
 import type { StoreSettings } from './store-options.ts'
 import { TableLink } from './table-link.ts'
 import { StoreRollback, TableLocked, type TableRow, type TableSource } from './table-store.ts'
@@ -28,7 +28,7 @@ export type Rejections = ReadonlyMap<string, Error>
 export interface StoreWriteResult {
   readonly rejections: Rejections
   /** The rows as read back from a table after the write. It is empty for other stores, or if that read failed. */
-  readonly loaded: ReadonlyMap<string, unknown>
+  readonly rowsReadBack: ReadonlyMap<string, unknown>
 }
 
 interface LoadResult {
@@ -157,7 +157,7 @@ export class StoreLink {
       for (const { key } of rowsToRetry) rejections.delete(key)
       result = {
         rejections: new Map([...rejections, ...next.rejections]),
-        loaded: new Map([...result.loaded, ...next.loaded]),
+        rowsReadBack: new Map([...result.rowsReadBack, ...next.rowsReadBack]),
       }
     }
   }
@@ -177,7 +177,7 @@ export class StoreLink {
     const rejections = await this.#core.ownWaits.runStore(() => this.#write(rows, signal, shouldSplit))
     const storedRows =
       this.table && rows.filter(({ key, value }) => value !== undefined && !rejections.has(key))
-    if (storedRows === undefined || storedRows.length === 0) return { rejections, loaded: new Map() }
+    if (storedRows === undefined || storedRows.length === 0) return { rejections, rowsReadBack: new Map() }
     // Read the rows back after the commit, to see the work of deferred triggers too. If this read fails, the callers
     // drop the cached copies.
     const loading = this.#callStore(
@@ -185,7 +185,7 @@ export class StoreLink {
       (callSignal) => this.settings.store.load(keysOf(storedRows), callSignal),
       signal,
     )
-    return { rejections, loaded: await loading.catch(() => new Map()) }
+    return { rejections, rowsReadBack: await loading.catch(() => new Map()) }
   }
 
   /** A rejected batch is halved until the offending rows stand alone (R142). @param signal ends the write early */
@@ -228,7 +228,7 @@ export class StoreLink {
    * higher generation than the recreated region has. In this order, that client then finds no records with which to
    * overwrite newer rows (R138).
    */
-  async stampsOf({ clusterId, regionId }: Owner): Promise<(version: Version) => bigint> {
+  async stampFunctionFor({ clusterId, regionId }: RegionIncarnation): Promise<(version: Version) => bigint> {
     const owner = `${clusterId}/${regionId}`
     if (this.#generation?.owner !== owner) {
       const request = { owner, number: this.#fetchGeneration(owner) }
@@ -279,10 +279,10 @@ export class StoreLink {
       rows = await this.#meter.countLoad(() =>
         this.#callStore('load', (signal) => this.settings.store.load(keys, signal)),
       )
-      this.#breaker.succeeded()
+      this.#breaker.recordSuccess()
     } catch (error) {
-      if (isUnreadableRowError(error)) this.#breaker.succeeded()
-      else this.#breaker.failed(error)
+      if (isUnreadableRowError(error)) this.#breaker.recordSuccess()
+      else this.#breaker.recordFailure(error)
       throw error
     }
     const [firstKey = ''] = rows instanceof Map ? rows.keys() : [0]

@@ -24,13 +24,16 @@ import {
 } from '../options/client-options.ts'
 
 /** Identifies one incarnation of a region. Versions restart when the region or its cluster is recreated. */
-export interface Owner {
+export interface RegionIncarnation {
   readonly clusterId: Topology['clusterId']
   readonly regionId: number
 }
 
 /** @throws CacheError UNKNOWN_REGION if the region has been recreated since `owner` was determined */
-export function requireOwner(owner: Owner | undefined, { topology, regionId }: Target): void {
+export function requireSameIncarnation(
+  owner: RegionIncarnation | undefined,
+  { topology, regionId }: Target,
+): void {
   if (owner === undefined || (owner.regionId === regionId && owner.clusterId === topology.clusterId)) return
   throw new CacheError('UNKNOWN_REGION', 'the region was dropped and created again during this call')
 }
@@ -50,7 +53,7 @@ export class StoreMutation extends SetMutation {
    * A write-through sets this, because the stamps that order its writes in the database are valid for only one
    * incarnation of the region.
    */
-  owner: Owner | undefined
+  owner: RegionIncarnation | undefined
   /** Called on acknowledgement. `isNearLimit` says that the node's pending records fill half of their limit. */
   onStored: ((isNearLimit: boolean) => void) | undefined
   readonly #amendment: Amendment | undefined
@@ -76,7 +79,7 @@ export class StoreMutation extends SetMutation {
   }
 
   override encode(...args: Parameters<Mutation['encode']>): void {
-    requireOwner(this.owner, args[2])
+    requireSameIncarnation(this.owner, args[2])
     super.encode(...args)
   }
 
@@ -117,7 +120,7 @@ export class StoreMutation extends SetMutation {
 
 /** Resolves to the version of the change, or to `false` if there is no such record. */
 export class SettleMutation extends Mutation {
-  readonly #owner: Owner
+  readonly #owner: RegionIncarnation
   readonly #modeOrRow: SettleMode | RawValue
   readonly #tags: Uint8Array | undefined
   readonly #graceMs: number
@@ -127,7 +130,7 @@ export class SettleMutation extends Mutation {
    * @param entry how the value is cached, or the tag with the reason of a failure
    */
   constructor(
-    owner: Owner,
+    owner: RegionIncarnation,
     modeOrRow: SettleMode | RawValue,
     recordCondition: VersionCondition,
     entry?: Partial<Pick<StoreMutation, 'ttlMs' | 'tags' | 'graceMs'>>,
@@ -143,7 +146,7 @@ export class SettleMutation extends Mutation {
   }
 
   override encode(...args: Parameters<Mutation['encode']>): void {
-    requireOwner(this.#owner, args[2])
+    requireSameIncarnation(this.#owner, args[2])
     super.encode(...args)
   }
 

@@ -20,22 +20,22 @@ import {
 } from '../loading/load-options.ts'
 import { loadFromStore } from '../loading/loading-calls.ts'
 import type { Entry } from '../operations/entry.ts'
-import { listOf } from '../operations/many-keys.ts'
+import { checkKeyList } from '../operations/many-keys.ts'
 import { readChecked } from '../operations/reads.ts'
 import type { ReadOptions } from '../options/client-options.ts'
 import { inPortions } from './in-portions.ts'
-import type { ReadRecord } from './pending-records.ts'
+import type { RecordWithValue } from './pending-records.ts'
 import { parseNote } from './record-note.ts'
 import type { RegionStore } from './region-stores.ts'
-import { chosenOf, isRow, membersOf } from './row-format.ts'
-import { rowValue, toCached } from './row-values.ts'
+import { isRow, membersOf, onlySelectedColumns } from './row-format.ts'
+import { decodeRow, toCacheableRow } from './row-values.ts'
 import type { StoreSettings } from './store-options.ts'
 import { waitForEarlier } from './write-queue.ts'
 
 export interface StoredReadsParts {
   readonly calls: RegionCalls
   /** Calls that count a cached row as a hit only if it has all columns. Regions with `write` read through them. */
-  readonly wholeRows: RegionCalls
+  readonly wholeRowCalls: RegionCalls
   readonly store: RegionStore
   readonly settings: StoreSettings
   readonly hasSchema: boolean
@@ -56,7 +56,7 @@ export class StoredReads {
   constructor(parts: StoredReadsParts) {
     this.#parts = parts
     this.#defaults = { mode: undefined, settings: this.#loadSettings(undefined, undefined) }
-    this.#loader = async ({ key }) => toCached(parts.calls, await parts.store.link.loadOne(key))
+    this.#loader = async ({ key }) => toCacheableRow(parts.calls, await parts.store.link.loadOne(key))
   }
 
   /** The calls that read cached rows in the region's current write mode. */
@@ -85,7 +85,7 @@ export class StoredReads {
   mget(keys: Iterable<string>, callerOptions: ReadOptions | undefined): Promise<unknown[]> {
     return this.#parts.calls.enterSteps('mget', undefined, callerOptions, async (options) => {
       const values: unknown[] = []
-      await inPortions(listOf(keys, 'mget'), async (portion) => {
+      await inPortions(checkKeyList(keys, 'mget'), async (portion) => {
         values.push(
           ...(await Promise.all(portion.map(async (key) => this.#readInOrder(key, options, this.value)))),
         )
@@ -138,7 +138,7 @@ export class StoredReads {
     const { calls, store } = this.#parts
     const { order } = calls.core
     const { table } = store.link
-    const layoutRead = table?.opening()
+    const layoutRead = table?.pendingFirstRead()
     if (layoutRead !== undefined) {
       const callNumber = order.callNumber()
       const value = layoutRead.then(() =>
@@ -147,8 +147,8 @@ export class StoredReads {
       return options?.signal === undefined ? value : untilAborted(value, options.signal, calls.core.signals)
     }
     const key = table?.canonicalKey(callerKey) ?? callerKey
-    if (order.reservingWrites > 0) order.sendReserved(calls.region, key, false)
-    if (store.queue.endOf(key) === undefined || calls.core.ownWaits.isWithinStore)
+    if (order.writeReservationCount > 0) order.sendReserved(calls.region, key, false)
+    if (store.queue.whenKeyDrained(key) === undefined || calls.core.ownWaits.isWithinStore)
       return read.call(this, key, options)
     return this.#readAfterWrites(key, options, () => read.call(this, key, options))
   }
@@ -177,7 +177,7 @@ export class StoredReads {
   }
 
   #callsFor(mode: WriteMode | undefined): RegionCalls {
-    return mode === undefined ? this.#parts.calls : this.#parts.wholeRows
+    return mode === undefined ? this.#parts.calls : this.#parts.wholeRowCalls
   }
 
   #load(key: string, options: ReadOptions | undefined, hasMissed: boolean): Promise<unknown> {
@@ -217,9 +217,9 @@ export class StoredReads {
   }
 
   /** Returns the row as it will be after the flush, apart from column defaults and the work of triggers. */
-  async #mergeWithTableRow({ key, value, note }: ReadRecord): Promise<unknown> {
+  async #mergeWithTableRow({ key, value, note }: RecordWithValue): Promise<unknown> {
     const { calls, store, hasSchema } = this.#parts
-    const pendingRow = await rowValue(store.calls, key, value)
+    const pendingRow = await decodeRow(store.calls, key, value)
     if (!isRow(pendingRow)) return calls.region.format?.check(pendingRow)
     let row: unknown
     try {
@@ -230,7 +230,7 @@ export class StoredReads {
     }
     const wholeRow = { ...(isRow(row) && row), ...Object.fromEntries(membersOf(pendingRow)) }
     const layout = store.link.table?.layout
-    return calls.region.format?.check(layout === undefined ? wholeRow : chosenOf(wholeRow, layout))
+    return calls.region.format?.check(layout === undefined ? wholeRow : onlySelectedColumns(wholeRow, layout))
   }
 
   #loadSettings(mode: WriteMode | undefined, options: ReadOptions | undefined, fresh = false): LoadSettings {

@@ -16,15 +16,15 @@ import { WriteCall } from '../calls/write-call.ts'
 import type { ClientCore } from '../client-core.ts'
 import { RawValue } from '../codecs/raw-value.ts'
 import { DeleteMutation } from '../operations/delete.ts'
-import { keyOfPair } from '../operations/many-entries.ts'
-import { listOf } from '../operations/many-keys.ts'
+import { keyOfEntry } from '../operations/many-entries.ts'
+import { checkKeyList } from '../operations/many-keys.ts'
 import type { CallOptions, DeleteOptions, SetOptions, WriteOptions } from '../options/client-options.ts'
 import type { RegionOptions } from '../options/region-options.ts'
 import type { StoredEntry } from '../order/pending-writes.ts'
 import type { Flusher } from './flusher.ts'
 import { type RegionStore, regionStores } from './region-stores.ts'
 import { isRow, membersOf, RowFormat } from './row-format.ts'
-import { encodedRow, rowValue, setRawValue, toCached } from './row-values.ts'
+import { decodeRow, encodeRow, setRawValue, toCacheableRow } from './row-values.ts'
 import { type Amendment, StoreMutation } from './store-mutations.ts'
 import type { StoreSettings } from './store-options.ts'
 import { StoredReads } from './stored-reads.ts'
@@ -70,14 +70,14 @@ export class StoredRegion {
         core,
         table === undefined
           ? region
-          : region.sibling(region.name, new RowFormat(core, options, table, readMode)),
+          : region.forRegion(region.name, new RowFormat(core, options, table, readMode)),
       )
     this.#calls = callsFor('any')
     this.#wholeRowCalls = callsFor('whole')
     this.#store = core.features.get(regionStores).open(region, options, settings)
     this.reads = new StoredReads({
       calls: this.#calls,
-      wholeRows: this.#wholeRowCalls,
+      wholeRowCalls: this.#wholeRowCalls,
       store: this.#store,
       settings,
       hasSchema: options.schema !== undefined,
@@ -139,7 +139,7 @@ export class StoredRegion {
       }
       await writeList(this.#calls, Symbol.iterator in entries ? entries : Object.entries(entries), {
         isWrite: true,
-        keyOf: (pair) => this.canonicalKey(keyOfPair(pair)),
+        keyOf: (pair) => this.canonicalKey(keyOfEntry(pair)),
         sendEarly: setEntry,
         undroppableTags: (pair) => pair?.[2]?.tags ?? options?.tags ?? [],
       })
@@ -164,7 +164,7 @@ export class StoredRegion {
         }
       }
       const handling = { isWrite: true, keyOf: this.canonicalKey, sendEarly: deleteKey }
-      await writeList(this.#calls, listOf(keys, 'mdelete'), handling, () => {
+      await writeList(this.#calls, checkKeyList(keys, 'mdelete'), handling, () => {
         if (failure !== undefined) throw errorOfCall(failure, { operation: 'mdelete', done: deletedCount })
       })
       return deletedCount
@@ -187,10 +187,11 @@ export class StoredRegion {
       throw invalidArgument('the value of a row must be an object with columns as its members')
     const options =
       this.#writeDefaults === undefined ? callerOptions : { ...this.#writeDefaults, ...callerOptions }
-    if (table?.opening() === undefined) return this.#setValue(this.#calls, method, key, value, options)
+    if (table?.pendingFirstRead() === undefined)
+      return this.#setValue(this.#calls, method, key, value, options)
     // Copy the value, because the caller may change it while the write waits for the table's layout.
-    const encoded = encodedRow(this.#calls, key, value, options?.encryption)
-    const copy = rowValue(this.#store.calls, key, encoded)
+    const encoded = encodeRow(this.#calls, key, value, options?.encryption)
+    const copy = decodeRow(this.#store.calls, key, encoded)
     const run = (): Promise<WriteOutcome> => this.#setValue(this.#store.calls, method, key, copy, options)
     const { canonicalKey, handle: region } = this
     const entry = {
@@ -216,7 +217,12 @@ export class StoredRegion {
     const { table } = this.#store.link
     const key = this.canonicalKey(callerKey)
     const mutation = new StoreMutation(false, options, defaults)
-    core.values.encodeFor(encodingCalls.region, key, toCached(encodingCalls, value), options?.encryption)
+    core.values.encodeFor(
+      encodingCalls.region,
+      key,
+      toCacheableRow(encodingCalls, value),
+      options?.encryption,
+    )
     mutation.setValue(core.values, core.valueBytesMax, core.copies)
     const members = table !== undefined && isRow(value) ? membersOf(value).map(([name]) => name) : NO_MEMBERS
     return this.#write({ method, key, mutation, members, options })
@@ -255,7 +261,7 @@ export class StoredRegion {
    * @param entry what the write stores, so that invalidations can find it
    */
   #afterLayout<T>(run: () => Promise<T>, bytes: number, entry?: StoredEntry): Promise<T> | undefined {
-    const layoutRead = this.#store.link.table?.opening()
+    const layoutRead = this.#store.link.table?.pendingFirstRead()
     if (layoutRead === undefined) return undefined
     const { order } = this.#calls.core
     const callNumber = order.callNumber()
@@ -269,7 +275,7 @@ export class StoredRegion {
   #trackWaitingWrite<T>(bytes: number, entry: StoredEntry | undefined, run: () => Promise<T>): Promise<T> {
     const { core, region } = this.#calls
     reserveBytes(core.pending, bytes + WRITE_OVERHEAD_BYTES)
-    const write = core.order.enterSteps(region, entry)
+    const write = core.order.enterStepwiseWrite(region, entry)
     core.pending.hold()
     const end = (outcome: unknown): void => {
       core.pending.bytes -= bytes + WRITE_OVERHEAD_BYTES
@@ -289,7 +295,7 @@ export class StoredRegion {
     if (
       routing !== undefined &&
       this.#isSingleRequest(routing.route) &&
-      this.#store.queue.endOf(key) === undefined
+      this.#store.queue.whenKeyDrained(key) === undefined
     )
       return this.#sendSingleRequest(write, routing.route)
     try {
@@ -322,8 +328,8 @@ export class StoredRegion {
   #sendSingleRequest(write: Write, route: Route): Promise<WriteOutcome> {
     if (route === undefined) return this.#send(this.#calls, write, write.cacheDeletion ?? write.mutation)
     this.#requireValidKey(write.key)
-    route.flusher.written(false)
-    write.mutation.onStored = route.flusher.written
+    route.flusher.onWrite(false)
+    write.mutation.onStored = route.flusher.onWrite
     return this.#send(this.#calls, write, write.mutation)
   }
 
@@ -356,11 +362,11 @@ export class StoredRegion {
         // Not awaited: the next call need not wait for the answer.
         return this.#sendSingleRequest(write, route)
       }
-      if (value !== undefined && link.table?.lacks(write.members)) {
+      if (value !== undefined && link.table?.lacksAnyColumn(write.members)) {
         // An unknown column may be new and hold local times, so read the layout and encode the row again.
         await link.table.refresh()
         const { calls } = this.#store
-        value = encodedRow(calls, key, await rowValue(calls, key, value), options?.encryption)
+        value = encodeRow(calls, key, await decodeRow(calls, key, value), options?.encryption)
       }
       if (route.mode === 'behind') return await this.#writeToTable(write, value, route.flusher)
       const send = (): Promise<WriteOutcome> => this.#send(this.#calls, write, mutation)
@@ -369,7 +375,7 @@ export class StoredRegion {
         value,
         begunMs,
         send,
-        blocked: () => route.flusher.flushNow(),
+        onBlocked: () => route.flusher.requestEarlyPass(),
       })
     } catch (error) {
       return rejectWithCallers(this.#calls.failure(error, method, key))
@@ -383,13 +389,13 @@ export class StoredRegion {
     const { key, members, options } = write
     if (value !== undefined && this.#store.link.table?.layout?.createsRows === false)
       await this.#requireRow(key, options)
-    flusher.written(false)
+    flusher.onWrite(false)
     const send = (
       valueToSend: RawValue | undefined,
       amendment: Amendment | undefined,
     ): Promise<WriteOutcome> => {
       const mutation = new StoreMutation(valueToSend === undefined, options, defaults, amendment)
-      mutation.onStored = flusher.written
+      mutation.onStored = flusher.onWrite
       if (valueToSend !== undefined) setRawValue(core, mutation, valueToSend)
       return this.#send(this.#wholeRowCalls, write, mutation).catch(async (error: unknown) => {
         if (options?.when === undefined || toCacheError(error).code !== 'SERIALIZATION') throw error

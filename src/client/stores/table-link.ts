@@ -32,7 +32,7 @@ export class TableLink {
    * Returns the first attempt to read the layout while it runs, and undefined if calls need not wait. All calls get the
    * same promise, so they resume in order.
    */
-  opening(): Promise<unknown> | undefined {
+  pendingFirstRead(): Promise<unknown> | undefined {
     if (this.#lastAttemptEndMs === undefined)
       return this.#currentAttempt ?? (this.layout === undefined ? this.refresh() : undefined)
     if (this.layout === undefined && this.#clock.monotonicMs() >= this.#lastAttemptEndMs + RETRY_INTERVAL_MS)
@@ -57,9 +57,9 @@ export class TableLink {
   }
 
   /** Whether the layout is known, and has no column for one of these members. */
-  lacks(members: readonly string[]): boolean {
+  lacksAnyColumn(members: readonly string[]): boolean {
     const { layout } = this
-    return layout !== undefined && members.some((name) => !layout.numbers.has(name))
+    return layout !== undefined && members.some((name) => !layout.columnNumbers.has(name))
   }
 
   /** Returns the canonical spelling of a key, under which its row is cached. */

@@ -10,17 +10,17 @@ export interface Layout {
   /** The members of a loaded row. */
   readonly members: ReadonlySet<string>
   /** Whether the application has selected the columns. Another release of the application may have selected more. */
-  readonly isChosen: boolean
+  readonly hasColumnSelection: boolean
   /** The members that a write can change. A value that has all of them counts as a whole row. */
   readonly writable: readonly string[]
   /** Members whose Date stands for a local time, so that it depends on the time zone of the process. */
-  readonly local: readonly string[]
+  readonly localTimeColumns: readonly string[]
   readonly keyColumns: readonly string[]
   /**
    * The number of each column in its table, from 1. It includes columns that the store has seen before they were
    * dropped.
    */
-  readonly numbers: ReadonlyMap<string, number>
+  readonly columnNumbers: ReadonlyMap<string, number>
   /** Whether a write can insert a row. It cannot if only the database may generate keys. */
   readonly createsRows: boolean
   /** Returns the canonical spelling of a key, so that all spellings that name one row share one cache entry. */

@@ -16,10 +16,10 @@ import type { WriteOutcome } from '../calls/mutation.ts'
 import type { RawValue } from '../codecs/raw-value.ts'
 import type { SetOptions } from '../options/client-options.ts'
 import type { FlushParts } from './flush-pass.ts'
-import { RETRIED, type ReadRecord } from './pending-records.ts'
-import { columnBitsOf, noteText, parseNote } from './record-note.ts'
+import { type RecordWithValue, TEMPORARY_REASON_PREFIX } from './pending-records.ts'
+import { columnBitsOf, formatNote, parseNote } from './record-note.ts'
 import { isRow, membersOf } from './row-format.ts'
-import { encodedRow, rowValue } from './row-values.ts'
+import { decodeRow, encodeRow } from './row-values.ts'
 import type { Amendment } from './store-mutations.ts'
 
 export interface TableWrite {
@@ -74,33 +74,34 @@ function withoutMerging({ link }: FlushParts, { value, members }: TableWrite): M
   const layout = link.table?.layout
   return {
     value,
-    amendment: { note: noteText({ columnBits: columnBitsOf(members, layout) }, members, layout) },
+    amendment: { note: formatNote({ columnBits: columnBitsOf(members, layout) }, members, layout) },
   }
 }
 
 async function mergeWithRecord(
-  record: ReadRecord,
+  record: RecordWithValue,
   parts: FlushParts,
   write: TableWrite,
 ): Promise<MergedWrite> {
   const { calls, link } = parts
   const { key } = write
   const hasFailed = record.reason !== undefined
-  const keepsEarlierColumns = !record.isDeletion && (record.reason?.startsWith(RETRIED) ?? true)
-  const earlierRow = keepsEarlierColumns ? await rowValue(calls, key, record.value) : undefined
-  const laterRow = await rowValue(calls, key, write.value)
+  const keepsEarlierColumns =
+    !record.isDeletion && (record.reason?.startsWith(TEMPORARY_REASON_PREFIX) ?? true)
+  const earlierRow = keepsEarlierColumns ? await decodeRow(calls, key, record.value) : undefined
+  const laterRow = await decodeRow(calls, key, write.value)
   const earlierNote = parseNote(record.note)
   let { value, members } = write
   let earlierBits = 0n
   if (isRow(earlierRow) && isRow(laterRow)) {
     // A column that is new to this process may hold local times, which are encoded specially, so read the layout again.
-    if (!hasFailed && link.table?.lacks(membersOf(earlierRow).map(([name]) => name)))
+    if (!hasFailed && link.table?.lacksAnyColumn(membersOf(earlierRow).map(([name]) => name)))
       await link.table.refresh()
     const earlierMembers = hasFailed
       ? await dropUnknownColumns(membersOf(earlierRow), parts)
       : membersOf(earlierRow)
     const mergedRow = Object.fromEntries([...earlierMembers, ...membersOf(laterRow)])
-    value = encodedRow(
+    value = encodeRow(
       calls,
       key,
       mergedRow,
@@ -112,7 +113,7 @@ async function mergeWithRecord(
   const layout = link.table?.layout
   // A failed record's deletion is not carried over: either it was executed, or it caused the failure.
   const deletion = hasFailed ? undefined : record.isDeletion ? record.valueVersion : earlierNote.deletion
-  const note = noteText(
+  const note = formatNote(
     { columnBits: earlierBits | columnBitsOf(members, layout), deletion },
     members,
     layout,
@@ -125,6 +126,6 @@ async function dropUnknownColumns(
   members: [string, unknown][],
   { link: { table } }: FlushParts,
 ): Promise<[string, unknown][]> {
-  const hasColumn = ([name]: [string, unknown]): boolean => table?.layout?.numbers.has(name) === true
+  const hasColumn = ([name]: [string, unknown]): boolean => table?.layout?.columnNumbers.has(name) === true
   return members.every(hasColumn) || !(await table?.refresh()) ? members : members.filter(hasColumn)
 }

@@ -5,7 +5,7 @@
 
 import { type MemberHandling, Members } from '../calls/members.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
-import { PORTION } from './in-portions.ts'
+import { PORTION_KEYS_MAX } from './in-portions.ts'
 
 /** A portion also ends when the client's pending values exceed this size. */
 const PORTION_BYTES = 64 * 1024 * 1024
@@ -28,7 +28,8 @@ export function writeList<T>(
         isPortionFull = false
         const pendingTake = members.take((member, earlyWrite) => {
           portionWrites.push(earlyWrite ?? members.submit(() => handling.sendEarly(member)))
-          isPortionFull = portionWrites.length === PORTION || calls.core.pending.bytes > PORTION_BYTES
+          isPortionFull =
+            portionWrites.length === PORTION_KEYS_MAX || calls.core.pending.bytes > PORTION_BYTES
           return !isPortionFull
         })
         if (pendingTake !== undefined) await pendingTake

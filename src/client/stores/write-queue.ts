@@ -21,17 +21,17 @@ export class WriteQueue {
   readonly #tailByKey = new Map<string, Promise<unknown>>()
 
   /** Resolves when the calls that are queued for the key now have left the queue. Undefined if there are none. */
-  endOf(key: string): Promise<unknown> | undefined {
+  whenKeyDrained(key: string): Promise<unknown> | undefined {
     return this.#tailByKey.get(key)
   }
 
   /** Resolves when the calls that are queued now, for any key, have left the queue. */
-  end(): Promise<unknown> {
+  whenDrained(): Promise<unknown> {
     return Promise.all(this.#tailByKey.values())
   }
 
   join(key: string): QueuePosition {
-    const earlier = this.endOf(key)
+    const earlier = this.whenKeyDrained(key)
     const { left, leave } = createDeparture()
     const tail: Promise<unknown> = Promise.all([earlier, left]).then(() => {
       if (this.#tailByKey.get(key) === tail) this.#tailByKey.delete(key)
@@ -68,14 +68,14 @@ export async function waitForEarlier(
   const limitMs = waitLimitMs(parts, options)
   throwIfAborted(options?.signal)
   const boundedWait = within(core.scheduler, limitMs, earlier, () =>
-    Promise.reject(queueTimeout(key, limitMs)),
+    Promise.reject(queueTimeoutError(key, limitMs)),
   )
   await (options?.signal === undefined
     ? boundedWait
     : untilAborted(boundedWait, options.signal, core.signals))
 }
 
-export function queueTimeout(key: string, limitMs: number): CacheError {
+export function queueTimeoutError(key: string, limitMs: number): CacheError {
   const text = `other writes of ${quoteKey(key)} have not ended within ${limitMs} ms. They reach the database one at a time: write the key less often, use write-behind, or check the database if it is slow`
   return new CacheError('TIMEOUT', text)
 }

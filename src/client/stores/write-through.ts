@@ -25,11 +25,11 @@ import { INLINE_SET_BYTES_MAX } from '../operations/set.ts'
 import type { SetOptions, VersionCondition } from '../options/client-options.ts'
 import { type FlushParts, rejectedError } from './flush-pass.ts'
 import { columnBitsOf } from './record-note.ts'
-import { encodedRow, rowValue, setRawValue } from './row-values.ts'
+import { decodeRow, encodeRow, setRawValue } from './row-values.ts'
 import { SettleMutation, type StoreMutation } from './store-mutations.ts'
-import { queueTimeout, waitLimitMs } from './write-queue.ts'
+import { queueTimeoutError, waitLimitMs } from './write-queue.ts'
 
-export interface ThroughWrite {
+export interface WriteThroughRequest {
   readonly method: string
   readonly key: string
   readonly mutation: StoreMutation
@@ -46,7 +46,7 @@ export interface ThroughWrite {
    * Called when another writer has blocked the key for BLOCKED_THRESHOLD_MS. That writer may be dead, so a flush should
    * run.
    */
-  blocked(): void
+  onBlocked(): void
 }
 
 const BLOCKED_BACKOFF: Backoff = { firstMs: 2, maxMs: 50 }
@@ -55,12 +55,12 @@ const BLOCKED_THRESHOLD_MS = 250
 /** Performs the write, and resolves to the result of a `set`. */
 export async function writeThrough(
   parts: FlushParts,
-  write: ThroughWrite,
+  write: WriteThroughRequest,
 ): Promise<Version | SetResult<unknown>> {
   const { calls, records, link } = parts
   const { key, mutation, value, method, options } = write
   const { owner } = records
-  const stampOf = await link.stampsOf(owner)
+  const stampOf = await link.stampFunctionFor(owner)
   mutation.owner = owner
   const creationResult = await createRecord(parts, write)
   if ('ok' in creationResult && !creationResult.ok) return creationResult
@@ -83,9 +83,9 @@ export async function writeThrough(
   let rejection: Error | undefined
   let settleOutcome: WriteOutcome
   try {
-    const row = value && (await rowValue(calls, key, value))
+    const row = value && (await decodeRow(calls, key, value))
     const columns = link.table && { columnBits: columnBitsOf(write.members, link.table.layout) }
-    const { rejections, loaded } = await link.writeOne({
+    const { rejections, rowsReadBack } = await link.writeOne({
       key,
       value: row,
       stamp: stampOf(version),
@@ -93,9 +93,9 @@ export async function writeThrough(
     })
     rejection = rejections.get(key)
     if (rejection !== undefined) settleOutcome = await settle(SettleMode.drop, { version })
-    else if (link.table === undefined || isDeepStrictEqual(loaded.get(key), row))
+    else if (link.table === undefined || isDeepStrictEqual(rowsReadBack.get(key), row))
       settleOutcome = await settle(SettleMode.cached)
-    else settleOutcome = await settleWithTableRow(loaded.get(key), parts, write, settle)
+    else settleOutcome = await settleWithTableRow(rowsReadBack.get(key), parts, write, settle)
   } catch (error) {
     throw unknownOutcomeError(key, toCacheError(error))
   }
@@ -110,11 +110,11 @@ export async function writeThrough(
 async function settleWithTableRow(
   row: unknown,
   { calls }: FlushParts,
-  { key, options }: ThroughWrite,
+  { key, options }: WriteThroughRequest,
   settle: (mode: SettleMode | RawValue) => Promise<WriteOutcome>,
 ): Promise<WriteOutcome> {
   try {
-    const value = row === undefined ? undefined : encodedRow(calls, key, row, options?.encryption)
+    const value = row === undefined ? undefined : encodeRow(calls, key, row, options?.encryption)
     if (value !== undefined && value.bytes.length <= INLINE_SET_BYTES_MAX) return await settle(value)
   } catch (error) {
     // Older nodes cannot settle with a row, and the row may not be encodable. It is then left uncached.
@@ -128,7 +128,7 @@ async function settleWithTableRow(
 /** Sends STORE until no other write of the key is under way. */
 async function createRecord(
   parts: FlushParts,
-  { key, mutation, value, options, begunMs, send, blocked }: ThroughWrite,
+  { key, mutation, value, options, begunMs, send, onBlocked }: WriteThroughRequest,
 ): Promise<Version | SetResult<unknown>> {
   const { core } = parts.calls
   const limitMs = waitLimitMs(parts, options)
@@ -139,8 +139,8 @@ async function createRecord(
     // `false` means that another write's record still blocks the key.
     if (outcome !== false) return outcome as Version | SetResult<unknown>
     const waitedMs = core.clock.nowMs() - begunMs
-    if (waitedMs >= limitMs) throw queueTimeout(key, limitMs)
-    if (waitedMs >= BLOCKED_THRESHOLD_MS) blocked()
+    if (waitedMs >= limitMs) throw queueTimeoutError(key, limitMs)
+    if (waitedMs >= BLOCKED_THRESHOLD_MS) onBlocked()
     await sleep(core.scheduler, backoffMs(BLOCKED_BACKOFF, retries, core.random), options?.signal)
   }
 }

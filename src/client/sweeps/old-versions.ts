@@ -7,13 +7,13 @@ import { invalidArgument } from '../../kernel/errors.ts'
 import { Codec } from '../../wire/operations.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
 import type { RegionHandle } from '../calls/target.ts'
-import { LateValue } from '../codecs/late-value.ts'
+import { KeyFetchNeeded } from '../codecs/late-value.ts'
 import type { RawValue } from '../codecs/raw-value.ts'
 import { ValueMismatch } from '../codecs/value-format.ts'
 import { RegionFormat } from '../formats/region-format.ts'
 import type { RemoveOldVersionsOptions } from '../options/methods.ts'
-import { thoroughScan } from '../searches/thorough-scan.ts'
-import { isReadByNodes, type StoredEntry, Sweep, visitInSteps } from './sweep.ts'
+import { scanIncludingStale } from '../searches/thorough-scan.ts'
+import { isCounterOrRateLimit, type StoredEntry, Sweep, visitInBatches } from './sweep.ts'
 
 /** How many entries of older versions `removeOldVersions` has changed. */
 export interface OldVersions {
@@ -38,14 +38,14 @@ export async function removeOldVersions(
   const { format } = region
   if (!(format instanceof RegionFormat) || format.version === 0)
     throw invalidArgument(`${METHOD} needs a region with a version: region('users', { version: 'v2' })`)
-  const planDecodingRegion = region.sibling(region.name, {
+  const planDecodingRegion = region.forRegion(region.name, {
     ...format,
     check: (value) => value,
     read: (version, decode) => planOf(format, version, decode),
   })
   const sweep = new Sweep(calls, METHOD, options)
   const migrateOrDelete = async (key: string, entry: StoredEntry): Promise<EntryPlan['kind'] | 'raced'> => {
-    if (isReadByNodes(entry.value)) return 'kept'
+    if (isCounterOrRateLimit(entry.value)) return 'kept'
     const plan = await decodePlan(calls, planDecodingRegion, key, entry.value)
     if (plan.kind === 'deleted') return (await sweep.delete(key, entry)) ? 'deleted' : 'raced'
     if (plan.kind !== 'migrated') return 'kept'
@@ -54,9 +54,9 @@ export async function removeOldVersions(
     return (await sweep.rewrite(key, entry)) ? 'migrated' : 'raced'
   }
   const counts = { migrated: 0, deleted: 0 }
-  await visitInSteps(thoroughScan(calls, METHOD, options, 0), CONCURRENT_ENTRIES, async (key) => {
+  await visitInBatches(scanIncludingStale(calls, METHOD, options, 0), CONCURRENT_ENTRIES, async (key) => {
     try {
-      const outcome = await sweep.change(key, (entry) => migrateOrDelete(key, entry))
+      const outcome = await sweep.readAndModify(key, (entry) => migrateOrDelete(key, entry))
       if (outcome === 'migrated' || outcome === 'deleted') counts[outcome]++
     } catch (error) {
       throw calls.failure(error, METHOD, key)
@@ -78,7 +78,7 @@ async function decodePlan(
   try {
     return core.values.decode(codec, bytes, 0, bytes.length, true, planDecodingRegion, key) as EntryPlan
   } catch (error) {
-    if (error instanceof LateValue) return (error as LateValue<EntryPlan>).later()
+    if (error instanceof KeyFetchNeeded) return (error as KeyFetchNeeded<EntryPlan>).fetchKeyAndDecode()
     throw error
   }
 }

@@ -12,8 +12,8 @@ import type { RegionCalls } from '../calls/region-calls.ts'
 import { EncryptingCodec } from '../codecs/encrypting-codec.ts'
 import type { ReencryptOptions, ReencryptProgress } from '../options/methods.ts'
 import type { Scan } from '../searches/scan.ts'
-import { thoroughScan } from '../searches/thorough-scan.ts'
-import { isReadByNodes, type StoredEntry, Sweep, visitInSteps } from './sweep.ts'
+import { scanIncludingStale } from '../searches/thorough-scan.ts'
+import { isCounterOrRateLimit, type StoredEntry, Sweep, visitInBatches } from './sweep.ts'
 
 const ENTRIES_PER_SECOND_DEFAULT = 5000
 /** Limits the number of values that are in memory at the same time. */
@@ -71,7 +71,7 @@ class Reencryption {
     this.#encryptsPlain = encryptPlain
     // Write to a quorum, so that a failover cannot bring back a value whose master key has been removed.
     this.#sweep = new Sweep(calls, 'reencrypt', { ...options, durability: 'quorum' })
-    this.#scan = thoroughScan(calls, 'reencrypt', options, REWRITE_VERSION)
+    this.#scan = scanIncludingStale(calls, 'reencrypt', options, REWRITE_VERSION)
     this.#checkpoint = { cursor: this.#scan.cursor, share: this.#scan.share }
     this.#fractionDoneAtStart = this.#checkpoint.share
     this.#startMs = calls.core.clock.nowMs()
@@ -80,7 +80,7 @@ class Reencryption {
 
   async run(): Promise<ReencryptProgress> {
     try {
-      await visitInSteps(
+      await visitInBatches(
         this.#scan,
         this.#batchSize,
         (key) => this.#visit(key),
@@ -107,7 +107,7 @@ class Reencryption {
   async #visit(key: string): Promise<void> {
     this.#throttle.spend(1, this.#calls.core.clock.nowMs())
     try {
-      const outcome = await this.#sweep.change(key, (entry) => this.#reencryptEntry(key, entry))
+      const outcome = await this.#sweep.readAndModify(key, (entry) => this.#reencryptEntry(key, entry))
       if (outcome === 'raced')
         throw serializationError(
           'another process keeps writing this entry without the first key: give the keys to all processes',
@@ -126,9 +126,10 @@ class Reencryption {
     entry: StoredEntry,
   ): Promise<'reencrypted' | 'current' | 'plain' | 'raced'> {
     const { value } = entry
-    if (this.#codec.hasFirstKey(key, value)) return 'current'
-    if (value.codec !== Codec.encrypted && (!this.#encryptsPlain || isReadByNodes(value))) return 'plain'
-    this.#codec.encodeAnew(this.#calls.region, key, value)
+    if (this.#codec.usesCurrentMasterKey(key, value)) return 'current'
+    if (value.codec !== Codec.encrypted && (!this.#encryptsPlain || isCounterOrRateLimit(value)))
+      return 'plain'
+    this.#codec.reencrypt(this.#calls.region, key, value)
     return (await this.#sweep.rewrite(key, entry)) ? 'reencrypted' : 'raced'
   }
 

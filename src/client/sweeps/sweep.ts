@@ -46,7 +46,7 @@ export class Sweep {
    * @param modify resolves to `raced` if its conditional write failed
    * @returns the outcome of `modify`, `gone` if there is no entry, or `raced` if every attempt failed
    */
-  async change<Outcome>(
+  async readAndModify<Outcome>(
     key: string,
     modify: (entry: StoredEntry) => Promise<Outcome | 'raced'>,
   ): Promise<Outcome | 'raced' | 'gone'> {
@@ -110,7 +110,7 @@ class ConditionalDelete extends DeleteMutation {
 }
 
 /** Visits up to `batchSize` keys at a time. After an error, it waits for the running visits before it rejects. */
-export async function visitInSteps(
+export async function visitInBatches(
   keys: AsyncIterable<string>,
   batchSize: number,
   visit: (key: string) => Promise<void>,
@@ -127,7 +127,7 @@ export async function visitInSteps(
 }
 
 /** Whether the value is a counter or a rate limit. Nodes interpret those bytes, so a sweep must not change them. */
-export function isReadByNodes({ codec, bytes }: RawValue): boolean {
+export function isCounterOrRateLimit({ codec, bytes }: RawValue): boolean {
   if (codec === Codec.counter) return true
   return codec === Codec.bytes && bytes.length >= 4 && new ByteReader(bytes).uint32() === LIMIT_MARK
 }

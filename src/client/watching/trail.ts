@@ -10,13 +10,13 @@ import type { CursorScope } from './cursor.ts'
 /** After this many updates, the list is folded into a new base map, which bounds its memory. */
 const UPDATES_MAX = 1024
 
-export interface Waypoint {
+export interface PositionSnapshot {
   readonly scope: CursorScope
   /** Returns the position of each partition at the time of the snapshot. */
   positions(): Map<number, LogPosition>
 }
 
-export class Trail {
+export class PositionHistory {
   readonly #scope: CursorScope
   #base = new Map<number, LogPosition>()
   #updates: LogPosition[] = []
@@ -28,13 +28,13 @@ export class Trail {
   /** Records that the watch has advanced to this position in one partition. */
   step(position: LogPosition): void {
     if (this.#updates.length >= UPDATES_MAX) {
-      this.#base = this.here().positions()
+      this.#base = this.snapshot().positions()
       this.#updates = []
     }
     this.#updates.push(position)
   }
 
-  here(): Waypoint {
+  snapshot(): PositionSnapshot {
     const base = this.#base
     const updates = this.#updates
     const count = updates.length

@@ -6,10 +6,10 @@ import { Status } from '../../wire/results.ts'
 import { ChangeKind, type LogPosition, writePosition } from '../../wire/watching.ts'
 import { type Deadline, PrimaryCall } from '../calls/call.ts'
 import type { Call, Link } from '../calls/pending.ts'
-import { needOperation } from '../calls/protocol-version.ts'
+import { requireOpcodeSupport } from '../calls/protocol-version.ts'
 import { expectStatus } from '../calls/read-call.ts'
 import type { RegionHandle, Target } from '../calls/target.ts'
-import { LateValue } from '../codecs/late-value.ts'
+import { KeyFetchNeeded } from '../codecs/late-value.ts'
 import { rawBytesOf, type ValueCodec } from '../codecs/value-codec.ts'
 
 /** The key or key pattern that a watch follows. */
@@ -79,7 +79,7 @@ export class WatchCall extends PrimaryCall<readonly Section[]> implements Call {
   }
 
   encode(_slot: number, w: ByteWriter, target: Target, link: Link): void {
-    needOperation(Opcode.watch, link)
+    requireOpcodeSupport(Opcode.watch, link)
     writeOperationStart(w, Opcode.watch, 0, 0)
     w.varint(target.regionId)
     w.varint(target.partitionEpoch)
@@ -123,13 +123,13 @@ export class WatchCall extends PrimaryCall<readonly Section[]> implements Call {
       return this.#decode(codec, r.bytes, start, start + bytes, key)
     } catch (error) {
       const unreadable: DecodedValue = { value: undefined, valueBytes: 0, isUnreadable: true }
-      if (error instanceof LateValue) {
+      if (error instanceof KeyFetchNeeded) {
         const bytesCopy = new Uint8Array(r.bytes.subarray(start, start + bytes))
         const decode = (): void =>
           void Object.assign(unreadable, this.#decode(codec, bytesCopy, 0, bytes, key))
         this.#pendingDecodes.push(
           error
-            .learn()
+            .fetchKey()
             .then(decode)
             .catch(() => {}),
         )

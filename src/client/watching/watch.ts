@@ -17,7 +17,7 @@ import { ChangeKind, type LogPosition, SectionState } from '../../wire/watching.
 import type { CallServices, Deadline } from '../calls/call.ts'
 import type { Link } from '../calls/pending.ts'
 import { type CursorScope, encodeCursor } from './cursor.ts'
-import { Trail, type Waypoint } from './trail.ts'
+import { PositionHistory, type PositionSnapshot } from './trail.ts'
 import { type Section, WatchCall, type WatchedName } from './watch-call.ts'
 
 /** The keys that match a glob pattern (`* ? [abc] \`). */
@@ -72,7 +72,7 @@ export interface WatchStart {
 
 interface UnreadChange {
   readonly change: Change
-  readonly after: Waypoint
+  readonly after: PositionSnapshot
   readonly bytes: number
 }
 
@@ -84,7 +84,7 @@ export class OpenWatch implements Watch {
   /** Returns where a watch would start under the current topology. @throws CacheError UNKNOWN_REGION */
   readonly #currentStart: () => WatchStart
   #scope: CursorScope
-  #history: Trail
+  #history: PositionHistory
   /** The position from which to continue, for each partition that has no request in flight. */
   readonly #idlePositions = new Map<number, LogPosition>()
   /** Maps the timer of each `#sleep` to its resolver, so that `close` can end the sleep early. */
@@ -93,17 +93,17 @@ export class OpenWatch implements Watch {
   #unreadBytes = 0
   readonly #readers: Reader[] = []
   /** The positions after the last change that the application has read. */
-  #readPositions: Waypoint
+  #readPositions: PositionSnapshot
   #consecutiveFailures = 0
   #hasStarted = false
   #closed = false
   #wasRefused = false
   /** Called when the watch ends. */
-  ended: (() => void) | undefined
+  onEnd: (() => void) | undefined
   /**
    * Called the first time that a node denies permission. Polling continues, so the watch resumes once it is allowed.
    */
-  refused: (error: CacheError) => void = warnOfRefusal
+  onPermissionDenied: (error: CacheError) => void = warnOfRefusal
 
   /** @param from the positions of an earlier watch. A partition that has none reports a `missed` change. */
   constructor(
@@ -117,13 +117,13 @@ export class OpenWatch implements Watch {
     this.#currentStart = start
     const { scope, positions } = start()
     this.#scope = scope
-    this.#history = new Trail(scope)
+    this.#history = new PositionHistory(scope)
     for (const position of positions)
       this.#idlePositions.set(
         position.partition,
         from === undefined ? position : (from.get(position.partition) ?? invalidPosition(position)),
       )
-    this.#readPositions = this.#history.here()
+    this.#readPositions = this.#history.snapshot()
   }
 
   get closed(): boolean {
@@ -132,7 +132,7 @@ export class OpenWatch implements Watch {
 
   get cursor(): string {
     const { scope, positions } =
-      this.#closed || this.#unreadChanges.length > 0 ? this.#readPositions : this.#history.here()
+      this.#closed || this.#unreadChanges.length > 0 ? this.#readPositions : this.#history.snapshot()
     return encodeCursor(scope, positions())
   }
 
@@ -140,7 +140,7 @@ export class OpenWatch implements Watch {
   async begin(deadline: Deadline, onCall: (call: WatchCall) => void): Promise<void> {
     // Record the starting positions, so that the cursor is valid even if the watch is closed before any change.
     for (const position of this.#idlePositions.values()) if (position.next > 0) this.#history.step(position)
-    this.#readPositions = this.#history.here()
+    this.#readPositions = this.#history.snapshot()
     let remainingPartitions = new Set(this.#idlePositions.keys())
     while (remainingPartitions.size > 0 && !this.#closed) {
       const groups = this.#groupByPrimary([...remainingPartitions])
@@ -152,7 +152,7 @@ export class OpenWatch implements Watch {
       remainingPartitions = new Set(movedPartitions(sections))
       if (remainingPartitions.size > 0) await this.#sleep(RETRY.firstMs)
     }
-    if (this.#unreadChanges.length === 0) this.#readPositions = this.#history.here()
+    if (this.#unreadChanges.length === 0) this.#readPositions = this.#history.snapshot()
     this.#hasStarted = true
     this.#pollIdle()
   }
@@ -160,14 +160,14 @@ export class OpenWatch implements Watch {
   close(): Promise<void> {
     if (this.#closed) return Promise.resolve()
     this.#closed = true
-    this.#readPositions = this.#unreadChanges.length === 0 ? this.#history.here() : this.#readPositions
+    this.#readPositions = this.#unreadChanges.length === 0 ? this.#history.snapshot() : this.#readPositions
     this.#unreadChanges = []
     for (const [timer, wake] of this.#timers) {
       timer.cancel()
       wake()
     }
     this.#timers.clear()
-    this.ended?.()
+    this.onEnd?.()
     for (const reader of this.#readers.splice(0)) reader({ done: true, value: undefined })
     return Promise.resolve()
   }
@@ -210,7 +210,7 @@ export class OpenWatch implements Watch {
       const { scope, positions } = this.#currentStart()
       if (scope.regionId === this.#scope.regionId && scope.clusterId === this.#scope.clusterId) return
       this.#scope = scope
-      this.#history = new Trail(scope)
+      this.#history = new PositionHistory(scope)
       this.#idlePositions.clear()
       for (const position of positions) this.#idlePositions.set(position.partition, invalidPosition(position))
     } catch {
@@ -245,7 +245,7 @@ export class OpenWatch implements Watch {
       if (this.#closed || scope !== this.#scope) return
       if (failure.code === 'PERMISSION_DENIED' && !this.#wasRefused) {
         this.#wasRefused = true
-        this.refused(failure)
+        this.onPermissionDenied(failure)
       }
       toRetry = group.map(({ partition }) => partition)
       pauseMs = backoffMs(RETRY, this.#consecutiveFailures++, this.#services.random)
@@ -308,7 +308,7 @@ export class OpenWatch implements Watch {
 
   #addChange(fields: ChangeWithoutCursor, bytes: number): void {
     if (this.#closed) return
-    const after = this.#history.here()
+    const after = this.#history.snapshot()
     const change = Object.defineProperty(fields, 'cursor', {
       enumerable: true,
       get: () => encodeCursor(after.scope, after.positions()),

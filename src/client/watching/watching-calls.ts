@@ -56,7 +56,7 @@ export function watch<T>(
       }
       const unwatch =
         signal === undefined ? undefined : core.signals.watch(signal, () => void newWatch.close())
-      newWatch.ended = () => {
+      newWatch.onEnd = () => {
         watches.delete(newWatch)
         unwatch?.()
       }

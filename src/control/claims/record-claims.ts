@@ -31,7 +31,7 @@ export interface RecordClaimsPorts {
   readonly rounds: Pick<VoterRounds, 'begun' | 'answered'>
   /** Begins a round of contact with the voters soon. */
   askVoters(): void
-  believed(topology: Topology): void
+  adoptRecord(topology: Topology): void
   refused(nodeId: string, reason: string): void
 }
 
@@ -80,13 +80,13 @@ export class RecordClaims {
   }
 
   /** Handles a record of a later epoch from another node: believes it at once, or holds it back. */
-  received(from: Claimant, topology: Topology): void {
+  onRecord(from: Claimant, topology: Topology): void {
     const { topologyLog } = this.#ports
     if (this.isRefuted(from)) return
     const claim = { from, topology, arrived: this.#now() }
     const isNextEpoch = topologyLog.topology === undefined || topology.epoch <= topologyLog.epoch + 1
     if (isNextEpoch || !this.#holdsBack || this.#isConfirmed(claim)) {
-      this.#ports.believed(topology)
+      this.#ports.adoptRecord(topology)
       return
     }
     // A node's first claim is not replaced, because each newer claim would restart the wait.
@@ -96,7 +96,7 @@ export class RecordClaims {
   }
 
   /** Notes the epoch that a voter reported, which may confirm the claim of another node. */
-  reported(from: Claimant, epoch: number): void {
+  recordVoterEpoch(from: Claimant, epoch: number): void {
     const { topology } = this.#ports.topologyLog
     if (topology === undefined || this.isRefuted(from)) return
     if (voterNames(topology).includes(voterName(from.nodeId, from.diskId)))
@@ -104,7 +104,7 @@ export class RecordClaims {
   }
 
   /** Restarts the wait of all claims. A node that still advances by other means needs no unconfirmed record. */
-  adopted(): void {
+  onTopology(): void {
     this.#lastAdoption = this.#now()
   }
 
@@ -123,7 +123,7 @@ export class RecordClaims {
         this.#ports.refused(nodeId, 'a topology that the voters did not decide on')
       } else if (isOverdue || this.#isConfirmed(claim)) {
         this.#claims.delete(nodeId)
-        this.#ports.believed(claim.topology)
+        this.#ports.adoptRecord(claim.topology)
       }
     }
   }

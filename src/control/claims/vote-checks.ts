@@ -55,7 +55,7 @@ export class VoteChecks {
   }
 
   /** Whether the acceptor gets to see the message of a proposer. */
-  admitsQuestion(from: Claimant, message: ProposerMessage): boolean {
+  admitsProposerMessage(from: Claimant, message: ProposerMessage): boolean {
     const { slot, ballot } = message
     // The acceptor votes only in the slot of the next epoch, so a message for another slot is harmless.
     if (slot !== this.#ports.topologyLog.epoch + 1) return true
@@ -69,7 +69,7 @@ export class VoteChecks {
 
   /** Whether the proposer gets to see the vote. */
   admitsVote(from: Claimant, vote: Vote): boolean {
-    if (!this.isVoter(from, vote.voter)) return false
+    if (!this.answersInOwnName(from, vote.voter)) return false
     if (vote.slot !== this.#ports.topologyLog.epoch + 1) return true
     if (vote.kind === 'refused') return this.#canBeOutbid(from, vote.promised.round)
     if (vote.kind !== 'promised' || vote.accepted === undefined) return true
@@ -77,7 +77,7 @@ export class VoteChecks {
   }
 
   /** Whether the node answers in its own name. */
-  isVoter(from: Claimant, voter: string): boolean {
+  answersInOwnName(from: Claimant, voter: string): boolean {
     return this.#checkSender(from, voter === voterName(from.nodeId, from.diskId))
   }
 

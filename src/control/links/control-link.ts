@@ -15,11 +15,11 @@ export interface ControlLinkHandler {
    * Called before the stream is used.
    * @throws CacheError if the remote node cannot belong to this node's cluster
    */
-  greeted(peer: PeerWelcome): void
-  welcomed(link: ControlLink, peer: PeerWelcome): void
-  answered(link: ControlLink, message: ControlMessage): void
+  checkPeer(peer: PeerWelcome): void
+  onLinkOpened(link: ControlLink, peer: PeerWelcome): void
+  onReply(link: ControlLink, message: ControlMessage): void
   /** The stream broke, or could not be opened. `peer` is the remote process, if the stream was open. */
-  lost(link: ControlLink, error: CacheError | undefined, peer: PeerWelcome | undefined): void
+  onLinkLost(link: ControlLink, error: CacheError | undefined, peer: PeerWelcome | undefined): void
 }
 
 export class ControlLink {
@@ -29,10 +29,10 @@ export class ControlLink {
   constructor(address: string, identity: PeerIdentity, ports: PeerStreamPorts, handler: ControlLinkHandler) {
     this.address = address
     this.#stream = new PeerStream({ address }, identity, { lane: 'control' }, ports, {
-      check: (peer) => handler.greeted(peer),
-      opened: (peer) => handler.welcomed(this, peer),
-      received: (body) => handler.answered(this, decodeControl(body[0] ?? 0, new ByteReader(body, 1))),
-      lost: (error, peer) => handler.lost(this, error, peer),
+      check: (peer) => handler.checkPeer(peer),
+      opened: (peer) => handler.onLinkOpened(this, peer),
+      received: (body) => handler.onReply(this, decodeControl(body[0] ?? 0, new ByteReader(body, 1))),
+      lost: (error, peer) => handler.onLinkLost(this, error, peer),
     })
   }
 

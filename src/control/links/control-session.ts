@@ -10,8 +10,8 @@ import type { FrameHandler, FrameStream } from '../../wire/transport.ts'
 import { canRead } from './message-level.ts'
 
 export interface ControlSessionHandler {
-  asked(session: ControlSession, message: ControlMessage): void
-  left(session: ControlSession): void
+  onRequest(session: ControlSession, message: ControlMessage): void
+  onSessionClosed(session: ControlSession): void
 }
 
 export class ControlSession implements FrameHandler {
@@ -33,12 +33,12 @@ export class ControlSession implements FrameHandler {
 
   /** Handles a request. @throws CacheError PROTOCOL_ERROR if the frame is invalid; the caller then closes the stream */
   frame(body: Uint8Array): void {
-    this.#handler.asked(this, decodeControl(body[0] ?? 0, new ByteReader(body, 1)))
+    this.#handler.onRequest(this, decodeControl(body[0] ?? 0, new ByteReader(body, 1)))
   }
 
   drained(): void {}
 
   closed(): void {
-    this.#handler.left(this)
+    this.#handler.onSessionClosed(this)
   }
 }

@@ -46,7 +46,7 @@ export class Absence {
   }
 
   /** Whether the node has been absent so long that others should take its replicas. */
-  isOver(nodeId: string, nowMs: number): boolean {
+  shouldReplace(nodeId: string, nowMs: number): boolean {
     const history = this.#histories.get(nodeId)
     return history?.failedMs !== undefined && nowMs - history.failedMs >= history.waitMs
   }

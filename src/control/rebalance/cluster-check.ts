@@ -9,7 +9,7 @@
 import { wantedPlacement } from '../../topology/placement/placement.ts'
 import { isUp, majorityOf, type Topology } from '../../topology/topology.ts'
 import { isBlocked, lacksValidSet } from '../../topology/validity.ts'
-import { type Finding, found, startCommand } from './findings.ts'
+import { type Finding, findingIfAny, startCommand } from './findings.ts'
 
 export interface PartitionCounts {
   readonly all: number
@@ -79,23 +79,27 @@ function checkPartitions(topology: Topology): Finding[] {
   const recover = 'ringcache cluster recover --accept-loss'
   const lostAdvice = `start the failed nodes again, or run \`${recover}\` and lose the data that only they held`
   return [
-    ...found('partitions-lost', lost, `${shareOfAll(lost)} have too few copies to serve`, lostAdvice, [
+    ...findingIfAny('partitions-lost', lost, `${shareOfAll(lost)} have too few copies to serve`, lostAdvice, [
       recover,
     ]),
-    ...found('partitions-blocked', blocked - lost, `${shareOfAll(blocked - lost)} wait for a primary`),
-    ...found(
+    ...findingIfAny('partitions-blocked', blocked - lost, `${shareOfAll(blocked - lost)} wait for a primary`),
+    ...findingIfAny(
       'partitions-single',
       single,
       `${shareOfAll(single)} have one copy`,
       'the next failure may lose it',
     ),
-    ...found(
+    ...findingIfAny(
       'partitions-incomplete',
       all - full,
       `${shareOfAll(all - full)} do not have all their copies in sync yet`,
     ),
-    ...found('partitions-unsettled', unsettled, `${shareOfAll(unsettled)} are settling after a change`),
-    ...found('partitions-learning', learning, `${shareOfAll(learning)} are being copied`),
+    ...findingIfAny(
+      'partitions-unsettled',
+      unsettled,
+      `${shareOfAll(unsettled)} are settling after a change`,
+    ),
+    ...findingIfAny('partitions-learning', learning, `${shareOfAll(learning)} are being copied`),
   ]
 }
 
@@ -112,18 +116,23 @@ function checkNodes({ nodes, ring }: Topology, liveness: Liveness): Finding[] {
   const failedAdvice = 'start them again, or `ringcache node remove` those that are gone for good'
   const failoverAdvice = '`ringcache node failback` returns the primaries'
   return [
-    ...found(
+    ...findingIfAny(
       'nodes-failed',
       failed.length,
       `failed: ${failed.join(', ')}`,
       failedAdvice,
       failed.map(startCommand),
     ).map((finding) => ({ ...finding, unsafe })),
-    ...found('nodes-silent', silent.length, `not answering: ${silent.join(', ')}`),
-    ...found('nodes-leaving', leaving.length, `leaving: ${leaving.join(', ')}`),
-    ...found('nodes-drained', drained.length, `drained: ${drained.join(', ')}`),
-    ...found('nodes-failed-over', failovers.length, `failed over: ${failovers.join(', ')}`, failoverAdvice),
-    ...found('rebalance-paused', ring.paused ? 1 : 0, 'the rebalance is paused', undefined, [
+    ...findingIfAny('nodes-silent', silent.length, `not answering: ${silent.join(', ')}`),
+    ...findingIfAny('nodes-leaving', leaving.length, `leaving: ${leaving.join(', ')}`),
+    ...findingIfAny('nodes-drained', drained.length, `drained: ${drained.join(', ')}`),
+    ...findingIfAny(
+      'nodes-failed-over',
+      failovers.length,
+      `failed over: ${failovers.join(', ')}`,
+      failoverAdvice,
+    ),
+    ...findingIfAny('rebalance-paused', ring.paused ? 1 : 0, 'the rebalance is paused', undefined, [
       'ringcache cluster resume',
     ]),
   ]
@@ -140,10 +149,10 @@ function checkVoters({ nodes, voters }: Topology): Finding[] {
     const startCommands = voters
       .filter((voter) => !up.includes(voter))
       .map(({ nodeId }) => startCommand(nodeId))
-    return found('voters-lost', startCommands.length, cause, 'nothing can be changed', startCommands)
+    return findingIfAny('voters-lost', startCommands.length, cause, 'nothing can be changed', startCommands)
   }
   if (voters.length >= 3)
-    return found('voters-tight', 1, `${share} are up`, 'one more failure and nothing can be changed')
+    return findingIfAny('voters-tight', 1, `${share} are up`, 'one more failure and nothing can be changed')
   const clusterText = voters.length === 1 ? 'a cluster of one node' : 'two nodes'
-  return found('voters-tight', 1, `${clusterText} cannot fail over automatically`, 'run three or more')
+  return findingIfAny('voters-tight', 1, `${clusterText} cannot fail over automatically`, 'run three or more')
 }

@@ -70,7 +70,7 @@ const KINDS = {
 export type FindingCode = keyof typeof KINDS
 
 /** One finding, or none if `count` is 0. */
-export function found(
+export function findingIfAny(
   code: FindingCode,
   count: number,
   cause: string,
@@ -86,7 +86,7 @@ export function messageOf({ cause, advice }: Finding): string {
 }
 
 /** Sorts the items, the most severe first. */
-export function bySeverity<Item extends Pick<FindingKind, 'severity'>>(items: readonly Item[]): Item[] {
+export function sortedBySeverity<Item extends Pick<FindingKind, 'severity'>>(items: readonly Item[]): Item[] {
   return items.toSorted((a, b) => SEVERITIES.indexOf(a.severity) - SEVERITIES.indexOf(b.severity))
 }
 

@@ -2,7 +2,7 @@
 
 import { ownTakersOf } from '../../topology/placement/groups.ts'
 import type { Topology } from '../../topology/topology.ts'
-import { type Finding, found } from './findings.ts'
+import { type Finding, findingIfAny } from './findings.ts'
 
 export function checkGroups({ groups, ring }: Topology): Finding[] {
   return groups.flatMap((group): Finding[] => {
@@ -11,10 +11,15 @@ export function checkGroups({ groups, ring }: Topology): Finding[] {
     if (nodes !== undefined && usableNodes.length === 0) {
       const cause = `none of the nodes of the group ${name} (${nodes.join(', ')}) takes data, so others hold it`
       const advice = `bring them back, or name others with \`ringcache group alter ${name} --nodes\``
-      return found('group-displaced', 1, cause, advice)
+      return findingIfAny('group-displaced', 1, cause, advice)
     }
     if (usableNodes.length >= replicationFactor) return []
     const cause = `the group ${name} has nodes for ${usableNodes.length} of its ${replicationFactor} copies`
-    return found('group-short', 1, cause, `add nodes, or change it with \`ringcache group alter ${name}\``)
+    return findingIfAny(
+      'group-short',
+      1,
+      cause,
+      `add nodes, or change it with \`ringcache group alter ${name}\``,
+    )
   })
 }

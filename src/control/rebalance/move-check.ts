@@ -7,11 +7,11 @@
 import { wantedPlacement } from '../../topology/placement/placement.ts'
 import { isUp, type NodeIndex, type Topology } from '../../topology/topology.ts'
 import { nextVoterChange } from '../../topology/voters.ts'
-import { type Finding, found, startCommand } from './findings.ts'
+import { type Finding, findingIfAny, startCommand } from './findings.ts'
 import { wantedHandover } from './plan.ts'
 import { mayReplace } from './rebalance-driver.ts'
 
-export interface MoveSigns {
+export interface MoveObservations {
   /** The nodes that were repeatedly silent, so that at least one primary refuses to hand partitions over to them. */
   readonly unsteady: readonly string[]
   /** Whether the topology has not changed for several seconds. */
@@ -33,7 +33,7 @@ interface Move {
   readonly isPaused: boolean
 }
 
-export function checkMoves(topology: Topology, { unsteady, isStill }: MoveSigns): Finding[] {
+export function checkMoves(topology: Topology, { unsteady, isStill }: MoveObservations): Finding[] {
   const moves = pendingMoves(topology)
   const causes = [
     ...checkPause(moves),
@@ -73,7 +73,7 @@ function pendingMoves(topology: Topology): Move[] {
 function checkPause(moves: readonly Move[]): Finding[] {
   const resume = 'ringcache cluster resume'
   return distinct(moves.flatMap(({ isPaused, holders }) => (isPaused ? holders : []))).flatMap((holder) =>
-    found(
+    findingIfAny(
       'moves-paused',
       1,
       `${holder} keeps its copies while the rebalance is paused`,
@@ -106,7 +106,7 @@ function checkFailed(topology: Topology, moves: readonly Move[]): Finding[] {
         needed,
       )
     const cause = `${holder} keeps its copies until the failed ${failed.join(', ')} returns or is replaced`
-    return found(
+    return findingIfAny(
       'moves-waiting',
       failed.length,
       cause,
@@ -148,7 +148,7 @@ function finalVoters(topology: Topology): Topology['voters'] {
 
 function missingNodesFinding(cause: string, failed: readonly string[]): Finding[] {
   const names = failed.join(', ')
-  return found(
+  return findingIfAny(
     'moves-need-node',
     failed.length,
     `${cause} (failed: ${names})`,
@@ -162,7 +162,7 @@ function checkUnsteady(moves: readonly Move[], unsteady: readonly string[]): Fin
     const count = moves.filter(
       ({ successor, receivers }) => successor === nodeId || receivers.includes(nodeId),
     ).length
-    return found(
+    return findingIfAny(
       'node-unsteady',
       count,
       `${nodeId} was silent several times, which delays the moves of ${count} partitions: it gets primaries once it has answered for up to 20 s without a gap`,
@@ -179,7 +179,7 @@ function checkStalled(moves: readonly Move[]): Finding[] {
   const to = distinct(
     steps.flatMap((move) => (copyMoves.length > 0 ? move.receivers : (move.successor ?? []))),
   )
-  return found(
+  return findingIfAny(
     'moves-waiting',
     steps.length,
     `the ${copyMoves.length > 0 ? 'copies' : 'handovers'} of ${steps.length} partitions from ${from} to ${to.join(', ')} have not ended for several seconds`,

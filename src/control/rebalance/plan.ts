@@ -32,12 +32,12 @@ export interface TransferLimits {
 }
 
 /** The nodes that are shutting down while the cluster goes on, and the handoff targets of their partitions. */
-export interface Stops {
+export interface StoppingNodes {
   readonly nodes: readonly NodeIndex[]
   readonly handoffTargets: readonly HandoffTarget[]
 }
 
-export const NO_STOPS: Stops = { nodes: [], handoffTargets: [] }
+export const NO_STOPS: StoppingNodes = { nodes: [], handoffTargets: [] }
 
 /** A partition that lacks a replica. */
 interface MissingReplica {
@@ -56,7 +56,7 @@ export function nextMoves(
   topology: Topology,
   limits: TransferLimits,
   isReachable: (node: NodeIndex) => boolean,
-  { nodes: stopping, handoffTargets }: Stops = NO_STOPS,
+  { nodes: stopping, handoffTargets }: StoppingNodes = NO_STOPS,
 ): TopologyChange[] {
   const wanted = wantedPlacement(topology)
   // Computed once per node, since there are many partitions.

@@ -101,7 +101,7 @@ export function stepsLeft({ copiesLeft, handoversLeft, removalsLeft }: Progress)
  * single topology does not show why. So this class compares successive topologies, and knows only about ring changes
  * that it has observed.
  */
-export class LastChange {
+export class RingChangeTracker {
   #topology: Topology | undefined
   #isRunning = false
 

@@ -19,7 +19,7 @@ import { waitingFor } from '../../topology/kept-partitions.ts'
 import { takersOf } from '../../topology/placement/groups.ts'
 import type { GroupRecord, RingNode, Topology } from '../../topology/topology.ts'
 import { Absence, type AbsenceOptions } from './absence.ts'
-import { NO_STOPS, nextMoves, type Stops, type TransferLimits } from './plan.ts'
+import { NO_STOPS, nextMoves, type StoppingNodes, type TransferLimits } from './plan.ts'
 import { fullRing, ringChange } from './ring-change.ts'
 
 export interface RebalanceOptions extends AbsenceOptions, TransferLimits {
@@ -53,7 +53,7 @@ export class RebalanceDriver {
   #plannedMs = Number.NEGATIVE_INFINITY
   #proposedMs = Number.NEGATIVE_INFINITY
   /** The last inputs for which nothing had to move. Planning is skipped while they stay the same. */
-  #lastIdleInputs: { readonly topology: Topology; readonly reachable: string } | undefined
+  #lastIdleInputs: { readonly topology: Topology; readonly nodeStatesKey: string } | undefined
 
   constructor(options: Partial<RebalanceOptions> = {}) {
     this.#options = { ...REBALANCE_DEFAULTS, ...options }
@@ -61,7 +61,12 @@ export class RebalanceDriver {
   }
 
   /** The changes to propose now; mostly none. */
-  changes(topology: Topology, isAlive: IsAlive, nowMs: number, stops: Stops = NO_STOPS): TopologyChange[] {
+  changes(
+    topology: Topology,
+    isAlive: IsAlive,
+    nowMs: number,
+    stops: StoppingNodes = NO_STOPS,
+  ): TopologyChange[] {
     const { planIntervalMs, repeatMs } = this.#options
     if (nowMs - this.#plannedMs < planIntervalMs) return []
     this.#plannedMs = nowMs
@@ -87,12 +92,13 @@ export class RebalanceDriver {
     return changes
   }
 
-  #nextMoves(topology: Topology, isAlive: IsAlive, stops: Stops): TopologyChange[] {
+  #nextMoves(topology: Topology, isAlive: IsAlive, stops: StoppingNodes): TopologyChange[] {
     const alive = topology.nodes.map(({ nodeId, incarnation }) => isAlive(nodeId, incarnation))
-    const reachable = `${alive.join()} ${stops.nodes.join()} ${stops.handoffTargets.join()}`
-    if (this.#lastIdleInputs?.topology === topology && this.#lastIdleInputs.reachable === reachable) return []
+    const nodeStatesKey = `${alive.join()} ${stops.nodes.join()} ${stops.handoffTargets.join()}`
+    if (this.#lastIdleInputs?.topology === topology && this.#lastIdleInputs.nodeStatesKey === nodeStatesKey)
+      return []
     const moves = nextMoves(topology, this.#options, (node) => alive[node] === true, stops)
-    if (moves.length === 0) this.#lastIdleInputs = { topology, reachable }
+    if (moves.length === 0) this.#lastIdleInputs = { topology, nodeStatesKey }
     return moves
   }
 
@@ -128,7 +134,7 @@ export class RebalanceDriver {
     const isAwaited = (nodeId: string): boolean =>
       topology.nodes.some((node) => node.nodeId === nodeId && waitingFor(topology, node).length > 0)
     const gone = ring.filter(
-      ({ nodeId, weight }) => weight > 0 && this.#absence.isOver(nodeId, nowMs) && !isAwaited(nodeId),
+      ({ nodeId, weight }) => weight > 0 && this.#absence.shouldReplace(nodeId, nowMs) && !isAwaited(nodeId),
     )
     if (gone.length === 0) return ring
     return mayReplace(topology, ring, gone) ? ring.filter((node) => !gone.includes(node)) : ring

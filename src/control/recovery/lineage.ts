@@ -18,7 +18,7 @@ export interface LineagePorts {
   readonly clock: Clock
   topology(): Topology | undefined
   /** Writes the record to the disk, and adopts it. @throws CacheError if the disk fails; the node then stops */
-  force(topology: Topology): Promise<void>
+  storeAndAdopt(topology: Topology): Promise<void>
   failed(error: CacheError): void
 }
 
@@ -63,7 +63,7 @@ export class Lineage {
     if (state.is !== 'prepared' || lineageOf(state.record) !== lineage)
       throw new CacheError('NOT_READY', 'another forced recovery came in between: see `ringcache status`')
     this.#state = { is: 'writing' }
-    await this.#ports.force(state.record)
+    await this.#ports.storeAndAdopt(state.record)
     this.#state = { is: 'idle' }
   }
 
@@ -72,7 +72,7 @@ export class Lineage {
    * stops.
    * @returns whether it is a different lineage of this cluster, in which case the stream must not be used
    */
-  meet(nodeId: string, peerLineage: string): boolean {
+  handlePeerLineage(nodeId: string, peerLineage: string): boolean {
     const topology = this.#ports.topology()
     const ownLineage = lineageOf(topology)
     if (peerLineage === ownLineage || peerLineage.split('/')[0] !== topology?.clusterId) return false

@@ -74,14 +74,19 @@ export class ExistingTable<V> implements Table<V> {
     this.#keys = keys
     const members = columns?.map(column) ?? relation.columns.filter((one) => !keys.columns.includes(one))
     this.#members = new Map(members.map((one) => [one.name, one]))
-    const dropped = [...(before?.numbers ?? [])].filter(([, number]) => relation.dropped.includes(number))
+    const dropped = [...(before?.columnNumbers ?? [])].filter(([, number]) =>
+      relation.dropped.includes(number),
+    )
     this.layout = {
       members: new Set(this.#members.keys()),
-      isChosen: columns !== undefined,
+      hasColumnSelection: columns !== undefined,
       writable: namesOf(members.filter((one) => !one.isGenerated && !keys.columns.includes(one))),
-      local: namesOf(relation.columns.filter(isLocalTime)),
+      localTimeColumns: namesOf(relation.columns.filter(isLocalTime)),
       keyColumns: key.names,
-      numbers: new Map([...dropped, ...relation.columns.map(({ name, number }) => [name, number] as const)]),
+      columnNumbers: new Map([
+        ...dropped,
+        ...relation.columns.map(({ name, number }) => [name, number] as const),
+      ]),
       createsRows: !keys.columns.some((one) => one.isGenerated),
       canonicalKey: (given) => keys.canonicalKey(given),
     }
@@ -231,7 +236,7 @@ export class ExistingTable<V> implements Table<V> {
       .filter(
         (name) =>
           given.has(name) &&
-          (isNew || !isUnchanged(given.get(name), stored[name], this.layout.local.includes(name))),
+          (isNew || !isUnchanged(given.get(name), stored[name], this.layout.localTimeColumns.includes(name))),
       )
       .flatMap((name) => this.#members.get(name) ?? [])
     if (!isNew && columns.length === 0) return

@@ -14,9 +14,9 @@ import { commitChanges } from './topology-changes.ts'
 export interface AccessAdminPorts {
   readonly control: ClusterControl
   /** The access rules in effect on this node, or undefined until the node has a topology. */
-  table(): AccessTable | undefined
+  accessTable(): AccessTable | undefined
   /** Whether this node authenticates its callers. */
-  areCallersProven(): boolean
+  requiresAuthentication(): boolean
 }
 
 export class AccessAdmin implements Partial<api.AdminApi> {
@@ -33,7 +33,7 @@ export class AccessAdmin implements Partial<api.AdminApi> {
   async changeAccess({ action, rule, open }: api.ChangeAccessRequest): Promise<api.ListAccessReply> {
     const requestedRule = readRule(rule, action === 'ALLOW')
     // Without authentication no caller has a role, so nobody could even remove the rule again.
-    if (action === 'ALLOW' && !this.#ports.areCallersProven())
+    if (action === 'ALLOW' && !this.#ports.requiresAuthentication())
       throw invalidArgument(
         'a rule would lock everybody out, because this cluster does not authenticate callers: add `tls` or `auth` to cluster.yaml first',
       )
@@ -75,7 +75,7 @@ export class AccessAdmin implements Partial<api.AdminApi> {
   }
 
   #rules(): readonly AccessRule[] {
-    const table = this.#ports.table()
+    const table = this.#ports.accessTable()
     if (table === undefined)
       throw new CacheError('NOT_READY', 'the cluster is still starting: no topology is agreed on yet')
     return table.rules

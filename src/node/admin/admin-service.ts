@@ -1,8 +1,8 @@
 /** Serves the admin calls for the cluster, its nodes and its regions, from the newest topology that this node knows. */
 
 import type { ClusterControl } from '../../control/cluster-control.ts'
-import { bySeverity, type Finding, messageOf } from '../../control/rebalance/findings.ts'
-import { EtaEstimator, LastChange, progressOf, stepsLeft } from '../../control/rebalance/progress.ts'
+import { type Finding, messageOf, sortedBySeverity } from '../../control/rebalance/findings.ts'
+import { EtaEstimator, progressOf, RingChangeTracker, stepsLeft } from '../../control/rebalance/progress.ts'
 import { cancelledRing, drainedRing, fullRing, ringChange } from '../../control/rebalance/ring-change.ts'
 import type { Clock } from '../../kernel/clock.ts'
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
@@ -16,7 +16,7 @@ import type * as api from '../../wire/admin.ts'
 import { RELEASE_VERSION } from '../../wire/release.ts'
 import { Availability } from './availability.ts'
 import { findGroup } from './groups-admin.ts'
-import { alteredRegion, createdRegion, findRegion } from './region-settings.ts'
+import { buildAlteredRegion, buildNewRegion, findRegion } from './region-settings.ts'
 import { commitChanges, requireTopology } from './topology-changes.ts'
 import { copiesToBuild, loadsView, nodeView, plannedPlacement, progressView, regionView } from './views.ts'
 
@@ -39,7 +39,7 @@ const PROGRESS_SAMPLE_MS = 1000
 export class AdminService implements Partial<api.AdminApi> {
   readonly #ports: AdminPorts
   readonly #eta = new EtaEstimator()
-  readonly #lastChange = new LastChange()
+  readonly #lastChange = new RingChangeTracker()
   #timer: Timer | undefined
 
   constructor(ports: AdminPorts) {
@@ -69,7 +69,7 @@ export class AdminService implements Partial<api.AdminApi> {
     const presentNodes = topology.nodes.filter(({ state }) => state !== 'gone')
     const availability = this.#availability(topology)
     const { all, full, blocked, unsettled } = availability.partitions
-    const findings = bySeverity([...availability.findings, ...dangers])
+    const findings = sortedBySeverity([...availability.findings, ...dangers])
     return {
       clusterId: topology.clusterId,
       clusterName: topology.clusterName,
@@ -95,7 +95,7 @@ export class AdminService implements Partial<api.AdminApi> {
   async clusterCheck(): Promise<api.ClusterCheckReply> {
     const topology = this.#topology()
     const nodeFindings = (await this.#ports.survey?.(topology)) ?? []
-    const findings = bySeverity([...this.#availability(topology).findings, ...nodeFindings])
+    const findings = sortedBySeverity([...this.#availability(topology).findings, ...nodeFindings])
     return {
       safe: !findings.some(({ unsafe }) => unsafe),
       findings: findings.map((one) => ({
@@ -249,7 +249,7 @@ export class AdminService implements Partial<api.AdminApi> {
     if (this.#topology().regions.some((region) => region.name === name))
       throw invalidArgument(`the region ${name} exists already; \`region alter\` changes it`)
     const groupRecord = findGroup(this.#topology(), group || 'default')
-    const region = createdRegion(this.#topology(), name, groupRecord, settings ?? {})
+    const region = buildNewRegion(this.#topology(), name, groupRecord, settings ?? {})
     await this.#commit((topology) =>
       topology.regions.some((one) => one.name === name) ? [] : [{ kind: 'RegionCreated', region }],
     )
@@ -258,7 +258,7 @@ export class AdminService implements Partial<api.AdminApi> {
 
   async alterRegion({ name, settings }: api.AlterRegionRequest): Promise<api.RegionReply> {
     await this.#commit((topology) => {
-      const region = alteredRegion(topology, name, settings ?? {})
+      const region = buildAlteredRegion(topology, name, settings ?? {})
       return region === undefined ? [] : [{ kind: 'RegionAltered', region }]
     })
     return { region: regionView(findRegion(this.#topology(), name)) }

@@ -13,7 +13,12 @@ import {
   fewestCopies,
   type PartitionCounts,
 } from '../../control/rebalance/cluster-check.ts'
-import { bySeverity, type Finding, found, startCommand } from '../../control/rebalance/findings.ts'
+import {
+  type Finding,
+  findingIfAny,
+  sortedBySeverity,
+  startCommand,
+} from '../../control/rebalance/findings.ts'
 import { checkGroups } from '../../control/rebalance/group-check.ts'
 import {
   isUp,
@@ -84,7 +89,7 @@ export class Availability {
     const clusterFindings = this.hasMajority
       ? checkCluster(observedTopology, (nodeId, incarnation) => this.liveness({ nodeId, incarnation }))
       : this.#lostMajorityFindings()
-    return bySeverity([
+    return sortedBySeverity([
       ...clusterFindings,
       ...levelFindings(observedTopology),
       ...checkGroups(observedTopology),
@@ -106,7 +111,7 @@ export class Availability {
     const missing = voters.filter((voter) => !this.#isReachable(voter)).map(({ nodeId }) => nodeId)
     const missingText = missing.length === 0 ? '' : ` (missing: ${missing.join(', ')})`
     const recoverCommand = 'ringcache cluster recover --force --dry-run'
-    return found(
+    return findingIfAny(
       'voters-lost',
       Math.max(1, missing.length),
       `${this.#nodeId} reaches no majority of the ${voters.length} voters${missingText}, so it serves no calls and nothing can be changed`,

@@ -1,6 +1,6 @@
 /** Finds memory problems for `cluster check`: region sizes that exceed a node's memory, and unevenly filled nodes. */
 
-import { type Finding, found } from '../../control/rebalance/findings.ts'
+import { type Finding, findingIfAny } from '../../control/rebalance/findings.ts'
 import type { NodeIndex, Topology } from '../../topology/topology.ts'
 import type { MemoryReport } from './memory-reports.ts'
 
@@ -38,7 +38,7 @@ function checkBudgets(nodes: readonly NodeMemory[]): Finding[] {
     (one) => `${one.nodeId} needs ${mibText(one.budgetBytes)} and has ${mibText(one.roomBytes)}`,
   )
   const cause = `the sizes of the regions do not fit into the memory for entries (${nodeTexts.join(', ')})`
-  return found(
+  return findingIfAny(
     'budgets-exceed-memory',
     overcommittedNodes.length,
     cause,
@@ -57,7 +57,7 @@ function checkPartitionSizes(nodes: readonly NodeMemory[]): Finding[] {
     (one) => `${one.nodeId} leads ${mibText(one.primaryBytes)} in ${one.primaries} partitions`,
   )
   const advice = 'look for many keys with one hash tag, or a group with few partitions'
-  return found('holdings-uneven', 1, `${most}, ${least}`, advice)
+  return findingIfAny('holdings-uneven', 1, `${most}, ${least}`, advice)
 }
 
 function checkFillLevels(nodes: readonly NodeMemory[]): Finding[] {
@@ -67,7 +67,7 @@ function checkFillLevels(nodes: readonly NodeMemory[]): Finding[] {
     (one) => `${one.nodeId} uses ${mibText(one.heldBytes)} of ${mibText(one.roomBytes)}`,
   )
   const advice = 'the fullest node limits the cluster, so raise its memory.limit or lower its weight'
-  return found('memory-uneven', 1, `${most} for entries, ${least}`, advice)
+  return findingIfAny('memory-uneven', 1, `${most} for entries, ${least}`, advice)
 }
 
 /** Returns the nodes with the highest and the lowest value, if these values are too far apart. */

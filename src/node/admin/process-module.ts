@@ -25,7 +25,7 @@ export function adminModule(node: NodeContext, host: ProcessContext): NodeModule
     dangers: (topology, probe) => node.conditions.dangers(topology, probe),
   })
   const inspection = new InspectionAdmin(node)
-  const table = () => node.dataPlane?.access
+  const accessTable = () => node.dataPlane?.access
   return {
     start: () => {
       admin.register(clusterAdmin)
@@ -38,7 +38,11 @@ export function adminModule(node: NodeContext, host: ProcessContext): NodeModule
       admin.register(new JobsAdmin(node.jobs, ports.clock))
       admin.register(new ObservabilityAdmin(node))
       admin.register(
-        new AccessAdmin({ control, table, areCallersProven: () => node.callers.requiresAuthentication }),
+        new AccessAdmin({
+          control,
+          accessTable,
+          requiresAuthentication: () => node.callers.requiresAuthentication,
+        }),
       )
       admin.register(new CredentialsAdmin(control, ports.clock))
       clusterAdmin.start()

@@ -18,7 +18,7 @@ import type { GroupRecord, RegionRecord, Topology } from '../../topology/topolog
 import { groupOf } from '../../topology/topology.ts'
 
 /** @throws CacheError INVALID_ARGUMENT for a wrong name or setting, UNSUPPORTED if a node is too old for a setting */
-export function createdRegion(
+export function buildNewRegion(
   topology: Topology,
   name: string,
   { name: group, replicationFactor }: GroupRecord,
@@ -33,7 +33,7 @@ export function createdRegion(
  * Returns the region with the given settings, or undefined if nothing changes.
  * @throws CacheError UNKNOWN_REGION, INVALID_ARGUMENT for a wrong setting, UNSUPPORTED if some node does not know it
  */
-export function alteredRegion(
+export function buildAlteredRegion(
   topology: Topology,
   name: string,
   requestedSettings: GivenSettings,

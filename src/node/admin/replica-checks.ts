@@ -4,10 +4,10 @@
  * and forwards it to the partition's primary.
  */
 
-import { type Finding, found } from '../../control/rebalance/findings.ts'
+import { type Finding, findingIfAny } from '../../control/rebalance/findings.ts'
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 import { nextTurn } from '../../kernel/sleep.ts'
-import { HASHES } from '../../replication/catch-up/content-check.ts'
+import { HASH_SPACE_SIZE } from '../../replication/catch-up/content-check.ts'
 import type { Difference } from '../../replication/state/replicas/replica-faults.ts'
 import { isSupported } from '../../topology/feature-levels/features.ts'
 import { isUp, type Topology } from '../../topology/topology.ts'
@@ -49,7 +49,7 @@ export class ReplicaChecks implements NodeModule {
   }
 
   /** Reports and remembers a difference that this node has found as primary. */
-  differed(difference: Difference): void {
+  recordDifference(difference: Difference): void {
     const { ports, control } = this.#node
     const { partition, nodeIds, foundBy, keptNodeId: kept } = difference
     const nodes = nodeIds.join(', ')
@@ -98,7 +98,7 @@ export class ReplicaChecks implements NodeModule {
         ? `\`${verifyCommand}\` found other entries on ${nodes} in ${where}`
         : `within the last hour, ${nodes} had other entries in ${where}, which were copied again${tieWarning}`
       const advice = isUnrepaired ? REPAIR_ADVICE : `run \`${verifyCommand}\`, and please report it`
-      return found(isUnrepaired ? 'replicas-differ' : 'replicas-repaired', count, cause, advice, [
+      return findingIfAny(isUnrepaired ? 'replicas-differ' : 'replicas-repaired', count, cause, advice, [
         verifyCommand,
       ])
     })
@@ -130,7 +130,7 @@ export class ReplicaChecks implements NodeModule {
     let comparison = await contentCheck.compare(partition, fromHash)
     let { entries } = comparison
     while (
-      comparison.nextHash < HASHES &&
+      comparison.nextHash < HASH_SPACE_SIZE &&
       comparison.differing.length === 0 &&
       ports.clock.monotonicMs() < untilMs
     ) {
@@ -142,7 +142,7 @@ export class ReplicaChecks implements NodeModule {
       entries += next.entries
     }
     return {
-      nextHash: comparison.nextHash % HASHES,
+      nextHash: comparison.nextHash % HASH_SPACE_SIZE,
       entries,
       replicas: comparison.replicas,
       differing: comparison.differing,

@@ -1,6 +1,6 @@
 /** Builds the operators' views of the topology. */
 
-import { type Finding, found } from '../../control/rebalance/findings.ts'
+import { type Finding, findingIfAny } from '../../control/rebalance/findings.ts'
 import { copiesToMove, type EtaEstimator, progressOf, stepsLeft } from '../../control/rebalance/progress.ts'
 import { levelOf } from '../../topology/feature-levels/features.ts'
 import { placeAsBefore, placeOnRing, wantedPlacement } from '../../topology/placement/placement.ts'
@@ -49,11 +49,11 @@ export function levelFindings(topology: Topology): Finding[] {
   const { max } = SUPPORTED_LEVELS
   if (level >= max) return []
   const advice = 'it rises once every node runs a release that supports more and the rebalance is not paused'
-  return found('feature-level', 1, `the feature level is ${level} of ${max}`, advice)
+  return findingIfAny('feature-level', 1, `the feature level is ${level} of ${max}`, advice)
 }
 
 /** Counts the copies and primaries of each node, both now and under the given placement. */
-export function loadsView(topology: Topology, placement: RingPlacementOf): NodeLoadMessage[] {
+export function loadsView(topology: Topology, placement: PlannedRing): NodeLoadMessage[] {
   const presentNodes = topology.nodes.filter(({ state }) => state !== 'gone')
   const targetPlacement = wantedPlacement({ ...topology, ring: { ...topology.ring, ...placement } })
   return presentNodes.map((node) => {
@@ -69,13 +69,13 @@ export function loadsView(topology: Topology, placement: RingPlacementOf): NodeL
   })
 }
 
-export interface RingPlacementOf {
+export interface PlannedRing {
   readonly nodes: readonly RingNode[]
   readonly placement: readonly (readonly number[])[]
 }
 
 /** The placement that the topology computes for this ring. */
-export function plannedPlacement(topology: Topology, nodes: readonly RingNode[]): RingPlacementOf {
+export function plannedPlacement(topology: Topology, nodes: readonly RingNode[]): PlannedRing {
   const { ring, groups } = topology
   const previousRing = { nodes: ring.previous, placement: ring.previousPlacement }
   const placement =
@@ -84,7 +84,7 @@ export function plannedPlacement(topology: Topology, nodes: readonly RingNode[])
 }
 
 /** The number of copies that must be made to get from the current replicas to the planned placement. */
-export function copiesToBuild(topology: Topology, plan: RingPlacementOf): number {
+export function copiesToBuild(topology: Topology, plan: PlannedRing): number {
   const nodes = topology.nodes.map(({ nodeId, weight, zone, state }) => {
     return { nodeId: (state === 'gone' ? '' : nodeId) as RingNode['nodeId'], weight, zone }
   })

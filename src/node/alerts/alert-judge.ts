@@ -5,9 +5,9 @@
  */
 
 import type { AlertRule } from '../../topology/alerts.ts'
-import type { Figure } from './readings.ts'
+import type { Measurement } from './readings.ts'
 
-export interface Firing {
+export interface FiringAlert {
   readonly name: string
   /** When the alert fired, by the wall clock. */
   readonly sinceMs: number
@@ -37,8 +37,8 @@ export class AlertJudge {
   }
 
   judge(
-    measurements: readonly (readonly [AlertRule, Figure])[],
-    firingAlerts: readonly Firing[],
+    measurements: readonly (readonly [AlertRule, Measurement])[],
+    firingAlerts: readonly FiringAlert[],
     now: { readonly monotonicMs: number; readonly wallMs: number },
   ): AlertNotice[] {
     const notices: AlertNotice[] = firingAlerts

@@ -17,12 +17,12 @@ import { isSupported } from '../../topology/feature-levels/features.ts'
 import { isUp, type Topology } from '../../topology/topology.ts'
 import type * as api from '../../wire/admin.ts'
 import { commitChanges, requireTopology } from '../admin/topology-changes.ts'
-import { report } from '../events/report.ts'
+import { reportEvent } from '../events/report.ts'
 import { linksOf, SiteWatch } from '../events/site-watch.ts'
 import type { VitalSigns } from '../events/vital-signs.ts'
 import type { NodeContext } from '../node-context.ts'
-import { AlertJudge, type AlertNotice, type Firing } from './alert-judge.ts'
-import { figureOf, type Reading, RegionRates } from './readings.ts'
+import { AlertJudge, type AlertNotice, type FiringAlert } from './alert-judge.ts'
+import { measurementOf, type Reading, RegionRates } from './readings.ts'
 import type { Webhook } from './webhook.ts'
 
 export const ALERTS_MS = 2000
@@ -31,7 +31,7 @@ const TIMEOUT_MS = 1500
 
 interface FiringState {
   readonly version: number
-  readonly firing: readonly Firing[]
+  readonly firing: readonly FiringAlert[]
 }
 
 export class ClusterAlerts implements Partial<api.AdminApi> {
@@ -168,7 +168,7 @@ export class ClusterAlerts implements Partial<api.AdminApi> {
     const readings = await this.#pollNodes(topology)
     if (readings.length === 0) return
     const measurements = alertsOf(this.#configuredRules, topology).map(
-      (rule) => [rule, figureOf(rule, readings, topology)] as const,
+      (rule) => [rule, measurementOf(rule, readings, topology)] as const,
     )
     const now = { monotonicMs: clock.monotonicMs(), wallMs: clock.wallMs() }
     const notices = this.#judge.judge(measurements, this.#state.firing, now)
@@ -184,7 +184,7 @@ export class ClusterAlerts implements Partial<api.AdminApi> {
     if (isFiring) firing.push({ name: alert, sinceMs, message })
     this.#state = { version: this.#state.version + 1, firing }
     const text = `the alert ${alert} ${isFiring ? 'fires' : 'is resolved'}: ${message}`
-    report(ports, isFiring ? 'alert.fired' : 'alert.resolved', {
+    reportEvent(ports, isFiring ? 'alert.fired' : 'alert.resolved', {
       message: text,
       details: { alert },
       cause: alert,

@@ -26,7 +26,7 @@ export interface Reading {
   readonly sites?: readonly SiteLink[]
 }
 
-export interface Figure {
+export interface Measurement {
   readonly value: number
   /** The value in words, for the message of the alert. */
   readonly text: string
@@ -55,11 +55,11 @@ export class RegionRates {
   }
 }
 
-export function figureOf(
+export function measurementOf(
   { metric, region }: AlertRule,
   readings: readonly Reading[],
   { nodes }: Topology,
-): Figure {
+): Measurement {
   const regions = readings
     .flatMap((one) => one.regions)
     .filter(({ name }) => region === '' || name === region)
@@ -68,7 +68,7 @@ export function figureOf(
   const links = readings
     .flatMap(({ sites = [] }) => sites)
     .filter((one) => region === '' || one.region === region)
-  const sumOverLinks = (field: 'gaps' | 'conflicts' | 'dropped', description: string): Figure => {
+  const sumOverLinks = (field: 'gaps' | 'conflicts' | 'dropped', description: string): Measurement => {
     const value = links.reduce((total, link) => total + link[field], 0)
     return { value, text: `${description} in ${scopeText} within the last minute: ${value}` }
   }

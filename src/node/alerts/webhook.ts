@@ -8,7 +8,7 @@ import { toCacheError } from '../../kernel/errors.ts'
 import type { Random } from '../../kernel/random.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
 import { sleep } from '../../kernel/sleep.ts'
-import { type ReportPorts, report } from '../events/report.ts'
+import { type ReportPorts, reportEvent } from '../events/report.ts'
 
 export interface WebhookPorts extends ReportPorts {
   readonly scheduler: Scheduler
@@ -84,6 +84,6 @@ export class Webhook {
   #reportFailure(reason: string): void {
     this.#ports.observer.count('ringcache_webhook_calls_total', { result: 'failed' })
     const message = `a notice did not reach the webhook at ${new URL(this.#url).host}: ${reason}`
-    report(this.#ports, 'webhook.failed', { message })
+    reportEvent(this.#ports, 'webhook.failed', { message })
   }
 }

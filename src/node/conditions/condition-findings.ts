@@ -1,6 +1,6 @@
 /** Turns what the nodes report about themselves into findings, the problems that `ringcache cluster check` lists. */
 
-import { type Finding, found } from '../../control/rebalance/findings.ts'
+import { type Finding, findingIfAny } from '../../control/rebalance/findings.ts'
 import { isUp, majorityOf, type Topology } from '../../topology/topology.ts'
 import type { Duplicate } from './duplicate-watch.ts'
 
@@ -38,7 +38,9 @@ export function checkDangers(
 /** Reports the processes that run, but take no part in the cluster. */
 export function checkStarts(reports: ConditionReports): Finding[] {
   return [...reports].flatMap(([nodeId, { obstacle }]) =>
-    obstacle === undefined ? [] : found('node-waiting', 1, `${nodeId} runs, but does not serve: ${obstacle}`),
+    obstacle === undefined
+      ? []
+      : findingIfAny('node-waiting', 1, `${nodeId} runs, but does not serve: ${obstacle}`),
   )
 }
 
@@ -54,7 +56,7 @@ function checkDisks(
   const cause = `${failingIds.join(', ')} cannot write to disk`
   const remedy = `free some space or repair the disk (${first[0]}: ${first[1].diskFailure})`
   if (!voters.some(({ nodeId }) => failingIds.includes(nodeId)))
-    return found('disks-unwritable', failingIds.length, cause, remedy)
+    return findingIfAny('disks-unwritable', failingIds.length, cause, remedy)
   const workingVoters = voters.filter(
     ({ nodeId }) =>
       !failingIds.includes(nodeId) &&
@@ -64,14 +66,15 @@ function checkDisks(
   const needed = majorityOf(voters.length)
   const causeWithVotes = `${cause}, so ${workingVoters} of ${voters.length} voters can vote`
   if (workingVoters < needed)
-    return found(
+    return findingIfAny(
       'voters-unwritable',
       failingIds.length,
       `${causeWithVotes}, and nothing can be changed or fail over`,
       remedy,
     )
-  if (workingVoters > needed) return found('disks-unwritable', failingIds.length, causeWithVotes, remedy)
-  return found(
+  if (workingVoters > needed)
+    return findingIfAny('disks-unwritable', failingIds.length, causeWithVotes, remedy)
+  return findingIfAny(
     'disks-unwritable',
     failingIds.length,
     `${causeWithVotes}, and the next failure may be an outage`,
@@ -85,7 +88,7 @@ function checkDuplicates(reports: ConditionReports): Finding[] {
     const addresses = new Set(
       all.flatMap((duplicate) => (duplicate.nodeId === nodeId ? duplicate.addresses : [])),
     )
-    return found(
+    return findingIfAny(
       'node-duplicated',
       1,
       `${nodeId} runs twice: two processes with this node id replace each other, at ${[...addresses].join(' and ')}`,
@@ -108,7 +111,7 @@ function checkLinks(reports: ConditionReports, isAlive: (nodeId: string) => bool
   const cutPairs = [...new Set(pairs)].sort()
   const overflowText =
     cutPairs.length > LINKS_NAMED_MAX ? `, and ${cutPairs.length - LINKS_NAMED_MAX} more pairs` : ''
-  return found(
+  return findingIfAny(
     'links-cut',
     cutPairs.length,
     `no connection between ${cutPairs.slice(0, LINKS_NAMED_MAX).join(', between ')}${overflowText}`,

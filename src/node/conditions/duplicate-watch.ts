@@ -51,7 +51,7 @@ export class DuplicateWatch {
   }
 
   /** The process has opened its control stream to this node. */
-  greeted({ nodeId, incarnation, address }: Process): void {
+  recordGreeting({ nodeId, incarnation, address }: Process): void {
     this.#dropExpired()
     const earlier = this.#greetings.get(nodeId) ?? []
     const last = earlier.at(-1)

@@ -107,7 +107,7 @@ export class NodeConditions implements NodeModule {
    * Waits for the voters to decide on a topology change.
    * @throws CacheError OUTCOME_UNKNOWN as soon as it is known that too few voters can write to their disks
    */
-  async decided<Result>(decision: Promise<Result>): Promise<Result> {
+  async awaitDecision<Result>(decision: Promise<Result>): Promise<Result> {
     const { control, ports } = this.#node
     let timer: Timer | undefined
     let isSettled = false

@@ -30,8 +30,8 @@ import { requireTopology } from '../admin/topology-changes.ts'
 import type { NodeContext } from '../node-context.ts'
 import { diagnose } from './diagnosis.ts'
 import { openProblems } from './failures.ts'
-import { summed, unpacked } from './load-history.ts'
-import { DASHBOARD, KEYS_MAX, type ReportRequest, type Reports, ROWS_MAX } from './node-reports.ts'
+import { sumLoads, unpackLoad } from './load-history.ts'
+import { DASHBOARD_TOPIC, KEYS_MAX, type ReportRequest, type Reports, ROWS_MAX } from './node-reports.ts'
 import { movesOf, partitionsOf } from './ring-view.ts'
 import { type Answer, SharedAnswers } from './shared-answers.ts'
 
@@ -124,7 +124,7 @@ export class ClusterViews {
       return {
         ...region,
         entries: parts.reduce((sum, { entries }) => sum + entries, 0),
-        load: summed(parts.map(({ load }) => load)),
+        load: sumLoads(parts.map(({ load }) => load)),
       }
     })
     const served = Math.min(
@@ -152,7 +152,7 @@ export class ClusterViews {
       alerts: alerts.reply ?? [],
       reported: openProblems(summaries.replies),
     })
-    const total = summed(rows.map(({ load }) => load))
+    const total = sumLoads(rows.map(({ load }) => load))
     return {
       nowMs: ports.clock.wallMs(),
       status,
@@ -180,7 +180,7 @@ export class ClusterViews {
         const parts = replies
           .map((reply) => reply.loads[region]?.[step - reply.firstStep])
           .filter((part) => part !== undefined)
-        return parts.length === 0 ? null : summed(parts.map(unpacked))
+        return parts.length === 0 ? null : sumLoads(parts.map(unpackLoad))
       })
       return { atMs: step * STEP_MS, loads }
     })
@@ -249,7 +249,7 @@ export class ClusterViews {
     const fetchReport = async (nodeId: string): Promise<Reports[Report]> => {
       const request: ReportRequest = { report, token: callers.tokensOf(identity)().token, address, ...query }
       // The cast is safe, because NodeReports answers with the requested kind of report.
-      return (await control.calls.call(nodeId, DASHBOARD, request, {
+      return (await control.calls.call(nodeId, DASHBOARD_TOPIC, request, {
         timeoutMs: TIMEOUT_MS,
       })) as Reports[Report]
     }

@@ -3,7 +3,7 @@
  * cause, such as a node that is down, is listed before its effects, such as missing copies.
  */
 
-import { bySeverity, type Finding, messageOf, startCommand } from '../../control/rebalance/findings.ts'
+import { type Finding, messageOf, sortedBySeverity, startCommand } from '../../control/rebalance/findings.ts'
 import { countText, durationText, percentText, sizeText } from '../../kernel/figures.ts'
 import { onOneLine, shellWord, shortened } from '../../kernel/one-line.ts'
 import type { AlertMessage, BigKeyMessage, HotKeyMessage } from '../../wire/admin.ts'
@@ -56,7 +56,7 @@ const ALERT_ADVICE: Readonly<Record<string, readonly [string, string]>> = {
 
 export function diagnose(symptoms: Symptoms): Problem[] {
   const absenceProblems = absentNodeProblems(symptoms)
-  const problems = bySeverity([
+  const problems = sortedBySeverity([
     ...absenceProblems,
     ...pauseProblems(symptoms),
     ...regionErrorProblems(symptoms),

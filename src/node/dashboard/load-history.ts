@@ -81,10 +81,10 @@ export class LoadHistory {
   }
 
   newest(region: string): RegionLoad {
-    return unpacked(this.#loadAt(region, this.#lastStep))
+    return unpackLoad(this.#loadAt(region, this.#lastStep))
   }
 
-  after(afterMs: number, regions: readonly string[]): PackedHistory {
+  stepsAfter(afterMs: number, regions: readonly string[]): PackedHistory {
     const last = this.#lastStep
     const firstStep = Math.max(Math.floor(afterMs / STEP_MS), this.#startStep, last - HISTORY_STEPS) + 1
     const steps = Array.from({ length: last - firstStep + 1 }, (_, at) => firstStep + at)
@@ -97,7 +97,7 @@ export class LoadHistory {
   }
 }
 
-export function unpacked([
+export function unpackLoad([
   hits = 0,
   misses = 0,
   writes = 0,
@@ -112,10 +112,10 @@ export function unpacked([
 }
 
 /** Adds loads up, and takes the highest `p99Ms`. Fields that older releases do not send count as 0. */
-export function summed(loads: readonly Partial<RegionLoad>[]): RegionLoad {
+export function sumLoads(loads: readonly Partial<RegionLoad>[]): RegionLoad {
   const combined = (field: keyof RegionLoad): number =>
     loads.reduce((sum, { [field]: value = 0 }) => (field === 'p99Ms' ? Math.max(sum, value) : sum + value), 0)
-  return unpacked(FIELDS.map(combined))
+  return unpackLoad(FIELDS.map(combined))
 }
 
 function offsetOf(step: number): number {
@@ -128,7 +128,7 @@ function loadBetween(before: RegionCounts, now: RegionCounts, seconds: number): 
   const latencies = now.latencies.map(
     ([ms, calls], at) => [ms, calls - (before.latencies[at]?.[1] ?? 0)] as const,
   )
-  return unpacked([
+  return unpackLoad([
     rate('hits'),
     rate('misses'),
     rate('writes'),

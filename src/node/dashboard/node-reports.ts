@@ -12,10 +12,10 @@ import { type NodeLoad, type RegionLoad, STEP_MS } from '../../wire/dashboard.ts
 import { RELEASE_VERSION } from '../../wire/release.ts'
 import type { NodeContext } from '../node-context.ts'
 import { type Failures, failuresIn } from './failures.ts'
-import { LoadHistory, type PackedHistory, type RegionCounts, summed } from './load-history.ts'
+import { LoadHistory, type PackedHistory, type RegionCounts, sumLoads } from './load-history.ts'
 
 /** The topic of the calls between nodes. */
-export const DASHBOARD = 'dashboard'
+export const DASHBOARD_TOPIC = 'dashboard'
 
 export interface Summary extends Failures {
   /** The node's release. Releases before 1.0.0 do not send it. */
@@ -75,7 +75,7 @@ export class NodeReports {
 
   start(): void {
     // The cast is safe, because only nodes of the cluster make these calls.
-    this.#node.control.calls.serve(DASHBOARD, (request) => this.#answer(request as ReportRequest))
+    this.#node.control.calls.serve(DASHBOARD_TOPIC, (request) => this.#answer(request as ReportRequest))
     this.#scheduleSample()
   }
 
@@ -101,7 +101,7 @@ export class NodeReports {
     regions = [],
   }: ReportRequest): Promise<Reports[keyof Reports]> {
     if (report === 'summary') return this.#summary()
-    if (report === 'history') return this.#history.after(afterMs, regions)
+    if (report === 'history') return this.#history.stepsAfter(afterMs, regions)
     const admin = this.#admin
     const caller: Caller = { identity: await this.#node.callers.identify({ address }, token), address }
     switch (report) {
@@ -133,7 +133,7 @@ export class NodeReports {
         load: this.#history.newest(region),
       }),
     )
-    const { hits, misses, writes } = summed(regions.map(({ load }) => load))
+    const { hits, misses, writes } = sumLoads(regions.map(({ load }) => load))
     const atMs = total('ringcache_snapshot_last_timestamp_seconds') * 1000
     const snapshot = {
       atMs,

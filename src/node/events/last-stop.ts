@@ -13,7 +13,7 @@ import { isAlone, type LosslessCheck } from './topology-events.ts'
 const NOTE_KEY = 'node/last-stop'
 
 /** Writes the note. Call it after the final snapshot of a stop was saved. Never rejects. */
-export async function noteStop(store: DurableStore, core: NodeCore): Promise<void> {
+export async function writeStopNote(store: DurableStore, core: NodeCore): Promise<void> {
   const { topology } = core.control
   const savesOnStop = core.options.snapshots?.onStop === true && core.snapshots?.status.state === 'running'
   if (!savesOnStop || topology === undefined || !isAlone(topology)) return

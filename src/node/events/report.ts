@@ -10,7 +10,7 @@ export interface ReportPorts {
   readonly observer: Observer
 }
 
-export function report({ log, observer }: ReportPorts, kind: EventKind, event: EventReport): void {
+export function reportEvent({ log, observer }: ReportPorts, kind: EventKind, event: EventReport): void {
   observer.raise(kind, event)
   log[EVENT_KINDS[kind].severity === 'info' ? 'info' : 'warn'](event.message, {
     event: kind,

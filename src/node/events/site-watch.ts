@@ -7,7 +7,7 @@ import { SITE_COUNTS, SITE_EMPTIED, SITE_LAG, type SiteLink } from '../../observ
 import type { FamilyBuilder } from '../../observability/metric-families.ts'
 import type { DataPlane } from '../../server/data-plane.ts'
 import { EMPTYING_CAUSES, LAGGING_MS, type SiteDelivery, type SiteEmptying } from '../../wire/site-status.ts'
-import { type ReportPorts, report } from './report.ts'
+import { type ReportPorts, reportEvent } from './report.ts'
 
 /** Counts are taken over this many checks, which is a minute if `check` is called every two seconds. */
 const WINDOW_CHECKS = 30
@@ -78,14 +78,14 @@ export class SiteWatch {
       ? `the site ${site} has not taken the changes of the region ${region} for ${durationText(waitedMs)}`
       : `the site ${site} takes the changes of the region ${region} again`
     const event = { message, details: { region, site }, cause: `${region} to ${site}` }
-    report(this.#ports, isLagging ? 'site.lagging' : 'site.recovered', event)
+    reportEvent(this.#ports, isLagging ? 'site.lagging' : 'site.recovered', event)
   }
 
   #announceEmptying({ region, cause, partitions: total }: SiteEmptying): void {
     const previous = this.#previousState.emptyings.find((one) => one.region === region && one.cause === cause)
     const partitions = total - (previous?.partitions ?? 0)
     if (partitions <= 0) return
-    report(this.#ports, 'site.gap', {
+    reportEvent(this.#ports, 'site.gap', {
       message: `the region ${region} was emptied in ${partitions} partitions, because ${EMPTYING_CAUSES[cause]}`,
       details: { region, cause, partitions },
       subject: `${region} ${cause}`,
@@ -100,13 +100,13 @@ export class SiteWatch {
       details: { region, site },
     })
     if (lagMs > LAGGING_MS && !wasLagging)
-      report(ports, 'site.lagging', {
+      reportEvent(ports, 'site.lagging', {
         ...eventWith(`is ${durationText(lagMs)} behind ${site}`),
         cause: subject,
       })
     if (lagMs <= LAGGING_MS && wasLagging)
-      report(ports, 'site.recovered', { ...eventWith(`has caught up with ${site}`), cause: subject })
-    if (gaps > 0) report(ports, 'site.gap', { ...eventWith(`has missed changes of ${site}`), subject })
+      reportEvent(ports, 'site.recovered', { ...eventWith(`has caught up with ${site}`), cause: subject })
+    if (gaps > 0) reportEvent(ports, 'site.gap', { ...eventWith(`has missed changes of ${site}`), subject })
     // Conflicts and dropped values may occur all day, so they raise events but are not logged.
     if (conflicts > 0)
       ports.observer.raise('site.conflict', {

@@ -8,7 +8,7 @@ import { progressOf, stepsLeft } from '../../control/rebalance/progress.ts'
 import type { FamilyBuilder } from '../../observability/metric-families.ts'
 import { wantedPlacement } from '../../topology/placement/placement.ts'
 import { isUp, type NodeIndex, type NodeRecord, type Topology } from '../../topology/topology.ts'
-import { type ReportPorts, report } from './report.ts'
+import { type ReportPorts, reportEvent } from './report.ts'
 
 /** Whether a partition that was just reset still holds every write of its former primary, given by `incarnation`. */
 export type LosslessCheck = (partition: number, incarnation: string) => boolean
@@ -51,14 +51,18 @@ export class TopologyEvents {
       if (hasJustChanged) continue
       this.#failovers.delete(nodeId)
       const message = `other nodes took over ${partitions} partitions from ${nodeId}`
-      report(this.#ports, 'cluster.failover', { message, details: { nodeId, partitions }, cause: nodeId })
+      reportEvent(this.#ports, 'cluster.failover', {
+        message,
+        details: { nodeId, partitions },
+        cause: nodeId,
+      })
     }
     if (this.#resetPartitionCount > 0) {
       const message =
         this.#topology !== undefined && isAlone(this.#topology)
           ? `${this.#resetPartitionCount} partitions have no other node, and continue with what this one holds: after a restart, its last snapshot or nothing`
           : `${this.#resetPartitionCount} partitions lost a majority of their copies, and continue with what is left`
-      report(this.#ports, 'cluster.reset', {
+      reportEvent(this.#ports, 'cluster.reset', {
         message,
         details: { partitions: this.#resetPartitionCount },
         cause: 'copies',
@@ -66,7 +70,7 @@ export class TopologyEvents {
       this.#resetPartitionCount = 0
     }
     if (this.#resumedPartitionCount > 0) {
-      report(this.#ports, 'cluster.resumed', {
+      reportEvent(this.#ports, 'cluster.resumed', {
         message: `${this.#resumedPartitionCount} partitions continue from the snapshot of an orderly stop, and have lost no write`,
         details: { partitions: this.#resumedPartitionCount },
         cause: 'copies',
@@ -87,13 +91,13 @@ export class TopologyEvents {
     const steps = isAlone(topology) ? 0 : stepsLeft(progressOf(topology))
     const cause = 'placement'
     if (steps > 0 && this.#rebalanceSteps === 0)
-      report(this.#ports, 'rebalance.started', {
+      reportEvent(this.#ports, 'rebalance.started', {
         message: `a rebalance of ${steps} steps began`,
         details: { steps },
         cause,
       })
     if (steps === 0 && this.#rebalanceSteps > 0)
-      report(this.#ports, 'rebalance.finished', { message: 'the rebalance is finished', cause })
+      reportEvent(this.#ports, 'rebalance.finished', { message: 'the rebalance is finished', cause })
     this.#rebalanceSteps = steps
   }
 
@@ -106,9 +110,9 @@ export class TopologyEvents {
       const isRestarted = current.incarnation !== previous.incarnation
       const event = { details: { nodeId, address }, cause: nodeId }
       if (isUp(previous.state) && (isRestarted || !isUp(current.state)))
-        report(this.#ports, 'node.down', { ...event, message: `${nodeId} is down` })
+        reportEvent(this.#ports, 'node.down', { ...event, message: `${nodeId} is down` })
       if (isUp(current.state) && (isRestarted || !isUp(previous.state)))
-        report(this.#ports, 'node.recovered', { ...event, message: `${nodeId} is up again` })
+        reportEvent(this.#ports, 'node.recovered', { ...event, message: `${nodeId} is up again` })
     }
   }
 

@@ -8,7 +8,7 @@ import { LoopLag } from '../../membership/loop-lag.ts'
 import type { FamilyBuilder } from '../../observability/metric-families.ts'
 import type { Replica } from '../../replication/state/replicas/replica.ts'
 import type { NodeContext } from '../node-context.ts'
-import { report } from './report.ts'
+import { reportEvent } from './report.ts'
 
 export const VITALS_MS = 250
 /** The metrics show the worst lag of this period. It is a usual scrape interval, so a short stall is not missed. */
@@ -91,7 +91,7 @@ export class VitalSigns {
     if (control.topology === undefined) return
     if (this.hasMajority) {
       if (this.#checksWithoutMajority >= LOST_AFTER_CHECKS)
-        report(ports, 'majority.regained', { message: 'a majority of the voters answers again', cause })
+        reportEvent(ports, 'majority.regained', { message: 'a majority of the voters answers again', cause })
       this.#checksWithoutMajority = 0
     } else if (++this.#checksWithoutMajority === LOST_AFTER_CHECKS) {
       const otherVoters = control.topology.voters
@@ -100,7 +100,7 @@ export class VitalSigns {
       const disconnectedVoters = otherVoters.filter((id) => !control.linkTo(id).linked)
       const voters = (disconnectedVoters.length > 0 ? disconnectedVoters : otherVoters).join(', ')
       const message = `no majority of the voters answers: check ${voters}`
-      report(ports, 'majority.lost', { message, details: { voters }, cause })
+      reportEvent(ports, 'majority.lost', { message, details: { voters }, cause })
     }
   }
 
@@ -112,7 +112,7 @@ export class VitalSigns {
     this.#hasMemoryPressure = hasMemoryPressure
     const message = `${options.nodeId} uses ${Math.round((100 * bytes) / limitBytes)} % of memory.limit`
     ports.observer.settle('memory.pressure')
-    report(ports, hasMemoryPressure ? 'memory.pressure' : 'memory.relieved', {
+    reportEvent(ports, hasMemoryPressure ? 'memory.pressure' : 'memory.relieved', {
       message,
       details: { bytes, limitBytes },
     })

@@ -7,8 +7,14 @@ import type { RateLimitResult } from '../../client/operations/rate-limit.ts'
 import { invalidArgument } from '../../kernel/errors.ts'
 import type { Version } from '../../kernel/ids.ts'
 import type * as api from '../../wire/cache-service.ts'
-import { conditionOf, counterOptions, entryOptions, limitOptions, writeOptions } from './request-options.ts'
-import { foundReply, rateLimitReply, rawValueOf } from './value-message.ts'
+import {
+  conditionOf,
+  counterOptions,
+  entryOptions,
+  rateLimitOptions,
+  writeOptions,
+} from './request-options.ts'
+import { getAndDeleteReply, rateLimitReply, rawValueOf } from './value-message.ts'
 
 /** Makes the reply to one write from its result. */
 type ReplyBuilder = (result: unknown) => api.BatchResult
@@ -55,11 +61,11 @@ function addWrite(group: Atomic<RawValue>, write: api.AtomicWrite, valueBytesMax
   if (getAndDelete) {
     group.getAndDelete(getAndDelete.key)
     return (value) => ({
-      getAndDelete: foundReply(value as RawValue | undefined, getAndDelete.acceptLz4, valueBytesMax),
+      getAndDelete: getAndDeleteReply(value as RawValue | undefined, getAndDelete.acceptLz4, valueBytesMax),
     })
   }
   if (rateLimit) {
-    group.rateLimit(rateLimit.key, limitOptions(rateLimit))
+    group.rateLimit(rateLimit.key, rateLimitOptions(rateLimit))
     return (result) => ({ rateLimit: rateLimitReply(result as RateLimitResult) })
   }
   throw invalidArgument('a write of the atomic group is empty, or unknown to this release')

@@ -21,11 +21,11 @@ import {
   conditionOf,
   counterOptions,
   entryOptions,
-  limitOptions,
-  read,
+  rateLimitOptions,
+  readOptions,
   writeOptions,
 } from './request-options.ts'
-import { foundReply, rateLimitReply, rawValueOf, valueMessage } from './value-message.ts'
+import { getAndDeleteReply, rateLimitReply, rawValueOf, valueMessage } from './value-message.ts'
 
 const BATCH_OPERATIONS_MAX = 10_000
 /**
@@ -49,7 +49,7 @@ export class Gateway implements api.CacheService {
     const client = await this.#clients(request.region)
     const entry = await client.getEntry(request.key, {
       ...callOptions(call),
-      ...read(request.read),
+      ...readOptions(request.read),
       allowStale: request.allowStale,
     })
     if (entry === undefined) return { found: false }
@@ -79,7 +79,7 @@ export class Gateway implements api.CacheService {
 
   async has(request: api.HasRequest, call: api.CallContext): Promise<api.HasReply> {
     const client = await this.#clients(request.region)
-    return { found: await client.has(request.key, { ...callOptions(call), ...read(request.read) }) }
+    return { found: await client.has(request.key, { ...callOptions(call), ...readOptions(request.read) }) }
   }
 
   async expire(request: api.ExpireRequest, call: api.CallContext): Promise<api.ExpireReply> {
@@ -164,7 +164,7 @@ export class Gateway implements api.CacheService {
   ): Promise<api.GetAndDeleteReply> {
     const client = await this.#clients(request.region)
     const value = await client.getAndDelete(request.key, writeOptions(request, call))
-    return foundReply(value, request.acceptLz4, this.#valueBytesMax)
+    return getAndDeleteReply(value, request.acceptLz4, this.#valueBytesMax)
   }
 
   async deleteIf(request: api.DeleteIfRequest, call: api.CallContext): Promise<api.DeleteReply> {
@@ -199,7 +199,7 @@ export class Gateway implements api.CacheService {
 
   async rateLimit(request: api.RateLimitRequest, call: api.CallContext): Promise<api.RateLimitReply> {
     const client = await this.#clients(request.region)
-    const options = { ...writeOptions(request, call), ...limitOptions(request) }
+    const options = { ...writeOptions(request, call), ...rateLimitOptions(request) }
     return rateLimitReply(await client.rateLimit(request.key, options))
   }
 

@@ -60,7 +60,7 @@ export class Outbox {
   }
 
   /** Resolves once no reply waits, or the outbox is closed. Only one caller may wait at a time. */
-  emptied(): Promise<void> {
+  whenEmpty(): Promise<void> {
     if (this.#queue.length === 0) return Promise.resolve()
     return new Promise((resolve) => {
       this.#onEmpty = resolve

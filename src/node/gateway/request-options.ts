@@ -46,9 +46,9 @@ export function writeOptions(
   return durability === undefined ? callOptions(call) : { ...callOptions(call), durability }
 }
 
-export function read(name: api.ReadName): { read?: ReadKind } {
+export function readOptions(name: api.ReadName): { readOptions?: ReadKind } {
   const kind = READ_KINDS[name]
-  return kind === undefined ? {} : { read: kind }
+  return kind === undefined ? {} : { readOptions: kind }
 }
 
 export function conditionOf(condition: api.ConditionMessage | null): SetOptions['when'] {
@@ -68,7 +68,7 @@ export function counterOptions({
   return { ...(initial === undefined ? {} : { initial }), ...(ttlMs === undefined ? {} : { ttl: ttlMs }) }
 }
 
-export function limitOptions(request: api.RateLimitRequest): RateLimitOptions {
+export function rateLimitOptions(request: api.RateLimitRequest): RateLimitOptions {
   const { limit, windowMs, cost = 1, blockForMs } = request
   const algorithm = ALGORITHMS[request.algorithm]
   if (algorithm === undefined)

@@ -91,7 +91,7 @@ async function watch(request: StreamRequests['watch'], ports: FeedPorts): Promis
   for (;;) {
     // The stream must fail if a node refuses the watch. Only the internal type OpenWatch has a callback for that. The
     // cast is safe, because every watch is an OpenWatch.
-    ;(changes as OpenWatch).refused = ports.fail
+    ;(changes as OpenWatch).onPermissionDenied = ports.fail
     let isPausing = false
     for await (const change of changes) {
       const bytes =
@@ -103,7 +103,7 @@ async function watch(request: StreamRequests['watch'], ports: FeedPorts): Promis
       // would repeat some of the group's changes.
       scheduler.endOfTurn(() => void changes.close())
     }
-    await outbox.emptied()
+    await outbox.whenEmpty()
     if (options.signal?.aborted === true) return
     changes = await resume(name, changes.cursor, ports)
   }

@@ -61,7 +61,7 @@ export function rawValueOf(message: ValueMessage | null | undefined, errorSubjec
   return new RawValue(message.lz4 ? codec | Codec.lz4 : codec, message.data)
 }
 
-export function foundReply(
+export function getAndDeleteReply(
   value: RawValue | undefined,
   acceptLz4: boolean,
   decompressedBytesMax: number,

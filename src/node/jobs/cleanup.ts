@@ -11,7 +11,7 @@ import { CacheError } from '../../kernel/errors.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
 import { nextTurn, sleep } from '../../kernel/sleep.ts'
 import type { DataPlane } from '../../server/data-plane.ts'
-import { SHARE_MS, type Share, type SharedWorkPorts, shareOut } from './fan-out.ts'
+import { type FanOutPorts, runOnEachNode, WORK_SLICE_MS, type WorkReply } from './fan-out.ts'
 
 export const CLEANUP = 'cleanup'
 
@@ -53,7 +53,7 @@ const ENTRIES_PER_TURN = 256
  */
 const REMOVAL_PAUSE_MS = 5
 
-export function cleanupJob(ports: SharedWorkPorts, clock: Clock): JobKind {
+export function cleanupJob(ports: FanOutPorts, clock: Clock): JobKind {
   return {
     kind: CLEANUP,
     async run(context: JobContext): Promise<string> {
@@ -67,7 +67,11 @@ export function cleanupJob(ports: SharedWorkPorts, clock: Clock): JobKind {
           'UNKNOWN_REGION',
           `there is no region ${unknownRegion}; there are ${regionNames.join(', ')}`,
         )
-      const statesByNode = await shareOut<ScanState>(ports, context, CLEANUP, { beforeMs, regions, isDryRun })
+      const statesByNode = await runOnEachNode<ScanState>(ports, context, CLEANUP, {
+        beforeMs,
+        regions,
+        isDryRun,
+      })
       const sum = { seen: 0, removed: 0, skipped: 0 }
       for (const { seen, removed, skipped } of statesByNode.values()) {
         sum.seen += seen
@@ -83,8 +87,8 @@ export function cleanupJob(ports: SharedWorkPorts, clock: Clock): JobKind {
 }
 
 /** Creates the handler that cleans this node's partitions. The node that runs the job calls it. */
-export function cleanupShare({ clock, scheduler, plane }: CleanupPorts): CallHandler {
-  return async (request, signal): Promise<Share<ScanState>> => {
+export function cleanupHandler({ clock, scheduler, plane }: CleanupPorts): CallHandler {
+  return async (request, signal): Promise<WorkReply<ScanState>> => {
     const { beforeMs, regions, isDryRun, state = INITIAL_STATE } = request as CleanupRequest
     const { engine, replicator, topology } = plane() ?? throwNotReady()
     const regionIds = new Set(
@@ -93,7 +97,7 @@ export function cleanupShare({ clock, scheduler, plane }: CleanupPorts): CallHan
         .map(({ regionId }) => regionId as number),
     )
     const partitions = engine.partitions().filter((p) => p >= state.partition && engine.isPrimary(p))
-    const untilMs = clock.monotonicMs() + SHARE_MS
+    const untilMs = clock.monotonicMs() + WORK_SLICE_MS
     let { seen, removed, skipped } = state
     for (const partition of partitions) {
       let hash = partition === state.partition ? state.hash : 0

@@ -11,7 +11,7 @@ import { CacheError } from '../../kernel/errors.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
 import { nextTurn } from '../../kernel/sleep.ts'
 import type { DataPlane } from '../../server/data-plane.ts'
-import { SHARE_MS, type Share, type SharedWorkPorts, shareOut } from './fan-out.ts'
+import { type FanOutPorts, runOnEachNode, WORK_SLICE_MS, type WorkReply } from './fan-out.ts'
 
 export const COMPACT = 'compact'
 
@@ -35,13 +35,13 @@ const BYTES_PER_TURN = 256 * 1024
 /** Compaction continues down to this fraction of the threshold, so that the next writes stay below the threshold. */
 const TARGET_FRACTION = 0.5
 
-export function compactJob(ports: SharedWorkPorts): JobKind {
+export function compactJob(ports: FanOutPorts): JobKind {
   return {
     kind: COMPACT,
     async run(context: JobContext): Promise<string> {
       const threshold = thresholdOf(context.spec)
       const { isDryRun } = context
-      const statesByNode = await shareOut<CompactState>(ports, context, COMPACT, { threshold, isDryRun })
+      const statesByNode = await runOnEachNode<CompactState>(ports, context, COMPACT, { threshold, isDryRun })
       const texts = [...statesByNode].map(([nodeId, state]) => `${nodeId} ${textOf(state, isDryRun)}`)
       return texts.join('; ')
     },
@@ -49,12 +49,12 @@ export function compactJob(ports: SharedWorkPorts): JobKind {
 }
 
 /** Creates the handler that compacts this node's memory. The node that runs the job calls it. */
-export function compactShare(
+export function compactHandler(
   clock: Clock,
   scheduler: Scheduler,
   plane: () => DataPlane | undefined,
 ): CallHandler {
-  return async (request, signal): Promise<Share<CompactState>> => {
+  return async (request, signal): Promise<WorkReply<CompactState>> => {
     const { threshold, isDryRun, state } = request as CompactRequest
     const engine = plane()?.engine
     if (engine === undefined) throw new CacheError('NOT_READY', 'the node is still starting')
@@ -66,7 +66,7 @@ export function compactShare(
     }
     const { deadBytesBefore, logBytesBefore } = initialState
     let isDone = isDryRun || !initialState.isWorking
-    const untilMs = clock.monotonicMs() + SHARE_MS
+    const untilMs = clock.monotonicMs() + WORK_SLICE_MS
     while (!isDone && clock.monotonicMs() < untilMs && !signal.aborted) {
       isDone = engine.compact(BYTES_PER_TURN) === 0 || deadRatio() <= threshold * TARGET_FRACTION
       await nextTurn(scheduler)

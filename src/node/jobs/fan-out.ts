@@ -17,20 +17,20 @@ import { sleep } from '../../kernel/sleep.ts'
 import { isUp, type Topology } from '../../topology/topology.ts'
 
 /** A node's reply about its share of the work. `state` is passed back to it with the next call. */
-export interface Share<State> {
+export interface WorkReply<State> {
   /** The node's share is complete. */
   readonly isDone: boolean
   readonly state: State
 }
 
-export interface SharedWorkPorts {
+export interface FanOutPorts {
   readonly calls: NodeCalls
   readonly scheduler: Scheduler
   topology(): Topology | undefined
 }
 
 /** How long a node works before it replies. */
-export const SHARE_MS: number = 200
+export const WORK_SLICE_MS: number = 200
 const CALL_TIMEOUT_MS = 10_000
 /** The attempts per call. Together they last long enough for a node that hangs to be declared dead. */
 const TRIES_MAX = 20
@@ -45,8 +45,8 @@ const TAKEOVER_WAIT_MS = 1500
  * @returns the result of each node
  * @throws CacheError of the first node that failed, after all others have finished; ABORTED
  */
-export async function shareOut<State extends object>(
-  ports: SharedWorkPorts,
+export async function runOnEachNode<State extends object>(
+  ports: FanOutPorts,
   context: JobContext,
   topic: string,
   request: object,
@@ -86,7 +86,7 @@ export async function shareOut<State extends object>(
  * dead.
  */
 async function callUntilDone<State extends object>(
-  ports: SharedWorkPorts,
+  ports: FanOutPorts,
   { signal, check }: JobContext,
   nodeId: string,
   topic: string,
@@ -98,7 +98,7 @@ async function callUntilDone<State extends object>(
     try {
       const requestWithState = { ...request, state }
       const callOptions = { timeoutMs: CALL_TIMEOUT_MS, signal }
-      const reply = (await ports.calls.call(nodeId, topic, requestWithState, callOptions)) as Share<State>
+      const reply = (await ports.calls.call(nodeId, topic, requestWithState, callOptions)) as WorkReply<State>
       if (reply.isDone) return reply.state
       state = reply.state
       tries = 0
@@ -111,6 +111,6 @@ async function callUntilDone<State extends object>(
   }
 }
 
-function nodesUp({ topology }: SharedWorkPorts): string[] {
+function nodesUp({ topology }: FanOutPorts): string[] {
   return (topology()?.nodes ?? []).filter(({ state }) => isUp(state)).map(({ nodeId }) => nodeId)
 }

@@ -35,7 +35,7 @@ export interface JobDriverPorts {
   /** Whether the process has certainly stopped serving, and is not merely unreachable. */
   isProvenDead(topology: Topology, process: ProcessName): boolean
   /** Called when this node cannot parse the schedule of a job in the topology. */
-  unreadable(job: JobRecord, error: unknown): void
+  onInvalidSchedule(job: JobRecord, error: unknown): void
 }
 
 /** How long to wait before a run is reassigned. By then an owner that is only disconnected has aborted the run. */
@@ -167,7 +167,7 @@ export class JobDriver {
       this.#schedules.set(key, parseSchedule(job.schedule, job.timeZone))
     } catch (error) {
       this.#schedules.set(key, undefined)
-      this.#ports.unreadable(job, error)
+      this.#ports.onInvalidSchedule(job, error)
     }
     return this.#schedules.get(key)
   }

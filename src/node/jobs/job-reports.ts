@@ -24,7 +24,7 @@ export class JobReports {
   }
 
   /** Sets the counters of a job kind to 0. Otherwise Prometheus would not see the first failure as an increase. */
-  registered(kind: string): void {
+  initCounters(kind: string): void {
     for (const result of METRICS.ringcache_job_runs_total.labels['result'] ?? [])
       this.#observer.count('ringcache_job_runs_total', { kind, result }, 0)
     this.#observer.count('ringcache_job_runs_missed_total', { kind }, 0)

@@ -2,8 +2,8 @@
 
 import type { NodeContext } from '../node-context.ts'
 import type { NodeModule } from '../node-module.ts'
-import { CLEANUP, cleanupJob, cleanupShare } from './cleanup.ts'
-import { COMPACT, compactJob, compactShare } from './compact.ts'
+import { CLEANUP, cleanupHandler, cleanupJob } from './cleanup.ts'
+import { COMPACT, compactHandler, compactJob } from './compact.ts'
 import { rebalanceJob } from './rebalance-job.ts'
 
 export function maintenanceModule(node: NodeContext): NodeModule {
@@ -14,8 +14,8 @@ export function maintenanceModule(node: NodeContext): NodeModule {
   const plane = () => node.dataPlane
   return {
     start: () => {
-      calls.serve(CLEANUP, cleanupShare({ clock, scheduler, plane }))
-      calls.serve(COMPACT, compactShare(clock, scheduler, plane))
+      calls.serve(CLEANUP, cleanupHandler({ clock, scheduler, plane }))
+      calls.serve(COMPACT, compactHandler(clock, scheduler, plane))
       jobs.register(cleanupJob({ calls, scheduler, topology }, clock))
       jobs.register(compactJob({ calls, scheduler, topology }))
       jobs.register(rebalanceJob({ topology, submit: (change) => control.submit(change) }))

@@ -84,7 +84,7 @@ export class NodeJobs implements NodeModule {
       jobs: ports.jobs,
       isAlive: ports.isAlive,
       isProvenDead: (topology, process) => isProvenDead(control, topology, process),
-      unreadable: ({ name }, error) =>
+      onInvalidSchedule: ({ name }, error) =>
         log.error('the schedule of a job cannot be parsed', {
           job: name,
           reason: toCacheError(error).message,
@@ -112,7 +112,7 @@ export class NodeJobs implements NodeModule {
   /** Adds a kind of work that this node can do. */
   register(kind: JobKind): void {
     this.#runner.register(kind)
-    this.#reports.registered(kind.kind)
+    this.#reports.initCounters(kind.kind)
   }
 
   /** Calls that jobs make to other nodes. */
@@ -185,7 +185,7 @@ export class NodeJobs implements NodeModule {
    * Resolves with the result of the run; rejects with the signal's reason.
    * @throws CacheError INVALID_ARGUMENT when the run is no longer known
    */
-  ended(name: RunName, signal?: AbortSignal): Promise<EndedRun> {
+  whenEnded(name: RunName, signal?: AbortSignal): Promise<EndedRun> {
     return new Promise((resolve, reject) => {
       const unsubscribe = (): void => {
         this.#endWaiters.delete(checkEnded)

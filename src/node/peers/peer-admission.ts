@@ -38,7 +38,7 @@ export class PeerAdmission {
   }
 
   /** Who the other end says it is. Undefined before its PEER_HELLO. */
-  get claimed(): PeerHello | undefined {
+  get claimedIdentity(): PeerHello | undefined {
     return this.#hello
   }
 

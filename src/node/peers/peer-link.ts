@@ -22,16 +22,16 @@ export interface PeerProcess {
 
 export interface PeerLinkHandler {
   /** The peer has reported where its logs end, so this node can send the records that follow. */
-  resumed(link: PeerLink, stream: FrameStream, positions: readonly ReplicaPosition[]): void
-  acked(link: PeerLink, ack: Ack): void
+  onResume(link: PeerLink, stream: FrameStream, positions: readonly ReplicaPosition[]): void
+  onAck(link: PeerLink, ack: Ack): void
   /** The peer has sent a replication frame other than an ACK. */
-  answered(link: PeerLink, body: Uint8Array): void
+  onReply(link: PeerLink, body: Uint8Array): void
   lost(link: PeerLink): void
-  bulkUp(link: PeerLink, stream: FrameStream): void
-  bulkDrained(link: PeerLink): void
-  bulkDown(link: PeerLink): void
+  onBulkOpened(link: PeerLink, stream: FrameStream): void
+  onBulkDrained(link: PeerLink): void
+  onBulkClosed(link: PeerLink): void
   /** The peer reports whether it has stored a large value that was sent ahead of its log record. */
-  staged(link: PeerLink, stageId: number, ok: boolean): void
+  onValueStaged(link: PeerLink, stageId: number, ok: boolean): void
 }
 
 export class PeerLink {
@@ -64,11 +64,11 @@ export class PeerLink {
       },
     })
     this.#bulk = new PeerStream(target, identity, { lane: 'bulk' }, ports, {
-      opened: (_peer, stream) => handler.bulkUp(this, stream),
+      opened: (_peer, stream) => handler.onBulkOpened(this, stream),
       received,
-      drained: () => handler.bulkDrained(this),
+      drained: () => handler.onBulkDrained(this),
       lost: (_error, peer) => {
-        if (peer !== undefined) handler.bulkDown(this)
+        if (peer !== undefined) handler.onBulkClosed(this)
       },
     })
   }
@@ -115,13 +115,13 @@ export class PeerLink {
     const r = new ByteReader(body, 1)
     switch (body[0]) {
       case FrameType.resume:
-        this.#handler.resumed(this, stream, decodeResume(r))
+        this.#handler.onResume(this, stream, decodeResume(r))
         return
       case FrameType.ack:
-        this.#handler.acked(this, decodeAck(r))
+        this.#handler.onAck(this, decodeAck(r))
         return
       case FrameType.staged:
-        this.#handler.staged(this, r.uint32(), r.uint8() === 1)
+        this.#handler.onValueStaged(this, r.uint32(), r.uint8() === 1)
         return
       case FrameType.positions:
       case FrameType.tail:
@@ -132,7 +132,7 @@ export class PeerLink {
       case FrameType.silent:
       case FrameType.heldInvalidationStamps:
       case FrameType.memoryQuota:
-        this.#handler.answered(this, body)
+        this.#handler.onReply(this, body)
         return
       default:
         throw unexpectedFrame(body[0], 'on this stream')

@@ -62,7 +62,7 @@ export class PeerLinks implements PeerLinkHandler {
   }
 
   /** Closes links to processes that left the cluster. Call it before the topology is adopted. */
-  drop(topology: Topology, self: number): void {
+  closeObsolete(topology: Topology, self: number): void {
     for (const [name, link] of this.#links) {
       const stays = topology.nodes.some(
         (node) => processName(node) === name && node.address === link.address && node.state !== 'gone',
@@ -70,13 +70,13 @@ export class PeerLinks implements PeerLinkHandler {
       if (stays && self >= 0) continue
       this.#links.delete(name)
       if (link.isLinked) this.lost(link)
-      this.bulkDown(link)
+      this.onBulkClosed(link)
       link.close()
     }
   }
 
   /** Opens missing links, once the topology is adopted. A process that is not a member (`self` < 0) needs none. */
-  add(topology: Topology, self: number): void {
+  openMissing(topology: Topology, self: number): void {
     if (self < 0 || this.#closed) return
     topology.nodes.forEach((node, index) => {
       const name = processName(node)
@@ -103,16 +103,16 @@ export class PeerLinks implements PeerLinkHandler {
 
   // Callbacks of the links.
 
-  resumed(link: PeerLink, stream: FrameStream, positions: readonly ReplicaPosition[]): void {
+  onResume(link: PeerLink, stream: FrameStream, positions: readonly ReplicaPosition[]): void {
     this.#ports.dataPlane()?.replicator.peerLinked(this.#indexOf(link), stream, positions)
     link.startBulk()
   }
 
-  acked(link: PeerLink, ack: Ack): void {
+  onAck(link: PeerLink, ack: Ack): void {
     this.#ports.dataPlane()?.replicator.peerAcked(this.#indexOf(link), ack)
   }
 
-  answered(link: PeerLink, body: Uint8Array): void {
+  onReply(link: PeerLink, body: Uint8Array): void {
     this.#ports.dataPlane()?.replicator.peerAnswered(this.#indexOf(link), body)
   }
 
@@ -120,20 +120,20 @@ export class PeerLinks implements PeerLinkHandler {
     this.#ports.dataPlane()?.replicator.peerLost(this.#indexOf(link))
   }
 
-  bulkUp(link: PeerLink, stream: FrameStream): void {
+  onBulkOpened(link: PeerLink, stream: FrameStream): void {
     this.#ports.dataPlane()?.replicator.largeValuesOut.linkUp(this.#indexOf(link), stream)
   }
 
-  bulkDrained(link: PeerLink): void {
-    this.#ports.dataPlane()?.replicator.largeValuesOut.drained(this.#indexOf(link))
+  onBulkDrained(link: PeerLink): void {
+    this.#ports.dataPlane()?.replicator.largeValuesOut.onDrain(this.#indexOf(link))
   }
 
-  bulkDown(link: PeerLink): void {
+  onBulkClosed(link: PeerLink): void {
     this.#ports.dataPlane()?.replicator.largeValuesOut.linkDown(this.#indexOf(link))
   }
 
-  staged(link: PeerLink, stageId: number, ok: boolean): void {
-    this.#ports.dataPlane()?.replicator.largeValuesOut.answered(this.#indexOf(link), stageId, ok)
+  onValueStaged(link: PeerLink, stageId: number, ok: boolean): void {
+    this.#ports.dataPlane()?.replicator.largeValuesOut.onPeerAnswer(this.#indexOf(link), stageId, ok)
   }
 
   #indexOf({ nodeId, incarnation }: PeerLink): number {

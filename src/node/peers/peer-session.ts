@@ -34,10 +34,10 @@ export interface PeerSessionPorts extends PeerAdmissionPorts {
   readonly log: Log
   readonly audit: Audit
   /** The other end did not prove that it is a node of this cluster. */
-  unproven(): void
+  onAuthenticationFailed(): void
   dataPlane(): DataPlane | undefined
   /** The peer has identified itself: older streams of its lane are closed. */
-  admitted(session: PeerSession, hello: PeerHello): void
+  onAdmitted(session: PeerSession, hello: PeerHello): void
   ended(session: PeerSession): void
   /** Id of this node's disk; undefined until it is opened. */
   diskId(): string | undefined
@@ -152,8 +152,8 @@ export class PeerSession implements FrameHandler {
         if (this.#receiver === undefined)
           throw new CacheError('PROTOCOL_ERROR', 'log records arrived before RESUME')
         if (body[0] === FrameType.replicate) this.#receiver.replicate(body)
-        else this.#receiver.recordValue(body)
-        this.#ports.dataPlane()?.replicator.room.check()
+        else this.#receiver.onValueChunk(body)
+        this.#ports.dataPlane()?.replicator.room.divideIfChanged()
         return
       case FrameType.ask:
       case FrameType.fetchTail:
@@ -231,7 +231,7 @@ export class PeerSession implements FrameHandler {
     if (diskId === undefined) throw new CacheError('NOT_READY', `${options.nodeId} is still opening its data`)
     this.hello = hello
     this.#handshakeTimer?.cancel()
-    this.#ports.admitted(this, hello)
+    this.#ports.onAdmitted(this, hello)
     if (hello.lane === 'gossip') {
       this.#laneHandler = this.#ports.gossip(this.#stream, hello, prove)
       return
@@ -285,13 +285,13 @@ export class PeerSession implements FrameHandler {
       reason: error.message,
     })
     if (error.code === 'UNAUTHENTICATED') {
-      const { claimed } = this.#admission
-      this.#ports.unproven()
+      const { claimedIdentity } = this.#admission
+      this.#ports.onAuthenticationFailed()
       this.#ports.audit.record({
         action: 'node.connected',
         outcome: 'refused',
         address: this.#remote.address,
-        details: { claimed: claimed?.nodeId, lane: claimed?.lane, reason: error.message },
+        details: { claimed: claimedIdentity?.nodeId, lane: claimedIdentity?.lane, reason: error.message },
       })
     }
     this.#stream.send(encodeError(error.code, error.message))

@@ -22,13 +22,13 @@ export class PeerSessions {
       diskId: () => (control.diskId === '' ? undefined : control.diskId),
       epoch: () => control.epoch,
       lineage: () => control.identity.clusterId(),
-      isOtherLineage: ({ nodeId, clusterId }) => control.lineage.meet(nodeId, clusterId),
+      isOtherLineage: ({ nodeId, clusterId }) => control.lineage.handlePeerLineage(nodeId, clusterId),
       control: (stream, hello) => control.accept(stream, hello),
       gossip: (stream, hello, prove) => gossip.adopt(stream, hello, prove),
       addressesOf: (nodeId) => addressesOf(node, nodeId),
-      unproven: () => ports.observer.count('ringcache_node_streams_refused_total'),
-      admitted: (session, hello) => {
-        if (hello.lane === 'control') node.conditions.processes.greeted(hello)
+      onAuthenticationFailed: () => ports.observer.count('ringcache_node_streams_refused_total'),
+      onAdmitted: (session, hello) => {
+        if (hello.lane === 'control') node.conditions.processes.recordGreeting(hello)
         control.peerIsReachable(hello.address)
         gossip.peerIsReachable(hello.nodeId)
         links.peerIsReachable(hello)

@@ -8,7 +8,7 @@
 import type { ClusterConfig } from '../../config/cluster-config.ts'
 import { type Difference, differences, edits } from '../../config/differences.ts'
 import { loadClusterConfig } from '../../config/load.ts'
-import { bySeverity, type Finding } from '../../control/rebalance/findings.ts'
+import { type Finding, sortedBySeverity } from '../../control/rebalance/findings.ts'
 import type { Timer } from '../../kernel/scheduler.ts'
 import { within } from '../../kernel/sleep.ts'
 import type { Topology } from '../../topology/topology.ts'
@@ -38,7 +38,7 @@ export class ConfigWatch {
 
   async findings(topology: Topology): Promise<Finding[]> {
     const file = `the cluster.yaml of ${this.#node.options.nodeId}`
-    return bySeverity(await this.#compare(topology))
+    return sortedBySeverity(await this.#compare(topology))
       .slice(0, FINDINGS_MAX)
       .map(({ severity, text }) => ({ severity, code: 'config-differs', count: 1, cause: `${file} ${text}` }))
   }

@@ -1,8 +1,8 @@
 /** Reports a node's copies of partitions, and chooses the copies with which a forced recovery continues. */
 
 import {
-  COMPLETE_COPIES,
-  COPIES,
+  COMPLETE_COPIES_TOPIC,
+  COPIES_TOPIC,
   type CompleteCopies,
   type CopiesReply,
   type CopiesRequest,
@@ -13,10 +13,10 @@ import type { NodeContext } from '../node-context.ts'
 import type { NodeModule } from '../node-module.ts'
 
 /** Where the log of a copy ends. A tuple, since thousands are sent as JSON. */
-export type Copy = readonly [epoch: number, sequence: number, source: 'memory' | 'snapshot']
+export type CopyPosition = readonly [epoch: number, sequence: number, source: 'memory' | 'snapshot']
 
 /** Returns null if the node has no complete copy, and would therefore start the partition empty (R46). */
-export function copyOf(spares: SpareCopies, partition: number): Copy | null {
+export function copyOf(spares: SpareCopies, partition: number): CopyPosition | null {
   const copy = spares.copyOf(partition)
   return copy === undefined ? null : [copy.epoch, copy.sequence, copy.source]
 }
@@ -44,8 +44,8 @@ export function copiesModule(node: NodeContext): NodeModule {
   }
   return {
     start() {
-      node.control.calls.serve(COPIES, reportCopies)
-      node.control.calls.serve(COMPLETE_COPIES, markComplete)
+      node.control.calls.serve(COPIES_TOPIC, reportCopies)
+      node.control.calls.serve(COMPLETE_COPIES_TOPIC, markComplete)
     },
   }
 }
@@ -56,7 +56,7 @@ export function copiesModule(node: NodeContext): NodeModule {
  * @param copiesBySurvivor the copies, indexed by surviving node and then by partition
  * @returns in `newPrimaries`, the index of the survivor that becomes the new primary of each partition
  */
-export function bestCopies(copiesBySurvivor: readonly (readonly (Copy | null)[])[]): {
+export function bestCopies(copiesBySurvivor: readonly (readonly (CopyPosition | null)[])[]): {
   readonly newPrimaries: number[]
   readonly counts: Omit<ForceRecoveryReply, 'survivors' | 'lost'>
 } {
@@ -76,7 +76,7 @@ export function bestCopies(copiesBySurvivor: readonly (readonly (Copy | null)[])
   return { newPrimaries, counts }
 }
 
-function compareLogEnds(a: Copy | null | undefined, b: Copy | null | undefined): number {
+function compareLogEnds(a: CopyPosition | null | undefined, b: CopyPosition | null | undefined): number {
   if (!a || !b) return Number(Boolean(a)) - Number(Boolean(b))
   return a[0] - b[0] || a[1] - b[1]
 }

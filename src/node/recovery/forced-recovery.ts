@@ -27,7 +27,7 @@ import { majorityOf, type Topology } from '../../topology/topology.ts'
 import type { AdminApi, ForceRecoveryReply, ForceRecoveryRequest } from '../../wire/admin.ts'
 import { requireTopology } from '../admin/topology-changes.ts'
 import type { NodeContext } from '../node-context.ts'
-import { bestCopies, type Copy, copyOf } from './copies.ts'
+import { bestCopies, type CopyPosition, copyOf } from './copies.ts'
 
 export interface ForcedRecoveryPorts {
   /** Whether the node is still loading its snapshots. */
@@ -40,7 +40,7 @@ interface SurveyReply {
   /** The encoded changes of settings that the node has voted for, but that its topology does not contain yet. */
   readonly settings: string | undefined
   /** The node's copy of each partition, or null where it has no copy. */
-  readonly copies: readonly (Copy | null)[]
+  readonly copies: readonly (CopyPosition | null)[]
 }
 
 interface SurveyRequest {

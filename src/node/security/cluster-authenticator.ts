@@ -36,7 +36,7 @@ interface CachedIdentity {
   readonly untilMs: number
 }
 
-export const IDENTIFY = 'identify'
+export const IDENTIFY_TOPIC = 'identify'
 /** The timeout of the call to each node. It grows if no node has answered in time. */
 const TIMEOUT: Backoff = { firstMs: 1_000, maxMs: 4_000 }
 const CACHE_TTL_MS = 10_000
@@ -105,7 +105,7 @@ export class ClusterAuthenticator implements Authenticator {
     for (const nodeId of others) {
       const startMs = clock.monotonicMs()
       try {
-        const identity = readIdentity(await call(nodeId, IDENTIFY, { token }, { timeoutMs }))
+        const identity = readIdentity(await call(nodeId, IDENTIFY_TOPIC, { token }, { timeoutMs }))
         this.#timeout.succeeded(clock.monotonicMs() - startMs)
         this.#preferredNodeId = nodeId
         return identity

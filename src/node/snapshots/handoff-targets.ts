@@ -17,7 +17,7 @@ import { groupOfPartition, takersOf } from '../../topology/placement/groups.ts'
 import { wantedPlacement } from '../../topology/placement/placement.ts'
 import { isUp, type NodeIndex } from '../../topology/topology.ts'
 
-export const OFFER: string = 'snapshots.offer'
+export const OFFER_TOPIC: string = 'snapshots.offer'
 
 export interface Offer {
   /** Identifies the process that is stopping. */
@@ -60,7 +60,7 @@ export class HandoffTargets {
    * @returns in `targets` the targets that have agreed but do not receive a copy yet, and in `kept` the partitions that
    *   no node takes
    */
-  seek(
+  findTargets(
     partitions: readonly number[],
     eligibleNodes: readonly NodeIndex[],
   ): { readonly targets: readonly HandoffTarget[]; readonly kept: ReadonlySet<number> } {
@@ -83,7 +83,7 @@ export class HandoffTargets {
   }
 
   /** Whether a node that stays has the partition, or will get it from the ordinary rebalance without a handoff. */
-  goesTo(partition: number, stays: (node: NodeIndex) => boolean): boolean {
+  reachesStayingNode(partition: number, stays: (node: NodeIndex) => boolean): boolean {
     const { topology } = this.#plane
     const wanted = wantedPlacement(topology)[partition] ?? []
     return (
@@ -121,12 +121,14 @@ export class HandoffTargets {
       incarnation: topology.nodes[replicator.self]?.incarnation ?? '',
       partitions: offered.map((partition) => [partition, bytesOf(this.#plane, partition)]),
     }
-    const taken = await this.#calls.call(topology.nodes[node]?.nodeId ?? '', OFFER, offer, CALL_OPTIONS).then(
-      // The cast is safe, because the reply comes from `HandoffReceiver`.
-      (reply) => (reply as OfferReply).taken,
-      // UNSUPPORTED counts as a refusal: that node runs an earlier release, or has snapshots disabled.
-      (error: unknown) => (toCacheError(error).code === 'UNSUPPORTED' ? [] : undefined),
-    )
+    const taken = await this.#calls
+      .call(topology.nodes[node]?.nodeId ?? '', OFFER_TOPIC, offer, CALL_OPTIONS)
+      .then(
+        // The cast is safe, because the reply comes from `HandoffReceiver`.
+        (reply) => (reply as OfferReply).taken,
+        // UNSUPPORTED counts as a refusal: that node runs an earlier release, or has snapshots disabled.
+        (error: unknown) => (toCacheError(error).code === 'UNSUPPORTED' ? [] : undefined),
+      )
     this.#awaitingReply.delete(node)
     if (taken === undefined) return
     for (const partition of taken) this.#targets.set(partition, node)

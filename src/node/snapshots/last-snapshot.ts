@@ -19,7 +19,7 @@ export interface LastSnapshotPorts {
   /** Changes whenever the snapshot has advanced. */
   progress(): number
   /** Whether the remaining nodes can serve all of this node's partitions. */
-  isPassedOn(): boolean
+  canOthersServe(): boolean
   /** Lets other nodes take over, and may be called repeatedly. It is undefined while this node still serves clients. */
   readonly leave: (() => void) | undefined
 }
@@ -34,10 +34,10 @@ const ONLY_COPY_STALL_LIMIT_MS = 20_000
 const CLIENTS_WAIT_MS = 1_500
 
 /** Waits until `work` ends, stalls, or passes the monotonic deadline `untilMs`. */
-export async function whileItProgresses(
+export async function waitWhileProgressing(
   work: Promise<unknown>,
   untilMs: number,
-  { clock, scheduler, progress, isPassedOn, leave }: LastSnapshotPorts,
+  { clock, scheduler, progress, canOthersServe, leave }: LastSnapshotPorts,
 ): Promise<'ended' | 'stalled' | 'late'> {
   const begunMs = clock.monotonicMs()
   const completion = work.then(() => true)
@@ -48,8 +48,8 @@ export async function whileItProgresses(
     lastProgress = progress()
     const nowMs = clock.monotonicMs()
     if (nowMs >= untilMs) return 'late'
-    if (stalledMs >= (isPassedOn() ? STALL_LIMIT_MS : ONLY_COPY_STALL_LIMIT_MS)) return 'stalled'
-    if (nowMs - begunMs >= CLIENTS_WAIT_MS && isPassedOn()) leave?.()
+    if (stalledMs >= (canOthersServe() ? STALL_LIMIT_MS : ONLY_COPY_STALL_LIMIT_MS)) return 'stalled'
+    if (nowMs - begunMs >= CLIENTS_WAIT_MS && canOthersServe()) leave?.()
   }
   return 'ended'
 }

@@ -36,12 +36,12 @@ import type { NodeIndex, Topology } from '../../topology/topology.ts'
 import type { LoadedPosition } from '../../wire/control-frames.ts'
 import type { NodeModule } from '../node-module.ts'
 import { withProgress } from './disk-progress.ts'
-import { HandoffReceiver, OFFER, type Offer } from './handoff-targets.ts'
-import { STOP_TIMEOUT_MS, whileItProgresses } from './last-snapshot.ts'
+import { HandoffReceiver, OFFER_TOPIC, type Offer } from './handoff-targets.ts'
+import { STOP_TIMEOUT_MS, waitWhileProgressing } from './last-snapshot.ts'
 import { ShutdownHandoff, type ShutdownHandoffPorts } from './shutdown-handoff.ts'
 import { untilSlotMs } from './snapshot-slots.ts'
-import { contentOf, sourceOf, stopOf } from './snapshot-source.ts'
-import { startLimit } from './start-limit.ts'
+import { fingerprintOf, shutdownStateOf, snapshotSourceOf } from './snapshot-source.ts'
+import { watchStartupDisk } from './start-limit.ts'
 import { warmStart } from './warm-start.ts'
 
 /** Where snapshots are stored, and how they are compressed. */
@@ -139,7 +139,7 @@ export class NodeSnapshots implements NodeModule {
     this.#ports = ports
     const handoffReceiver = new HandoffReceiver()
     // The cast is safe, because only `HandoffTargets` makes this call.
-    ports.calls.serve(OFFER, async (offer) => handoffReceiver.answer(offer as Offer, ports.plane()))
+    ports.calls.serve(OFFER_TOPIC, async (offer) => handoffReceiver.answer(offer as Offer, ports.plane()))
   }
 
   /** Whether loading has ended, so that the node may ask to join the cluster. */
@@ -195,7 +195,7 @@ export class NodeSnapshots implements NodeModule {
     const plane = this.#ports.plane()
     this.#handoff ??= plane && new ShutdownHandoff(plane, this.#ports)
     const error = await this.#writeShutdownSnapshot(this.#stopDeadlineMs, undefined)
-    if (error !== undefined) this.#handoff?.keepNothing()
+    if (error !== undefined) this.#handoff?.onSnapshotFailed()
     return error
   }
 
@@ -286,7 +286,7 @@ export class NodeSnapshots implements NodeModule {
   #startDiskTimeout(limitMs: number): { readonly signal: AbortSignal; end(): void } {
     const timeout = new AbortController()
     const giveUp = (): void => timeout.abort()
-    const timer = startLimit(limitMs, { ...this.#ports, progress: () => this.#progress }, giveUp)
+    const timer = watchStartupDisk(limitMs, { ...this.#ports, progress: () => this.#progress }, giveUp)
     const { signal } = this.#abort
     signal.addEventListener('abort', giveUp)
     const end = (): void => {
@@ -351,9 +351,9 @@ export class NodeSnapshots implements NodeModule {
   #untilSlotMs(): number {
     const { clock, nodeId, plane } = this.#ports
     const nodes = plane()?.topology.nodes.filter(({ state }) => state !== 'gone') ?? []
-    const place = nodes.findIndex((node) => node.nodeId === nodeId)
+    const nodeIndex = nodes.findIndex((node) => node.nodeId === nodeId)
     const { intervalMs } = this.#options
-    return untilSlotMs({ intervalMs, wallMs: clock.wallMs(), place, places: nodes.length })
+    return untilSlotMs({ intervalMs, wallMs: clock.wallMs(), nodeIndex, nodeCount: nodes.length })
   }
 
   #announceLoaded(): void {
@@ -381,10 +381,10 @@ export class NodeSnapshots implements NodeModule {
     const { log } = this.#ports
     let hasGivenUp = false
     const work = this.#cancel().then(() => !hasGivenUp && this.#write(0, true))
-    const waitResult = await whileItProgresses(work, untilMs, {
+    const waitResult = await waitWhileProgressing(work, untilMs, {
       ...this.#ports,
       progress: () => this.#progress,
-      isPassedOn: () => this.#handoff?.isPassedOn === true,
+      canOthersServe: () => this.#handoff?.isPassedOn === true,
       leave,
     })
     const isWritten = waitResult === 'ended' && (await work)
@@ -409,7 +409,7 @@ export class NodeSnapshots implements NodeModule {
   #missingData(): string | undefined {
     if (this.#skippedPartition)
       return `partition ${this.#skippedPartition.partition} is missing: ${this.#skippedPartition.reason}`
-    return this.#ports.plane()?.replicator.savedLogs.loss
+    return this.#ports.plane()?.replicator.savedLogs.lossWarning
   }
 
   /**
@@ -441,9 +441,9 @@ export class NodeSnapshots implements NodeModule {
       ? plane.engine.invalidationStamps
       : undefined
     const savesLogs = this.#isDrained && !plane.replicator.sites.isEmpty
-    const stop = (partition: number): SnapshotPosition['stop'] => stopOf(plane, partition)
-    const source = { ...sourceOf(plane, isShutdown), invalidationStamps, ...(savesLogs && { stop }) }
-    const fingerprint = contentOf(source)
+    const stop = (partition: number): SnapshotPosition['stop'] => shutdownStateOf(plane, partition)
+    const source = { ...snapshotSourceOf(plane, isShutdown), invalidationStamps, ...(savesLogs && { stop }) }
+    const fingerprint = fingerprintOf(source)
     if ((fingerprint === this.#lastFingerprint && !savesLogs) || fingerprint === '')
       return this.#recordSuccess()
     const begunMs = clock.monotonicMs()

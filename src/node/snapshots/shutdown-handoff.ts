@@ -17,7 +17,7 @@
 
 import type { ControlPlane } from '../../control/control-plane.ts'
 import type { NodeCalls } from '../../control/node-calls.ts'
-import { type HandoffTarget, majorityStays, STOPPING } from '../../control/node-phases.ts'
+import { type HandoffTarget, majorityStays, STOPPING_TOPIC } from '../../control/node-phases.ts'
 import type { Clock } from '../../kernel/clock.ts'
 import { toCacheError } from '../../kernel/errors.ts'
 import type { Log } from '../../kernel/log.ts'
@@ -142,7 +142,7 @@ export class ShutdownHandoff {
   }
 
   /** Called when the snapshot has failed. No partition should then wait for this node's return. */
-  keepNothing(): void {
+  onSnapshotFailed(): void {
     this.#isSnapshotSaved = false
   }
 
@@ -210,8 +210,8 @@ export class ShutdownHandoff {
     const eligibleNodes = nodes.flatMap(({ state }, node) =>
       !isEarlierRelease && state === 'active' && stays(node) ? node : [],
     )
-    const { targets, kept } = this.#targets.seek(
-      this.#dependentPartitions().filter((partition) => !this.#targets.goesTo(partition, stays)),
+    const { targets, kept } = this.#targets.findTargets(
+      this.#dependentPartitions().filter((partition) => !this.#targets.reachesStayingNode(partition, stays)),
       eligibleNodes,
     )
     this.#keptPartitions = kept
@@ -269,7 +269,7 @@ export class ShutdownHandoff {
     if (peer.isCallPending) return
     peer.isCallPending = true
     try {
-      const reply = await calls.call(nodeId, STOPPING, self, { timeoutMs: SILENT_MS })
+      const reply = await calls.call(nodeId, STOPPING_TOPIC, self, { timeoutMs: SILENT_MS })
       if ('incarnation' in reply && reply.incarnation !== incarnation) return
       peer.isEarlierRelease = !('incarnation' in reply)
       peer.isStopping = 'isStopping' in reply && reply.isStopping === true
@@ -344,6 +344,6 @@ export class ShutdownHandoff {
   /** The primary replicas with changes that other sites still need, and that a newly copied replica could not send. */
   #neededBySites(): Replica[] {
     const { primaries, sites } = this.#plane.replicator
-    return this.#hasGivenUpSites ? [] : primaries.filter((replica) => sites.isAheadOfCopies(replica))
+    return this.#hasGivenUpSites ? [] : primaries.filter((replica) => sites.wouldMoveCauseGap(replica))
   }
 }

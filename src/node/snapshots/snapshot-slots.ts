@@ -17,13 +17,13 @@ export interface SnapshotSlot {
   /** The current time since the Unix epoch. */
   readonly wallMs: number
   /** The index of this node among all nodes. It is negative if the node is not in the topology yet. */
-  readonly place: number
-  readonly places: number
+  readonly nodeIndex: number
+  readonly nodeCount: number
 }
 
 /** @returns milliseconds to the node's next slot: from 500 ms to one interval plus 500 ms */
-export function untilSlotMs({ intervalMs, wallMs, place, places }: SnapshotSlot): number {
-  const slotOffsetMs = (intervalMs * Math.max(0, place)) / Math.max(1, places)
+export function untilSlotMs({ intervalMs, wallMs, nodeIndex, nodeCount }: SnapshotSlot): number {
+  const slotOffsetMs = (intervalMs * Math.max(0, nodeIndex)) / Math.max(1, nodeCount)
   const earliestMs = wallMs + LEAD_TIME_MIN_MS
   const sinceSlotMs = (((earliestMs - slotOffsetMs) % intervalMs) + intervalMs) % intervalMs
   return LEAD_TIME_MIN_MS + (sinceSlotMs === 0 ? 0 : intervalMs - sinceSlotMs)

@@ -11,7 +11,7 @@ import type { NodeIndex } from '../../topology/topology.ts'
  * @param withSpares includes spare copies, which the node holds without being a replica. A stop saves them, because
  *   they may be the last copies in the cluster.
  */
-export function sourceOf(plane: DataPlane, withSpares: boolean): SnapshotSource {
+export function snapshotSourceOf(plane: DataPlane, withSpares: boolean): SnapshotSource {
   const { engine, replicator } = plane
   const position = (partition: number): SnapshotPosition | undefined => {
     const copy = replicator.spares.copyOf(partition)
@@ -33,7 +33,10 @@ export function sourceOf(plane: DataPlane, withSpares: boolean): SnapshotSource 
  * The log and members of a partition at a stop. With them, replication to other sites can continue after the restart
  * (docs/internals/sites.md, X15).
  */
-export function stopOf({ replicator, topology }: DataPlane, partition: number): SnapshotPosition['stop'] {
+export function shutdownStateOf(
+  { replicator, topology }: DataPlane,
+  partition: number,
+): SnapshotPosition['stop'] {
   const replica = replicator.replica(partition)
   const record = topology.partitions[partition]
   const log = replica?.hasAllEntries === true ? replicator.savedLogs.save(replica) : undefined
@@ -45,7 +48,7 @@ export function stopOf({ replicator, topology }: DataPlane, partition: number): 
 }
 
 /** A fingerprint that changes whenever the content of a snapshot would. It is empty if there is nothing to write. */
-export function contentOf(source: SnapshotSource): string {
+export function fingerprintOf(source: SnapshotSource): string {
   const positions = source.partitions().map((partition) => {
     const { lastEpoch = 0, lastSequence = 0 } = source.position(partition) ?? {}
     // The digest is included because a repair changes the entries without changing the log position.

@@ -7,7 +7,7 @@
  */
 
 import type { NodeCalls } from '../../control/node-calls.ts'
-import { LOADING, STOPPING } from '../../control/node-phases.ts'
+import { LOADING_TOPIC, STOPPING_TOPIC } from '../../control/node-phases.ts'
 import { every, type Scheduler, type Timer } from '../../kernel/scheduler.ts'
 import type { DataPlane } from '../../server/data-plane.ts'
 import { isUp, type NodeRecord } from '../../topology/topology.ts'
@@ -28,13 +28,13 @@ const CALL_OPTIONS = { timeoutMs: 5000 }
  * Calls `giveUp` when the node should stop waiting for its disk.
  * @param limitMs applies only if other nodes serve all partitions, or this node is already in the topology
  */
-export function startLimit(limitMs: number, ports: StartLimitPorts, giveUp: () => void): Timer {
+export function watchStartupDisk(limitMs: number, ports: StartLimitPorts, giveUp: () => void): Timer {
   const { scheduler, calls, plane, progress } = ports
   /** The incarnations that answered when they were last asked. */
   const runningIncarnations = new Set<string>()
   const announceLoading = async ({ nodeId, incarnation }: NodeRecord): Promise<void> => {
-    calls.call(nodeId, LOADING, {}, CALL_OPTIONS).catch(() => {})
-    const reply = await calls.call(nodeId, STOPPING, {}, CALL_OPTIONS).catch(() => undefined)
+    calls.call(nodeId, LOADING_TOPIC, {}, CALL_OPTIONS).catch(() => {})
+    const reply = await calls.call(nodeId, STOPPING_TOPIC, {}, CALL_OPTIONS).catch(() => undefined)
     // STOPPING without arguments serves as a ping. The reply of an earlier release has no incarnation to compare.
     if (reply !== undefined && (!('incarnation' in reply) || reply.incarnation === incarnation))
       runningIncarnations.add(incarnation)

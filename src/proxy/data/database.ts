@@ -5,7 +5,7 @@ import type { CacheClient } from '../../client/cache-client.ts'
 import { SCAN_BUCKETS } from '../../client/calls/partition-calls.ts'
 import { RegionCalls } from '../../client/calls/region-calls.ts'
 import { RegionHandle, Target } from '../../client/calls/target.ts'
-import { encodePattern, pages } from '../../client/searches/scan.ts'
+import { createPageFetcher, encodePattern } from '../../client/searches/scan.ts'
 import { PIPELINE_MAX, REPLY_BYTES_MAX, STEP_BYTES } from '../limits.ts'
 import { connectionClosed, crossPartition, replyTooLarge, toReplyError } from '../resp/errors.ts'
 import { type Reply, replyBytes } from '../resp/reply.ts'
@@ -112,7 +112,7 @@ export class Database {
   async scan(from: number, pattern: string, count: number): Promise<{ cursor: number; keys: string[] }> {
     const { core, region } = this.#calls
     const { firstPartition, partitionCount } = region.group(core.router.topology)
-    const fetch = pages(this.#calls, 'scan', undefined)
+    const fetch = createPageFetcher(this.#calls, 'scan', undefined)
     const encoded = encodePattern('', pattern)
     const untilMs = this.#ports.clock.monotonicMs() + SCAN_MS
     let keys: string[] = []

@@ -20,7 +20,7 @@ import type { LogSender } from '../followers/log-sender.ts'
 import type { LogShipping } from '../followers/log-shipping.ts'
 import type { ChangeBatcher } from '../state/cluster/change-batcher.ts'
 import type { NodeState } from '../state/node-state.ts'
-import { differing, foldDigest, outvoted, suspects } from '../state/replicas/digests.ts'
+import { differingBuckets, findOutvoted, findSuspects, foldDigest } from '../state/replicas/digests.ts'
 import type { Replica } from '../state/replicas/replica.ts'
 
 export interface AntiEntropyParts extends NodeState {
@@ -92,7 +92,7 @@ export class AntiEntropy {
   }
 
   /** The members that the last comparison under this epoch left out, or that could not vote in it. */
-  leftOut(replica: Replica): NodeIndex[] {
+  uncomparedMembers(replica: Replica): NodeIndex[] {
     const comparison = this.#comparisons.get(replica)
     const nodes = replica.members.map(({ node }) => node)
     if (comparison?.partitionEpoch !== replica.partitionEpoch) return nodes
@@ -136,7 +136,7 @@ export class AntiEntropy {
     if (replica?.followsAt(from, compare) !== true)
       return { ...position, status: CompareStatus.elsewhere, low: 0, high: 0 }
     const { engine, topology } = this.#parts
-    const buckets = differing(compare.digests, engine.digest(partition))
+    const buckets = differingBuckets(compare.digests, engine.digest(partition))
     if (buckets.low === 0 && buckets.high === 0)
       return { ...position, status: CompareStatus.equal, ...buckets }
     // Two members may differ from the primary in the same buckets, and still differ from each other. So the vote is the
@@ -149,7 +149,7 @@ export class AntiEntropy {
     }
   }
 
-  answered(node: NodeIndex, result: Compared): void {
+  onAnswer(node: NodeIndex, result: Compared): void {
     const { partition, partitionEpoch, lastSequence, low, high } = result
     const replica = this.#parts.replicas.get(partition)
     const comparison = replica && this.#comparisons.get(replica)
@@ -167,12 +167,12 @@ export class AntiEntropy {
   }
 
   #removeOutvoted(replica: Replica, votes: Comparison['votes']): void {
-    const outvotedNodes = outvoted(votes)
+    const outvotedNodes = findOutvoted(votes)
     const { faults, proposals } = this.#parts
     const { partition, self, members } = replica
-    const suspectNodes = suspects(votes)
+    const suspectNodes = findSuspects(votes)
     const tieWinner = suspectNodes.find((node) => !outvotedNodes.includes(node))
-    if (outvotedNodes.length > 0) faults.differs(replica, suspectNodes, 'digests', tieWinner)
+    if (outvotedNodes.length > 0) faults.reportDifference(replica, suspectNodes, 'digests', tieWinner)
     if (outvotedNodes.includes(self)) {
       proposals.removeSilent({
         partition,
@@ -184,6 +184,6 @@ export class AntiEntropy {
     replica.isDisputed = false
     for (const member of members)
       if (outvotedNodes.includes(member.node))
-        faults.lags(replica, member, 'it has diverged from its primary')
+        faults.reportLag(replica, member, 'it has diverged from its primary')
   }
 }

@@ -14,7 +14,7 @@ import type { NodeIndex } from '../../topology/topology.ts'
 import { encodeVerified, encodeVerify, type Verified, type Verify } from '../../wire/replica-frames.ts'
 import type { LogShipping } from '../followers/log-shipping.ts'
 import type { NodeState } from '../state/node-state.ts'
-import { suspects } from '../state/replicas/digests.ts'
+import { findSuspects } from '../state/replicas/digests.ts'
 
 export interface ContentCheckParts extends NodeState {
   readonly shipping: LogShipping
@@ -33,7 +33,7 @@ export interface ComparedSlice extends Slice {
   readonly differing: readonly string[]
 }
 
-export const HASHES: number = 2 ** 32
+export const HASH_SPACE_SIZE: number = 2 ** 32
 /** All replicas must end a slice at the same entry, so these two limits are part of the protocol. */
 const SLICE_ENTRIES = 1024
 const SLICE_BYTES = 1024 * 1024
@@ -76,8 +76,9 @@ export class ContentCheck {
     this.#answerHandlers.delete(question)
     if (members.some(({ node }) => !checksums.get(node)))
       throw unavailable(partition, 'a replica is behind or does not answer')
-    const suspectNodes = suspects(checksums)
-    const differing = suspectNodes.length === 0 ? [] : faults.differs(replica, suspectNodes, 'verify').nodeIds
+    const suspectNodes = findSuspects(checksums)
+    const differing =
+      suspectNodes.length === 0 ? [] : faults.reportDifference(replica, suspectNodes, 'verify').nodeIds
     return { ...ownSlice, replicas: checksums.size, differing }
   }
 
@@ -91,7 +92,7 @@ export class ContentCheck {
     })
   }
 
-  answered(node: NodeIndex, { question, checksum }: Verified): void {
+  onAnswer(node: NodeIndex, { question, checksum }: Verified): void {
     this.#answerHandlers.get(question)?.(node, checksum)
   }
 
@@ -110,7 +111,7 @@ export class ContentCheck {
       entries,
       checksum: `${nextHash} ${entries} ${sum}`,
     })
-    for (let hash = fromHash; hash < HASHES; ) {
+    for (let hash = fromHash; hash < HASH_SPACE_SIZE; ) {
       const page: EntryIndex[] = []
       hash = engine.collectFrom(partition, hash, page)
       for (const e of page.sort((a, b) => engine.hash(a) - engine.hash(b))) {
@@ -122,7 +123,7 @@ export class ContentCheck {
         sum += checksumOf(engine, e, this.#w)
       }
     }
-    return endingAt(HASHES)
+    return endingAt(HASH_SPACE_SIZE)
   }
 }
 

@@ -61,7 +61,7 @@ export class CopyPace {
   }
 
   /** Records that a partition copy has begun, and starts the pause before the next. */
-  begun(): void {
+  onCopyBegun(): void {
     const waitMs = Math.min(START_PAUSE_MAX_MS, Math.max(START_PAUSE_MIN_MS, START_COST_MS / this.#share))
     this.#startPauseTimer?.cancel()
     this.#startPauseTimer = this.#scheduler.after(waitMs, () => {
@@ -71,7 +71,7 @@ export class CopyPace {
   }
 
   /** Begins the rest after a slice of this duration. */
-  spend(sliceMs: number): void {
+  restAfter(sliceMs: number): void {
     const restMs = Math.max(SLICE_MIN_MS, sliceMs) * (1 / this.#share - 1)
     const dueMs = this.#clock.monotonicMs() + restMs
     this.#restTimer?.cancel()

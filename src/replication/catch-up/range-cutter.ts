@@ -14,7 +14,7 @@ import type { ByteWriter } from '../../kernel/bytes.ts'
 import { HeldCode, writeListed } from '../../wire/replica-frames.ts'
 import { EntryEncoder } from '../log/entry-encoder.ts'
 import type { HeldVersions } from './held-versions.ts'
-import { isAlone } from './sync-target.ts'
+import { hasUniqueHash } from './sync-target.ts'
 
 /** The size limit of a range whose large values are staged. Only entries that share a hash can exceed it. */
 const RANGE_BYTES_MAX = 768 * 1024
@@ -77,7 +77,7 @@ export class RangeCutter {
         if (entryHash > lastHash) return { toHash: lastHash, large }
         const previous = entries.at(-1)
         const isHeld = this.#learnerHolds(learnerVersions, page, i)
-        const size = isHeld ? NAMED_ENTRY_BYTES : this.#encoder.bytes(e)
+        const size = isHeld ? NAMED_ENTRY_BYTES : this.#encoder.estimateBytes(e)
         const value = isHeld ? undefined : engine.largeValue(e)
         const isFull =
           bytes + size > targetBytes || (!isStaged && value !== undefined && largeBytes > limits.largeBytes)
@@ -138,6 +138,6 @@ export class RangeCutter {
     const isListed = this.#comparesVersions
       ? learnerVersions.has(hash, engine.versionEpoch(e), engine.versionSequence(e))
       : learnerVersions.hasHash(hash)
-    return isListed && isAlone(engine, page, i)
+    return isListed && hasUniqueHash(engine, page, i)
   }
 }

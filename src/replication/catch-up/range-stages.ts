@@ -47,12 +47,12 @@ export class RangeStages {
     const range = this.#waitingRange
     return (
       range !== undefined &&
-      (range.failed || this.#sender.lostStreams(this.#node) !== this.#lostStreamsAtBegin)
+      (range.failed || this.#sender.lostStreamCount(this.#node) !== this.#lostStreamsAtBegin)
     )
   }
 
   /** Whether the range that was sent under this number refers to staged values. */
-  isStaged(rangeNumber: number): boolean {
+  hasStagedValues(rangeNumber: number): boolean {
     return this.#stageIdsByRange.has(rangeNumber)
   }
 
@@ -73,7 +73,7 @@ export class RangeStages {
    * Whether a value of the next range must be staged first. After `begin`, that is true only for a `listed` value whose
    * entry has since got another version. Any other new value reaches the learner with the log.
    */
-  lacks(value: LargeValue): boolean {
+  needsStaging(value: LargeValue): boolean {
     const range = this.#waitingRange
     return range === undefined || (range.listed.has(value) && !range.stages.has(value))
   }
@@ -92,7 +92,7 @@ export class RangeStages {
     this.#abandonWaitingRange()
     const range: StagedRange = { toHash, stages: new Map(), listed, waitingBytes: 0, failed: false }
     this.#waitingRange = range
-    this.#lostStreamsAtBegin = this.#sender.lostStreams(this.#node)
+    this.#lostStreamsAtBegin = this.#sender.lostStreamCount(this.#node)
     // The set removes duplicates: an entry and its pending write-behind record share one value.
     for (const value of new Set(large)) {
       if (range.failed) continue
@@ -113,7 +113,7 @@ export class RangeStages {
   }
 
   /** Records that the waiting range was sent, under this range number. */
-  sent(rangeNumber: number): void {
+  onRangeSent(rangeNumber: number): void {
     const range = this.#waitingRange
     if (range === undefined) return
     this.#waitingRange = undefined
@@ -121,13 +121,13 @@ export class RangeStages {
   }
 
   /** Ends the stages of a range that the learner has applied. */
-  applied(rangeNumber: number): void {
+  onRangeApplied(rangeNumber: number): void {
     for (const stageId of this.#stageIdsByRange.get(rangeNumber) ?? []) this.#sender.end(stageId)
     this.#stageIdsByRange.delete(rangeNumber)
   }
 
   endAll(): void {
-    for (const rangeNumber of [...this.#stageIdsByRange.keys()]) this.applied(rangeNumber)
+    for (const rangeNumber of [...this.#stageIdsByRange.keys()]) this.onRangeApplied(rangeNumber)
     this.#abandonWaitingRange()
   }
 

@@ -23,7 +23,7 @@ import { FrameType, REQUEST_FRAME_BYTES_TARGET } from '../../wire/frames.ts'
 import { beginSyncFrame, encodeSyncBegin, type SyncName, writeSyncEnd } from '../../wire/replica-frames.ts'
 import type { LogSender } from '../followers/log-sender.ts'
 import type { LargeValueSender } from '../large-values/large-value-sender.ts'
-import type { KeptOutcome, SessionOutcomes } from '../state/clients/operation-table.ts'
+import type { SessionOutcomes, StoredOutcome } from '../state/clients/operation-table.ts'
 import type { NodeState } from '../state/node-state.ts'
 import type { Replica } from '../state/replicas/replica.ts'
 import { HeldVersions } from './held-versions.ts'
@@ -36,13 +36,13 @@ export interface SyncAttemptParts extends NodeState {
   readonly cutter: RangeCutter
   readonly w: ByteWriter
   /** Counts the bytes of frames and of large values. */
-  spent(bytes: number): void
+  countSentBytes(bytes: number): void
   /** Schedules the next step. It is called when a large value has arrived or failed. */
   wake(): void
 }
 
 /** The limits for the next step, given what all attempts have in flight. If `rangeBytes` is 0, no range may be sent. */
-export interface Room extends RangeSize {
+export interface StepLimits extends RangeSize {
   readonly mayStage: boolean
 }
 
@@ -121,7 +121,7 @@ export class SyncAttempt {
   }
 
   /** Starts to send, after the learner has reported the differing buckets as a bit mask in two words. */
-  begun(low: number, high: number): void {
+  onLearnerBegun(low: number, high: number): void {
     this.#differingLow = low
     this.#differingHigh = high
     this.#nextHash = this.#firstHashFrom(0, 'differing')
@@ -129,10 +129,10 @@ export class SyncAttempt {
     this.#lastProgressMs = this.#parts.clock.monotonicMs()
   }
 
-  applied(number: number): void {
+  onRangeApplied(number: number): void {
     this.inFlightBytes -= this.#inFlight.get(number) ?? 0
     this.#inFlight.delete(number)
-    this.stages.applied(number)
+    this.stages.onRangeApplied(number)
     this.#lastProgressMs = this.#parts.clock.monotonicMs()
   }
 
@@ -150,7 +150,7 @@ export class SyncAttempt {
   }
 
   /** Sends the next part of the copy. @returns roughly the bytes sent, or 0 if there is nothing to do now */
-  step(limits: Room): number {
+  step(limits: StepLimits): number {
     const phase = this.#phase
     if (phase.kind === 'ids') return this.#sendOutcomes(phase.sessions)
     if (phase.kind !== 'walking') return 0
@@ -183,9 +183,9 @@ export class SyncAttempt {
     return bytes + (w.length === headerBytes ? 1 : this.#send())
   }
 
-  #sendRange(limits: Room): number {
+  #sendRange(limits: StepLimits): number {
     const { mayStage } = limits
-    const { cutter, w, spent, wake } = this.#parts
+    const { cutter, w, countSentBytes, wake } = this.#parts
     const { stages, held, name } = this
     const { range } = stages
     if (stages.waitingBytes > 0 || (this.#waitsToStage && !mayStage)) return 0
@@ -200,12 +200,12 @@ export class SyncAttempt {
       range !== undefined,
       limits,
     )
-    const mustStage = large.some((value) => stages.lacks(value))
+    const mustStage = large.some((value) => stages.needsStaging(value))
     this.#waitsToStage = mustStage && !mayStage
     if (this.#waitsToStage) return 0
     if (mustStage) {
       stages.begin(toHash, large, cutter.namedValues(), wake)
-      spent(stages.waitingBytes)
+      countSentBytes(stages.waitingBytes)
       return 1
     }
     const number = ++this.#rangeNumber
@@ -214,7 +214,7 @@ export class SyncAttempt {
     w.uint32(fromHash)
     w.uint32(toHash)
     cutter.write(w, (value) => range?.stages.get(value))
-    stages.sent(number)
+    stages.onRangeSent(number)
     const bytes = this.#send()
     const learnerCostBytes = Math.floor((toHash - fromHash) / held.hashesPerEntry) * LEARNER_ENTRY_COST_BYTES
     const costBytes = Math.max(bytes, learnerCostBytes, cutter.count * ENTRY_BYTES_MIN)
@@ -236,10 +236,10 @@ export class SyncAttempt {
   }
 
   #send(): number {
-    const { w, spent } = this.#parts
+    const { w, countSentBytes } = this.#parts
     const { length } = w
     this.#peer.sendWritten(w)
-    spent(length)
+    countSentBytes(length)
     return length
   }
 
@@ -260,7 +260,7 @@ const OUTCOMES_PER_PART = 500
 const NO_PAYLOAD = new Uint8Array(0)
 
 /** Splits outcomes into parts that each fit a frame. A single outcome can be large, such as a value of 64 KiB. */
-function* partsOf(outcomes: readonly KeptOutcome[]): Generator<readonly KeptOutcome[]> {
+function* partsOf(outcomes: readonly StoredOutcome[]): Generator<readonly StoredOutcome[]> {
   let from = 0
   let bytes = 0
   for (const [at, { payload }] of outcomes.entries()) {
@@ -273,7 +273,7 @@ function* partsOf(outcomes: readonly KeptOutcome[]): Generator<readonly KeptOutc
   }
 }
 
-function writeOutcomes(w: ByteWriter, session: SessionOutcomes, outcomes: readonly KeptOutcome[]): void {
+function writeOutcomes(w: ByteWriter, session: SessionOutcomes, outcomes: readonly StoredOutcome[]): void {
   w.uint32(session.low)
   w.uint32(session.high)
   w.varint(session.watermark)

@@ -30,7 +30,7 @@ export class SyncSession {
   readonly #primarySinceEpoch: number
   #phase: SyncPhase = { kind: 'queued', notBeforeMs: 0 }
   /** Whether the learner has begun an attempt. Only then does its log position refer to this primary's log. */
-  isOnLog = false
+  followsPrimaryLog = false
   /**
    * The time at which an attempt first began to overwrite the learner's old data. Undefined before the first attempt,
    * and after the learner has caught up.

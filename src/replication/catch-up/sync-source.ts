@@ -36,7 +36,7 @@ import type { FollowerProgress, Replica } from '../state/replicas/replica.ts'
 import type { AntiEntropy } from './anti-entropy.ts'
 import { CopyPace } from './copy-pace.ts'
 import { RangeCutter } from './range-cutter.ts'
-import { type Room, SyncAttempt, type SyncAttemptParts } from './sync-attempt.ts'
+import { type StepLimits, SyncAttempt, type SyncAttemptParts } from './sync-attempt.ts'
 import { SyncSession } from './sync-session.ts'
 
 export interface SyncSourceParts extends NodeState {
@@ -103,7 +103,7 @@ export class SyncSource {
   #retryTimer: Timer | undefined
   #closed = false
   /** The number of sessions that ended with a caught-up learner. */
-  completed = 0
+  completedSessions = 0
   sentBytes = 0
 
   constructor(parts: SyncSourceParts) {
@@ -114,7 +114,7 @@ export class SyncSource {
       ...parts,
       cutter: new RangeCutter(engine, keeps(brokenRules, 'listed-by-version')),
       w: new ByteWriter(64 * 1024),
-      spent: (bytes) => {
+      countSentBytes: (bytes) => {
         this.sentBytes += bytes
       },
       wake: () => this.#runSliceSoon(),
@@ -132,7 +132,7 @@ export class SyncSource {
   }
 
   /** Handles the log position that a learner reports at first, on each new stream and under each new epoch. */
-  ready(replica: Replica, learner: FollowerProgress, position: Position): void {
+  onLearnerPosition(replica: Replica, learner: FollowerProgress, position: Position): void {
     if (this.#sessions.get(learner)?.isOver === true) this.#removeEndedSessions()
     const session = this.#sessions.get(learner) ?? new SyncSession(replica, learner)
     this.#sessions.set(learner, session)
@@ -143,7 +143,7 @@ export class SyncSource {
       session.enter({ kind: 'caught-up' })
     // The learner gets the records that it missed even if another attempt follows. That keeps its finished buckets
     // equal to the primary's, so they are not copied again.
-    if (session.isOnLog && position.lastSequence <= replica.lastSequence)
+    if (session.followsPrimaryLog && position.lastSequence <= replica.lastSequence)
       this.#parts.shipping.peer(learner.node)?.follow(replica, learner, position.lastSequence)
     else this.#retry(session, 'it lost its position in the log')
     this.#runSliceSoon()
@@ -153,7 +153,7 @@ export class SyncSource {
    * Handles SYNC_HELD, in which the learner lists its entries in the hash buckets that differ.
    * @throws CacheError PROTOCOL_ERROR when it is malformed.
    */
-  listed(node: NodeIndex, body: Uint8Array): void {
+  onEntryList(node: NodeIndex, body: Uint8Array): void {
     const r = new ByteReader(body, 1)
     const attempt = this.#find(node, readSyncName(r))?.attempt
     const entry = this.#listedEntry
@@ -164,7 +164,7 @@ export class SyncSource {
   }
 
   /** Handles SYNC_STATE, the learner's answer to a frame of its session. */
-  answered(node: NodeIndex, state: SyncState): void {
+  onAnswer(node: NodeIndex, state: SyncState): void {
     const session = this.#find(node, state)
     const attempt = session?.attempt
     if (session === undefined || attempt === undefined) return
@@ -172,20 +172,20 @@ export class SyncSource {
     switch (state.status) {
       case SyncStatus.begun:
         if (attempt.phase !== 'beginning') return
-        session.isOnLog = true
-        attempt.begun(state.low, state.high)
+        session.followsPrimaryLog = true
+        attempt.onLearnerBegun(state.low, state.high)
         if (!this.#promotesOnlyCaughtUp) this.#proposePromotion(session, nowMs)
         break
       case SyncStatus.applied:
-        if (attempt.stages.isStaged(state.low))
+        if (attempt.stages.hasStagedValues(state.low))
           this.#largeWindows.set(
             node,
             Math.min(NODE_WINDOW_BYTES, this.#largeWindow(node) + LARGE_WINDOW_STEP),
           )
-        attempt.applied(state.low)
+        attempt.onRangeApplied(state.low)
         break
       case SyncStatus.differs:
-        this.#parts.faults.differs(session.replica, [node], 'copy')
+        this.#parts.faults.reportDifference(session.replica, [node], 'copy')
         this.#retry(session, 'its copy differs')
         break
       case SyncStatus.caughtUp:
@@ -193,12 +193,12 @@ export class SyncSource {
         session.enter({ kind: 'caught-up' })
         session.overwritingSinceMs = undefined
         session.failures = 0
-        this.completed++
+        this.completedSessions++
         this.#proposePromotion(session, nowMs)
         break
       case SyncStatus.busy:
         // The learner is busy receiving other partitions. This is no failure, so the retry delay does not grow.
-        if (!session.isOnLog) session.overwritingSinceMs = undefined
+        if (!session.followsPrimaryLog) session.overwritingSinceMs = undefined
         this.#queue(session, BUSY_RETRY_MS)
         this.#busyUntilMs.set(node, Math.max(nowMs + BUSY_RETRY_MS, this.#busyUntilMs.get(node) ?? 0))
         break
@@ -209,7 +209,7 @@ export class SyncSource {
   }
 
   /** Restarts the session of a learner that can no longer follow the log. */
-  broken(learner: FollowerProgress, why: string): void {
+  restartSession(learner: FollowerProgress, why: string): void {
     const session = this.#sessions.get(learner)
     learner.state = 'probing'
     if (session !== undefined) this.#retry(session, why)
@@ -322,7 +322,7 @@ export class SyncSource {
       if (phase.kind === 'queued' && mayBegin && nowMs >= this.#dueMs(session)) {
         didWork = this.#begin(session, nowMs)
         if (didWork) activeAttempts++
-        if (didWork && isThrottled) this.#copyPace.begun()
+        if (didWork && isThrottled) this.#copyPace.onCopyBegun()
       }
       while (bytesLeft > 0 && clock.monotonicMs() - nowMs < SLICE_MS) {
         const bytes = this.#step(session, isThrottled)
@@ -337,7 +337,7 @@ export class SyncSource {
       }
     }
     if (throttledSessionsLeft < THROTTLED_SESSIONS_PER_SLICE && !this.#copyPace.isResting)
-      this.#copyPace.spend(clock.monotonicMs() - nowMs)
+      this.#copyPace.restAfter(clock.monotonicMs() - nowMs)
     if (hasMoreWork) this.#runSliceSoon()
     else if (activeAttempts < sessionsMax) this.#runSliceWhenDue(nowMs)
   }
@@ -413,7 +413,7 @@ export class SyncSource {
     return 0
   }
 
-  #limitsFor(learner: NodeIndex, isThrottled: boolean): Room {
+  #limitsFor(learner: NodeIndex, isThrottled: boolean): StepLimits {
     let allBytes = 0
     let rangeBytes = 0
     let largeBytes = 0

@@ -40,8 +40,8 @@ import type { LargeValueReceiver } from '../large-values/large-value-receiver.ts
 import type { Applier } from '../log/applier.ts'
 import { SESSION_GRACE_MS } from '../log/log-follower.ts'
 import type { NodeState } from '../state/node-state.ts'
-import { differing } from '../state/replicas/digests.ts'
-import { forgetEarlierIds } from '../state/replicas/earlier-ids.ts'
+import { differingBuckets } from '../state/replicas/digests.ts'
+import { discardOldOutcomes } from '../state/replicas/earlier-ids.ts'
 import type { Replica } from '../state/replicas/replica.ts'
 import type { SpareCopies } from '../state/replicas/spare-copies.ts'
 import { HELD_VERSIONS_MAX } from './held-versions.ts'
@@ -102,19 +102,19 @@ export class SyncTarget {
       return
     }
     if (replica.lastEpoch < begin.termEpoch && replica.lastSequence > begin.termSequence)
-      this.#parts.faults.rolledBack(replica, replica.lastSequence - begin.termSequence)
-    this.#parts.spares.spoil(replica.partition)
+      this.#parts.faults.reportRollback(replica, replica.lastSequence - begin.termSequence)
+    this.#parts.spares.markIncomplete(replica.partition)
     if (this.#forgetsEarlierLog) {
       replica.restart(begin.lastEpoch, begin.lastSequence)
-      learner.hasEarlierIds = true
+      learner.hasOldOutcomes = true
     }
     const invalidations = r.remaining > 0 ? TagInvalidations.read(r) : undefined
     this.#parts.engine.tags.setInvalidations(replica.partition, invalidations)
     replica.clock.follow(begin.clockMs, this.#parts.clock.monotonicMs())
-    this.#parts.replicas.lateClocks.add(replica)
+    this.#parts.replicas.learnersWithLateClocks.add(replica)
     const { low, high } = learner.distrustsDigests
       ? ALL_BUCKETS
-      : differing(begin.digests, this.#parts.engine.digest(replica.partition))
+      : differingBuckets(begin.digests, this.#parts.engine.digest(replica.partition))
     learner.begin(syncName.attempt, syncName.partitionEpoch, begin.lastSequence, low, high)
     if (this.#pendingListings.push(this.#listEntries(from, syncName, low, high)) === 1)
       this.#continueListing()
@@ -124,12 +124,12 @@ export class SyncTarget {
    * Handles SYNC_IDS, which brings the stored results for retried writes.
    * @throws CacheError PROTOCOL_ERROR if the frame is malformed
    */
-  ids(from: NodeIndex, body: Uint8Array): void {
+  onOutcomes(from: NodeIndex, body: Uint8Array): void {
     const r = this.#reader.reset(body, 1)
     const syncName = readSyncName(r)
     const replica = this.#replicaOf(from, syncName)
     if (replica === undefined || !this.#isCurrentAttempt(replica, syncName)) return
-    forgetEarlierIds(replica, this.#parts.operations)
+    discardOldOutcomes(replica, this.#parts.operations)
     while (r.remaining > 0) {
       const session = this.#parts.operations.session(r.uint32(), r.uint32())
       session.lastWriteMs = this.#parts.clock.monotonicMs() + SESSION_GRACE_MS
@@ -158,7 +158,7 @@ export class SyncTarget {
    * Handles SYNC_RANGE, which replaces a range of hashes.
    * @throws CacheError PROTOCOL_ERROR if the frame is malformed
    */
-  range(from: NodeIndex, body: Uint8Array): void {
+  onRange(from: NodeIndex, body: Uint8Array): void {
     const r = this.#reader.reset(body, 1)
     const syncName = readSyncName(r)
     const replica = this.#replicaOf(from, syncName)
@@ -166,14 +166,14 @@ export class SyncTarget {
       this.#answer(from, syncName, SyncStatus.broken)
       return
     }
-    forgetEarlierIds(replica, this.#parts.operations)
+    discardOldOutcomes(replica, this.#parts.operations)
     const number = r.varint()
     const fromHash = r.uint32()
     const toHash = r.uint32()
     const isReplaced = this.#replace(replica, from, body, r, fromHash, toHash)
     if (replica.state.kind === 'learner') {
       // A failure ends the attempt, because a later range would make the failed range count as verified (R145).
-      if (isReplaced) replica.state.learner.covered(toHash)
+      if (isReplaced) replica.state.learner.markVerifiedUpTo(toHash)
       else replica.state.learner.interrupt()
     }
     this.#answer(from, syncName, isReplaced ? SyncStatus.applied : SyncStatus.broken, number)
@@ -197,7 +197,7 @@ export class SyncTarget {
       this.#answer(from, syncName, SyncStatus.caughtUp)
       return
     }
-    forgetEarlierIds(replica, this.#parts.operations)
+    discardOldOutcomes(replica, this.#parts.operations)
     learner.end(decodeSyncEnd(r))
     const report = concludeCopy(replica, this.#parts)
     if (report !== undefined) this.#send(from, report)
@@ -214,7 +214,7 @@ export class SyncTarget {
   #isCurrentAttempt(replica: Replica, syncName: SyncName): boolean {
     const { state } = replica
     if (state.kind !== 'learner') return false
-    return state.learner.follows(syncName.session, syncName.attempt) || !this.#checksSession
+    return state.learner.isCurrentAttempt(syncName.session, syncName.attempt) || !this.#checksSession
   }
 
   #syncingCount(): number {
@@ -289,7 +289,7 @@ export class SyncTarget {
       return false
     }
     for (const entry of entriesToRemove) engine.remove(entry)
-    for (const stageId of usedStageIds) largeValues.take(from, stageId)
+    for (const stageId of usedStageIds) largeValues.release(from, stageId)
     return true
   }
 
@@ -328,7 +328,7 @@ export class SyncTarget {
           const e = page[i] as EntryIndex
           const entryHash = engine.hash(e)
           if (entryHash >= end) break
-          if (!isAlone(engine, page, i)) continue
+          if (!hasUniqueHash(engine, page, i)) continue
           writeListed(w, entryHash, engine.versionEpoch(e), engine.versionSequence(e))
           entriesLeft--
         }
@@ -362,7 +362,7 @@ export class SyncTarget {
     const { engine } = this.#parts
     return (
       state.kind === 'learner' &&
-      state.learner.vouchesFor(engine.hash(e), engine.versionEpoch(e), engine.versionSequence(e))
+      state.learner.isVerified(engine.hash(e), engine.versionEpoch(e), engine.versionSequence(e))
     )
   }
 
@@ -394,7 +394,7 @@ export class SyncTarget {
 }
 
 /** Whether entry `i` of a page that is sorted by hash shares its hash with no other entry. */
-export function isAlone(engine: Engine, page: readonly EntryIndex[], i: number): boolean {
+export function hasUniqueHash(engine: Engine, page: readonly EntryIndex[], i: number): boolean {
   const hash = engine.hash(page[i] as EntryIndex)
   const before = page[i - 1]
   const after = page[i + 1]

@@ -70,7 +70,7 @@ export class EpochFence {
    * Answers the postponed questions whose epoch this node's topology has reached. If the voters (the nodes that decide
    * the topology) were contacted after a question arrived and its epoch is still unknown, the question is dropped.
    */
-  review(): void {
+  answerPostponed(): void {
     const { topology, cluster } = this.#parts
     for (const [receiver, postponed] of this.#postponed) {
       const answerableAsks: Ask[] = []
@@ -122,10 +122,10 @@ export class EpochFence {
     if (ask.partitionEpoch > replica.partitionEpoch && !this.#skipsAdoption) {
       const role = ask.session > 0 ? replica.state : BACKUP
       this.#parts.roles.enter(replica, ask.partitionEpoch, role, from, [])
-      this.#parts.replicas.listSoon()
+      this.#parts.replicas.rebuildListsSoon()
     } else if (replica.primary !== from && !this.#skipsAdoption) {
       const { partitionEpoch, primary } = replica
-      this.#parts.faults.contradicts(
+      this.#parts.faults.reportContradiction(
         replica,
         `node ${from} claims epoch ${partitionEpoch}, which node ${primary} has`,
       )
@@ -147,7 +147,7 @@ export class EpochFence {
         0,
         replica.leaseUntilMs - this.#parts.clock.monotonicMs(),
         // Near caches may still use answers that this node gave as primary (R79).
-        this.#parts.unacknowledged.leftMs(ask.partition),
+        this.#parts.unacknowledged.remainingLeaseMs(ask.partition),
       ),
     }
   }

@@ -75,7 +75,7 @@ const REACHABLE_WITHIN_MS = 500
 const CUT_AFTER_MS = 10_000
 const NEVER = Number.NEGATIVE_INFINITY
 /** Stands for the near caches of an earlier primary, which this node does not know and cannot notify. */
-const UNKNOWN_CLIENTS: NotifiedClient = { late: () => {} }
+const UNKNOWN_CLIENTS: NotifiedClient = { onAckOverdue: () => {} }
 
 export class Failover {
   readonly #parts: FailoverParts
@@ -125,7 +125,11 @@ export class Failover {
   }
 
   /** Creates the takeover for a topology record that names this node primary. */
-  begin(replica: Replica, record: PartitionRecord, previousRecord: PartitionRecord | undefined): Takeover {
+  createTakeover(
+    replica: Replica,
+    record: PartitionRecord,
+    previousRecord: PartitionRecord | undefined,
+  ): Takeover {
     const { clock } = this.#parts
     const { self } = replica
     const members = record.inSync.filter((node) => node !== self)
@@ -136,7 +140,7 @@ export class Failover {
     const waitMs = RECOVERED_MARGIN * Math.max(LEASE_MS, this.#parts.selfFencingAfterMs)
     return new Takeover({
       members,
-      former: this.#waitsForLeases && (!isRecovery || this.#waitsAfterRecovery) ? former : [],
+      formerPrimaries: this.#waitsForLeases && (!isRecovery || this.#waitsAfterRecovery) ? former : [],
       ownLeaseUntilMs: this.#countsOwnGrant ? replica.leaseUntilMs : NEVER,
       recoveredUntilMs: isRecovery ? clock.monotonicMs() + waitMs : undefined,
       longestWins: this.#longestLogWins,
@@ -147,7 +151,7 @@ export class Failover {
   }
 
   /** Starts the takeover. The replica must have entered the role `taking-over`. */
-  start(replica: Replica, record: PartitionRecord): void {
+  startTakeover(replica: Replica, record: PartitionRecord): void {
     this.#runningTakeovers.set(replica, {
       replica,
       record,
@@ -163,7 +167,7 @@ export class Failover {
   /**
    * The replica stays primary under a new epoch. It serves while members adopt the epoch and report their positions.
    */
-  leadOn(replica: Replica, record: PartitionRecord): void {
+  continueAsPrimary(replica: Replica, record: PartitionRecord): void {
     this.#beginSettling(replica, record)
     for (const member of replica.members) this.#parts.shipping.peer(member.node)?.ask(replica)
     for (const learner of replica.learners) this.#parts.shipping.peer(learner.node)?.ask(replica)
@@ -173,7 +177,7 @@ export class Failover {
   }
 
   /** Applies a record of the same epoch, whose learners or unsettled sets may have changed. */
-  listed(replica: Replica, record: PartitionRecord): void {
+  updateRecord(replica: Replica, record: PartitionRecord): void {
     if (record.unsettled.length === 0) {
       replica.settleSequence = Number.POSITIVE_INFINITY
       this.#settleProposedMs.delete(replica)
@@ -188,11 +192,11 @@ export class Failover {
     this.#settleProposedMs.delete(replica)
   }
 
-  answered(replica: Replica, node: NodeIndex, position: Position): void {
+  onPosition(replica: Replica, node: NodeIndex, position: Position): void {
     const { state } = replica
     if (state.kind !== 'taking-over') return
     const nowMs = this.#parts.clock.monotonicMs()
-    state.takeover.answered(node, {
+    state.takeover.recordAnswer(node, {
       epoch: position.lastEpoch,
       sequence: position.lastSequence,
       leaseUntilMs: position.leaseMs > 0 ? nowMs + position.leaseMs : NEVER,
@@ -206,7 +210,7 @@ export class Failover {
    * Applies a TAIL frame, which brings the log records that this node lacks for a takeover.
    * @throws CacheError PROTOCOL_ERROR if the frame is malformed
    */
-  tail(from: NodeIndex, body: Uint8Array): void {
+  onTail(from: NodeIndex, body: Uint8Array): void {
     const r = this.#reader.reset(body, 1)
     const head = decodeTailHead(r)
     const replica = this.#parts.replicas.get(head.partition)
@@ -215,9 +219,9 @@ export class Failover {
     const { state } = replica
     if (state.kind !== 'taking-over' || head.partitionEpoch !== replica.partitionEpoch) return
     const nowMs = this.#parts.clock.monotonicMs()
-    if (head.status === TailStatus.unavailable) state.takeover.unavailable(from)
+    if (head.status === TailStatus.unavailable) state.takeover.onTailUnavailable(from)
     // Any other answer counts as progress, even without records, because a large value may take a while to transfer.
-    else state.takeover.grew(nowMs)
+    else state.takeover.onFetchProgress(nowMs)
     let hasLogGrown = false
     while (r.remaining > 0) {
       const sequence = r.uint48()
@@ -235,7 +239,7 @@ export class Failover {
         head.clockMs,
       )
       // This node has no memory for the records. It hands the partition to their holder, instead of fetching forever.
-      if (result === 'full') state.takeover.unavailable(from)
+      if (result === 'full') state.takeover.onTailUnavailable(from)
       if (result === 'applied') hasLogGrown = true
       else if (result !== 'repeated') break
     }
@@ -245,7 +249,7 @@ export class Failover {
 
   /** Proposes Settled if a quorum holds all writes of the earlier in-sync sets. Call it after acknowledgements. */
   advanced(replica: Replica): void {
-    if (replica.heldSequence < replica.settleSequence || replica.role !== 'primary') return
+    if (replica.quorumAckedSequence < replica.settleSequence || replica.role !== 'primary') return
     const nowMs = this.#parts.clock.monotonicMs()
     if (nowMs - (this.#settleProposedMs.get(replica) ?? NEVER) < PROPOSE_AGAIN_MS) return
     if (this.#aheadOfSnapshot.has(replica.partition)) return
@@ -321,7 +325,7 @@ export class Failover {
     replica.setLearners(record.learners)
     this.#beginSettling(replica, record)
     const own = foldDigest(this.#parts.engine.digest(replica.partition))
-    this.#parts.replicas.listSoon()
+    this.#parts.replicas.rebuildListsSoon()
     replica.barrierSequence = replica.lastSequence + 1
     replica.settleSequence = Number.isFinite(replica.settleSequence)
       ? replica.settleSequence + (this.#settlesByQuorum ? 1 : 0)
@@ -336,15 +340,18 @@ export class Failover {
       const isAtSamePosition = answer.epoch === replica.lastEpoch && answer.sequence === replica.lastSequence
       if (isAtSamePosition && (answer.digestLow !== own.low || answer.digestHigh !== own.high)) {
         replica.isDisputed = true
-        this.#parts.faults.contradicts(replica, `node ${member.node} has other entries at ${answer.sequence}`)
+        this.#parts.faults.reportContradiction(
+          replica,
+          `node ${member.node} has other entries at ${answer.sequence}`,
+        )
       }
-      peer?.followFrom(replica, member, answer)
+      peer?.resumeIfPrefix(replica, member, answer)
     }
     // The new primary logs its first record only now, after sending to each member has resumed from its position.
     this.#parts.replicas.time.add(replica)
     const hasLostWrites =
       replica.lastEpoch < record.recoveredAt && replica.resumed?.partitionEpoch !== record.recoveredAt
-    const siteEffects = hasLostWrites ? this.#parts.notes.startOver(replica.partition) : undefined
+    const siteEffects = hasLostWrites ? this.#parts.notes.effectsAfterDataLoss(replica.partition) : undefined
     this.#parts.shipping.beginTerm(replica, this.#outdatedRegions(replica, record), siteEffects)
     for (const learner of replica.learners) this.#parts.shipping.peer(learner.node)?.ask(replica)
     this.#parts.shipping.flushSoon()
@@ -366,7 +373,7 @@ export class Failover {
     let untilMs = NEVER
     for (const node of former)
       untilMs = Math.max(untilMs, answers.get(node)?.leaseUntilMs ?? nowMs + NEAR_LEASE_MS)
-    unacknowledged.wait(replica.partition, undefined, UNKNOWN_CLIENTS, 1, untilMs)
+    unacknowledged.addNotice(replica.partition, undefined, UNKNOWN_CLIENTS, 1, untilMs)
   }
 
   /**
@@ -403,8 +410,8 @@ export class Failover {
       if (why === 'silent' && !this.#hasMajorityWithout(replica, member, remainingMembers - 1, nowMs))
         continue
       remainingMembers--
-      if (nowMs - member.proposedMs < PROPOSE_AGAIN_MS) continue
-      member.proposedMs = nowMs
+      if (nowMs - member.removalProposedMs < PROPOSE_AGAIN_MS) continue
+      member.removalProposedMs = nowMs
       this.#parts.proposals.shrink({ ...partitionAt(replica), node: member.node })
       this.#parts.logger.warn('removing a replica from the in-sync set', {
         partition: replica.partition,
@@ -429,7 +436,7 @@ export class Failover {
     const { replica } = running
     const { topology, proposals, logger } = this.#parts
     if (replica.state.kind !== 'taking-over' || nowMs - running.removalProposedMs < CUT_AFTER_MS) return
-    const node = replica.state.takeover.awaited.find((member) => this.#isLinkCut(replica, member, nowMs))
+    const node = replica.state.takeover.awaitedNodes.find((member) => this.#isLinkCut(replica, member, nowMs))
     if (node === undefined || !topology.current || !isSupported(topology.current, 'silentRemoved')) return
     running.removalProposedMs = nowMs
     proposals.removeSilent({ ...partitionAt(replica), node })

@@ -83,7 +83,7 @@ export class PrimaryMoves {
     this.#shipping.flushSoon()
     if (this.#nearCaches.hasLeases && this.#nearCaches.dropsBeforeMove) {
       // Near caches drop the partition's keys, so that the next primary need not wait for their leases (R79).
-      this.#nearCaches.left(replica.partition)
+      this.#nearCaches.untrackPartition(replica.partition)
       this.#unacknowledgedChanges.whenAcknowledged(replica.partition, undefined, () => this.advanced(replica))
     }
     this.advanced(replica)

@@ -11,12 +11,12 @@ import { isKept } from '../../topology/validity.ts'
 import type { Role } from '../state/replicas/role.ts'
 
 /** The part of a replica that the decision needs. */
-export interface HeldReplica {
+export interface ReplicaRole {
   readonly partitionEpoch: number
   readonly state: Role
 }
 
-export type PartitionChange =
+export type RoleTransition =
   /** There is no replica, and none is needed. */
   | { readonly kind: 'none' }
   /** The record is older than the adopted epoch, or contradicts it. */
@@ -47,9 +47,9 @@ const FIRST_EPOCH = 1
 export function roleTransition(
   record: PartitionRecord,
   self: NodeIndex,
-  replica: HeldReplica | undefined,
+  replica: ReplicaRole | undefined,
   followsWrongPrimary = false,
-): PartitionChange {
+): RoleTransition {
   const session = record.learners.find((learner) => learner.node === self)?.session
   const assignedRole =
     self < 0
@@ -103,7 +103,7 @@ export function roleTransition(
 }
 
 /** Whether this node was primary in every epoch from the replica's to the record's (R38). */
-function wasPrimaryThroughout(record: PartitionRecord, self: NodeIndex, replica: HeldReplica): boolean {
+function wasPrimaryThroughout(record: PartitionRecord, self: NodeIndex, replica: ReplicaRole): boolean {
   const epochsPassed = record.partitionEpoch - replica.partitionEpoch
   const { unsettled } = record
   if (record.recoveredAt > replica.partitionEpoch) return false

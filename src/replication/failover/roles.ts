@@ -130,11 +130,11 @@ export class Roles {
         if (spare !== undefined) replica.restart(spare.epoch, spare.sequence)
         if (spare?.stop !== undefined && spare.completeUntilEpoch === partitionEpoch - 1)
           this.#parts.savedLogs.resume(replica, spare.stop.log, partitionEpoch)
-        spares.spoil(partition)
+        spares.markIncomplete(partition)
         if (replica.primary !== self) this.#recordLeaseEnd(replica)
-        const takeover = failover.begin(replica, record, previousRecord)
+        const takeover = failover.createTakeover(replica, record, previousRecord)
         this.enter(replica, partitionEpoch, { kind: 'taking-over', takeover }, self, inSync)
-        failover.start(replica, record)
+        failover.startTakeover(replica, record)
         return
       }
       case 'follow':
@@ -146,7 +146,7 @@ export class Roles {
         this.enter(replica, partitionEpoch, replica.state, primary, inSync)
         break
       case 'learn':
-        if (replica !== undefined) spares.note(replica)
+        if (replica !== undefined) spares.recordCompleteCopy(replica)
         replica ??= this.#createReplica(partition, partitionEpoch, primary, inSync, true)
         this.enter(
           replica,
@@ -169,9 +169,9 @@ export class Roles {
       replica.setLearners(record.learners)
       for (const learner of replica.learners)
         if (learner.state === 'probing') this.#parts.shipping.peer(learner.node)?.ask(replica)
-      if (transition.kind === 'lead-on') failover.leadOn(replica, record)
+      if (transition.kind === 'lead-on') failover.continueAsPrimary(replica, record)
     }
-    failover.listed(replica, record)
+    failover.updateRecord(replica, record)
   }
 
   /**
@@ -193,7 +193,7 @@ export class Roles {
     { recoveredAt, partitionEpoch }: PartitionRecord,
     partition: number,
   ): CompleteCopy | undefined {
-    const spare = this.#parts.spares.usable(partition)
+    const spare = this.#parts.spares.usableCopy(partition)
     return recoveredAt === partitionEpoch && spare !== undefined && spare.epoch < partitionEpoch
       ? spare
       : undefined
@@ -227,7 +227,7 @@ export class Roles {
     )
     replica.enteredMs = nowMs
     replica.countsLearners = this.#countsLearners
-    replica.quorumLess = this.#quorumReduction
+    replica.quorumReduction = this.#quorumReduction
     const droppedReplica = this.#droppedReplicas.get(partition)
     if (droppedReplica !== undefined) {
       this.#droppedReplicas.delete(partition)
@@ -255,13 +255,14 @@ export class Roles {
     replica.enteredMs = this.#parts.clock.monotonicMs()
     if (wasPrimary) replica.clock.lead(replica.enteredMs)
     if (wasPrimary && role.kind !== 'primary') this.#stopServing(replica)
-    else if (wasPrimary && this.#endsFillLeasesWithEpoch) this.#parts.fillLeases.left(replica.partition)
+    else if (wasPrimary && this.#endsFillLeasesWithEpoch)
+      this.#parts.fillLeases.endPartitionLeases(replica.partition)
     if (role.kind !== 'taking-over' && role.kind !== 'primary') this.#parts.failover.forget(replica)
     this.#parts.receivers.get(primary)?.admit(replica.partition)
     if (formerPrimary !== primary)
       this.#parts.receivers
         .get(formerPrimary)
-        ?.revoke(replica.partition, partitionEpoch, replica.lastSequence)
+        ?.reportEpochLeft(replica.partition, partitionEpoch, replica.lastSequence)
   }
 
   /**
@@ -283,7 +284,7 @@ export class Roles {
       'NOT_PRIMARY',
       'another node became primary: send the request to that node',
     )
-    replica.abandon(
+    replica.failWaiters(
       this.#reportsUnknownOutcome
         ? new CacheError(
             'OUTCOME_UNKNOWN',
@@ -293,8 +294,8 @@ export class Roles {
       notPrimary,
     )
     this.#parts.reads.check()
-    if (this.#endsFillLeasesWithRole) this.#parts.fillLeases.left(replica.partition)
-    this.#parts.tracker.left(replica.partition)
+    if (this.#endsFillLeasesWithRole) this.#parts.fillLeases.endPartitionLeases(replica.partition)
+    this.#parts.tracker.untrackPartition(replica.partition)
     this.#parts.locks.left(replica.partition)
     if (this.#parts.engine.isPrimary(replica.partition))
       this.#parts.engine.setPrimary(replica.partition, false)
@@ -309,9 +310,10 @@ export class Roles {
     this.#parts.failover.forget(replica)
     this.#stopServing(replica)
     const receiver = this.#parts.receivers.get(replica.primary)
-    if (partitionEpoch > replica.partitionEpoch) receiver?.revoke(partition, partitionEpoch, lastSequence)
-    else receiver?.dismiss(partition, partitionEpoch)
-    this.#parts.spares.note(replica)
+    if (partitionEpoch > replica.partitionEpoch)
+      receiver?.reportEpochLeft(partition, partitionEpoch, lastSequence)
+    else receiver?.reportNoRole(partition, partitionEpoch)
+    this.#parts.spares.recordCompleteCopy(replica)
     // Code that still holds this object now sees a follower without a primary, which cannot acknowledge anything.
     replica.enter(partitionEpoch, BACKUP, NO_NODE, [])
     this.#parts.replicas.set(partition, undefined)

@@ -85,7 +85,7 @@ export class SilenceWatch {
   }
 
   /** Checks at once after a topology change, since a partition may now depend on a process that is already silent. */
-  adopted(): void {
+  onTopologyChange(): void {
     // While a question is open, a new question would discard its answers.
     if (this.#question === undefined && this.#silentNodes().length > 0) this.#scheduleCheck(0)
   }
@@ -94,7 +94,7 @@ export class SilenceWatch {
    * Answers which of the named processes are silent for this node too. If none is, nothing is sent.
    * @param send sends a frame to the asking node
    */
-  asked({ round, incarnations }: Silence, send: (message: Uint8Array) => void): void {
+  onQuestion({ round, incarnations }: Silence, send: (message: Uint8Array) => void): void {
     this.#afterSocketReads(() => {
       const nodes = this.#parts.topology.current?.nodes ?? []
       const silent = this.#silentNodes().map((node) => nodes[node]?.incarnation as string)
@@ -104,7 +104,7 @@ export class SilenceWatch {
     })
   }
 
-  answered(from: NodeIndex, { round, incarnations }: Silence): void {
+  onAnswer(from: NodeIndex, { round, incarnations }: Silence): void {
     const question = this.#question
     if (question === undefined) return
     if (question.round !== round && this.#ignoresOldAnswers) {
@@ -217,7 +217,7 @@ export class SilenceWatch {
   }
 
   #awaitedByTakeover({ state }: Replica): readonly NodeIndex[] {
-    return state.kind === 'taking-over' && this.#helpsTakeovers ? state.takeover.awaited : []
+    return state.kind === 'taking-over' && this.#helpsTakeovers ? state.takeover.awaitedNodes : []
   }
 
   /** The processes that are up in the topology, but from which this node has received nothing for too long. */

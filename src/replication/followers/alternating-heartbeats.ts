@@ -22,7 +22,7 @@ const TOLERANCE_MS = 25
  * @param receivedAgoMs age of the last log frame from the peer
  * @param skipsFirst breaks the tie while both nodes still send: it is true at exactly one of them
  */
-export function isPeersHeartbeat(sentAgoMs: number, receivedAgoMs: number, skipsFirst: boolean): boolean {
+export function maySkipHeartbeat(sentAgoMs: number, receivedAgoMs: number, skipsFirst: boolean): boolean {
   if (!isAboutIntervals(sentAgoMs, 1)) return false
   // There are three cases: the peer's heartbeat has just arrived; the peer skipped its previous heartbeat, so it sends
   // now; or both nodes sent the previous heartbeat, and this node skips first.

@@ -8,7 +8,7 @@
 import { keeps } from '../../kernel/rule-switch.ts'
 import { encodeSyncState, SyncStatus } from '../../wire/replica-frames.ts'
 import type { NodeState } from '../state/node-state.ts'
-import { differing } from '../state/replicas/digests.ts'
+import { differingBuckets } from '../state/replicas/digests.ts'
 import type { Replica } from '../state/replicas/replica.ts'
 
 /**
@@ -25,11 +25,11 @@ export function concludeCopy(replica: Replica, node: NodeState): Uint8Array | un
   const { attempt, end } = phase
   const syncName = { partition, partitionEpoch, session, attempt }
   if (end.content !== undefined && keeps(node.brokenRules, 'copy-compared')) {
-    const { low, high } = differing(end.content.digests, node.engine.digest(partition))
+    const { low, high } = differingBuckets(end.content.digests, node.engine.digest(partition))
     const digestsDiffer = low !== 0 || high !== 0
     if (digestsDiffer || end.content.entries !== node.engine.entries(partition)) {
       learner.distrustsDigests ||= !digestsDiffer
-      learner.refute()
+      learner.resetVerification()
       return encodeSyncState({ ...syncName, status: SyncStatus.differs, low, high })
     }
   }

@@ -84,8 +84,8 @@ export class LogReceiver {
    * Handles RECORD_VALUE, a chunk of the value for the last record of the next log frame.
    * @throws CacheError PROTOCOL_ERROR if the frame is malformed
    */
-  recordValue(body: Uint8Array): void {
-    if (!this.#closed) this.#incomingValue.chunk(decodeStage(this.#reader.reset(body, 1)), body)
+  onValueChunk(body: Uint8Array): void {
+    if (!this.#closed) this.#incomingValue.addChunk(decodeStage(this.#reader.reset(body, 1)), body)
   }
 
   /** Applies a REPLICATE frame. @throws CacheError PROTOCOL_ERROR: the stream must be closed; what was applied stays */
@@ -97,7 +97,7 @@ export class LogReceiver {
     if (!(senderWallMs >= 0 && senderWallMs < TIMESTAMP_LIMIT_MS)) {
       throw new CacheError('PROTOCOL_ERROR', `a log sent at the time ${senderWallMs}`)
     }
-    this.#parts.follower.arrived(this.node, senderWallMs)
+    this.#parts.follower.recordArrival(this.node, senderWallMs)
     this.#acknowledgeSoon()
     for (let count = r.varint(); count > 0; count--) {
       const session = this.#parts.operations.session(r.uint32(), r.uint32())
@@ -151,7 +151,7 @@ export class LogReceiver {
   }
 
   /** Reports in the next ACK that the replica has left the sender's epoch, so that it counts for no quorum or lease. */
-  revoke(partition: number, partitionEpoch: number, lastSequence: number): void {
+  reportEpochLeft(partition: number, partitionEpoch: number, lastSequence: number): void {
     this.#reject(partition, Rejection.epoch, partitionEpoch, lastSequence)
     this.#acknowledgeSoon()
   }
@@ -160,7 +160,7 @@ export class LogReceiver {
    * Reports in the next ACK that this node no longer has a role in the partition. The report has no log position,
    * because a dropped learner may never have had one.
    */
-  dismiss(partition: number, partitionEpoch: number): void {
+  reportNoRole(partition: number, partitionEpoch: number): void {
     this.#reject(partition, Rejection.noRole, partitionEpoch, 0)
     this.#acknowledgeSoon()
   }
@@ -192,10 +192,20 @@ export class LogReceiver {
       this.#reject(partition, Rejection.epoch, replica.partitionEpoch, replica.lastSequence)
       return
     }
-    const { whole, isRefused } = this.#incomingValue
+    const { completeValue, isRefused } = this.#incomingValue
     const { follower } = this.#parts
     switch (
-      follower.apply(replica, this.node, body, start, end, versionEpoch, sequence, senderWallMs, whole)
+      follower.apply(
+        replica,
+        this.node,
+        body,
+        start,
+        end,
+        versionEpoch,
+        sequence,
+        senderWallMs,
+        completeValue,
+      )
     ) {
       case 'applied':
         this.#reportIfCaughtUp(replica)
@@ -241,9 +251,9 @@ export class LogReceiver {
       this.#hasUnackedFrame = false
       const { grants, peerActivity, clock } = this.#parts
       const nowMs = clock.monotonicMs()
-      peerActivity.receivedLog(this.node, nowMs)
+      peerActivity.recordLogFrame(this.node, nowMs)
       // Only the ACK of a new frame extends the lease. An ACK that just reports refusals does not.
-      grants.granted(this.node, nowMs)
+      grants.recordGrant(this.node, nowMs)
     }
     this.#stream.send(encodeAck(this.#lastFrameNumber, rejected, this.#ackWriter))
   }

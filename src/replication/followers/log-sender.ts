@@ -38,10 +38,10 @@ import type { NodeState } from '../state/node-state.ts'
 import { NO_RECORD } from '../state/replicas/backlog.ts'
 import type { LogEnd } from '../state/replicas/log-end.ts'
 import type { FollowerProgress, Replica } from '../state/replicas/replica.ts'
-import { isPeersHeartbeat } from './alternating-heartbeats.ts'
+import { maySkipHeartbeat } from './alternating-heartbeats.ts'
 import { invalidationStampFrames } from './invalidation-stamp-frames.ts'
 import { Refusals } from './refusals.ts'
-import { isLater, SentFrame, sendValue } from './sent-frame.ts'
+import { isLaterFrame, SentFrame, sendValue } from './sent-frame.ts'
 
 export interface LogSenderParts extends NodeState {
   readonly log: ReplicationLog
@@ -120,9 +120,9 @@ export class LogSender {
   /** Partitions for which the peer is to be asked for its position. */
   readonly #replicasToAsk = new Set<Replica>()
   /** Client sessions whose new watermark (lowest unfinished operation) has not been sent to the peer yet. */
-  moved: Set<SessionOutcomes> = new Set()
+  pendingWatermarks: Set<SessionOutcomes> = new Set()
   /** Records sent again after a reconnect or refusal. */
-  resent = 0
+  resentRecords = 0
 
   constructor(node: NodeIndex, parts: LogSenderParts, windowBytes: number = 4 * 1024 * 1024) {
     this.node = node
@@ -148,7 +148,7 @@ export class LogSender {
   /** When the peer last answered. While this node skips a heartbeat, the peer's heartbeat counts as an answer. */
   get lastAckMs(): number {
     return this.#hasSkippedHeartbeat
-      ? Math.max(this.#ackMs, this.#parts.peerActivity.logMs(this.node))
+      ? Math.max(this.#ackMs, this.#parts.peerActivity.lastLogFrameMs(this.node))
       : this.#ackMs
   }
 
@@ -191,9 +191,9 @@ export class LogSender {
       }
     }
     // Watermarks may have advanced while the peer was disconnected. The peer needs them to free stored write results.
-    for (const session of this.#parts.operations.all()) this.moved.add(session)
+    for (const session of this.#parts.operations.all()) this.pendingWatermarks.add(session)
     this.flush()
-    while (this.moved.size > 0) this.heartbeat()
+    while (this.pendingWatermarks.size > 0) this.heartbeat()
     return advancedReplicas
   }
 
@@ -211,7 +211,7 @@ export class LogSender {
     this.#replicasToAsk.clear()
     this.#flushesAfterAck = false
     this.#wasWindowFull = false
-    this.moved.clear()
+    this.pendingWatermarks.clear()
   }
 
   /** Asks the peer, with the next flush, to adopt the replica's epoch and report its position. */
@@ -231,7 +231,7 @@ export class LogSender {
   }
 
   /** Processes the positions that the peer reported. @returns the awaited positions that confirm the current epoch */
-  positioned(positions: readonly Position[]): AdoptedPosition[] {
+  onPositions(positions: readonly Position[]): AdoptedPosition[] {
     const adopted: AdoptedPosition[] = []
     for (const position of positions) {
       const replica = this.#parts.replicas.get(position.partition)
@@ -242,7 +242,7 @@ export class LogSender {
       if (position.partitionEpoch !== replica.partitionEpoch || position.status !== PositionStatus.adopted)
         continue
       // The peer has left this epoch since: its acknowledgements no longer grant a lease for the partition (R20).
-      if (member.movedTo > position.partitionEpoch) continue
+      if (member.highestReportedEpoch > position.partitionEpoch) continue
       adopted.push({ replica, follower: member, position })
     }
     return adopted
@@ -252,8 +252,8 @@ export class LogSender {
    * Sends a member the records after the end of its log, if its log is a prefix of this node's. Otherwise it must be
    * copied again. That can happen to a member that left the in-sync set and returned with records that nobody else has.
    */
-  followFrom(replica: Replica, member: FollowerProgress, end: LogEnd): void {
-    if (member.isKnown || this.#isPrefix(replica, end)) this.#resume(replica, member, end.sequence)
+  resumeIfPrefix(replica: Replica, member: FollowerProgress, end: LogEnd): void {
+    if (member.hasPrefixLog || this.#isPrefix(replica, end)) this.#resume(replica, member, end.sequence)
     else this.#exclude(replica, member, 'its log has diverged, or its position is unknown here')
   }
 
@@ -318,12 +318,12 @@ export class LogSender {
     if (this.#replicasToAsk.size > 0) this.#sendAsks()
     while (this.#isLinked && this.#inFlightBytes < this.#windowBytes) {
       const frame = this.#framePool.pop() ?? new SentFrame()
-      frame.count = 0
+      frame.recordCount = 0
       const watermarkCount = this.#beginFrame()
       this.#fillFromCatchUps(frame)
       this.#fillFromCursor(frame)
       // Watermarks are not urgent: they are sent with records and with the heartbeat.
-      if (frame.count === 0) {
+      if (frame.recordCount === 0) {
         this.#frameNumber = (this.#frameNumber - 1) >>> 0
         this.#framePool.push(frame)
         return
@@ -337,7 +337,7 @@ export class LogSender {
   heartbeat(): void {
     if (!this.#isLinked) return
     const frame = this.#framePool.pop() ?? new SentFrame()
-    frame.count = 0
+    frame.recordCount = 0
     this.#send(frame, this.#beginFrame())
   }
 
@@ -347,13 +347,13 @@ export class LogSender {
     const nowMs = clock.monotonicMs()
     const isUpToDate =
       this.#unackedFrames.length === 0 &&
-      this.moved.size === 0 &&
+      this.pendingWatermarks.size === 0 &&
       this.#invalidationStampsSent === engine.invalidationStamps.changes
-    const receivedAgoMs = nowMs - peerActivity.logMs(this.node)
+    const receivedAgoMs = nowMs - peerActivity.lastLogFrameMs(this.node)
     if (
       this.#isLinked &&
       isUpToDate &&
-      isPeersHeartbeat(nowMs - this.lastSentMs, receivedAgoMs, topology.self > this.node)
+      maySkipHeartbeat(nowMs - this.lastSentMs, receivedAgoMs, topology.self > this.node)
     )
       this.#hasSkippedHeartbeat = true
     else this.heartbeat()
@@ -363,20 +363,20 @@ export class LogSender {
   acked(ack: Ack): ReadonlySet<Replica> {
     this.#available = this.#isLinked
     this.#ackMs = this.#parts.clock.monotonicMs()
-    this.#parts.peerActivity.received(this.node, this.#ackMs)
+    this.#parts.peerActivity.recordActivity(this.node, this.#ackMs)
     const { rejected } = ack
     const advancedReplicas = new Set<Replica>()
     let ackedFrameCount = 0
     for (const frame of this.#unackedFrames) {
-      if (isLater(frame.frameNumber, ack.frameNumber)) break
+      if (isLaterFrame(frame.frameNumber, ack.frameNumber)) break
       ackedFrameCount++
       this.grantSentMs = frame.sentMs
       this.ackedStamp = frame.stamp
-      this.invalidationStampsAcked = frame.invalidationStamps
+      this.invalidationStampsAcked = frame.invalidationStampsSent
       this.#inFlightBytes -= frame.bytes
-      this.#inFlightRecords -= frame.count
+      this.#inFlightRecords -= frame.recordCount
       this.#roundTrips.measured(this.#ackMs - frame.sentMs)
-      for (let i = 0; i < frame.count; i++) {
+      for (let i = 0; i < frame.recordCount; i++) {
         const partition = frame.partitions[i] as number
         if (rejected.length > 0 && rejected.some((rejection) => rejection.partition === partition)) continue
         const replica = this.#parts.replicas.get(partition)
@@ -393,7 +393,7 @@ export class LogSender {
     }
     for (const frame of this.#unackedFrames.splice(0, ackedFrameCount))
       if (this.#framePool.length < POOLED_FRAMES_MAX) this.#framePool.push(frame)
-    const hasRoomAgain = this.#refusals.isAnyOf(advancedReplicas)
+    const hasRoomAgain = this.#refusals.includesAny(advancedReplicas)
     if (hasRoomAgain)
       for (const { replica, member } of this.#refusals.takeAll()) this.#catchUp(replica, member)
     for (const rejection of rejected) this.#onRejection(rejection, advancedReplicas)
@@ -416,7 +416,7 @@ export class LogSender {
    * Resumes the partitions that wait for a large value, after the peer has received one. If it refused a value instead,
    * only the partitions that wait for that value count as refused, since other values may still arrive.
    */
-  staged(refusedStageId?: number): void {
+  onValueStaged(refusedStageId?: number): void {
     for (const replica of this.#parts.replicas.led) {
       const member = replica.follower(this.node)
       if (member?.state !== 'awaiting') continue
@@ -430,11 +430,11 @@ export class LogSender {
   /** Resends a few refused records, since the peer may have room by now. Call it with each heartbeat. */
   offerAgain(): void {
     this.#refusals.offerRoundRobin(({ replica, member }) => this.#catchUp(replica, member, true))
-    this.staged()
+    this.onValueStaged()
   }
 
   #onEpochReported(replica: Replica, member: FollowerProgress, partitionEpoch: number): void {
-    member.movedTo = Math.max(member.movedTo, partitionEpoch)
+    member.highestReportedEpoch = Math.max(member.highestReportedEpoch, partitionEpoch)
     if (partitionEpoch > replica.partitionEpoch) this.#withdrawAnswer(replica)
   }
 
@@ -474,7 +474,7 @@ export class LogSender {
       case Rejection.full:
         member.sent = rejection.lastSequence
         this.#refusals.add(replica, member)
-        this.#parts.faults.isFull(replica, member)
+        this.#parts.faults.reportFullMemory(replica, member)
         return
       case Rejection.later:
         member.sent = rejection.lastSequence
@@ -494,7 +494,7 @@ export class LogSender {
   /** Continues sending after `lastSequence`, up to which the member holds the log. */
   #resume(replica: Replica, member: FollowerProgress, lastSequence: number): void {
     if (lastSequence > replica.lastSequence) {
-      this.#parts.faults.contradicts(
+      this.#parts.faults.reportContradiction(
         replica,
         `a backup holds ${lastSequence} operations of ${replica.lastSequence}`,
       )
@@ -538,7 +538,7 @@ export class LogSender {
   #exclude(replica: Replica, member: FollowerProgress, why: string): void {
     if (member.state === 'needs-sync') return
     member.state = 'needs-sync'
-    this.#parts.faults.lags(replica, member, why)
+    this.#parts.faults.reportLag(replica, member, why)
   }
 
   #fillFromCatchUps(frame: SentFrame): void {
@@ -560,7 +560,7 @@ export class LogSender {
           finished = true
         } else {
           this.#write(replica, member, record, frame)
-          this.resent++
+          this.resentRecords++
           const next = backlog.next(record)
           finished = next === NO_RECORD || catchUp.isOffer
           if (catchUp.isOffer) this.#refusals.add(replica, member)
@@ -591,14 +591,14 @@ export class LogSender {
   }
 
   #hasRoom(frame: SentFrame): boolean {
-    return this.#w.length < REQUEST_FRAME_BYTES_TARGET && frame.carried === undefined
+    return this.#w.length < REQUEST_FRAME_BYTES_TARGET && frame.mediumValue === undefined
   }
 
   /** Whether the record has to wait until the peer holds its value. Otherwise a medium value is added to the frame. */
   #awaitsValue(record: number, frame: SentFrame): boolean {
     const { log } = this.#parts
-    frame.carried = log.carried(this.node, record)
-    return frame.carried === undefined && log.missingStage(this.node, record)
+    frame.mediumValue = log.valueToAttach(this.node, record)
+    return frame.mediumValue === undefined && log.sendValueIfMissing(this.node, record)
   }
 
   #write(replica: Replica, member: FollowerProgress, record: number, frame: SentFrame): void {
@@ -624,10 +624,10 @@ export class LogSender {
     this.#frameNumber = (this.#frameNumber + 1) >>> 0
     w.uint32(this.#frameNumber)
     w.float64(this.#parts.replicas.time.nowMs())
-    const count = Math.min(this.moved.size, SESSIONS_PER_FRAME)
+    const count = Math.min(this.pendingWatermarks.size, SESSIONS_PER_FRAME)
     w.varint(count)
     let left = count
-    for (const session of this.moved) {
+    for (const session of this.pendingWatermarks) {
       if (left-- === 0) break
       w.uint32(session.low)
       w.uint32(session.high)
@@ -643,24 +643,26 @@ export class LogSender {
 
   #send(frame: SentFrame, watermarkCount: number): void {
     if (watermarkCount > 0)
-      this.moved = new Set(
-        watermarkCount < this.moved.size ? [...this.moved].slice(watermarkCount) : undefined,
+      this.pendingWatermarks = new Set(
+        watermarkCount < this.pendingWatermarks.size
+          ? [...this.pendingWatermarks].slice(watermarkCount)
+          : undefined,
       )
     if (this.#hasSkippedHeartbeat) this.#endSkippedHeartbeat()
     frame.frameNumber = this.#frameNumber
     frame.stamp = this.#parts.stamps.next()
-    const { carried } = frame
-    frame.carried = undefined
-    frame.bytes = this.#w.length + (carried?.value.totalBytes ?? 0)
+    const { mediumValue } = frame
+    frame.mediumValue = undefined
+    frame.bytes = this.#w.length + (mediumValue?.value.totalBytes ?? 0)
     this.#inFlightBytes += frame.bytes
-    this.#inFlightRecords += frame.count
+    this.#inFlightRecords += frame.recordCount
     this.#unackedFrames.push(frame)
     this.lastSentMs = this.#parts.clock.monotonicMs()
     frame.sentMs = this.lastSentMs
     if (this.#stream === undefined) return
     this.#sendInvalidationStamps(this.#stream)
-    frame.invalidationStamps = this.#invalidationStampsSent
-    if (carried !== undefined) sendValue(this.#stream, carried)
+    frame.invalidationStampsSent = this.#invalidationStampsSent
+    if (mediumValue !== undefined) sendValue(this.#stream, mediumValue)
     sendFrame(this.#stream, this.#w)
   }
 

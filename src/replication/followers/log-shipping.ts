@@ -125,7 +125,7 @@ export class LogShipping {
   }
 
   /** The number of in-sync replicas, this node included, that can be expected to acknowledge now. */
-  available(replica: Replica): number {
+  availableReplicaCount(replica: Replica): number {
     let count = 1
     for (const member of replica.members) {
       if (member.state !== 'needs-sync' && this.#peers[member.node]?.available === true) count++
@@ -143,8 +143,8 @@ export class LogShipping {
    * A client session's watermark (its lowest unfinished operation) has advanced. Peers receive it with the next
    * records.
    */
-  moved(session: SessionOutcomes): void {
-    for (const peer of this.#peers) peer?.moved.add(session)
+  onWatermarkAdvanced(session: SessionOutcomes): void {
+    for (const peer of this.#peers) peer?.pendingWatermarks.add(session)
   }
 
   /** Sends pending records early to as many followers as a waiting write with this durability needs. */
@@ -183,7 +183,7 @@ export class LogShipping {
    * Whether an acknowledgement is outstanding for the frames after `stamp`, which is a number from `FrameStamps`. Peers
    * that have not answered since `sinceMs` are ignored.
    */
-  isAwaited(stamp: number, sinceMs: number): boolean {
+  awaitsAckAfter(stamp: number, sinceMs: number): boolean {
     return this.#peers.some(
       (peer) => peer?.linked === true && peer.ackedStamp <= stamp && peer.lastAckMs > sinceMs,
     )
@@ -247,7 +247,7 @@ export class LogShipping {
   }
 
   /** Stops sending on all streams. */
-  unlink(): void {
+  stopSenders(): void {
     for (const peer of this.#peers) peer?.stop()
   }
 

@@ -45,7 +45,7 @@ export class Refusals {
   }
 
   /** Whether the queue holds any of these replicas. An ACK for a queued replica shows that the peer has room again. */
-  isAnyOf(ackedReplicas: ReadonlySet<Replica>): boolean {
+  includesAny(ackedReplicas: ReadonlySet<Replica>): boolean {
     return this.#queue.size > 0 && [...ackedReplicas].some((replica) => this.#queue.has(replica))
   }
 

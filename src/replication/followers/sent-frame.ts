@@ -12,33 +12,33 @@ import type { StagedValue } from '../large-values/large-value-sender.ts'
 export class SentFrame {
   frameNumber = 0
   bytes = 0
-  count = 0
+  recordCount = 0
   /** The medium value of the frame's last record, until the value is sent. */
-  carried: StagedValue | undefined
+  mediumValue: StagedValue | undefined
   sentMs = 0
   /** The frame's place in the order of all frames to all peers. `frameNumber` counts only the frames to one peer. */
   stamp = 0
   /** The number of tag invalidation updates that were sent before this frame. The frame's ACK confirms them too. */
-  invalidationStamps = 0
+  invalidationStampsSent = 0
   partitions: Int32Array = new Int32Array(64)
   epochs: Uint32Array = new Uint32Array(64)
   sequences: Float64Array = new Float64Array(64)
 
   add(partition: number, partitionEpoch: number, sequence: number): void {
-    if (this.count === this.partitions.length) {
-      const partitions = new Int32Array(this.count * 2)
+    if (this.recordCount === this.partitions.length) {
+      const partitions = new Int32Array(this.recordCount * 2)
       partitions.set(this.partitions)
       this.partitions = partitions
-      const epochs = new Uint32Array(this.count * 2)
+      const epochs = new Uint32Array(this.recordCount * 2)
       epochs.set(this.epochs)
       this.epochs = epochs
-      const sequences = new Float64Array(this.count * 2)
+      const sequences = new Float64Array(this.recordCount * 2)
       sequences.set(this.sequences)
       this.sequences = sequences
     }
-    this.partitions[this.count] = partition
-    this.epochs[this.count] = partitionEpoch
-    this.sequences[this.count++] = sequence
+    this.partitions[this.recordCount] = partition
+    this.epochs[this.recordCount] = partitionEpoch
+    this.sequences[this.recordCount++] = sequence
   }
 }
 
@@ -57,6 +57,6 @@ export function sendValue(stream: FrameStream, { stageId, value }: StagedValue):
 }
 
 /** Whether frame number `a` comes after `b`; numbers wrap at 2^32. */
-export function isLater(a: number, b: number): boolean {
+export function isLaterFrame(a: number, b: number): boolean {
   return ((a - b) | 0) > 0
 }

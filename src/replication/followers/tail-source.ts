@@ -48,13 +48,13 @@ export class TailSource {
       beginTail(w, { ...head, status: TailStatus.unavailable })
       return finishFrame(w)
     }
-    if (this.#log.missingStage(from, record)) {
+    if (this.#log.sendValueIfMissing(from, record)) {
       beginTail(w, { ...head, status: TailStatus.later })
       return finishFrame(w)
     }
     beginTail(w, { ...head, status: TailStatus.entries })
     while (record !== NO_RECORD && w.length < REQUEST_FRAME_BYTES_TARGET) {
-      if (this.#log.missingStage(from, record)) break
+      if (this.#log.sendValueIfMissing(from, record)) break
       w.uint48(backlog.sequence(record))
       w.varint(backlog.epoch(record))
       w.varint(backlog.effectBytes(record))

@@ -27,12 +27,12 @@ export class BulkPace {
   }
 
   /** Records that small operations have arrived. */
-  sawSmall(nowMs: number = this.#clock.monotonicMs()): void {
+  recordSmallOperation(nowMs: number = this.#clock.monotonicMs()): void {
     this.#lastSmallOperationMs = nowMs
   }
 
   /** Records that small operations have to wait for another turn of the event loop. */
-  sawWait(): void {
+  recordWait(): void {
     this.#waitCount++
   }
 
@@ -52,13 +52,13 @@ export class BulkPace {
   }
 
   /** Creates the throttle of one stream. `resume` is called whenever a pause ends. */
-  steps(resume: () => void): BulkSteps {
-    return new BulkSteps(this, this.#scheduler, resume)
+  createThrottle(resume: () => void): StreamThrottle {
+    return new StreamThrottle(this, this.#scheduler, resume)
   }
 }
 
 /** Throttles one stream, by pausing it after each step of STEP_BYTES. */
-export class BulkSteps {
+export class StreamThrottle {
   readonly #pace: BulkPace
   readonly #scheduler: Scheduler
   readonly #resume: () => void
@@ -72,7 +72,7 @@ export class BulkSteps {
   }
 
   /** Whether the stream is paused. It must then send nothing until `resume` is called. */
-  get isResting(): boolean {
+  get isPaused(): boolean {
     return this.#pauseTimer !== undefined
   }
 

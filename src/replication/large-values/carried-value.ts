@@ -23,12 +23,12 @@ export class CarriedValue {
   }
 
   /** The value, if it is complete. */
-  get whole(): StagedValue | undefined {
+  get completeValue(): StagedValue | undefined {
     return this.#incomingValue?.value.complete === true ? this.#incomingValue : undefined
   }
 
   /** @throws CacheError PROTOCOL_ERROR if the value is not medium, or its chunks are not consecutive */
-  chunk({ stageId, totalBytes, offset, start, end }: StageChunk, body: Uint8Array): void {
+  addChunk({ stageId, totalBytes, offset, start, end }: StageChunk, body: Uint8Array): void {
     if (offset === 0) this.#begin(stageId, totalBytes)
     if (this.isRefused) return
     const value = this.#incomingValue?.stageId === stageId ? this.#incomingValue.value : undefined

@@ -97,7 +97,7 @@ export class LargeValueReceiver {
   }
 
   /** Releases a stage whose value has been stored in an entry, which holds its own reference. */
-  take(node: NodeIndex, stageId: number): void {
+  release(node: NodeIndex, stageId: number): void {
     const stage = this.#stagesBySender.get(node)?.get(stageId)
     if (stage === undefined) return
     this.#stagesBySender.get(node)?.delete(stageId)
@@ -106,7 +106,7 @@ export class LargeValueReceiver {
   }
 
   drop(node: NodeIndex, stageId: number): void {
-    this.take(node, stageId)
+    this.release(node, stageId)
   }
 
   /** Drops the stages of a sender whose stream has ended. The sender transfers again what is still needed. */

@@ -19,7 +19,7 @@ import type { NodeIndex } from '../../topology/topology.ts'
 import { FrameType, UPLOAD_CHUNK_BYTES } from '../../wire/frames.ts'
 import { encodeStageHead, encodeStageState } from '../../wire/peer-frames.ts'
 import type { FrameStream } from '../../wire/transport.ts'
-import type { BulkPace, BulkSteps } from './bulk-pace.ts'
+import type { BulkPace, StreamThrottle } from './bulk-pace.ts'
 
 /** A large value, with the id by which its log record refers to it. */
 export interface StagedValue {
@@ -53,8 +53,8 @@ interface PeerQueue {
   stream: FrameStream | undefined
   readonly transfers: Transfer[]
   blocked: boolean
-  lostStreams: number
-  readonly steps: BulkSteps
+  lostStreamCount: number
+  readonly steps: StreamThrottle
 }
 
 export class LargeValueSender {
@@ -95,8 +95,8 @@ export class LargeValueSender {
   }
 
   /** How often the stream to the peer has broken. Each time, the peer dropped all stages that it had received. */
-  lostStreams(node: NodeIndex): number {
-    return this.#queueOf(node).lostStreams
+  lostStreamCount(node: NodeIndex): number {
+    return this.#queueOf(node).lostStreamCount
   }
 
   /** The bytes of the stage that are still queued for the peer. */
@@ -141,7 +141,7 @@ export class LargeValueSender {
   }
 
   /** Stages a value that is already stored here, so that other replicas can get it. Returns the stage id. */
-  keep(value: LargeValue): number {
+  stageStoredValue(value: LargeValue): number {
     this.#lastStageId = (this.#lastStageId + 1) >>> 0
     const stageId = this.#lastStageId
     this.#stages.set(stageId, {
@@ -157,13 +157,13 @@ export class LargeValueSender {
   }
 
   /** Returns the staged value, unless the node is among its recipients on the bulk streams. */
-  unsent(node: NodeIndex, stageId: number): StagedValue | undefined {
+  unsentValue(node: NodeIndex, stageId: number): StagedValue | undefined {
     const stage = this.#stages.get(stageId)
     return stage?.recipients.includes(node) === false ? stage : undefined
   }
 
   /** Whether `node` still lacks the stage. If so, a transfer is started unless one is running. */
-  missing(node: NodeIndex, stageId: number): boolean {
+  sendIfMissing(node: NodeIndex, stageId: number): boolean {
     const stage = this.#stages.get(stageId)
     if (stage === undefined || stage.holders.has(node)) return false
     this.#enqueue(node, stage)
@@ -210,7 +210,7 @@ export class LargeValueSender {
   linkDown(node: NodeIndex): void {
     const queue = this.#queueOf(node)
     queue.stream = undefined
-    queue.lostStreams++
+    queue.lostStreamCount++
     queue.steps.stop()
     queue.transfers.length = 0
     for (const stage of this.#stages.values()) {
@@ -220,14 +220,14 @@ export class LargeValueSender {
     }
   }
 
-  drained(node: NodeIndex): void {
+  onDrain(node: NodeIndex): void {
     const queue = this.#queueOf(node)
     queue.blocked = false
     this.#sendChunks(node, queue)
   }
 
   /** Handles a peer's report that it holds the whole value (`ok`), or has refused it. */
-  answered(node: NodeIndex, stageId: number, ok: boolean): void {
+  onPeerAnswer(node: NodeIndex, stageId: number, ok: boolean): void {
     const stage = this.#stages.get(stageId)
     if (stage === undefined || !stage.recipients.includes(node)) return
     stage.awaitingAnswerFrom.delete(node)
@@ -296,7 +296,7 @@ export class LargeValueSender {
 
   #sendChunks(node: NodeIndex, queue: PeerQueue): void {
     const { stream, transfers } = queue
-    while (stream !== undefined && queue.stream === stream && !queue.blocked && !queue.steps.isResting) {
+    while (stream !== undefined && queue.stream === stream && !queue.blocked && !queue.steps.isPaused) {
       const transfer = transfers.shift()
       if (transfer === undefined) return
       const { stage, offset } = transfer
@@ -321,8 +321,8 @@ export class LargeValueSender {
         stream: undefined,
         transfers: [],
         blocked: false,
-        lostStreams: 0,
-        steps: this.#pace.steps(() => this.#sendChunks(node, newQueue)),
+        lostStreamCount: 0,
+        steps: this.#pace.createThrottle(() => this.#sendChunks(node, newQueue)),
       }
       queue = newQueue
       this.#queues.set(node, queue)

@@ -31,7 +31,7 @@ import { Effect, EffectKind, isRewrite, readEffect } from './effects.ts'
 export type ResolveStage = (stageId: number) => LargeValue | undefined
 
 /** The parts that are notified when entries change: loads in progress, near caches and hit-rate curves. */
-export interface ClientsOfEntries {
+export interface EntryObservers {
   readonly fillLeases: FillLeases
   readonly tracker: NearCacheTracker
   readonly curves?: HitCurves
@@ -58,9 +58,9 @@ export class Applier {
   readonly #reliesOnInvalidationStamps: boolean
   readonly reservedRemovals: ReservedRemovals = new ReservedRemovals()
   /** The number of entries that the last clear or clear step has removed, or is known to hide. */
-  removed = 0
+  removedCount = 0
   /** The partition time at which the primary logged the last applied effect, or 0 if the effect does not say. */
-  orderedMs = 0
+  loggedAtMs = 0
   /**
    * The latest time of an entry's creation or of an invalidation in the last applied effect, or 0 if it has neither.
    */
@@ -71,7 +71,7 @@ export class Applier {
     engine: Engine,
     operations: OperationTable,
     regions?: RegionTable,
-    clients?: ClientsOfEntries,
+    clients?: EntryObservers,
     brokenRules?: BrokenRules,
   ) {
     this.#invalidatesOnFollowers = keeps(brokenRules, 'invalidation-hides')
@@ -120,7 +120,7 @@ export class Applier {
     // The creation time of a set says when it was logged, unless the set has a numeric result. An increment, for
     // example, keeps the creation time of its counter.
     this.latestMs = 0
-    this.orderedMs = kind === EffectKind.set && Number.isNaN(number) ? effect.createdAtMs : 0
+    this.loggedAtMs = kind === EffectKind.set && Number.isNaN(number) ? effect.createdAtMs : 0
     let payload: Uint8Array | undefined
     if (kind === EffectKind.batch) {
       const { count, staged } = effect
@@ -140,7 +140,7 @@ export class Applier {
     if (outcomes !== undefined) {
       outcomes.lastWriteMs = nowMs
       // Every replica removes the same entries, so the log need not contain the count.
-      const result = kind === EffectKind.clear || kind === EffectKind.clearBegun ? this.removed : number
+      const result = kind === EffectKind.clear || kind === EffectKind.clearBegun ? this.removedCount : number
       outcomes.record(counter, replica.partition, versionEpoch, sequence, result, payload)
     }
   }
@@ -216,7 +216,7 @@ export class Applier {
     const { regionId, kind } = this.#effect
     // A snapshot may have restored a pending clear of a region that the topology lacks. Its steps must still apply.
     if (kind === EffectKind.clearStep) return
-    if (!this.#engine.hasRegion(regionId) && !this.#regions?.admitDropped(regionId)) {
+    if (!this.#engine.hasRegion(regionId) && !this.#regions?.addDroppedOrHidden(regionId)) {
       throw new CacheError('UNKNOWN_REGION', `an effect on region ${regionId}, which is not known here yet`)
     }
   }
@@ -236,18 +236,18 @@ export class Applier {
     const curves = replica.role === 'primary' ? this.#curves : undefined
     if (effect.kind === EffectKind.clearStep) {
       const clear = { regionId, prefix: bytes.subarray(keyStart, keyEnd), sequence: effect.clearSequence }
-      this.removed = engine.clears.remove(partition, clear, effect.fromHash, effect.nextHash)
+      this.removedCount = engine.clears.remove(partition, clear, effect.fromHash, effect.nextHash)
       return
     }
     if (effect.kind === EffectKind.clear || effect.kind === EffectKind.clearBegun) {
-      if (keyStart === keyEnd) curves?.cleared(regionId)
+      if (keyStart === keyEnd) curves?.recordClear(regionId)
       const prefix = new Uint8Array(bytes.subarray(keyStart, keyEnd))
-      this.removed =
+      this.removedCount =
         effect.kind === EffectKind.clear
           ? engine.clears.atOnce(partition, regionId, prefix)
           : engine.clears.begin(partition, { regionId, prefix, sequence })
-      this.#fillLeases?.cleared(partition, regionId)
-      this.#tracker?.cleared(partition, regionId)
+      this.#fillLeases?.onRegionCleared(partition, regionId)
+      this.#tracker?.onRegionCleared(partition, regionId)
       return
     }
     if (effect.kind === EffectKind.tagInvalidated || effect.kind === EffectKind.tagMatched) {
@@ -263,20 +263,20 @@ export class Applier {
         sweptSequence,
         hasInvalidationStamp,
       )
-      if (!hasInvalidationStamp) this.#fillLeases?.invalidated(partition, regionId, tag)
+      if (!hasInvalidationStamp) this.#fillLeases?.onTagInvalidated(partition, regionId, tag)
       if (effect.kind === EffectKind.tagInvalidated)
-        curves?.invalidated(regionId, engine.hashTag(regionId, tag, 0, tag.length))
+        curves?.recordInvalidation(regionId, engine.hashTag(regionId, tag, 0, tag.length))
       this.#tracker?.invalidated(partition, regionId, tag)
       return
     }
     const hash = engine.hashKey(regionId, bytes, keyStart, keyEnd)
     if ((effect.kind === EffectKind.set && !isRewrite(effect)) || effect.kind === EffectKind.deleted)
-      this.#fillLeases?.written(partition, hash)
+      this.#fillLeases?.onKeyWritten(partition, hash)
     if (effect.kind === EffectKind.set) {
       this.latestMs = Math.max(this.latestMs, effect.createdAtMs)
       const storedEntry = this.#put(replica, bytes, hash, versionEpoch, sequence, resolveStage)
       this.#tracker?.changed(partition, hash, storedEntry)
-      curves?.written(regionId, hash, storedEntry)
+      curves?.recordWrite(regionId, hash, storedEntry)
       return
     }
     this.#tracker?.changed(partition, hash)
@@ -285,14 +285,14 @@ export class Applier {
     if (engine.roleCount(entry) > 0) {
       const tags = new ByteWriter(64)
       engine.copyTags(entry, tags)
-      this.reservedRemovals.note(partition, sequence, hash, tags.toBytes())
+      this.reservedRemovals.recordRemoval(partition, sequence, hash, tags.toBytes())
     }
     if (effect.kind === EffectKind.expiry) {
       const { state } = replica
       if (state.kind === 'learner') {
         const entryEpoch = engine.versionEpoch(entry)
         const entrySequence = engine.versionSequence(entry)
-        if (!state.learner.vouchesFor(hash, entryEpoch, entrySequence)) {
+        if (!state.learner.isVerified(hash, entryEpoch, entrySequence)) {
           // This replica is still receiving a copy of the partition, and its entry may be outdated. With the new
           // version, the entry would look current. So it is removed, and arrives again with the copy (R45).
           engine.remove(entry)
@@ -302,12 +302,12 @@ export class Applier {
         if (entryEpoch > versionEpoch || (entryEpoch === versionEpoch && entrySequence > sequence)) return
       }
       engine.setExpiry(entry, effect.expiresAtMs, versionEpoch, sequence)
-      curves?.expiryChanged(regionId, hash, entry)
+      curves?.recordExpiryChange(regionId, hash, entry)
       return
     }
-    if (effect.kind === EffectKind.evicted) curves?.evicted(regionId, hash)
-    else if (effect.kind === EffectKind.expired) curves?.expired(regionId, hash, entry)
-    else curves?.deleted(regionId, hash)
+    if (effect.kind === EffectKind.evicted) curves?.recordEviction(regionId, hash)
+    else if (effect.kind === EffectKind.expired) curves?.recordExpiry(regionId, hash, entry)
+    else curves?.recordDelete(regionId, hash)
     engine.remove(entry, REMOVAL_REASONS[effect.kind])
   }
 

@@ -29,7 +29,7 @@ export class EntryEncoder {
   }
 
   /** Approximate size of the entry in a frame. */
-  bytes(entry: EntryIndex): number {
+  estimateBytes(entry: EntryIndex): number {
     const engine = this.#engine
     return (
       64 +

@@ -42,7 +42,7 @@ export class FrameDelay {
   }
 
   /** Updates the estimate for a frame that has arrived. Call it before the frame's records are applied. */
-  arrived(sentMs: number, monotonicMs: number): void {
+  recordArrival(sentMs: number, monotonicMs: number): void {
     const offsetMs = sentMs - monotonicMs
     // A step back in time is not a delay. It means that the sender took over a partition whose clock is further behind.
     if (sentMs < this.#lastSentMs - JITTER_MS) this.#offsetMs = offsetMs + this.#delayMs

@@ -12,7 +12,7 @@ import type { LargeValueReceiver } from '../large-values/large-value-receiver.ts
 import type { StagedValue } from '../large-values/large-value-sender.ts'
 import { brokenInvariant } from '../state/invariant.ts'
 import type { NodeState } from '../state/node-state.ts'
-import { forgetEarlierIds } from '../state/replicas/earlier-ids.ts'
+import { discardOldOutcomes } from '../state/replicas/earlier-ids.ts'
 import type { Replica } from '../state/replicas/replica.ts'
 import type { Applier } from './applier.ts'
 import { FrameDelay } from './frame-delay.ts'
@@ -52,22 +52,22 @@ export class LogFollower {
   }
 
   /** Notes the time at which `node` sent a frame, before the frame is handled. */
-  arrived(node: NodeIndex, sentMs: number): void {
-    this.#delayOf(node).arrived(sentMs, this.#parts.clock.monotonicMs())
+  recordArrival(node: NodeIndex, sentMs: number): void {
+    this.#delayOf(node).recordArrival(sentMs, this.#parts.clock.monotonicMs())
   }
 
   /**
    * Handles a frame without records, which says that the clocks of all partitions led by `node` have reached `timeMs`.
-   * Only replicas that have just begun to copy their partition (`lateClocks`) adopt this time. For other replicas,
+   * Only replicas that have just begun to copy their partition (`learnersWithLateClocks`) adopt this time. For other replicas,
    * `node` may no longer be the primary, so its time may not apply to them.
    */
   observeTime(node: NodeIndex, timeMs: number): void {
-    const { lateClocks } = this.#parts.replicas
-    if (lateClocks.size === 0 || this.#delayOf(node).isLate) return
+    const { learnersWithLateClocks } = this.#parts.replicas
+    if (learnersWithLateClocks.size === 0 || this.#delayOf(node).isLate) return
     const nowMs = this.#parts.clock.monotonicMs()
-    for (const replica of lateClocks) {
+    for (const replica of learnersWithLateClocks) {
       if (replica.primary !== node) continue
-      lateClocks.delete(replica)
+      learnersWithLateClocks.delete(replica)
       replica.clock.observeTime(timeMs, nowMs)
     }
   }
@@ -99,7 +99,7 @@ export class LogFollower {
     const stagedValue = stageId >= 0 ? largeValues.peek(sender, stageId) : undefined
     const largeValue = attachedValue?.stageId === stageId ? attachedValue.value : stagedValue
     if (stageId >= 0 && largeValue === undefined) return 'notStaged'
-    forgetEarlierIds(replica, this.#parts.operations)
+    discardOldOutcomes(replica, this.#parts.operations)
     try {
       applier.apply(
         replica,
@@ -117,14 +117,14 @@ export class LogFollower {
       if (error.code === 'UNKNOWN_REGION') return 'later'
       throw error
     }
-    replica.appended(versionEpoch)
-    const { orderedMs, latestMs } = applier
+    replica.recordAppend(versionEpoch)
+    const { loggedAtMs, latestMs } = applier
     // A node that is becoming primary fetches records that may be old, so their times are only a lower bound.
     if (role === 'taking-over') replica.clock.reach(Math.max(clockMs, latestMs), nowMs)
-    else if (orderedMs > 0) this.#delayOf(sender).setClock(replica, Math.max(clockMs, orderedMs), nowMs)
+    else if (loggedAtMs > 0) this.#delayOf(sender).setClock(replica, Math.max(clockMs, loggedAtMs), nowMs)
     else replica.clock.observeTime(Math.max(clockMs, latestMs), nowMs)
-    this.#parts.log.followed(replica, bytes, start, end, versionEpoch, largeValue)
-    if (stageId >= 0) largeValues.take(sender, stageId)
+    this.#parts.log.appendAsFollower(replica, bytes, start, end, versionEpoch, largeValue)
+    if (stageId >= 0) largeValues.release(sender, stageId)
     return 'applied'
   }
 

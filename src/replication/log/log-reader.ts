@@ -30,7 +30,7 @@ export class LogReader {
    * Returns the end of the log. Uncommitted records count, because their changes are already visible in the entries. If
    * a failover loses them, their sequences are reused, which `recordAfter` detects by the epoch.
    */
-  end({ lastSequence, lastEpoch, lastRecord }: Replica): LogPlace {
+  endPlace({ lastSequence, lastEpoch, lastRecord }: Replica): LogPlace {
     return { sequence: lastSequence, epoch: lastEpoch, record: lastRecord }
   }
 
@@ -38,7 +38,7 @@ export class LogReader {
    * Returns the first record after `place`, or NO_RECORD if there is none. The record may not be committed yet.
    * @returns undefined if records are missing in between
    */
-  after(replica: Replica, place: LogPlace): number | undefined {
+  recordAfter(replica: Replica, place: LogPlace): number | undefined {
     const { backlog } = this.#log
     const { lastSequence, lastEpoch } = replica
     if (place.sequence > lastSequence) return undefined

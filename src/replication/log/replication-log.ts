@@ -17,7 +17,7 @@ import type { LargeValueSender, StagedValue } from '../large-values/large-value-
 import type { Outcome } from '../state/clients/outcome.ts'
 import { brokenInvariant } from '../state/invariant.ts'
 import type { NodeState } from '../state/node-state.ts'
-import { Backlog, NO_RECORD, type Pinned } from '../state/replicas/backlog.ts'
+import { Backlog, NO_RECORD, type PinnedValue } from '../state/replicas/backlog.ts'
 import type { FollowerProgress, Replica } from '../state/replicas/replica.ts'
 import type { Applier } from './applier.ts'
 import { EffectKind } from './effects.ts'
@@ -119,7 +119,7 @@ export class ReplicationLog {
       monotonicMs,
       staged === undefined ? undefined : () => staged.value,
     )
-    replica.appended(replica.partitionEpoch)
+    replica.recordAppend(replica.partitionEpoch)
     replica.clock.lead(monotonicMs)
     this.#parts.maintenance?.wake()
     if (outcome !== undefined) {
@@ -130,7 +130,7 @@ export class ReplicationLog {
   }
 
   /** Adds a record that this node has applied as a follower to the backlog, so that other replicas can fetch it. */
-  followed(
+  appendAsFollower(
     replica: Replica,
     bytes: Uint8Array,
     start: number,
@@ -145,12 +145,12 @@ export class ReplicationLog {
     }
     const { largeValues } = this.#parts
     // Stage ids belong to their sender, so the value gets an id of this node, which replaces the id in the record.
-    const stageId = largeValues.keep(largeValue)
+    const stageId = largeValues.stageStoredValue(largeValue)
     const record = this.#appendToBacklog(replica, versionEpoch, bytes, start, end - start, {
       byteLength: largeValue.totalBytes,
       release: () => largeValues.end(stageId),
     })
-    this.backlog.patchStage(record, stageId)
+    this.backlog.setStageId(record, stageId)
     this.#stageIdByRecord.set(record, stageId)
   }
 
@@ -160,7 +160,7 @@ export class ReplicationLog {
   }
 
   /** Whether a record in the backlog refers to the stage. */
-  names(stageId: number): boolean {
+  refersToStage(stageId: number): boolean {
     for (const referencedId of this.#stageIdByRecord.values()) if (referencedId === stageId) return true
     return false
   }
@@ -173,16 +173,16 @@ export class ReplicationLog {
   }
 
   /** Returns the medium value that has to be sent to the node together with the record, if there is one. */
-  carried(node: NodeIndex, record: number): StagedValue | undefined {
+  valueToAttach(node: NodeIndex, record: number): StagedValue | undefined {
     const stageId = this.#stageIdByRecord.size === 0 ? undefined : this.#stageIdByRecord.get(record)
-    const staged = stageId === undefined ? undefined : this.#parts.largeValues.unsent(node, stageId)
+    const staged = stageId === undefined ? undefined : this.#parts.largeValues.unsentValue(node, stageId)
     return staged !== undefined && this.isMedium(staged.value) ? staged : undefined
   }
 
   /** Whether the node still lacks the record's large value. If so, its transfer is started. */
-  missingStage(node: NodeIndex, record: number): boolean {
+  sendValueIfMissing(node: NodeIndex, record: number): boolean {
     const stageId = this.#stageIdByRecord.size === 0 ? undefined : this.#stageIdByRecord.get(record)
-    return stageId !== undefined && this.#parts.largeValues.missing(node, stageId)
+    return stageId !== undefined && this.#parts.largeValues.sendIfMissing(node, stageId)
   }
 
   /** The stage of the record's value, if it has one. */
@@ -239,8 +239,8 @@ export class ReplicationLog {
   /**
    * Whether clients may want the log of a primary without followers: it was recently read, or recently had followers.
    */
-  #mayBeRead({ watchedMs, hadCopies, enteredMs }: Replica): boolean {
-    const sinceMs = hadCopies ? Math.max(watchedMs, enteredMs) : watchedMs
+  #mayBeRead({ lastWatchedMs, hadCopies, enteredMs }: Replica): boolean {
+    const sinceMs = hadCopies ? Math.max(lastWatchedMs, enteredMs) : lastWatchedMs
     // Most logs were never read. The first comparison avoids the cost of reading the clock for them.
     return sinceMs > Number.NEGATIVE_INFINITY && sinceMs + RETENTION_MS > this.#parts.clock.monotonicMs()
   }
@@ -251,7 +251,7 @@ export class ReplicationLog {
     effect: Uint8Array,
     start: number,
     effectBytes: number,
-    pinned: Pinned | undefined,
+    pinned: PinnedValue | undefined,
   ): number {
     const record = this.backlog.append(
       replica.partition,
@@ -274,7 +274,7 @@ export class ReplicationLog {
     const replica = this.#parts.replicas.get(backlog.partition(record))
     // The record may belong to an earlier log of the partition that was abandoned. No follower needs it then.
     if (replica === undefined || replica.firstRecord !== record) return
-    if (!this.#parts.links.isEmpty) this.notes.dropped(backlog, record)
+    if (!this.#parts.links.isEmpty) this.notes.onRecordDropped(backlog, record)
     replica.firstRecord = backlog.next(record)
     replica.epochBeforeFirst = backlog.epoch(record)
     const sequence = backlog.sequence(record)
@@ -284,6 +284,6 @@ export class ReplicationLog {
 
   #reportIfLagging(replica: Replica, follower: FollowerProgress, sequence: number): void {
     if (follower.state === 'needs-sync' || follower.state === 'probing' || follower.acked >= sequence) return
-    this.#parts.faults.lags(replica, follower, 'the records that it lacks have left the backlog')
+    this.#parts.faults.reportLag(replica, follower, 'the records that it lacks have left the backlog')
   }
 }

@@ -97,7 +97,7 @@ export class SavedLogs {
   }
 
   /** A warning for the operator if the saved logs lack changes that other sites have not received. */
-  get loss(): string | undefined {
+  get lossWarning(): string | undefined {
     if (this.#truncatedPartitions.size === 0) return undefined
     return `${this.#truncatedPartitions.size} partitions have changes that other sites lack, before the last ${RECORDS_BYTES_MAX / 2 ** 20} MiB of their log. Unless another replica sends them, those sites may empty the partitions: let the synchronizer catch up before nodes stop`
   }
@@ -106,7 +106,7 @@ export class SavedLogs {
   save(replica: Replica): Uint8Array | undefined {
     const { links } = this.#node
     const backlog = this.#backlog
-    const partitionLinks = links.of(replica.partition)
+    const partitionLinks = links.ofPartition(replica.partition)
     if (partitionLinks.length === 0) return undefined
     this.#savedEndPositions.set(replica.partition, {
       epoch: replica.lastEpoch,
@@ -121,7 +121,7 @@ export class SavedLogs {
     const horizons = partitionLinks.flatMap((link) =>
       [false, true].map((isOfTags) => {
         const { regionId } = link.region
-        const { lost, delivered, beforeNewest } = links.knownHorizon(replica, link, isOfTags)
+        const { lost, delivered, beforeNewest } = links.resolvedHorizon(replica, link, isOfTags)
         const horizon = Object.assign(new Horizon(undefined), { lost })
         for (const { note, effect } of omitted)
           if (effect.regionId === regionId && isOfTagStream(note.kind) === isOfTags)
@@ -158,7 +158,7 @@ export class SavedLogs {
     const backlog = this.#backlog
     const { horizons, epochBeforeFirst, records } = decode(SAVED_LOG, bytes)
     const hasSameSites = links
-      .of(partition)
+      .ofPartition(partition)
       .every(({ region, sites }) =>
         horizons.some(
           (candidate) => candidate.regionId === region.regionId && candidate.version === sites.version,
@@ -179,7 +179,7 @@ export class SavedLogs {
       reserved,
     } of records) {
       for (const { hash, tags } of reserved)
-        this.#reservedRemovals.note(partition, sequence, hash, new Uint8Array(tags))
+        this.#reservedRemovals.recordRemoval(partition, sequence, hash, new Uint8Array(tags))
       replica.lastRecord = backlog.append(
         partition,
         epoch,

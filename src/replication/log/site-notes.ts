@@ -104,7 +104,7 @@ export class SiteNotes {
    * @param tagsSeen for a loaded value, the tag invalidations that were known when the load began
    * @param sites for a copied entry, the ids of the sites that are to store it. An empty list means all sites
    */
-  own(
+  writeLocalNote(
     w: ByteWriter,
     partition: number,
     regionId: number,
@@ -162,28 +162,28 @@ export class SiteNotes {
    * Returns the effects for the first record of a partition that starts over after losing its log. They clear the
    * linked regions if `onGap` says so, because the partition may hold entries that other sites have removed since (X9).
    */
-  startOver(partition: number): Effects {
+  effectsAfterDataLoss(partition: number): Effects {
     const { links, brokenRules } = this.#parts
     const effects = new ByteWriter(64)
     let count = 0
-    for (const link of keeps(brokenRules, 'site-loss-clears') ? links.of(partition) : []) {
+    for (const link of keeps(brokenRules, 'site-loss-clears') ? links.ofPartition(partition) : []) {
       const { regionId } = link.region
       const stream = partition - link.group.firstPartition
-      if (link.sites.onGap === 'clear') links.emptying(link, partition, 'restart')
-      this.own(effects, partition, regionId, 'restart')
+      if (link.sites.onGap === 'clear') links.countEmptying(link, partition, 'restart')
+      this.writeLocalNote(effects, partition, regionId, 'restart')
       const kind = link.sites.onGap === 'clear' ? this.#clearKind(partition, regionId) : EffectKind.unchanged
-      writeNamed(effects, kind, regionId, NO_BYTES)
+      writeEffectHead(effects, kind, regionId, NO_BYTES)
       count++
       if (stream > 0 || !link.sends) continue
-      this.own(effects, partition, regionId, 'regionRestart')
-      writeNamed(effects, EffectKind.unchanged, regionId, NO_BYTES)
+      this.writeLocalNote(effects, partition, regionId, 'regionRestart')
+      writeEffectHead(effects, EffectKind.unchanged, regionId, NO_BYTES)
       count++
     }
     return { count, effects }
   }
 
   /** Remembers that the changes in this record are leaving the backlog, so they can no longer be sent or compared. */
-  dropped(backlog: Backlog, record: number): void {
+  onRecordDropped(backlog: Backlog, record: number): void {
     const { links, replicas } = this.#parts
     const replica = replicas.get(backlog.partition(record))
     if (replica === undefined) return
@@ -211,7 +211,7 @@ export function writeNote(w: ByteWriter, note: Note): void {
 }
 
 /** Writes the kind, region and name (key, prefix or tag) of an effect. The caller appends any further fields. */
-export function writeNamed(w: ByteWriter, kind: number, regionId: number, name: Uint8Array): void {
+export function writeEffectHead(w: ByteWriter, kind: number, regionId: number, name: Uint8Array): void {
   writeEffectStart(w, kind, undefined, Number.NaN)
   writeKey(w, regionId, name, 0, name.length)
 }

@@ -93,7 +93,7 @@ export class EntryRoom {
   }
 
   /** Divides the room again if the size of the entries has changed enough. Call it after storing entries. */
-  check(): void {
+  divideIfChanged(): void {
     if (Math.abs(this.#parts.engine.entriesBytes - this.#dividedAtBytes) >= this.#stepBytes) this.divide()
   }
 
@@ -102,7 +102,7 @@ export class EntryRoom {
    * without a budget (R104). Does nothing if the value is too large to be stored anyway.
    * @param regionId undefined on a follower, which receives the value before it learns the region
    */
-  awaitValue(bytes: number, regionId?: number): void {
+  reserveForValue(bytes: number, regionId?: number): void {
     const { engine, clock, regions, replicas } = this.#parts
     const budgetBytes = regionId === undefined ? 0 : regions.budgetBytes(regionId)
     const entryBytesMax = regionId === undefined ? undefined : regions.get(regionId)?.maxEntryBytes
@@ -120,7 +120,7 @@ export class EntryRoom {
   divide(): void {
     const { engine, topology, receivers, memoryQuotas } = this.#parts
     this.#dividedAtBytes = engine.entriesBytes
-    memoryQuotas.outdate()
+    memoryQuotas.requestRecount()
     const { heldBytes, roomBytes: totalRoomBytes } = this.measure()
     const reservedBytes = this.#reservedBytes()
     const roomBytes =

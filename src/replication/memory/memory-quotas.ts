@@ -48,7 +48,7 @@ export class MemoryQuotas {
 
   set(node: NodeIndex, memoryQuota: MemoryQuota): void {
     if (memoryQuota.partitions === 0) {
-      this.end(node)
+      this.remove(node)
       return
     }
     const account = {
@@ -64,12 +64,12 @@ export class MemoryQuotas {
   }
 
   /** Forgets the quota of a node. A quota is valid only as long as the stream on which it arrived. */
-  end(node: NodeIndex): void {
+  remove(node: NodeIndex): void {
     this.#accounts.delete(node)
   }
 
   /** Forces a recount, because partitions or their entries have changed without a call of `count`. */
-  outdate(): void {
+  requestRecount(): void {
     this.#needsRecount = true
   }
 

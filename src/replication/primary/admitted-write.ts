@@ -43,7 +43,7 @@ export function ttlOf({ op, region }: Write): number {
  * Returns the write stamp of the new entry, a Lamport timestamp that orders it among tag invalidations. If the client
  * issued an invalidation after this write, the write stamp is kept below the stamp of that invalidation (R158).
  */
-export function stampOf(engine: Engine, op: Operation, body: Uint8Array): number {
+export function writeStampOf(engine: Engine, op: Operation, body: Uint8Array): number {
   const { invalidationStamps } = engine
   const { beforeTag: tag } = op
   const laterInvalidationStamp =

@@ -21,11 +21,11 @@ import { Status } from '../../wire/results.ts'
 import { EffectKind, type SetFields, writeEffectStart, writeKey, writeSetStart } from '../log/effects.ts'
 import type { SiteNotes } from '../log/site-notes.ts'
 import type { NodeState } from '../state/node-state.ts'
-import { isReservedForOthers, reservedForOthers } from '../state/regions/reserved-entries.ts'
-import { freshUntilMs, stampOf } from './admitted-write.ts'
+import { isReservedForOthers, reservedEntryError } from '../state/regions/reserved-entries.ts'
+import { freshUntilMs, writeStampOf } from './admitted-write.ts'
 import { conditionHolds } from './entry-condition.ts'
 import { decideLimitedCall } from './limited-call.ts'
-import { notWithStore } from './write-admission.ts'
+import { bypassesStoreError } from './write-admission.ts'
 import { checkCounterRange, checkKey, checkWrite, type WriteLimits } from './write-limits.ts'
 
 /** Decompresses a stored value. @throws CacheError SERIALIZATION */
@@ -121,7 +121,7 @@ export class AtomicGroup {
       const region = this.#parts.regions.get(member.regionId)
       if (region === undefined)
         throw new CacheError('UNKNOWN_REGION', `there is no region ${member.regionId}`)
-      if (region.write !== undefined) throw notWithStore(region)
+      if (region.write !== undefined) throw bypassesStoreError(region)
       if (this.#parts.regions.locate(member.regionId, body, member.keyStart, member.keyEnd) !== partition) {
         throw invalidArgument(
           'the keys of an atomic group are in several partitions: give them a common {hashtag}',
@@ -284,11 +284,11 @@ export class AtomicGroup {
       const { engine, fillLeases, notes } = this.#parts
       const hash = engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd)
       // Loads of the key are cancelled even if no entry exists, because their values may predate this delete (R49).
-      fillLeases.written(partition, hash)
-      this.#parts.curves.deleted(op.regionId, hash)
+      fillLeases.onKeyWritten(partition, hash)
+      this.#parts.curves.recordDelete(op.regionId, hash)
       const isFound = before.exists || this.#isStale(partition, op, body, nowMs)
       if (!isFound && !this.#isSentToSites(partition, op, hash, body, nowMs)) return
-      notes.own(this.effects, partition, op.regionId, 'delete')
+      notes.writeLocalNote(this.effects, partition, op.regionId, 'delete')
       writeEffectStart(
         this.effects,
         isFound ? EffectKind.deleted : EffectKind.unchanged,
@@ -341,7 +341,7 @@ export class AtomicGroup {
     const fields: SetFields = {
       codec: isSet ? op.codec : Codec.counter,
       createdAtMs: updatesCounter ? before.createdAtMs : nowMs,
-      stamp: updatesCounter ? (before.stamp ?? 0) : stampOf(this.#parts.engine, op, body),
+      stamp: updatesCounter ? (before.stamp ?? 0) : writeStampOf(this.#parts.engine, op, body),
       expiresAtMs: updatesCounter ? counterExpiryMs : ttlExpiryMs,
       graceMs: updatesCounter ? before.graceMs : 0,
       tagCount: isSet ? op.tagCount : 0,
@@ -350,7 +350,7 @@ export class AtomicGroup {
       tagsEnd: op.tagsEnd,
     }
     const { effects } = this
-    this.#parts.notes.own(effects, partition, op.regionId, 'set')
+    this.#parts.notes.writeLocalNote(effects, partition, op.regionId, 'set')
     writeSetStart(effects, undefined, Number.NaN, op.regionId, body, op.keyStart, op.keyEnd, fields, false)
     if (isSet) {
       effects.varint(op.valueEnd - op.valueStart)
@@ -435,7 +435,7 @@ export class AtomicGroup {
     before: KeyState,
     expiresAtMs: number,
   ): KeyState {
-    this.#parts.notes.own(this.effects, partition, op.regionId, 'expiry')
+    this.#parts.notes.writeLocalNote(this.effects, partition, op.regionId, 'expiry')
     writeEffectStart(this.effects, EffectKind.expiry, undefined, Number.NaN)
     writeKey(this.effects, op.regionId, body, op.keyStart, op.keyEnd)
     this.effects.float64(expiresAtMs)
@@ -478,7 +478,7 @@ export class AtomicGroup {
     const freshness = engine.freshness(entry, nowMs)
     if (isReservedForOthers(engine, entry, op.roles, nowMs)) {
       if (!isCheck(op) && specOf(op.opcode).creates)
-        throw reservedForOthers('a key of the group holds an entry that is')
+        throw reservedEntryError('a key of the group holds an entry that is')
       return undefined
     }
     return freshness === Freshness.fresh ? entry : undefined

@@ -108,7 +108,7 @@ export class ClearSteps {
    * until its deadline. The response can then say how many entries matched a prefix. The delay also keeps a client from
    * issuing clears faster than the nodes finish them.
    */
-  delaying(replica: Replica, sink: OutcomeSink): OutcomeSink {
+  delayResponse(replica: Replica, sink: OutcomeSink): OutcomeSink {
     return {
       waits: (outcome) => sink.waits(outcome),
       failed: (outcome, error) => {
@@ -188,7 +188,7 @@ export class ClearSteps {
     shipping.append(replica, undefined, log.timeMs(replica), undefined)
     shipping.flushFor(replica, 'all')
     this.#unacknowledgedSteps.push({ replica, sequence: replica.lastSequence, work })
-    progress.removed += applier.removed
+    progress.removed += applier.removedCount
     for (const [outcome, clearedReplica] of this.#replicaByOutcome)
       if (clearedReplica === replica && outcome.sequence === clear.sequence)
         outcome.number = Math.max(outcome.number, progress.removed)

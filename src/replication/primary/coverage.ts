@@ -84,7 +84,7 @@ export class Coverage {
     this.#waitsForPeers = keeps(parts.brokenRules, 'search-waits-for-peers')
   }
 
-  await(): void {
+  answerWhenCovered(): void {
     const { durability, region } = this.#request
     if (durability !== 'one' && this.#waitsForCommit) this.#addLogConditions()
     if (durability !== 'one' && region.coherent === true && this.#waitsForClients)
@@ -100,7 +100,7 @@ export class Coverage {
 
   #addLogConditions(): void {
     const needsAll = this.#request.durability === 'all'
-    for (const replica of this.#parts.replicas.ahead()) {
+    for (const replica of this.#parts.replicas.primariesAhead()) {
       const served = this.#searchedPartitions.get(replica.partition)
       if (served === undefined) continue
       const { lastSequence } = replica
@@ -159,7 +159,7 @@ export class Coverage {
     const { outcome } = this.#request
     const endMs = Math.min(arrivedMs + PEER_WAIT_MS, (arrivedMs + outcome.deadlineMs) / 2)
     if (!outcome.applied || nowMs >= endMs || !this.#waitsForPeers) return false
-    return this.#parts.shipping.isAwaited(stamp, nowMs - PEER_WAIT_MS)
+    return this.#parts.shipping.awaitsAckAfter(stamp, nowMs - PEER_WAIT_MS)
   }
 
   #end(): void {

@@ -59,7 +59,7 @@ export function writeEntryValue(engine: Engine, entry: EntryIndex, w: ByteWriter
  * Writes the entry that a failed condition returns. The first byte is 0 if there is no entry, 1 if the entry's metadata
  * and value follow, and 2 if only the metadata follows because the value is too large.
  */
-export function writeCurrent(
+export function writeCurrentEntry(
   engine: Engine,
   entry: EntryIndex | undefined,
   w: ByteWriter,

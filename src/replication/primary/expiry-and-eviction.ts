@@ -85,7 +85,7 @@ export class ExpiryAndEviction {
   }
 
   /** Removes entries of dropped regions, with at most CLEARS_PER_TICK log records. */
-  clearDropped(regionIds: readonly number[], primaries: readonly Replica[]): void {
+  clearDroppedRegions(regionIds: readonly number[], primaries: readonly Replica[]): void {
     let clearsLeft = CLEARS_PER_TICK
     for (const regionId of regionIds) {
       for (const replica of primaries) {
@@ -119,13 +119,13 @@ export class ExpiryAndEviction {
     if (!engine.overBudget(regionId) || this.#parts.clearSteps.isClearing(regionId)) return false
     // This node's share of a budget depends on the partitions that it leads. The shares are updated first, because the
     // entries of a partition that was just taken over already count.
-    replicas.listIfDue()
+    replicas.rebuildListsIfDue()
     return engine.overBudget(regionId)
   }
 
   #enforceMemoryQuotas(limit: number): number {
     const { room, memoryQuotas } = this.#parts
-    room.check()
+    room.divideIfChanged()
     let count = 0
     while (count < limit && this.#evictEntry(memoryQuotas.victim())) count++
     return count

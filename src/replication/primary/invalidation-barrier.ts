@@ -26,7 +26,7 @@ export class InvalidationBarrier implements OutcomeSink {
     this.#unacknowledgedChanges = unacknowledged
     this.#partition = partition
     this.#keyHash = hash
-    this.#firstChangeNumber = unacknowledged.first
+    this.#firstChangeNumber = unacknowledged.ignoredNoticeId
   }
 
   waits(outcome: Outcome): void {

@@ -10,7 +10,7 @@
 import { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import { invalidArgument } from '../../kernel/errors.ts'
 import { LIMIT_MARK } from '../../wire/operations.ts'
-import { type LimitedCall, LimitState, notLimit, type Verdict } from './rate-limit.ts'
+import { type LimitedCall, LimitState, notRateLimitError, type Verdict } from './rate-limit.ts'
 
 const SEVERAL_LIMITS_FORMAT = 0xff
 const FORMAT_BYTE_OFFSET = 4
@@ -37,7 +37,7 @@ export class KeyLimits {
     }
     try {
       const r = new ByteReader(bytes)
-      if (r.uint32() !== LIMIT_MARK) throw notLimit()
+      if (r.uint32() !== LIMIT_MARK) throw notRateLimitError()
       r.uint8()
       while (r.remaining > 0 && keyLimits.#limits.length < LIMITS_MAX) {
         const storedWindowMs = r.varint()
@@ -50,7 +50,7 @@ export class KeyLimits {
       }
       return keyLimits
     } catch {
-      throw notLimit()
+      throw notRateLimitError()
     }
   }
 

@@ -10,7 +10,7 @@ import { Codec, LimitAlgorithm, type Operation, TTL_MS_MAX } from '../../wire/op
 import { Status } from '../../wire/results.ts'
 import { type SetFields, writeSetStart } from '../log/effects.ts'
 import type { NodeState } from '../state/node-state.ts'
-import { isReservedForOthers, reservedForOthers } from '../state/regions/reserved-entries.ts'
+import { isReservedForOthers, reservedEntryError } from '../state/regions/reserved-entries.ts'
 import { KeyLimits } from './key-limits.ts'
 
 export interface LimitDecision {
@@ -39,7 +39,7 @@ export function decideLimitedCall(
   const hash = engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd)
   const entry = engine.find(partition, op.regionId, hash, body, op.keyStart, op.keyEnd)
   if (isReservedForOthers(engine, entry, op.roles, nowMs))
-    throw reservedForOthers('this key holds an entry that is')
+    throw reservedEntryError('this key holds an entry that is')
   const scratch = new ByteWriter(64)
   let limits = new KeyLimits()
   if (entry !== NO_ENTRY && engine.isFresh(entry, nowMs)) {

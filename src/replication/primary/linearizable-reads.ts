@@ -45,7 +45,7 @@ export interface VotersPort extends ClusterPort {
 }
 
 /** The way to prove that no other node was primary when the value was read. */
-export type Assurance = 'round' | 'lease'
+export type LeadershipProof = 'round' | 'lease'
 
 /** A request to confirm that this node is still primary. */
 export interface ConfirmationRound {
@@ -158,7 +158,7 @@ export class LinearizableReads {
   }
 
   /** Whether an answer that shows the replica's present state may be sent in this event-loop turn, without a round. */
-  isCurrent(replica: Replica, assurance: Assurance = 'round'): boolean {
+  isCurrent(replica: Replica, assurance: LeadershipProof = 'round'): boolean {
     return (
       (replica.commitSequence >= replica.lastSequence || !this.#waitsForCommit) &&
       this.#isProvenByLease(replica, assurance)
@@ -168,7 +168,7 @@ export class LinearizableReads {
   /**
    * Completes the outcome once it may be sent, perhaps at once. Its value must have been read in this event-loop turn.
    */
-  admit(replica: Replica, outcome: Outcome, assurance: Assurance = 'round'): void {
+  admit(replica: Replica, outcome: Outcome, assurance: LeadershipProof = 'round'): void {
     if (this.#isProvenByLease(replica, assurance)) {
       this.#awaitCommit(replica, outcome)
       return
@@ -182,7 +182,7 @@ export class LinearizableReads {
     if (waiting === undefined) this.#answersByReplica.set(replica, [request])
     else waiting.push(request)
     this.#waitingAnswerCount++
-    this.#parts.outcomes.confirm(replica)
+    this.#parts.outcomes.requestConfirmation(replica)
     if (!this.#confirmsAfterArrival) this.check()
   }
 
@@ -199,7 +199,7 @@ export class LinearizableReads {
       advanced,
     }
     this.#rounds.add(round)
-    outcomes.confirmAll()
+    outcomes.requestAllConfirmations()
     return round
   }
 
@@ -274,7 +274,7 @@ export class LinearizableReads {
       outcome.fail(new CacheError('UNAVAILABLE', 'the node stopped: use another node'))
   }
 
-  #isProvenByLease(replica: Replica, assurance: Assurance): boolean {
+  #isProvenByLease(replica: Replica, assurance: LeadershipProof): boolean {
     return (assurance === 'lease' || !this.#confirmsDespiteLease) && this.hasLease(replica)
   }
 

@@ -59,7 +59,7 @@ export class LockQueue {
     return this.holder !== undefined && isSameAttempt(this.holder, attempt)
   }
 
-  isGrant(token: LockToken): boolean {
+  isHeldWithToken(token: LockToken): boolean {
     return this.isHeld && isSameToken(this.token, token)
   }
 
@@ -108,7 +108,7 @@ export class LockQueue {
   }
 
   /** Drops the requests of a client whose stream has ended, but keeps its places in case it reconnects. */
-  gone(client: object, nowMs: number): void {
+  onClientDisconnected(client: object, nowMs: number): void {
     this.#waiters = this.#waiters.map((waiter) =>
       waiter.client === client && waiter.outcome !== undefined ? placeholderFor(waiter, nowMs) : waiter,
     )

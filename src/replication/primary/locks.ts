@@ -38,12 +38,17 @@ import { NO_NUMBER, type ReplicationLog } from '../log/replication-log.ts'
 import type { Outcome } from '../state/clients/outcome.ts'
 import type { SelfFencing } from '../state/cluster/self-fencing.ts'
 import type { NodeState } from '../state/node-state.ts'
-import { isLockRegion, LOCK_MARKERS_REGION, lockRegionOf, ownerOf } from '../state/regions/hidden-regions.ts'
+import {
+  isLockRegion,
+  LOCK_MARKERS_REGION,
+  lockRegionOf,
+  userRegionOf,
+} from '../state/regions/hidden-regions.ts'
 import type { Replica } from '../state/replicas/replica.ts'
 import type { LinearizableReads } from './linearizable-reads.ts'
 import { type LockName, LockQueue, type Waiter } from './lock-queue.ts'
 import type { PendingOutcomes } from './pending-outcomes.ts'
-import { attemptOf, NO_NAME } from './stored-lock.ts'
+import { NO_CLIENT_NAME, readStoredLock } from './stored-lock.ts'
 
 export interface LocksParts extends NodeState {
   readonly log: ReplicationLog
@@ -158,7 +163,10 @@ export class Locks {
     const lock = this.#find(replica, name)
     let isForced = false
     const isByToken = !isSameToken(token, NO_TOKEN)
-    if (lock?.isHeld && (!this.#checksToken || (isByToken ? lock.isGrant(token) : lock.isHeldBy(attempt)))) {
+    if (
+      lock?.isHeld &&
+      (!this.#checksToken || (isByToken ? lock.isHeldWithToken(token) : lock.isHeldBy(attempt)))
+    ) {
       if (!this.#mayLog(replica))
         throw new CacheError('UNAVAILABLE', 'the partition is moving to another node: try again')
       isForced = !lock.isHeldBy(attempt)
@@ -178,12 +186,12 @@ export class Locks {
   extend(replica: Replica, name: LockName, token: LockToken, outcome: Outcome): void {
     const nowMs = this.#parts.clock.monotonicMs()
     const lock = this.#find(replica, name)
-    if (lock?.isGrant(token) && nowMs < lock.endMs) {
+    if (lock?.isHeldWithToken(token) && nowMs < lock.endMs) {
       this.#renew(lock, outcome, nowMs)
       return
     }
     outcome.status = Status.absent
-    outcome.shows(replica.lastSequence)
+    outcome.markReadOnlyAt(replica.lastSequence)
     this.#parts.reads.admit(replica, outcome, 'lease')
   }
 
@@ -241,9 +249,9 @@ export class Locks {
   }
 
   /** Drops the waiting requests of a client whose stream has ended. */
-  gone(client: object): void {
+  onClientDisconnected(client: object): void {
     const nowMs = this.#parts.clock.monotonicMs()
-    for (const lock of this.#contendedLocks) lock.gone(client, nowMs)
+    for (const lock of this.#contendedLocks) lock.onClientDisconnected(client, nowMs)
   }
 
   /** Passes expired locks on, and answers requests that have timed out. Returns whether any client still waits. */
@@ -296,7 +304,7 @@ export class Locks {
       0,
       key.length,
     )
-    return entry === NO_ENTRY ? NO_NAME : attemptOf(engine, entry).clientName
+    return entry === NO_ENTRY ? NO_CLIENT_NAME : readStoredLock(engine, entry).clientName
   }
 
   /** Registers a lock that is not in `#locks` yet. */
@@ -412,7 +420,7 @@ export class Locks {
     const replicasNeeded = Math.max(this.#parts.regions.get(regionId)?.minInSync ?? 1, replica.quorum)
     return (
       this.#mayLog(replica) &&
-      this.#parts.shipping.available(replica) >= replicasNeeded &&
+      this.#parts.shipping.availableReplicaCount(replica) >= replicasNeeded &&
       this.#isLossWaitOver(replica, nowMs)
     )
   }
@@ -478,14 +486,14 @@ export class Locks {
       )) {
         const key = new ByteWriter(64)
         engine.copyKey(entry, key)
-        const { attempt, ttlMs } = attemptOf(engine, entry)
+        const { attempt, ttlMs } = readStoredLock(engine, entry)
         const epoch = engine.versionEpoch(entry)
         const token = this.#tokenOf(epoch, engine.versionSequence(entry))
         const grantedMs = engine.createdAtMs(entry) - replica.clock.offsetMs
         const sinceMs = this.#renewsOnTakeover ? replica.servesSinceMs : grantedMs
         // A grant from before a data loss is void, because the lost records may have given the lock to another client.
         const isVoid = epoch < this.#dataLossEpoch(replica.partition)
-        const lock = new LockQueue(replica, { regionId: ownerOf(regionId), key: key.toBytes() })
+        const lock = new LockQueue(replica, { regionId: userRegionOf(regionId), key: key.toBytes() })
         lock.hold(attempt, token, ttlMs, isVoid ? Number.NEGATIVE_INFINITY : sinceMs + ttlMs)
         this.#add(lock)
       }

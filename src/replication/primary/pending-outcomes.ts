@@ -28,13 +28,13 @@ export class PendingOutcomes {
   }
 
   /** Asks the followers of a partition to confirm that this node is still its primary. */
-  confirm(replica: Replica): void {
+  requestConfirmation(replica: Replica): void {
     this.#deadlineTimer.wake()
     this.#shipping.probe(replica)
   }
 
   /** Asks all peers to confirm that this node is still the primary of its partitions. */
-  confirmAll(): void {
+  requestAllConfirmations(): void {
     this.#deadlineTimer.wake()
     this.#shipping.probeAll()
   }

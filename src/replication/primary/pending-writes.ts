@@ -35,10 +35,10 @@ import {
 import { NO_NUMBER, type ReplicationLog } from '../log/replication-log.ts'
 import type { NodeState } from '../state/node-state.ts'
 import { pendingRegionOf } from '../state/regions/hidden-regions.ts'
-import { findRecord, STATE_TAGS } from '../state/regions/pending-records.ts'
-import { expiryOf, hasRoomForBatch, stampOf, ttlOf, type Write } from './admitted-write.ts'
+import { findPendingRecord, STATE_TAGS } from '../state/regions/pending-records.ts'
+import { expiryOf, hasRoomForBatch, ttlOf, type Write, writeStampOf } from './admitted-write.ts'
 import { conditionHolds } from './entry-condition.ts'
-import { writeCurrent } from './entry-result.ts'
+import { writeCurrentEntry } from './entry-result.ts'
 import type { ExpiryAndEviction } from './expiry-and-eviction.ts'
 
 export interface PendingWritesParts extends NodeState {
@@ -98,7 +98,7 @@ export class PendingWrites {
       throw invalidArgument(
         `in the region ${region.name} a condition must name a version: an absent entry says nothing about the row`,
       )
-    const record = findRecord(engine, replica.partition, op, body)
+    const record = findPendingRecord(engine, replica.partition, op, body)
     const isWriteBehind = region.write === 'behind'
     if (
       !isWriteBehind &&
@@ -107,23 +107,23 @@ export class PendingWrites {
       this.#writeThroughWaits
     ) {
       outcome.status = Status.again
-      outcome.shows(replica.lastSequence)
+      outcome.markReadOnlyAt(replica.lastSequence)
       return
     }
     const isRecordVisible = isWriteBehind && record !== NO_ENTRY && engine.codec(record) !== Codec.none
     const current = entry ?? (isRecordVisible ? record : undefined)
     if (!conditionHolds(engine, op, current)) {
       this.#scratch.clear()
-      writeCurrent(engine, current, this.#scratch, op.clientVersion)
+      writeCurrentEntry(engine, current, this.#scratch, op.clientVersion)
       outcome.status = Status.conditionFailed
       outcome.payload = this.#scratch.toBytes()
-      outcome.shows(replica.lastSequence)
+      outcome.markReadOnlyAt(replica.lastSequence)
       return
     }
     const note = noteOfWrite(write)
     if (note !== undefined && !this.#mayAmend(write, record, note) && this.#requiresMerge) {
       outcome.status = Status.again
-      outcome.shows(replica.lastSequence)
+      outcome.markReadOnlyAt(replica.lastSequence)
       return
     }
     const isDeletion = op.opcode === Opcode.storeDeletion
@@ -151,7 +151,7 @@ export class PendingWrites {
         isWriteBehind && isDeletion ? EffectKind.deleted : EffectKind.evicted,
       )
     this.#logBatch(write, staged)
-    fillLeases.written(replica.partition, hash)
+    fillLeases.onKeyWritten(replica.partition, hash)
   }
 
   /**
@@ -163,7 +163,7 @@ export class PendingWrites {
     const { replica, op, body, outcome } = write
     const { engine, fillLeases } = this.#parts
     if (op.condition !== ConditionCode.version) throw invalidArgument('SETTLE must name a version')
-    const record = findRecord(engine, replica.partition, op, body)
+    const record = findPendingRecord(engine, replica.partition, op, body)
     const includesRow = op.opcode === Opcode.settleRow
     if (includesRow && op.codec === Codec.none) throw invalidArgument('SETTLE_ROW needs a value')
     const mode = includesRow ? SettleMode.cached : op.mode
@@ -172,12 +172,12 @@ export class PendingWrites {
       outcome.status = Status.absent
       // The record was lost or dropped, and its write may have reached the database since the entry was loaded.
       const isLateSettle = record === NO_ENTRY && mode <= SettleMode.cached && this.#lateSettleEvicts
-      if (isLateSettle) fillLeases.written(replica.partition, hash)
+      if (isLateSettle) fillLeases.onKeyWritten(replica.partition, hash)
       if (isLateSettle && storedEntry !== NO_ENTRY) {
         this.#writeKeyEffect(write, op.regionId, EffectKind.evicted)
         // The operation id is not logged, because a retry would then be told that it has settled a record.
         this.#logBatch({ ...write, id: undefined }, undefined)
-      } else outcome.shows(replica.lastSequence)
+      } else outcome.markReadOnlyAt(replica.lastSequence)
       return
     }
     switch (mode) {
@@ -194,7 +194,7 @@ export class PendingWrites {
       case SettleMode.cached:
       case SettleMode.drop:
         this.#removeRecord(write, record, mode)
-        if (this.#settleCancelsLoads) fillLeases.written(replica.partition, hash)
+        if (this.#settleCancelsLoads) fillLeases.onKeyWritten(replica.partition, hash)
         return
       default:
         throw invalidArgument(`SETTLE has no mode ${mode}`)
@@ -296,7 +296,7 @@ export class PendingWrites {
     const codec = engine.codec(record)
     const value = engine.largeValue(record)
     if (value !== undefined)
-      return { codec, bytes: NO_BYTES, staged: { stageId: largeValues.keep(value), value } }
+      return { codec, bytes: NO_BYTES, staged: { stageId: largeValues.stageStoredValue(value), value } }
     this.#scratch.clear()
     engine.copyValue(record, this.#scratch)
     return { codec, bytes: this.#scratch.bytes.subarray(0, this.#scratch.length), staged: undefined }
@@ -332,7 +332,7 @@ export class PendingWrites {
     return {
       codec,
       createdAtMs: nowMs,
-      stamp: stampOf(this.#parts.engine, op, body),
+      stamp: writeStampOf(this.#parts.engine, op, body),
       expiresAtMs: expiryOf(ttlOf(write), op.graceMs, nowMs),
       graceMs: op.graceMs,
       tagCount: op.tagCount,

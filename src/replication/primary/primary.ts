@@ -28,7 +28,7 @@ import { InvalidationBarrier } from './invalidation-barrier.ts'
 import type { LinearizableReads } from './linearizable-reads.ts'
 import type { PendingOutcomes } from './pending-outcomes.ts'
 import { RecordedAnswers } from './recorded-answers.ts'
-import { durabilityOf, requireAllowed, requireWritable } from './write-admission.ts'
+import { durabilityOf, requireAllowedWithStore, requireWritable } from './write-admission.ts'
 import { fillOutcome, NO_FRESH_ENTRY, WriteDecider, type WriteDeciderParts } from './write-decider.ts'
 
 export interface PrimaryParts extends WriteDeciderParts {
@@ -64,7 +64,7 @@ export interface WriteRequest {
  * - `postponed`: it was answered with the status `large`, and the client makes its change in further requests.
  * - `undone`: it was neither executed nor answered, because it could change something and `mayChange` was false.
  */
-export type WriteEffect = 'logged' | 'unchanged' | 'postponed' | 'undone'
+export type WriteDisposition = 'logged' | 'unchanged' | 'postponed' | 'undone'
 
 const NO_IN_SYNC_MINIMUM = { minInSync: 1 }
 
@@ -90,7 +90,7 @@ export class Primary {
    * Executes one write. The outcome reaches `request.sink`, perhaps before this returns.
    * @throws CacheError if the write is refused: nothing happened.
    */
-  write(replica: Replica, request: WriteRequest): WriteEffect {
+  write(replica: Replica, request: WriteRequest): WriteDisposition {
     const { op } = request
     const region = this.#parts.regions.get(op.regionId)
     if (region === undefined) throw new CacheError('UNKNOWN_REGION', `there is no region ${op.regionId}`)
@@ -105,17 +105,17 @@ export class Primary {
       return 'undone'
     const coherentSink = region.coherent === true ? this.#invalidationBarrier(replica, request) : request.sink
     const sink =
-      op.opcode === Opcode.clear ? this.#parts.clearSteps.delaying(replica, coherentSink) : coherentSink
+      op.opcode === Opcode.clear ? this.#parts.clearSteps.delayResponse(replica, coherentSink) : coherentSink
     const outcome = new Outcome(sink, request.requestId, op.opcode, request.deadlineMs)
     let session: SessionOutcomes | undefined
     if (op.counter > 0) {
       session = this.#parts.operations.admit(request.sessionLow, request.sessionHigh, request.host)
       const isRetry = session.find(op.counter)
-      if (isRetry && !this.recorded.isFound(session)) {
+      if (isRetry && !this.recorded.hasFoundRecordedAnswer(session)) {
         this.#answerRetry(replica, session, outcome, durability)
         return 'logged'
       }
-      if (isRetry && this.recorded.repeat(replica, session, op.counter, outcome)) {
+      if (isRetry && this.recorded.replayAnswer(replica, session, op.counter, outcome)) {
         this.answeredFromTable++
         this.#completeWhenDurable(replica, outcome, durability)
         return 'logged'
@@ -159,7 +159,7 @@ export class Primary {
 
   #admit(replica: Replica, region: RegionRecord, op: Operation): Durability {
     const durability = durabilityOf(op.durability, region)
-    if (region.write !== undefined) requireAllowed(region, op)
+    if (region.write !== undefined) requireAllowedWithStore(region, op)
     // SETTLE ignores `minInSync`, so that pending writes still drain to the database while new ones are refused (R141).
     const isSettle = op.opcode === Opcode.settle || op.opcode === Opcode.settleRow
     requireWritable(this.#parts, replica, isSettle ? NO_IN_SYNC_MINIMUM : region, durability)

@@ -68,16 +68,16 @@ export class LimitState {
     const state = new LimitState()
     try {
       const r = new ByteReader(bytes)
-      if (r.uint32() !== LIMIT_MARK) throw notLimit()
+      if (r.uint32() !== LIMIT_MARK) throw notRateLimitError()
       state.algorithm = r.uint8()
       state.blockedUntilMs = readTime(r)
       state.refusedSinceMs = readTime(r)
       state.refused = r.varint()
       while (r.remaining > 0) state.uses.push({ atMs: readTime(r), cost: r.varint() })
-      if (state.uses.length > USES_MAX) throw notLimit()
+      if (state.uses.length > USES_MAX) throw notRateLimitError()
       return state
     } catch (error) {
-      if (error instanceof CacheError && error.code !== 'WRONG_TYPE') throw notLimit()
+      if (error instanceof CacheError && error.code !== 'WRONG_TYPE') throw notRateLimitError()
       throw error
     }
   }
@@ -202,11 +202,11 @@ export class LimitState {
 function readTime(r: ByteReader): number {
   const timeMs = r.float64()
   // The condition is negated so that NaN is refused too.
-  if (!(timeMs >= 0 && timeMs < TIME_MS_LIMIT)) throw notLimit()
+  if (!(timeMs >= 0 && timeMs < TIME_MS_LIMIT)) throw notRateLimitError()
   return timeMs
 }
 
-export function notLimit(): CacheError {
+export function notRateLimitError(): CacheError {
   return new CacheError(
     'WRONG_TYPE',
     'the key holds a value that is not a rate limit: give the limit a key of its own',

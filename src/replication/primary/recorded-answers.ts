@@ -41,18 +41,18 @@ export class RecordedAnswers {
   }
 
   /** Whether the result of the last `session.find` is a recorded answer, and not the result of a logged write. */
-  isFound({ foundNumber, foundPayload }: SessionOutcomes): boolean {
+  hasFoundRecordedAnswer({ foundNumber, foundPayload }: SessionOutcomes): boolean {
     return foundNumber === RECORDED_ANSWER_MARKER && foundPayload !== undefined
   }
 
   /** Gives a retry the answer of its first attempt. @returns false if none was recorded */
-  repeat(replica: Replica, session: SessionOutcomes, counter: number, outcome: Outcome): boolean {
-    const isRecorded = session.find(counter) && this.isFound(session) && this.#repeatsAnswers
+  replayAnswer(replica: Replica, session: SessionOutcomes, counter: number, outcome: Outcome): boolean {
+    const isRecorded = session.find(counter) && this.hasFoundRecordedAnswer(session) && this.#repeatsAnswers
     const answer = session.foundPayload
     if (!isRecorded || answer === undefined || session.foundPartition !== replica.partition) return false
     outcome.status = answer[0] ?? Status.absent
     outcome.payload = answer.subarray(1)
-    outcome.shows(replica.lastSequence)
+    outcome.markReadOnlyAt(replica.lastSequence)
     return true
   }
 

@@ -35,12 +35,12 @@ export type Visit = (replica: Replica, isLate: boolean) => 'none' | 'found' | 'a
  * Called once, before the visits, if there is a partition to search.
  * @returns the partitions to visit, in order. The other partitions count as searched without a match
  */
-export type Begin = (partitions: ServedPartitions) => readonly ServedPartition[]
+export type SelectPartitions = (partitions: ServedPartitions) => readonly ServedPartition[]
 
 interface Search {
   readonly request: SearchRequest
   readonly visit: Visit
-  readonly begin: Begin | undefined
+  readonly begin: SelectPartitions | undefined
   /** The monotonic time at which the search stops early, provided that it has finished at least one partition. */
   stopMs: number
   /**
@@ -92,7 +92,7 @@ export class Searches {
   }
 
   /** Queues a search, which may be answered before this returns. @throws CacheError OVERLOADED if the queue is full */
-  add(request: SearchRequest, visit: Visit, begin?: Begin): void {
+  add(request: SearchRequest, visit: Visit, begin?: SelectPartitions): void {
     if (this.#queue.length + this.#pendingAnswers.size >= SEARCHES_MAX) {
       throw new CacheError(
         'OVERLOADED',
@@ -177,7 +177,7 @@ export class Searches {
       () => this.#pendingAnswers.delete(coverage),
     )
     this.#pendingAnswers.add(coverage)
-    return () => coverage.await()
+    return () => coverage.answerWhenCovered()
   }
 
   #visitSome(search: Search, skipsAdmission: boolean, slice: Slice): void {

@@ -23,7 +23,7 @@ export class ServedPartitions {
   readonly #replicas: ReplicaTable
   readonly #byNumber = new Map<number, ServedPartition>()
   #samples: readonly ServedPartition[] = []
-  /** The value of the change counter `ReplicaTable.standings` when the samples were chosen. */
+  /** The value of the change counter `ReplicaTable.stateVersion` when the samples were chosen. */
   #sampledAtChangeCount = -1
   #answerEncoder: CoveredList | undefined
 
@@ -36,11 +36,11 @@ export class ServedPartitions {
 
   /** One partition of each standing, plus one partition that is no longer served, if there is any. */
   get samples(): readonly ServedPartition[] {
-    if (this.#sampledAtChangeCount !== this.#replicas.standings) {
-      this.#sampledAtChangeCount = this.#replicas.standings
+    if (this.#sampledAtChangeCount !== this.#replicas.stateVersion) {
+      this.#sampledAtChangeCount = this.#replicas.stateVersion
       const byStanding = new Map<string | undefined, ServedPartition>()
       for (const served of this.all)
-        byStanding.set(isServed(served) ? served.replica.standing : undefined, served)
+        byStanding.set(isServed(served) ? served.replica.groupingKey : undefined, served)
       this.#samples = [...byStanding.values()]
     }
     return this.#samples

@@ -5,10 +5,10 @@ import { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import { SESSION } from '../../wire/handshake.ts'
 import { type Attempt, type ClientName, readClientName } from '../../wire/locks.ts'
 
-export const NO_NAME: ClientName = { name: '', address: '' }
+export const NO_CLIENT_NAME: ClientName = { name: '', address: '' }
 
 /** Decodes the entry of a lock. The client's name is empty in entries that were written before feature level 7. */
-export function attemptOf(
+export function readStoredLock(
   engine: Engine,
   entry: EntryIndex,
 ): { readonly attempt: Attempt; readonly ttlMs: number; readonly clientName: ClientName } {
@@ -16,5 +16,5 @@ export function attemptOf(
   engine.copyValue(entry, value)
   const r = new ByteReader(value.bytes, 0, value.length)
   const attempt = { client: SESSION.read(r), number: r.varint() }
-  return { attempt, ttlMs: r.varint(), clientName: r.remaining > 0 ? readClientName(r) : NO_NAME }
+  return { attempt, ttlMs: r.varint(), clientName: r.remaining > 0 ? readClientName(r) : NO_CLIENT_NAME }
 }

@@ -74,7 +74,7 @@ export class TagInvalidator {
   ): readonly ServedPartition[] {
     const { engine, clock, curves } = this.#parts
     engine.invalidationStamps.stampTags(tagHashes, request.staleMs, clock.monotonicMs(), request.scopes)
-    for (const hash of tagHashes) curves.invalidated(request.region.regionId, hash)
+    for (const hash of tagHashes) curves.recordInvalidation(request.region.regionId, hash)
     request.outcome.applied = true
     if (request.outcome.invalidationStamp !== undefined)
       request.outcome.invalidationStamp = engine.invalidationStamps.highest
@@ -116,8 +116,8 @@ export class TagInvalidator {
    */
   #wasCopiedSinceAnnouncement(replica: Replica, { region, announcement }: TagRequest): boolean {
     if (announcement === undefined) return false
-    const { seenByCopy } = this.#parts.links.horizon(replica, region.regionId, false)
-    return hasSeen(seenByCopy, announcement.site, announcement.position)
+    const { tagsSeenAtLastCopy } = this.#parts.links.horizon(replica, region.regionId, false)
+    return hasSeen(tagsSeenAtLastCopy, announcement.site, announcement.position)
   }
 
   /**
@@ -146,9 +146,9 @@ export class TagInvalidator {
   ): void {
     const { log, shipping, tagSweeps } = this.#parts
     const nowMs = log.timeMs(replica)
-    const sweptSequence = tagSweeps.settled(replica)
+    const sweptSequence = tagSweeps.sweptSequence(replica)
     log.effect.clear()
-    if (isSentToSites) log.notes.own(log.effect, replica.partition, region.regionId, 'tag')
+    if (isSentToSites) log.notes.writeLocalNote(log.effect, replica.partition, region.regionId, 'tag')
     writeInvalidation(
       log.effect,
       EffectKind.tagMatched,

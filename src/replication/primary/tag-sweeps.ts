@@ -93,7 +93,7 @@ export class TagSweeps {
   }
 
   /** The sequence up to which the entries of all invalidations are removed. */
-  settled(replica: Replica): number {
+  sweptSequence(replica: Replica): number {
     const oldest = this.#parts.engine.tags.invalidations(replica.partition)?.pending[0]
     return oldest === undefined ? replica.lastSequence : oldest.sequence - 1
   }
@@ -106,7 +106,7 @@ export class TagSweeps {
     if (sweep?.tags.length === 0 && sweep.entries.length <= IMMEDIATE_ENTRIES_MAX) {
       for (const entry of sweep.entries) this.#removeOrExpire(replica, entry)
       this.#parts.engine.tags.invalidations(replica.partition)?.settle(sweep.sequence)
-      if (this.settled(replica) === replica.lastSequence) return
+      if (this.sweptSequence(replica) === replica.lastSequence) return
     }
     this.#enqueue(replica)
     this.#stepTimer.wake()

@@ -42,7 +42,7 @@ export class TrackingGuard {
     const nowMs = clock.monotonicMs()
     if (
       nowMs < this.#leasedUntilMs &&
-      this.#trackingStartsAtLastCheck === tracker.begun &&
+      this.#trackingStartsAtLastCheck === tracker.partitionsAdded &&
       !reads.wasSuspended()
     )
       return
@@ -50,9 +50,9 @@ export class TrackingGuard {
     for (const partition of tracker.partitions) {
       const replica = replicas.get(partition)
       const untilMs = replica === undefined ? Number.NEGATIVE_INFINITY : reads.leasedUntilMs(replica)
-      if (untilMs <= nowMs) tracker.left(partition)
+      if (untilMs <= nowMs) tracker.untrackPartition(partition)
       else this.#leasedUntilMs = Math.min(this.#leasedUntilMs, untilMs)
     }
-    this.#trackingStartsAtLastCheck = tracker.begun
+    this.#trackingStartsAtLastCheck = tracker.partitionsAdded
   }
 }

@@ -24,7 +24,7 @@ export function requireWritable(
   if (replica.frozen) {
     throw new CacheError('UNAVAILABLE', 'the partition is moving to another node: try again')
   }
-  const available = shipping.available(replica)
+  const available = shipping.availableReplicaCount(replica)
   const needed =
     durability === 'one'
       ? 1
@@ -38,13 +38,13 @@ export function requireWritable(
 }
 
 /** Refuses operations that would bypass the database of a region that has one. @throws CacheError INVALID_ARGUMENT */
-export function requireAllowed(region: RegionRecord, op: Operation): void {
+export function requireAllowedWithStore(region: RegionRecord, op: Operation): void {
   const { withStore } = specOf(op.opcode)
   if (withStore === 'allowed' || (withStore === 'with-lease' && op.token > 0)) return
-  throw notWithStore(region)
+  throw bypassesStoreError(region)
 }
 
-export function notWithStore({ name }: RegionRecord): CacheError {
+export function bypassesStoreError({ name }: RegionRecord): CacheError {
   return invalidArgument(
     `the entries of the region ${name} are copies of rows in a database: change them with set and delete of cache.region('${name}', { store }). Counters, atomic groups and changes of the expiry need another region`,
   )

@@ -38,14 +38,14 @@ import {
 import { NO_NUMBER, type ReplicationLog } from '../log/replication-log.ts'
 import { Outcome } from '../state/clients/outcome.ts'
 import type { NodeState } from '../state/node-state.ts'
-import { findRecord } from '../state/regions/pending-records.ts'
-import { isReservedForOthers, reservedForOthers } from '../state/regions/reserved-entries.ts'
+import { findPendingRecord } from '../state/regions/pending-records.ts'
+import { isReservedForOthers, reservedEntryError } from '../state/regions/reserved-entries.ts'
 import type { Replica } from '../state/replicas/replica.ts'
-import { expiryOf, freshUntilMs, hasRoomForBatch, stampOf, ttlOf, type Write } from './admitted-write.ts'
+import { expiryOf, freshUntilMs, hasRoomForBatch, ttlOf, type Write, writeStampOf } from './admitted-write.ts'
 import type { AtomicGroup } from './atomic-group.ts'
 import type { ClearSteps } from './clear-steps.ts'
 import { conditionHolds } from './entry-condition.ts'
-import { writeCurrent } from './entry-result.ts'
+import { writeCurrentEntry } from './entry-result.ts'
 import type { ExpiryAndEviction } from './expiry-and-eviction.ts'
 import type { PendingWrites } from './pending-writes.ts'
 import { rewrittenFields } from './rewritten-entry.ts'
@@ -117,7 +117,7 @@ export class WriteDecider {
     // Atomic groups and imports check the roles for each of their keys themselves.
     const hasSingleKey = op.opcode !== Opcode.atomic && op.opcode !== Opcode.importUploaded
     if (hasSingleKey && isReservedForOthers(engine, storedEntry, op.roles, nowMs)) {
-      if (specOf(op.opcode).creates) throw reservedForOthers('this key holds an entry that is')
+      if (specOf(op.opcode).creates) throw reservedEntryError('this key holds an entry that is')
       this.#answerAbsent(replica, outcome)
       return
     }
@@ -126,7 +126,7 @@ export class WriteDecider {
       case Opcode.fill:
       case Opcode.fillUploaded:
         if (op.token > 0 && op.codec !== Codec.none)
-          this.#parts.fillLeases.loaded(replica.partition, hash, op, body, write.staged?.value)
+          this.#parts.fillLeases.onLoadEnded(replica.partition, hash, op, body, write.staged?.value)
         if (op.token > 0 && !this.#mayFill(write, hash)) this.#answerAbsent(replica, outcome)
         else if (op.token > 0 && op.opcode === Opcode.fill && op.codec === Codec.none)
           this.#deleteAfterEmptyLoad(write)
@@ -154,8 +154,8 @@ export class WriteDecider {
           return
         }
         // Loads of the key are cancelled even if no entry exists, because their values may predate this delete (R49).
-        this.#parts.fillLeases.written(replica.partition, hash)
-        this.#parts.curves.deleted(op.regionId, hash)
+        this.#parts.fillLeases.onKeyWritten(replica.partition, hash)
+        this.#parts.curves.recordDelete(op.regionId, hash)
         if (freshness === Freshness.gone) this.#deleteAbsentKey(write)
         else this.#delete(write, storedEntry, freshness)
         return
@@ -176,11 +176,11 @@ export class WriteDecider {
       case Opcode.amend:
       case Opcode.amendUploaded:
         requireStore(write.region)
-        if (op.opcode === Opcode.storeDeletion) this.#parts.curves.deleted(op.regionId, hash)
+        if (op.opcode === Opcode.storeDeletion) this.#parts.curves.recordDelete(op.regionId, hash)
         this.#parts.pendingWrites.store(write, hash, entry)
         return
       case Opcode.importUploaded:
-        this.#parts.imports.uploaded(write)
+        this.#parts.imports.importUploaded(write)
         return
       case Opcode.settle:
       case Opcode.settleRow:
@@ -200,7 +200,8 @@ export class WriteDecider {
    */
   #mayFill({ replica: { partition }, region, op, body }: Write, hash: number): boolean {
     const { engine, fillLeases } = this.#parts
-    const isPending = region.write !== undefined && findRecord(engine, partition, op, body) !== NO_ENTRY
+    const isPending =
+      region.write !== undefined && findPendingRecord(engine, partition, op, body) !== NO_ENTRY
     return (
       !(isPending && this.#pendingWriteBlocksLoads) &&
       fillLeases.mayFill(partition, hash, op.token, tagViews(op, body))
@@ -231,10 +232,10 @@ export class WriteDecider {
   ): void {
     const w = this.#scratch
     w.clear()
-    writeCurrent(this.#parts.engine, entry, w, op.clientVersion)
+    writeCurrentEntry(this.#parts.engine, entry, w, op.clientVersion)
     outcome.status = Status.conditionFailed
     outcome.payload = w.toBytes()
-    outcome.shows(replica.lastSequence)
+    outcome.markReadOnlyAt(replica.lastSequence)
   }
 
   /**
@@ -252,7 +253,7 @@ export class WriteDecider {
   /** Answers that there is no such entry. That reveals state, so the answer waits until the log so far is committed. */
   #answerAbsent(replica: Replica, outcome: Outcome): void {
     outcome.status = Status.absent
-    outcome.shows(replica.lastSequence)
+    outcome.markReadOnlyAt(replica.lastSequence)
   }
 
   #set(write: Write, replacedEntry: EntryIndex | undefined): void {
@@ -261,10 +262,10 @@ export class WriteDecider {
     const { engine, fillLeases } = this.#parts
     const isLoad = op.token > 0 && isFill(op)
     const hash = isLoad ? engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd) : 0
-    const load = isLoad ? fillLeases.begun(replica.partition, hash, op.token) : undefined
+    const load = isLoad ? fillLeases.loadStart(replica.partition, hash, op.token) : undefined
     fields.codec = op.codec
     fields.createdAtMs = Math.max(0, nowMs - (load?.ageMs ?? 0))
-    fields.stamp = load?.stamp ?? stampOf(engine, op, body)
+    fields.stamp = load?.stamp ?? writeStampOf(engine, op, body)
     fields.graceMs = isFill(op) && this.#supportsGrace() ? op.graceMs : 0
     if (!keepsExpiry(op)) fields.expiresAtMs = expiryOf(ttlOf(write), fields.graceMs, nowMs)
     else if (replacedEntry === undefined) fields.expiresAtMs = 0
@@ -287,7 +288,7 @@ export class WriteDecider {
     const w = this.#log.effect
     w.clear()
     if (region.sites !== undefined && kind !== undefined)
-      this.#log.notes.own(w, replica.partition, region.regionId, kind, tagsSeen)
+      this.#log.notes.writeLocalNote(w, replica.partition, region.regionId, kind, tagsSeen)
     return w
   }
 
@@ -395,7 +396,7 @@ export class WriteDecider {
     const fields = this.#fields
     fields.codec = Codec.counter
     fields.createdAtMs = nowMs
-    fields.stamp = stampOf(engine, op, body)
+    fields.stamp = writeStampOf(engine, op, body)
     fields.expiresAtMs = expiryOf(op.ttlMs < 0 ? region.ttlMs : op.ttlMs, 0, nowMs)
     fields.graceMs = 0
     fields.tagCount = 0
@@ -431,13 +432,13 @@ export class WriteDecider {
     const { engine, applier, fillLeases, clearSteps } = this.#parts
     const isForOtherSitesOnly = (op.flags & Flag.elsewhere) !== 0 && op.clientVersion >= SITES_VERSION
     if (engine.entries(replica.partition) === 0 && !this.#log.notes.sends(op.regionId)) {
-      fillLeases.cleared(replica.partition, op.regionId)
-      outcome.shows(replica.lastSequence)
+      fillLeases.onRegionCleared(replica.partition, op.regionId)
+      outcome.markReadOnlyAt(replica.lastSequence)
       return
     }
     clearSteps.admit(replica)
     if (!engine.clears.admits(replica.partition, op.regionId, body, op.patternStart, op.patternEnd, op.roles))
-      throw reservedForOthers('some of these entries are')
+      throw reservedEntryError('some of these entries are')
     const w = this.#beginEffect(write, 'clear')
     const kind = isForOtherSitesOnly
       ? EffectKind.unchanged
@@ -445,7 +446,7 @@ export class WriteDecider {
     writeEffectStart(w, kind, id, NO_NUMBER)
     writeKey(w, op.regionId, body, op.patternStart, op.patternEnd)
     this.#parts.shipping.append(replica, outcome, nowMs, undefined)
-    outcome.number = isForOtherSitesOnly ? 0 : applier.removed
+    outcome.number = isForOtherSitesOnly ? 0 : applier.removedCount
     if (kind === EffectKind.clearBegun) clearSteps.begin(replica, outcome)
   }
 
@@ -455,10 +456,10 @@ export class WriteDecider {
     if (op.tagCount === 0) throw invalidArgument('no tag to invalidate')
     for (const { start, end } of tagRanges(op, body)) {
       if (!engine.tags.admits(replica.partition, op.regionId, body.subarray(start, end), op.roles))
-        throw reservedForOthers('some of the entries with these tags are')
+        throw reservedEntryError('some of the entries with these tags are')
     }
     tagSweeps.admit(replica, op.tagCount)
-    const sweptSequence = tagSweeps.settled(replica)
+    const sweptSequence = tagSweeps.sweptSequence(replica)
     const w = this.#log.effect
     w.clear()
     if (op.tagCount > 1) {
@@ -469,7 +470,7 @@ export class WriteDecider {
     const effectOperationId = op.tagCount > 1 ? undefined : id
     for (const { start, end } of tagRanges(op, body)) {
       const tag = body.subarray(start, end)
-      this.#log.notes.own(w, replica.partition, op.regionId, 'tag')
+      this.#log.notes.writeLocalNote(w, replica.partition, op.regionId, 'tag')
       writeInvalidation(
         w,
         EffectKind.tagInvalidated,
@@ -500,7 +501,7 @@ export class WriteDecider {
   #logGroup({ replica, op, id, outcome, nowMs }: Write, results: Uint8Array): void {
     const { atomic } = this.#parts
     if (atomic.effectCount === 0) {
-      outcome.shows(replica.lastSequence)
+      outcome.markReadOnlyAt(replica.lastSequence)
       return
     }
     const w = this.#log.effect
@@ -531,7 +532,7 @@ export class WriteDecider {
       w.varint(failedCheckIndex)
       outcome.status = Status.conditionFailed
       outcome.payload = w.toBytes()
-      outcome.shows(replica.lastSequence)
+      outcome.markReadOnlyAt(replica.lastSequence)
       return
     }
     outcome.payload = atomic.results.toBytes()

@@ -68,7 +68,7 @@ export class WriteStages {
 
   /** Ends the stage of a write that was executed or refused, unless a log record refers to it. */
   end(staged: StagedValue): void {
-    if (!this.#log.names(staged.stageId)) this.#largeValues.end(staged.stageId)
+    if (!this.#log.refersToStage(staged.stageId)) this.#largeValues.end(staged.stageId)
   }
 
   /** Whether the value is sent with its record: it is of medium size, and `needed` log streams have room for it. */

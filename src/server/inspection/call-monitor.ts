@@ -11,7 +11,7 @@ import type { Scheduler } from '../../kernel/scheduler.ts'
 import type { Operation } from '../../wire/operations.ts'
 import { HotKeys, type RequestKind } from './hot-keys.ts'
 import { SlowLog } from './slow-log.ts'
-import { Stalls } from './stalls.ts'
+import { StallDetector } from './stalls.ts'
 
 /** The kind `other` covers scans, searches, locks, messages and the like. */
 export type CallKind = 'read' | 'write' | 'other'
@@ -34,12 +34,12 @@ export interface TimedCall {
 
 export class CallMonitor {
   /** The number of operations that were answered with each error. These counts are exact, not sampled. */
-  readonly refusals: Map<ErrorCode, number> = new Map()
+  readonly refusalsByCode: Map<ErrorCode, number> = new Map()
   /** The number of failed reads and writes of each region id. Attempts that the client repeats do not count. */
-  readonly errors: Map<number, number> = new Map()
+  readonly failuresByRegion: Map<number, number> = new Map()
   readonly clock: Clock
   readonly sampler: Sampler
-  readonly stalls: Stalls
+  readonly stallDetector: StallDetector
   readonly hotKeys: HotKeys
   readonly slowLog: SlowLog = new SlowLog()
   readonly #observers: ((call: TimedCall) => void)[] = []
@@ -47,7 +47,7 @@ export class CallMonitor {
   constructor({ clock, scheduler }: { readonly clock: Clock; readonly scheduler: Scheduler }, seed: number) {
     this.clock = clock
     this.sampler = new Sampler(seed)
-    this.stalls = new Stalls(clock, scheduler)
+    this.stallDetector = new StallDetector(clock, scheduler)
     this.hotKeys = new HotKeys(clock.monotonicMs())
   }
 
@@ -56,21 +56,21 @@ export class CallMonitor {
     this.#observers.push(observer)
   }
 
-  timed(call: TimedCall, nowMs: number): void {
+  recordLatency(call: TimedCall, nowMs: number): void {
     this.sampler.adjust(nowMs)
     for (const observer of this.#observers) observer(call)
   }
 
-  refused(code: ErrorCode): void {
-    this.refusals.set(code, (this.refusals.get(code) ?? 0) + 1)
+  recordRefusal(code: ErrorCode): void {
+    this.refusalsByCode.set(code, (this.refusalsByCode.get(code) ?? 0) + 1)
   }
 
-  failed(regionId: number): void {
-    this.errors.set(regionId, (this.errors.get(regionId) ?? 0) + 1)
+  recordFailure(regionId: number): void {
+    this.failuresByRegion.set(regionId, (this.failuresByRegion.get(regionId) ?? 0) + 1)
   }
 
   /** Counts `weight` requests for the key. */
-  requested(
+  recordKeyRequests(
     engine: Engine,
     { regionId, keyStart, keyEnd }: Pick<Operation, 'regionId' | 'keyStart' | 'keyEnd'>,
     body: Uint8Array,
@@ -91,6 +91,6 @@ export class CallMonitor {
   }
 
   close(): void {
-    this.stalls.close()
+    this.stallDetector.close()
   }
 }

@@ -117,7 +117,7 @@ export class CallTimer {
    * Notes that the present operation, or a waiting one, transfers a large value.
    * @param sinceMs when the upload of the value began
    */
-  transfers(requestId: number, bytes: number, sinceMs: number = this.arrivedMs): void {
+  recordLargeValue(requestId: number, bytes: number, sinceMs: number = this.arrivedMs): void {
     const call = this.#findWaitingCall(requestId)
     if (call !== undefined) {
       call.bytes = bytes
@@ -133,7 +133,7 @@ export class CallTimer {
    * @param waits whether the result comes later, with a call of `onAnswered`
    * @param isLast whether this is the last operation of its frame
    */
-  ran(
+  onExecuted(
     op: Operation,
     body: Uint8Array,
     requestId: number,
@@ -143,7 +143,7 @@ export class CallTimer {
   ): void {
     this.#operationCount++
     if (KIND_BY_OPCODE[op.opcode] === 'write' && !this.#refusedWrites.isEmpty)
-      this.#refusedWrites.retried(op.counter)
+      this.#refusedWrites.onRetry(op.counter)
     const weight = this.#monitor.sampler.next()
     const isPlain = weight === 0 && !waits && error === undefined
     if (isPlain && !specOf(op.opcode).isSlow && this.#largeBytes === 0) {
@@ -155,7 +155,7 @@ export class CallTimer {
       }
     }
     if (this.#largeRequestId !== requestId) this.#largeBytes = 0
-    if (error !== undefined) this.#monitor.refused(error)
+    if (error !== undefined) this.#monitor.recordRefusal(error)
     else if (weight > 0) this.#countKey(op, body, weight)
     const waitsOnPurpose =
       waits &&
@@ -177,8 +177,8 @@ export class CallTimer {
   }
 
   /** Called when an operation that waited has its answer, or the last chunk of its value was sent. */
-  answered(requestId: number, error?: ErrorCode): void {
-    if (error !== undefined) this.#monitor.refused(error)
+  onAnswered(requestId: number, error?: ErrorCode): void {
+    if (error !== undefined) this.#monitor.recordRefusal(error)
     const call = this.#takeWaitingCall(requestId)
     if (call !== undefined) this.#finish(call, this.#monitor.clock.monotonicMs(), error)
   }
@@ -215,7 +215,7 @@ export class CallTimer {
     const isRepeated = kind === 'read' && this.#largeBytes > 0
     if (kind === 'other' || !hasKey(op.opcode) || isRepeated || plane === undefined) return
     const requestKind = kind === 'read' ? 'reads' : 'writes'
-    this.#monitor.requested(plane.engine, op, body, requestKind, weight, this.#ports.name)
+    this.#monitor.recordKeyRequests(plane.engine, op, body, requestKind, weight, this.#ports.name)
   }
 
   #copyOperation(call: Call, op: Operation, body: Uint8Array): void {
@@ -272,7 +272,7 @@ export class CallTimer {
     const { regionId, opcode, weight } = call
     const durationMs = nowMs - call.arrivedMs
     if (weight > 0)
-      this.#monitor.timed(
+      this.#monitor.recordLatency(
         { regionId, opcode, kind: KIND_BY_OPCODE[opcode] ?? 'other', durationMs, weight, error },
         nowMs,
       )
@@ -289,7 +289,7 @@ export class CallTimer {
     if (RETRYABLE_ERRORS.has(error) && counter > 0) {
       const partition = keyBytes > 0 ? plane.replicator.locate(regionId, key, 0, keyBytes) : -1
       this.#refusedWrites.add(counter, { regionId, partition, refusedMs: nowMs })
-    } else this.#monitor.failed(regionId)
+    } else this.#monitor.recordFailure(regionId)
   }
 
   #countAbandoned(nowMs: number): void {
@@ -298,7 +298,7 @@ export class CallTimer {
     // If the partition has another primary now, the client has retried there, so the write does not count as failed.
     for (const { regionId, partition } of this.#refusedWrites.takeAbandoned(nowMs))
       if (partition < 0 || (engine?.hasPartition(partition) && engine.isPrimary(partition)))
-        this.#monitor.failed(regionId)
+        this.#monitor.recordFailure(regionId)
   }
 
   #logSlow(call: Call, nowMs: number, error: ErrorCode | undefined): void {
@@ -325,7 +325,7 @@ export class CallTimer {
     const hasWaited = call !== this.#currentCall
     const isMostlyAfterStart = nowMs - call.begunMs >= halfMs
     if (isMostlyAfterStart && !hasWaited && specOf(call.opcode).isSlow) return 'work'
-    const stalledMs = this.#monitor.stalls.stalledMs(call.arrivedMs, nowMs)
+    const stalledMs = this.#monitor.stallDetector.stalledMs(call.arrivedMs, nowMs)
     const isLarge = call.bytes > INLINE_VALUE_BYTES_MAX
     if (stalledMs >= halfMs && (!isLarge || stalledMs >= LONG_STALL_MS)) return 'stall'
     if (isLarge) return 'size'

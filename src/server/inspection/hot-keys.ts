@@ -67,7 +67,7 @@ export class HotKeys {
     this.#currentPeriod = { startMs: nowMs, endMs: nowMs + PERIOD_MS, counts: new Map() }
   }
 
-  get hasHot(): boolean {
+  get hasHotKeys(): boolean {
     return this.#hotHashes.size + this.#previousHotHashes.size > 0
   }
 

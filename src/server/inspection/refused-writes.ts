@@ -31,7 +31,7 @@ export class RefusedWrites {
     if (this.#writes.size < WRITES_MAX) this.#writes.set(counter, write)
   }
 
-  retried(counter: number): void {
+  onRetry(counter: number): void {
     this.#writes.delete(counter)
   }
 

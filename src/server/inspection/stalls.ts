@@ -15,7 +15,7 @@ const STALL_MS_MIN = 25
 /** The timer stops after this time without a request. */
 const IDLE_TIMEOUT_MS = 2000
 
-export class Stalls {
+export class StallDetector {
   readonly #scheduler: Scheduler
   readonly #timer: SleepingTimer
   #nextTickMs = Number.POSITIVE_INFINITY
@@ -38,7 +38,7 @@ export class Stalls {
   }
 
   /** Called when a request is read. @returns the earliest time at which the request may have arrived */
-  arrival(nowMs: number): number {
+  recordArrival(nowMs: number): number {
     this.#lastRequestMs = nowMs
     if (this.#nextTickMs === Number.POSITIVE_INFINITY) {
       this.#nextTickMs = nowMs + TICK_MS

@@ -24,7 +24,7 @@ export class TracedCalls {
   }
 
   /** Writes the times of an operation. Call it directly after writing the operation's result. */
-  answered(requestId: number): void {
+  appendTimes(requestId: number): void {
     const call = this.#unansweredCalls.size === 0 ? undefined : this.#unansweredCalls.get(requestId)
     if (call === undefined) return
     this.#unansweredCalls.delete(requestId)

@@ -22,7 +22,7 @@ import { encodeMessage, MESSAGE_BYTES_MAX } from '../../wire/messages.ts'
 import { Flag, NameKind, type Operation } from '../../wire/operations.ts'
 import { Status, writeResult } from '../../wire/results.ts'
 import type { OperationContext } from '../operation-context.ts'
-import type { MessageOutbox, MessageRoom, StreamSubscription } from './message-outbox.ts'
+import type { MessageBudget, MessageOutbox, StreamSubscription } from './message-outbox.ts'
 
 /** The most subscriptions of one stream, and how many of them may be patterns. */
 export const STREAM_SUBSCRIPTIONS_MAX: number = 10_000
@@ -80,7 +80,7 @@ interface DelayedPublication {
 
 export class MessageHub {
   readonly #ports: MessageHubPorts
-  readonly #queueBudget: MessageRoom
+  readonly #queueBudget: MessageBudget
   readonly #writer = new ByteWriter(1024)
   /** The subscriptions to channels, by `channelKey`. */
   readonly #channels = new Map<string, Set<Subscription>>()
@@ -177,7 +177,7 @@ export class MessageHub {
   }
 
   /** Removes the subscriptions of a stream that has ended. */
-  gone(outbox: MessageOutbox): void {
+  removeStream(outbox: MessageOutbox): void {
     for (const subscription of [...(this.#streams.get(outbox)?.values() ?? [])]) this.#remove(subscription)
   }
 

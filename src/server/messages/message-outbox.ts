@@ -21,7 +21,7 @@ const ENTRY_OVERHEAD_BYTES = 64
 const FRAME_BYTES_TARGET = 48 * 1024
 
 /** The memory budget for queued messages, shared by all clients of a node. */
-export interface MessageRoom {
+export interface MessageBudget {
   readonly bytesMax: number
   heldBytes: number
 }
@@ -47,7 +47,7 @@ export class MessageOutbox {
   readonly #stream: FrameStream
   readonly #scheduler: Pick<Scheduler, 'endOfTurn'>
   readonly #writer = new ByteWriter(256)
-  #budget: MessageRoom | undefined
+  #budget: MessageBudget | undefined
   #queue: QueueEntry[] = []
   #heldBytes = 0
   /** Subscriptions that lost messages of which the client does not know yet. */
@@ -69,7 +69,7 @@ export class MessageOutbox {
   }
 
   /** Queues an encoded message. If there is no room, it is lost for this subscription. */
-  add(subscription: StreamSubscription, message: Uint8Array, budget: MessageRoom): void {
+  add(subscription: StreamSubscription, message: Uint8Array, budget: MessageBudget): void {
     if (this.#isClosed) return
     this.#budget = budget
     const bytes = message.length + ENTRY_OVERHEAD_BYTES

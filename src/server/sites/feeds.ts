@@ -190,7 +190,7 @@ export class Feeds {
     // The access rules may have changed while the request waited.
     if (((access.keys(regionId)?.everywhere ?? May.read) & May.read) === 0) {
       const message = `this synchronizer may no longer read all of the region ${link.region.name}: check the access rules`
-      answer.fail(access.refused(new CacheError('PERMISSION_DENIED', message)))
+      answer.fail(access.recordRefusal(new CacheError('PERMISSION_DENIED', message)))
       return true
     }
     const { roles } = access

@@ -7,7 +7,7 @@ import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 import type { RoleTags } from '../../kernel/role-tags.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
 import { EffectKind } from '../../replication/log/effects.ts'
-import { writeNamed } from '../../replication/log/site-notes.ts'
+import { writeEffectHead } from '../../replication/log/site-notes.ts'
 import { requireWritable } from '../../replication/primary/write-admission.ts'
 import { Outcome } from '../../replication/state/clients/outcome.ts'
 import type { Replica } from '../../replication/state/replicas/replica.ts'
@@ -81,7 +81,7 @@ export class SiteRequests {
       else {
         answer.payload = this.#runTagStreamOperation(replica, link, op.opcode, request)
         // The answer waits for a confirmation round, which also brings the tags' invalidation stamps to a quorum.
-        answer.shows(replica.lastSequence)
+        answer.markReadOnlyAt(replica.lastSequence)
         replicator.reads.admit(replica, answer)
       }
     }
@@ -186,11 +186,11 @@ export class SiteRequests {
       return
     }
     if (engine.tagCount(entry) > 0)
-      replicator.sites.horizon(replica, regionId, false).seenByCopy = link.tagsSeen
+      replicator.sites.horizon(replica, regionId, false).tagsSeenAtLastCopy = link.tagsSeen
     // Log a record that changes nothing and names the key. A FEED that reads the record sends the stored entry.
     log.effect.clear()
-    log.notes.own(log.effect, replica.partition, regionId, 'copy', undefined, sites)
-    writeNamed(log.effect, EffectKind.unchanged, regionId, key)
+    log.notes.writeLocalNote(log.effect, replica.partition, regionId, 'copy', undefined, sites)
+    writeEffectHead(log.effect, EffectKind.unchanged, regionId, key)
     shipping.append(replica, undefined, nowMs, undefined)
     this.#feeds.whenDelivered(link, replica, sites, answer)
   }

@@ -84,7 +84,7 @@ export class StreamReader {
     )
       return undefined
     const isTagStream = stream === link.tagStream
-    const { lost, delivered } = replicator.sites.knownHorizon(replica, link, isTagStream)
+    const { lost, delivered } = replicator.sites.resolvedHorizon(replica, link, isTagStream)
     const earliestPosition = later(cursorOf(lost, link.self.id) ?? START, delivered)
     const from = isAfter(earliestPosition, requestedPlace.read) ? earliestPosition : undefined
     let readPosition = from ?? requestedPlace.read

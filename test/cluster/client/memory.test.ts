@@ -256,11 +256,11 @@ describe('loading', () => {
 
   it('keeps an error only while the breaker is open', async () => {
     const breaker = new Breaker(new VirtualTime(), { failures: 2, retryAfterMs: 1 })
-    breaker.failed(garbage.watch({}))
+    breaker.recordFailure(garbage.watch({}))
     expect(await garbage.kept()).toEqual([false])
-    breaker.failed(garbage.watch({}))
+    breaker.recordFailure(garbage.watch({}))
     expect(await garbage.kept()).toEqual([false, true])
-    breaker.succeeded()
+    breaker.recordSuccess()
     expect(await garbage.kept()).toEqual([false, false])
     breaker.admit()
   })
@@ -307,9 +307,9 @@ it('the error of an outage is freed when a node answers', async () => {
   }
   const reachability = new Reachability(options as unknown as ReachabilityOptions)
   garbage.watch(reachability.error)
-  reachability.answered()
+  reachability.onNodeAnswer()
   expect(await garbage.kept()).toEqual([false])
-  reachability.lost()
+  reachability.onConnectionLost()
 })
 
 it('the error of a flush in the background is freed', async () => {

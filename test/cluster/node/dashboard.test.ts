@@ -1,12 +1,17 @@
 import { describe, expect, it } from 'vitest'
-import { found } from '../../../src/control/rebalance/findings.ts'
+import { findingIfAny } from '../../../src/control/rebalance/findings.ts'
 import { CacheError } from '../../../src/kernel/errors.ts'
 import { sleep } from '../../../src/kernel/sleep.ts'
 import { Availability } from '../../../src/node/admin/availability.ts'
 import { ClusterViews } from '../../../src/node/dashboard/cluster-views.ts'
 import { diagnose, type Symptoms } from '../../../src/node/dashboard/diagnosis.ts'
 import { listKeys } from '../../../src/node/dashboard/key-listing.ts'
-import { LoadHistory, type RegionCounts, summed, unpacked } from '../../../src/node/dashboard/load-history.ts'
+import {
+  LoadHistory,
+  type RegionCounts,
+  sumLoads,
+  unpackLoad,
+} from '../../../src/node/dashboard/load-history.ts'
 import { SharedAnswers } from '../../../src/node/dashboard/shared-answers.ts'
 import type { NodeCore } from '../../../src/node/node-core.ts'
 import { ANYONE } from '../../../src/security/identity.ts'
@@ -19,9 +24,9 @@ import { openOwnCluster } from '../../support/client-on-cluster.ts'
 
 describe('the history of a node', () => {
   const counts = (hits: number, latencies: RegionCounts['latencies'] = []) =>
-    new Map([['pages', { ...unpacked([hits]), latencies }]])
+    new Map([['pages', { ...unpackLoad([hits]), latencies }]])
   const hitsOf = (history: LoadHistory, afterMs = 0) =>
-    history.after(afterMs, ['pages']).loads[0]?.map(([hits]) => hits)
+    history.stepsAfter(afterMs, ['pages']).loads[0]?.map(([hits]) => hits)
 
   it('keeps an hour, and gives out only what is new', () => {
     const history = new LoadHistory(0)
@@ -44,8 +49,8 @@ describe('the history of a node', () => {
   })
 
   it('adds up with that of an older release, which counts no errors', () => {
-    const { errors: _, ...older } = unpacked([1, 2, 3, 4, 5, 6])
-    expect(summed([older, unpacked([1, 2, 3, 4, 5, 6, 7])])).toEqual(unpacked([2, 4, 6, 8, 5, 12, 7]))
+    const { errors: _, ...older } = unpackLoad([1, 2, 3, 4, 5, 6])
+    expect(sumLoads([older, unpackLoad([1, 2, 3, 4, 5, 6, 7])])).toEqual(unpackLoad([2, 4, 6, 8, 5, 12, 7]))
   })
 
   it('takes the p99 from the calls of one step', () => {
@@ -224,10 +229,10 @@ describe('the diagnosis', () => {
 
   it('shows each finding, but one effect at most, and none beside an absent node', () => {
     const findings = [
-      ...found('partitions-single', 2, '2 partitions have one copy'),
-      ...found('partitions-incomplete', 2, '2 partitions lack copies'),
-      ...found('nodes-failed', 1, 'failed: c'),
-      ...found('memory-uneven', 1, 'b uses most', 'lower its `weight`', ['ringcache node list']),
+      ...findingIfAny('partitions-single', 2, '2 partitions have one copy'),
+      ...findingIfAny('partitions-incomplete', 2, '2 partitions lack copies'),
+      ...findingIfAny('nodes-failed', 1, 'failed: c'),
+      ...findingIfAny('memory-uneven', 1, 'b uses most', 'lower its `weight`', ['ringcache node list']),
     ]
     const note = { title: 'b uses most', advice: 'Lower its weight.', commands: ['ringcache node list'] }
     expect(problemsOf({ findings })).toMatchObject([
@@ -256,7 +261,7 @@ describe('the diagnosis', () => {
 
   it('names a region in which more than a few calls fail', () => {
     const titles = (hits: number, errors: number) =>
-      problemsOf({ regions: [{ name: 'pages', load: { ...unpacked([hits]), errors } }] }).map(
+      problemsOf({ regions: [{ name: 'pages', load: { ...unpackLoad([hits]), errors } }] }).map(
         ({ title }) => title,
       )
     expect([titles(1000, 5), titles(0, 0.2), titles(0, 0)]).toEqual([[], [], []])

@@ -29,7 +29,7 @@ function joined(tags: readonly Uint8Array[]): Uint8Array {
 
 it('of a removed entry only the roles are kept', () => {
   const removals = new ReservedRemovals()
-  removals.note(0, 1, 7, joined([roleTag('admin'), new Uint8Array(200)]))
+  removals.recordRemoval(0, 1, 7, joined([roleTag('admin'), new Uint8Array(200)]))
   expect(removals.tagsOf(0, 1, 7)).toEqual(joined([roleTag('admin')]))
 })
 
@@ -37,7 +37,7 @@ it('a removal whose roles had to be forgotten is shown to no role', () => {
   const removals = new ReservedRemovals()
   const role = roleTag('r'.repeat(250))
   const tags = joined(Array.from({ length: 16 }, () => role))
-  for (let sequence = 1; sequence <= 5000; sequence++) removals.note(0, sequence, 7, tags)
+  for (let sequence = 1; sequence <= 5000; sequence++) removals.recordRemoval(0, sequence, 7, tags)
   const isShown = (sequence: number): boolean => {
     const noted = removals.tagsOf(0, sequence, 7)
     return noted === undefined || admits(noted, 0, noted.length, [role])
@@ -50,9 +50,9 @@ it('loads end when the tags that were invalidated meanwhile take too much, and f
   const leases = new FillLeases(engine, new VirtualTime(), undefined, () => {}, new PassedValues(64 * MIB))
   const lasting = (loads: number): number => {
     for (let hash = 0; hash < loads; hash++) leases.grant(0, 1, hash, 0, {}, 30_000, Uint8Array.of(1))
-    for (let i = 0; i < 500; i++) leases.invalidated(0, 0, new Uint8Array(256))
-    const count = leases.loading(0, 0).length
-    leases.left(0)
+    for (let i = 0; i < 500; i++) leases.onTagInvalidated(0, 0, new Uint8Array(256))
+    const count = leases.keysBeingLoaded(0, 0).length
+    leases.endPartitionLeases(0)
     return count
   }
   expect(lasting(200) * 500 * 256).toBeLessThan(16 * MIB)
@@ -71,8 +71,8 @@ it('the tags of conflicts count towards their bound', () => {
     loser: value,
     tags,
   }
-  for (let i = 0; i < 200; i++) link.raise(conflict)
-  expect(link.takesConflicts).toBe(false)
+  for (let i = 0; i < 200; i++) link.queueConflict(conflict)
+  expect(link.hasRoomForConflicts).toBe(false)
 })
 
 it('a unary batch returns no more than 256 MiB', async () => {

@@ -264,7 +264,7 @@ describe('a learner', () => {
     await cluster.run(client.set('k', text('v')))
     cluster.register.refuses = ({ kind }) => kind === 'LearnerPromoted'
     addLearner(3)
-    await cluster.waitFor(() => cluster.node(0).plane?.replicator.syncs.completed === 1)
+    await cluster.waitFor(() => cluster.node(0).plane?.replicator.syncs.completedSessions === 1)
     const arrived: (number | undefined)[] = []
     cluster.network.onDelivery = (_, to, body) => void (to === 'n3' && arrived.push(body[0]))
     cluster.fail(cluster.crash(2) ?? expect.fail())

@@ -123,7 +123,7 @@ describe('a follower', () => {
     replica?.clock.follow(nowMs - 60_000, node.time.monotonicMs())
     replicate([])
     expect(timeMs()).toBe(nowMs - 60_000)
-    const lateClocks = node.core.dataPlane?.replicator.receiverParts().replicas.lateClocks
+    const lateClocks = node.core.dataPlane?.replicator.receiverParts().replicas.learnersWithLateClocks
     if (replica !== undefined) lateClocks?.add(replica)
     replicate([])
     expect(timeMs()).toBe(nowMs)

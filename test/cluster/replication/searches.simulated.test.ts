@@ -25,7 +25,7 @@ it('an invalidation does not check, confirm or encode each of its partitions', a
     await cluster.run(cache.set('k', 'old', { tags: 't' }))
     await cluster.run(cache.invalidateTags('first'))
     const steps = [
-      vi.spyOn(LogShipping.prototype, 'available'),
+      vi.spyOn(LogShipping.prototype, 'availableReplicaCount'),
       vi.spyOn(LinearizableReads.prototype, 'confirms'),
       vi.spyOn(ReplicaTable.prototype, 'get'),
     ]

@@ -119,7 +119,7 @@ describe('a takeover', () => {
     const awaited = new Set<number>()
     cluster.time.afterEvent = () => {
       const { state } = cluster.replica(1) as Replica
-      if (state.kind === 'taking-over') for (const node of state.takeover.awaited) awaited.add(node)
+      if (state.kind === 'taking-over') for (const node of state.takeover.awaitedNodes) awaited.add(node)
     }
     cluster.network.reset('n1', 'n2')
     await cluster.time.advance(500)

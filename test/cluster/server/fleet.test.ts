@@ -1,7 +1,7 @@
 /** A node with many clients. */
 
 import { afterEach, expect, it } from 'vitest'
-import { Sends, STREAMS_PER_TURN } from '../../../src/server/time-slice.ts'
+import { SendScheduler, STREAMS_PER_TURN } from '../../../src/server/time-slice.ts'
 import type { VirtualTime } from '../../../src/testing/virtual-time.ts'
 import { ClusterBench, text, written } from '../../support/cluster-bench.ts'
 import { DirectStream } from '../../support/direct-stream.ts'
@@ -55,7 +55,7 @@ it.each(['nextTurn', 'endOfTurn'] as const)(
   (when) => {
     let due: (() => void)[] = []
     const add = (task: () => void): void => void due.push(task)
-    const sends = new Sends({ nextTurn: add, endOfTurn: (task) => void ending.push(task) })
+    const sends = new SendScheduler({ nextTurn: add, endOfTurn: (task) => void ending.push(task) })
     const ending: (() => void)[] = []
     const sent: number[] = []
     for (let i = 0; i < FLEET; i++) sends[when](() => sent.push(i))

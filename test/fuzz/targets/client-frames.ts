@@ -1,7 +1,7 @@
 /** Frames between clients and nodes besides REQUEST, and the envelope of all frames. */
 
 import { MessageReader, MessageWriter } from '../../../src/adapters/grpc/message-framing.ts'
-import { readShownEntry } from '../../../src/client/calls/shown-entry.ts'
+import { readAttachedEntry } from '../../../src/client/calls/shown-entry.ts'
 import { RegionHandle } from '../../../src/client/calls/target.ts'
 import { readVersion } from '../../../src/client/operations/entry.ts'
 import { ByteReader, ByteWriter } from '../../../src/kernel/bytes.ts'
@@ -125,7 +125,7 @@ const shown = target({
   refusals: ['PROTOCOL_ERROR'],
   read: (body) => {
     const r = new ByteReader(body)
-    readShownEntry(r, undefined, REGION, 'key')
+    readAttachedEntry(r, undefined, REGION, 'key')
     return r.remaining > 0 ? [readVersion(r, ''), readTagList(r)] : []
   },
 })

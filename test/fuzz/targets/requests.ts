@@ -220,10 +220,10 @@ export const requests: Target = target<ReadFrame>({
     if (body[0] !== 0x02) return { frameNumber: 0, firstIncomplete: 0, operations: [] }
     const queue = new RequestQueue(16)
     queue.push(body)
-    queue.take()
+    queue.nextFrame()
     const operations: Uint8Array[] = []
     while (queue.hasNext) {
-      if (!queue.next()) continue
+      if (!queue.nextOperation()) continue
       const { op } = queue
       if (op.opcode === Opcode.atomic) readMembers(op, body)
       operations.push(written(op, body))

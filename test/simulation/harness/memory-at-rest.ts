@@ -104,7 +104,7 @@ function largeValues({ engine, replicator }: DataPlane): string[] {
   const entries = engine.partitions().flatMap((partition) => entriesOf(engine, partition))
   const ofRecords = recordsOf(replicator.backlog).flatMap((record) => {
     const stageId = replicator.log.stageOf(record)
-    return stageId === undefined ? [] : (replicator.largeValuesOut.unsent(NO_NODE, stageId)?.value ?? [])
+    return stageId === undefined ? [] : (replicator.largeValuesOut.unsentValue(NO_NODE, stageId)?.value ?? [])
   })
   const holders: LargeValue[] = [...entries.flatMap((entry) => engine.largeValue(entry) ?? []), ...ofRecords]
   const values = new Set(holders)

@@ -27,6 +27,6 @@ export function mayLose(cluster: TestCluster, topology: Topology | undefined, in
 function isBeingRemoved(cluster: TestCluster, partition: number, node: number): boolean {
   return cluster.nodes.some(({ core }) => {
     const replica = core?.dataPlane?.replicator.replica(partition)
-    return replica?.members.some((member) => member.node === node && member.proposedMs > 0) ?? false
+    return replica?.members.some((member) => member.node === node && member.removalProposedMs > 0) ?? false
   })
 }

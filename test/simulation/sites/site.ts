@@ -208,7 +208,7 @@ export class Site {
     return this.#nodes.some(({ core }) => {
       const { replicator, topology } = core?.dataPlane ?? {}
       const replicas = topology?.partitions.flatMap((_, partition) => replicator?.replica(partition) ?? [])
-      return replicas?.some((replica) => replicator?.sites.needs(replica))
+      return replicas?.some((replica) => replicator?.sites.mustStayPrimary(replica))
     })
   }
 

@@ -16,7 +16,7 @@ import { Callers } from '../../../src/security/callers.ts'
 import { ClientSession } from '../../../src/server/client-session.ts'
 import { DataPlane } from '../../../src/server/data-plane.ts'
 import { CallMonitor } from '../../../src/server/inspection/call-monitor.ts'
-import { Sends } from '../../../src/server/time-slice.ts'
+import { SendScheduler } from '../../../src/server/time-slice.ts'
 import type { SimulatedHost } from '../../../src/testing/simulated-host.ts'
 import type { SimulatedNetwork } from '../../../src/testing/simulated-network.ts'
 import { positionOf } from '../../../src/topology/apply-nodes.ts'
@@ -98,7 +98,7 @@ export class ReplicaNode {
           hasMajority: () => true,
           calls: new CallMonitor({ clock: host, scheduler: host }, 1),
           taskQueue: new TaskQueue(host),
-          sends: new Sends(host),
+          sends: new SendScheduler(host),
           admitted: () => {},
           ended: () => {},
         },
@@ -186,14 +186,14 @@ export class ReplicaNode {
               replicator.peerAcked(index(), decodeAck(r))
               return
             case FrameType.staged:
-              replicator.largeValuesOut.answered(index(), r.uint32(), r.uint8() === 1)
+              replicator.largeValuesOut.onPeerAnswer(index(), r.uint32(), r.uint8() === 1)
               return
             default:
               replicator.peerAnswered(index(), body)
           }
         },
         drained: () => {
-          if (lane === 'bulk') this.plane?.replicator.largeValuesOut.drained(index())
+          if (lane === 'bulk') this.plane?.replicator.largeValuesOut.onDrain(index())
         },
         closed: () => {
           this.#dialed.delete(name)

@@ -117,7 +117,7 @@ export async function runReplicas(seed: number, options: RunOptions = {}): Promi
     commits: cluster.register.history.length,
     recoveries: driver.recoveries,
     takeovers: planes.reduce((sum, plane) => sum + plane.replicator.failover.takeovers, 0),
-    synced: planes.reduce((sum, plane) => sum + plane.replicator.syncs.completed, 0),
+    synced: planes.reduce((sum, plane) => sum + plane.replicator.syncs.completedSessions, 0),
     undecided,
   }
 }

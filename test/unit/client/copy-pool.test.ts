@@ -14,10 +14,10 @@ describe('copies of large values', () => {
     expect(copy.bytes.every((byte) => byte === 7)).toBe(true)
     copy.retain()
     copy.release()
-    expect(copy.isFree).toBe(false)
+    expect(copy.isReleased).toBe(false)
     expect(pool.copy(value).bytes.buffer).not.toBe(copy.bytes.buffer)
     copy.release()
-    expect(copy.isFree).toBe(true)
+    expect(copy.isReleased).toBe(true)
     expect(pool.copy(value.subarray(1)).bytes.buffer).toBe(copy.bytes.buffer)
   })
 

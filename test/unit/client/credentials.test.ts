@@ -117,14 +117,14 @@ describe('a token that a node refuses', () => {
     const { time, credentials, calls } = bench((call) => `t${Math.min(call, 2)}`)
     void credentials.current
     await time.advance(1)
-    expect(credentials.refused('t1')).toBe(true)
+    expect(credentials.recordRefusal('t1')).toBe(true)
     expect(credentials.current).toBeUndefined()
     await time.advance(1)
     expect([credentials.current, calls.length]).toEqual(['t2', 2])
     // Another stream had the old one.
-    expect(credentials.refused('t1')).toBe(true)
-    expect(credentials.refused('t2')).toBe(false)
-    expect(credentials.refused('t2')).toBe(false)
+    expect(credentials.recordRefusal('t1')).toBe(true)
+    expect(credentials.recordRefusal('t2')).toBe(false)
+    expect(credentials.recordRefusal('t2')).toBe(false)
     await time.advance(10 * MINUTE_MS)
     expect(calls.length).toBeLessThan(45)
   })
@@ -133,6 +133,6 @@ describe('a token that a node refuses', () => {
     const time = new VirtualTime()
     const ports = { clock: time, scheduler: time, random: new SeededRandom(1), failed: () => {} }
     const credentials = new Credentials('fixed', ports)
-    expect([credentials.current, credentials.refused('fixed')]).toEqual(['fixed', false])
+    expect([credentials.current, credentials.recordRefusal('fixed')]).toEqual(['fixed', false])
   })
 })

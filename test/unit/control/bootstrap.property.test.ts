@@ -87,7 +87,7 @@ class World {
 
   #drop(link: Link): void {
     this.links = this.links.filter((one) => one !== link)
-    if (link.from.alive && link.welcomed) link.from.bootstrap.lost(link.to.id)
+    if (link.from.alive && link.welcomed) link.from.bootstrap.onDisconnected(link.to.id)
   }
 
   #connect(): void {
@@ -109,7 +109,7 @@ class World {
     const { from, to } = link
     switch (message.kind) {
       case 'propose':
-        if (!to.bootstrap.proposed(message.topology)) return
+        if (!to.bootstrap.acceptsProposal(message.topology)) return
         to.accepted.add(message.topology.clusterId)
         link.back.push({ kind: 'accept', clusterId: message.topology.clusterId })
         return
@@ -122,7 +122,8 @@ class World {
       case 'welcome':
         link.welcomed = true
         if (message.topology !== undefined) this.#learn(from, message.topology)
-        else if (from.topology === undefined) this.#perform(from, from.bootstrap.met(to.id, message.process))
+        else if (from.topology === undefined)
+          this.#perform(from, from.bootstrap.onConnected(to.id, message.process))
         else link.out.push({ kind: 'commit', topology: from.topology })
     }
   }
@@ -181,17 +182,17 @@ describe('the beginning of a cluster', () => {
     const random = new SeededRandom(1)
     const a = new Process('a', random).bootstrap
     expect(a.start()).toBeUndefined()
-    expect(a.missing()).toEqual(['b', 'c'])
-    expect(a.met('b', founder('1'))).toBeUndefined()
-    expect(a.missing()).toEqual(['c'])
-    const effect = a.met('c', founder('2'))
+    expect(a.missingNodes()).toEqual(['b', 'c'])
+    expect(a.onConnected('b', founder('1'))).toBeUndefined()
+    expect(a.missingNodes()).toEqual(['c'])
+    const effect = a.onConnected('c', founder('2'))
     expect(effect?.kind).toBe('propose')
     const { clusterId } = effect?.topology ?? { clusterId: '' }
     expect(a.accepted('b', clusterId)).toBeUndefined()
     // What a process accepted counts no more once its stream is gone.
-    a.lost('b')
+    a.onDisconnected('b')
     expect(a.accepted('c', clusterId)).toBeUndefined()
-    const anew = a.met('b', founder('3'))
+    const anew = a.onConnected('b', founder('3'))
     expect(anew?.kind).toBe('propose')
     expect(anew?.topology.clusterId).not.toBe(clusterId)
     expect(a.accepted('c', clusterId)).toBeUndefined()
@@ -199,22 +200,22 @@ describe('the beginning of a cluster', () => {
     expect(a.accepted('c', second)).toBeUndefined()
     expect(a.accepted('b', second)?.kind).toBe('found')
     expect(a.accepted('b', second)).toBeUndefined()
-    expect(a.met('b', founder('4'))).toBeUndefined()
+    expect(a.onConnected('b', founder('4'))).toBeUndefined()
   })
 
   it('leaves proposing to the node with the lowest name, and refuses a proposal that names another process', () => {
     const random = new SeededRandom(1)
     const b = new Process('b', random)
-    expect(b.bootstrap.met('a', founder('1'))).toBeUndefined()
-    expect(b.bootstrap.met('c', founder('2'))).toBeUndefined()
+    expect(b.bootstrap.onConnected('a', founder('1'))).toBeUndefined()
+    expect(b.bootstrap.onConnected('c', founder('2'))).toBeUndefined()
     const a = new Process('a', random).bootstrap
-    a.met('c', founder('2'))
-    const old = a.met('b', founder('9'))
+    a.onConnected('c', founder('2'))
+    const old = a.onConnected('b', founder('9'))
     expect(old?.kind).toBe('propose')
-    if (old !== undefined) expect(b.bootstrap.proposed(old.topology)).toBe(false)
-    a.lost('b')
-    const right = a.met('b', b)
-    if (right !== undefined) expect(b.bootstrap.proposed(right.topology)).toBe(true)
+    if (old !== undefined) expect(b.bootstrap.acceptsProposal(old.topology)).toBe(false)
+    a.onDisconnected('b')
+    const right = a.onConnected('b', b)
+    if (right !== undefined) expect(b.bootstrap.acceptsProposal(right.topology)).toBe(true)
     expect(right?.kind).toBe('propose')
   })
 

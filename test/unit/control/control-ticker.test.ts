@@ -10,8 +10,8 @@ class Bench {
   restMs: number | undefined
   readonly pulse: ControlTicker = new ControlTicker({
     scheduler: this.time,
-    beat: () => this.beats.push(this.time.monotonicMs()),
-    restMs: () => this.restMs,
+    tick: () => this.beats.push(this.time.monotonicMs()),
+    idleDelayMs: () => this.restMs,
   })
 }
 
@@ -47,8 +47,8 @@ it('does not beat later for being stirred again and again', async () => {
 
 it('beats once at the end of a turn, however often it was asked to', async () => {
   const { time, beats, pulse } = new Bench()
-  pulse.beatSoon()
-  pulse.beatSoon()
+  pulse.tickSoon()
+  pulse.tickSoon()
   await time.advance(1)
   expect(beats).toHaveLength(1)
 })
@@ -56,9 +56,9 @@ it('beats once at the end of a turn, however often it was asked to', async () =>
 it('does nothing any more once closed, even what was planned', async () => {
   const { time, beats, pulse } = new Bench()
   pulse.start()
-  pulse.beatSoon()
+  pulse.tickSoon()
   pulse.close()
-  pulse.beatSoon()
+  pulse.tickSoon()
   pulse.wake()
   await time.advance(1000)
   expect(beats).toEqual([])

@@ -25,7 +25,7 @@ it('is the same as if computed when the ring changes, at every node', async () =
     const time = new VirtualTime()
     const topology = joined()
     const foreseen = new ForeseenRing(time)
-    foreseen.adopted(topology, self)
+    foreseen.onTopology(topology, self)
     await time.advance(1000)
     const nodes = fullRing(topology, 'keep')
     const placement = nextPlacement(topology, nodes)

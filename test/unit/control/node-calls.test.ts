@@ -16,9 +16,9 @@ function pair(): { time: VirtualTime; a: NodeCalls; b: NodeCalls; link: CallLink
     send(message) {
       if (!isUp) return false
       time.after(1, () =>
-        b.asked(message as Call, (answer) =>
+        b.onRequest(message as Call, (answer) =>
           time.after(1, () => {
-            if (isUp) a.answered(answer, link)
+            if (isUp) a.onReply(answer, link)
           }),
         ),
       )
@@ -29,7 +29,7 @@ function pair(): { time: VirtualTime; a: NodeCalls; b: NodeCalls; link: CallLink
   const b = new NodeCalls('b', { scheduler: time, linkTo: () => undefined })
   const cut = (): void => {
     isUp = false
-    a.lost(link)
+    a.onLinkLost(link)
   }
   return { time, a, b, link, cut }
 }

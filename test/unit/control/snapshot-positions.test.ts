@@ -22,11 +22,11 @@ describe('memories of snapshots', () => {
     memories.recordReport('node-0', 'process-0', [{ partition: 7, epoch: 2, sequence: 900 }])
     memories.recordReport('node-1', 'process-1', [{ partition: 7, epoch: 3, sequence: 5 }])
     memories.recordReport('node-2', 'process-2', [{ partition: 7, epoch: 3, sequence: 4 }])
-    expect(memories.newest(topology, 7, all)).toEqual([1])
-    expect(memories.newest(topology, 7, [0, 2])).toEqual([2])
-    expect(memories.newest(topology, 8, all)).toEqual([])
+    expect(memories.newestHolders(topology, 7, all)).toEqual([1])
+    expect(memories.newestHolders(topology, 7, [0, 2])).toEqual([2])
+    expect(memories.newestHolders(topology, 8, all)).toEqual([])
     memories.recordReport('node-2', 'process-2', [{ partition: 7, epoch: 3, sequence: 5 }])
-    expect(memories.newest(topology, 7, all)).toEqual([1, 2])
+    expect(memories.newestHolders(topology, 7, all)).toEqual([1, 2])
   })
 
   it('are surveyed with more time after a timeout', async () => {
@@ -45,7 +45,7 @@ describe('memories of snapshots', () => {
   it('count only of the process that the topology names', () => {
     const memories = new CopyPositions({ call: async () => ({}) })
     memories.recordReport('node-0', 'an earlier process', [{ partition: 7, epoch: 9, sequence: 9 }])
-    expect(memories.newest(topologyOf('active'), 7, [0])).toEqual([])
+    expect(memories.newestHolders(topologyOf('active'), 7, [0])).toEqual([])
   })
 
   it('are waited for, longer from whom a link leads to', () => {
@@ -64,14 +64,14 @@ describe('memories of snapshots', () => {
     const memories = new CopyPositions({ call: async () => ({}) })
     for (let i = 0; i <= 100; i++)
       memories.recordReport(`node-${i}`, `process-${i}`, [{ partition: 7, epoch: 1, sequence: 1 }])
-    memories.keep(topologyOf())
-    expect(memories.newest(topologyOf('active', 'active'), 7, [0, 1])).toEqual([1])
+    memories.dropDeparted(topologyOf())
+    expect(memories.newestHolders(topologyOf('active', 'active'), 7, [0, 1])).toEqual([1])
   })
 
   it('of nodes that are gone are forgotten', () => {
     const memories = new CopyPositions({ call: async () => ({}) })
     memories.recordReport('node-0', 'process-0', [{ partition: 7, epoch: 1, sequence: 1 }])
-    memories.keep(topologyOf('gone'))
-    expect(memories.newest(topologyOf('active'), 7, [0])).toEqual([])
+    memories.dropDeparted(topologyOf('gone'))
+    expect(memories.newestHolders(topologyOf('active'), 7, [0])).toEqual([])
   })
 })

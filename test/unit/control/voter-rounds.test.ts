@@ -43,7 +43,7 @@ it('a round is begun every 500 ms, and at once when a voter may have come back',
   expect([sent, rounds.dueMs]).toEqual([[1], 500])
   await time.advance(1)
   tick()
-  rounds.hasten()
+  rounds.makeDue()
   tick()
   expect(sent).toEqual([1, 2, 3])
   expect(rounds.isOverdue(500)).toBe(true)

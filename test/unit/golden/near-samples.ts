@@ -70,10 +70,10 @@ export function nearSamples(): readonly Sample[] {
   const replica = new Replica(5, 1, 0, 0, [0])
   const samples = [
     response('kept', () => feed.track(replica, draft.hash, REQUEST_ID, entry, 60_000, undefined)),
-    response('replaced', () => feed.replaced(1, entry)),
+    response('replaced', () => feed.offerEntry(1, entry)),
     response('changed', () => feed.changed(1)),
-    response('forgotten', () => feed.forgotten(5, undefined)),
-    response('forgotten region', () => feed.forgotten(5, 1)),
+    response('forgotten', () => feed.onKeysUntracked(5, undefined)),
+    response('forgotten region', () => feed.onKeysUntracked(5, 1)),
     response('invalidated', () => feed.invalidated(5, 1, text('vip'))),
     response('kept in a coherent region', () => feed.track(replica, draft.hash, REQUEST_ID, entry, 0, 1)),
   ]
@@ -89,7 +89,7 @@ function clientSamples(notices: readonly Sample[]): Sample[] {
     sentMs: (atMs) => atMs,
     tagged: new TaggedEntries(),
     replace: () => false,
-    events: { changed: () => {}, invalidated: () => {}, forgotten: () => {} },
+    events: { onKeyChanged: () => {}, onTagInvalidated: () => {}, onTrackingEnded: () => {} },
   })
   for (const { bytes } of notices) {
     const r = new ByteReader(bytes, 5)

@@ -2,7 +2,7 @@
 
 import { ByteReader, ByteWriter } from '../../../src/kernel/bytes.ts'
 import { Effect, EffectKind, readEffect } from '../../../src/replication/log/effects.ts'
-import { writeNamed, writeNote } from '../../../src/replication/log/site-notes.ts'
+import { writeEffectHead, writeNote } from '../../../src/replication/log/site-notes.ts'
 import { FRAME_HEADROOM } from '../../../src/wire/frames.ts'
 import type { Layout } from '../../../src/wire/layouts.ts'
 import { beginRequest, Flag, Opcode, writeOperationStart } from '../../../src/wire/operations.ts'
@@ -176,7 +176,7 @@ function notedEffect(): Sample {
     invalidationStamp: 9,
     staleMs: 500,
   })
-  writeNamed(w, EffectKind.unchanged, 4, bytes('news'))
+  writeEffectHead(w, EffectKind.unchanged, 4, bytes('news'))
   const read = (written: Uint8Array): number[] => {
     const effect = new Effect()
     readEffect(new ByteReader(written), effect)
@@ -187,7 +187,7 @@ function notedEffect(): Sample {
 
 function logRecords(): Sample[] {
   const plain = new ByteWriter(16)
-  writeNamed(plain, EffectKind.unchanged, 4, bytes('key'))
+  writeEffectHead(plain, EffectKind.unchanged, 4, bytes('key'))
   return Object.entries({ note: notedEffect().bytes, unchanged: plain.toBytes() }).map(([name, effect]) => {
     const w = new ByteWriter(64)
     w.varint(0)

@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import { sleep } from '../../../src/kernel/sleep.ts'
-import { stopInOrder } from '../../../src/node/orderly-stop.ts'
+import { stopGracefully } from '../../../src/node/orderly-stop.ts'
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'
 
 /** @returns when the node said goodbye, in milliseconds after it was told to stop */
@@ -18,7 +18,7 @@ async function leftAfter(settledMs: number, limitMs?: number, comparedMs = 0): P
       leftMs = time.monotonicMs() - begunMs
     },
   }
-  await time.until(stopInOrder(node, time, time, limitMs), 60_000)
+  await time.until(stopGracefully(node, time, time, limitMs), 60_000)
   return leftMs
 }
 

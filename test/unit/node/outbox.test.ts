@@ -16,7 +16,7 @@ it('slow readers hold 1 MiB each and 32 MiB together, leave a reserve to others,
   const shared = { bytes: 0 }
   const readers = Array.from({ length: 40 }, () => filled(shared))
   expect(readers.map(({ taken }) => taken)).toEqual([...Array(32).fill(64), ...Array(8).fill(2)])
-  const emptied = readers.map(({ outbox }) => outbox.emptied())
+  const emptied = readers.map(({ outbox }) => outbox.whenEmpty())
   for (const { outbox } of readers) {
     outbox.close()
     outbox.add(() => ({ gap: {} }))

@@ -2,7 +2,7 @@
 
 import { expect, it } from 'vitest'
 import { silentLog } from '../../../src/kernel/log.ts'
-import { figureOf } from '../../../src/node/alerts/readings.ts'
+import { measurementOf } from '../../../src/node/alerts/readings.ts'
 import { addSiteMetrics, type NodeLinks, SiteWatch } from '../../../src/node/events/site-watch.ts'
 import { type SiteLink, siteLinks } from '../../../src/observability/cluster/site-links.ts'
 import { FamilyBuilder } from '../../../src/observability/metric-families.ts'
@@ -90,7 +90,7 @@ it('alerts see the present lag, and the counts of the last minute', () => {
       sites: watch.recent,
     }
     // These figures need nothing of the topology.
-    return figureOf(rule, [reading, reading], {} as Topology)
+    return measurementOf(rule, [reading, reading], {} as Topology)
   }
   const link = { ...QUIET, lagMs: 12_000, gaps: 1, conflicts: 2, dropped: 3 }
   watch.check(arriving(link))

@@ -2,8 +2,8 @@ import { expect, it } from 'vitest'
 import { systemRandom } from '../../../src/adapters/system/random.ts'
 import { resolveClusterConfig } from '../../../src/config/load.ts'
 import { silentLog } from '../../../src/kernel/log.ts'
-import { AlertJudge, type Firing } from '../../../src/node/alerts/alert-judge.ts'
-import { figureOf, type Reading } from '../../../src/node/alerts/readings.ts'
+import { AlertJudge, type FiringAlert } from '../../../src/node/alerts/alert-judge.ts'
+import { measurementOf, type Reading } from '../../../src/node/alerts/readings.ts'
 import { Webhook } from '../../../src/node/alerts/webhook.ts'
 import { FoldedLog } from '../../../src/observability/folded-log.ts'
 import { NodeObserver } from '../../../src/observability/observer.ts'
@@ -16,7 +16,7 @@ it('each default alert fires for its trouble, and none for a healthy cluster', (
   const firing = (reading: Omit<Reading, 'nodeId'>, state: string): string[] => {
     const topology = { nodes: [{ nodeId: 'b', state }] } as unknown as Topology
     const figures = rules.map(
-      (rule) => [rule, figureOf(rule, [{ nodeId: 'a', ...reading }], topology)] as const,
+      (rule) => [rule, measurementOf(rule, [{ nodeId: 'a', ...reading }], topology)] as const,
     )
     const judge = new AlertJudge()
     const notices = [0, 600_000].flatMap((ms) => judge.judge(figures, [], { monotonicMs: ms, wallMs: ms }))
@@ -51,7 +51,7 @@ it('an alert ignores a spike, and fires once for a figure that hovers at its thr
     isEnabled: true,
   } as const
   const judge = new AlertJudge()
-  let firing: Firing[] = []
+  let firing: FiringAlert[] = []
   const values = [0.95, 0.95, 0.5, 0.91, 0.91, 0.91, 0.89, 0.89, 0.89, 0.89, 0.91, 0.5, 0.5, 0.5, 0.5]
   const changes = values.flatMap((value, ms) =>
     judge.judge([[rule, { value, text: '' }]], firing, { monotonicMs: ms, wallMs: ms }).map((notice) => {

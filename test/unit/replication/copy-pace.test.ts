@@ -44,7 +44,7 @@ class Copying {
   #slice(): void {
     if (!this.#isOn) return
     this.slices++
-    this.pace.spend(SLICE_MS)
+    this.pace.restAfter(SLICE_MS)
   }
 }
 
@@ -83,13 +83,13 @@ it('takes less when requests had to wait for another turn', async () => {
 
 it('lets a partition begin every 50 ms, and every 200 ms on a busy event loop', async () => {
   const copying = new Copying()
-  copying.pace.begun()
+  copying.pace.onCopyBegun()
   await copying.run(195)
   expect(copying.pace.mayBegin).toBe(false)
   await copying.run(10)
   expect(copying.pace.mayBegin).toBe(true)
   await copying.run(20_000)
-  copying.pace.begun()
+  copying.pace.onCopyBegun()
   await copying.run(45)
   expect(copying.pace.mayBegin).toBe(false)
   await copying.run(10)

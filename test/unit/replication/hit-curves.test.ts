@@ -56,9 +56,9 @@ class SampledNode {
     if (entry !== NO_ENTRY) engine.touch(entry)
     if (entry !== NO_ENTRY || id < 0) return
     const stored = engine.put(Object.assign(this.#draft, { regionId, hash }))
-    curves?.written(regionId, hash, stored)
+    curves?.recordWrite(regionId, hash, stored)
     if (!engine.overBudget(regionId)) return
-    curves?.evicted(regionId, engine.hash(engine.victim(regionId)))
+    curves?.recordEviction(regionId, engine.hash(engine.victim(regionId)))
     engine.remove(engine.victim(regionId))
   }
 

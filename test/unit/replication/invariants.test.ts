@@ -32,7 +32,7 @@ describe('a replica', () => {
     const replica = follower()
     const takeover = new Takeover({
       members: [],
-      former: [1],
+      formerPrimaries: [1],
       ownLeaseUntilMs: 100,
       recoveredUntilMs: undefined,
     })
@@ -50,7 +50,7 @@ describe('a replica', () => {
 
   it('commits nothing beyond the end of its log', () => {
     const replica = primary()
-    replica.appended(5)
+    replica.recordAppend(5)
     for (const member of replica.members) member.acked = 2
     expect(() => replica.advance()).toThrow('a quorum holds 2 records of 1')
     expect(replica.commitSequence).toBe(0)

@@ -163,7 +163,7 @@ class Bench {
     heldEpoch?: number,
   ): void {
     const { partitionEpoch } = this.replicas[partition] as Replica
-    const answers = this.log.positioned([
+    const answers = this.log.onPositions([
       {
         partition,
         partitionEpoch,
@@ -177,7 +177,7 @@ class Bench {
       },
     ])
     for (const { replica, follower } of answers)
-      this.log.followFrom(replica, follower, { epoch: partitionEpoch, sequence: lastSequence })
+      this.log.resumeIfPrefix(replica, follower, { epoch: partitionEpoch, sequence: lastSequence })
     this.log.flush()
   }
 
@@ -266,13 +266,13 @@ describe('the log to a peer', () => {
     const [first] = bench.frames()
     const session = bench.operations.session(7, 7)
     session.advance(5)
-    bench.log.moved.add(session)
+    bench.log.pendingWatermarks.add(session)
     bench.ack({ frameNumber: first?.number ?? 0, rejected: [] })
     bench.log.flushUnlessBusy()
     expect(bench.frames()).toEqual([])
     bench.log.heartbeat()
     expect(bench.frames().flatMap((frame) => frame.sessions)).toEqual([[7, 5]])
-    expect(bench.log.moved.size).toBe(0)
+    expect(bench.log.pendingWatermarks.size).toBe(0)
   })
 
   it('sends each record once, in order, and takes as acknowledged what an ACK covers', () => {
@@ -302,7 +302,7 @@ describe('the log to a peer', () => {
     bench.reject(number, 0, Rejection.gap, 4)
     expect(bench.member(0)).toMatchObject({ acked: 4, sent: 10, state: 'replicating' })
     expect(bench.sent(0)).toEqual([5, 6, 7, 8, 9, 10])
-    expect(bench.log.resent).toBe(6)
+    expect(bench.log.resentRecords).toBe(6)
   })
 
   it('does not count what was refused as acknowledged, though the frame was answered', () => {
@@ -372,16 +372,16 @@ describe('the log to a peer', () => {
     const replica = bench.replicas[0] as Replica
     const takeover = new Takeover({
       members: [1],
-      former: [],
+      formerPrimaries: [],
       ownLeaseUntilMs: 0,
       recoveredUntilMs: undefined,
     })
     replica.enter(6, { kind: 'taking-over', takeover }, 0, [0, 1])
     const answer = { epoch: 0, sequence: 0, leaseUntilMs: 0, digestLow: 0, digestHigh: 0 }
     const awaitedAfter = (event: () => void): readonly number[] => {
-      takeover.answered(1, answer)
+      takeover.recordAnswer(1, answer)
       event()
-      return takeover.awaited
+      return takeover.awaitedNodes
     }
     const refuse = (partitionEpoch: number) => () =>
       bench.ack({
@@ -400,7 +400,7 @@ describe('the log to a peer', () => {
     expect(awaitedAfter(() => bench.start())).toEqual([1])
     expect(awaitedAfter(refuse(6))).toEqual([])
     expect(awaitedAfter(refuse(7))).toEqual([1])
-    expect(awaitedAfter(() => bench.log.positioned([later]))).toEqual([1])
+    expect(awaitedAfter(() => bench.log.onPositions([later]))).toEqual([1])
   })
 
   it('says when a peer has no room', () => {
@@ -495,10 +495,10 @@ describe('the log to a peer', () => {
     expect(bench.member(0)).toMatchObject({ state: 'awaiting', sent: 2 })
     expect(bench.member(1).sent).toBe(2)
     bench.frames()
-    bench.log.staged()
+    bench.log.onValueStaged()
     expect(bench.member(0).state).toBe('awaiting')
     bench.missing.clear()
-    bench.log.staged()
+    bench.log.onValueStaged()
     expect(bench.sent(0)).toEqual([3, 4, 5])
     expect(bench.member(0).state).toBe('replicating')
   })

@@ -93,7 +93,7 @@ it('passes over who is not there, and takes the next', async () => {
   shipping.flushFor(replica, 'quorum')
   await time.advance(1)
   expect(calls()).toEqual([[], ['urgent']])
-  expect(shipping.available(replica)).toBe(2)
+  expect(shipping.availableReplicaCount(replica)).toBe(2)
 })
 
 it('sends at once, too, to who was sent nothing for 4 ms', async () => {

@@ -20,8 +20,8 @@ class Bench {
   /** Time passes in which it is heard four times a second. */
   hear(ms: number): void {
     for (const untilMs = this.nowMs + ms; this.nowMs < untilMs; this.nowMs += 250)
-      this.activity.received(1, this.nowMs)
-    this.activity.received(1, this.nowMs)
+      this.activity.recordActivity(1, this.nowMs)
+    this.activity.recordActivity(1, this.nowMs)
   }
 
   get isSilent(): boolean {

@@ -48,7 +48,7 @@ function begin(count: number, settled: () => void = () => {}): readonly LargeVal
 function arrive(values: readonly LargeValue[]): void {
   for (const value of values) {
     const stageId = stages.range?.stages.get(value)
-    if (stageId !== undefined) outbox.answered(LEARNER, stageId, true)
+    if (stageId !== undefined) outbox.onPeerAnswer(LEARNER, stageId, true)
   }
 }
 
@@ -65,11 +65,11 @@ describe('large values of ranges', () => {
 
   it('are kept until their range is applied, and not until another is', () => {
     arrive(begin(2))
-    stages.sent(1)
+    stages.onRangeSent(1)
     expect(stages.range).toBeUndefined()
-    stages.applied(2)
+    stages.onRangeApplied(2)
     expect(outbox.stageCount).toBe(2)
-    stages.applied(1)
+    stages.onRangeApplied(1)
     expect(outbox.stageCount).toBe(0)
   })
 
@@ -83,7 +83,7 @@ describe('large values of ranges', () => {
     let notified = 0
     const values = begin(2, () => notified++)
     const stageId = stages.range?.stages.get(values[0] as LargeValue)
-    outbox.answered(LEARNER, stageId as number, false)
+    outbox.onPeerAnswer(LEARNER, stageId as number, false)
     expect([stages.range?.failed, stages.waitingBytes / VALUE_BYTES, notified]).toEqual([true, 1, 1])
   })
 
@@ -106,11 +106,11 @@ describe('large values of ranges', () => {
         else if (dice < 0.5) arrive(waiting.slice(0, integerBetween(random, 1, 3)))
         else if (dice < 0.75 && stages.range?.waitingBytes === 0 && !stages.range.failed) {
           sent.set(++number, stages.range.stages.size)
-          stages.sent(number)
+          stages.onRangeSent(number)
         } else if (dice < 0.98) {
           const oldest = sent.keys().next().value
           if (oldest === undefined) continue
-          stages.applied(oldest)
+          stages.onRangeApplied(oldest)
           sent.delete(oldest)
         } else {
           stages.endAll()

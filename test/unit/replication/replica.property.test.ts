@@ -79,7 +79,7 @@ describe('a primary', () => {
           }
           assert.equal(replica.waiting, pending.length)
         }
-        replica.abandon(new CacheError('OUTCOME_UNKNOWN', 'stopped'))
+        replica.failWaiters(new CacheError('OUTCOME_UNKNOWN', 'stopped'))
         expect(replica.waiting).toBe(0)
         expect(new Set([...sink.completedIds, ...sink.failedIds]).size).toBe(id)
         expect(sink.completedIds.length + sink.failedIds.length).toBe(id)

@@ -83,13 +83,13 @@ class Bench {
       if (body[0] === FrameType.stage) {
         const chunk = decodeStage(r)
         const result = peer.inbox.chunk(0, chunk, body)
-        if (result !== 'more') this.outbox.answered(node, chunk.stageId, result === 'whole')
+        if (result !== 'more') this.outbox.onPeerAnswer(node, chunk.stageId, result === 'whole')
       } else {
         peer.inbox.drop(0, r.uint32())
       }
       if (stream.sent.length === 0) {
         stream.queuedBytes = 0
-        this.outbox.drained(node)
+        this.outbox.onDrain(node)
       }
     }
   }
@@ -118,7 +118,7 @@ describe('large values on their way to replicas', () => {
   it('go in steps of bounded size while small operations arrive', async () => {
     const bench = new Bench(1)
     const stream = openTo(bench)
-    bench.pace.sawSmall()
+    bench.pace.recordSmallOperation()
     bench.outbox.begin(largeValue(bench.engine, 4 * MIB, 1), [1], 1, () => {})
     let before = 0
     let turns = 0
@@ -127,7 +127,7 @@ describe('large values on their way to replicas', () => {
       expect(now).toBeGreaterThan(before)
       expect(now - before).toBeLessThan(STEP_BYTES + UPLOAD_CHUNK_BYTES)
       before = now
-      bench.pace.sawSmall()
+      bench.pace.recordSmallOperation()
       await bench.time.advance(1)
     }
     expect(turns).toBeGreaterThan((4 * MIB) / (STEP_BYTES + UPLOAD_CHUNK_BYTES) - 1)
@@ -135,7 +135,7 @@ describe('large values on their way to replicas', () => {
 
   it('go unhindered again a while after the last small operation', async () => {
     const bench = new Bench(1)
-    bench.pace.sawSmall()
+    bench.pace.recordSmallOperation()
     await bench.time.advance(200)
     const stream = openTo(bench)
     bench.outbox.begin(largeValue(bench.engine, 4 * MIB, 1), [1], 1, () => {})
@@ -145,7 +145,7 @@ describe('large values on their way to replicas', () => {
   it('leave no timer behind', async () => {
     const bench = new Bench(1)
     const stream = openTo(bench)
-    bench.pace.sawSmall()
+    bench.pace.recordSmallOperation()
     bench.outbox.begin(largeValue(bench.engine, 4 * MIB, 1), [1], 1, () => {})
     expect([bench.time.pending, bytesOf(stream) < MIB]).toEqual([1, true])
     bench.outbox.close()
@@ -209,9 +209,9 @@ describe('large values on their way to replicas', () => {
         } else if (dice < 0.5 && live.length > 0) {
           // Its record, ordered once it was held, is applied at the peer.
           const stageId = live[integerBetween(random, 0, live.length - 1)] as number
-          if (reported.get(stageId) === 'held') bench.peers[node - 1]?.inbox.take(0, stageId)
+          if (reported.get(stageId) === 'held') bench.peers[node - 1]?.inbox.release(0, stageId)
         } else if (dice < 0.55 && live.length > 0) {
-          bench.outbox.missing(node, live[integerBetween(random, 0, live.length - 1)] as number)
+          bench.outbox.sendIfMissing(node, live[integerBetween(random, 0, live.length - 1)] as number)
         } else bench.deliver(node, integerBetween(random, 1, 8))
       }
       expect(needs.size + refusals).toBeGreaterThan(10)

@@ -2,7 +2,7 @@
 
 import { describe, expect, it } from 'vitest'
 import type { Epoch, PartitionEpoch } from '../../../src/kernel/ids.ts'
-import { type HeldReplica, roleTransition } from '../../../src/replication/failover/role-transition.ts'
+import { type ReplicaRole, roleTransition } from '../../../src/replication/failover/role-transition.ts'
 import { LearnerState } from '../../../src/replication/state/replicas/learner-state.ts'
 import { BACKUP, changeRole, PRIMARY, type Role } from '../../../src/replication/state/replicas/role.ts'
 import { Takeover, type TakeoverOptions } from '../../../src/replication/state/replicas/takeover.ts'
@@ -16,7 +16,7 @@ function takeover(options: Partial<TakeoverOptions> = {}): Takeover {
   return new Takeover({
     members: [1, 2],
     ownLeaseUntilMs: NEVER,
-    former: [0],
+    formerPrimaries: [0],
     recoveredUntilMs: undefined,
     ...options,
   })
@@ -30,60 +30,60 @@ describe('a takeover', () => {
   it('asks until all members have answered', () => {
     const one = takeover()
     expect(one.step(own, 0, NOBODY)).toEqual({ kind: 'ask', nodes: [1, 2] })
-    one.answered(2, answer(3, 10))
-    one.answered(7, answer(9, 99))
+    one.recordAnswer(2, answer(3, 10))
+    one.recordAnswer(7, answer(9, 99))
     expect(one.step(own, 0, NOBODY)).toEqual({ kind: 'ask', nodes: [1] })
-    one.answered(1, answer(3, 9))
+    one.recordAnswer(1, answer(3, 9))
     expect(one.step(own, 0, NOBODY)).toEqual({ kind: 'serve' })
     expect(one.state).toEqual({ kind: 'over' })
   })
 
   it('fetches from whoever holds the longest log: a later epoch first, then the sequence', () => {
     const one = takeover()
-    one.answered(1, answer(3, 12))
-    one.answered(2, answer(4, 11))
+    one.recordAnswer(1, answer(3, 12))
+    one.recordAnswer(2, answer(4, 11))
     expect(one.step(own, 0, NOBODY)).toEqual({ kind: 'fetch', holder: 2 })
     expect(one.step({ epoch: 4, sequence: 11 }, 5, NOBODY)).toEqual({ kind: 'serve' })
   })
 
   it('hands over to the holder of what it can not get', () => {
     const one = takeover({ fetchTimeoutMs: 100 })
-    one.answered(1, answer(3, 12))
-    one.answered(2, answer(3, 10))
+    one.recordAnswer(1, answer(3, 12))
+    one.recordAnswer(2, answer(3, 10))
     expect(one.step(own, 0, NOBODY)).toEqual({ kind: 'fetch', holder: 1 })
     expect(one.step(own, 100, NOBODY)).toEqual({ kind: 'fetch', holder: 1 })
-    one.grew(90)
+    one.onFetchProgress(90)
     expect(one.step(own, 150, NOBODY)).toEqual({ kind: 'fetch', holder: 1 })
     expect(one.step(own, 191, NOBODY)).toEqual({ kind: 'hand-over', to: 1 })
     const other = takeover()
-    other.answered(1, answer(3, 12))
-    other.answered(2, answer(3, 10))
+    other.recordAnswer(1, answer(3, 12))
+    other.recordAnswer(2, answer(3, 10))
     other.step(own, 0, NOBODY)
-    other.unavailable(2)
+    other.onTailUnavailable(2)
     expect(other.step(own, 1, NOBODY)).toEqual({ kind: 'fetch', holder: 1 })
-    other.unavailable(1)
+    other.onTailUnavailable(1)
     expect(other.step(own, 1, NOBODY)).toEqual({ kind: 'hand-over', to: 1 })
   })
 
   it('waits out the longest lease, its own grant included', () => {
     const one = takeover({ ownLeaseUntilMs: 700 })
-    one.answered(1, answer(3, 10, 500))
-    one.answered(2, answer(3, 10))
+    one.recordAnswer(1, answer(3, 10, 500))
+    one.recordAnswer(2, answer(3, 10))
     expect(one.step(own, 0, NOBODY)).toEqual({ kind: 'wait', untilMs: 700 })
     expect(one.step(own, 699, NOBODY)).toEqual({ kind: 'wait', untilMs: 700 })
     expect(one.step(own, 700, NOBODY)).toEqual({ kind: 'serve' })
   })
 
   it('waits for nothing once each earlier primary answered or is proven dead', () => {
-    const one = takeover({ members: [0, 1], former: [0, 4], ownLeaseUntilMs: 700 })
-    one.answered(0, answer(3, 10))
-    one.answered(1, answer(3, 10))
+    const one = takeover({ members: [0, 1], formerPrimaries: [0, 4], ownLeaseUntilMs: 700 })
+    one.recordAnswer(0, answer(3, 10))
+    one.recordAnswer(1, answer(3, 10))
     expect(one.step(own, 0, NOBODY)).toEqual({ kind: 'wait', untilMs: 700 })
     expect(one.step(own, 0, (node) => node === 4)).toEqual({ kind: 'serve' })
   })
 
   it('after a loss waits for what its predecessor may have served, whatever was granted', () => {
-    const one = takeover({ members: [], former: [-1], recoveredUntilMs: 3300 })
+    const one = takeover({ members: [], formerPrimaries: [-1], recoveredUntilMs: 3300 })
     expect(one.step(own, 0, NOBODY)).toEqual({ kind: 'wait', untilMs: 3300 })
     expect(one.step(own, 3300, NOBODY)).toEqual({ kind: 'serve' })
   })
@@ -100,11 +100,15 @@ describe('roles', () => {
 
   it('a learner takes the frames of its present attempt only, until that is interrupted', () => {
     const state = new LearnerState(4)
-    expect(state.follows(4, 0)).toBe(false)
+    expect(state.isCurrentAttempt(4, 0)).toBe(false)
     state.begin(7, 4, 0, 0, 0)
-    expect([state.follows(4, 7), state.follows(4, 6), state.follows(3, 7)]).toEqual([true, false, false])
+    expect([
+      state.isCurrentAttempt(4, 7),
+      state.isCurrentAttempt(4, 6),
+      state.isCurrentAttempt(3, 7),
+    ]).toEqual([true, false, false])
     state.interrupt()
-    expect(state.follows(4, 7)).toBe(false)
+    expect(state.isCurrentAttempt(4, 7)).toBe(false)
   })
 })
 
@@ -119,10 +123,10 @@ describe('a learned record', () => {
     recoveredAt: 0,
   }
   const at = (partitionEpoch: number): PartitionEpoch => partitionEpoch as PartitionEpoch
-  const held = (partitionEpoch: number, state: Role): HeldReplica => ({ partitionEpoch, state })
+  const held = (partitionEpoch: number, state: Role): ReplicaRole => ({ partitionEpoch, state })
   const led = { ...base, primary: SELF, inSync: [1, 0, 2] }
 
-  it.each<[string, Partial<PartitionRecord>, HeldReplica | undefined, string]>([
+  it.each<[string, Partial<PartitionRecord>, ReplicaRole | undefined, string]>([
     ['begins with its first epoch', { ...led, partitionEpoch: at(1) }, undefined, 'begin'],
     ['begins as a follower', { partitionEpoch: at(1) }, undefined, 'begin'],
     ['is taken over when its beginning was missed', led, undefined, 'take-over'],

@@ -16,10 +16,10 @@ function trackingClient(forgotten: number[]): TrackingClient {
     takesValues: false,
     hasLease: () => false,
     changed: () => {},
-    replaced: () => false,
-    forgotten: (partition) => forgotten.push(partition),
+    offerEntry: () => false,
+    onKeysUntracked: (partition) => forgotten.push(partition),
     invalidated: () => {},
-    late: () => {},
+    onAckOverdue: () => {},
   }
 }
 
@@ -47,14 +47,14 @@ describe('before a response, a primary', () => {
     tracker.track(1, 7, client, true, false)
     watch.checkLeases()
     // Partition 1 moves to another node. Then the client reads from partition 2.
-    tracker.left(1)
+    tracker.untrackPartition(1)
     tracker.track(2, 7, client, true, false)
     watch.checkLeases()
     nowMs.value = 200
     watch.checkLeases()
     expect(forgotten).toEqual([1, 2])
     // Another client comes when nobody keeps anything.
-    tracker.gone(client)
+    tracker.removeClient(client)
     const next = trackingClient(forgotten)
     tracker.track(3, 7, next, true, false)
     watch.checkLeases()

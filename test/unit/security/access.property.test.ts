@@ -45,10 +45,10 @@ describe('an operation', () => {
         const access = accessOf(rules, roles)
         for (let i = 0; i < 5; i++) {
           queue.push(requests.request())
-          queue.take()
+          queue.nextFrame()
           const body = queue.body as Uint8Array
           while (queue.hasNext) {
-            if (!queue.next()) continue
+            if (!queue.nextOperation()) continue
             const wanted =
               roles.includes('admin') || rules.length === 0 || mayDo(rules, roles, queue.op, body)
             expect([isAllowed(access, queue.op, body), queue.op.opcode]).toEqual([wanted, queue.op.opcode])
@@ -75,7 +75,7 @@ function accessOf(rules: readonly AccessRule[], roles: readonly string[]): Calle
     requiresAuthentication: true,
     identity: () => identity,
     table: () => table,
-    changed: () => {},
+    onPermissionsChanged: () => {},
   })
 }
 

@@ -58,7 +58,7 @@ describe('a client that keeps answers of a coherent region', () => {
     kept.changed(PARTITION, HASH)
     const next = new NearFeed(ports, feed)
     expect(unacknowledged.isAcknowledged(PARTITION, HASH)).toBe(false)
-    next.acknowledged(next.noticeCount)
+    next.onAcknowledgement(next.noticeCount)
     expect(unacknowledged.isAcknowledged(PARTITION, HASH)).toBe(true)
   })
 })

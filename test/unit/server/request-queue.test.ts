@@ -37,7 +37,7 @@ function body(w: ByteWriter): Uint8Array {
 /** Carries out the frame in turn. @returns the requests that were not cancelled */
 function carryOut(queue: RequestQueue): number[] {
   const ids: number[] = []
-  while (queue.hasNext) if (queue.next() && !queue.takeCancellation()) ids.push(queue.requestId)
+  while (queue.hasNext) if (queue.nextOperation() && !queue.takeCancellation()) ids.push(queue.requestId)
   queue.finish()
   return ids
 }
@@ -45,7 +45,7 @@ function carryOut(queue: RequestQueue): number[] {
 it('numbers the operations of a frame in turn, also past the end of the numbers', () => {
   const queue = new RequestQueue(10)
   queue.push(request(7, 0xffff_fffe, 3, 41))
-  expect(queue.take()).toBe(FrameType.request)
+  expect(queue.nextFrame()).toBe(FrameType.request)
   expect([queue.frameNumber, queue.firstIncomplete]).toEqual([7, 41])
   expect(carryOut(queue)).toEqual([0xffff_fffe, 0xffff_ffff, 0])
   expect(queue.isEmpty).toBe(true)
@@ -56,21 +56,21 @@ it('keeps what is no request in its place among requests', () => {
   queue.push(request(1, 1, 1))
   queue.push(drop(5))
   queue.push(request(2, 2, 1))
-  expect(queue.take()).toBe(FrameType.request)
+  expect(queue.nextFrame()).toBe(FrameType.request)
   expect(carryOut(queue)).toEqual([1])
-  expect(queue.take()).toBe(FrameType.uploadDrop)
+  expect(queue.nextFrame()).toBe(FrameType.uploadDrop)
   expect(queue.body).toBeUndefined()
   expect(queue.reader.uint32()).toBe(5)
-  expect(queue.take()).toBe(FrameType.request)
+  expect(queue.nextFrame()).toBe(FrameType.request)
   expect(carryOut(queue)).toEqual([2])
-  expect(queue.take()).toBeUndefined()
+  expect(queue.nextFrame()).toBeUndefined()
 })
 
 it('is not empty while a frame is being carried out', () => {
   const queue = new RequestQueue(10)
   queue.push(request(1, 1, 2))
-  queue.take()
-  queue.next()
+  queue.nextFrame()
+  queue.nextOperation()
   expect(queue.isEmpty).toBe(false)
   expect(queue.body).toBeDefined()
 })
@@ -81,9 +81,9 @@ it('leaves out what was cancelled, and forgets a cancellation with its frame', (
   queue.push(request(2, 4, 2))
   queue.cancel(2)
   queue.cancel(5)
-  queue.take()
+  queue.nextFrame()
   expect(carryOut(queue)).toEqual([1, 3])
-  queue.take()
+  queue.nextFrame()
   expect(carryOut(queue)).toEqual([4, 5])
 })
 
@@ -91,25 +91,25 @@ it('remembers so many cancellations and no more', () => {
   const queue = new RequestQueue(2)
   queue.push(request(1, 1, 4))
   for (let id = 1; id <= 4; id++) queue.cancel(id)
-  queue.take()
+  queue.nextFrame()
   expect(carryOut(queue)).toEqual([3, 4])
 })
 
 it('copies a lent frame only if it is unfinished', () => {
   const queue = new RequestQueue(10)
   const [finished, begun, waiting] = [request(1, 1, 1), request(2, 2, 3), request(3, 5, 2)]
-  queue.lend(finished, 0)
+  queue.borrow(finished, 0)
   expect(queue.body === finished).toBe(true)
   carryOut(queue)
-  queue.keep()
+  queue.copyIfBorrowed()
   expect(queue.reader.bytes === finished).toBe(true)
 
-  queue.lend(begun, 0)
-  queue.next()
-  queue.keep()
+  queue.borrow(begun, 0)
+  queue.nextOperation()
+  queue.copyIfBorrowed()
   queue.push(waiting, 7)
   begun.fill(0xff)
   expect(carryOut(queue)).toEqual([3, 4])
-  queue.take()
+  queue.nextFrame()
   expect([queue.arrivedMs, ...carryOut(queue)]).toEqual([7, 5, 6])
 })

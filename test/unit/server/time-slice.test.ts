@@ -11,9 +11,9 @@ function operationsOf(opcode: number, msEach: number): number {
   slice.begin(nowMs)
   let count = 0
   for (; !slice.isOver; count++) {
-    slice.counts()
+    slice.countOperation()
     nowMs += msEach
-    slice.carriedOut(opcode)
+    slice.checkTimeAfter(opcode)
   }
   return count
 }

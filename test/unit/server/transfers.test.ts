@@ -5,7 +5,7 @@ import { Engine } from '../../../src/engine/engine.ts'
 import { ByteReader, ByteWriter } from '../../../src/kernel/bytes.ts'
 import { MemoryAccount } from '../../../src/kernel/memory-account.ts'
 import { Downloads } from '../../../src/server/downloads.ts'
-import { UploadRoom, Uploads } from '../../../src/server/uploads.ts'
+import { UploadBudget, Uploads } from '../../../src/server/uploads.ts'
 import { FrameType } from '../../../src/wire/frames.ts'
 import { DirectStream } from '../../support/direct-stream.ts'
 import { codeOf } from '../../support/failures.ts'
@@ -29,17 +29,17 @@ function chunk(
   w.varint(totalBytes)
   w.varint(offset)
   w.raw(new Uint8Array(bytes).fill(uploadId))
-  return codeOf(() => uploads.chunk(new ByteReader(w.bytes, 0, w.length), nowMs))
+  return codeOf(() => uploads.receiveChunk(new ByteReader(w.bytes, 0, w.length), nowMs))
 }
 
-function uploadsIn(engine: Engine, valueBytesMax: number, uploadRoom: UploadRoom): Uploads {
+function uploadsIn(engine: Engine, valueBytesMax: number, uploadRoom: UploadBudget): Uploads {
   return new Uploads(valueBytesMax, () => ({ engine, uploadRoom }))
 }
 
 describe('uploads', () => {
   it('are handed over whole, large and small', () => {
     const engine = newEngine()
-    const uploads = uploadsIn(engine, 4 * MIB, new UploadRoom(64 * MIB))
+    const uploads = uploadsIn(engine, 4 * MIB, new UploadBudget(64 * MIB))
     chunk(uploads, 1, 100_000, 0, 60_000)
     chunk(uploads, 2, 10, 0, 10)
     chunk(uploads, 1, 100_000, 60_000, 40_000)
@@ -58,7 +58,7 @@ describe('uploads', () => {
 
   it('that are incomplete, unknown or out of place are refused', () => {
     const engine = newEngine()
-    const uploads = uploadsIn(engine, 4 * MIB, new UploadRoom(64 * MIB))
+    const uploads = uploadsIn(engine, 4 * MIB, new UploadBudget(64 * MIB))
     expect(chunk(uploads, 1, 100_000, 0, 60_000)).toBe('ok')
     expect(codeOf(() => uploads.take(1))).toBe('INVALID_ARGUMENT')
     expect(engine.stats.largeBytes).toBe(0)
@@ -73,7 +73,7 @@ describe('uploads', () => {
 
   it('beyond what is allowed are told so when they are to be stored, and take no memory before', () => {
     const engine = newEngine()
-    const uploads = uploadsIn(engine, 1 * MIB, new UploadRoom(64 * MIB))
+    const uploads = uploadsIn(engine, 1 * MIB, new UploadBudget(64 * MIB))
     expect(chunk(uploads, 1, 2 ** 50, 0, 10)).toBe('ok')
     expect(codeOf(() => uploads.take(1))).toBe('VALUE_TOO_LARGE')
     for (let id = 2; id <= 5; id++) chunk(uploads, id, 1 * MIB, 0, 10)
@@ -89,7 +89,7 @@ describe('uploads', () => {
 
   it('for which the node has no memory are told so', () => {
     const engine = newEngine(2)
-    const uploads = uploadsIn(engine, 16 * MIB, new UploadRoom(64 * MIB))
+    const uploads = uploadsIn(engine, 16 * MIB, new UploadBudget(64 * MIB))
     expect(chunk(uploads, 1, 16 * MIB, 0, 10)).toBe('ok')
     expect(codeOf(() => uploads.take(1))).toBe('OVERLOADED')
     expect(engine.stats.largeBytes).toBe(0)
@@ -97,7 +97,7 @@ describe('uploads', () => {
 
   it('share one room with those of all other streams of the node', () => {
     const engine = newEngine()
-    const room = new UploadRoom(300_000)
+    const room = new UploadBudget(300_000)
     const [one, two] = [uploadsIn(engine, 4 * MIB, room), uploadsIn(engine, 4 * MIB, room)]
     chunk(one, 1, 200_000, 0, 10)
     chunk(two, 1, 200_000, 0, 10)
@@ -113,7 +113,7 @@ describe('uploads', () => {
 
   it('that stand still give up their room, and say so when they are to be stored', () => {
     const engine = newEngine()
-    const room = new UploadRoom(64 * MIB)
+    const room = new UploadBudget(64 * MIB)
     const uploads = uploadsIn(engine, 4 * MIB, room)
     chunk(uploads, 1, 200_000, 0, 10, 1000)
     chunk(uploads, 2, 200_000, 0, 10, 2000)
@@ -129,7 +129,7 @@ describe('uploads', () => {
   })
 
   it('are so many at most', () => {
-    const uploads = uploadsIn(newEngine(), 4 * MIB, new UploadRoom(64 * MIB))
+    const uploads = uploadsIn(newEngine(), 4 * MIB, new UploadBudget(64 * MIB))
     for (let id = 0; id < 256; id++) expect(chunk(uploads, id, 10, 0, 1)).toBe('ok')
     expect(chunk(uploads, 256, 10, 0, 1)).toBe('PROTOCOL_ERROR')
     uploads.close()

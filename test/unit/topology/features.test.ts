@@ -122,13 +122,13 @@ describe('the level', () => {
   it('is proposed once the announcements have stood for 5 s', () => {
     const announced = new Map(MEMBERS.map(({ incarnation }) => [incarnation, SUPPORTED_LEVELS]))
     const watch = new LevelWatch(({ incarnation }) => announced.get(incarnation))
-    expect(watch.change(FIRST, 0)).toBeUndefined()
+    expect(watch.dueChange(FIRST, 0)).toBeUndefined()
     announced.set(MEMBERS[1]?.incarnation as never, FIRST_LEVEL)
-    expect(watch.change(FIRST, 4000)).toBeUndefined()
+    expect(watch.dueChange(FIRST, 4000)).toBeUndefined()
     announced.set(MEMBERS[1]?.incarnation as never, SUPPORTED_LEVELS)
-    expect(watch.change(FIRST, 5000)).toBeUndefined()
-    expect(watch.change(FIRST, 9999)).toBeUndefined()
-    expect(watch.change(FIRST, 10_000)).toEqual({ ...RAISE, to: SUPPORTED_LEVELS.max })
+    expect(watch.dueChange(FIRST, 5000)).toBeUndefined()
+    expect(watch.dueChange(FIRST, 9999)).toBeUndefined()
+    expect(watch.dueChange(FIRST, 10_000)).toEqual({ ...RAISE, to: SUPPORTED_LEVELS.max })
   })
 })
 

@@ -43,11 +43,18 @@ import type { LogShipping } from '../../followers/log-shipping.ts'
 import type { StagedValue } from '../../large-values/large-value-sender.ts'
 import { EffectKind, writeBatch, writeInvalidation, writeSetStart } from '../../log/effects.ts'
 import type { ReplicationLog } from '../../log/replication-log.ts'
-import { EMPTY_NOTE, NO_BYTES, type Note, notedEffects, writeNamed, writeNote } from '../../log/site-notes.ts'
+import {
+  EMPTY_NOTE,
+  NO_BYTES,
+  type Note,
+  notedEffects,
+  writeEffectHead,
+  writeNote,
+} from '../../log/site-notes.ts'
 import type { NodeState } from '../../state/node-state.ts'
 import { isReservedForOthers } from '../../state/regions/reserved-entries.ts'
 import type { Replica } from '../../state/replicas/replica.ts'
-import type { Arrivals, Link } from '../../state/sites/link.ts'
+import type { ImportProgress, Link } from '../../state/sites/link.ts'
 import { hasRoomForBatch, type Write } from '../admitted-write.ts'
 import type { ClearSteps } from '../clear-steps.ts'
 import type { ExpiryAndEviction } from '../expiry-and-eviction.ts'
@@ -75,7 +82,7 @@ interface SectionImport {
   /** The roles of the caller, which decide whether it may replace reserved entries. */
   readonly roles: RoleTags
   /** The statistics of the imports from the sending site. */
-  readonly arrivals: Arrivals
+  readonly arrivals: ImportProgress
   readonly nowMs: number
   /** The time of the partition minus that of the wall clock. */
   readonly offsetMs: number
@@ -143,7 +150,7 @@ export class Imports {
       // After a switch to a new source, this site may hold entries that the former source never sent to the new one.
       const mayLackChanges = isGap || link.sites.source !== ''
       const clears = mayLackChanges && link.sites.onGap === 'clear' && this.#keepsRule('site-gap-clears')
-      if (clears) links.emptying(link, replica.partition, isGap ? 'gap' : 'new-source')
+      if (clears) links.countEmptying(link, replica.partition, isGap ? 'gap' : 'new-source')
       this.#logChanges(sectionImport, cursor, clears ? [removal('clear', NO_BYTES, cursor)] : [], [])
       if (storedCursor !== undefined) arrivals.gaps++
     }
@@ -157,7 +164,7 @@ export class Imports {
       cursor = position
     }
     if (isAfter(section.to, cursor)) this.#logChanges(sectionImport, section.to, [], [])
-    arrivals.arrived(section.stream, section.asOfMs, isAfter(cursor, section.to), clock.monotonicMs())
+    arrivals.recordArrival(section.stream, section.asOfMs, isAfter(cursor, section.to), clock.monotonicMs())
     return true
   }
 
@@ -174,7 +181,7 @@ export class Imports {
    * Handles IMPORT_UPLOADED, a section whose only change has a large value. Answers `absent` if an earlier section has
    * to come first.
    */
-  uploaded({ replica, op, body, staged, outcome }: Write): void {
+  importUploaded({ replica, op, body, staged, outcome }: Write): void {
     const link = this.#parts.links.require(op.regionId)
     const { origin, sections } = decode(IMPORT_REQUEST, body.subarray(op.patternStart, op.patternEnd))
     const [onlySection] = sections
@@ -187,7 +194,7 @@ export class Imports {
       throw invalidArgument('only a single large value can be uploaded for an import')
     if (!this.apply(replica, link, link.admit(origin), onlySection, op.roles, staged))
       outcome.status = Status.absent
-    outcome.shows(replica.lastSequence)
+    outcome.markReadOnlyAt(replica.lastSequence)
   }
 
   #keepsRule(rule: Rule): boolean {
@@ -259,7 +266,7 @@ export class Imports {
     const key = sectionImport.unnamed.get(change.expiresAtMs)
     if (key === undefined) return change
     if (key === 'many')
-      this.#parts.links.emptying(sectionImport.link, sectionImport.replica.partition, 'reserved-key')
+      this.#parts.links.countEmptying(sectionImport.link, sectionImport.replica.partition, 'reserved-key')
     return key === 'many'
       ? removal('clear', NO_BYTES, change.position)
       : removal('dropped', key, change.position)
@@ -273,28 +280,29 @@ export class Imports {
     const { kind, name, value } = change
     const w = this.#effects
     if (kind === 'copy' && !isFor(change, link.self.id)) {
-      writeNamed(w, EffectKind.unchanged, regionId, name)
+      writeEffectHead(w, EffectKind.unchanged, regionId, name)
       return
     }
     if (isUnnamed(change)) {
       // The key is unknown, so all loads of the region in this partition are cancelled.
-      fillLeases.cleared(replica.partition, regionId)
-      writeNamed(w, EffectKind.unchanged, regionId, name)
+      fillLeases.onRegionCleared(replica.partition, regionId)
+      writeEffectHead(w, EffectKind.unchanged, regionId, name)
       return
     }
     if (kind === 'clear' || kind === 'restart') {
       if (kind === 'restart') sectionImport.arrivals.gaps++
       const isKept = kind === 'restart' && link.sites.onGap === 'keep'
-      if (kind === 'restart' && !isKept) this.#parts.links.emptying(link, replica.partition, 'other-restart')
+      if (kind === 'restart' && !isKept)
+        this.#parts.links.countEmptying(link, replica.partition, 'other-restart')
       if (!isKept && name.length === 0)
-        sectionImport.arrivals.emptiedAt.set(replica.partition, this.#parts.log.backlog.end)
+        sectionImport.arrivals.emptiedAtRecord.set(replica.partition, this.#parts.log.backlog.end)
       const effect = isKept ? EffectKind.unchanged : this.#parts.log.clearKind(replica.partition, regionId)
-      writeNamed(w, effect, regionId, name)
+      writeEffectHead(w, effect, regionId, name)
       return
     }
     if (kind === 'tag') {
       const staleMs = Math.min(change.graceMs, TTL_MS_MAX)
-      const sweptSequence = tagSweeps.settled(replica)
+      const sweptSequence = tagSweeps.sweptSequence(replica)
       writeInvalidation(
         w,
         EffectKind.tagInvalidated,
@@ -312,7 +320,7 @@ export class Imports {
     const incoming = { change, note, entry, stamps }
     // Loads of the key are cancelled, because their values may predate the change.
     if (kind !== 'expiry' && this.#keepsRule('site-import-ends-loads'))
-      fillLeases.written(replica.partition, hash)
+      fillLeases.onKeyWritten(replica.partition, hash)
     if (kind === 'dropped') sectionImport.arrivals.dropped++
     if (value !== undefined) this.#importValue(sectionImport, incoming, value)
     else if (kind === 'expiry') this.#importExpiry(sectionImport, incoming)
@@ -324,7 +332,7 @@ export class Imports {
   /** Writes an effect that deletes the entry if `removes` is set, and otherwise one that changes nothing. */
   #removeOrKeep({ link }: SectionImport, { change, entry }: IncomingChange, removes: boolean): void {
     const kind = removes && entry !== NO_ENTRY ? EffectKind.deleted : EffectKind.unchanged
-    writeNamed(this.#effects, kind, link.region.regionId, change.name)
+    writeEffectHead(this.#effects, kind, link.region.regionId, change.name)
   }
 
   #unseenChangesOf(sectionImport: SectionImport, change: SiteChange): UnseenChanges {
@@ -337,7 +345,7 @@ export class Imports {
 
   #describeScan(replica: Replica, link: Link, origin: SiteMember, { seen }: SiteChange): Scan {
     const { log, links } = this.#parts
-    const horizon = links.knownHorizon(replica, link, false)
+    const horizon = links.resolvedHorizon(replica, link, false)
     return { backlog: log.backlog, replica, link, horizon, origin: origin.id, seen }
   }
 
@@ -353,7 +361,7 @@ export class Imports {
     const hasSeenAll =
       sitesShareValues &&
       !this.#isReservedForOtherRoles(sectionImport, incoming) &&
-      unseen.areKnown(change) &&
+      unseen.isCompleteFor(change) &&
       unseen.of(change, []).length === 0
     this.#setExpiry(
       sectionImport,
@@ -378,7 +386,7 @@ export class Imports {
       this.#removeOrKeep(sectionImport, incoming, applies)
       return
     }
-    writeNamed(this.#effects, EffectKind.expiry, sectionImport.link.region.regionId, change.name)
+    writeEffectHead(this.#effects, EffectKind.expiry, sectionImport.link.region.regionId, change.name)
     this.#effects.float64(Number.isFinite(endMs) ? endMs : 0)
   }
 
@@ -389,7 +397,7 @@ export class Imports {
     const { link } = sectionImport
     const tags = tagsOf(value)
     const backlog = this.#unseenChangesOf(sectionImport, change)
-    const isHistoryIncomplete = !backlog.areKnown(change) && this.#keepsRule('site-unsure-drops')
+    const isHistoryIncomplete = !backlog.isCompleteFor(change) && this.#keepsRule('site-unsure-drops')
     const isInvalidated =
       isOutdated(this.#parts, link, change.name, tags, stamps.ofOwn) &&
       this.#keepsRule('site-tags-bar-values')
@@ -494,10 +502,10 @@ export class Imports {
     const { engine, log, brokenRules } = this.#parts
     const { replica, link, origin } = sectionImport
     // The other site has emptied the partition since the local set, and a merge would bring the cleared value back.
-    if (localSet.record < (sectionImport.arrivals.emptiedAt.get(replica.partition) ?? 0)) return
+    if (localSet.record < (sectionImport.arrivals.emptiedAtRecord.get(replica.partition) ?? 0)) return
     sectionImport.arrivals.conflicts++
     const resolvesHere = link.self.name < origin.name || !this.#keepsRule('site-one-resolver')
-    if (!resolvesHere || !link.takesConflicts || localSet.record < log.backlog.first) return
+    if (!resolvesHere || !link.hasRoomForConflicts || localSet.record < log.backlog.first) return
     const localEffect = notedEffects(log.backlog, localSet.record).findLast(
       ({ effect, bytes }) =>
         effect.kind === EffectKind.set &&
@@ -520,7 +528,7 @@ export class Imports {
     const version = isStored
       ? { epoch: replica.partitionEpoch, sequence: replica.lastSequence + 1 }
       : { epoch: engine.versionEpoch(entry), sequence: engine.versionSequence(entry) }
-    link.raise({ key: new Uint8Array(change.name), version, winner, loser, tags })
+    link.queueConflict({ key: new Uint8Array(change.name), version, winner, loser, tags })
   }
 }
 

@@ -27,7 +27,7 @@ import type {
 import type { LogShipping } from '../../followers/log-shipping.ts'
 import { EffectKind, writeBatch } from '../../log/effects.ts'
 import type { ReplicationLog } from '../../log/replication-log.ts'
-import { EMPTY_NOTE, NO_BYTES, notedEffects, writeNamed, writeNote } from '../../log/site-notes.ts'
+import { EMPTY_NOTE, NO_BYTES, notedEffects, writeEffectHead, writeNote } from '../../log/site-notes.ts'
 import type { NodeState } from '../../state/node-state.ts'
 import type { Replica } from '../../state/replicas/replica.ts'
 import type { Link } from '../../state/sites/link.ts'
@@ -63,7 +63,7 @@ export class TagStream {
     this.#effects.clear()
     for (const tag of tags) {
       writeNote(this.#effects, { ...EMPTY_NOTE, site, kind: 'regionTag', timeMs, invalidationStamp, staleMs })
-      writeNamed(this.#effects, EffectKind.unchanged, link.region.regionId, tag)
+      writeEffectHead(this.#effects, EffectKind.unchanged, link.region.regionId, tag)
     }
     this.#logBatch(replica, tags.length)
     return { site, position: { epoch: replica.lastEpoch, sequence: replica.lastSequence }, invalidationStamp }
@@ -75,7 +75,7 @@ export class TagStream {
     const { regionId } = link.region
     const { step, from, to } = request
     const site = origin.id
-    links.knownHorizon(replica, link, true)
+    links.resolvedHorizon(replica, link, true)
     const storedCursor = cursorOf(links.cursors(replica.partition, regionId, true), site)
     const cursor = storedCursor ?? START
     const arrivals = link.arrivals(site)
@@ -89,7 +89,7 @@ export class TagStream {
       const tags = clears || newTags.length === 0 ? [{ tag: ANY_TAG, position: to }] : newTags
       for (const { tag, position } of tags) {
         writeNote(this.#effects, { ...EMPTY_NOTE, site, kind: 'regionTag', position, invalidationStamp })
-        writeNamed(this.#effects, EffectKind.unchanged, regionId, tag)
+        writeEffectHead(this.#effects, EffectKind.unchanged, regionId, tag)
       }
       this.#logBatch(replica, tags.length)
       return { cursor, announcement: { site, position: to, invalidationStamp }, clears }
@@ -100,7 +100,7 @@ export class TagStream {
       arrivals.imported += request.changes
       if (isGap && storedCursor !== undefined) arrivals.gaps++
     }
-    arrivals.arrived(link.tagStream, request.asOfMs, isAfter(cursor, to), clock.monotonicMs())
+    arrivals.recordArrival(link.tagStream, request.asOfMs, isAfter(cursor, to), clock.monotonicMs())
     return { cursor, announcement: undefined, clears: false }
   }
 
@@ -139,7 +139,7 @@ export class TagStream {
     return {
       place: { generation, record: lastRecord + 1 },
       lost: links
-        .knownHorizon(replica, link, true)
+        .resolvedHorizon(replica, link, true)
         .lost.filter(({ site }) => link.sender(site) !== undefined),
       announced,
       highest: record < backlog.first ? engine.invalidationStamps.highest : undefined,
@@ -150,7 +150,7 @@ export class TagStream {
    * Returns the work to do in each partition after invalidations from another site were lost. Their tags are unknown,
    * so it clears the region, and stamps ANY_TAG so that older values are refused.
    */
-  clearing(link: Link): Visit {
+  createClearVisit(link: Link): Visit {
     const { engine, clock, links, log, shipping } = this.#parts
     const { regionId } = link.region
     let hasInvalidationStamp = false
@@ -158,9 +158,9 @@ export class TagStream {
       if (!hasInvalidationStamp)
         engine.invalidationStamps.stampTags([engine.hashTag(regionId, ANY_TAG, 0, 0)], 0, clock.monotonicMs())
       hasInvalidationStamp = true
-      links.emptying(link, replica.partition, 'tag-gap')
+      links.countEmptying(link, replica.partition, 'tag-gap')
       log.effect.clear()
-      writeNamed(log.effect, log.clearKind(replica.partition, regionId), regionId, NO_BYTES)
+      writeEffectHead(log.effect, log.clearKind(replica.partition, regionId), regionId, NO_BYTES)
       shipping.append(replica, undefined, log.timeMs(replica), undefined)
       return 'found'
     }

@@ -71,7 +71,7 @@ export class UnseenChanges {
   }
 
   /** Whether all changes that this change had not seen were still in the backlog, and have been read. */
-  areKnown({ seen }: SiteChange): boolean {
+  isCompleteFor({ seen }: SiteChange): boolean {
     const isUnseenAndGone = (lost: Cursor): boolean =>
       mayConflict(this.#scan, lost.site) && !hasSeen(seen, lost.site, lost)
     return this.#isComplete && !this.#scan.horizon.lost.some(isUnseenAndGone)
@@ -137,12 +137,12 @@ export function skipSeen(scan: Scan, recordsMax: number = RECORDS_MAX): boolean 
     if (unseenIn(scan, record).length > 0) break
     recordsLeft--
   }
-  horizon.scans.set(origin, { seen, record })
+  horizon.conflictScans.set(origin, { seen, record })
   return recordsLeft > 0
 }
 
 function firstRecordToRead({ backlog, replica, horizon, origin, seen }: Scan): number {
-  const lastScan = horizon.scans.get(origin)
+  const lastScan = horizon.conflictScans.get(origin)
   const isResumed =
     lastScan !== undefined && lastScan.record >= replica.firstRecord && covers(seen, lastScan.seen)
   const record = isResumed ? lastScan.record : replica.firstRecord

@@ -26,7 +26,7 @@ import type { Operation } from '../../../wire/operations.ts'
 import { Status } from '../../../wire/results.ts'
 import type { Cursor } from '../../../wire/site-changes.ts'
 import type { Outcome } from './outcome.ts'
-import { isGrantedAfter, type PassedValues, TOKEN_NUMBERS } from './passed-values.ts'
+import { isGrantedAfter, type PassedValues, TOKENS_PER_EPOCH } from './passed-values.ts'
 
 /** A lease that is not renewed for this long may pass to another client. A live holder renews it more often. */
 const RENEW_WITHIN_MS = 2_000
@@ -132,9 +132,9 @@ export class FillLeases {
         `clients load ${LEASES_MAX} entries of this node at the same time: try again, or add nodes`,
       )
     }
-    this.#tokenCounter = (this.#tokenCounter % (TOKEN_NUMBERS - 1)) + 1
+    this.#tokenCounter = (this.#tokenCounter % (TOKENS_PER_EPOCH - 1)) + 1
     const lease: FillLease = {
-      token: (partitionEpoch % EPOCH_MODULUS) * TOKEN_NUMBERS + this.#tokenCounter,
+      token: (partitionEpoch % EPOCH_MODULUS) * TOKENS_PER_EPOCH + this.#tokenCounter,
       regionId,
       // The key is copied, because a view would keep the whole request frame in memory.
       key: new Uint8Array(key),
@@ -165,7 +165,7 @@ export class FillLeases {
     if (token === undefined) return ticket
     const newTicket = this.#passesOnlyNewer ? token : token - 1
     const callerTicket = isGrantedAfter(token, ticket) ? ticket : newTicket
-    this.passed.awaited(partition, hash, callerTicket, deadlineMs)
+    this.passed.addWaiter(partition, hash, callerTicket, deadlineMs)
     return callerTicket
   }
 
@@ -173,7 +173,7 @@ export class FillLeases {
    * Handles the end of a load: a FILL operation with the value, or a LEASE operation if nothing was found. Wakes the
    * waiting callers for which the result is new enough, so that they ask again and receive it (R159).
    */
-  loaded(partition: number, hash: number, op: Operation, body: Uint8Array, large?: LargeValue): void {
+  onLoadEnded(partition: number, hash: number, op: Operation, body: Uint8Array, large?: LargeValue): void {
     if (!this.passed.offer(partition, hash, op, body, large)) return
     const waiters = this.#leases.get(partition)?.get(hash)?.waiters
     for (const [outcome, ticket] of waiters ?? []) {
@@ -224,7 +224,7 @@ export class FillLeases {
    * @returns the lease's invalidation stamp and age. The age is 0 unless INVALIDATE has named a tag of the region
    * since.
    */
-  begun(partition: number, hash: number, token: number): { ageMs: number; stamp: number } | undefined {
+  loadStart(partition: number, hash: number, token: number): { ageMs: number; stamp: number } | undefined {
     const lease = this.#leases.get(partition)?.get(hash)
     if (lease?.token !== token) return undefined
     const isBackdated = lease.tags.length > 0 && this.#backdatesLoads
@@ -248,7 +248,10 @@ export class FillLeases {
   }
 
   /** The keys of a region that are being loaded, with their hashes. */
-  loading(partition: number, regionId: number): { readonly hash: number; readonly key: Uint8Array }[] {
+  keysBeingLoaded(
+    partition: number,
+    regionId: number,
+  ): { readonly hash: number; readonly key: Uint8Array }[] {
     return [...(this.#leases.get(partition) ?? [])].flatMap(([hash, lease]) =>
       lease.regionId === regionId ? [{ hash, key: lease.key }] : [],
     )
@@ -263,20 +266,20 @@ export class FillLeases {
   }
 
   /** Ends the lease of a key that was written or deleted. */
-  written(partition: number, hash: number): void {
+  onKeyWritten(partition: number, hash: number): void {
     if (this.#count === 0 || !this.#endsOnWrite) return
     const lease = this.#leases.get(partition)?.get(hash)
     if (lease !== undefined) this.#end(partition, hash, lease)
   }
 
   /** Ends the leases of a region that was cleared. */
-  cleared(partition: number, regionId: number): void {
+  onRegionCleared(partition: number, regionId: number): void {
     const leases = this.#leases.get(partition)
     if (leases === undefined || !this.#endsOnWrite) return
     for (const [hash, lease] of leases) if (lease.regionId === regionId) this.#end(partition, hash, lease)
   }
 
-  invalidated(partition: number, regionId: number, tag: Uint8Array): void {
+  onTagInvalidated(partition: number, regionId: number, tag: Uint8Array): void {
     const leases = this.#leases.get(partition)
     if (leases === undefined) return
     for (const [hash, lease] of leases) {
@@ -291,12 +294,12 @@ export class FillLeases {
   }
 
   /** Ends the leases of a partition of which this node is no longer primary. */
-  left(partition: number): void {
+  endPartitionLeases(partition: number): void {
     for (const [hash, lease] of this.#leases.get(partition) ?? []) this.#end(partition, hash, lease)
   }
 
   /** Ends the leases of a client whose stream has closed. */
-  gone(holder: object): void {
+  endClientLeases(holder: object): void {
     if (this.#count === 0) return
     for (const [partition, leases] of this.#leases)
       for (const [hash, lease] of leases) if (lease.holder === holder) this.#end(partition, hash, lease)
@@ -321,7 +324,7 @@ export class FillLeases {
   }
 
   close(): void {
-    for (const partition of [...this.#leases.keys()]) this.left(partition)
+    for (const partition of [...this.#leases.keys()]) this.endPartitionLeases(partition)
     this.passed.expire(Number.POSITIVE_INFINITY)
   }
 

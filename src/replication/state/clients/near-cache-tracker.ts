@@ -31,9 +31,9 @@ export interface TrackingClient extends NotifiedClient {
   /** Notifies the client that the record's key has changed, or is no longer tracked. */
   changed(record: number): void
   /** Offers the key's new entry. @returns whether the client caches it, so that the key stays tracked */
-  replaced(record: number, entry: EntryIndex): boolean
+  offerEntry(record: number, entry: EntryIndex): boolean
   /** The keys of this region in the partition are no longer tracked. An undefined `regionId` means all regions. */
-  forgotten(partition: number, regionId: number | undefined): void
+  onKeysUntracked(partition: number, regionId: number | undefined): void
   /** The tag was invalidated, so entries with it are now absent or stale. */
   invalidated(partition: number, regionId: number, tag: Uint8Array): void
 }
@@ -73,7 +73,7 @@ export class NearCacheTracker {
   /** Partitions with records. */
   readonly partitions: Set<number> = new Set()
   /** Counts the additions to `partitions`, so that callers can detect a newly tracked partition. */
-  begun = 0
+  partitionsAdded = 0
   #table: RecordTable | undefined
   #recordCount = 0
   #nextUnusedRecord = 1
@@ -173,7 +173,7 @@ export class NearCacheTracker {
   }
 
   /** Makes near caches drop an entry that is no longer fresh or visible. A cached absence stays valid. */
-  ended(partition: number, hash: number): void {
+  onEntryEnded(partition: number, hash: number): void {
     const table = this.#table
     if (this.#recordCount === 0 || table === undefined) return
     const record = this.#find(table, partition, hash)
@@ -181,17 +181,17 @@ export class NearCacheTracker {
   }
 
   /** Makes near caches drop the region's keys in the partition, because the region was cleared. */
-  cleared(partition: number, regionId: number): void {
+  onRegionCleared(partition: number, regionId: number): void {
     this.#notifyIfTracked(partition, regionId, (trackingClient) =>
-      trackingClient.forgotten(partition, regionId),
+      trackingClient.onKeysUntracked(partition, regionId),
     )
   }
 
   /**
    * The region was dropped. Clients must forget all its answers, even absences, because a new region may get its name.
    */
-  dropped(regionId: number): void {
-    for (const partition of this.partitions) this.cleared(partition, regionId)
+  onRegionDropped(regionId: number): void {
+    for (const partition of this.partitions) this.onRegionCleared(partition, regionId)
   }
 
   invalidated(partition: number, regionId: number, tag: Uint8Array): void {
@@ -201,14 +201,16 @@ export class NearCacheTracker {
   }
 
   /** Stops tracking the partition and notifies the clients, because this node may no longer see its changes (R72). */
-  left(partition: number): void {
+  untrackPartition(partition: number): void {
     if (!this.partitions.delete(partition)) return
     this.#generations[partition] = this.#generationOf(partition) + 1
-    this.#notifyEach(partition, undefined, (trackingClient) => trackingClient.forgotten(partition, undefined))
+    this.#notifyEach(partition, undefined, (trackingClient) =>
+      trackingClient.onKeysUntracked(partition, undefined),
+    )
   }
 
   /** Forgets a client that no longer uses any answer from this node. */
-  gone(trackingClient: TrackingClient): void {
+  removeClient(trackingClient: TrackingClient): void {
     const number = this.#clientNumbers.get(trackingClient)
     if (number === undefined) return
     this.#clientNumbers.delete(trackingClient)
@@ -284,7 +286,7 @@ export class NearCacheTracker {
     this.#recordCount++
     if (!this.partitions.has(partition)) {
       this.partitions.add(partition)
-      this.begun++
+      this.partitionsAdded++
     }
     return record
   }
@@ -321,7 +323,7 @@ export class NearCacheTracker {
         trackingClient.hasLease(regionId) &&
         (trackingClient.noticeCount !== before || trackingClient.isOver)
       )
-        this.#unacknowledged?.wait(
+        this.#unacknowledged?.addNotice(
           partition,
           undefined,
           trackingClient,
@@ -345,7 +347,7 @@ export class NearCacheTracker {
     trackingClient.changed(record)
     if (((table.flags[record] as number) & COHERENT) === 0) return
     const partition = table.partitions[record] as number
-    this.#unacknowledged?.wait(
+    this.#unacknowledged?.addNotice(
       partition,
       table.hashes[record],
       trackingClient,
@@ -358,7 +360,7 @@ export class NearCacheTracker {
   #replace(table: RecordTable, record: number, entry: EntryIndex): boolean {
     return this.#keepOnly(table, record, (number) => {
       const trackingClient = this.#trackingClients[number]
-      if (trackingClient?.replaced(record, entry) === true) return true
+      if (trackingClient?.offerEntry(record, entry) === true) return true
       trackingClient?.changed(record)
       return false
     })

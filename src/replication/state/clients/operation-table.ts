@@ -50,7 +50,7 @@ interface SharedLimits {
 }
 
 /** The outcome of one write. */
-export interface KeptOutcome {
+export interface StoredOutcome {
   readonly counter: number
   readonly epoch: number
   readonly sequence: number
@@ -77,7 +77,7 @@ const PARTITIONS_MAX = 2 ** 24
  * The limit of sessions for a node with this memory. A client has one session for each node, the replicas store them
  * all, and sessions outlast their client. So there are many times more sessions than streams.
  */
-export function sessionsFor(memoryLimitBytes: number): number {
+export function sessionLimitFor(memoryLimitBytes: number): number {
   return Math.min(2 ** 18, Math.max(10_000, Math.floor(memoryLimitBytes / 8192)))
 }
 
@@ -231,8 +231,8 @@ export class SessionOutcomes {
   }
 
   /** Outcomes at or above the watermark that belong to the partition. */
-  outcomesOf(partition: number): KeptOutcome[] {
-    const outcomes: KeptOutcome[] = []
+  outcomesOf(partition: number): StoredOutcome[] {
+    const outcomes: StoredOutcome[] = []
     const ring = this.#ring
     const logId = logIdOf(this.#limits, partition)
     for (let counter = this.watermark; counter <= this.#newestCounter; counter++) {

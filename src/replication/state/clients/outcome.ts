@@ -59,7 +59,7 @@ export class Outcome {
    * Marks an operation that changed nothing. Its result reveals the data at this log sequence, so it must not be
    * delivered until that sequence is committed.
    */
-  shows(sequence: number): void {
+  markReadOnlyAt(sequence: number): void {
     this.applied = false
     this.waitSequence = sequence
   }

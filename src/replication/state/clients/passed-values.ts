@@ -22,7 +22,7 @@ import { MEDIUM_VALUE_BYTES_MAX } from '../../../wire/frames.ts'
 import { type Operation, tagViews } from '../../../wire/operations.ts'
 
 /** A token is `epoch * TOKENS_PER_EPOCH + counter`, so no two primaries of a partition issue the same token. */
-export const TOKEN_NUMBERS: number = 2 ** 28
+export const TOKENS_PER_EPOCH: number = 2 ** 28
 
 /** A caller asks again within this time after its wait has ended. */
 const ASK_AGAIN_WITHIN_MS = 1000
@@ -30,7 +30,7 @@ const KEYS_MAX = 65_536
 const BYTES_MAX = 16 * 1024 * 1024
 const HASH_SPACE_SIZE = 2 ** 32
 
-export interface PassedValue {
+export interface SharedLoadResult {
   readonly token: number
   readonly regionId: number
   readonly key: Buffer
@@ -46,7 +46,7 @@ interface AwaitedKey {
   /** The lowest ticket of the waiting callers. */
   ticket: number
   untilMs: number
-  loadResult: PassedValue | undefined
+  loadResult: SharedLoadResult | undefined
 }
 
 /**
@@ -54,9 +54,9 @@ interface AwaitedKey {
  * cannot be compared.
  */
 export function isGrantedAfter(token: number, ticket: number): boolean {
-  const isSameEpoch = Math.floor(token / TOKEN_NUMBERS) === Math.floor(ticket / TOKEN_NUMBERS)
+  const isSameEpoch = Math.floor(token / TOKENS_PER_EPOCH) === Math.floor(ticket / TOKENS_PER_EPOCH)
   // The counter wraps around, so a token that seems far ahead is really behind.
-  return isSameEpoch && ticket > 0 && token > ticket && token - ticket < TOKEN_NUMBERS / 2
+  return isSameEpoch && ticket > 0 && token > ticket && token - ticket < TOKENS_PER_EPOCH / 2
 }
 
 export class PassedValues {
@@ -73,7 +73,7 @@ export class PassedValues {
   }
 
   /** Records that a caller with this ticket waits for the key, at most until the monotonic time `deadlineMs`. */
-  awaited(partition: number, hash: number, ticket: number, deadlineMs: number): void {
+  addWaiter(partition: number, hash: number, ticket: number, deadlineMs: number): void {
     const awaitedKey = this.#keys.get(idOf(partition, hash))
     const untilMs = deadlineMs + ASK_AGAIN_WITHIN_MS
     if (awaitedKey !== undefined) {
@@ -111,7 +111,7 @@ export class PassedValues {
   }
 
   /** Finds a value that is new enough for the ticket of a FETCH operation, and that the caller's roles may read. */
-  find(partition: number, hash: number, op: Operation, body: Uint8Array): PassedValue | undefined {
+  find(partition: number, hash: number, op: Operation, body: Uint8Array): SharedLoadResult | undefined {
     const loadResult = op.ticket === 0 ? undefined : this.#keys.get(idOf(partition, hash))?.loadResult
     if (loadResult === undefined || !isGrantedAfter(loadResult.token, op.ticket)) return undefined
     const isSameKey =
@@ -143,7 +143,7 @@ function idOf(partition: number, hash: number): number {
   return partition * HASH_SPACE_SIZE + (hash >>> 0)
 }
 
-function isReadableBy({ roles }: PassedValue, callerRoles: RoleTags): boolean {
+function isReadableBy({ roles }: SharedLoadResult, callerRoles: RoleTags): boolean {
   if (roles.length === 0 || callerRoles === undefined) return true
   return roles.some((role) => callerRoles.some((callerRole) => role.equals(callerRole)))
 }

@@ -19,7 +19,7 @@ export const NEAR_LEASE_MS = 1000
 /** A client whose acknowledgement is awaited. */
 export interface NotifiedClient {
   /** Called if the client did not acknowledge a change before its lease ended. */
-  late(): void
+  onAckOverdue(): void
 }
 
 /** A notification that one client has not acknowledged yet. */
@@ -74,7 +74,7 @@ export class UnacknowledgedChanges {
    * @param hash undefined if the change concerns all keys of the partition
    * @param streamPosition the number of the change on the client's stream
    */
-  wait(
+  addNotice(
     partition: number,
     hash: number | undefined,
     client: NotifiedClient,
@@ -125,7 +125,7 @@ export class UnacknowledgedChanges {
    * The `since` argument of `isAcknowledged` for a change that begins now. It is 0, so that the change also waits for
    * earlier notices about its key, except in tests that break R78.
    */
-  get first(): number {
+  get ignoredNoticeId(): number {
     return this.#keepsOrder ? 0 : this.#lastNoticeId
   }
 
@@ -142,7 +142,7 @@ export class UnacknowledgedChanges {
   }
 
   /** The longest time for which a client may still use an outdated answer about the partition. */
-  leftMs(partition: number): number {
+  remainingLeaseMs(partition: number): number {
     const nowMs = this.#clock.monotonicMs()
     let leftMs = 0
     for (const notices of this.#noticesAbout(partition, undefined))
@@ -160,7 +160,7 @@ export class UnacknowledgedChanges {
       let count = 0
       while (count < notices.length && (notices[count] as Notice).untilMs <= nowMs) count++
       if (count === 0) continue
-      client.late()
+      client.onAckOverdue()
       this.#removeNotices(client, notices, count)
     }
     return this.#noticesByClient.size > 0

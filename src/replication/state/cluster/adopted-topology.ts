@@ -21,7 +21,7 @@ export class AdoptedTopology {
   }
 
   /** Whether leftover data may still be needed: the partition lacks a replica, or no node may serve it. */
-  isWanted(partition: number): boolean {
+  mayNeedSpareCopy(partition: number): boolean {
     const topology = this.current
     const record = topology?.partitions[partition]
     if (topology === undefined || record === undefined) return false

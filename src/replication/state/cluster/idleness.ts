@@ -13,7 +13,7 @@ export class Idleness {
   #lastRecordCount = 0
 
   /** Ends the idle state, because something has happened that may leave work for the next heartbeat. */
-  disturb(): void {
+  recordActivity(): void {
     this.#hasNewActivity = true
   }
 

@@ -29,7 +29,7 @@ export class LeaseGrants {
     this.#leaseMs = leaseMs
   }
 
-  granted(node: NodeIndex, nowMs: number): void {
+  recordGrant(node: NodeIndex, nowMs: number): void {
     this.#untilMs.set(node, nowMs + this.#leaseMs)
   }
 

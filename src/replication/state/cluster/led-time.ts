@@ -7,7 +7,7 @@
 import type { Clock } from '../../../kernel/clock.ts'
 import type { Replica } from '../replicas/replica.ts'
 
-export class LedTime {
+export class LogFrameClock {
   readonly #clock: Clock
   /** The offset from this node's monotonic clock to the partition clock that is furthest behind. */
   #offsetMs: number = Number.POSITIVE_INFINITY
@@ -22,7 +22,7 @@ export class LedTime {
   }
 
   /** Replaces the set of partitions of which this node is primary. */
-  list(primaries: readonly Replica[]): void {
+  setPrimaries(primaries: readonly Replica[]): void {
     this.#offsetMs = Number.POSITIVE_INFINITY
     for (const replica of primaries) this.add(replica)
   }

@@ -14,7 +14,7 @@ import type { NodeIndex, Topology } from '../../../topology/topology.ts'
 interface Activity {
   lastReceivedMs: number
   /** When the peer's last log frame arrived. */
-  logMs: number
+  lastLogFrameMs: number
   /** When the last gap ended. */
   activeSinceMs: number
   /** For how long this node itself was stalled since `lastReceivedMs`. */
@@ -53,7 +53,7 @@ export class PeerActivity {
       return (
         history ?? {
           lastReceivedMs: nowMs,
-          logMs: Number.NEGATIVE_INFINITY,
+          lastLogFrameMs: Number.NEGATIVE_INFINITY,
           activeSinceMs: nowMs,
           stalledMs: 0,
           gaps: 0,
@@ -69,7 +69,7 @@ export class PeerActivity {
   }
 
   /** Records that an acknowledgement or a log frame arrived from the peer. */
-  received(node: NodeIndex, nowMs: number): void {
+  recordActivity(node: NodeIndex, nowMs: number): void {
     const activity = this.#peers[node]
     if (activity === undefined) return
     // After a stall, sockets may be read before timers run, so `tick` may not have noticed it yet.
@@ -84,15 +84,15 @@ export class PeerActivity {
   }
 
   /** Records that a log frame arrived from the peer. */
-  receivedLog(node: NodeIndex, nowMs: number): void {
-    this.received(node, nowMs)
+  recordLogFrame(node: NodeIndex, nowMs: number): void {
+    this.recordActivity(node, nowMs)
     const activity = this.#peers[node]
-    if (activity !== undefined) activity.logMs = nowMs
+    if (activity !== undefined) activity.lastLogFrameMs = nowMs
   }
 
   /** Monotonic time at which the peer's last log frame arrived, or −∞ if none has. */
-  logMs(node: NodeIndex): number {
-    return this.#peers[node]?.logMs ?? Number.NEGATIVE_INFINITY
+  lastLogFrameMs(node: NodeIndex): number {
+    return this.#peers[node]?.lastLogFrameMs ?? Number.NEGATIVE_INFINITY
   }
 
   /** The time since anything was received from the peer, in milliseconds. */

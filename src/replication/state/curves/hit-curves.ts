@@ -104,32 +104,32 @@ export class HitCurves {
     this.#countCall(sampledRegion, nowMs)
   }
 
-  written(regionId: number, hash: number, entry: EntryIndex): void {
+  recordWrite(regionId: number, hash: number, entry: EntryIndex): void {
     const sampledRegion = this.#byId[regionId] ?? this.#createSample(regionId)
     if (sampledRegion === undefined || !sampledRegion.sample.includes(hash)) return
     const bytesMax = this.#regions.get(regionId)?.maxEntryBytes
     if (bytesMax && this.#engine.keyBytes(entry) + this.#engine.valueBytes(entry) > bytesMax) {
       this.#oversizedHash = hash
-      sampledRegion.sample.deleted(hash | 0)
+      sampledRegion.sample.recordDelete(hash | 0)
       return
     }
     const nowMs = this.#clock.monotonicMs()
-    sampledRegion.sample.written(hash | 0, this.#toSampledEntry(entry, nowMs), nowMs)
+    sampledRegion.sample.recordWrite(hash | 0, this.#toSampledEntry(entry, nowMs), nowMs)
     this.#countCall(sampledRegion, nowMs)
   }
 
   /** Records that a near cache has used the entry. */
-  touched(entry: EntryIndex): void {
+  recordTouch(entry: EntryIndex): void {
     const hash = this.#engine.hash(entry)
-    this.#sampleOf(this.#engine.regionId(entry), hash)?.touched(hash | 0, undefined)
+    this.#sampleOf(this.#engine.regionId(entry), hash)?.recordTouch(hash | 0, undefined)
   }
 
-  expiryChanged(regionId: number, hash: number, entry: EntryIndex): void {
-    this.#sampleOf(regionId, hash)?.touched(hash | 0, this.#expiryMs(entry))
+  recordExpiryChange(regionId: number, hash: number, entry: EntryIndex): void {
+    this.#sampleOf(regionId, hash)?.recordTouch(hash | 0, this.#expiryMs(entry))
   }
 
   /** Records an eviction. Call it before removing the entry, while the engine still shows which limit was exceeded. */
-  evicted(regionId: number, hash: number): void {
+  recordEviction(regionId: number, hash: number): void {
     const sample = this.#sampleOf(regionId, hash)
     if (sample === undefined) return
     if (hash === this.#oversizedHash) {
@@ -138,34 +138,34 @@ export class HitCurves {
     }
     if (this.#engine.overBudget(regionId)) sample.counts.budgetEvictions++
     else sample.counts.memoryEvictions++
-    sample.left(hash | 0)
+    sample.recordRemoval(hash | 0)
   }
 
   /**
    * Records an expiry. Call it before removing the entry. If a cleanup or an invalidation made the entry expire early,
    * it counts as deleted, because that would happen at any cache size.
    */
-  expired(regionId: number, hash: number, entry: EntryIndex): void {
+  recordExpiry(regionId: number, hash: number, entry: EntryIndex): void {
     const sample = this.#sampleOf(regionId, hash)
     if (sample === undefined) return
-    if (this.#expiryMs(entry) <= this.#clock.monotonicMs() + 1) sample.left(hash | 0)
-    else sample.deleted(hash | 0)
+    if (this.#expiryMs(entry) <= this.#clock.monotonicMs() + 1) sample.recordRemoval(hash | 0)
+    else sample.recordDelete(hash | 0)
   }
 
   /**
    * Records a delete. Call it even if the key has no entry, because a larger simulated cache may still hold the key.
    */
-  deleted(regionId: number, hash: number): void {
-    this.#sampleOf(regionId, hash)?.deleted(hash | 0)
+  recordDelete(regionId: number, hash: number): void {
+    this.#sampleOf(regionId, hash)?.recordDelete(hash | 0)
   }
 
   /** The region was cleared in one partition. The whole sample is emptied, since the other partitions will follow. */
-  cleared(regionId: number): void {
-    this.#byId[regionId]?.sample.cleared()
+  recordClear(regionId: number): void {
+    this.#byId[regionId]?.sample.recordClear()
   }
 
-  invalidated(regionId: number, tagHash: number): void {
-    this.#byId[regionId]?.sample.invalidated(tagHash | 0, this.#clock.monotonicMs())
+  recordInvalidation(regionId: number, tagHash: number): void {
+    this.#byId[regionId]?.sample.recordInvalidation(tagHash | 0, this.#clock.monotonicMs())
   }
 
   /** Ends the current period if it is over. Call it at least every few seconds. */

@@ -10,21 +10,21 @@
 import { SIZE_FACTORS } from '../../../wire/admin-curves.ts'
 
 export const NO_SLOT = 0
-export const CACHES: number = SIZE_FACTORS.length
+export const CACHE_COUNT: number = SIZE_FACTORS.length
 /** The number of tags that are stored per key. Further tags are ignored. */
 export const TAGS_MAX = 3
 /** The bytes that one slot takes in all columns together. */
-export const SLOT_BYTES: number = 12 * CACHES + 4 * TAGS_MAX + 19
+export const SLOT_BYTES: number = 12 * CACHE_COUNT + 4 * TAGS_MAX + 19
 
 export class MiniatureCaches {
-  keys = 0
+  keyCount = 0
   /** The entries and bytes that each cache holds, indexed by cache. */
-  readonly heldEntries: Float64Array = new Float64Array(CACHES)
-  readonly heldBytes: Float64Array = new Float64Array(CACHES)
+  readonly heldEntries: Float64Array = new Float64Array(CACHE_COUNT)
+  readonly heldBytes: Float64Array = new Float64Array(CACHE_COUNT)
   /** The next four columns are indexed by slot. This class only allocates them; the caller fills them after `add`. */
   flags: Uint8Array = new Uint8Array(0)
   graceMs: Float32Array = new Float32Array(0)
-  stamps: Uint16Array = new Uint16Array(0)
+  invalidationsAtWrite: Uint16Array = new Uint16Array(0)
   tags: Int32Array = new Int32Array(0)
   #hashes = new Int32Array(0)
   #bytes = new Uint32Array(0)
@@ -55,13 +55,13 @@ export class MiniatureCaches {
     const before = Math.max(1, this.slots)
     this.flags = copyInto(new Uint8Array(slots), this.flags)
     this.graceMs = copyInto(new Float32Array(slots), this.graceMs)
-    this.stamps = copyInto(new Uint16Array(slots), this.stamps)
+    this.invalidationsAtWrite = copyInto(new Uint16Array(slots), this.invalidationsAtWrite)
     this.tags = copyInto(new Int32Array(slots * TAGS_MAX), this.tags)
     this.#hashes = copyInto(new Int32Array(slots), this.#hashes)
     this.#bytes = copyInto(new Uint32Array(slots), this.#bytes)
-    this.#expiriesMs = copyInto(new Float64Array(slots * CACHES), this.#expiriesMs)
-    this.#older = copyInto(new Uint16Array(slots * CACHES), this.#older)
-    this.#newer = copyInto(new Uint16Array(slots * CACHES), this.#newer)
+    this.#expiriesMs = copyInto(new Float64Array(slots * CACHE_COUNT), this.#expiriesMs)
+    this.#older = copyInto(new Uint16Array(slots * CACHE_COUNT), this.#older)
+    this.#newer = copyInto(new Uint16Array(slots * CACHE_COUNT), this.#newer)
     this.#buckets = new Uint16Array(slots)
     this.#nextInChain = new Uint16Array(slots)
     for (let slot = 1; slot < before; slot++) this.#addToHashTable(slot)
@@ -80,7 +80,7 @@ export class MiniatureCaches {
     this.#firstFreeSlot = this.#nextInChain[slot] as number
     this.#hashes[slot] = hash
     this.#addToHashTable(slot)
-    this.keys++
+    this.keyCount++
     return slot
   }
 
@@ -95,17 +95,17 @@ export class MiniatureCaches {
   setBytes(slot: number, bytes: number): void {
     const growth = bytes - this.bytes(slot)
     this.#bytes[slot] = bytes
-    for (let cache = 0; cache < CACHES; cache++)
+    for (let cache = 0; cache < CACHE_COUNT; cache++)
       if (this.expiryMs(slot, cache) !== 0) this.heldBytes[cache] = (this.heldBytes[cache] as number) + growth
   }
 
   /** The key's expiry in the cache, or 0 if the cache does not hold the key. */
   expiryMs(slot: number, cache: number): number {
-    return this.#expiriesMs[slot * CACHES + cache] as number
+    return this.#expiriesMs[slot * CACHE_COUNT + cache] as number
   }
 
   isHeld(slot: number): boolean {
-    for (let cache = CACHES - 1; cache >= 0; cache--) if (this.expiryMs(slot, cache) !== 0) return true
+    for (let cache = CACHE_COUNT - 1; cache >= 0; cache--) if (this.expiryMs(slot, cache) !== 0) return true
     return false
   }
 
@@ -115,25 +115,25 @@ export class MiniatureCaches {
 
   /** Makes the key the newest of the cache. @param expiryMs must not be 0; Infinity if the key never expires */
   put(slot: number, cache: number, expiryMs: number): void {
-    const at = slot * CACHES + cache
+    const at = slot * CACHE_COUNT + cache
     if (this.#expiriesMs[at] === 0) this.#adjustTotals(slot, cache, 1)
     else this.#unlink(at, cache)
     const newest = this.#older[cache] as number
     this.#older[at] = newest
     this.#newer[at] = NO_SLOT
-    this.#newer[newest * CACHES + cache] = slot
+    this.#newer[newest * CACHE_COUNT + cache] = slot
     this.#older[cache] = slot
     this.#expiriesMs[at] = expiryMs
   }
 
   /** Changes the expiry of a key that the cache holds, without changing the eviction order. */
   setExpiry(slot: number, cache: number, expiryMs: number): void {
-    this.#expiriesMs[slot * CACHES + cache] = expiryMs
+    this.#expiriesMs[slot * CACHE_COUNT + cache] = expiryMs
   }
 
   /** Removes the key from the cache, if it is there. Its slot is freed once no cache holds the key. */
   drop(slot: number, cache: number): void {
-    const at = slot * CACHES + cache
+    const at = slot * CACHE_COUNT + cache
     if (this.#expiriesMs[at] === 0) return
     this.#expiriesMs[at] = 0
     this.#unlink(at, cache)
@@ -142,7 +142,7 @@ export class MiniatureCaches {
   }
 
   dropEverywhere(slot: number): void {
-    for (let cache = 0; cache < CACHES; cache++) this.drop(slot, cache)
+    for (let cache = 0; cache < CACHE_COUNT; cache++) this.drop(slot, cache)
   }
 
   #release(slot: number): void {
@@ -155,7 +155,7 @@ export class MiniatureCaches {
       this.#nextInChain[before] = next
     }
     this.#addToFreeList(slot)
-    this.keys--
+    this.keyCount--
   }
 
   #addToFreeList(slot: number): void {
@@ -172,8 +172,8 @@ export class MiniatureCaches {
   #unlink(at: number, cache: number): void {
     const older = this.#older[at] as number
     const newer = this.#newer[at] as number
-    this.#newer[older * CACHES + cache] = newer
-    this.#older[newer * CACHES + cache] = older
+    this.#newer[older * CACHE_COUNT + cache] = newer
+    this.#older[newer * CACHE_COUNT + cache] = older
   }
 
   #adjustTotals(slot: number, cache: number, sign: number): void {

@@ -12,7 +12,7 @@
 
 import type { RegionStats } from '../../../engine/engine.ts'
 import { PRESENT, SIZE_FACTORS } from '../../../wire/admin-curves.ts'
-import { CACHES, MiniatureCaches, NO_SLOT, TAGS_MAX } from './miniature-caches.ts'
+import { CACHE_COUNT, MiniatureCaches, NO_SLOT, TAGS_MAX } from './miniature-caches.ts'
 
 /** An entry of the real cache. */
 export class SampledEntry {
@@ -47,7 +47,7 @@ export class SampleCounts {
   weightedHits = 0
   weightedMisses = 0
   /** For each simulated cache, its weighted hits minus those of the real cache. */
-  readonly gains: Float64Array = new Float64Array(CACHES)
+  readonly gains: Float64Array = new Float64Array(CACHE_COUNT)
   /** Weighted hits of entries whose write the sample did not see, such as entries from a snapshot. */
   unseenHits = 0
   budgetEvictions = 0
@@ -62,7 +62,8 @@ export class SampleCounts {
     this.unseenHits *= factor
     this.budgetEvictions *= factor
     this.memoryEvictions *= factor
-    for (let cache = 0; cache < CACHES; cache++) this.gains[cache] = (this.gains[cache] as number) * factor
+    for (let cache = 0; cache < CACHE_COUNT; cache++)
+      this.gains[cache] = (this.gains[cache] as number) * factor
   }
 }
 
@@ -114,7 +115,7 @@ export class RegionSample {
   }
 
   get keys(): number {
-    return this.#caches.keys
+    return this.#caches.keyCount
   }
 
   get slots(): number {
@@ -182,19 +183,19 @@ export class RegionSample {
     else if (!entry.isStale) {
       // The largest cache evicts nothing while it has room. An unknown key was then never written here, but arrived
       // with a copied partition or a snapshot.
-      const isUnseen = this.#hasRoom(CACHES - 1)
+      const isUnseen = this.#hasRoom(CACHE_COUNT - 1)
       if (isUnseen) this.counts.unseenHits += 1 / this.rate
-      for (let cache = 0; cache < CACHES; cache++)
+      for (let cache = 0; cache < CACHE_COUNT; cache++)
         if (!isUnseen || (cache < PRESENT && !this.#hasRoom(cache))) this.#addGain(cache, -1)
       slot = this.#add(hash)
       if (slot === NO_SLOT) return
       this.#storeMetadata(slot, entry)
-      for (let cache = 0; cache < CACHES; cache++) this.#put(slot, cache, entry.expiryMs)
+      for (let cache = 0; cache < CACHE_COUNT; cache++) this.#put(slot, cache, entry.expiryMs)
       this.#evict(slot)
     }
   }
 
-  written(hash: number, entry: SampledEntry, nowMs: number): void {
+  recordWrite(hash: number, entry: SampledEntry, nowMs: number): void {
     const slot = this.#find(hash, nowMs) || this.#add(hash)
     if (slot === NO_SLOT) return
     const isFill = this.#recentMisses[hash & (MISS_SLOTS - 1)] === hash
@@ -206,17 +207,17 @@ export class RegionSample {
     const freshIfAfterMs = nowMs + (this.#caches.graceMs[slot] as number)
     this.#storeMetadata(slot, entry)
     // After a hit the application would not have written the key, so a cache that had a hit keeps its old expiry.
-    for (let cache = 0; cache < CACHES; cache++)
+    for (let cache = 0; cache < CACHE_COUNT; cache++)
       if (!isFill || this.#caches.expiryMs(slot, cache) <= freshIfAfterMs)
         this.#put(slot, cache, entry.expiryMs)
     this.#evict(slot)
   }
 
   /** The entry was used without a read. @param expiryMs undefined if the expiry is unchanged */
-  touched(hash: number, expiryMs: number | undefined): void {
+  recordTouch(hash: number, expiryMs: number | undefined): void {
     const caches = this.#caches
     const slot = caches.find(hash)
-    for (let cache = 0; cache < CACHES; cache++) {
+    for (let cache = 0; cache < CACHE_COUNT; cache++) {
       const oldExpiryMs = caches.expiryMs(slot, cache)
       if (oldExpiryMs === 0) continue
       if (this.isLru) caches.put(slot, cache, expiryMs ?? oldExpiryMs)
@@ -226,21 +227,21 @@ export class RegionSample {
   }
 
   /** Records that the key was evicted or has expired in the real cache. The simulated caches may still hold it. */
-  left(hash: number): void {
+  recordRemoval(hash: number): void {
     this.#setFlag(this.#caches.find(hash), RESIDENT, false)
   }
 
-  deleted(hash: number): void {
+  recordDelete(hash: number): void {
     this.#caches.dropEverywhere(this.#caches.find(hash))
   }
 
-  cleared(): void {
+  recordClear(): void {
     const caches = this.#caches
-    for (let cache = 0; cache < CACHES; cache++)
+    for (let cache = 0; cache < CACHE_COUNT; cache++)
       while (caches.oldest(cache) !== NO_SLOT) caches.drop(caches.oldest(cache), cache)
   }
 
-  invalidated(tagHash: number, nowMs: number): void {
+  recordInvalidation(tagHash: number, nowMs: number): void {
     if (!this.#hasTags || tagHash === 0) return
     this.#lastInvalidationByTag.set(tagHash, ++this.#invalidationCount)
     if (this.#invalidationCount === INVALIDATIONS_MAX) this.#sweep(nowMs)
@@ -254,7 +255,7 @@ export class RegionSample {
     const caches = this.#caches
     const freshIfAfterMs = entry?.isStale ? nowMs : nowMs + (caches.graceMs[slot] as number)
     let isFilled = false
-    for (let cache = 0; cache < CACHES; cache++) {
+    for (let cache = 0; cache < CACHE_COUNT; cache++) {
       const expiryMs = caches.expiryMs(slot, cache)
       if (expiryMs > freshIfAfterMs) {
         if (entry === undefined) this.#addGain(cache, 1)
@@ -293,7 +294,7 @@ export class RegionSample {
     const caches = this.#caches
     caches.setBytes(slot, bytes)
     caches.graceMs[slot] = graceMs
-    caches.stamps[slot] = this.#invalidationCount
+    caches.invalidationsAtWrite[slot] = this.#invalidationCount
     for (let at = 0; at < TAGS_MAX; at++) caches.tags[slot * TAGS_MAX + at] = tags[at] as number
     this.#hasTags ||= tags[0] !== 0
     this.#setFlag(slot, RESIDENT, true)
@@ -308,7 +309,7 @@ export class RegionSample {
   #evict(slot: number): void {
     const caches = this.#caches
     const share = this.#ports.share()
-    for (let cache = 0; cache < CACHES; cache++) {
+    for (let cache = 0; cache < CACHE_COUNT; cache++) {
       const bytesMax = this.#bytesMax(share, cache)
       const entriesMax = this.#entriesMax(share, cache)
       // A value that is larger than the scaled-down cache is dropped, so that it does not evict everything else.
@@ -348,14 +349,14 @@ export class RegionSample {
     let nextMs = Number.POSITIVE_INFINITY
     for (let slot = 1; slot < caches.slots; slot++) {
       if (this.#isInvalidated(slot)) caches.dropEverywhere(slot)
-      for (let cache = 0; cache < CACHES; cache++) {
+      for (let cache = 0; cache < CACHE_COUNT; cache++) {
         const expiryMs = caches.expiryMs(slot, cache)
         if (expiryMs === 0) continue
         if (expiryMs <= nowMs) caches.drop(slot, cache)
         else if (expiryMs < nextMs) nextMs = expiryMs
       }
     }
-    caches.stamps.fill(0)
+    caches.invalidationsAtWrite.fill(0)
     this.#lastInvalidationByTag.clear()
     this.#invalidationCount = 0
     this.#nextExpiryMs = nextMs
@@ -364,9 +365,10 @@ export class RegionSample {
 
   #isInvalidated(slot: number): boolean {
     if (this.#invalidationCount === 0) return false
-    const { tags, stamps } = this.#caches
+    const { tags, invalidationsAtWrite } = this.#caches
     for (let at = slot * TAGS_MAX; at < (slot + 1) * TAGS_MAX && tags[at] !== 0; at++)
-      if ((this.#lastInvalidationByTag.get(tags[at] as number) ?? 0) > (stamps[slot] as number)) return true
+      if ((this.#lastInvalidationByTag.get(tags[at] as number) ?? 0) > (invalidationsAtWrite[slot] as number))
+        return true
     return false
   }
 

@@ -35,7 +35,7 @@ export function isCursorRegion(regionId: number): boolean {
 }
 
 /** The id of the user region to which a hidden region belongs. */
-export function ownerOf(hiddenRegionId: number): number {
+export function userRegionOf(hiddenRegionId: number): number {
   if (isCursorRegion(hiddenRegionId)) return hiddenRegionId - FIRST_CURSOR_REGION
   return hiddenRegionId - (isLockRegion(hiddenRegionId) ? FIRST_LOCK_REGION : FIRST_PENDING_REGION)
 }

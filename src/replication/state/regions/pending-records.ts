@@ -19,7 +19,7 @@ interface KeyOfRegion {
 }
 
 /** Finds the pending record of a key, or returns NO_ENTRY. The key's bytes are in `body`. */
-export function findRecord(
+export function findPendingRecord(
   engine: Engine,
   partition: number,
   key: KeyOfRegion,
@@ -32,7 +32,7 @@ export function findRecord(
 }
 
 /** Up to `limit` records in this state, in no particular order. This node must be primary of the partition. */
-export function recordsOf(
+export function pendingRecordsOf(
   engine: Engine,
   partition: number,
   regionId: number,

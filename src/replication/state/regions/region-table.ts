@@ -16,7 +16,7 @@ import {
   type Topology,
 } from '../../../topology/topology.ts'
 import type { Replica } from '../replicas/replica.ts'
-import { isHiddenRegion, LOCK_MARKERS_REGION, ownerOf, pendingRegionOf } from './hidden-regions.ts'
+import { isHiddenRegion, LOCK_MARKERS_REGION, pendingRegionOf, userRegionOf } from './hidden-regions.ts'
 
 export class RegionTable {
   readonly #engine: Engine
@@ -56,7 +56,7 @@ export class RegionTable {
       this.#engine.setPolicy(region.regionId, region.policy)
       this.#engine.setEntryBytesMax(region.regionId, region.maxEntryBytes ?? 0)
       const pendingId = pendingRegionOf(region.regionId)
-      if (region.write !== undefined && !this.#engine.hasRegion(pendingId)) this.admitDropped(pendingId)
+      if (region.write !== undefined && !this.#engine.hasRegion(pendingId)) this.addDroppedOrHidden(pendingId)
     }
     // Switching a dropped region to LRU frees the extra memory of its policy, such as a frequency sketch.
     for (const id of formerIds) if (this.#regions[id] === undefined) this.#engine.setPolicy(id, 'lru')
@@ -86,7 +86,7 @@ export class RegionTable {
   }
 
   /** Adds a dropped or hidden region that the engine does not know yet. @returns false for any other region */
-  admitDropped(regionId: number): boolean {
+  addDroppedOrHidden(regionId: number): boolean {
     const isHidden = isHiddenRegion(regionId)
     if (regionId >= this.#nextRegionId && !isHidden) return false
     this.#engine.addRegion(regionId, { policy: 'lru', isPinned: isHidden })
@@ -94,7 +94,7 @@ export class RegionTable {
   }
 
   /** Dropped regions of which this node still holds entries as primary. */
-  dropped(): number[] {
+  droppedRegionIds(): number[] {
     const engine = this.#engine
     return engine
       .regionIds()
@@ -106,7 +106,7 @@ export class RegionTable {
    */
   #isDropped(regionId: number): boolean {
     if (regionId === LOCK_MARKERS_REGION) return false
-    return this.#regions[isHiddenRegion(regionId) ? ownerOf(regionId) : regionId] === undefined
+    return this.#regions[isHiddenRegion(regionId) ? userRegionOf(regionId) : regionId] === undefined
   }
 
   setBudgets(primaries: readonly Replica[]): void {

@@ -21,7 +21,7 @@ export function isReservedForOthers(
   )
 }
 
-export function reservedForOthers(what: string): CacheError {
+export function reservedEntryError(what: string): CacheError {
   return new CacheError(
     'PERMISSION_DENIED',
     `${what} reserved for other roles (accessControl): ask for one of them, or use another key`,
@@ -53,7 +53,7 @@ export class ReservedRemovals {
   }
 
   /** @param tags the entry's encoded tags, which begin with its roles */
-  note(partition: number, sequence: number, hash: number, tags: Uint8Array): void {
+  recordRemoval(partition: number, sequence: number, hash: number, tags: Uint8Array): void {
     const removalId = removalIdOf(partition, sequence, hash)
     const roles = rolesOf(tags)
     this.#roleBytes += roles.length - (this.#rolesByRemoval.get(removalId)?.length ?? 0)

@@ -19,7 +19,7 @@ import type { ByteWriter } from '../../../kernel/bytes.ts'
 import { brokenInvariant } from '../invariant.ts'
 
 /** Memory that a record keeps alive outside the ring: the blocks of a large value. */
-export interface Pinned {
+export interface PinnedValue {
   readonly byteLength: number
   release(): void
 }
@@ -47,7 +47,7 @@ export class Backlog {
   #epoch: Uint32Array = new Uint32Array(1024)
   #sequence: Float64Array = new Float64Array(1024)
   #next: Float64Array = new Float64Array(1024)
-  readonly #pinned = new Map<number, Pinned>()
+  readonly #pinned = new Map<number, PinnedValue>()
   #heldBytes = 0
   /** The number of the oldest record that is still held. */
   first = 0
@@ -91,7 +91,7 @@ export class Backlog {
     effect: Uint8Array,
     effectBytes: number,
     previous: number,
-    pinned: Pinned | undefined,
+    pinned: PinnedValue | undefined,
     start = 0,
   ): number {
     if (previous >= this.first && this.next(previous) !== NO_RECORD)
@@ -131,7 +131,7 @@ export class Backlog {
   next(record: number): number {
     return this.#next[record & this.#mask] as number
   }
-  pinned(record: number): Pinned | undefined {
+  pinned(record: number): PinnedValue | undefined {
     return this.#pinned.get(record)
   }
 
@@ -139,7 +139,7 @@ export class Backlog {
    * Overwrites the last four bytes of the record's effect. They hold the id under which its large value is staged (sent
    * separately), and that id differs between nodes.
    */
-  patchStage(record: number, stageId: number): void {
+  setStageId(record: number, stageId: number): void {
     const slot = record & this.#mask
     const chunk = this.#chunks[(this.#chunkNumber[slot] as number) - this.#firstChunkNumber]
     if (chunk === undefined) return

@@ -4,7 +4,7 @@
  */
 
 /** Buckets that differ, as a bit mask in two words. */
-export function differing(a: Uint32Array, b: Uint32Array): { low: number; high: number } {
+export function differingBuckets(a: Uint32Array, b: Uint32Array): { low: number; high: number } {
   let low = 0
   let high = 0
   for (let bucket = 0; bucket < 64; bucket++) {
@@ -29,7 +29,7 @@ export function foldDigest(digest: Uint32Array): { low: number; high: number } {
 /**
  * The voters whose vote is not the most frequent. In a tie the earliest vote wins, so the primary's must come first.
  */
-export function outvoted<Voter>(votes: ReadonlyMap<Voter, string>): Voter[] {
+export function findOutvoted<Voter>(votes: ReadonlyMap<Voter, string>): Voter[] {
   const allVotes = [...votes.values()]
   const count = (vote: string): number => allVotes.filter((other) => other === vote).length
   const winner = allVotes.reduce((best, vote) => (count(vote) > count(best) ? vote : best))
@@ -37,7 +37,7 @@ export function outvoted<Voter>(votes: ReadonlyMap<Voter, string>): Voter[] {
 }
 
 /** The voters whose data may be wrong: the outvoted voters, or all voters if no vote has a majority. */
-export function suspects<Voter>(votes: ReadonlyMap<Voter, string>): Voter[] {
-  const losers = outvoted(votes)
+export function findSuspects<Voter>(votes: ReadonlyMap<Voter, string>): Voter[] {
+  const losers = findOutvoted(votes)
   return 2 * losers.length < votes.size ? losers : [...votes.keys()]
 }

@@ -12,8 +12,8 @@ import type { Replica } from './replica.ts'
  * partition may be recovered from the learner's old data. After the first record is too late, because that record's
  * outcome would be discarded too.
  */
-export function forgetEarlierIds({ state, partition }: Replica, operations: OperationTable): void {
-  if (state.kind !== 'learner' || !state.learner.hasEarlierIds) return
-  state.learner.hasEarlierIds = false
+export function discardOldOutcomes({ state, partition }: Replica, operations: OperationTable): void {
+  if (state.kind !== 'learner' || !state.learner.hasOldOutcomes) return
+  state.learner.hasOldOutcomes = false
   operations.forget(partition)
 }

@@ -37,7 +37,7 @@ export class LearnerState {
    */
   distrustsDigests = false
   /** Whether the learner still stores outcomes of operation ids from before this attempt (earlier-ids.ts). */
-  hasEarlierIds = false
+  hasOldOutcomes = false
   /** The hash buckets whose digests differed when the attempt began, as a bit mask in two words. */
   #differingLow = 0
   #differingHigh = 0
@@ -86,14 +86,14 @@ export class LearnerState {
   }
 
   /** Marks all hashes up to `toHash` as verified. That is safe because ranges ascend and skip only verified buckets. */
-  covered(toHash: number): void {
+  markVerifiedUpTo(toHash: number): void {
     if (toHash >= this.#verifiedBelowHash) this.#verifiedBelowHash = toHash + 1
   }
 
   /**
    * Whether an entry with this hash and version is known to equal the primary's entry at the learner's log position.
    */
-  vouchesFor(hash: number, versionEpoch: number, versionSequence: number): boolean {
+  isVerified(hash: number, versionEpoch: number, versionSequence: number): boolean {
     if (this.isCaughtUp || this.#trustsUnverifiedData) return true
     if (this.phase.kind === 'waiting') return false
     if (versionEpoch >= this.#beginEpoch && versionSequence > this.#beginSequence) return true
@@ -108,7 +108,7 @@ export class LearnerState {
   }
 
   /** Ends an attempt whose result differs from the primary's data. All earlier data counts as unverified again. */
-  refute(): void {
+  resetVerification(): void {
     this.interrupt()
     this.#differingLow = -1
     this.#differingHigh = -1
@@ -121,7 +121,7 @@ export class LearnerState {
   }
 
   /** Whether a frame with these session and attempt numbers belongs to the current attempt. */
-  follows(session: number, attempt: number): boolean {
+  isCurrentAttempt(session: number, attempt: number): boolean {
     return session === this.session && 'attempt' in this.phase && this.phase.attempt === attempt
   }
 }

@@ -55,7 +55,7 @@ export class ReplicaFaults {
   }
 
   /** Handles a follower that cannot catch up from the log: a learner is copied again, and a member is excluded. */
-  lags(replica: Replica, follower: FollowerProgress, why: string): void {
+  reportLag(replica: Replica, follower: FollowerProgress, why: string): void {
     if (follower.session > 0) {
       this.#restartSync(follower, why)
       return
@@ -73,11 +73,12 @@ export class ReplicaFaults {
    * Handles a follower whose memory is full. An in-sync set of two waits until there is room, and a larger set
    * continues without the follower.
    */
-  isFull(replica: Replica, follower: FollowerProgress): void {
-    if (follower.session > 0 || replica.members.length > 1) this.lags(replica, follower, 'its memory is full')
+  reportFullMemory(replica: Replica, follower: FollowerProgress): void {
+    if (follower.session > 0 || replica.members.length > 1)
+      this.reportLag(replica, follower, 'its memory is full')
   }
 
-  contradicts(replica: Replica, what: string): void {
+  reportContradiction(replica: Replica, what: string): void {
     this.counters.diverged++
     // This is only a warning, because the cause may be a peer that sends false data rather than a bug.
     this.#logger.warn('replicas of a partition contradict each other: please report it', {
@@ -87,7 +88,7 @@ export class ReplicaFaults {
   }
 
   /** Reports replicas with different content. @param keptNode if there is no majority, the node whose entries stay */
-  differs(
+  reportDifference(
     { partition }: Replica,
     nodes: readonly NodeIndex[],
     foundBy: Difference['foundBy'],
@@ -108,7 +109,7 @@ export class ReplicaFaults {
   }
 
   /** Reports that writes which this node had applied are discarded, because the new primary's log lacks them. */
-  rolledBack(replica: Replica, writes: number): void {
+  reportRollback(replica: Replica, writes: number): void {
     this.counters.rolledBackWrites += writes
     this.#logger.warn('discarding writes that never reached a quorum', {
       partition: replica.partition,

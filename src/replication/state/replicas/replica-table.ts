@@ -6,18 +6,18 @@
 
 import type { CacheError } from '../../../kernel/errors.ts'
 import type { Scheduler } from '../../../kernel/scheduler.ts'
-import type { LedTime } from '../cluster/led-time.ts'
+import type { LogFrameClock } from '../cluster/led-time.ts'
 import type { RegionTable } from '../regions/region-table.ts'
 import type { Replica, ReplicaObserver } from './replica.ts'
 
 export class ReplicaTable implements ReplicaObserver {
   /** Provides the timestamp for the log frames that this node sends. */
-  readonly time: LedTime
+  readonly time: LogFrameClock
   /**
    * Learners whose partition clocks may be behind, because only the first frame of their sync (SYNC_BEGIN) has set
    * them. In that frame, older releases send the time of the last record instead of the present time.
    */
-  readonly lateClocks: Set<Replica> = new Set()
+  readonly learnersWithLateClocks: Set<Replica> = new Set()
   readonly #regions: RegionTable
   readonly #scheduler: Scheduler
   readonly #replicas: (Replica | undefined)[] = []
@@ -28,7 +28,7 @@ export class ReplicaTable implements ReplicaObserver {
   #isRebuildDue = false
   #closed = false
 
-  constructor(regions: RegionTable, time: LedTime, scheduler: Scheduler) {
+  constructor(regions: RegionTable, time: LogFrameClock, scheduler: Scheduler) {
     this.#regions = regions
     this.time = time
     this.#scheduler = scheduler
@@ -41,7 +41,7 @@ export class ReplicaTable implements ReplicaObserver {
   set(partition: number, replica: Replica | undefined): void {
     const previous = this.#replicas[partition]
     if (previous !== undefined && previous !== replica) {
-      this.lateClocks.delete(previous)
+      this.learnersWithLateClocks.delete(previous)
       this.#possiblyAhead.delete(previous)
     }
     this.#replicas[partition] = replica
@@ -51,7 +51,7 @@ export class ReplicaTable implements ReplicaObserver {
   }
 
   /** Rises whenever a replica's role, epoch or `groupingKey` may have changed, so that callers can cache that state. */
-  get standings(): number {
+  get stateVersion(): number {
     return this.#stateVersion
   }
 
@@ -64,7 +64,7 @@ export class ReplicaTable implements ReplicaObserver {
   }
 
   /** The primaries with records that a member of their in-sync set may lack. */
-  ahead(): ReadonlySet<Replica> {
+  primariesAhead(): ReadonlySet<Replica> {
     for (const replica of this.#possiblyAhead)
       if (replica.role !== 'primary' || replica.allSequence >= replica.lastSequence)
         this.#possiblyAhead.delete(replica)
@@ -85,25 +85,25 @@ export class ReplicaTable implements ReplicaObserver {
   }
 
   /** To be called when a role changed. Rebuilds the lists at the end of the event-loop turn. */
-  listSoon(): void {
+  rebuildListsSoon(): void {
     if (this.#isRebuildDue) return
     this.#isRebuildDue = true
-    this.#scheduler.endOfTurn(() => this.listIfDue())
+    this.#scheduler.endOfTurn(() => this.rebuildListsIfDue())
   }
 
   /** Rebuilds the lists and the budgets of the regions, if a role has changed since the last rebuild. */
-  listIfDue(): void {
-    if (this.#isRebuildDue && !this.#closed) this.list()
+  rebuildListsIfDue(): void {
+    if (this.#isRebuildDue && !this.#closed) this.rebuildLists()
   }
 
-  list(): void {
+  rebuildLists(): void {
     this.#isRebuildDue = false
     this.#led = this.#replicas.filter(
       (replica): replica is Replica => replica?.role === 'primary' || replica?.role === 'taking-over',
     )
     this.#primaries = this.#led.filter(({ role }) => role === 'primary')
     this.#regions.setBudgets(this.#primaries)
-    this.time.list(this.#primaries)
+    this.time.setPrimaries(this.#primaries)
   }
 
   /** Fails the pending responses that are past their deadline. @returns whether others still wait */
@@ -123,7 +123,7 @@ export class ReplicaTable implements ReplicaObserver {
   }
 
   /** Fails all waiting outcomes. */
-  abandon(error: CacheError): void {
-    for (const replica of this.#primaries) replica.abandon(error)
+  failWaiters(error: CacheError): void {
+    for (const replica of this.#primaries) replica.failWaiters(error)
   }
 }

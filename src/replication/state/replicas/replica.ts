@@ -42,11 +42,11 @@ export class FollowerProgress {
   /** For a learner, the id of its sync session: the topology epoch that added it. It is 0 for an in-sync member. */
   readonly session: number
   /** Monotonic time at which its removal was last proposed. */
-  proposedMs: number = Number.NEGATIVE_INFINITY
+  removalProposedMs: number = Number.NEGATIVE_INFINITY
   /** Whether the follower's log is known to be a prefix of the primary's, because it followed in an earlier epoch. */
-  isKnown = false
+  hasPrefixLog = false
   /** The highest partition epoch that the follower reported. Older reports may arrive later, on another stream. */
-  movedTo = 0
+  highestReportedEpoch = 0
   readonly #replica: Replica
   #state: FollowerState
 
@@ -114,7 +114,7 @@ export class Replica {
    */
   barrierSequence = 0
   /** Highest sequence that a quorum acknowledged under this epoch. */
-  heldSequence = 0
+  quorumAckedSequence = 0
   /** Monotonic time at which leases granted to earlier primaries end at the latest. */
   leaseUntilMs: number = Number.NEGATIVE_INFINITY
   /** Oldest and newest record of this partition in the backlog. */
@@ -134,7 +134,7 @@ export class Replica {
   /** Whether another node had a copy in an earlier epoch. */
   hadCopies = false
   /** Monotonic time at which a client last read this partition's log to watch for changes. */
-  watchedMs: number = Number.NEGATIVE_INFINITY
+  lastWatchedMs: number = Number.NEGATIVE_INFINITY
   /** Monotonic time at which the present epoch was entered. */
   enteredMs = 0
   /** The clock by which the entries expire. It is shared with the engine's partition. */
@@ -142,7 +142,7 @@ export class Replica {
   /** True only in tests that break R13: acknowledgements of learners then count for the quorum. */
   countsLearners = false
   /** Subtracted from the size of a quorum. It is 0 except in tests that break the majority rule. */
-  quorumLess = 0
+  quorumReduction = 0
   observer: ReplicaObserver | undefined
   #frozen = false
   /** Set at the primary while a member's entries differ from its own, until a vote decides which are right (R147). */
@@ -205,7 +205,7 @@ export class Replica {
 
   /** Size of a quorum, this replica included. */
   get quorum(): number {
-    return this.quorumLess === 0 ? this.#quorum : Math.max(1, this.#quorum - this.quorumLess)
+    return this.quorumReduction === 0 ? this.#quorum : Math.max(1, this.#quorum - this.quorumReduction)
   }
 
   /** Set while new writes are refused, so that another replica can reach the end of the log. */
@@ -222,7 +222,7 @@ export class Replica {
    * A key for grouping primaries, made of the freeze flag, the quorum size and the states of the members. Primaries
    * with equal keys accept writes, hold leases and complete confirmation rounds at the same moments.
    */
-  get standing(): string {
+  get groupingKey(): string {
     let standing = `${this.#frozen} ${this.quorum}`
     for (const { node, state, hasAdopted } of this.#members) standing += ` ${node}${hasAdopted ? '' : state}`
     return standing
@@ -265,7 +265,7 @@ export class Replica {
       for (const former of [...before, ...this.#learners]) {
         const current = this.member(former.node)
         if (current !== undefined && former.state !== 'needs-sync')
-          current.isKnown = former.isKnown || former.state !== 'probing'
+          current.hasPrefixLog = former.hasPrefixLog || former.state !== 'probing'
       }
     }
     for (const learner of this.#learners) resetProgress(learner)
@@ -274,7 +274,7 @@ export class Replica {
       if (current !== undefined) current.acked = member.acked
       resetProgress(member)
     }
-    this.heldSequence = 0
+    this.quorumAckedSequence = 0
     this.settleSequence = NOTHING_TO_SETTLE
     this.#notifyObserver()
   }
@@ -315,7 +315,7 @@ export class Replica {
   }
 
   /** Advances the log position by one record, which was ordered in `epoch`. */
-  appended(epoch: number): void {
+  recordAppend(epoch: number): void {
     this.#epochBeforeLast = this.lastEpoch
     this.lastEpoch = epoch
     this.lastSequence++
@@ -379,7 +379,7 @@ export class Replica {
     const heldByQuorum = this.quorum === 1 ? lastSequence : this.#heldByQuorum()
     if (heldByQuorum > lastSequence)
       throw brokenInvariant(`a quorum holds ${heldByQuorum} records of ${lastSequence}`, this.partition)
-    this.heldSequence = heldByQuorum
+    this.quorumAckedSequence = heldByQuorum
     if (heldByQuorum >= this.barrierSequence) {
       if (heldByQuorum > this.commitSequence) this.commitSequence = heldByQuorum
       if (heldByAll > this.allSequence) this.allSequence = heldByAll
@@ -414,7 +414,7 @@ export class Replica {
   }
 
   /** Fails all waiting outcomes: with `error` if the operation was applied, and otherwise with `notAppliedError`. */
-  abandon(error: CacheError, notAppliedError: CacheError = error): void {
+  failWaiters(error: CacheError, notAppliedError: CacheError = error): void {
     for (const queue of [this.#quorumWaiters, this.#allWaiters])
       for (const outcome of queue.splice(0)) outcome.fail(outcome.applied ? error : notAppliedError)
   }

@@ -16,13 +16,13 @@ import type { LogEnd } from './log-end.ts'
 import type { Replica } from './replica.ts'
 
 /** The process that saved a copy during an orderly shutdown, after it had stopped accepting writes. */
-export interface StoppedBy {
+export interface StoppedProcess {
   readonly incarnation: string
   /** The processes (by incarnation) that may have become primary after that shutdown. */
   readonly members: readonly string[]
 }
 
-export interface SavedStop extends StoppedBy {
+export interface SavedStop extends StoppedProcess {
   /** The encoded log that was saved at the stop (log/saved-log.ts). */
   readonly log: Uint8Array
 }
@@ -35,7 +35,7 @@ export interface CompleteCopy extends LogEnd {
 }
 
 /** Log position of a loaded partition when its snapshot was made. */
-export interface LoadedEnd extends LogEnd {
+export interface SnapshotPosition extends LogEnd {
   /** Partition time at loading: that of the snapshot, plus the wall-clock time since then. */
   readonly clockMs: number
   readonly stop?: SavedStop | undefined
@@ -75,11 +75,11 @@ export class SpareCopies {
    * complete.
    */
   copyOf(partition: number): CompleteCopy | undefined {
-    return completeCopyOf(this.#node.replicas.get(partition)) ?? this.usable(partition)
+    return completeCopyOf(this.#node.replicas.get(partition)) ?? this.usableCopy(partition)
   }
 
   /** The complete spare copy. Undefined if there is none, or if the partition has already started over without it. */
-  usable(partition: number): CompleteCopy | undefined {
+  usableCopy(partition: number): CompleteCopy | undefined {
     const copy = this.#completeCopies.get(partition)
     const record = this.#node.topology.current?.partitions[partition]
     return copy === undefined || isAbandoned(record, copy) ? undefined : copy
@@ -95,7 +95,7 @@ export class SpareCopies {
   }
 
   /** Ends the loading of a partition. If `end` is undefined, the loaded data is discarded. */
-  endLoading(partition: number, end: LoadedEnd | undefined): void {
+  endLoading(partition: number, end: SnapshotPosition | undefined): void {
     if (end === undefined) {
       this.claim(partition, false)
       return
@@ -119,20 +119,20 @@ export class SpareCopies {
   }
 
   /** Records the replica's data as a complete spare copy, if it has all entries. Call it before the role ends. */
-  note(replica: Replica): void {
+  recordCompleteCopy(replica: Replica): void {
     const copy = completeCopyOf(replica)
     if (copy !== undefined) this.#completeCopies.set(replica.partition, copy)
   }
 
   /** Stops treating the copy as complete, because its data is about to change. */
-  spoil(partition: number): void {
+  markIncomplete(partition: number): void {
     this.#completeCopies.delete(partition)
   }
 
   /** Hands the spare copy to a new replica of the partition, or discards it if `keepsData` is false. */
   claim(partition: number, keepsData: boolean): void {
     if (!this.#freeAtMs.delete(partition) || keepsData) return
-    this.spoil(partition)
+    this.markIncomplete(partition)
     this.#node.engine.discardPartition(partition)
   }
 
@@ -167,7 +167,7 @@ export class SpareCopies {
     const { engine } = this.#node
     let dropsLeft = DROPS_PER_SLICE
     for (const partition of this.#partitionsToFree()) {
-      this.spoil(partition)
+      this.markIncomplete(partition)
       dropsLeft -= engine.entries(partition)
       if (engine.dropPartition(partition, DROPS_PER_SLICE)) this.#freeAtMs.delete(partition)
       if (dropsLeft <= 0) break
@@ -183,7 +183,7 @@ export class SpareCopies {
       const copy = this.#completeCopies.get(partition)
       if (this.#lacksMemoryFor(copy)) yield partition
       else if (atMs > nowMs) continue
-      else if (copy !== undefined && topology.isWanted(partition))
+      else if (copy !== undefined && topology.mayNeedSpareCopy(partition))
         this.#freeAtMs.set(partition, nowMs + RETAIN_MS)
       else yield partition
     }

@@ -49,7 +49,7 @@ export interface TakeoverOptions {
   /** Monotonic time at which the lease that this node itself granted ends at the latest. */
   readonly ownLeaseUntilMs: number
   /** Primaries of earlier sets that may still serve, except this node. */
-  readonly former: readonly NodeIndex[]
+  readonly formerPrimaries: readonly NodeIndex[]
   /**
    * Set if the partition starts over after losing its in-sync set (the topology change Recovered). No member can report
    * the leases then, so the takeover waits until this time, when the lost primary must have stopped (R35).
@@ -78,18 +78,18 @@ export class Takeover {
   }
 
   /** The nodes that the takeover waits for: members that have not answered, or the holder of the longest log. */
-  get awaited(): readonly NodeIndex[] {
+  get awaitedNodes(): readonly NodeIndex[] {
     const state = this.#state
     if (state.kind === 'asking') return this.#options.members.filter((node) => !this.answers.has(node))
     return state.kind === 'fetching' ? [state.holder] : []
   }
 
-  answered(node: NodeIndex, answer: TakeoverAnswer): void {
+  recordAnswer(node: NodeIndex, answer: TakeoverAnswer): void {
     if (this.#options.members.includes(node)) this.answers.set(node, answer)
   }
 
   /** Records that the node cannot send the missing records. If it holds the longest log, it is made primary instead. */
-  unavailable(node: NodeIndex): void {
+  onTailUnavailable(node: NodeIndex): void {
     if (this.#state.kind === 'fetching' && this.#state.holder === node)
       this.#state = { kind: 'handing-over', to: node }
   }
@@ -124,7 +124,7 @@ export class Takeover {
   }
 
   /** Restarts the timeout of the fetch, because the holder is making progress. */
-  grew(nowMs: number): void {
+  onFetchProgress(nowMs: number): void {
     if (this.#state.kind === 'fetching') this.#state = { ...this.#state, sinceMs: nowMs }
   }
 
@@ -142,8 +142,9 @@ export class Takeover {
   }
 
   #leasesEndMs(isProvenDead: (node: NodeIndex) => boolean): number {
-    const { former, ownLeaseUntilMs, recoveredUntilMs } = this.#options
-    if (former.every((node) => this.answers.has(node) || isProvenDead(node))) return Number.NEGATIVE_INFINITY
+    const { formerPrimaries, ownLeaseUntilMs, recoveredUntilMs } = this.#options
+    if (formerPrimaries.every((node) => this.answers.has(node) || isProvenDead(node)))
+      return Number.NEGATIVE_INFINITY
     if (recoveredUntilMs !== undefined) return recoveredUntilMs
     let untilMs = ownLeaseUntilMs
     for (const answer of this.answers.values()) untilMs = Math.max(untilMs, answer.leaseUntilMs)

@@ -25,7 +25,7 @@ export class Horizon {
   /** For each site, the last of its changes that may be missing in the backlog. */
   lost: readonly Cursor[] = []
   /** The position at which the replica joined the log, if it joined late. All earlier changes are unknown to it. */
-  blindUntil: Position | undefined
+  unknownUntil: Position | undefined
   /** All other sites have received this site's changes up to this position. Only the primary maintains it. */
   delivered: Position = START
   /** The positions of the sites that are ahead of `delivered`, by site id. */
@@ -36,15 +36,16 @@ export class Horizon {
    * The tag invalidations that were known when a tagged entry was last copied to another site. Only the primary
    * maintains it.
    */
-  seenByCopy: readonly Cursor[] = []
+  tagsSeenAtLastCopy: readonly Cursor[] = []
   /**
    * For each sending site, where the next scan of the backlog for conflicts can resume. `seen` is what that site had
    * received when it made its last change, and `record` is the first backlog record beyond that.
    */
-  readonly scans: Map<number, { readonly seen: readonly Cursor[]; readonly record: number }> = new Map()
+  readonly conflictScans: Map<number, { readonly seen: readonly Cursor[]; readonly record: number }> =
+    new Map()
 
   constructor(blindUntil: Position | undefined) {
-    this.blindUntil = blindUntil
+    this.unknownUntil = blindUntil
   }
 
   /** Records that the site's changes up to this position may be missing from the backlog. */

@@ -23,7 +23,7 @@ interface QueuedConflict extends SiteConflict {
 }
 
 /** Counts and progress of the changes from one other site. `SiteLinkStatus` describes the counters. */
-export class Arrivals {
+export class ImportProgress {
   imported = 0
   gaps = 0
   conflicts = 0
@@ -33,14 +33,14 @@ export class Arrivals {
   /** For each stream that this node leads, the wall-clock time up to which all changes have arrived. */
   readonly asOfMs: Map<number, number> = new Map()
   /** For each partition, the number of the backlog record with which that site last emptied it. */
-  readonly emptiedAt: Map<number, number> = new Map()
+  readonly emptiedAtRecord: Map<number, number> = new Map()
 
   /**
    * Records that a message of the stream has arrived.
    * @param isBehind whether later changes have already arrived, because this message is a repeat or another sender is
    * ahead. The stream's time must not move back then.
    */
-  arrived(stream: number, asOfMs: number, isBehind: boolean, nowMs: number): void {
+  recordArrival(stream: number, asOfMs: number, isBehind: boolean, nowMs: number): void {
     this.receivedMs = nowMs
     this.asOfMs.set(stream, isBehind ? Math.max(asOfMs, this.asOfMs.get(stream) ?? 0) : asOfMs)
   }
@@ -63,7 +63,7 @@ export class Link {
    * node leads a stream.
    */
   readonly deliveredMs: Map<number, number> = new Map()
-  readonly #arrivals = new Map<number, Arrivals>()
+  readonly #arrivals = new Map<number, ImportProgress>()
   readonly #conflicts: QueuedConflict[] = []
   #conflictBytes = 0
 
@@ -136,8 +136,8 @@ export class Link {
     for (const site of this.#arrivals.keys()) if (this.sender(site) === undefined) this.#arrivals.delete(site)
   }
 
-  arrivals(site: number): Arrivals {
-    const arrivals = this.#arrivals.get(site) ?? new Arrivals()
+  arrivals(site: number): ImportProgress {
+    const arrivals = this.#arrivals.get(site) ?? new ImportProgress()
     this.#arrivals.set(site, arrivals)
     return arrivals
   }
@@ -146,11 +146,11 @@ export class Link {
     return this.#conflicts.length > 0
   }
 
-  get takesConflicts(): boolean {
+  get hasRoomForConflicts(): boolean {
     return this.#conflicts.length < CONFLICTS_MAX && this.#conflictBytes < CONFLICT_BYTES_MAX
   }
 
-  raise(conflict: QueuedConflict): void {
+  queueConflict(conflict: QueuedConflict): void {
     this.#conflicts.push(conflict)
     this.#conflictBytes += bytesOf(conflict)
   }

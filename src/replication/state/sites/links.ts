@@ -62,7 +62,7 @@ export class Links {
   }
 
   /** The links whose regions have keys in the partition. */
-  of(partition: number): Link[] {
+  ofPartition(partition: number): Link[] {
     return [...this.#links.values()].filter(
       ({ group }) =>
         partition >= group.firstPartition && partition < group.firstPartition + group.partitionCount,
@@ -96,7 +96,7 @@ export class Links {
   }
 
   /** Starts or stops measuring the lag of each stream, after the roles of the replicas have changed. */
-  rolesChanged(): void {
+  onRolesChanged(): void {
     const wallMs = this.#clock.wallMs()
     const ledReplicas = [...this.#replicas].filter(({ primary, self }) => primary === self)
     for (const link of this.#links.values()) {
@@ -149,13 +149,13 @@ export class Links {
    * Returns the horizon with its unknown part resolved, for use at a primary. If the replica has not followed the log
    * from its beginning, the earlier local changes and all imports so far are recorded as missing from the backlog.
    */
-  knownHorizon(replica: Replica, { region, self }: Link, isTagStream: boolean): Horizon {
+  resolvedHorizon(replica: Replica, { region, self }: Link, isTagStream: boolean): Horizon {
     const horizon = this.horizon(replica, region.regionId, isTagStream)
-    if (horizon.blindUntil === undefined) return horizon
-    horizon.lose(self.id, horizon.blindUntil)
+    if (horizon.unknownUntil === undefined) return horizon
+    horizon.lose(self.id, horizon.unknownUntil)
     for (const cursor of this.cursors(replica.partition, region.regionId, isTagStream))
       horizon.lose(cursor.site, cursor)
-    horizon.blindUntil = undefined
+    horizon.unknownUntil = undefined
     return horizon
   }
 
@@ -163,7 +163,7 @@ export class Links {
    * Whether the replica must stay primary, because it has resumed a saved log that the other sites still need (X15).
    * The other replicas lack that log, so they could neither send its changes nor detect conflicts with them.
    */
-  needs(replica: Replica): boolean {
+  mustStayPrimary(replica: Replica): boolean {
     const { resumed, partition } = replica
     if (resumed === undefined || this.#clock.monotonicMs() - resumed.atMs > RESUME_TIMEOUT_MS) return false
     const streams = this.#outgoingStreams(partition)
@@ -187,7 +187,7 @@ export class Links {
    * Whether a follower was copied at a log position that the other sites have not reached. It lacks the earlier
    * records, so making it primary would cause a gap in the stream.
    */
-  isAheadOfCopies(replica: Replica): boolean {
+  wouldMoveCauseGap(replica: Replica): boolean {
     return this.#outgoingStreams(replica.partition).some(
       ({ link, stream }) =>
         this.horizon(replica, link.region.regionId, stream === link.tagStream).delivered.sequence <
@@ -196,7 +196,7 @@ export class Links {
   }
 
   /** Counts an automatic emptying of a partition. Call it beforehand, because only partitions with entries count. */
-  emptying(link: Link, partition: number, cause: EmptyingCause): void {
+  countEmptying(link: Link, partition: number, cause: EmptyingCause): void {
     if (this.#engine.regionEntries(partition, link.region.regionId) > 0)
       link.emptied.set(cause, (link.emptied.get(cause) ?? 0) + 1)
   }
@@ -239,7 +239,7 @@ export class Links {
 
   /** The streams that this site sends from a partition. */
   #outgoingStreams(partition: number): { readonly link: Link; readonly stream: number }[] {
-    return this.of(partition)
+    return this.ofPartition(partition)
       .filter(({ sends }) => sends)
       .flatMap((link) => {
         const stream = partition - link.group.firstPartition

@@ -4,7 +4,7 @@ import { describe, expect, it } from 'vitest'
 import type { StoredCache } from '../../../../src/client/cache.ts'
 import { CacheClient } from '../../../../src/client/cache-client.ts'
 import type { DeleteOptions, SetOptions } from '../../../../src/client/options/client-options.ts'
-import { WRITES } from '../../../../src/client/options/methods.ts'
+import { STRICT_METHOD_OPTIONS } from '../../../../src/client/options/methods.ts'
 import type { Row } from '../../../../src/client/stores/local-times.ts'
 import { ADA, openTable } from './stored-table.ts'
 
@@ -152,7 +152,7 @@ function allCases(): [name: string, ...Case][] {
   )
   for (const method of ['set', 'mset', 'delete', 'mdelete', 'evict'] as const) {
     const [usual, call] = WITH_OPTIONS[method]
-    for (const option of WRITES[method]) {
+    for (const option of STRICT_METHOD_OPTIONS[method]) {
       // Its type takes conditions only in the entries.
       if (method === 'mset' && option === 'when') continue
       for (const [effect, value] of OPTIONS[option] ?? expect.fail(`classify the option ${option}`))

@@ -4,7 +4,7 @@ import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { RegionHandle } from '../../../../src/client/calls/target.ts'
 import { keyIdOf } from '../../../../src/client/codecs/encrypted-value.ts'
-import { LateValue } from '../../../../src/client/codecs/late-value.ts'
+import { KeyFetchNeeded } from '../../../../src/client/codecs/late-value.ts'
 import { ValueCodec } from '../../../../src/client/codecs/value-codec.ts'
 import { Codec } from '../../../../src/wire/operations.ts'
 import { codecWith, FORM, keyNamed, ringOf } from '../../../support/encryption-keys.ts'
@@ -201,16 +201,16 @@ describe('a value whose key is not known yet', () => {
     const stored = encrypt(await codecWith(['k2']), { n: 2 })
     ids = ['k2', 'k1']
     const late = thrownBy(() => decrypt(codec, stored))
-    expect(late).toBeInstanceOf(LateValue)
-    expect(await (late as LateValue).map((value) => [value]).later()).toEqual([{ n: 2 }])
+    expect(late).toBeInstanceOf(KeyFetchNeeded)
+    expect(await (late as KeyFetchNeeded).map((value) => [value]).fetchKeyAndDecode()).toEqual([{ n: 2 }])
     expect(decrypt(codec, stored)).toEqual({ n: 2 })
   })
 
   it('is an error once the provider has said that it has none', async () => {
     const codec = await codecWith(['k1'])
     const stored = encrypt(await codecWith(['k2']), { n: 2 })
-    const late = thrownBy(() => decrypt(codec, stored)) as LateValue
-    await expect(late.later()).rejects.toThrow(/with the key k2, which this client does not have/)
-    expect(thrownBy(() => decrypt(codec, stored))).not.toBeInstanceOf(LateValue)
+    const late = thrownBy(() => decrypt(codec, stored)) as KeyFetchNeeded
+    await expect(late.fetchKeyAndDecode()).rejects.toThrow(/with the key k2, which this client does not have/)
+    expect(thrownBy(() => decrypt(codec, stored))).not.toBeInstanceOf(KeyFetchNeeded)
   })
 })

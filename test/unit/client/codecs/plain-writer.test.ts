@@ -3,7 +3,7 @@ import { runInNewContext } from 'node:vm'
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { isPlain } from '../../../../src/client/codecs/plain-value.ts'
-import { NEEDS_GRAPH, PlainWriter, UNDECIDED } from '../../../../src/client/codecs/plain-writer.ts'
+import { NEEDS_GRAPH, NO_BUFFER_SPACE, PlainWriter } from '../../../../src/client/codecs/plain-writer.ts'
 import { ValueCodec } from '../../../../src/client/codecs/value-codec.ts'
 import { packr } from '../../../support/msgpackr.ts'
 import { sized } from '../../../support/test-size.ts'
@@ -158,7 +158,7 @@ describe('PlainWriter', () => {
     const large = 'x'.repeat(5 * 2 ** 20)
     const writer = newWriter()
     for (const value of [large, { large }, [Buffer.from(large)], [new Uint8Array(large.length)]]) {
-      expect(writer.write(value)).toBe(UNDECIDED)
+      expect(writer.write(value)).toBe(NO_BUFFER_SPACE)
       expect(isDeepStrictEqual(roundTrip(value), value)).toBe(true)
     }
     expect(roundTrip(`${large}\ud800`) === `${large}\ud800`).toBe(true)

@@ -74,10 +74,10 @@ describe('Shapes', () => {
     expect(all.filter((shape) => shape.builder !== undefined)).toHaveLength(256)
     const last = all[4096] as Shape
     for (let i = 1; i < 65_536; i++) add(shapes, last, 'more')
-    expect(last.next).toBeUndefined()
+    expect(last.newestSuccessor).toBeUndefined()
     expect(shapes.empty === empty).toBe(true)
     add(shapes, last, 'more')
-    expect(shapes.empty.next).toBeUndefined()
+    expect(shapes.empty.newestSuccessor).toBeUndefined()
 
     function hotUpTo(isHot: boolean, parent: Shape, key: string): Shape {
       return isHot ? hot(shapes, [key], parent) : (add(shapes, parent, key) as Shape)
@@ -89,7 +89,7 @@ describe('Shapes', () => {
     for (let i = 0; i < 100; i++) add(shapes, shapes.empty, `user ${i}`)
     for (let i = 0; i < 256; i++) add(shapes, shapes.empty, 'id')
     const known: string[] = []
-    for (let at = shapes.empty.next; at !== undefined; at = at.sibling) known.push(at.key)
+    for (let at = shapes.empty.newestSuccessor; at !== undefined; at = at.sibling) known.push(at.key)
     expect(known).toHaveLength(16)
     expect(known).toContain('id')
     expect(known).not.toContain('user 0')

@@ -7,14 +7,14 @@ import { untilSlotMs } from '../../../../src/node/snapshots/snapshot-slots.ts'
 const turn = fc.record({
   intervalMs: fc.integer({ min: 1000, max: 7 * 86_400_000 }),
   wallMs: fc.integer({ min: 0, max: 2 ** 42 }),
-  places: fc.integer({ min: 1, max: 64 }),
+  nodeCount: fc.integer({ min: 1, max: 64 }),
 })
 
 it('gives each node one moment in an interval, a part of it away from that of every other', () => {
   fc.assert(
-    fc.property(turn, ({ intervalMs, wallMs, places }) => {
-      const moments = Array.from({ length: places }, (_, place) => {
-        const delayMs = untilSlotMs({ intervalMs, wallMs, place, places })
+    fc.property(turn, ({ intervalMs, wallMs, nodeCount }) => {
+      const moments = Array.from({ length: nodeCount }, (_, nodeIndex) => {
+        const delayMs = untilSlotMs({ intervalMs, wallMs, nodeIndex, nodeCount })
         expect(delayMs).toBeGreaterThanOrEqual(500)
         expect(delayMs).toBeLessThanOrEqual(intervalMs + 500)
         return (wallMs + delayMs) % intervalMs
@@ -22,7 +22,7 @@ it('gives each node one moment in an interval, a part of it away from that of ev
       const gaps = moments.map((at, i) =>
         i === 0 ? at + intervalMs - (moments.at(-1) as number) : at - (moments[i - 1] as number),
       )
-      for (const gap of gaps) expect(gap).toBeCloseTo(intervalMs / places, 2)
+      for (const gap of gaps) expect(gap).toBeCloseTo(intervalMs / nodeCount, 2)
     }),
   )
 })
@@ -31,14 +31,14 @@ it('comes once an interval, also when the timer fires a little early or late', (
   fc.assert(
     fc.property(turn, fc.integer({ min: -400, max: 400 }), (at, offMs) => {
       const { intervalMs, wallMs } = at
-      const first = wallMs + untilSlotMs({ ...at, place: 0 })
+      const first = wallMs + untilSlotMs({ ...at, nodeIndex: 0 })
       const firedMs = first + offMs
-      const second = firedMs + untilSlotMs({ ...at, wallMs: firedMs, place: 0 })
+      const second = firedMs + untilSlotMs({ ...at, wallMs: firedMs, nodeIndex: 0 })
       expect(second - first).toBeCloseTo(intervalMs, 2)
     }),
   )
 })
 
 it('knows a slot for a node that has no place yet', () => {
-  expect(untilSlotMs({ intervalMs: 10_000, wallMs: 1000, place: -1, places: 0 })).toBe(9000)
+  expect(untilSlotMs({ intervalMs: 10_000, wallMs: 1000, nodeIndex: -1, nodeCount: 0 })).toBe(9000)
 })
