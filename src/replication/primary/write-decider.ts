@@ -36,7 +36,7 @@ import {
   writeSetStart,
 } from '../log/effects.ts'
 import { NO_NUMBER, type ReplicationLog } from '../log/replication-log.ts'
-import { Outcome } from '../state/clients/outcome.ts'
+import type { Outcome } from '../state/clients/outcome.ts'
 import type { NodeState } from '../state/node-state.ts'
 import { findPendingRecord } from '../state/regions/pending-records.ts'
 import { isReservedForOthers, reservedEntryError } from '../state/regions/reserved-entries.ts'
