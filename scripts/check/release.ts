@@ -11,8 +11,8 @@ const SOURCES = {
   decidedValue: ['consensus/decided-value.ts', 'FORMAT'],
   export: ['admin/export/entry-line.ts', 'FORMAT'],
   encryptedExport: ['admin/export/encrypted-export.ts', 'FORMAT'],
-  encryptedValue: ['client/codecs/encrypted-value.ts', 'FORMAT'],
-  watchCursor: ['client/watching/cursor.ts', 'FORMAT'],
+  encryptedValue: ['client/codecs/encrypted-value.ts', 'ENCRYPTED_FORMAT_VERSION'],
+  watchCursor: ['client/watching/cursor.ts', 'FORMAT_VERSION'],
   siteMessage: ['wire/site-changes.ts', 'MESSAGE_FORMAT'],
 } as const
 

@@ -26,7 +26,7 @@ async function open(region: Partial<BootstrapRegion> = {}, options: TestClusterO
     await cluster.waitFor(() => cluster.replicas()[0] !== former && primary().isPrimary(0))
   }
   const link = async (): Promise<void> => {
-    while (Object.getPrototypeOf(primary()).link.call(primary()));
+    while (Object.getPrototypeOf(primary()).buildIndexes.call(primary()));
     await cluster.time.advance(6000)
   }
   const present = async (keys = KEYS) =>

@@ -39,7 +39,7 @@ describe('large values', () => {
       .map(({ value }) => value)
       .filter(({ bytes }) => bytes.length === 10_000)
     copied.mockRestore()
-    expect(values.map(({ isFree }) => isFree)).toEqual([true, true])
+    expect(values.map(({ isReleased }) => isReleased)).toEqual([true, true])
   })
 
   it('may have 16 MiB', async () => {

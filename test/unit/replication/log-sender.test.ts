@@ -47,8 +47,8 @@ class Bench {
     const parts = {
       log: {
         backlog,
-        carried: () => undefined,
-        missingStage: (_: number, record: number) => missing.has(record),
+        valueToAttach: () => undefined,
+        sendValueIfMissing: (_: number, record: number) => missing.has(record),
       },
       replicas: {
         get: (partition: number) => replicas[partition],
@@ -59,15 +59,15 @@ class Bench {
       operations: this.operations,
       clock: { monotonicMs: () => this.nowMs, wallMs: () => 1e12 },
       faults: {
-        lags: (_: Replica, member: FollowerProgress, why: string) => {
+        reportLag: (_: Replica, member: FollowerProgress, why: string) => {
           member.state = 'needs-sync'
           this.laggards.push(why)
         },
-        isFull: (replica: Replica) => this.full.push(replica.partition),
-        contradicts: (_: Replica, what: string) => this.contradictions.push(what),
+        reportFullMemory: (replica: Replica) => this.full.push(replica.partition),
+        reportContradiction: (_: Replica, what: string) => this.contradictions.push(what),
       },
       stamps: new FrameStamps(),
-      peerActivity: { received: () => {} },
+      peerActivity: { recordActivity: () => {} },
       brokenRules: undefined,
     }
     this.log = new LogSender(1, parts as unknown as LogSenderParts, windowBytes)
