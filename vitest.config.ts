@@ -82,6 +82,8 @@ const config: ViteUserConfig = defineConfig({
         pool: 'forks',
         // Node.js loads the modules itself, which takes less time than Vite. `vi.mock` is not available.
         execArgv: [
+          // Several tests provoke these warnings, which would interrupt the summary.
+          ...(selection === 'fast' ? ['--disable-warning=CacheWarning'] : []),
           ...(groupOrder === 0 ? THRIFTY_GC : []),
           '--import',
           new URL('test/support/typescript.mjs', import.meta.url).href,

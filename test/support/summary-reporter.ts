@@ -1,5 +1,6 @@
 /** The output of `npm test`: its progress, each failure with its error, and the totals. `--reporter=default` lists every file. */
 
+import { statSync } from 'node:fs'
 import { relative } from 'node:path'
 import type { Reporter, SerializedError, TestModule, TestSpecification } from 'vitest/node'
 
@@ -10,6 +11,9 @@ const CLEAR_LINE = '\r\x1b[K'
 export class SummaryReporter implements Reporter {
   #fileCount = 0
   #filesDone = 0
+  /** Large files run first and take longest, so their sizes give a better estimate than their number. */
+  #bytes = 0
+  #bytesDone = 0
   #passed = 0
   readonly #failures: string[] = []
   readonly #startMs = performance.now()
@@ -17,12 +21,14 @@ export class SummaryReporter implements Reporter {
 
   onTestRunStart(specifications: readonly TestSpecification[]): void {
     this.#fileCount = specifications.length
+    for (const { moduleId } of specifications) this.#bytes += statSync(moduleId).size
     print(specifications.length > 0 ? `Running ${this.#fileCount} test files …` : 'No test file matches.')
   }
 
   onTestModuleEnd(module: TestModule): void {
     const file = relative(process.cwd(), module.moduleId)
     this.#filesDone++
+    this.#bytesDone += statSync(module.moduleId).size
     this.#passed += [...module.children.allTests('passed')].length
     this.#reportErrors(file, module.errors())
     for (const suite of module.children.allSuites())
@@ -47,7 +53,7 @@ export class SummaryReporter implements Reporter {
 
   #showProgress(): void {
     const elapsedMs = performance.now() - this.#startMs
-    const leftSeconds = Math.ceil((elapsedMs / 1000) * (this.#fileCount / this.#filesDone - 1))
+    const leftSeconds = Math.ceil((elapsedMs / 1000) * (this.#bytes / this.#bytesDone - 1))
     const line = `${this.#filesDone} of ${this.#fileCount} files: ${this.#totals()}, about ${leftSeconds} s left`
     if (process.stdout.isTTY) process.stdout.write(CLEAR_LINE + line)
     else if (elapsedMs - this.#loggedMs >= LOG_INTERVAL_MS) {

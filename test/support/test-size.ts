@@ -48,8 +48,7 @@ export const FAST_FILES: readonly string[] = [
   'integration/kill.test.ts',
   ...testsIn(
     'simulation',
-    `access client guarantees locks membership messages random-runs sites/imports stop-in-order
-    tags takeover`,
+    'access client early-return.property guarantees membership random-runs redis-proxy-entries sites/imports tags',
   ),
 ]
 
@@ -58,12 +57,16 @@ export const SLOW_FILES: readonly string[] = [
   ...testsIn(
     'unit',
     `adapters/process-memory adapters/v8-tuning backup/backup-run cli/cert cli/help engine/index-building.property
-    engine/tag-index fuzz/parsers house/docs integrations/kafka-trail replication/hit-curves snapshot/snapshot-crash`,
+    engine/tag-index fuzz/parsers house/docs integrations/kafka-trail replication/hit-curves snapshot/snapshot-crash
+    admin/export/entry-line backup/restore-run client/codecs/plain-writer client/codecs/value-codec
+    engine/invalidation-stamps.property replication/backlog.property replication/range-stages topology/apply-jobs.property`,
   ),
   ...testsIn(
     'cluster',
     `admin/export/export-import client/many-keys client/memory client/own-process client/stores/rejected-rows
     client/stores/tables client/stores/write-behind house/guide integrations/next integrations/next-build proxy/embedded
-    replication/learners.simulated server/hostile-clients server/hostile-client-frames testing/test-cluster warming/across-sites`,
+    replication/learners.simulated server/hostile-clients server/hostile-client-frames testing/test-cluster warming/across-sites
+    client/direct-reads-of-members client/get-or-set client/invalidation client/messages client/stores/methods
+    proxy/server replication/log-receiver server/operation-ids server/topology-push server/upload-drop warming/warm`,
   ),
 ]

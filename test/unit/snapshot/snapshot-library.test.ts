@@ -2,6 +2,7 @@
 
 import { describe, expect, it } from 'vitest'
 import { Freshness } from '../../../src/engine/freshness.ts'
+import { recordKey } from '../../../src/snapshot/layout.ts'
 import { FORMAT, FORMAT_PLAIN } from '../../../src/snapshot/manifest.ts'
 import { expendable } from '../../../src/snapshot/retention.ts'
 import type { SnapshotLibrary } from '../../../src/snapshot/snapshot-library.ts'
@@ -166,6 +167,23 @@ describe('a library', () => {
     expect((await world.create(again)).kind).toBe('full')
     await world.time.until(again.delete(id))
     expect(again.unusable()).toEqual([])
+  })
+
+  it('finds a record that is valid by itself, but is not the one that was written', async () => {
+    const { world, library } = await newWorld()
+    const { id } = await world.create(library)
+    const key = recordKey(id, 0, 0)
+    world.disk.damage(key, (value) => {
+      const { kind, rawBytes, body } = openRecord(key, value)
+      // The last byte belongs to a value, also if the record is compressed.
+      const other = body.with(-1, (body.at(-1) ?? 0) ^ 1)
+      return frameRecord(key, kind, rawBytes, other, body.length < rawBytes, new Uint8Array(value.length))
+        .bytes
+    })
+    const { problems } = await world.time.until(library.verify(id))
+    expect(problems.map(({ error }) => error.message)).toEqual([
+      expect.stringContaining('its records differ'),
+    ])
   })
 
   it('removes what no rule keeps, never what is built on, and always keeps the newest', async () => {

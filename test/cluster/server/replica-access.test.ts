@@ -1,0 +1,16 @@
+import { expect, it, onTestFinished } from 'vitest'
+import { ReplicaAccess } from '../../../src/server/replica-access.ts'
+import { Operation } from '../../../src/wire/operations.ts'
+import { ClusterBench } from '../../support/cluster-bench.ts'
+
+it('a primary serves a request that names its epoch or none, and refuses any other', async () => {
+  const bench = await ClusterBench.start()
+  onTestFinished(() => bench.cluster.close())
+  const replicator = bench.node(bench.primaryOf(0)).core?.dataPlane?.replicator
+  if (replicator === undefined) throw new Error('the node has no data')
+  const ask = (partitionEpoch: number) =>
+    new ReplicaAccess(replicator, 'n').primaryOf(0, Object.assign(new Operation(), { partitionEpoch }))
+  const replica = ask(0)
+  expect(ask(replica.partitionEpoch)).toBe(replica)
+  expect(() => ask(replica.partitionEpoch + 1)).toThrow(expect.objectContaining({ code: 'STALE_EPOCH' }))
+})
