@@ -48,7 +48,7 @@ export const FAST_FILES: readonly string[] = [
   'integration/kill.test.ts',
   ...testsIn(
     'simulation',
-    'access client early-return.property guarantees membership random-runs redis-proxy-entries sites/imports tags',
+    'access call-order.property client guarantees membership random-runs redis-proxy-entries sites/imports tags',
   ),
 ]
 
