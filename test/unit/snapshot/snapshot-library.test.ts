@@ -174,11 +174,17 @@ describe('a library', () => {
     const { id } = await world.create(library)
     const key = recordKey(id, 0, 0)
     world.disk.damage(key, (value) => {
-      const { kind, rawBytes, body } = openRecord(key, value)
+      const { rawBytes, body } = openRecord(key, value)
       // The last byte belongs to a value, also if the record is compressed.
       const other = body.with(-1, (body.at(-1) ?? 0) ^ 1)
-      return frameRecord(key, kind, rawBytes, other, body.length < rawBytes, new Uint8Array(value.length))
-        .bytes
+      return frameRecord(
+        key,
+        RecordKind.entries,
+        rawBytes,
+        other,
+        body.length < rawBytes,
+        new Uint8Array(value.length),
+      ).bytes
     })
     const { problems } = await world.time.until(library.verify(id))
     expect(problems.map(({ error }) => error.message)).toEqual([
