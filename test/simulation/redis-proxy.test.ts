@@ -112,13 +112,23 @@ describe('increments mixed with other commands', () => {
     return { conflicts: conflicts.sort(), value: (await ask('GET n'))[0] }
   }
 
-  it.each(['GET n', 'TTL n', 'EXPIRE n 60', 'SET n 0 NX', 'DEL n'])(
+  it.each(['GET n', 'TTL n', 'EXPIRE n 60', 'GETEX n EX 60', 'SET n 0 NX', 'DEL n'])(
     'do not conflict with those of other proxies: %s',
     async (line) => {
       const value = line === 'DEL n' ? 'nil' : '$121'
       expect(await compete('INCR n', ['INCR n', line])).toEqual({ conflicts: [0, 0, 0], value })
     },
   )
+
+  it('GETEX does not conflict with SET, and leaves the expiry of a hash alone', async () => {
+    expect(await compete('SET n a', ['GETEX n EX 60', 'SET n b'])).toEqual({
+      conflicts: [0, 0, 0],
+      value: '$b',
+    })
+    const { ask } = await start()
+    await ask('HSET h f v')
+    expect(await ask('GETEX h EX 60', 'TTL h')).toEqual([expect.stringMatching(/^-WRONGTYPE/), ':-1'])
+  })
 
   it('stop conflicting once one proxy has turned the text into a counter', async () => {
     expect(await compete('SET n 0', ['INCR n'])).toEqual({ conflicts: [0, 1, 1], value: '$120' })

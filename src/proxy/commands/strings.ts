@@ -129,8 +129,10 @@ function getAndExpire(key: string, args: readonly Binary[], wallMs: number): Ste
     if (item !== undefined && Math.min(item.ttlMs, ttl()) < Infinity) draft.expire(key, ttl())
     return old
   }
-  // The client's getAndTouch would change the expiry of a hash, too.
-  return changing(key, run)
+  const isSurelyValid = ['ex', 'px'].includes(options.expiry) && /^[1-9]\d{0,11}$/.test(options.amount ?? '')
+  if (!isSurelyValid) return changing(key, run)
+  const direct: Step['direct'] = (cache) => cache.getAndTouch(key, { ttl: ttl() }).then(bytesOrNull)
+  return { keys: [key], access: 'change', run, direct, needsTypeCheck: true }
 }
 
 /** @param offset undefined for the end of the value */

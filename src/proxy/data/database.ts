@@ -57,7 +57,8 @@ export class Database {
 
   /** The step has its place in the order of its keys when this returns. */
   run(step: AnyStep): Promise<Reply> {
-    if (step.direct !== undefined && this.#queue.isIdle(step.keys[0] ?? '')) return step.direct(this.cache)
+    if (step.direct !== undefined && !step.needsTypeCheck && this.#queue.isIdle(step.keys[0] ?? ''))
+      return step.direct(this.cache)
     const { stepwise } = step
     if (stepwise !== undefined) {
       const isAcross = groupBy(step.keys, (key) => this.partitionOf([key])).size > 1
@@ -201,7 +202,7 @@ export class Database {
     more?: Pick<Job, 'stepwise' | 'isAcross'>,
   ): Promise<Reply[]> {
     const only = steps.length === 1 && watched === undefined ? steps[0] : undefined
-    if (only?.direct !== undefined && this.#queue.isIdle(only.keys[0] ?? ''))
+    if (only?.direct !== undefined && !only.needsTypeCheck && this.#queue.isIdle(only.keys[0] ?? ''))
       return only.direct(this.cache).then((reply) => [reply])
     const keys =
       only?.keys.length === 1

@@ -18,7 +18,7 @@ import { type Reply, ReplyError } from '../resp/reply.ts'
 import { isPlain, isRefusal, updateCounter } from './counter-update.ts'
 import type { AnyStep } from './draft.ts'
 import { TooLargeToCommit, Transaction, type TransactionPorts, type Watched } from './transaction.ts'
-import type { Value } from './values.ts'
+import { typeOf, type Value } from './values.ts'
 
 /** Steps on keys of one partition that take effect together. */
 export interface Job {
@@ -66,7 +66,8 @@ export class Executor {
     const runs = runsOf(jobs)
     if (runs.length > RUNS_MAX && (await this.#transact(this.#inTime(jobs)))) return
     for (const run of runs) {
-      if (run.kind === 'direct')
+      const unchecked = run.kind === 'direct' ? run.jobs.filter(({ steps }) => steps[0]?.needsTypeCheck) : []
+      if (run.kind === 'direct' && (unchecked.length === 0 || (await this.#haveNoHash(unchecked))))
         for (const job of this.#inTime(run.jobs))
           job.steps[0]?.direct?.(this.#cache).then((reply) => job.resolve([reply]), job.reject)
       else
@@ -75,10 +76,19 @@ export class Executor {
     }
   }
 
+  /** Reads each key once for all its jobs. If that fails, the transaction that runs instead reports the error. */
+  #haveNoHash(jobs: readonly Job[]): Promise<boolean> {
+    const reads = Array.from(new Set(jobs.map(keyOf)), (key) => this.#cache.get(key ?? ''))
+    return Promise.all(reads).then(
+      (values) => values.every((value) => typeOf(value) !== 'hash'),
+      () => false,
+    )
+  }
+
   /** Increments first try without a transaction each time, because the winner of a conflict may have left a counter. */
   async #attempt(run: Run): Promise<boolean> {
     const jobs = this.#inTime(run.jobs)
-    if (run.kind === 'transaction') return this.#transact(jobs)
+    if (run.kind !== 'increment') return this.#transact(jobs)
     try {
       const steps = stepsOf(jobs).filter(isPlain)
       const replies = await updateCounter(this.#cache, steps, this.#ports.clock.wallMs())
