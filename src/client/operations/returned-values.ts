@@ -52,6 +52,11 @@ export function changeAndReturn(
       }
       return calls.send(call, options)
     }
+    // The read is in no queue, so the router cannot see that its call has used up the time behind earlier calls.
+    const explainFailedRead = (error: CacheError): never => {
+      if (error.code !== 'TIMEOUT' || queuePosition === undefined) throw error
+      throw core.router.order.explainTimeout(queuePosition) ?? error
+    }
     try {
       for (;;) {
         const outcome = await sendMutation(core.deadline(options))
@@ -66,7 +71,7 @@ export function changeAndReturn(
           remainingDeadline(),
           undefined,
         )
-        const entry = (await calls.send(read, options)) as Entry<unknown> | undefined
+        const entry = (await calls.send(read, options).catch(explainFailedRead)) as Entry<unknown> | undefined
         if (entry !== undefined && (await sendMutation(remainingDeadline(), entry)) === true)
           return entry.value
       }

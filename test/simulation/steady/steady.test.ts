@@ -46,6 +46,23 @@ describe('a healthy cluster under steady traffic', () => {
     expect(errors.get('calls')).toBeGreaterThan(10)
   })
 
+  it.each(['getAndDelete', 'getAndTouch'] as const)(
+    'names the busy key in whichever step %s of a large value times out',
+    async (method) => {
+      const { violations, errors } = await runWorkload(1, {
+        ...quietWorkload(['set', method]),
+        valueBytes: 70_000,
+        callsPerRoundTrip: 2,
+        clientPingMs: 40,
+        peerPingMs: 40,
+        isEven: false,
+        isOverloaded: true,
+      })
+      expect(violations).toEqual([])
+      expect(errors.get('calls refused under overload')).toBeGreaterThan(0)
+    },
+  )
+
   it('replays a seed event by event', async () => {
     const workload = { ...quietWorkload(['getOrSet', 'set', 'reencrypt']), clients: 2, isEven: false }
     const { traceHash } = await runWorkload(7, workload)
