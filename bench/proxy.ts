@@ -5,10 +5,11 @@
  */
 
 import { execFile } from 'node:child_process'
+import { resolve } from 'node:path'
 import { parseArgs, promisify } from 'node:util'
 import { findProgram } from '../scripts/harness/databases/server-process.ts'
 import { connectOf } from '../scripts/harness/dist.ts'
-import { MAIN } from '../scripts/harness/launch.ts'
+import { mainOf } from '../scripts/harness/launch.ts'
 import { launchScript, Recorded, THIS_BUILD } from '../scripts/harness/processes.ts'
 import { median } from '../scripts/harness/statistics.ts'
 import { table } from '../scripts/harness/table.ts'
@@ -19,6 +20,7 @@ const HELP = `npm run bench -- proxy [options]
 
   --millis N     about how long each turn takes (700)
   --rounds N     (3)
+  --build DIR    also measure the proxy and nodes of another checkout, built
   --port-base N  first of the loopback ports used (8400)
 
 Needs redis-server and redis-benchmark: scripts/install-services.sh redis
@@ -70,7 +72,7 @@ export async function run(args: readonly string[]): Promise<number> {
   const text = { type: 'string' } as const
   const { values } = parseArgs({
     args: [...args],
-    options: { millis: text, rounds: text, 'port-base': text, help: { type: 'boolean' } },
+    options: { millis: text, rounds: text, build: text, 'port-base': text, help: { type: 'boolean' } },
   })
   const [turnMs, rounds, firstPort] = [
     Number(values.millis ?? 700),
@@ -81,16 +83,10 @@ export async function run(args: readonly string[]): Promise<number> {
     console.error(HELP)
     return values.help ? 0 : 2
   }
-  const [proxyPort, redisPort] = [firstPort + 10, firstPort + 11]
-  const servers = await startRingcache(firstPort, {})
-  const proxy = launchScript([
-    MAIN,
-    'proxy',
-    '--address',
-    servers.addresses.join(),
-    '--listen',
-    `127.0.0.1:${proxyPort}`,
-  ])
+  const redisPort = firstPort + 11
+  await using proxy = await startProxiedCluster(firstPort, THIS_BUILD)
+  await using other =
+    values.build === undefined ? undefined : await startProxiedCluster(firstPort + 20, resolve(values.build))
   const redis = new Recorded('redis-server', [
     '--bind',
     '127.0.0.1',
@@ -100,35 +96,25 @@ export async function run(args: readonly string[]): Promise<number> {
     '',
   ])
   const clients: Cache[] = []
-  const rows = [
-    [
-      'command',
-      'connections',
-      'pipeline',
-      'proxy/s',
-      '1 client/s',
-      'N clients/s',
-      'Redis/s',
-      'of 1 client',
-      'of N clients',
-      'of Redis',
-    ],
-  ]
+  const peers = ['1 client', 'N clients', 'Redis', ...(other === undefined ? [] : ['--build'])]
+  const titles = [...['proxy', ...peers].map((name) => `${name}/s`), ...peers.map((name) => `of ${name}`)]
+  const rows = [['command', 'connections', 'pipeline', ...titles]]
   try {
-    await Promise.all([proxy.printed(/ready/), redis.printed(/Ready to accept/)])
+    await Promise.all([proxy.ready(), other?.ready(), redis.printed(/Ready to accept/)])
     const connect = await connectOf(THIS_BUILD)
     while (clients.length < CONNECTIONS)
-      clients.push(await connect({ nodes: servers.addresses, region: 'redis-0', timeout: '10s' }))
+      clients.push(await connect({ nodes: proxy.nodes, region: 'redis-0', timeout: '10s' }))
     const cells = WORKLOADS.flatMap((workload) => workload.shapes.map((shape) => ({ ...workload, shape })))
     for (const [i, { words, own, shape }] of cells.entries()) {
       console.error(
-        `${i + 1} of ${cells.length}, about ${Math.ceil(((cells.length - i) * (rounds + 3) * 4 * turnMs) / 1000)} s left`,
+        `${i + 1} of ${cells.length}, about ${Math.ceil(((cells.length - i) * (rounds + 3) * (peers.length + 1) * turnMs) / 1000)} s left`,
       )
       const contenders = [
-        overRedisProtocol(proxyPort, words, shape),
+        overRedisProtocol(proxy.port, words, shape),
         ownClients(clients.slice(0, 1), own, shape[0] * shape[1]),
         ownClients(clients.slice(0, shape[0]), own, shape[1]),
         overRedisProtocol(redisPort, words, shape),
+        ...(other === undefined ? [] : [overRedisProtocol(other.port, words, shape)]),
       ]
       const [ours = 0, ...others] = await inTurns(contenders, rounds, turnMs)
       rows.push(
@@ -141,16 +127,39 @@ export async function run(args: readonly string[]): Promise<number> {
       )
     }
   } finally {
-    await Promise.all([
-      proxy.end('SIGTERM'),
-      redis.end('SIGKILL'),
-      ...clients.map((client) => client.close()),
-    ])
-    await servers.stop()
-    if (proxy.output.includes('WARNING')) console.error(proxy.output)
+    await Promise.all([redis.end('SIGKILL'), ...clients.map((client) => client.close())])
   }
   console.log(table(rows).join('\n'))
   return 0
+}
+
+interface ProxiedCluster extends AsyncDisposable {
+  readonly port: number
+  readonly nodes: readonly string[]
+  ready(): Promise<unknown>
+}
+
+async function startProxiedCluster(firstPort: number, build: string): Promise<ProxiedCluster> {
+  const port = firstPort + 10
+  const { addresses, stop } = await startRingcache(firstPort, {}, build)
+  const proxy = launchScript([
+    mainOf(build),
+    'proxy',
+    '--address',
+    addresses.join(),
+    '--listen',
+    `127.0.0.1:${port}`,
+  ])
+  return {
+    port,
+    nodes: addresses,
+    ready: () => proxy.printed(/ready/),
+    async [Symbol.asyncDispose]() {
+      await proxy.end('SIGTERM')
+      await stop()
+      if (proxy.output.includes('WARNING')) console.error(proxy.output)
+    },
+  }
 }
 
 /** Returns the median rate of each. Three more rounds come first, which warm up and find the number of calls for a turn. */

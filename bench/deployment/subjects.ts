@@ -41,9 +41,11 @@ export interface Tally {
 }
 
 const TURN_MS = 250
-/** A rate is steady once two periods in a row have not beaten the best one before them by this factor. */
+/** A rate is steady once so many periods in a row have not beaten the best one before them by the factor. */
+const STEADY_PERIODS = 2
 const STEADY_FACTOR = 1.03
 const PERIOD_MS = 1000
+const KEEP_WARM_MS = 100
 const APPLICATION = fileURLToPath(new URL('./application-process.ts', import.meta.url))
 
 export class Subjects implements AsyncDisposable {
@@ -104,18 +106,21 @@ export class Subjects implements AsyncDisposable {
     for (const { application } of this.#active) await application.call('prepare', row)
   }
 
-  /** Runs the row in each subject until its rate stops rising, or for `secondsMax`. */
+  /**
+   * Runs the row in each subject until its rate stops rising, or for `secondsMax`. Those that are steady keep taking short
+   * turns. After some idle seconds, V8 shrinks the heap and discards optimized code, which would harm the first subject most.
+   */
   async warmUp(secondsMax: number): Promise<void> {
-    for (const { application } of this.#active) {
-      for (
-        let best = 0, steady = 0, leftMs = 1000 * secondsMax;
-        steady < 2 && leftMs > 0;
-        leftMs -= PERIOD_MS
-      ) {
-        const { length } = (await application.call('turn', PERIOD_MS)).times
-        steady = length > STEADY_FACTOR * best ? 0 : steady + 1
-        best = Math.max(best, length)
+    const states = this.#active.map(({ application }) => ({ application, bestCalls: 0, steadyPeriods: 0 }))
+    for (let leftMs = 1000 * secondsMax; leftMs > 0; leftMs -= PERIOD_MS) {
+      for (const state of states) {
+        const isSteady = state.steadyPeriods >= STEADY_PERIODS
+        const { length } = (await state.application.call('turn', isSteady ? KEEP_WARM_MS : PERIOD_MS)).times
+        if (isSteady) continue
+        state.steadyPeriods = length > STEADY_FACTOR * state.bestCalls ? 0 : state.steadyPeriods + 1
+        state.bestCalls = Math.max(state.bestCalls, length)
       }
+      if (states.every(({ steadyPeriods }) => steadyPeriods >= STEADY_PERIODS)) return
     }
   }
 
