@@ -25,7 +25,12 @@ export interface Compared {
   readonly faults: Readonly<Record<Fault, number>>
 }
 
-const TURNS = 3
+/** Longer turns would let the machine's speed change between the caches, and let V8 discard the optimized code of idle ones. */
+const TURN_MS = 1000
+/** The share of `--minutes` for which each cache is measured. */
+const MEASURED_SHARE = 0.75
+/** These rounds are not counted. They warm up the caches that were idle while the others were filled. */
+const WARM_UP_ROUNDS = 3
 
 export async function compare(options: ShopBenchOptions, folder: string): Promise<Compared[]> {
   const caches: (readonly [title: string, cache: PeerCopies | string])[] = [
@@ -34,7 +39,7 @@ export async function compare(options: ShopBenchOptions, folder: string): Promis
     ['ringcache', THIS_BUILD],
   ]
   const started: AsyncDisposable[] = []
-  const subjects: { readonly metered: Metered; readonly turnMs: number; readonly turns: Figures[] }[] = []
+  const subjects: { readonly metered: Metered; readonly turns: Figures[] }[] = []
   try {
     for (const [at, [name, cache]] of caches.entries()) {
       const firstPort = options.firstPort + at * PORT_COUNT
@@ -47,15 +52,16 @@ export async function compare(options: ShopBenchOptions, folder: string): Promis
       const metered = { name, shops, customers, serverPids: () => pids, progress: () => 'its turn' }
       using _progress = new Meter(metered)
       await customers.arrive()
-      subjects.push({ metered, turnMs: plan.comparedMs, turns: [] })
+      subjects.push({ metered, turns: [] })
     }
-    for (let turn = 1; turn <= TURNS; turn++) {
-      console.error(`turn ${turn} of ${TURNS}`)
-      for (const { metered, turnMs, turns } of subjects) {
+    const rounds = WARM_UP_ROUNDS + Math.ceil((MEASURED_SHARE * options.durationMs) / TURN_MS)
+    for (let round = 0; round < rounds; round++) {
+      if (round % 5 === 0) console.error(`round ${round + 1} of ${rounds}`)
+      for (const { metered, turns } of round % 2 === 0 ? subjects : subjects.toReversed()) {
         using meter = new Meter(metered)
         await meter.start()
-        await metered.customers.shopUntil(() => meter.elapsedMs > turnMs)
-        turns.push(await meter.read())
+        await metered.customers.shopUntil(() => meter.elapsedMs > TURN_MS)
+        if (round >= WARM_UP_ROUNDS) turns.push(await meter.read())
       }
     }
     for (const { metered } of subjects) await metered.customers.leave()

@@ -32,7 +32,7 @@ export const USAGE: string = `npm run bench -- shop [options]
   --traces DIR     folder with ${TRACE}, for the popularity of products (without it: Zipf)
   --peer-copies N  run BentoCache only on a Redis with so many copies, 1 or 3 (both)
   --no-peer        leave out BentoCache with Redis
-  --compare        no failures: fill all caches, and let each take three turns of a quarter of --minutes
+  --compare        no failures: fill all caches, and let each take turns of 1 s for three quarters of --minutes
   --build DIR      the same, also with another checkout, built
   --port-base N    first of the 12 loopback ports used, or of 48 in a comparison (7500)
   --json FILE      also write the results there
