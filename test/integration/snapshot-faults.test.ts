@@ -11,6 +11,7 @@ import {
   mkdirSync,
   openSync,
   readdirSync,
+  renameSync,
   rmSync,
   statSync,
   writeFileSync,
@@ -155,10 +156,12 @@ describe('a node whose snapshot folder', () => {
       async () => {
         // A database of before, of which a file is damaged.
         await kill(await lock(snapshots))
+        renameSync(join(snapshots, 'CURRENT'), join(snapshots, 'intact'))
         writeFileSync(join(snapshots, 'CURRENT'), 'nonsense')
       },
       /snapshots is damaged: move it away/,
-      () => rmSync(snapshots, { recursive: true }),
+      // The repair is one atomic step. If the folder vanished while LevelDB opens it, that would be a second kind of failure.
+      () => renameSync(join(snapshots, 'intact'), join(snapshots, 'CURRENT')),
     )
   })
 
