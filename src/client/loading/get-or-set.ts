@@ -158,11 +158,12 @@ export class GetOrSet {
     const { processHold, core } = this.#services
     processHold.hold()
     const endWait = core.ownWaits.wait('load', call.region, call.key)
-    const writeWatch = core.router.order.watch(call.region, call.key)
+    const isGranted = !(firstAnswer instanceof CacheError) && firstAnswer.kind === 'granted'
+    const writeWatch = isGranted ? undefined : core.router.order.watch(call.region, call.key)
     try {
       return await this.#fetchOrLoad(miss, firstAnswer, writeWatch)
     } finally {
-      writeWatch.end()
+      writeWatch?.end()
       this.#busyKeys.leave(busy)
       endWait?.()
       processHold.release()
@@ -172,7 +173,7 @@ export class GetOrSet {
   async #fetchOrLoad(
     miss: Miss,
     firstAnswer: FetchResult | CacheError,
-    writeWatch: WriteWatch,
+    writeWatch: WriteWatch | undefined,
   ): Promise<unknown> {
     const { call, startMs } = miss
     const { key, settings } = call
@@ -193,7 +194,7 @@ export class GetOrSet {
         mode = FetchMode.reload
       } else if (answer.kind === 'granted') {
         // The watch is no longer needed, because from now on the node ends the lease when the key is written.
-        writeWatch.end()
+        writeWatch?.end()
         return this.#loadWithLease(
           miss,
           answer,
@@ -229,7 +230,7 @@ export class GetOrSet {
       }
       sentMs = clock.monotonicMs()
       isSuperseded ||=
-        writeWatch.wasWritten() || (!(answer instanceof CacheError) && answer.isSuperseded === true)
+        writeWatch?.wasWritten() === true || (!(answer instanceof CacheError) && answer.isSuperseded === true)
       const pendingFetch = this.#fetchOrError(
         call,
         mode,

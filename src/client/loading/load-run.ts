@@ -82,11 +82,11 @@ export class LoadRun {
   readonly #request: LoadRequest
   /** The cluster that granted the lease. A cluster that replaces it may use the same token for a different load. */
   readonly #clusterId: string
-  readonly #abort = new AbortController()
   /** The options that the loader has set with `context.set`. */
   readonly #loaderOptions: LoadedOptions = {}
   readonly #addedTags: string[] = []
   #isSkipped = false
+  #hasTimedOut = false
   /** The outcome, while it is being stored. */
   #outcome: LoadOutcome | undefined
   /** Whether the caller has the value already, and may have changed it. */
@@ -135,7 +135,7 @@ export class LoadRun {
       )
       breaker?.recordSuccess()
       const loadMs = clock.monotonicMs() - startMs
-      durations.add(region, key, loadMs)
+      durations.add(region, settings.options.earlyExpiration === undefined ? undefined : key, loadMs)
       const loadedValue = value === SKIPPED ? undefined : value
       // The value passes through the region's schema, so that the caller gets what a hit would return.
       const validated =
@@ -168,7 +168,7 @@ export class LoadRun {
       // Waiting callers get this outcome too. Otherwise each would run the loader again, since nothing was stored.
       return { ...end, copy, isShareable: await released }
     } catch (error) {
-      const isAborted = !this.#abort.signal.aborted && isCallersAbort(error, settings.options.signal)
+      const isAborted = !this.#hasTimedOut && isCallersAbort(error, settings.options.signal)
       if (isAdmitted && !isAborted) breaker?.recordFailure(error)
       return { ...failureOutcome(error), isAborted, isShareable: (await this.#release()) && !isAborted }
     } finally {
@@ -202,10 +202,13 @@ export class LoadRun {
   #load(): Promise<unknown> {
     const { scheduler } = this.#services
     const { key, load, settings, previous } = this.#request
-    const { signal } = this.#abort
+    const controller = new AbortController()
     const context: LoaderContext = {
       key,
-      signal,
+      // Node.js creates the signal on first use. That is slow, and most loaders do not need it.
+      get signal() {
+        return controller.signal
+      },
       previous,
       skip: () => {
         this.#isSkipped = true
@@ -219,23 +222,20 @@ export class LoadRun {
       },
     }
     return new Promise((resolve, reject) => {
-      const onAbort = (): void => reject(signal.reason)
-      signal.addEventListener('abort', onAbort, { once: true })
       const timeoutTimer = Number.isFinite(settings.hardTimeoutMs)
         ? scheduler.after(settings.hardTimeoutMs, () => {
             const text = `the loader of ${quoteKey(key)} took longer than ${settings.hardTimeoutMs} ms (hardTimeout)`
-            this.#abort.abort(new CacheError('TIMEOUT', text, { key }))
+            const error = new CacheError('TIMEOUT', text, { key })
+            this.#hasTimedOut = true
+            reject(error)
+            controller.abort(error)
           })
         : undefined
-      const end = (): void => {
-        timeoutTimer?.cancel()
-        signal.removeEventListener('abort', onAbort)
-      }
       // The loader may throw before it returns a promise.
       Promise.resolve()
         .then(() => load(context))
         .then(resolve, reject)
-        .finally(end)
+        .then(() => timeoutTimer?.cancel())
     })
   }
 
