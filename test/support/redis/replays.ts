@@ -45,6 +45,34 @@ const flush = (pattern: string): string => `
   end
   return deleted`
 
+/** The tokens do not depend on the time here, because the two servers get the commands in different seconds. */
+const TAKE_TOKENS = `
+  redis.replicate_commands()
+  local perSecond, burst, givenSecond, wanted = unpack(ARGV)
+  local second = tonumber(givenSecond) or redis.call('TIME')[1]
+  local stored = {}
+  for at, key in ipairs(KEYS) do stored[at] = tonumber(redis.call('get', key)) end
+  assert(second - (stored[2] or 0) >= 0)
+  local left = (stored[1] or burst) - wanted
+  for at, value in ipairs({math.max(left, 0), second}) do
+    redis.call('setex', KEYS[at], math.floor(2 * burst / perSecond), value)
+  end
+  return {left < 0 and 0 or 1, math.max(left, 0)}`
+
+/** Runs a command on the key if an earlier command on it gives the expected reply. */
+const CHECK_THEN_CHANGE = `
+  local check, expected, change = unpack(ARGV)
+  if tostring(redis.call(check, KEYS[1])) ~= expected then return 0 end
+  return redis.call(change, KEYS[1], unpack(ARGV, 4))`
+
+const changeLock = (words: string): string[] => [
+  'EVAL',
+  CHECK_THEN_CHANGE,
+  '1',
+  'lock/a',
+  ...words.split(' '),
+]
+
 export const REPLAYS: Record<string, Replay> = {
   'the distributed cache of ASP.NET Core': [
     'CLIENT SETNAME web(SE.Redis)',
@@ -99,6 +127,36 @@ export const REPLAYS: Record<string, Replay> = {
     'SET api:items:1 {}',
     ['EVAL', CLEAR_NAMESPACE, '0'],
     ...['users', 'items'].flatMap((name) => ['MULTI', `TTL api:${name}:1`, `GET api:${name}:1`, 'EXEC']),
+  ],
+  'the cache and file locks of Nextcloud': [
+    ...IDS.map((id) => `SETEX app/${id} 86400 {"id":${id}}`),
+    ...['GET app/0', 'EXISTS app/0', 'UNLINK app/0', 'KEYS app/*'],
+    ['DEL', ...IDS.map((id) => `app/${id}`)],
+    // Two readers share a lock, and the last one turns it into an exclusive lock.
+    ...['INCRBY lock/a 1', 'INCRBY lock/a 1', 'EXPIRE lock/a 3600', 'SET lock/a 0 NX EX 86400'],
+    ...['get 0 set "exclusive"', 'exists 1 decrby 1', 'get 1 expire 600'].map(changeLock),
+    'TTL lock/a',
+    ...['get 1 set "exclusive"', 'get 1 del'].map(changeLock),
+    'GET lock/a',
+    ...['get "exclusive" del', 'exists 1 decrby 1'].map(changeLock),
+  ],
+  'the rate limiter of Spring Cloud Gateway': [
+    ...['ada', 'ada', 'bob', 'ada'].map((user) => {
+      const keys = ['tokens', 'timestamp'].map((name) => `request_rate_limiter.{${user}}.${name}`)
+      return ['EVAL', TAKE_TOKENS, '2', ...keys, '1', '500', '', '200']
+    }),
+    'GET request_rate_limiter.{ada}.tokens',
+    'TTL request_rate_limiter.{ada}.timestamp',
+  ],
+  'the response cache of LiteLLM': [
+    ...['PING', 'GET chat:0', `SET chat:0 ${PAGE} EX 600`, 'GET chat:0', 'TTL chat:0'],
+    ...IDS.map((id) => `SET embedding:${id} [0.5,${id}] EX 600`),
+    ['MGET', 'absent', ...IDS.map((id) => `embedding:${id}`)],
+    'DEL chat:0 embedding:0',
+  ],
+  'the remote cache of Grafana': [
+    ...['SELECT 1', 'GET user', `SET user ${PAGE} ex 3600`, 'SET token secret px 3600500'],
+    ...['GET user', 'TTL token', 'DEL user', 'GET user'],
   ],
   'the object cache of WordPress': [
     ...IDS.map((id) => `SET a:posts:${id} post`),
