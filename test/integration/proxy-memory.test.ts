@@ -23,6 +23,16 @@ interface Load {
   stall(connections: number, text: string): Promise<unknown>
 }
 
+function storeLargestHash(redis: RespClient) {
+  return redis.raw(
+    command(
+      'HSET',
+      'h',
+      names(10_000).flatMap((field) => [field, noise(800)]),
+    ),
+  )
+}
+
 /** Each load, and the warning that shows that it has reached its limit. */
 const LOADS: [string, RegExp, (load: Load) => Promise<unknown>][] = [
   [
@@ -60,6 +70,52 @@ const LOADS: [string, RegExp, (load: Load) => Promise<unknown>][] = [
       await redis.send('SET', 'k', noise(MIB))
       expect(await redis.raw(command('MGET', Array(130).fill('k')))).toMatch(/the reply would exceed/)
       await stall(15, command('MGET', Array(120).fill('k')))
+    },
+  ],
+  [
+    'unread replies of compressible values',
+    TOO_MUCH,
+    async ({ redis, stall }) => {
+      await redis.send('SET', 'k', 'x'.repeat(16 * MIB))
+      await stall(25, command('GET', 'k').repeat(16))
+    },
+  ],
+  [
+    'unread replies of the largest hash',
+    TOO_MUCH,
+    async ({ redis, stall }) => {
+      await storeLargestHash(redis)
+      await stall(
+        100,
+        (command('HGETALL', 'h') + command('HRANDFIELD', 'h', '-10000', 'WITHVALUES')).repeat(4),
+      )
+    },
+  ],
+  [
+    'writes to a full hash',
+    /HSET .* was refused/,
+    async ({ redis, stall }) => {
+      await storeLargestHash(redis)
+      await stall(200, command('HSET', 'h', '1', 'new') + command('HGET', 'h', '1'))
+      await redis.send('HSET', 'h', 'one more', '')
+    },
+  ],
+  [
+    'a long reply of HMGET',
+    /HMGET .* was refused/,
+    async ({ redis, stall }) => {
+      await redis.send('HSET', 'h', 'f', noise(MIB))
+      await stall(25, command('HMGET', 'h', Array(10_000).fill('f')))
+    },
+  ],
+  [
+    'scripts that search',
+    /EVAL .* was (stopped|refused)/,
+    async ({ redis, stall }) => {
+      for (const key of names(100)) await redis.send('SET', key, noise(MIB))
+      const script = "for _, key in ipairs(redis.call('KEYS', '*')) do redis.call('GET', key) end"
+      await stall(30, command('EVAL', script, '0'))
+      await redis.send('EVAL', script, 0)
     },
   ],
   [
@@ -110,6 +166,7 @@ const LOADS: [string, RegExp, (load: Load) => Promise<unknown>][] = [
     /EVAL .* was stopped/,
     async ({ redis }) => {
       for (const script of names(6, '-'.repeat(1_000_000))) await redis.send('SCRIPT', 'LOAD', script)
+      await redis.send('EVAL', 'return #cjson.decode(ARGV[1])', 0, `[${'[],'.repeat(1_390_000)}0]`)
       for (let i = 0; i < 4; i++) await redis.send('EVAL', "local s = 'x' while true do s = s .. s end", 0)
     },
   ],

@@ -24,7 +24,7 @@ import { quoted, toReplyError } from '../resp/errors.ts'
 import { type Binary, encodeReply, type Reply, ReplyError } from '../resp/reply.ts'
 import { RequestParser } from '../resp/request-parser.ts'
 import { type Action, Dispatcher } from './dispatcher.ts'
-import { Output } from './output.ts'
+import { Output, offHeapIfLong } from './output.ts'
 import type { RefusalLog } from './refusal-log.ts'
 import { Session, type SessionPorts } from './session.ts'
 import type { SharedTurn } from './shared-turn.ts'
@@ -53,7 +53,7 @@ export interface ConnectionPorts
 
 /** The place of a reply in the output. */
 interface Slot {
-  text: Binary | undefined
+  text: Binary | Buffer | undefined
 }
 
 const WINDOW_FIRST = 8
@@ -253,7 +253,7 @@ export class Connection {
   }
 
   #put(slot: Slot, text: Binary): void {
-    slot.text = text
+    slot.text = offHeapIfLong(text)
     this.#replyBytes += text.length + SLOT_BYTES
     if (this.#unreadBytes > OUTPUT_BYTES_MAX) this.drop('output')
     // Many large replies can arrive before the next turn.

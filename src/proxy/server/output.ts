@@ -12,6 +12,14 @@ import type { Binary } from '../resp/reply.ts'
 const CHUNK_BYTES = 16 * 1024
 const EMPTY: Buffer = Buffer.alloc(0)
 
+/**
+ * Moves a long reply out of the heap. V8 lets garbage grow to several times the live heap, so replies that wait there would
+ * take a multiple of the memory that they count.
+ */
+export function offHeapIfLong(text: Binary): Binary | Buffer {
+  return text.length < CHUNK_BYTES ? text : Buffer.from(text, 'latin1')
+}
+
 export class Output {
   readonly #socket: Duplex
   readonly #written: () => void
@@ -34,9 +42,18 @@ export class Output {
   }
 
   /** Call `flush` in the same turn. */
-  add(text: Binary): void {
-    this.#text += text
-    if (this.#text.length >= CHUNK_BYTES) this.#hold()
+  add(reply: Binary | Buffer): void {
+    if (typeof reply === 'string') {
+      this.#text += reply
+      if (this.#text.length >= CHUNK_BYTES) this.#hold()
+    } else if (!this.#socket.destroyed) {
+      this.#hold()
+      if (this.#tailBytes > 0) this.#chunks.push(this.#tail.subarray(0, this.#tailBytes))
+      this.#tail = this.#tail.subarray(this.#tailBytes)
+      this.#tailBytes = 0
+      this.#chunks.push(reply)
+      this.#heldBytes += reply.length
+    }
   }
 
   flush(): void {

@@ -7,7 +7,7 @@ import { ByteReader } from '../../../src/kernel/bytes.ts'
 import { CacheError } from '../../../src/kernel/errors.ts'
 import { REFUSAL_REASONS_MAX, REFUSED_NAMES_MAX } from '../../../src/proxy/limits.ts'
 import { inlineWords } from '../../../src/proxy/resp/inline-words.ts'
-import { Output } from '../../../src/proxy/server/output.ts'
+import { Output, offHeapIfLong } from '../../../src/proxy/server/output.ts'
 import { createTestCluster, type TestCluster } from '../../../src/testing/test-cluster.ts'
 import { FrameType, openFrame } from '../../../src/wire/frames.ts'
 import { decodeHello, encodeHello } from '../../../src/wire/handshake.ts'
@@ -225,7 +225,7 @@ it('short replies wait for a full socket in few buffers, and keep their order', 
   const output = new Output(socket, () => {})
   const texts = Array.from({ length: 10_000 }, (_, i) => `${i}\xff`.repeat(i % 3000 === 5 ? 20_000 : 1))
   for (const text of texts) {
-    output.add(text)
+    output.add(offHeapIfLong(text))
     output.flush()
   }
   expect(output.unreadBytes).toBe(texts.join('').length)
