@@ -135,7 +135,7 @@ export class LoadRun {
       )
       breaker?.recordSuccess()
       const loadMs = clock.monotonicMs() - startMs
-      durations.add(region, settings.options.earlyExpiration === undefined ? undefined : key, loadMs)
+      durations.add(region, key, loadMs)
       const loadedValue = value === SKIPPED ? undefined : value
       // The value passes through the region's schema, so that the caller gets what a hit would return.
       const validated =
@@ -208,6 +208,10 @@ export class LoadRun {
       // Node.js creates the signal on first use. That is slow, and most loaders do not need it.
       get signal() {
         return controller.signal
+      },
+      // A loader in JavaScript may replace the signal before it passes the context on.
+      set signal(value) {
+        Object.defineProperty(this, 'signal', { value, writable: true })
       },
       previous,
       skip: () => {

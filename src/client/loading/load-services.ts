@@ -63,9 +63,8 @@ export class LoadDurations {
   readonly #lastMsByKey = new KeyMap<number>()
   #averageMs = 0
 
-  /** @param key undefined if the load counts only for the average, because its call needs no estimate */
-  add(region: RegionHandle, key: string | undefined, ms: number): void {
-    if (key !== undefined) this.#lastMsByKey.set(region, key, ms)
+  add(region: RegionHandle, key: string, ms: number): void {
+    this.#lastMsByKey.set(region, key, ms)
     this.#averageMs += (ms - this.#averageMs) * (this.#averageMs === 0 ? 1 : NEWEST_WEIGHT)
   }
 

@@ -152,6 +152,16 @@ describe('a loader', () => {
     expect(await bench.run(bench.cache.has('skipped'))).toBe(false)
   })
 
+  it('may copy its context, and replace the signal in it', async () => {
+    const bench = await openBench()
+    const signal = AbortSignal.abort()
+    const loading = bench.cache.getOrSet('k', (context) => [
+      { ...context }.signal.aborted,
+      { ...Object.assign(context, { signal }) }.signal.aborted,
+    ])
+    expect(await bench.run(loading)).toEqual([false, true])
+  })
+
   it('is ended by hardTimeout, and its signal says so', async () => {
     const bench = await openBench()
     const source = new Source(bench, 60_000)
