@@ -5,7 +5,6 @@
 
 import { mkdirSync } from 'node:fs'
 import { join } from 'node:path'
-import { median } from '../../scripts/harness/statistics.ts'
 import { THIS_BUILD } from '../peers/build.ts'
 import { requireFreePorts } from '../peers/servers/process.ts'
 import { ShopCluster } from './cluster.ts'
@@ -21,7 +20,7 @@ import type { Fault } from './witness.ts'
 export interface Compared {
   readonly title: string
   readonly turns: readonly Figures[]
-  readonly medians: Figures
+  readonly summary: Figures
   readonly faults: Readonly<Record<Fault, number>>
 }
 
@@ -71,7 +70,7 @@ export async function compare(options: ShopBenchOptions, folder: string): Promis
   return subjects.map(({ metered: { name, customers }, turns }) => ({
     title: name,
     turns,
-    medians: mediansOf(turns),
+    summary: summaryOf(turns),
     faults: customers.witness.faults,
   }))
 }
@@ -95,9 +94,14 @@ async function start(
   return cluster.nodes.filter(({ isRunning }) => isRunning).map(({ pid }) => pid)
 }
 
-function mediansOf(turns: readonly Figures[]): Figures {
-  const medians = { ...(turns[0] as Figures) }
-  for (const name of Object.keys(medians) as (keyof Figures)[])
-    medians[name] = median(turns.map((figures) => figures[name]))
-  return medians
+/** Medians would hide a pause that hits few turns. So each figure is a mean over all requests, and the longest is a maximum. */
+function summaryOf(turns: readonly Figures[]): Figures {
+  const sum = (of: (turn: Figures) => number): number => turns.reduce((total, turn) => total + of(turn), 0)
+  const requestsOf = (turn: Figures): number => turn.requestsPerSecond * turn.seconds
+  const means = { ...(turns[0] as Figures) }
+  for (const name of Object.keys(means) as (keyof Figures)[])
+    means[name] = sum((turn) => turn[name] * requestsOf(turn)) / sum(requestsOf)
+  const seconds = sum((turn) => turn.seconds)
+  const longestMs = Math.max(...turns.map((turn) => turn.longestMs))
+  return { ...means, seconds, requestsPerSecond: sum(requestsOf) / seconds, longestMs }
 }

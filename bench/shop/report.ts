@@ -107,13 +107,13 @@ export function render(plan: Plan, ours: RingcacheResult, peers: readonly PeerRe
 export function renderComparison(
   columns: readonly {
     readonly title: string
-    readonly medians: Figures
+    readonly summary: Figures
     readonly faults: PeerResult['faults']
   }[],
 ): string[] {
   return [
-    row('medians of the turns', ...columns.map(({ title }) => title)),
-    ...ROWS.map(([name, of]) => row(name, ...columns.map(({ medians }) => of(medians)))),
+    row('all turns', ...columns.map(({ title }) => title)),
+    ...ROWS.map(([name, of]) => row(name, ...columns.map(({ summary }) => of(summary)))),
     ...FAULTS.map((fault) => row(`${fault}s`, ...columns.map(({ faults }) => faults[fault]))),
   ]
 }
