@@ -5,6 +5,7 @@ import type { Cache } from '../../src/client/cache.ts'
 import type { SetOptions } from '../../src/client/options/client-options.ts'
 import { CacheError } from '../../src/kernel/errors.ts'
 import { memoryStore } from '../../src/testing/index.ts'
+import { Warmer, type WarmerOptions } from '../../src/warming/index.ts'
 import { keysOf } from './harness/scripted-cluster.ts'
 import { ROUND_TRIP_MS, timedCluster } from './harness/timed-calls.ts'
 
@@ -50,6 +51,26 @@ describe('calls on the last key of a long call', () => {
     expect([whole.error, read.value, await run(cache.get(LAST))]).toEqual([undefined, expected, 'later'])
     expect(whole.ms).toBeGreaterThan(5 * ROUND_TRIP_MS)
     expect(Math.max(read.ms, write.ms)).toBeLessThanOrEqual(2 * ROUND_TRIP_MS)
+  })
+
+  it.each<[string, (cache: Cache, options: WarmerOptions) => Promise<unknown>]>([
+    [
+      'warming',
+      (cache, options) =>
+        new Warmer(cache, options).warm(KEYS, { key: (key) => key, ttl: '1h', concurrency: 1 }),
+    ],
+    ['an import from an iterator', (cache) => cache.mset(KEYS.map((key) => [key, 1] as const).values())],
+  ])('do not wait for the other keys of %s', async (_, long) => {
+    const { cluster, cache, timed, run } = await start()
+    const running = timed(long(cache, { host: cluster.clientHost('warmer') }))
+    for (const key of [KEYS[0] as string, LAST]) {
+      const [write, read] = await run(Promise.all([timed(cache.set(key, 'later')), timed(cache.get(key))]))
+      expect(read.value).toBe('later')
+      expect(Math.max(read.ms, write.ms)).toBeLessThanOrEqual(2 * ROUND_TRIP_MS)
+    }
+    const whole = await run(running)
+    expect(whole.error).toBeUndefined()
+    expect(whole.ms).toBeGreaterThan(5 * ROUND_TRIP_MS)
   })
 
   it.each(['behind', 'through'])(

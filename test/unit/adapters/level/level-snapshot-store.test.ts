@@ -1,7 +1,7 @@
 /** What a snapshot store in a folder says when the folder, or the disk below it, is not as it should be. */
 
 import { spawnSync } from 'node:child_process'
-import { chmodSync, readdirSync, truncateSync, writeFileSync } from 'node:fs'
+import { chmodSync, readdirSync, rmSync, truncateSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { Level } from 'level'
 import { beforeEach, describe, expect, it, vi } from 'vitest'
@@ -75,6 +75,8 @@ describe('LevelSnapshotStore', () => {
       code: 'CONFIGURATION',
       message: expect.stringMatching(/is damaged: move it away/),
     })
+    rmSync(folder, { recursive: true })
+    await expect(LevelSnapshotStore.open(folder).then((empty) => empty.close())).resolves.toBeUndefined()
   })
 
   it('says so when a file with records is damaged, whichever way that is met', async () => {
