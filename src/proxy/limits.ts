@@ -20,6 +20,14 @@ export const STRANGER_BYTES_MAX: number = 64 * KIB
 export const ARGUMENT_BYTES = 64
 /** What each key of a command or transaction counts in addition while that runs. */
 export const STEP_BYTES = 320
+/**
+ * The arguments of the running commands and transactions of all connections. Those with more than PIPELINE_MAX have this
+ * budget for themselves, so that they do not hold up shorter ones.
+ */
+export const RUNNING_ARGUMENTS_MAX = 65_536
+/** A command counts only with more arguments than the first number, and never with more than the second. */
+export const UNCOUNTED_ARGUMENTS_MAX = 16
+export const COUNTED_ARGUMENTS_MAX = 49_152
 export const INLINE_BYTES_MAX: number = 16 * KIB
 export const NAME_BYTES_MAX: number = 64 * KIB
 /** A value that a command makes longer. */

@@ -33,7 +33,7 @@ function storeLargestHash(redis: RespClient) {
   )
 }
 
-/** Each load, and the warning that shows that it has reached its limit. */
+/** Each load, and the warning that shows that it has reached its limit. A limit that only makes commands wait has none. */
 const LOADS: [string, RegExp, (load: Load) => Promise<unknown>][] = [
   [
     'short unread messages',
@@ -123,7 +123,16 @@ const LOADS: [string, RegExp, (load: Load) => Promise<unknown>][] = [
     TOO_MUCH,
     ({ stall }) => stall(30, command('ECHO', 'x'.repeat(60 * MIB)).slice(0, -5)),
   ],
-  ['commands with many keys', TOO_MUCH, ({ stall }) => stall(16, command('MGET', names(200_000)))],
+  ['commands with very many keys', TOO_MUCH, ({ stall }) => stall(60, command('MGET', names(200_000)))],
+  [
+    'commands with many keys on many connections',
+    /^ready/,
+    async ({ redis, stall }) => {
+      const mget = command('MGET', names(1000))
+      await stall(1000, mget)
+      expect(await redis.raw(mget)).toEqual(['*', ...Array(1000).fill('nil')])
+    },
+  ],
   [
     'open transactions',
     TOO_MUCH,

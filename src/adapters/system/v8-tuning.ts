@@ -24,6 +24,11 @@ export function optimizeSooner(): void {
   for (const flag of THRESHOLDS[Number.parseInt(process.versions.node, 10)] ?? []) setFlagsFromString(flag)
 }
 
+/** V8 lets a heap grow to four times its live size. A proxy with full buffers would then exceed the memory that it is said to need. */
+export function limitHeapGrowth(): void {
+  if (IS_NODE) setFlagsFromString('--heap-growing-percent=100')
+}
+
 /**
  * Keeps received messages from starting collections of the whole heap.
  *

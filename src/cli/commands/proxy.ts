@@ -1,7 +1,7 @@
 /** `ringcache proxy`: serves Redis clients until a signal stops it. */
 
 import { Option } from 'commander'
-import { optimizeSooner } from '../../adapters/system/v8-tuning.ts'
+import { limitHeapGrowth, optimizeSooner } from '../../adapters/system/v8-tuning.ts'
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 import type { Bytes } from '../../kernel/units.ts'
 import { LISTEN_DEFAULT, type ProxyOptions } from '../../proxy/options.ts'
@@ -46,6 +46,7 @@ export function proxyCommand(): Command {
 
 async function run(flags: Flags): Promise<void> {
   optimizeSooner()
+  limitHeapGrowth()
   const meant = flags.embedded ? undefined : await meantBy(flags)
   const proxy = await startCheckedProxy(await optionsOf(flags), (name) => requireMeant(meant, name)).catch(
     (error: unknown) => {

@@ -6,6 +6,7 @@
 import type { Clock } from '../../kernel/clock.ts'
 import type { Random } from '../../kernel/random.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
+import { Semaphore } from '../../kernel/semaphore.ts'
 import { nextTurn } from '../../kernel/sleep.ts'
 import { Refusal } from '../resp/errors.ts'
 import type { Host, Interpreter, LuaValue } from './interpreter.ts'
@@ -36,7 +37,8 @@ export class Lua {
   readonly #ports: LuaPorts
   #interpreter: Interpreter | undefined
   readonly #waiting: Run[] = []
-  #lastScan: Promise<unknown> = Promise.resolve()
+  /** Scripts that call SCAN or KEYS run one at a time, which bounds their memory. A connection has at most one waiting. */
+  readonly scans: Semaphore = new Semaphore(1)
 
   constructor(ports: LuaPorts) {
     this.#ports = ports
@@ -69,13 +71,6 @@ export class Lua {
     return new Promise((resolve, reject) => {
       if (this.#waiting.push({ args, host, extraMs, resolve, reject }) === 1) void this.#work()
     })
-  }
-
-  /** Scripts that call SCAN or KEYS run one at a time, which bounds their memory. A connection has at most one waiting. */
-  queueScan<T>(run: () => Promise<T>): Promise<T> {
-    const result = this.#lastScan.then(run)
-    this.#lastScan = Promise.allSettled([result]).then(() => undefined)
-    return result
   }
 
   async #work(): Promise<void> {

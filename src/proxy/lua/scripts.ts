@@ -72,7 +72,7 @@ export class Scripts {
       )
         return atomic
       const script = new ScanningScript(invocation, database, listKeys, this.#lua.clock)
-      const reply = await this.#lua.queueScan(() => this.#execute(hash, () => script.run(this.#lua)))
+      const reply = await this.#lua.scans.run(() => this.#execute(hash, () => script.run(this.#lua)))
       return reply === undefined ? database.run(step) : reply
     }
     return { ...step, runAlone }

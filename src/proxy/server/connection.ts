@@ -40,7 +40,10 @@ export type DropReason =
   | 'stop'
 
 export interface ConnectionPorts
-  extends Pick<SessionPorts, 'id' | 'startedMs' | 'clock' | 'accounts' | 'metrics' | 'missed' | 'warn'> {
+  extends Pick<
+    SessionPorts,
+    'id' | 'startedMs' | 'clock' | 'accounts' | 'metrics' | 'budgets' | 'missed' | 'warn'
+  > {
   readonly scheduler: Scheduler
   readonly turn: SharedTurn
   readonly address: string

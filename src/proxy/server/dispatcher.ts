@@ -4,9 +4,9 @@ import { constant, DATA_COMMANDS, unknownCommand } from '../commands/data-comman
 import { combined, fitsArity, type Plan } from '../commands/key-command.ts'
 import type { Database } from '../data/database.ts'
 import { WatchFailure } from '../data/transaction.ts'
-import { PIPELINE_MAX, REQUEST_BYTES_MAX } from '../limits.ts'
+import { COUNTED_ARGUMENTS_MAX, PIPELINE_MAX, REQUEST_BYTES_MAX, UNCOUNTED_ARGUMENTS_MAX } from '../limits.ts'
 import { EVAL_COMMANDS, type ScanningStep } from '../lua/scripts.ts'
-import { Refusal, toReplyError, unsupported, wrongArity } from '../resp/errors.ts'
+import { connectionClosed, Refusal, toReplyError, unsupported, wrongArity } from '../resp/errors.ts'
 import { type Binary, OK, type Reply, ReplyError, status } from '../resp/reply.ts'
 import type { Account } from './account.ts'
 import { MESSAGE_DATABASE } from './fan-out.ts'
@@ -97,6 +97,27 @@ export class Dispatcher {
       return answer(OK)
     }
     if (SESSION_COMMANDS.has(name)) return this.#onSession(name, args)
+    return this.#withinBudget(args.length, () => this.#onData(account, name, args))
+  }
+
+  /** The steps of a command take many times the memory of its words, so a command that has to wait is prepared afterwards. */
+  #withinBudget(argumentCount: number, prepare: () => Action): Action {
+    if (argumentCount <= UNCOUNTED_ARGUMENTS_MAX) return prepare()
+    const { ports } = this.#session
+    const isShort = argumentCount <= PIPELINE_MAX
+    const budget = isShort ? ports.budgets.short : ports.budgets.long
+    const weight = Math.min(argumentCount, COUNTED_ARGUMENTS_MAX)
+    if (isShort && budget.hasRoom(weight)) {
+      // An action of the order `keys` runs at once, so it still finds that room and keeps its place.
+      const action = prepare()
+      return { ...action, run: () => budget.run(action.run, weight) }
+    }
+    const runIfConnected: Action['run'] = () => (ports.hold(0) ? prepare().run() : connectionClosed())
+    return alone(() => budget.run(runIfConnected, weight))
+  }
+
+  #onData(account: Account, name: string, args: readonly Binary[]): Action {
+    const session = this.#session
     const plan = this.#plan(account, name, args)
     if ('runAlone' in plan)
       return alone(async () =>
@@ -122,7 +143,9 @@ export class Dispatcher {
       const { watch } = this.#session
       this.#multi = undefined
       this.#session.watch = undefined
-      return name === 'exec' ? this.#exec(account, multi, watch) : answer(OK)
+      if (name === 'discard') return answer(OK)
+      const argumentCount = multi.commands.reduce((sum, command) => sum + command.args.length, 0)
+      return this.#withinBudget(argumentCount, () => this.#exec(account, multi, watch))
     }
     if (SESSION_COMMANDS.has(name) && !SESSION_COMMANDS.get(name)?.isQueued)
       throw unsupported(`${name.toUpperCase()} within MULTI`, 'send it before or after the transaction')

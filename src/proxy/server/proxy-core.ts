@@ -3,8 +3,9 @@
 import type { Duplex } from 'node:stream'
 import { toCacheError } from '../../kernel/errors.ts'
 import { every, type Timer } from '../../kernel/scheduler.ts'
+import { Semaphore } from '../../kernel/semaphore.ts'
 import type { MetricFamily } from '../../observability/metric-families.ts'
-import { BUFFERED_BYTES_MAX, CONNECTIONS_MAX, STOP_MS } from '../limits.ts'
+import { BUFFERED_BYTES_MAX, CONNECTIONS_MAX, RUNNING_ARGUMENTS_MAX, STOP_MS } from '../limits.ts'
 import { LUA_MISSING, Lua, type LuaPorts } from '../lua/lua.ts'
 import { regionAdvice } from './account.ts'
 import { Accounts, type AccountsPorts } from './accounts.ts'
@@ -38,6 +39,10 @@ export class ProxyCore {
   readonly #lua: Lua
   readonly #refusals: RefusalLog
   readonly #turn: SharedTurn
+  readonly #budgets = {
+    short: new Semaphore(RUNNING_ARGUMENTS_MAX),
+    long: new Semaphore(RUNNING_ARGUMENTS_MAX),
+  }
   readonly #accounts: Accounts
   readonly #connections = new Set<Connection>()
   readonly #warned = new Set<string>()
@@ -108,6 +113,7 @@ export class ProxyCore {
       accounts: this.#accounts,
       metrics,
       turn: this.#turn,
+      budgets: this.#budgets,
       address,
       refusals: this.#refusals,
       warn: (message) => this.warn(message),
