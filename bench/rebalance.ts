@@ -18,6 +18,7 @@ import { ProcessCluster } from '../scripts/harness/cluster/process-cluster.ts'
 import { DirectNetwork } from '../scripts/harness/network/direct-network.ts'
 import { RemoteProcess } from '../scripts/harness/remote-process.ts'
 import { runCommand } from './command.ts'
+import { requireFreePorts } from './peers/servers/process.ts'
 import type { DriverMethods } from './rebalance/messages.ts'
 import { CLIENT, type MoveLimits, MovingCluster } from './rebalance/moving-cluster.ts'
 import { parseOptions, type RebalanceBenchOptions, USAGE } from './rebalance/options.ts'
@@ -63,6 +64,7 @@ async function measure(options: RebalanceBenchOptions): Promise<number> {
 
 async function measureIn(folder: string, options: RebalanceBenchOptions): Promise<RebalanceReport> {
   const { entries, valueBytes, build, partitions } = options
+  await requireFreePorts(Array.from({ length: NODES + MORE_NODES }, (_, at) => options.firstPort + at))
   await using network = new DirectNetwork(options.firstPort)
   const memoryBytes = MEMORY_BASE_BYTES + 1.2 * entries * (MEMORY_PER_ENTRY_BYTES + valueBytes)
   await using cluster = await ProcessCluster.start({
