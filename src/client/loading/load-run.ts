@@ -236,7 +236,7 @@ export class LoadRun {
           })
         : undefined
       // The loader may throw before it returns a promise.
-      Promise.resolve()
+      void Promise.resolve()
         .then(() => load(context))
         .then(resolve, reject)
         .then(() => timeoutTimer?.cancel())
