@@ -18,13 +18,15 @@ export const CLIENT_OPTIONS = {
 } as const
 /** Longer than a client's, because Redis clients do not expect to repeat a command after a slow failover. */
 const TIMEOUT_DEFAULT = '5s'
+/** Shorter than the default timeout of a Kubernetes probe. */
+const HEALTH_TIMEOUT_MS = 500
 
 /** @param checkCluster throws if the cluster of this name is not the intended one */
 export function clusterPorts(
   options: ProxyOptions,
   { regions, isExposed }: ProxySettings,
   checkCluster: (name: string) => void,
-): Pick<ProxyPorts, 'connect' | 'createRegion' | 'passwords'> {
+): Pick<ProxyPorts, 'connect' | 'createRegion' | 'passwords' | 'isMajorityMissing'> {
   const { nodes = [], embedded, auth, timeout = TIMEOUT_DEFAULT, connectTimeout = TIMEOUT_DEFAULT } = options
   const open = (place: Parameters<typeof connectWith>[0]): Promise<CacheClient<Value>> =>
     connectWith({ ...CLIENT_OPTIONS, timeout, connectTimeout, ...place }, {}, (form) => new ProxyCodec(form))
@@ -72,6 +74,15 @@ export function clusterPorts(
         await client.close()
         throw error
       }
+    },
+    async isMajorityMissing() {
+      const { checkHealth } = await import('../adapters/grpc/health-check.ts')
+      const { MAJORITY } = await import('../adapters/grpc/health.ts')
+      const answers = await Promise.all(
+        nodes.map((address) => checkHealth(address, HEALTH_TIMEOUT_MS, MAJORITY)),
+      )
+      // A load balancer in front of the nodes may not pass the question on.
+      return answers.includes('not serving') && !answers.includes('serving')
     },
     createRegion: (name, token) =>
       create(name, auth ? { auth } : {}).catch((error: unknown) =>

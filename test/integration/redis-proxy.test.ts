@@ -71,6 +71,8 @@ it('a connection has the rights of its token, and never those of the proxy', asy
     ['*', '$cart:1'],
   ])
   expect(await redis.all('GET secret', 'EVAL return 1 secret', 'FLUSHDB')).toEqual([denied, denied, denied])
+  expect(await redis.send('MGET', ...Array(2000).fill('cart:1'))).toEqual(['*', ...Array(2000).fill('$2')])
+  expect(await redis.send('MGET', ...Array(20).fill('secret'))).toEqual(denied)
   // These share one batch, in which the refused command must not hide behind the others.
   expect(
     await redis.all('INCR cart:1', 'INCR cart:1', 'DEL cart:1', 'INCR cart:1', 'GET cart:1', 'INCR cart:1'),
@@ -119,6 +121,23 @@ it('the command waits for its cluster, creates regions, reports its state and st
     'ringcache_proxy_commands_total{command="set"} 2',
   )
   expect(await command.end('SIGTERM')).toMatchObject({ code: 0 })
+})
+
+it('the proxy is not ready without a majority, also if no connection has given a token', async () => {
+  const tokens = [{ name: 'ops', hash: hashOfToken(newToken(systemRandom)), roles: ['admin'] }]
+  const cluster = await startNodeCluster(PORT, 3, { auth: { tokens } })
+  onTestFinished(() => cluster.close())
+  const http = `127.0.0.1:${PORT + 4}`
+  const command = launchScript([
+    MAIN,
+    ...`proxy --lazy --listen 127.0.0.1:0 --address ${cluster.addresses} --http ${http}`.split(' '),
+  ])
+  onTestFinished(async () => void (await command.end('SIGKILL')))
+  await command.printed(/ready: /)
+  const status = async () => (await fetch(`http://${http}/readyz`)).status
+  await expect.poll(status).toBe(200)
+  await Promise.all(cluster.nodes.slice(1).map((node) => node.close(1000)))
+  await expect.poll(status).toBe(503)
 })
 
 it('serves 256 tokens within a third of its memory, and refuses a further one', async () => {

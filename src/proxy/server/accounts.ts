@@ -20,6 +20,8 @@ export interface AccountsPorts extends AccountPorts {
   readonly passwords: 'required' | 'cluster' | 'ignored'
   /** @param token empty for a client without any credentials */
   connect(token: string): Promise<CacheClient<Value>>
+  /** Asks the health service of the nodes, which needs no token. */
+  isMajorityMissing?(): Promise<boolean>
 }
 
 /** A login takes at most this long, and its account must stay open meanwhile. */
@@ -85,11 +87,11 @@ export class Accounts {
       isInContact ||= present.length > 0
     }
     if (isInContact || this.anonymous !== undefined) return false
-    // Without a usable token, a refusal is the only sign of life that the proxy can get.
+    // Without a usable token, a refusal shows that the cluster can be reached.
     return this.contact()
       .then(() => this.#isAccepted(''))
       .then(
-        () => true,
+        async () => (await this.#ports.isMajorityMissing?.()) !== true,
         () => false,
       )
   }
