@@ -28,6 +28,8 @@ export const RUNNING_ARGUMENTS_MAX = 65_536
 /** A command counts only with more arguments than the first number, and never with more than the second. */
 export const UNCOUNTED_ARGUMENTS_MAX = 16
 export const COUNTED_ARGUMENTS_MAX = 49_152
+/** How long a command waits for that budget before it is refused. */
+export const BUDGET_WAIT_MS = 30_000
 export const INLINE_BYTES_MAX: number = 16 * KIB
 export const NAME_BYTES_MAX: number = 64 * KIB
 /** A value that a command makes longer. */

@@ -138,6 +138,15 @@ const LOADS: [string, RegExp, (load: Load) => Promise<unknown>][] = [
     TOO_MUCH,
     ({ stall }) => stall(30, command('MULTI') + command('ECHO', noise(10_000)).repeat(6000)),
   ],
+  [
+    'transactions of very many short commands',
+    /^ready/,
+    async ({ redis, stall }) => {
+      const transaction = command('MULTI') + command('PING').repeat(300_000) + command('EXEC')
+      await stall(8, transaction + command('INCR', 'done'))
+      await expect.poll(() => redis.send('GET', 'done'), { timeout: 150_000 }).toBe('$8')
+    },
+  ],
   ['watched keys', TOO_MUCH, ({ stall }) => stall(80, command('WATCH', names(128, '{a}'.repeat(21_000))))],
   [
     'subscriptions',

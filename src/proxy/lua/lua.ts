@@ -6,9 +6,9 @@
 import type { Clock } from '../../kernel/clock.ts'
 import type { Random } from '../../kernel/random.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
-import { Semaphore } from '../../kernel/semaphore.ts'
 import { nextTurn } from '../../kernel/sleep.ts'
-import { Refusal } from '../resp/errors.ts'
+import { REQUEST_BYTES_MAX } from '../limits.ts'
+import { overloaded, Refusal } from '../resp/errors.ts'
 import type { Host, Interpreter, LuaValue } from './interpreter.ts'
 
 export const LUA_MISSING =
@@ -37,8 +37,8 @@ export class Lua {
   readonly #ports: LuaPorts
   #interpreter: Interpreter | undefined
   readonly #waiting: Run[] = []
-  /** Scripts that call SCAN or KEYS run one at a time, which bounds their memory. A connection has at most one waiting. */
-  readonly scans: Semaphore = new Semaphore(1)
+  #lastScan: Promise<unknown> = Promise.resolve()
+  #queuedScanBytes = 0
 
   constructor(ports: LuaPorts) {
     this.#ports = ports
@@ -71,6 +71,22 @@ export class Lua {
     return new Promise((resolve, reject) => {
       if (this.#waiting.push({ args, host, extraMs, resolve, reject }) === 1) void this.#work()
     })
+  }
+
+  /**
+   * Scripts that call SCAN or KEYS run one at a time, which bounds their memory. The queue has a bound of its own, because a
+   * script stays in it when its connection ends.
+   * @param bytes of its source, keys and arguments
+   */
+  queueScan<T>(bytes: number, run: () => Promise<T>): Promise<T> {
+    if (this.#queuedScanBytes + bytes > REQUEST_BYTES_MAX)
+      return Promise.reject(overloaded('too many scripts that call SCAN or KEYS are waiting'))
+    this.#queuedScanBytes += bytes
+    const result = this.#lastScan.then(run)
+    this.#lastScan = Promise.allSettled([result]).then(() => {
+      this.#queuedScanBytes -= bytes
+    })
+    return result
   }
 
   async #work(): Promise<void> {

@@ -6,7 +6,7 @@ import { integerOf } from '../commands/key-command.ts'
 import type { Database } from '../data/database.ts'
 import type { AnyStep } from '../data/draft.ts'
 import { keyOf } from '../data/names.ts'
-import { SCRIPT_BYTES_MAX, SCRIPT_CACHE_BYTES } from '../limits.ts'
+import { ARGUMENT_BYTES, SCRIPT_BYTES_MAX, SCRIPT_CACHE_BYTES } from '../limits.ts'
 import { quoted, Refusal, toReplyError, unsupported } from '../resp/errors.ts'
 import { type Binary, OK, type Reply, ReplyError } from '../resp/reply.ts'
 import type { ListKeys } from './found-keys.ts'
@@ -72,7 +72,8 @@ export class Scripts {
       )
         return atomic
       const script = new ScanningScript(invocation, database, listKeys, this.#lua.clock)
-      const reply = await this.#lua.scans.run(() => this.#execute(hash, () => script.run(this.#lua)))
+      const bytes = rest.reduce((sum, word) => sum + word.length + ARGUMENT_BYTES, source.length)
+      const reply = await this.#lua.queueScan(bytes, () => this.#execute(hash, () => script.run(this.#lua)))
       return reply === undefined ? database.run(step) : reply
     }
     return { ...step, runAlone }

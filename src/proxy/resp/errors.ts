@@ -38,6 +38,11 @@ export const crossPartition = (): Refusal =>
 export const replyTooLarge = (): Refusal =>
   new Refusal(`ERR the reply would exceed ${REPLY_BYTES_MAX} bytes: ask for fewer keys at a time`)
 
+export const overloaded = (cause: string): Refusal =>
+  new Refusal(
+    `ERR the proxy is overloaded, and the command has not run: ${cause}. Send fewer of those, or add proxies`,
+  )
+
 /** A client's text within a message. */
 export function quoted(text: Binary): string {
   return `'${text.slice(0, 128).replace(/[^ -~]/g, '?')}'`

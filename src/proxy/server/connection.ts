@@ -12,6 +12,7 @@
 import type { Duplex } from 'node:stream'
 import type { Scheduler } from '../../kernel/scheduler.ts'
 import {
+  BUDGET_WAIT_MS,
   LOGIN_MS,
   OUTPUT_BYTES_MAX,
   OUTPUT_PAUSE_BYTES,
@@ -20,10 +21,11 @@ import {
   REQUEST_BYTES_MAX,
   STRANGER_BYTES_MAX,
 } from '../limits.ts'
-import { quoted, toReplyError } from '../resp/errors.ts'
+import { overloaded, quoted, toReplyError } from '../resp/errors.ts'
 import { type Binary, encodeReply, type Reply, ReplyError } from '../resp/reply.ts'
 import { RequestParser } from '../resp/request-parser.ts'
-import { type Action, Dispatcher } from './dispatcher.ts'
+import type { ArgumentBudget } from './argument-budget.ts'
+import { type Action, answer, type DeferredAction, Dispatcher } from './dispatcher.ts'
 import { Output, offHeapIfLong } from './output.ts'
 import type { RefusalLog } from './refusal-log.ts'
 import { Session, type SessionPorts } from './session.ts'
@@ -40,12 +42,10 @@ export type DropReason =
   | 'stop'
 
 export interface ConnectionPorts
-  extends Pick<
-    SessionPorts,
-    'id' | 'startedMs' | 'clock' | 'accounts' | 'metrics' | 'budgets' | 'missed' | 'warn'
-  > {
+  extends Pick<SessionPorts, 'id' | 'startedMs' | 'clock' | 'accounts' | 'metrics' | 'missed' | 'warn'> {
   readonly scheduler: Scheduler
   readonly turn: SharedTurn
+  readonly budgets: Readonly<Record<DeferredAction['budget'], ArgumentBudget>>
   readonly address: string
   readonly refusals: RefusalLog
   /** `heldBytes` has changed by so much. */
@@ -84,9 +84,13 @@ export class Connection {
   /** `draining` runs the commands that have arrived, and `ending` only waits for those under way. */
   #state: 'open' | 'draining' | 'ending' | 'closed' = 'open'
   /** The command that waits for earlier ones, its size and its name. */
-  #next: Action | undefined
+  #next: Action | DeferredAction | undefined
   #nextBytes = 0
   #nextName: Binary = ''
+  /** Releases the arguments that are reserved for that command. */
+  #releaseNext: (() => void) | undefined
+  /** Since when that command has waited for a budget. */
+  #waitingSinceMs: number | undefined
   /** The weights of the commands under way. */
   readonly #running = { keys: 0, message: 0, alone: 0 }
   #window = WINDOW_FIRST
@@ -151,6 +155,13 @@ export class Connection {
     if (!isWaitingForReader) this.#flowingMs = nowMs
     if (nowMs - this.#admittedMs > LOGIN_MS) this.drop('password')
     else if (nowMs - this.#flowingMs > OUTPUT_PAUSE_MS) this.drop('output')
+    else if (nowMs - (this.#waitingSinceMs ?? nowMs) > BUDGET_WAIT_MS) {
+      this.#discardNext()
+      this.#next = answer(
+        overloaded(`it has waited ${BUDGET_WAIT_MS} ms for other commands with many arguments`),
+      )
+      this.#turnSoon()
+    }
   }
 
   get #unreadBytes(): number {
@@ -161,13 +172,13 @@ export class Connection {
     let isStarved = false
     while ((this.#state === 'open' || this.#state === 'draining') && this.#hasRoom()) {
       this.#next ??= this.#read()
+      if (this.#next?.order === 'deferred') this.#tryPrepare(this.#next)
       const action = this.#next
       isStarved = action === undefined
-      if (action === undefined) break
+      if (action === undefined || action.order === 'deferred') break
       const { keys, message } = this.#running
       if (action.order !== 'keys' && keys + (action.order === 'alone' ? message : 0) > 0) break
-      this.#next = undefined
-      this.#begin(action, this.#nextBytes, this.#nextName)
+      this.#beginNext(action)
     }
     if (isStarved && this.#state === 'draining') this.#end()
     if (this.#state === 'open' && !isStarved && this.#parser.heldBytes > READ_AHEAD_BYTES)
@@ -183,7 +194,28 @@ export class Connection {
     return (this.#requestBytes < WINDOW_BYTES || this.#next !== undefined) && this.#unreadBytes < unreadMax
   }
 
-  #read(): Action | undefined {
+  #tryPrepare({ budget: kind, argumentCount, prepare }: DeferredAction): void {
+    // A long command must not keep its large share of the budget while it waits for earlier commands.
+    if (kind === 'long' && this.#running.keys + this.#running.message > 0) return
+    const budget = this.#ports.budgets[kind]
+    if (!budget.tryReserve(argumentCount, this.#resume)) {
+      this.#waitingSinceMs ??= this.#ports.clock.monotonicMs()
+      return
+    }
+    this.#waitingSinceMs = undefined
+    this.#releaseNext = () => budget.release(argumentCount)
+    this.#next = prepare()
+  }
+
+  readonly #resume = (): void => this.#pump()
+
+  #discardNext(): void {
+    if (this.#next?.order === 'deferred') this.#ports.budgets[this.#next.budget].leaveQueue(this.#resume)
+    this.#releaseNext?.()
+    this.#next = this.#releaseNext = this.#waitingSinceMs = undefined
+  }
+
+  #read(): Action | DeferredAction | undefined {
     try {
       const words = this.#parser.next(this.#session.isStranger ? STRANGER_BYTES_MAX : REQUEST_BYTES_MAX)
       if (words === undefined) return undefined
@@ -203,10 +235,15 @@ export class Connection {
     }
   }
 
-  #begin({ order, weight, run }: Action, bytes: number, name: Binary): void {
+  #beginNext({ order, weight, run }: Action): void {
+    const bytes = this.#nextBytes
+    const name = this.#nextName
+    const release = this.#releaseNext
+    this.#next = this.#releaseNext = undefined
     const slot = this.#newSlot()
     this.#running[order] += weight
     const finish = (reply: Reply): void => {
+      release?.()
       this.#running[order] -= weight
       this.#requestBytes -= bytes
       if (reply instanceof ReplyError) this.#failed(name.toLowerCase(), reply)
@@ -285,7 +322,7 @@ export class Connection {
     this.#slots.splice(0, count)
     this.#output.flush()
     this.#pump()
-    if (this.#slots.length > 0) return
+    if (this.#slots.length > 0 || this.#waitingSinceMs !== undefined) return
     this.#window = Math.min(this.#window, WINDOW_IDLE_MAX)
     if (this.#state !== 'ending') return
     if (socket.destroyed) this.#close()
@@ -314,6 +351,7 @@ export class Connection {
   #end(): void {
     if (this.#state === 'closed') return
     this.#state = 'ending'
+    this.#discardNext()
     void this.#session.subscriptions.close()
     this.#turnSoon()
   }
@@ -321,6 +359,7 @@ export class Connection {
   #close(): void {
     if (this.#state === 'closed') return
     this.#state = 'closed'
+    this.#discardNext()
     // Commands under way keep the connection in memory.
     this.#slots.length = 0
     this.#output.discard()

@@ -6,7 +6,7 @@ import type { Database } from '../data/database.ts'
 import { WatchFailure } from '../data/transaction.ts'
 import { COUNTED_ARGUMENTS_MAX, PIPELINE_MAX, REQUEST_BYTES_MAX, UNCOUNTED_ARGUMENTS_MAX } from '../limits.ts'
 import { EVAL_COMMANDS, type ScanningStep } from '../lua/scripts.ts'
-import { connectionClosed, Refusal, toReplyError, unsupported, wrongArity } from '../resp/errors.ts'
+import { Refusal, toReplyError, unsupported, wrongArity } from '../resp/errors.ts'
 import { type Binary, OK, type Reply, ReplyError, status } from '../resp/reply.ts'
 import type { Account } from './account.ts'
 import { MESSAGE_DATABASE } from './fan-out.ts'
@@ -24,6 +24,14 @@ export interface Action {
   /** What it counts towards the limit of the pipeline. */
   readonly weight: number
   run(): Reply | Promise<Reply>
+}
+
+/** A command with many arguments. It becomes an action only when a budget has room for them (argument-budget.ts). */
+export interface DeferredAction {
+  readonly order: 'deferred'
+  readonly budget: 'short' | 'long'
+  readonly argumentCount: number
+  prepare(): Action
 }
 
 interface Multi {
@@ -55,7 +63,7 @@ export class Dispatcher {
   }
 
   /** To be called in the order of the commands, and not while one that runs alone is under way. */
-  prepare(words: readonly Binary[], bytes: number): Action {
+  prepare(words: readonly Binary[], bytes: number): Action | DeferredAction {
     const session = this.#session
     const name = words[0]?.toLowerCase() ?? ''
     const arity = ARITIES.get(name)
@@ -73,14 +81,18 @@ export class Dispatcher {
       const args = words.slice(1)
       if (session.account !== undefined) return this.#admitted(session.account, name, args, bytes)
       if (WITHOUT_PASSWORD.includes(name)) return this.#onSession(name, args)
-      return alone(async () => this.#admitted(await session.login(), name, args, bytes).run())
+      const runAfterLogin: Action['run'] = async () => {
+        const action = this.#admitted(await session.login(), name, args, bytes)
+        return (action.order === 'deferred' ? action.prepare() : action).run()
+      }
+      return withinBudget(session.isStranger ? 0 : args.length, () => alone(runAfterLogin))
     } catch (error) {
       if (this.#multi !== undefined) this.#multi.hasFailed = true
       return answer(toReplyError(error))
     }
   }
 
-  #admitted(account: Account, name: string, args: readonly Binary[], bytes: number): Action {
+  #admitted(account: Account, name: string, args: readonly Binary[], bytes: number): Action | DeferredAction {
     const session = this.#session
     if (session.protocol === 2 && session.subscriptions.count > 0) {
       if (name === 'ping') return answer(['pong', args[0] ?? ''])
@@ -96,24 +108,9 @@ export class Dispatcher {
       this.#multi = { commands: [], bytes: 0, hasFailed: false }
       return answer(OK)
     }
-    if (SESSION_COMMANDS.has(name)) return this.#onSession(name, args)
-    return this.#withinBudget(args.length, () => this.#onData(account, name, args))
-  }
-
-  /** The steps of a command take many times the memory of its words, so a command that has to wait is prepared afterwards. */
-  #withinBudget(argumentCount: number, prepare: () => Action): Action {
-    if (argumentCount <= UNCOUNTED_ARGUMENTS_MAX) return prepare()
-    const { ports } = this.#session
-    const isShort = argumentCount <= PIPELINE_MAX
-    const budget = isShort ? ports.budgets.short : ports.budgets.long
-    const weight = Math.min(argumentCount, COUNTED_ARGUMENTS_MAX)
-    if (isShort && budget.hasRoom(weight)) {
-      // An action of the order `keys` runs at once, so it still finds that room and keeps its place.
-      const action = prepare()
-      return { ...action, run: () => budget.run(action.run, weight) }
-    }
-    const runIfConnected: Action['run'] = () => (ports.hold(0) ? prepare().run() : connectionClosed())
-    return alone(() => budget.run(runIfConnected, weight))
+    return withinBudget(args.length, () =>
+      SESSION_COMMANDS.has(name) ? this.#onSession(name, args) : this.#onData(account, name, args),
+    )
   }
 
   #onData(account: Account, name: string, args: readonly Binary[]): Action {
@@ -136,7 +133,13 @@ export class Dispatcher {
     )
   }
 
-  #inMulti(account: Account, multi: Multi, name: string, args: readonly Binary[], bytes: number): Action {
+  #inMulti(
+    account: Account,
+    multi: Multi,
+    name: string,
+    args: readonly Binary[],
+    bytes: number,
+  ): Action | DeferredAction {
     if (name === 'multi') return answer(new ReplyError('ERR MULTI calls can not be nested'))
     if (name === 'watch') return answer(new ReplyError('ERR WATCH inside MULTI is not allowed'))
     if (name === 'exec' || name === 'discard') {
@@ -144,8 +147,8 @@ export class Dispatcher {
       this.#multi = undefined
       this.#session.watch = undefined
       if (name === 'discard') return answer(OK)
-      const argumentCount = multi.commands.reduce((sum, command) => sum + command.args.length, 0)
-      return this.#withinBudget(argumentCount, () => this.#exec(account, multi, watch))
+      const argumentCount = multi.commands.reduce((sum, command) => sum + Math.max(1, command.args.length), 0)
+      return withinBudget(argumentCount, () => this.#exec(account, multi, watch))
     }
     if (SESSION_COMMANDS.has(name) && !SESSION_COMMANDS.get(name)?.isQueued)
       throw unsupported(`${name.toUpperCase()} within MULTI`, 'send it before or after the transaction')
@@ -230,7 +233,23 @@ async function assemble(parts: readonly (Plan | Action)[], stepReplies: readonly
   return replies
 }
 
-function answer(reply: Reply): Action {
+function withinBudget(argumentCount: number, prepare: () => Action): Action | DeferredAction {
+  if (argumentCount <= UNCOUNTED_ARGUMENTS_MAX) return prepare()
+  return {
+    order: 'deferred',
+    budget: argumentCount <= PIPELINE_MAX ? 'short' : 'long',
+    argumentCount: Math.min(argumentCount, COUNTED_ARGUMENTS_MAX),
+    prepare() {
+      try {
+        return prepare()
+      } catch (error) {
+        return answer(toReplyError(error))
+      }
+    },
+  }
+}
+
+export function answer(reply: Reply): Action {
   return { order: 'keys', weight: 1, run: () => reply }
 }
 

@@ -3,13 +3,13 @@
 import type { Duplex } from 'node:stream'
 import { toCacheError } from '../../kernel/errors.ts'
 import { every, type Timer } from '../../kernel/scheduler.ts'
-import { Semaphore } from '../../kernel/semaphore.ts'
 import type { MetricFamily } from '../../observability/metric-families.ts'
-import { BUFFERED_BYTES_MAX, CONNECTIONS_MAX, RUNNING_ARGUMENTS_MAX, STOP_MS } from '../limits.ts'
+import { BUFFERED_BYTES_MAX, CONNECTIONS_MAX, STOP_MS } from '../limits.ts'
 import { LUA_MISSING, Lua, type LuaPorts } from '../lua/lua.ts'
 import { regionAdvice } from './account.ts'
 import { Accounts, type AccountsPorts } from './accounts.ts'
-import { Connection, type DropReason } from './connection.ts'
+import { ArgumentBudget } from './argument-budget.ts'
+import { Connection, type ConnectionPorts, type DropReason } from './connection.ts'
 import { ProxyMetrics } from './proxy-metrics.ts'
 import { RefusalLog } from './refusal-log.ts'
 import { SharedTurn } from './shared-turn.ts'
@@ -39,10 +39,7 @@ export class ProxyCore {
   readonly #lua: Lua
   readonly #refusals: RefusalLog
   readonly #turn: SharedTurn
-  readonly #budgets = {
-    short: new Semaphore(RUNNING_ARGUMENTS_MAX),
-    long: new Semaphore(RUNNING_ARGUMENTS_MAX),
-  }
+  readonly #budgets: ConnectionPorts['budgets']
   readonly #accounts: Accounts
   readonly #connections = new Set<Connection>()
   readonly #warned = new Set<string>()
@@ -56,6 +53,7 @@ export class ProxyCore {
     this.#refusals = new RefusalLog(this.#metrics, (message) => ports.warn(message))
     this.#startedMs = ports.clock.monotonicMs()
     this.#turn = new SharedTurn(ports.scheduler)
+    this.#budgets = { short: new ArgumentBudget(ports.scheduler), long: new ArgumentBudget(ports.scheduler) }
     this.#lua = new Lua(ports)
     this.#accounts = new Accounts({
       ...ports,

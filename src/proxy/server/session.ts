@@ -2,7 +2,6 @@
 
 import type { Clock } from '../../kernel/clock.ts'
 import type { Version } from '../../kernel/ids.ts'
-import type { Semaphore } from '../../kernel/semaphore.ts'
 import type { Database, Holder } from '../data/database.ts'
 import { ARGUMENT_BYTES, WATCHED_MAX } from '../limits.ts'
 import { connectionClosed, Refusal, unsupported } from '../resp/errors.ts'
@@ -20,8 +19,6 @@ export interface SessionPorts extends Subscriber, Holder {
   readonly startedMs: number
   readonly accounts: Accounts
   readonly metrics: ProxyMetrics
-  /** They limit the arguments of running commands. Each connection has at most one command waiting for them. */
-  readonly budgets: Readonly<Record<'short' | 'long', Semaphore>>
   warn(message: string): void
   /** Reports the error reply of a command, whose name is in lower case. */
   failed(name: Binary, error: ReplyError): void

@@ -235,17 +235,6 @@ it('short replies wait for a full socket in few buffers, and keep their order', 
   expect(writes.length).toBeLessThan(20)
 })
 
-it('commands that wait for the budget of arguments keep their order', async () => {
-  const { cluster, proxy } = await start()
-  const pipelines = Array.from({ length: 80 }, (_, key) => {
-    const hset = `HSET ${key}${' field value'.repeat(key % 10 === 0 ? 5000 : 500)}`
-    return proxy.connect().all(hset, `DEL ${key}`, 'MULTI', hset, 'EXEC', `HLEN ${key}`)
-  })
-  expect(await cluster.run(Promise.all(pipelines))).toEqual(
-    Array(80).fill([':1', ':1', '+OK', '+QUEUED', ['*', ':1'], ':1']),
-  )
-})
-
 it('watched keys, subscriptions and unfinished replies count as memory until they end', async () => {
   const { cluster, proxy, redis, ask } = await start()
   const held = () =>
