@@ -12,6 +12,11 @@ export interface Scheduler {
   endOfTurn(task: () => void): void
   /** Runs `task` in the next event-loop turn, after pending I/O. */
   nextTurn(task: () => void): void
+  /**
+   * Runs `task` as soon as the current read of a socket has been handled, ahead of microtasks and `endOfTurn`. That is cheaper
+   * than the other two ways. Returns false, and does nothing, outside a read or if more input is likely to be ready.
+   */
+  tryAfterRead?(task: () => void): boolean
   /** See `alignedMs`. Missing where time is virtual. */
   alignedMs?(delayMs: number): number
 }
@@ -22,6 +27,11 @@ export interface Scheduler {
  */
 export function alignedMs(scheduler: Scheduler, delayMs: number): number {
   return scheduler.alignedMs?.(delayMs) ?? delayMs
+}
+
+/** Runs `task` once the input that is ready has been handled, so that all output which that input causes can share a frame. */
+export function afterInput(scheduler: Pick<Scheduler, 'nextTurn' | 'tryAfterRead'>, task: () => void): void {
+  if (scheduler.tryAfterRead?.(task) !== true) scheduler.nextTurn(task)
 }
 
 const RUNNING_STEP_MS = 1000

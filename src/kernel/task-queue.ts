@@ -16,7 +16,7 @@ export class TaskQueue {
     this.#width = width
   }
 
-  /** Calls `work` in a later turn, after those that wait already. */
+  /** Calls `work` when the scheduler gives the queue a turn, after those that wait already. */
   await(work: () => void): void {
     if (this.#waiting.push(work) === 1) this.#scheduler.nextTurn(this.#next)
   }

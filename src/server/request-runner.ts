@@ -138,7 +138,7 @@ export class RequestRunner implements SessionHandlers {
     })
     this.#requests = new RequestQueue(options.operationsMax)
     this.#requests.op.clientVersion = connection.version
-    this.#responses = new ResponseWriter(stream, sends)
+    this.#responses = new ResponseWriter(stream, sends, () => this.#messages.flush())
     this.#out = this.#responses.results
     this.#tracedCalls = new TracedCalls(clock, this.#out)
     this.#results = new SessionResults({
@@ -436,7 +436,6 @@ export class RequestRunner implements SessionHandlers {
       this.near.feed?.releaseNotices()
       this.#slice.checkTimeAfter(op.opcode)
       if (this.#responses.isFull && requests.hasNext) {
-        this.#messages.flush()
         this.#responses.flush(0)
         if (this.#isBlocked()) break
       }
@@ -451,7 +450,6 @@ export class RequestRunner implements SessionHandlers {
         this.#ports.dataPlane()?.replicator.trackingGuard.checkLeases()
         this.near.feed.renewLease()
       }
-      this.#messages.flush()
       this.#responses.flush(requests.frameNumber)
     }
   }

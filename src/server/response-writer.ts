@@ -33,13 +33,16 @@ export class ResponseWriter {
   readonly results: ByteWriter = new ByteWriter(WRITER_BYTES)
   readonly #stream: FrameStream
   readonly #scheduler: Pick<Scheduler, 'nextTurn'>
+  readonly #beforeSend: () => void
   /** Values that belong into the open frame, each at an offset of `results`. */
   readonly #attachments: { readonly at: number; readonly value: LargeValue }[] = []
   #attachedBytes = 0
   #isFlushScheduled = false
   #closed = false
 
-  constructor(stream: FrameStream, scheduler: Pick<Scheduler, 'nextTurn'>) {
+  /** @param beforeSend sends the frames that a response must not overtake */
+  constructor(stream: FrameStream, scheduler: Pick<Scheduler, 'nextTurn'>, beforeSend: () => void) {
+    this.#beforeSend = beforeSend
     this.#stream = stream
     this.#scheduler = scheduler
     this.#begin()
@@ -90,6 +93,7 @@ export class ResponseWriter {
   flush(frameNumber: number): void {
     const w = this.results
     if (frameNumber === 0 && w.length === EMPTY_FRAME_BYTES) return
+    this.#beforeSend()
     w.patchUint32(FRAME_NUMBER_OFFSET, frameNumber)
     if (this.#attachedBytes === 0) sendFrame(this.#stream, w)
     else this.#sendWithAttachments()

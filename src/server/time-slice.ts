@@ -4,11 +4,11 @@
  */
 
 import type { Clock } from '../kernel/clock.ts'
-import type { Scheduler } from '../kernel/scheduler.ts'
+import { afterInput, type Scheduler } from '../kernel/scheduler.ts'
 import { TaskQueue } from '../kernel/task-queue.ts'
 import { specOf } from '../wire/operation-specs.ts'
 
-type TurnScheduler = Pick<Scheduler, 'nextTurn' | 'endOfTurn'>
+type TurnScheduler = Pick<Scheduler, 'nextTurn' | 'endOfTurn' | 'tryAfterRead'>
 
 const OPERATIONS_MAX = 2048
 const SLICE_MS_MAX = 5
@@ -54,9 +54,10 @@ export class SendScheduler implements TurnScheduler {
 
   constructor(scheduler: TurnScheduler) {
     this.#scheduler = scheduler
-    this.#taskQueue = new TaskQueue(scheduler, STREAMS_PER_TURN)
+    this.#taskQueue = new TaskQueue({ nextTurn: (task) => afterInput(scheduler, task) }, STREAMS_PER_TURN)
   }
 
+  /** On a node with little input, `send` may run already at the end of the current read. */
   nextTurn(send: () => void): void {
     this.#taskQueue.await(send)
   }

@@ -2,7 +2,7 @@
  * The common part of both ends of an Exchange stream: frames in gRPC's framing on a carrier (carrier.ts).
  *
  * On the wire this is gRPC, so any gRPC implementation can be the peer. These streams bypass grpc-js, whose layers cost
- * about as much per message as HTTP/2 itself (measured in docs/internals/decisions/0009-exchange-on-http2.md), and messages
+ * CPU time for each message (docs/internals/decisions/0009-exchange-on-http2.md), and messages
  * dominate the cost of the data path.
  *
  * Subclasses define how each end begins and ends a stream.

@@ -15,6 +15,7 @@ import type { LoopScheduler } from '../../kernel/loop-scheduler.ts'
 import type { Timer } from '../../kernel/scheduler.ts'
 import { inSharedContext } from './async-context.ts'
 import { systemClock } from './clock.ts'
+import { readTasks } from './read-tasks.ts'
 
 /** The event loop counts as held when it has not turned for this long, in milliseconds. */
 const HELD_MS = 5
@@ -87,6 +88,10 @@ export class SystemScheduler implements LoopScheduler {
 
   nextTurn(task: () => void): void {
     inSharedContext(setImmediate, task)
+  }
+
+  tryAfterRead(task: () => void): boolean {
+    return readTasks.tryAdd(task)
   }
 
   alignedMs(delayMs: number): number {

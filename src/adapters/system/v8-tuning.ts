@@ -22,6 +22,9 @@ const THRESHOLDS: Readonly<Record<number, readonly string[]>> = {
 export function optimizeSooner(): void {
   if (!IS_NODE) return
   for (const flag of THRESHOLDS[Number.parseInt(process.versions.node, 10)] ?? []) setFlagsFromString(flag)
+  // Node.js defines these globals as accessors, which optimized code has to call at each use.
+  for (const name of ['Buffer', 'performance', 'process'] as const)
+    Object.defineProperty(globalThis, name, { value: globalThis[name], writable: true })
 }
 
 /** V8 lets a heap grow to four times its live size. A proxy with full buffers would then exceed the memory that it is said to need. */

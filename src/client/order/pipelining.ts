@@ -33,7 +33,7 @@ export interface Route {
 }
 
 /**
- * Returns whether the operation may be sent now, and lists in `operation.follows` the earlier operations to name.
+ * Returns whether the operation may be sent now, and lists in `operation.predecessors` the earlier operations to name.
  * @param route undefined to assume that it goes where the earlier operations went
  */
 export function mayBeSent(operation: PendingOperation, route: Route | undefined): boolean {
@@ -83,7 +83,7 @@ function maySendBehindRead(
   return read.isUnderWay
 }
 
-/** Adds the earlier operation to `operation.follows`. Returns false if the node could not keep the two in order. */
+/** Adds the earlier operation to `operation.predecessors`. Returns false if the node could not keep the two in order. */
 function tryPipelineBehind(
   operation: PendingOperation,
   entry: QueueEntry<PendingOperation>,

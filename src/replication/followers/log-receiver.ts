@@ -168,7 +168,8 @@ export class LogReceiver {
   #acknowledgeSoon(): void {
     if (this.#isAckScheduled || this.#closed) return
     this.#isAckScheduled = true
-    this.#parts.scheduler.endOfTurn(() => this.#acknowledge())
+    const { scheduler } = this.#parts
+    if (scheduler.tryAfterRead?.(this.#acknowledge) !== true) scheduler.endOfTurn(this.#acknowledge)
   }
 
   #applyRecord(
@@ -242,7 +243,7 @@ export class LogReceiver {
     this.#pendingRejections.set(partition, { partition, reason, partitionEpoch, lastSequence })
   }
 
-  #acknowledge(): void {
+  readonly #acknowledge = (): void => {
     this.#isAckScheduled = false
     if (this.#closed) return
     const rejected = this.#pendingRejections.size === 0 ? [] : [...this.#pendingRejections.values()]

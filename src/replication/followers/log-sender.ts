@@ -152,6 +152,11 @@ export class LogSender {
       : this.#ackMs
   }
 
+  /** When the oldest unacknowledged frame was sent, or Infinity if there is none. */
+  get unansweredSinceMs(): number {
+    return this.#unackedFrames[0]?.sentMs ?? Number.POSITIVE_INFINITY
+  }
+
   get linked(): boolean {
     return this.#isLinked
   }

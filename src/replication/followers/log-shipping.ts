@@ -10,7 +10,7 @@
  * sender.
  */
 
-import type { Timer } from '../../kernel/scheduler.ts'
+import { afterInput, type Timer } from '../../kernel/scheduler.ts'
 import type { Durability, NodeIndex, Topology } from '../../topology/topology.ts'
 import { MEDIUM_UNDER_WAY_BYTES_MAX } from '../../wire/frames.ts'
 import type { StagedValue } from '../large-values/large-value-sender.ts'
@@ -19,7 +19,7 @@ import { NO_NUMBER } from '../log/replication-log.ts'
 import type { Effects } from '../log/site-notes.ts'
 import type { SessionOutcomes } from '../state/clients/operation-table.ts'
 import type { Outcome } from '../state/clients/outcome.ts'
-import type { Replica } from '../state/replicas/replica.ts'
+import type { FollowerProgress, Replica } from '../state/replicas/replica.ts'
 import { LogSender, type LogSenderParts } from './log-sender.ts'
 
 /** Longest delay of records for which no write waits. */
@@ -29,7 +29,7 @@ export class LogShipping {
   readonly #parts: LogSenderParts
   readonly #createSender: (node: NodeIndex) => LogSender
   #peers: (LogSender | undefined)[] = []
-  /** The peers that are flushed in the next event-loop turn, once all sockets were read. */
+  /** The peers that are flushed once all sockets were read. */
   #peersToFlush = new Set<LogSender>()
   /** Peers that must acknowledge a frame sent from now on. */
   #peersToProbe = new Set<LogSender>()
@@ -127,9 +127,7 @@ export class LogShipping {
   /** The number of in-sync replicas, this node included, that can be expected to acknowledge now. */
   availableReplicaCount(replica: Replica): number {
     let count = 1
-    for (const member of replica.members) {
-      if (member.state !== 'needs-sync' && this.#peers[member.node]?.available === true) count++
-    }
+    for (const member of replica.members) if (this.#availablePeer(member) !== undefined) count++
     return count
   }
 
@@ -149,20 +147,22 @@ export class LogShipping {
 
   /** Sends pending records early to as many followers as a waiting write with this durability needs. */
   flushFor(replica: Replica, durability: Durability): void {
-    let acksNeeded =
+    const acksNeeded =
       durability === 'all' ? replica.members.length : durability === 'quorum' ? replica.quorum - 1 : 0
     const nowMs = this.#parts.clock.monotonicMs()
+    let availableCount = 0
     for (const member of replica.members) {
-      const peer = this.#peers[member.node]
-      if (peer === undefined || !peer.available || member.state === 'needs-sync') continue
-      if (acksNeeded > 0 || nowMs - peer.lastSentMs >= LAZY_MS) this.#peersToFlush.add(peer)
-      acksNeeded--
+      const peer = this.#availablePeer(member)
+      if (peer === undefined) continue
+      availableCount++
+      if (nowMs - peer.lastSentMs >= LAZY_MS || this.#rankOf(peer, replica, nowMs) < acksNeeded)
+        this.#peersToFlush.add(peer)
     }
-    if (acksNeeded > 0) this.flushSoon()
+    if (availableCount < acksNeeded) this.flushSoon()
     else if (this.#peersToFlush.size > 0) this.#flushEagerSoon()
   }
 
-  /** Sends each member a frame in the next event-loop turn: pending records, or an empty one. */
+  /** Sends each member a frame once all sockets were read: pending records, or an empty one. */
   probe(replica: Replica): void {
     for (const member of replica.members) {
       const peer = this.#peers[member.node]
@@ -173,7 +173,7 @@ export class LogShipping {
     this.#flushEagerSoon()
   }
 
-  /** Sends every peer a frame to acknowledge in the next event-loop turn. */
+  /** Sends every peer a frame to acknowledge once all sockets were read. */
   probeAll(): void {
     for (const peer of this.#peers) if (peer !== undefined) this.#peersToProbe.add(peer)
     this.flushSoon()
@@ -189,7 +189,7 @@ export class LogShipping {
     )
   }
 
-  /** Sends pending records to every peer in the next event-loop turn. */
+  /** Sends pending records to every peer once all sockets were read. */
   flushSoon(): void {
     for (const peer of this.#peers) if (peer !== undefined) this.#peersToFlush.add(peer)
     this.#flushEagerSoon()
@@ -251,11 +251,26 @@ export class LogShipping {
     for (const peer of this.#peers) peer?.stop()
   }
 
+  #availablePeer({ node, state }: FollowerProgress): LogSender | undefined {
+    const peer = this.#peers[node]
+    return state !== 'needs-sync' && peer?.available === true ? peer : undefined
+  }
+
+  /** How many of the replica's followers are better choices for a quorum than this peer. */
+  #rankOf(peer: LogSender, replica: Replica, nowMs: number): number {
+    let rank = 0
+    for (const member of replica.members) {
+      const other = this.#availablePeer(member)
+      if (other !== undefined && isPreferred(other, peer, nowMs)) rank++
+    }
+    return rank
+  }
+
   #flushEagerSoon(): void {
     if (this.#isFlushScheduled || this.#closed) return
     this.#isFlushScheduled = true
-    // `endOfTurn` would run after each socket's callback. `nextTurn` lets the requests of all clients share a frame.
-    this.#parts.scheduler.nextTurn(this.#flushEager)
+    // `endOfTurn` would run after each socket's callback. `afterInput` lets the requests of all clients share a frame.
+    afterInput(this.#parts.scheduler, this.#flushEager)
   }
 
   readonly #flushEager = (): void => {
@@ -268,4 +283,15 @@ export class LogShipping {
     this.#peersToFlush = new Set()
     if (this.#peersToProbe.size > 0) this.#peersToProbe = new Set()
   }
+}
+
+/**
+ * All partitions prefer the same peers, so that the writes of one event-loop turn share a frame. A peer that is slow to answer
+ * comes last. Among the others, the one that has had no frame for longest comes first, since it is due for one anyway.
+ */
+function isPreferred(a: LogSender, b: LogSender, nowMs: number): boolean {
+  const isSlow = nowMs - a.unansweredSinceMs > LAZY_MS
+  const isOtherSlow = nowMs - b.unansweredSinceMs > LAZY_MS
+  if (isSlow !== isOtherSlow) return isOtherSlow
+  return a.lastSentMs === b.lastSentMs ? a.node < b.node : a.lastSentMs < b.lastSentMs
 }

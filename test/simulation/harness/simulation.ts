@@ -10,6 +10,7 @@ import { checkLinearizability, describeViolation } from '../../../src/testing/li
 import type { SimulatedHost } from '../../../src/testing/simulated-host.ts'
 import { simulatedStore } from '../../../src/testing/simulated-store.ts'
 import { TestCluster } from '../../../src/testing/test-cluster.ts'
+import { runTasksAfterReads } from '../../support/after-read.ts'
 import { Application, KeySpace } from './application.ts'
 import { ChangeWitness } from './change-witness.ts'
 import { Churn } from './churn.ts'
@@ -138,6 +139,8 @@ class Run {
       ...(brokenRules === undefined ? {} : { brokenRules }),
     })
     for (const [i, node] of this.#cluster.nodes.entries()) node.host.setClockRate(scenario.clockRates[i] ?? 1)
+    for (const [i, { host }] of this.#cluster.nodes.entries())
+      if ((scenario.seed + i) % 2 === 1) runTasksAfterReads(host)
     this.#recorder = new HistoryRecorder(() => this.#cluster.time.monotonicMs() * 1e6)
     this.#coherentRecorder = new HistoryRecorder(() => this.#cluster.time.monotonicMs() * 1e6)
     this.#watch = new TopologyWatch(this.#coverage, this.#log, () => this.#cluster.time.monotonicMs())

@@ -14,6 +14,8 @@ class Peer {
   available = true
   linked = true
   lastAckMs = 0
+  node = 0
+  unansweredSinceMs = Number.POSITIVE_INFINITY
   lastSentMs: number
   readonly #time: VirtualTime
 
@@ -64,6 +66,7 @@ beforeEach(() => {
   const parts = { clock: time, scheduler: time } as unknown as LogSenderParts
   shipping = new LogShipping(parts, (node) => {
     const peer = new Peer(time)
+    peer.node = node
     peers[node] = peer
     // A class with private fields has no other instances; the shipping calls only what stands above.
     return peer as unknown as LogSender
@@ -107,6 +110,27 @@ it('sends one frame a turn however many writes wait', async () => {
   for (let i = 0; i < 10; i++) shipping.flushFor(replica, 'quorum')
   await time.advance(1)
   expect(calls()).toEqual([['urgent'], []])
+})
+
+it('sends the writes of all partitions to the same follower, and lets the followers take turns', async () => {
+  for (const expected of [
+    [['urgent'], []],
+    [[], ['urgent']],
+    [['urgent'], []],
+  ]) {
+    await time.advance(0.5)
+    shipping.flushFor(replica, 'quorum')
+    shipping.flushFor(new Replica(1, 4, 0, 0, [0, 2, 1]), 'quorum')
+    await time.advance(0.1)
+    expect(calls()).toEqual(expected)
+  }
+})
+
+it('does not make a write wait for a follower that is slow to answer', async () => {
+  Object.assign(peers[1] ?? {}, { unansweredSinceMs: time.monotonicMs() - 5 })
+  shipping.flushFor(replica, 'quorum')
+  await time.advance(1)
+  expect(calls()).toEqual([[], ['urgent']])
 })
 
 it('has every member acknowledge a frame when it probes', async () => {

@@ -7,6 +7,7 @@
  */
 
 import type { Socket } from 'node:net'
+import { readTasks } from '../../system/read-tasks.ts'
 import { IS_NODE } from '../../system/runtime.ts'
 
 /** The bytes up to `end` are valid until it returns. */
@@ -23,7 +24,7 @@ let slabBytes = 0
 
 /** Passes on what the socket has already read, and all that follows. */
 export function readInto(socket: Socket, onRead: OnRead): void {
-  if (IS_NODE) useSharedBuffer(socket, onRead)
+  if (IS_NODE) useSharedBuffer(socket, readTasks.around(onRead))
   for (let early = socket.read(); early !== null; early = socket.read()) onRead(early.length, early)
   socket.on('data', (bytes: Buffer) => onRead(bytes.length, bytes)).resume()
 }

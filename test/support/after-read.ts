@@ -1,0 +1,20 @@
+import type { SimulatedHost } from '../../src/testing/simulated-host.ts'
+
+/** Gives a host `tryAfterRead`, as a real node with little input has it. Its tasks overtake those of `endOfTurn`. */
+export function runTasksAfterReads(host: SimulatedHost): void {
+  const receive = host.receive.bind(host)
+  let accepted: (() => void)[] | undefined
+  host.receive = (read) =>
+    receive(() => {
+      const { life } = host
+      const tasks: (() => void)[] = []
+      accepted = tasks
+      try {
+        read()
+      } finally {
+        accepted = undefined
+      }
+      for (const task of tasks) if (host.life === life) task()
+    })
+  Object.assign(host, { tryAfterRead: (task: () => void) => accepted?.push(task) !== undefined })
+}

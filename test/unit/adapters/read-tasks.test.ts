@@ -1,0 +1,56 @@
+import { setImmediate as nextTurn } from 'node:timers/promises'
+import { expect, it } from 'vitest'
+import { ReadTasks } from '../../../src/adapters/system/read-tasks.ts'
+
+async function afterQuietTurns() {
+  const tasks = new ReadTasks()
+  const read = (handle: () => void) => tasks.around(handle)(0, 0)
+  const acceptedIn = async (turns: number, readsPerTurn: number) => {
+    let count = 0
+    for (let turn = 0; turn < turns; turn++) {
+      for (let i = 0; i < readsPerTurn; i++) read(() => tasks.tryAdd(() => count++))
+      await nextTurn()
+    }
+    return count
+  }
+  await acceptedIn(300, 1)
+  return { tasks, read, acceptedIn }
+}
+
+it('runs tasks in order after the outermost read, also if one throws', async () => {
+  const { tasks, read } = await afterQuietTurns()
+  const events: unknown[] = []
+  const handle = () => {
+    read(() => tasks.tryAdd(() => events.push('first')))
+    tasks.tryAdd(() => {
+      throw new Error('failed')
+    })
+    tasks.tryAdd(() => events.push('last'))
+    events.push('read')
+  }
+  expect(() => read(handle)).toThrow('failed')
+  expect(events).toEqual(['read', 'first', 'last'])
+})
+
+it('refuses tasks outside a read, so a task cannot hold the event loop by adding itself', async () => {
+  const { tasks, read } = await afterQuietTurns()
+  const answers = [tasks.tryAdd(() => {})]
+  read(() => tasks.tryAdd(() => answers.push(tasks.tryAdd(() => {}))))
+  expect(answers).toEqual([false, false])
+})
+
+it('stops accepting early in a burst, and accepts again when reads come alone', async () => {
+  const { acceptedIn } = await afterQuietTurns()
+  expect(await acceptedIn(1, 1000)).toBeLessThan(20)
+  await acceptedIn(100, 1)
+  expect(await acceptedIn(100, 1)).toBe(100)
+})
+
+it.each([2, 3, 4, 5, 8, 16, 17])('refuses tasks while each turn has %i reads', async (reads) => {
+  for (let offset = 0; offset < 16; offset++) {
+    const { acceptedIn } = await afterQuietTurns()
+    await acceptedIn(offset, 1)
+    await acceptedIn(200, reads)
+    expect(await acceptedIn(100, reads)).toBe(0)
+  }
+})
