@@ -28,8 +28,8 @@ export interface Compared {
 const TURN_MS = 1000
 /** The share of `--minutes` for which each cache is measured. */
 const MEASURED_SHARE = 0.75
-/** These rounds are not counted. They warm up the caches that were idle while the others were filled. */
-const WARM_UP_ROUNDS = 3
+/** These rounds are not counted. Filling a cache uses no sessions, locks or invalidations, so V8 has yet to compile that code. */
+const WARM_UP_ROUNDS = 20
 
 export async function compare(options: ShopBenchOptions, folder: string): Promise<Compared[]> {
   const caches: (readonly [title: string, cache: PeerCopies | string])[] = [
