@@ -62,9 +62,15 @@ export class Executor {
   /** Resolves once later calls on the keys cannot overtake the jobs. Never rejects. */
   async execute(jobs: readonly Job[]): Promise<void> {
     if (jobs[0]?.isAcross) return this.#runStepwise(jobs[0])
-    const { scheduler, random } = this.#ports
     const runs = runsOf(jobs)
-    if (runs.length > RUNS_MAX && (await this.#transact(this.#inTime(jobs)))) return
+    if (runs.length <= RUNS_MAX) return this.#executeRuns(runs)
+    const [leading, others] = splitOffLeadingCalls(jobs)
+    await this.#executeRuns([{ kind: 'direct', jobs: leading }])
+    if (!(await this.#transact(this.#inTime(others)))) await this.#executeRuns(runsOf(others))
+  }
+
+  async #executeRuns(runs: readonly Run[]): Promise<void> {
+    const { scheduler, random } = this.#ports
     for (const run of runs) {
       const unchecked = run.kind === 'direct' ? run.jobs.filter(({ steps }) => steps[0]?.needsTypeCheck) : []
       if (run.kind === 'direct' && (unchecked.length === 0 || (await this.#haveNoHash(unchecked))))
@@ -182,6 +188,25 @@ function runsOf(jobs: readonly Job[]): Run[] {
     else runs.push({ kind, jobs: [job] })
   }
   return runs
+}
+
+/**
+ * Separates the direct calls that depend on what their key held before the batch. A transaction that contains them has to read
+ * that key. Writes that need no read, such as MSET, would then conflict with those of other proxies.
+ */
+function splitOffLeadingCalls(jobs: readonly Job[]): [leading: Job[], others: Job[]] {
+  const leading: Job[] = []
+  const others: Job[] = []
+  const keysOfOthers = new Set<string | undefined>()
+  for (const job of jobs) {
+    if (kindOf(job) === 'direct' && job.steps[0]?.access !== 'replace' && !keysOfOthers.has(keyOf(job)))
+      leading.push(job)
+    else {
+      others.push(job)
+      for (const step of job.steps) for (const key of step.keys) keysOfOthers.add(key)
+    }
+  }
+  return [leading, others]
 }
 
 /** Most batches have one job, and `flatMap` is slow. */
