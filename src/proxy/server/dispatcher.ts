@@ -108,6 +108,8 @@ export class Dispatcher {
       this.#multi = { commands: [], bytes: 0, hasFailed: false }
       return answer(OK)
     }
+    // If the budget refused WATCH, a client that ignores the error would commit unguarded. It has a limit of its own.
+    if (name === 'watch') return this.#onSession(name, args)
     return withinBudget(args.length, () =>
       SESSION_COMMANDS.has(name) ? this.#onSession(name, args) : this.#onData(account, name, args),
     )

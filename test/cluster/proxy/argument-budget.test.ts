@@ -104,3 +104,12 @@ it('scripts that scan are refused when too many bytes of them wait', async () =>
   ])
   expect(await cluster.run(scan())).toBe(':0')
 })
+
+it('WATCH does not wait for the budget, whose refusal would leave a transaction unguarded', async () => {
+  const { cluster, proxy } = await start()
+  const run = vi.spyOn(Database.prototype, 'run').mockReturnValue(new Promise(() => {}))
+  onTestFinished(() => run.mockRestore())
+  for (let key = 0; key < 70; key++) void proxy.connect().all(hset(key, 500))
+  await cluster.time.advance(10)
+  expect(await cluster.run(proxy.connect().all(`WATCH${' k'.repeat(20)}`))).toEqual(['+OK'])
+})
