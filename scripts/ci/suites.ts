@@ -39,7 +39,8 @@ export const CORE: Suite = {
     ...testsIn(
       'test/integration',
       `access addresses admin coherent-close credentials doors embedded-member gateway hostile http-port kill member-memory
-       node-modules outage pack-thread probes process-life readme rolling-restart start-modules stored-backup tls unary when-serving`,
+       node-modules outage pack-thread probes process-life readme rolling-restart start-modules stored-backup tls unary when-serving
+       young-values`,
     ),
   ],
   packages: words('application:tarball import require types size'),

@@ -6,10 +6,10 @@
  * reader compares the encoded bytes of the prediction instead of creating and looking up a string, and the writer
  * copies those bytes. Both work on 32-bit words.
  *
- * A shape that is read often gets a generated function with an object literal, which V8 runs several times faster than
+ * A shape that is read often gets a generated function that assigns fixed names, which V8 runs several times faster than
  * assignments by variable names. Its source consists of fixed text, indexes and names as JSON strings, never
- * `__proto__`, so a name cannot become code. Where code generation is disallowed, objects are always built by
- * assignments.
+ * `__proto__`, so a name cannot become code. Where code generation is disallowed, objects are always built
+ * in the slower way.
  */
 
 /** The most successors (children in the trie) of a shape. With more, the object is probably used as a map. */
@@ -120,14 +120,21 @@ export class Shapes {
 
   #generateBuilder(shape: Shape): Builder | undefined {
     if (!this.#mayGenerate || this.#builderCount === BUILDERS_MAX) return undefined
-    const members: string[] = []
+    const assignments: string[] = []
     for (let ancestor = shape; ancestor.parent !== undefined; ancestor = ancestor.parent) {
-      members.unshift(`${JSON.stringify(ancestor.key)}:v[${ancestor.size - 1}]`)
+      assignments.unshift(`this[${JSON.stringify(ancestor.key)}]=v[${ancestor.size - 1}]`)
     }
+    // The builder uses a constructor instead of an object literal. Once a hundred objects of a literal survive a collection, as
+    // after one large read, V8 allocates all further ones in the old generation. Reads then take up to twice as long.
+    // The name and the prototype make the results plain objects, also in a debugger.
+    const source = `'use strict'
+      function Object(v){${assignments.join()}}
+      Object.prototype=prototype
+      return v=>new Object(v)`
     this.#builderCount++
     try {
       // The type of generated code cannot be checked.
-      return new Function('v', `return{${members.join()}}`) as Builder
+      return new Function('prototype', source)(Object.prototype) as Builder
     } catch {
       // Code generation is forbidden by --disallow-code-generation-from-strings, or by the vm context.
       this.#mayGenerate = false
