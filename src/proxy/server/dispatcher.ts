@@ -47,6 +47,8 @@ export const ARITIES: ReadonlyMap<string, number> = new Map([
 ])
 
 const WITHOUT_PASSWORD = ['auth', 'hello', 'quit', 'reset']
+/** These log in by themselves, after they have changed the session. A client may ignore their error and go on writing. */
+const REMEMBERING_FAILURE = ['select', 'watch']
 const WHILE_SUBSCRIBED = /^(p?(un)?subscribe|ping|quit|reset)$/
 const QUEUED = status('QUEUED')
 
@@ -81,6 +83,7 @@ export class Dispatcher {
       const args = words.slice(1)
       if (session.account !== undefined) return this.#admitted(session.account, name, args, bytes)
       if (WITHOUT_PASSWORD.includes(name)) return this.#onSession(name, args)
+      if (REMEMBERING_FAILURE.includes(name) && !session.isStranger) return this.#onSession(name, args)
       const runAfterLogin: Action['run'] = async () => {
         const action = this.#admitted(await session.login(), name, args, bytes)
         return (action.order === 'deferred' ? action.prepare() : action).run()

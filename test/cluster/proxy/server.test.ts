@@ -255,3 +255,17 @@ it('watched keys, subscriptions and unfinished replies count as memory until the
   await ask('KEYS *')
   expect(held()).toBe(0)
 })
+
+it.each([
+  ['SELECT 1', ['SET k v'], /database 1/],
+  ['WATCH k', ['MULTI', 'SET k v', 'EXEC'], /WATCH has failed/],
+])('%s guards later writes, although it failed before the first contact', async (guard, writes, refusal) => {
+  const { cluster, proxy, ask } = await start()
+  const connect = vi
+    .fn(proxy.openClient)
+    .mockRejectedValueOnce(new CacheError('UNAVAILABLE', 'no node answers'))
+  const redis = (await simulatedProxy(cluster, 'lazy', { isLazy: true, connect })).connect()
+  expect(await cluster.run(redis.all(guard))).toEqual([matching(/no node answers/)])
+  expect((await cluster.run(redis.all(...writes))).at(-1)).toEqual(matching(refusal))
+  expect(await ask('EXISTS k')).toEqual([':0'])
+})

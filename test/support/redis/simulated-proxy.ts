@@ -24,7 +24,7 @@ export interface SimulatedProxy {
 export async function simulatedProxy(
   cluster: TestCluster,
   name = 'proxy',
-  more: Partial<ProxyPorts> = {},
+  { isLazy, ...more }: Partial<ProxyPorts> & { readonly isLazy?: true } = {},
 ): Promise<SimulatedProxy> {
   const host = cluster.clientHost(name)
   const machine = { clock: host, scheduler: host, random: new SeededRandom(cluster.random.uint32()) }
@@ -50,7 +50,7 @@ export async function simulatedProxy(
     ...more,
   })
   await core.loadLua()
-  await cluster.run(core.contact())
+  if (!isLazy) await cluster.run(core.contact())
   const end = (other: () => Duplex, isRead: boolean): Duplex =>
     new Duplex({
       decodeStrings: false,
