@@ -3,7 +3,8 @@
  * because that query could return a row from before the caller's request.
  *
  * While a query runs, new requests collect in a batch. The batch starts when no query is running any more, when it is
- * full, or after WAIT_MS_MAX.
+ * full, or after a wait. That wait protects the connections of the database, so it grows with the number of running
+ * queries. A long wait behind a single query would delay each of the consecutive loads or writes of a busy key.
  */
 
 import type { Scheduler, Timer } from '../../kernel/scheduler.ts'
@@ -23,6 +24,7 @@ interface Batch<Item, Result> {
   readonly timer: Timer
 }
 
+const WAIT_MS_PER_QUERY = 1
 const WAIT_MS_MAX = 10
 
 export class SharedQuery<Item, Result> {
@@ -49,7 +51,10 @@ export class SharedQuery<Item, Result> {
     const result = new Promise<void>((resolve) => {
       begin = resolve
     }).then(() => this.#run(batch.items))
-    const waitMs = this.#runningQueries > 0 ? WAIT_MS_MAX : this.#ports.gatherMs()
+    const waitMs =
+      this.#runningQueries > 0
+        ? Math.min(WAIT_MS_MAX, this.#runningQueries * WAIT_MS_PER_QUERY)
+        : this.#ports.gatherMs()
     const start = (): void => this.#start(batch)
     const batch: Batch<Item, Result> = {
       items: new Map(),
