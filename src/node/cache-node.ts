@@ -58,6 +58,7 @@ import { NodeCore } from './node-core.ts'
 import type { NodeModule } from './node-module.ts'
 import type { NodeStatus } from './node-status.ts'
 import { stopGracefully } from './orderly-stop.ts'
+import { compilerModule } from './process/compiler-module.ts'
 import { ConfigWatch } from './process/config-watch.ts'
 import {
   auditMedium,
@@ -97,6 +98,7 @@ const PROCESS_MODULES: readonly ((node: NodeContext, host: ProcessContext) => No
   certificatesModule,
   monitoringModule,
   httpModule,
+  compilerModule,
 ]
 
 /** The parts that outlive the modules, because the core uses them until it is closed. */

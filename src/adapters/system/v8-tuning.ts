@@ -1,4 +1,4 @@
-/** Tunes V8 for a process that runs nothing but a node or a proxy. It changes the whole process, so no library code may call it. */
+/** Tunes V8 for a process that runs nothing but a node or a proxy. That changes the whole process, so only commands switch it on. */
 
 import { setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
@@ -8,23 +8,57 @@ import { IS_NODE } from './runtime.ts'
 /** The headroom must exceed the bytes between two collections and the young generation, or V8 begins to mark anyway. */
 const HEADROOM_PERCENT = 150
 
+/** A flag that says how much a function must run before V8 optimizes it. */
+interface Threshold {
+  readonly flag: string
+  readonly standard: number
+  readonly lowered: number
+}
+
+const INVOCATION_COUNTS: readonly Threshold[] = [
+  { flag: '--invocation-count-for-maglev', standard: 400, lowered: 30 },
+  { flag: '--invocation-count-for-turbofan', standard: 3000, lowered: 1000 },
+]
+
 /**
  * The thresholds for each major version of Node.js. V8 prints an error for a flag that it does not know, so versions that were
  * not measured keep their defaults.
  */
-const THRESHOLDS: Readonly<Record<number, readonly string[]>> = {
-  20: ['--interrupt-budget=16000'],
-  22: ['--invocation-count-for-maglev=30', '--invocation-count-for-turbofan=1000'],
-  24: ['--invocation-count-for-maglev=30', '--invocation-count-for-turbofan=1000'],
+const THRESHOLDS: Readonly<Record<number, readonly Threshold[]>> = {
+  20: [{ flag: '--interrupt-budget', standard: 67_584, lowered: 16_000 }],
+  22: INVOCATION_COUNTS,
+  24: INVOCATION_COUNTS,
 }
+/** Longer than the time between two steps of a failover or rebalance. */
+const PAUSE_MS = 3000
+
+/** Empty until `optimizeSooner` is called. */
+let thresholds: readonly Threshold[] = []
+let pause: NodeJS.Timeout | undefined
 
 /** A call passes many small functions. With V8's own thresholds, they are optimized only after tens of thousands of calls. */
 export function optimizeSooner(): void {
   if (!IS_NODE) return
-  for (const flag of THRESHOLDS[Number.parseInt(process.versions.node, 10)] ?? []) setFlagsFromString(flag)
+  thresholds = THRESHOLDS[Number.parseInt(process.versions.node, 10)] ?? []
+  setThresholds('lowered')
   // Node.js defines these globals as accessors, which optimized code has to call at each use.
   for (const name of ['Buffer', 'performance', 'process'] as const)
     Object.defineProperty(globalThis, name, { value: globalThis[name], writable: true })
+}
+
+/**
+ * Returns to V8's own thresholds for some seconds. A failover, rebalance or stop runs much code for a short time, and compiling
+ * that would take the cores from the calls. It does nothing without `optimizeSooner`, so an embedded node may call it too.
+ */
+export function pauseEarlyOptimization(): void {
+  if (thresholds.length === 0) return
+  setThresholds('standard')
+  clearTimeout(pause)
+  pause = setTimeout(() => setThresholds('lowered'), PAUSE_MS).unref()
+}
+
+function setThresholds(level: 'standard' | 'lowered'): void {
+  for (const threshold of thresholds) setFlagsFromString(`${threshold.flag}=${threshold[level]}`)
 }
 
 /** V8 lets a heap grow to four times its live size. A proxy with full buffers would then exceed the memory that it is said to need. */

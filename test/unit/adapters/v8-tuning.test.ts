@@ -40,3 +40,27 @@ it('this release of Node.js knows each threshold that it is given, so nothing is
   const { stdout, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8' })
   expect([stdout.trim(), stderr]).toEqual([String(/^v2[024]\./.test(process.version)), ''])
 })
+
+it("a pause restores V8's own thresholds until the last one has ended, and leaves an application's process alone", () => {
+  const program = `
+    import { mock } from 'node:test'
+    import { cachedDataVersionTag, setFlagsFromString } from 'node:v8'
+    import { optimizeSooner, pauseEarlyOptimization as pause } from '${FOLDER}/v8-tuning.ts'
+    mock.timers.enable({ apis: ['setTimeout'] })
+    const wait = () => mock.timers.tick(2000)
+    // On Node.js 24, the first call changes the tag even if it changes no flag.
+    setFlagsFromString('--no-trace-gc')
+    const standard = cachedDataVersionTag()
+    const isLoweredAfter = (...steps) => {
+      for (const step of steps) step()
+      return cachedDataVersionTag() !== standard
+    }
+    console.log(JSON.stringify([
+      isLoweredAfter(pause, wait, wait),
+      isLoweredAfter(optimizeSooner, pause, wait, pause, wait),
+      isLoweredAfter(wait),
+    ]))`
+  const args = ['--no-warnings', '--import', 'tsx', '--input-type=module', '--eval', program]
+  const lowered = JSON.parse(execFileSync(process.execPath, args, { encoding: 'utf8' }))
+  expect(lowered).toEqual([false, false, /^v2[024]\./.test(process.version)])
+})
