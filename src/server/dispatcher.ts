@@ -108,8 +108,16 @@ export class Dispatcher {
     }
     if (nearFeed !== undefined && !(op.flags & Flag.allowStale))
       this.#track(nearFeed, replica, op, hash, requestId, entry, nowMs)
-    this.#ports.replicator.curves.read(replica, op.regionId, hash, entry)
     this.#writeReadResult(op, entry, nowMs, requestId, context.results, context.largeResults)
+    // An arrow function would make every read allocate the variables that it captures.
+    if (context.isLast) context.afterResponse = this.#recordUse.bind(this, replica, op.regionId, hash, entry)
+    else this.#recordUse(replica, op.regionId, hash, entry)
+  }
+
+  /** Reports a read to the estimate of hit ratios and to the eviction policy. */
+  #recordUse(replica: Replica, regionId: number, hash: number, entry: EntryIndex): void {
+    this.#ports.replicator.curves.read(replica, regionId, hash, entry)
+    if (entry !== NO_ENTRY) this.#ports.engine.touch(entry)
   }
 
   /**
@@ -158,7 +166,7 @@ export class Dispatcher {
       return false
     // A large value can only be sent on a stream.
     if (entry !== NO_ENTRY && engine.valueBytes(entry) > INLINE_VALUE_BYTES_MAX) return false
-    this.#ports.replicator.curves.read(replica, op.regionId, hash, entry)
+    this.#recordUse(replica, op.regionId, hash, entry)
     this.#writeReadResult(op, entry, nowMs, 0, w, undefined)
     return true
   }
@@ -171,13 +179,11 @@ export class Dispatcher {
     w: ByteWriter,
     large: LargeResults | undefined,
   ): void {
-    const { engine, counters } = this.#ports
     if (entry === NO_ENTRY) {
-      counters.recordMiss(op.regionId)
+      this.#ports.counters.recordMiss(op.regionId)
       writeResult(w, requestId, Status.absent)
       return
     }
-    engine.touch(entry)
     this.#writeHit(op, entry, nowMs, requestId, w, large)
   }
 
@@ -550,10 +556,10 @@ export class Dispatcher {
   /** Puts the answer of a read into its outcome. @returns the entry that it found */
   #readInto(outcome: Outcome, replica: Replica, hash: number, context: OperationContext): EntryIndex {
     const { op, body, requestId, largeResults } = context
-    const { engine, clock, counters, replicator } = this.#ports
+    const { engine, clock, counters } = this.#ports
     const nowMs = replica.clock.nowMs(clock.monotonicMs())
     const entry = this.#lookup.findVisible(replica, op, body, hash, nowMs)
-    replicator.curves.read(replica, op.regionId, hash, entry)
+    this.#recordUse(replica, op.regionId, hash, entry)
     if (entry === NO_ENTRY) {
       counters.recordMiss(op.regionId)
       outcome.status = Status.absent
@@ -561,7 +567,6 @@ export class Dispatcher {
     }
     const w = this.#scratch
     w.clear()
-    engine.touch(entry)
     this.#writeHit(op, entry, nowMs, requestId, w, {
       statusFor: (bytes) => largeResults.statusFor(bytes),
       send: (_, value) => {

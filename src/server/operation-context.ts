@@ -30,6 +30,13 @@ export interface OperationContext {
    * Whether the operation may wait for another client. It is false if too many operations of the stream wait already.
    */
   canWait: boolean
+  /** Whether this is the last operation of its frame, so that the response is sent next. */
+  isLast: boolean
+  /**
+   * The last operation may leave bookkeeping here that the client need not wait for. It runs right after the response is
+   * sent, before anything can change an entry.
+   */
+  afterResponse: (() => void) | undefined
   readonly largeResults: LargeResults
   /** Receives a result that is ready at once. */
   readonly results: ByteWriter

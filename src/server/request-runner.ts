@@ -113,6 +113,8 @@ export class RequestRunner implements SessionHandlers {
    */
   #mayChangeData = true
   readonly #context: OperationContext
+  /** Whether the last operation of the frame has its result, and is yet to be reported to `calls`. */
+  #isLastUnreported = false
   #isSliceScheduled = false
   /** Whether operations are running. It keeps a completion callback from running the queue re-entrantly. */
   #isBusy = false
@@ -159,6 +161,8 @@ export class RequestRunner implements SessionHandlers {
       requestId: 0,
       timeoutMs: 0,
       canWait: false,
+      isLast: false,
+      afterResponse: undefined,
       largeResults: this.#results,
       results: this.#out,
       sink: this.#results.readSink,
@@ -440,18 +444,28 @@ export class RequestRunner implements SessionHandlers {
         if (this.#isBlocked()) break
       }
     }
-    if (!requests.hasNext) {
-      requests.finish()
-      // An idle session must not keep its last frame in memory.
-      this.#context.body = NO_BODY
-      // The response assures the client that it was notified of every change, and renews the lease of its near cache.
-      // So check first that this node can still promise that.
-      if (this.near.feed !== undefined) {
-        this.#ports.dataPlane()?.replicator.trackingGuard.checkLeases()
-        this.near.feed.renewLease()
-      }
-      this.#responses.flush(requests.frameNumber)
+    if (!requests.hasNext) this.#finishRequest()
+  }
+
+  /** Sends the response. Only then does it do the bookkeeping of the last operation, so that a single call returns sooner. */
+  #finishRequest(): void {
+    const context = this.#context
+    const { op, body, requestId, afterResponse } = context
+    const endedMs = this.#isLastUnreported ? this.#ports.clock.monotonicMs() : undefined
+    this.#isLastUnreported = false
+    context.afterResponse = undefined
+    // An idle session must not keep its last frame in memory.
+    context.body = NO_BODY
+    this.#requests.finish()
+    // The response assures the client that it was notified of every change, and renews the lease of its near cache.
+    // So check first that this node can still promise that.
+    if (this.near.feed !== undefined) {
+      this.#ports.dataPlane()?.replicator.trackingGuard.checkLeases()
+      this.near.feed.renewLease()
     }
+    this.#responses.flush(this.#requests.frameNumber)
+    afterResponse?.()
+    if (endedMs !== undefined) this.calls.onExecuted(op, body, requestId, undefined, false, endedMs)
   }
 
   /**
@@ -488,6 +502,7 @@ export class RequestRunner implements SessionHandlers {
       this.#access.check(op, body)
       const context = this.#context
       context.body = body
+      context.isLast = !this.#requests.hasNext
       context.requestId = requestId
       context.timeoutMs = this.#timeoutMs(op)
       context.canWait = this.#results.waitingCount < this.#ports.options.operationsMax / 2
@@ -509,7 +524,8 @@ export class RequestRunner implements SessionHandlers {
     const isUnanswered = this.#results.waitingCount > waitingCount || this.#out.length === resultStart
     if (isTimed && !isUnanswered) this.#tracedCalls.appendTimes(requestId)
     const waits = isUnanswered || this.#results.downloads.count > downloads
-    this.calls.onExecuted(op, body, requestId, refusal, waits, !this.#requests.hasNext)
+    if (!this.#requests.hasNext && !waits && refusal === undefined) this.#isLastUnreported = true
+    else this.calls.onExecuted(op, body, requestId, refusal, waits)
   }
 
   /** Frees the uploaded value of a write that will not run. */

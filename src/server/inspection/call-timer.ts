@@ -131,7 +131,7 @@ export class CallTimer {
   /**
    * Called after an operation was carried out or refused.
    * @param waits whether the result comes later, with a call of `onAnswered`
-   * @param isLast whether this is the last operation of its frame
+   * @param frameEndedMs when the frame was finished, if this operation was its last and has its result
    */
   onExecuted(
     op: Operation,
@@ -139,7 +139,7 @@ export class CallTimer {
     requestId: number,
     error: ErrorCode | undefined,
     waits: boolean,
-    isLast: boolean,
+    frameEndedMs?: number,
   ): void {
     this.#operationCount++
     if (KIND_BY_OPCODE[op.opcode] === 'write' && !this.#refusedWrites.isEmpty)
@@ -147,10 +147,9 @@ export class CallTimer {
     const weight = this.#monitor.sampler.next()
     const isPlain = weight === 0 && !waits && error === undefined
     if (isPlain && !specOf(op.opcode).isSlow && this.#largeBytes === 0) {
-      if (!isLast) return
-      const nowMs = this.#monitor.clock.monotonicMs()
-      if (nowMs - this.arrivedMs < SLOW_MS) {
-        this.#lastClockMs = nowMs
+      if (frameEndedMs === undefined) return
+      if (frameEndedMs - this.arrivedMs < SLOW_MS) {
+        this.#lastClockMs = frameEndedMs
         return
       }
     }
@@ -170,7 +169,7 @@ export class CallTimer {
       call.weight = weight
       if (!specOf(op.opcode).isSlow) return
     }
-    this.#lastClockMs = this.#monitor.clock.monotonicMs()
+    this.#lastClockMs = frameEndedMs ?? this.#monitor.clock.monotonicMs()
     if (call !== this.#currentCall) return
     call.weight = waits ? 0 : weight
     this.#finish(call, this.#lastClockMs, error)
