@@ -4,7 +4,8 @@
  * An operation is written into the open frame when it is issued. Normally that frame is sent at the end of the
  * event-loop turn, even if earlier frames are unanswered. It keeps filling until the next response in two cases
  * (kernel/round-trips.ts): the node has more than a round trip's worth of work, or its answer is overdue. So batches
- * grow with the load without adding a round trip to any call.
+ * grow with the load without adding a round trip to any call. If the application awaits one call after the other, there is
+ * nothing to batch, so a read is sent at once. A write always waits, and an abort in its turn therefore has a known outcome.
  *
  * Frames are numbered, and a node responds to each numbered frame at once. Results that wait for a quorum follow later,
  * in any order. For a frame of only writes, the immediate response would often be empty. So if the node is nearby and
@@ -23,6 +24,7 @@ import { onDemand, type Scheduler, type SleepingTimer, type Timer } from '../../
 import { FRAME_HEADROOM, finishFrame, sealFrame } from '../../wire/frames.ts'
 import { beginRequest, TIMED, unnumberRequest } from '../../wire/operations.ts'
 import type { FrameStream } from '../../wire/transport.ts'
+import { OneRead } from '../calls/call.ts'
 import {
   type Call,
   type CallSlot,
@@ -60,6 +62,11 @@ const RAISED_TIMEOUT_DURATION_MS = 60_000
 const UNNUMBERED_CHECK_MS = 10
 /** Above this latency all frames get numbers, because the results of unnumbered frames would always seem late. */
 const UNNUMBERED_LATENCY_MS_MAX = 5
+/**
+ * After so many operations that were each the client's only pending one, a read is sent at once. If more calls follow in its
+ * turn, that costs an extra frame, which is about what this many reads save.
+ */
+const SEQUENTIAL_CALLS = 16
 const INITIAL_BUFFER_BYTES = 1024
 
 export interface BatcherOptions {
@@ -102,6 +109,8 @@ export class Batcher {
   #nextId = 1
   #nextFrameNumber = 1
   #flushScheduled = false
+  /** How many operations in a row were issued while the client had no other one pending. */
+  #sequentialCount = 0
   #timer: Timer | undefined
   #timerDueMs = Number.POSITIVE_INFINITY
   readonly #answerTimeout = new GrowingLimit(ANSWER_TIMEOUT)
@@ -149,8 +158,10 @@ export class Batcher {
       throw error
     }
     pending?.recordAttempt(link, this.ring, id, target)
+    this.#sequentialCount = budget.count === 1 ? Math.min(this.#sequentialCount + 1, SEQUENTIAL_CALLS) : 0
     if (this.#flushScheduled || this.#stream === undefined) return
-    if (this.#queue.length > 0 || !this.inFlight.isBusy) this.#scheduleFlush()
+    if (this.#sequentialCount === SEQUENTIAL_CALLS && call instanceof OneRead) this.#sendFrames()
+    else if (this.#queue.length > 0 || !this.inFlight.isBusy) this.#scheduleFlush()
   }
 
   /** The stream is ready: sends what is queued. */

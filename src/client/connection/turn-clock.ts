@@ -10,7 +10,9 @@
 import type { Clock } from '../../kernel/clock.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
 
-const EXACT_READINGS_PER_TURN = 16
+/** These readings may span several turns. So a turn with one call rarely has to schedule a task for its end. */
+const READINGS_BEFORE_RESET = 24
+const EXACT_READINGS_PER_TURN_MIN = 16
 const REUSES_PER_READING_MAX = 64
 
 export class TurnClock {
@@ -18,7 +20,7 @@ export class TurnClock {
   readonly #scheduler: Scheduler
   #nowMs = 0
   #usesLeft = 0
-  /** How often the underlying clock was read in this event-loop turn. */
+  /** How often the underlying clock was read since the last reset. */
   #readings = 0
   readonly #resetForNextTurn = (): void => {
     this.#readings = 0
@@ -39,8 +41,9 @@ export class TurnClock {
   nowMs(): number {
     if (this.#usesLeft-- > 0) return this.#nowMs
     this.#nowMs = this.#clock.monotonicMs()
-    if (this.#readings++ === 0) this.#scheduler.endOfTurn(this.#resetForNextTurn)
-    this.#usesLeft = this.#readings < EXACT_READINGS_PER_TURN ? 0 : REUSES_PER_READING_MAX
+    if (this.#readings++ === READINGS_BEFORE_RESET) this.#scheduler.endOfTurn(this.#resetForNextTurn)
+    const isBurst = this.#readings >= READINGS_BEFORE_RESET + EXACT_READINGS_PER_TURN_MIN
+    this.#usesLeft = isBurst ? REUSES_PER_READING_MAX : 0
     return this.#nowMs
   }
 }

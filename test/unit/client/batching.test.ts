@@ -28,6 +28,30 @@ describe('batching', () => {
     expect(node.frames).toEqual([1, 6])
   })
 
+  it('sends a read at once only while the application has long awaited one call after the other', async () => {
+    const { cache, run, cluster } = await openBench({}, { nodes: 1 })
+    const { frames } = cluster.node(0)
+    const framesOfBurstAfter = async (singleCalls: number) => {
+      for (let i = 0; i < singleCalls; i++) await run(cache.get('single'))
+      const before = frames.length
+      await run(Promise.all(['a', 'b', 'c'].map((key) => cache.get(key))))
+      return frames.slice(before)
+    }
+    expect(await framesOfBurstAfter(20)).toEqual([1, 2])
+    expect(await framesOfBurstAfter(0)).toEqual([3])
+    expect(await framesOfBurstAfter(10)).toEqual([3])
+  })
+
+  it('never sends a write that is aborted in its turn, also after many single calls', async () => {
+    const { cache, run, failure } = await openBench({}, { nodes: 1 })
+    for (let i = 0; i < 20; i++) await run(cache.set('key', 'kept'))
+    const controller = new AbortController()
+    const write = cache.set('key', 'aborted', { signal: controller.signal })
+    controller.abort()
+    expect(await failure(write)).toMatchObject({ code: 'ABORTED' })
+    expect(await run(cache.get('key'))).toBe('kept')
+  })
+
   it('is not held up by a write that waits for its quorum', async () => {
     const { cache, run, cluster, time } = await openBench({}, { nodes: 1 })
     const node = cluster.node(0)

@@ -25,6 +25,15 @@ it('a call that follows a long computation in the same turn has its whole timeou
   expect(clock.nowMs()).toBe(3000)
 })
 
+it('the first 16 readings of a turn are exact, however many the turn before it had', () => {
+  for (let earlier = 0; earlier < 200; earlier++) {
+    const { time, clock, endTurn } = turning()
+    for (let call = 0; call < earlier; call++) clock.nowMs()
+    endTurn()
+    for (time.nowMs = 1; time.nowMs <= 16; time.nowMs++) expect(clock.nowMs()).toBe(time.nowMs)
+  }
+})
+
 it('a burst of calls shares readings, and renews them as it goes', () => {
   const { time, clock } = turning()
   for (; time.nowMs < 10_000; time.nowMs++) expect(time.nowMs - clock.nowMs()).toBeLessThanOrEqual(64)
