@@ -109,7 +109,7 @@ export class Dispatcher {
     if (nearFeed !== undefined && !(op.flags & Flag.allowStale))
       this.#track(nearFeed, replica, op, hash, requestId, entry, nowMs)
     this.#writeReadResult(op, entry, nowMs, requestId, context.results, context.largeResults)
-    // An arrow function would make every read allocate the variables that it captures.
+    // Unlike `bind`, an arrow function would make every read allocate the variables that it captures.
     if (context.isLast) context.afterResponse = this.#recordUse.bind(this, replica, op.regionId, hash, entry)
     else this.#recordUse(replica, op.regionId, hash, entry)
   }

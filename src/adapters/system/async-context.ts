@@ -1,6 +1,6 @@
 /**
  * Async contexts (node:async_hooks). Timers and sockets of a client serve all requests of an application. They are made in
- * the context in which this module was loaded, so that no callback runs in that of the request that happened to need them first.
+ * the context in which this module was loaded, so that no timer or read runs in that of the request that happened to need them first.
  */
 
 import { AsyncLocalStorage, AsyncResource } from 'node:async_hooks'

@@ -15,19 +15,16 @@ interface Threshold {
   readonly lowered: number
 }
 
-const INVOCATION_COUNTS: readonly Threshold[] = [
-  { flag: '--invocation-count-for-maglev', standard: 400, lowered: 30 },
-  { flag: '--invocation-count-for-turbofan', standard: 3000, lowered: 1000 },
-]
+const MAGLEV: Threshold = { flag: '--invocation-count-for-maglev', standard: 400, lowered: 30 }
 
 /**
  * The thresholds for each major version of Node.js. V8 prints an error for a flag that it does not know, so versions that were
- * not measured keep their defaults.
+ * not measured keep their defaults. `node --print-flag-values` shows the standard values, which can differ from `--v8-options`.
  */
 const THRESHOLDS: Readonly<Record<number, readonly Threshold[]>> = {
   20: [{ flag: '--interrupt-budget', standard: 67_584, lowered: 16_000 }],
-  22: INVOCATION_COUNTS,
-  24: INVOCATION_COUNTS,
+  22: [MAGLEV, { flag: '--invocation-count-for-turbofan', standard: 3000, lowered: 1000 }],
+  24: [MAGLEV, { flag: '--invocation-count-for-turbofan', standard: 10_000, lowered: 1000 }],
 }
 /** Longer than the time between two steps of a failover or rebalance. */
 const PAUSE_MS = 3000

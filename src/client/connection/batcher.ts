@@ -5,7 +5,7 @@
  * event-loop turn, even if earlier frames are unanswered. It keeps filling until the next response in two cases
  * (kernel/round-trips.ts): the node has more than a round trip's worth of work, or its answer is overdue. So batches
  * grow with the load without adding a round trip to any call. If the application awaits one call after the other, there is
- * nothing to batch, so a read is sent at once. A write always waits, and an abort in its turn therefore has a known outcome.
+ * nothing to batch, so a read of one key is sent at once. A write waits, so that an abort in its turn has a known outcome.
  *
  * Frames are numbered, and a node responds to each numbered frame at once. Results that wait for a quorum follow later,
  * in any order. For a frame of only writes, the immediate response would often be empty. So if the node is nearby and
@@ -62,10 +62,7 @@ const RAISED_TIMEOUT_DURATION_MS = 60_000
 const UNNUMBERED_CHECK_MS = 10
 /** Above this latency all frames get numbers, because the results of unnumbered frames would always seem late. */
 const UNNUMBERED_LATENCY_MS_MAX = 5
-/**
- * After so many operations that were each the client's only pending one, a read is sent at once. If more calls follow in its
- * turn, that costs an extra frame, which is about what this many reads save.
- */
+/** So many sequential calls suggest that no other call follows in this turn. A wrong guess costs an extra frame. */
 const SEQUENTIAL_CALLS = 16
 const INITIAL_BUFFER_BYTES = 1024
 

@@ -10,7 +10,7 @@
 import type { Clock } from '../../kernel/clock.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
 
-/** These readings may span several turns. So a turn with one call rarely has to schedule a task for its end. */
+/** The reset is scheduled only after so many readings, so that most turns with a single call schedule nothing. */
 const READINGS_BEFORE_RESET = 24
 const EXACT_READINGS_PER_TURN_MIN = 16
 const REUSES_PER_READING_MAX = 64

@@ -1,13 +1,19 @@
-/** Keeps V8's compiler from slowing the calls down while the cluster changes or the node stops. */
+/**
+ * Keeps V8's compiler from slowing the calls down while the cluster changes or the node stops.
+ *
+ * A node does not pause while it joins. It runs its first calls then, and a function keeps the threshold that it started with.
+ */
 
 import { pauseEarlyOptimization } from '../../adapters/system/v8-tuning.ts'
+import { progressOf, stepsLeft } from '../../control/rebalance/progress.ts'
 import type { NodeModule } from '../node-module.ts'
 
 export function compilerModule(): NodeModule {
+  let hasJoined = false
   return {
-    onTopology({ epoch }) {
-      // The first topology of a cluster moves nothing.
-      if (epoch > 1) pauseEarlyOptimization()
+    onTopology(topology, self) {
+      if (hasJoined) pauseEarlyOptimization()
+      else hasJoined = self >= 0 && stepsLeft(progressOf(topology)) === 0
     },
     drain: pauseEarlyOptimization,
   }

@@ -44,12 +44,10 @@ it('this release of Node.js knows each threshold that it is given, so nothing is
 it("a pause restores V8's own thresholds until the last one has ended, and leaves an application's process alone", () => {
   const program = `
     import { mock } from 'node:test'
-    import { cachedDataVersionTag, setFlagsFromString } from 'node:v8'
+    import { cachedDataVersionTag } from 'node:v8'
     import { optimizeSooner, pauseEarlyOptimization as pause } from '${FOLDER}/v8-tuning.ts'
     mock.timers.enable({ apis: ['setTimeout'] })
     const wait = () => mock.timers.tick(2000)
-    // On Node.js 24, the first call changes the tag even if it changes no flag.
-    setFlagsFromString('--no-trace-gc')
     const standard = cachedDataVersionTag()
     const isLoweredAfter = (...steps) => {
       for (const step of steps) step()
