@@ -182,9 +182,7 @@ export class Dispatcher {
     if (entry === NO_ENTRY) {
       this.#ports.counters.recordMiss(op.regionId)
       writeResult(w, requestId, Status.absent)
-      return
-    }
-    this.#writeHit(op, entry, nowMs, requestId, w, large)
+    } else this.#writeHit(op, entry, nowMs, requestId, w, large)
   }
 
   /**

@@ -32,10 +32,7 @@ export interface OperationContext {
   canWait: boolean
   /** Whether this is the last operation of its frame, so that the response is sent next. */
   isLast: boolean
-  /**
-   * The last operation may leave bookkeeping here that the client need not wait for. It runs right after the response is
-   * sent, before anything can change an entry.
-   */
+  /** Bookkeeping of the last operation. It runs right after the response is sent, before any entry can change. */
   afterResponse: (() => void) | undefined
   readonly largeResults: LargeResults
   /** Receives a result that is ready at once. */

@@ -8,36 +8,30 @@ import { IS_NODE } from './runtime.ts'
 /** The headroom must exceed the bytes between two collections and the young generation, or V8 begins to mark anyway. */
 const HEADROOM_PERCENT = 150
 
-/** A flag that says how much a function must run before V8 optimizes it. */
-interface Threshold {
-  readonly flag: string
-  readonly standard: number
-  readonly lowered: number
-}
-
-const MAGLEV: Threshold = { flag: '--invocation-count-for-maglev', standard: 400, lowered: 30 }
+const invocations = (maglev: number, turbofan: number): string =>
+  `--invocation-count-for-maglev=${maglev} --invocation-count-for-turbofan=${turbofan}`
 
 /**
  * The thresholds for each major version of Node.js. V8 prints an error for a flag that it does not know, so versions that were
  * not measured keep their defaults. `node --print-flag-values` shows the standard values, which can differ from `--v8-options`.
  */
-const THRESHOLDS: Readonly<Record<number, readonly Threshold[]>> = {
-  20: [{ flag: '--interrupt-budget', standard: 67_584, lowered: 16_000 }],
-  22: [MAGLEV, { flag: '--invocation-count-for-turbofan', standard: 3000, lowered: 1000 }],
-  24: [MAGLEV, { flag: '--invocation-count-for-turbofan', standard: 10_000, lowered: 1000 }],
+const THRESHOLDS: Readonly<Record<number, { readonly standard: string; readonly lowered: string }>> = {
+  20: { standard: '--interrupt-budget=67584', lowered: '--interrupt-budget=16000' },
+  22: { standard: invocations(400, 3000), lowered: invocations(30, 1000) },
+  24: { standard: invocations(400, 10_000), lowered: invocations(30, 1000) },
 }
 /** Longer than the time between two steps of a failover or rebalance. */
 const PAUSE_MS = 3000
 
-/** Empty until `optimizeSooner` is called. */
-let thresholds: readonly Threshold[] = []
+/** Undefined until `optimizeSooner` is called. */
+let thresholds: (typeof THRESHOLDS)[number] | undefined
 let pause: NodeJS.Timeout | undefined
 
 /** A call passes many small functions. With V8's own thresholds, they are optimized only after tens of thousands of calls. */
 export function optimizeSooner(): void {
   if (!IS_NODE) return
-  thresholds = THRESHOLDS[Number.parseInt(process.versions.node, 10)] ?? []
-  setThresholds('lowered')
+  thresholds = THRESHOLDS[Number.parseInt(process.versions.node, 10)]
+  if (thresholds !== undefined) setFlagsFromString(thresholds.lowered)
   // Node.js defines these globals as accessors, which optimized code has to call at each use.
   for (const name of ['Buffer', 'performance', 'process'] as const)
     Object.defineProperty(globalThis, name, { value: globalThis[name], writable: true })
@@ -48,14 +42,10 @@ export function optimizeSooner(): void {
  * that would take the cores from the calls. It does nothing without `optimizeSooner`, so an embedded node may call it too.
  */
 export function pauseEarlyOptimization(): void {
-  if (thresholds.length === 0) return
-  setThresholds('standard')
+  if (thresholds === undefined) return
+  setFlagsFromString(thresholds.standard)
   clearTimeout(pause)
-  pause = setTimeout(() => setThresholds('lowered'), PAUSE_MS).unref()
-}
-
-function setThresholds(level: 'standard' | 'lowered'): void {
-  for (const threshold of thresholds) setFlagsFromString(`${threshold.flag}=${threshold[level]}`)
+  pause = setTimeout(setFlagsFromString, PAUSE_MS, thresholds.lowered).unref()
 }
 
 /** V8 lets a heap grow to four times its live size. A proxy with full buffers would then exceed the memory that it is said to need. */

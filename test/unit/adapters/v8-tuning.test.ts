@@ -41,11 +41,18 @@ it('this release of Node.js knows each threshold that it is given, so nothing is
   expect([stdout.trim(), stderr]).toEqual([String(/^v2[024]\./.test(process.version)), ''])
 })
 
-it("a pause restores V8's own thresholds until the last one has ended, and leaves an application's process alone", () => {
+it("a node that has joined uses V8's own thresholds after each change, and an embedded node changes nothing", () => {
   const program = `
     import { mock } from 'node:test'
     import { cachedDataVersionTag } from 'node:v8'
-    import { optimizeSooner, pauseEarlyOptimization as pause } from '${FOLDER}/v8-tuning.ts'
+    import { optimizeSooner } from '${FOLDER}/v8-tuning.ts'
+    import { compilerModule } from '${FOLDER}/../../node/process/compiler-module.ts'
+    import { makeTopology, withPartition } from '${new URL('../../support/topologies.ts', import.meta.url)}'
+    const { onTopology, drain } = compilerModule()
+    const topology = makeTopology({ nodes: 3 })
+    const unlisted = () => onTopology(topology, -1)
+    const moving = () => onTopology(withPartition(topology, 0, { inSync: [0, 1] }), 2)
+    const balanced = () => onTopology(topology, 2)
     mock.timers.enable({ apis: ['setTimeout'] })
     const wait = () => mock.timers.tick(2000)
     const standard = cachedDataVersionTag()
@@ -54,11 +61,14 @@ it("a pause restores V8's own thresholds until the last one has ended, and leave
       return cachedDataVersionTag() !== standard
     }
     console.log(JSON.stringify([
-      isLoweredAfter(pause, wait, wait),
-      isLoweredAfter(optimizeSooner, pause, wait, pause, wait),
+      isLoweredAfter(drain, wait, wait),
+      isLoweredAfter(optimizeSooner, unlisted, moving, moving, balanced),
+      isLoweredAfter(moving, wait, balanced, wait),
       isLoweredAfter(wait),
+      isLoweredAfter(drain),
     ]))`
   const args = ['--no-warnings', '--import', 'tsx', '--input-type=module', '--eval', program]
   const lowered = JSON.parse(execFileSync(process.execPath, args, { encoding: 'utf8' }))
-  expect(lowered).toEqual([false, false, /^v2[024]\./.test(process.version)])
+  const isTuned = /^v2[024]\./.test(process.version)
+  expect(lowered).toEqual([false, isTuned, false, isTuned, false])
 })
