@@ -554,7 +554,7 @@ export class Dispatcher {
   /** Puts the answer of a read into its outcome. @returns the entry that it found */
   #readInto(outcome: Outcome, replica: Replica, hash: number, context: OperationContext): EntryIndex {
     const { op, body, requestId, largeResults } = context
-    const { engine, clock, counters } = this.#ports
+    const { clock, counters } = this.#ports
     const nowMs = replica.clock.nowMs(clock.monotonicMs())
     const entry = this.#lookup.findVisible(replica, op, body, hash, nowMs)
     this.#recordUse(replica, op.regionId, hash, entry)

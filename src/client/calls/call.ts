@@ -147,6 +147,10 @@ export abstract class OneRead<T> extends OneCall<T> {
     return false
   }
 
+  get isSingleRead(): true {
+    return true
+  }
+
   get lane(): 'operations' {
     return 'operations'
   }

@@ -48,6 +48,8 @@ export interface Call {
   readonly deadlineMs: number
   /** Whether an unanswered operation may have changed something. */
   readonly isWrite: boolean
+  /** Whether the call reads exactly one key. */
+  readonly isSingleRead?: boolean
   /** `bulk` if the value may be too large for an operations stream. */
   readonly lane: 'operations' | 'bulk'
   /** A ReadCode that says which replicas may answer. */

@@ -24,7 +24,6 @@ import { onDemand, type Scheduler, type SleepingTimer, type Timer } from '../../
 import { FRAME_HEADROOM, finishFrame, sealFrame } from '../../wire/frames.ts'
 import { beginRequest, TIMED, unnumberRequest } from '../../wire/operations.ts'
 import type { FrameStream } from '../../wire/transport.ts'
-import { OneRead } from '../calls/call.ts'
 import {
   type Call,
   type CallSlot,
@@ -157,7 +156,7 @@ export class Batcher {
     pending?.recordAttempt(link, this.ring, id, target)
     this.#sequentialCount = budget.count === 1 ? Math.min(this.#sequentialCount + 1, SEQUENTIAL_CALLS) : 0
     if (this.#flushScheduled || this.#stream === undefined) return
-    if (this.#sequentialCount === SEQUENTIAL_CALLS && call instanceof OneRead) this.#sendFrames()
+    if (this.#sequentialCount === SEQUENTIAL_CALLS && call.isSingleRead === true) this.#sendFrames()
     else if (this.#queue.length > 0 || !this.inFlight.isBusy) this.#scheduleFlush()
   }
 

@@ -1,6 +1,5 @@
 /**
  * Keeps V8's compiler from slowing the calls down while the cluster changes or the node stops.
- *
  * A node does not pause while it joins. It runs its first calls then, and a function keeps the threshold that it started with.
  */
 
