@@ -97,7 +97,7 @@ export class ManyReads extends OneCall<unknown[]> implements Reader {
       if (!this.settled) continue
       // The call has succeeded already if a node in this process answered every key synchronously.
       if (this.#unansweredCount === 0) return
-      // This key failed the call. Its frames leave at the end of the event-loop turn, so earlier keys can still be
+      // This key failed the call. The call's frames leave at the end of the event-loop turn, so earlier keys can still be
       // withdrawn.
       if (slot > 0) this.abandon()
       return

@@ -1,6 +1,6 @@
 /**
  * Keeps V8's compiler from slowing the calls down while the cluster changes or the node stops.
- * A node does not pause while it joins. It runs its first calls then, and a function keeps the threshold that it started with.
+ * A joining node keeps optimizing early, because V8 would otherwise delay the code of its first calls long after the join.
  */
 
 import { pauseEarlyOptimization } from '../../adapters/system/v8-tuning.ts'
