@@ -5,7 +5,7 @@ import { type AddressInfo, connect, createServer, type Socket } from 'node:net'
 import { expect, it, onTestFinished } from 'vitest'
 import { FrameParser } from '../../src/adapters/grpc/direct/frame-parser.ts'
 import { Outflow } from '../../src/adapters/grpc/direct/outflow.ts'
-import { MessageReader } from '../../src/adapters/grpc/message-framing.ts'
+import { MessageCollector } from '../support/message-collector.ts'
 
 const MESSAGE_BYTES = 30_011
 
@@ -33,18 +33,16 @@ it('a frame that a full socket has taken in part arrives whole, while other conn
   for (; full.outflow.queuedBytes === 0; sent++) full.outflow.send(new Uint8Array(MESSAGE_BYTES).fill(1))
   other.outflow.send(new Uint8Array(MESSAGE_BYTES).fill(2))
 
-  const areWhole: boolean[] = []
-  const reader = new MessageReader(MESSAGE_BYTES)
-  const parser = new FrameParser({
-    receiveControl: () => areWhole.push(false),
-    receiveData: (bytes, start, end) => {
-      reader.push(bytes, start, end)
-      for (let message = reader.next(); message !== undefined; message = reader.next())
-        areWhole.push(message.every((byte) => byte === 1))
-    },
-  })
-  full.far.on('data', (bytes: Buffer) => parser.push(bytes, bytes.length)).resume()
-  await expect.poll(() => areWhole.length).toBe(sent)
-  expect(areWhole).not.toContain(false)
+  const reader = new MessageCollector(MESSAGE_BYTES)
+  const controlFrames: Buffer[] = []
+  class Parser extends FrameParser {
+    readonly read = (bytes: Buffer) => this.readFrames(bytes, bytes.length)
+    receiveControl = (frame: Buffer) => controlFrames.push(frame)
+    receiveData = reader.push.bind(reader)
+  }
+  full.far.on('data', new Parser().read).resume()
+  await expect.poll(() => reader.messages.length).toBe(sent)
+  expect(reader.messages.every((message) => message.every((byte) => byte === 1))).toBe(true)
+  expect(controlFrames).toEqual([])
   await expect.poll(() => full.state.isDrained).toBe(true)
 })

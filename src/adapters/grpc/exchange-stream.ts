@@ -14,7 +14,7 @@ import type { FrameHandler, FrameStream } from '../../wire/transport.ts'
 import { noteReceived } from '../system/received-bytes.ts'
 import type { Carrier, CarrierEvents, Outlet } from './carrier.ts'
 import { QUEUE_HIGH_BYTES } from './channel-options.ts'
-import { MessageReader } from './message-framing.ts'
+import { MessageReader } from './message-reader.ts'
 import { PING_BYTES } from './stream-pings.ts'
 
 /** Time limit of an orderly close before the stream is reset, because the peer may have stopped reading. */
@@ -26,7 +26,7 @@ const CLOSE_TIMEOUT_MS = 2_000
  */
 type State = 'connecting' | 'open' | 'closing' | 'aborted' | 'closed'
 
-export abstract class ExchangeStream implements FrameStream, CarrierEvents {
+export abstract class ExchangeStream extends MessageReader implements FrameStream, CarrierEvents {
   readonly copies = true
   protected state: State
   protected handler: FrameHandler | undefined
@@ -39,7 +39,6 @@ export abstract class ExchangeStream implements FrameStream, CarrierEvents {
   /** The carrier, or what keeps the frames until there is one. */
   #outlet: Outlet
   #carrier: Carrier | undefined
-  readonly #reader: MessageReader
   #timer: NodeJS.Timeout | undefined
   #paused = false
   #aboveMark = false
@@ -47,9 +46,9 @@ export abstract class ExchangeStream implements FrameStream, CarrierEvents {
   #remoteEnded = false
 
   protected constructor(state: 'connecting' | 'open', outlet: Outlet, messageBytesMax: number) {
+    super(messageBytesMax)
     this.state = state
     this.#outlet = outlet
-    this.#reader = new MessageReader(messageBytesMax)
   }
 
   get isClosing(): boolean {
@@ -102,31 +101,15 @@ export abstract class ExchangeStream implements FrameStream, CarrierEvents {
   }
 
   data(bytes: Uint8Array, start: number, end: number): number {
-    const carrier = this.#carrier
-    if (carrier === undefined) return end
-    const { pings } = carrier
-    if (pings === undefined || end - start > PING_BYTES) this.hasReceived = true
+    if (end - start > PING_BYTES || this.#carrier?.pings === undefined) this.hasReceived = true
     this.isUnanswered = false
-    const reader = this.#reader
-    reader.push(bytes, start, end)
     try {
-      while (!this.#paused && this.#isOpen()) {
-        const body = reader.next(openFrame)
-        if (body === undefined) break
-        if (pings?.takes(body[0]) === true) continue
-        const lent = isLent(body[0])
-        // A node copies the requests that it can't finish at once.
-        if (!lent || body[0] === FrameType.request) noteReceived(body.length)
-        if (lent) {
-          this.handler?.frame(body)
-          reader.done()
-        } else this.handler?.frame(reader.isView ? carrier.keep(body) : body)
-      }
+      const position = this.readMessages(bytes, start, end)
+      if (this.#isOpen()) return position
     } catch (error) {
       this.rejected(toCacheError(error))
     }
-    const position = reader.release()
-    return this.#isOpen() ? position : end
+    return end
   }
 
   drained(): void {
@@ -152,6 +135,22 @@ export abstract class ExchangeStream implements FrameStream, CarrierEvents {
   protected abstract released(): void
   /** The frame is malformed or the handler failed. */
   protected abstract rejected(error: CacheError): void
+
+  protected isReading(): boolean {
+    return !this.#paused && this.#isOpen()
+  }
+
+  protected receiveMessage(bytes: Uint8Array, start: number, end: number, isInChunk: boolean): void {
+    const carrier = this.#carrier
+    const body = openFrame(bytes, start, end)
+    const type = body[0]
+    if (carrier === undefined || carrier.pings?.takes(type) === true) return
+    const isKept = !isLent(type)
+    // A node copies the requests that it can't finish at once.
+    if (isKept || type === FrameType.request) noteReceived(body.length)
+    if (isKept && !isInChunk) this.giveUpBuffer()
+    this.handler?.frame(isKept && isInChunk ? carrier.keep(body) : body)
+  }
 
   /** Sends on the carrier, and delivers its frames to the handler from now on. */
   protected attach(carrier: Carrier): void {
@@ -213,6 +212,6 @@ export abstract class ExchangeStream implements FrameStream, CarrierEvents {
   }
 
   #checkRemoteEnd(): void {
-    if (this.#remoteEnded && !this.#paused && this.#isOpen()) this.remoteEnded()
+    if (this.#remoteEnded && this.isReading()) this.remoteEnded()
   }
 }

@@ -1,6 +1,6 @@
 /** Frames between clients and nodes besides REQUEST, and the envelope of all frames. */
 
-import { MessageReader, MessageWriter } from '../../../src/adapters/grpc/message-framing.ts'
+import { MessageWriter } from '../../../src/adapters/grpc/message-framing.ts'
 import { readAttachedEntry } from '../../../src/client/calls/shown-entry.ts'
 import { RegionHandle } from '../../../src/client/calls/target.ts'
 import { readVersion } from '../../../src/client/operations/entry.ts'
@@ -17,6 +17,7 @@ import {
 import { type ListedLock, readListedLock, writeListedLock } from '../../../src/wire/locks.ts'
 import { type ReceivedMessage, readMessage } from '../../../src/wire/messages.ts'
 import { readTagList, readTracked, type Tracked, writeTracked } from '../../../src/wire/results.ts'
+import { MessageCollector } from '../../support/message-collector.ts'
 import type { Target } from '../target.ts'
 import { target } from '../target.ts'
 import { golden } from './golden.ts'
@@ -160,17 +161,10 @@ const framing = target<readonly Uint8Array[]>({
   },
   refusals: ['PROTOCOL_ERROR'],
   read: (input) => {
-    const reader = new MessageReader(100_000)
+    const reader = new MessageCollector(100_000)
     const piece = Math.max(1, input[0] ?? 1)
-    const found: Uint8Array[] = []
-    for (let at = 1; at < input.length; at += piece) {
-      reader.push(input.subarray(at, at + piece))
-      for (let message = reader.next(); message !== undefined; message = reader.next()) {
-        found.push(message.slice())
-        reader.done()
-      }
-    }
-    return found
+    for (let at = 1; at < input.length; at += piece) reader.push(input.subarray(at, at + piece))
+    return reader.messages
   },
   write: (found) => {
     const writer = new MessageWriter()

@@ -1,5 +1,7 @@
+import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { MessageReader, MessageWriter } from '../../../src/adapters/grpc/message-framing.ts'
+import { MessageWriter } from '../../../src/adapters/grpc/message-framing.ts'
+import { MessageCollector } from '../../support/message-collector.ts'
 
 const NOTHING = new Uint8Array(0)
 
@@ -8,9 +10,9 @@ function messageOf(length: number, byte: number): Uint8Array {
 }
 
 function read(framed: Uint8Array): Uint8Array | undefined {
-  const reader = new MessageReader(2 ** 24)
+  const reader = new MessageCollector(2 ** 24)
   reader.push(framed)
-  return reader.next()
+  return reader.messages[0]
 }
 
 describe('MessageWriter', () => {
@@ -62,9 +64,27 @@ it('the first message of a stream does not leave a buffer of many times its size
 })
 
 describe('MessageReader', () => {
+  it('finds the same messages wherever the chunks end, and pauses between any two', () => {
+    const sizes = fc.array(fc.integer({ min: 1, max: 40 }), { minLength: 1 })
+    fc.assert(
+      fc.property(fc.array(fc.uint8Array({ maxLength: 30 })), sizes, (messages, chunkSizes) => {
+        const bytes = Buffer.concat(messages.map((message) => new MessageWriter().frame(message)))
+        const reader = new MessageCollector(30)
+        for (let at = 0, n = 0; at < bytes.length; n++) {
+          const end = Math.min(bytes.length, at + (chunkSizes[n % chunkSizes.length] ?? 1))
+          reader.countMax = reader.messages.length + (n % 3)
+          at = reader.push(bytes, at, end)
+          expect(reader.messages.length).toBeLessThanOrEqual(reader.countMax)
+          if (reader.messages.length < reader.countMax) expect(at).toBe(end)
+        }
+        expect(reader.messages).toEqual(messages)
+      }),
+    )
+  })
+
   it('returns messages whose `slice` is a copy, which that of a Buffer is not', () => {
     const socketRead = Buffer.from(new MessageWriter().frame(messageOf(3, 7)))
-    const kept = read(socketRead)?.slice()
+    const kept = read(socketRead)
     socketRead.fill(0)
     expect([...(kept ?? [])]).toEqual([7, 7, 7])
   })

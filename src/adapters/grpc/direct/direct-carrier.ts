@@ -10,7 +10,7 @@ import type { Socket } from 'node:net'
 import { type CacheError, toCacheError } from '../../../kernel/errors.ts'
 import type { Carrier, CarrierEvents } from '../carrier.ts'
 import { DirectPings } from './direct-pings.ts'
-import { FrameParser, type FrameSink, unexpected, violation } from './frame-parser.ts'
+import { FrameParser, unexpected, violation } from './frame-parser.ts'
 import {
   CONNECTION,
   ErrorCode,
@@ -29,7 +29,7 @@ import { copyOfRead, readInto } from './socket-reads.ts'
 /** Our ends bound their unanswered pings, and wait for room in the window, so fewer such frames are ever under way. */
 const UNSENT_CONTROL_MAX = 64
 
-export abstract class DirectCarrier implements Carrier, FrameSink {
+export abstract class DirectCarrier extends FrameParser implements Carrier {
   /** The first error, which is the cause of later ones. */
   protected broken: Error | undefined
   /** Whether the peer's direction has ended, and all its data is delivered. */
@@ -39,7 +39,6 @@ export abstract class DirectCarrier implements Carrier, FrameSink {
   protected readonly socket: Socket
   protected readonly inflow: Inflow
   readonly #outflow: Outflow
-  readonly #parser = new FrameParser(this)
   readonly #lastFrame: Buffer
   readonly #pings: DirectPings
   #events: CarrierEvents | undefined
@@ -49,6 +48,7 @@ export abstract class DirectCarrier implements Carrier, FrameSink {
 
   /** @param lastFrame ends the direction of this end */
   protected constructor(socket: Socket, lastFrame: Buffer) {
+    super()
     this.socket = socket
     this.#lastFrame = lastFrame
     this.#pings = new DirectPings(socket, () => this.sendControl(PING))
@@ -140,12 +140,12 @@ export abstract class DirectCarrier implements Carrier, FrameSink {
     this.socket.destroy()
   }
 
-  receiveData(bytes: Uint8Array, start: number, end: number): void {
+  protected receiveData(bytes: Uint8Array, start: number, end: number): void {
     // The connection may end in the middle of a read.
     if (!this.socket.destroyed) this.inflow.receive(bytes, start, end)
   }
 
-  receiveControl(frame: Buffer): void {
+  protected receiveControl(frame: Buffer): void {
     if (this.socket.destroyed) return
     const id = frame.readUInt32BE(5)
     if (frame[3] === Type.windowUpdate && frame.length === HEADER_BYTES + 4 && id <= STREAM) {
@@ -178,7 +178,7 @@ export abstract class DirectCarrier implements Carrier, FrameSink {
   #read(end: number, bytes: Uint8Array): void {
     this.#hasActivity = true
     try {
-      this.#parser.push(bytes, end)
+      this.readFrames(bytes, end)
       this.#pings.arrived()
     } catch (error) {
       this.#fail(toCacheError(error))

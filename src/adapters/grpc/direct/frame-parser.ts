@@ -1,18 +1,13 @@
-/** Splits the bytes of a direct connection into frames, wherever the reads cut them. It keeps at most one short frame. */
+/**
+ * Splits the bytes of a direct connection into frames, wherever the reads cut them. It keeps at most one short frame.
+ * The carrier extends this class, so that a whole frame touches no further object.
+ */
 
 import { CacheError } from '../../../kernel/errors.ts'
 import { bigEndianAt } from '../message-framing.ts'
 import { CONTROL_BYTES_MAX, HEADER_BYTES, STREAM, Type } from './frames.ts'
 
-export interface FrameSink {
-  /** A piece of the payload of a DATA frame. It is not empty, and valid until this returns. */
-  receiveData(bytes: Uint8Array, start: number, end: number): void
-  /** Any other frame, with its header. That includes a DATA frame that has flags or no payload. */
-  receiveControl(frame: Buffer): void
-}
-
-export class FrameParser {
-  readonly #sink: FrameSink
+export abstract class FrameParser {
   readonly #header: Buffer = Buffer.alloc(HEADER_BYTES)
   /** The header, or the control frame that it began, and how much of that has arrived. */
   #partial: Buffer = this.#header
@@ -20,19 +15,20 @@ export class FrameParser {
   /** What is missing of the current DATA frame. */
   #dataBytes = 0
 
-  constructor(sink: FrameSink) {
-    this.#sink = sink
-  }
+  /** Receives a piece of the payload of a DATA frame. It is not empty, and valid until this returns. */
+  protected abstract receiveData(bytes: Uint8Array, start: number, end: number): void
+  /** Receives any other frame, with its header. That includes a DATA frame that has flags or no payload. */
+  protected abstract receiveControl(frame: Buffer): void
 
-  /** Reads the first `end` bytes. @throws CacheError PROTOCOL_ERROR, or what the sink throws. The parser is then of no use. */
-  push(bytes: Uint8Array, end: number): void {
+  /** Reads the first `end` bytes. @throws CacheError PROTOCOL_ERROR, or what a subclass throws. The parser is then of no use. */
+  protected readFrames(bytes: Uint8Array, end: number): void {
     let at = 0
     while (at < end) {
       if (this.#dataBytes > 0) {
         const start = at
         at = Math.min(end, start + this.#dataBytes)
         this.#dataBytes -= at - start
-        this.#sink.receiveData(bytes, start, at)
+        this.receiveData(bytes, start, at)
         continue
       }
       if (this.#partialBytes === 0 && end - at >= HEADER_BYTES) {
@@ -71,7 +67,7 @@ export class FrameParser {
     const frame = this.#partial
     this.#partial = this.#header
     this.#partialBytes = 0
-    this.#sink.receiveControl(frame)
+    this.receiveControl(frame)
   }
 }
 
