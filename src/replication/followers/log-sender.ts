@@ -105,6 +105,8 @@ export class LogSender {
   /** Set if this node skipped its heartbeat because the peer sent one, and has sent no frame since. */
   #hasSkippedHeartbeat = false
   lastSentMs = 0
+  /** When the first record since the last `flush` was logged, or Infinity if there is none. */
+  unflushedSinceMs: number = Number.POSITIVE_INFINITY
   /** When the newest acknowledged frame was sent. The lease that the peer's ACK grants runs from that time (R20). */
   grantSentMs: number = Number.NEGATIVE_INFINITY
   /** The number from `FrameStamps` of the newest acknowledged frame. */
@@ -318,6 +320,7 @@ export class LogSender {
 
   /** Sends pending records and watermarks, as far as the limit of unacknowledged bytes allows. */
   flush(): void {
+    this.unflushedSinceMs = Number.POSITIVE_INFINITY
     this.#flushesAfterAck = false
     this.#wasWindowFull = false
     if (this.#replicasToAsk.size > 0) this.#sendAsks()

@@ -198,11 +198,10 @@ export class LogShipping {
   /** Sends pending records to every peer within LAZY_MS. */
   flushLater(): void {
     if (this.#closed) return
-    this.#lazyTimer ??= this.#parts.scheduler.after(LAZY_MS, () => {
-      this.#lazyTimer = undefined
-      this.#mediumBytes = 0
-      for (const peer of this.#peers) peer?.flush()
-    })
+    const { clock, scheduler } = this.#parts
+    for (const peer of this.#peers)
+      if (peer?.unflushedSinceMs === Number.POSITIVE_INFINITY) peer.unflushedSinceMs = clock.monotonicMs()
+    this.#lazyTimer ??= scheduler.after(LAZY_MS, this.#flushLazy)
   }
 
   /**
@@ -264,6 +263,23 @@ export class LogShipping {
       if (other !== undefined && isPreferred(other, peer, nowMs)) rank++
     }
     return rank
+  }
+
+  /** Flushes only the peers whose time is up. The others will probably be sent their records with the next write. */
+  readonly #flushLazy = (): void => {
+    const { clock, scheduler } = this.#parts
+    const nowMs = clock.monotonicMs()
+    this.#lazyTimer = undefined
+    this.#mediumBytes = 0
+    let delayMs = Number.POSITIVE_INFINITY
+    for (const peer of this.#peers) {
+      if (peer === undefined) continue
+      // Timers count whole milliseconds, and rounding up would exceed LAZY_MS.
+      const leftMs = Math.floor(peer.unflushedSinceMs + LAZY_MS - nowMs)
+      if (leftMs > 0) delayMs = Math.min(delayMs, leftMs)
+      else peer.flush()
+    }
+    if (Number.isFinite(delayMs)) this.#lazyTimer ??= scheduler.after(delayMs, this.#flushLazy)
   }
 
   #flushEagerSoon(): void {

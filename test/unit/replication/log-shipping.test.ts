@@ -1,5 +1,6 @@
 /** When each peer is sent what the log has for it. */
 
+import fc from 'fast-check'
 import { beforeEach, expect, it } from 'vitest'
 import type { LogSender, LogSenderParts } from '../../../src/replication/followers/log-sender.ts'
 import { LogShipping } from '../../../src/replication/followers/log-shipping.ts'
@@ -16,6 +17,7 @@ class Peer {
   lastAckMs = 0
   node = 0
   unansweredSinceMs = Number.POSITIVE_INFINITY
+  unflushedSinceMs = Number.POSITIVE_INFINITY
   lastSentMs: number
   readonly #time: VirtualTime
 
@@ -42,6 +44,7 @@ class Peer {
 
   #sent(what: string): void {
     this.calls.push(what)
+    this.unflushedSinceMs = Number.POSITIVE_INFINITY
     this.lastSentMs = this.#time.monotonicMs()
   }
 }
@@ -81,7 +84,36 @@ it('sends at the end of the turn to a quorum, and to the others within 4 ms', as
   await time.advance(1)
   expect(calls()).toEqual([['urgent'], []])
   await time.advance(4)
-  expect(calls()).toEqual([['flush'], ['flush']])
+  expect(calls()).toEqual([[], ['flush']])
+})
+
+it('sends no further frames while writes reach each follower in time', async () => {
+  for (let write = 0; write < 20; write++) {
+    shipping.flushLater()
+    shipping.flushFor(replica, 'quorum')
+    await time.advance(0.7)
+  }
+  expect(calls().flat()).toEqual(new Array(20).fill('urgent'))
+})
+
+it('sends each record to every follower within 4 ms, whenever the writes arrive', async () => {
+  const write = fc.tuple(fc.constantFrom('one', 'quorum', 'all'), fc.integer({ min: 1, max: 20 }))
+  await fc.assert(
+    fc.asyncProperty(fc.array(write), async (writes) => {
+      const lateRecords: number[] = []
+      for (const [durability, quarters] of writes) {
+        const loggedMs = time.monotonicMs()
+        shipping.flushLater()
+        shipping.flushFor(replica, durability)
+        time.after(4.125, () => {
+          if (peers.some((peer) => peer.lastSentMs < loggedMs)) lateRecords.push(loggedMs)
+        })
+        await time.advance(quarters / 4)
+      }
+      await time.advance(5)
+      expect(lateRecords).toEqual([])
+    }),
+  )
 })
 
 it('sends to all at once when all are waited for', async () => {
