@@ -18,6 +18,7 @@ import type { Entry } from '../operations/entry.ts'
 import { notFoundMutation, type SetMutation, setMutation } from '../operations/set.ts'
 import { parseTtlMs, type SetOptions } from '../options/client-options.ts'
 import type { Breaker } from './breaker.ts'
+import { addLazySignal } from './lazy-signal.ts'
 import { LeaseCall, type LeaseStep } from './lease-call.ts'
 import {
   copierOf,
@@ -203,16 +204,8 @@ export class LoadRun {
     const { scheduler } = this.#services
     const { key, load, settings, previous } = this.#request
     const controller = new AbortController()
-    const context: LoaderContext = {
+    const context: Omit<LoaderContext, 'signal'> = {
       key,
-      // Node.js creates the signal on first use. That is slow, and most loaders do not need it.
-      get signal() {
-        return controller.signal
-      },
-      // A loader in JavaScript may replace the signal before it passes the context on.
-      set signal(value) {
-        Object.defineProperty(this, 'signal', { value, writable: true })
-      },
       previous,
       skip: () => {
         this.#isSkipped = true
@@ -225,6 +218,7 @@ export class LoadRun {
         if (validated?.tags !== undefined) this.#addedTags.push(...listOfTags(validated.tags))
       },
     }
+    addLazySignal(context, controller)
     return new Promise((resolve, reject) => {
       const timeoutTimer = Number.isFinite(settings.hardTimeoutMs)
         ? scheduler.after(settings.hardTimeoutMs, () => {

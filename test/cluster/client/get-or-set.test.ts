@@ -157,9 +157,10 @@ describe('a loader', () => {
     const signal = AbortSignal.abort()
     const loading = bench.cache.getOrSet('k', (context) => [
       { ...context }.signal.aborted,
+      Object.create(context).signal === new Proxy(context, {}).signal,
       { ...Object.assign(context, { signal }) }.signal.aborted,
     ])
-    expect(await bench.run(loading)).toEqual([false, true])
+    expect(await bench.run(loading)).toEqual([false, true, true])
   })
 
   it('is ended by hardTimeout, and its signal says so', async () => {
