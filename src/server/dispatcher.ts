@@ -195,11 +195,13 @@ export class Dispatcher {
     checkKey(op, limits.keyBytesMax)
     const replica = this.#replicas.primaryOf(this.#replicas.partitionOf(op, body), op)
     const hash = engine.hashKey(op.regionId, body, op.keyStart, op.keyEnd)
-    this.#requireNotReserved(replica, op, body, hash)
+    const nowMs = replica.clock.nowMs(clock.monotonicMs())
+    const freshEntry = this.#lookup.findVisible(replica, op, body, hash, nowMs, false)
+    if (engine.hasReserved) this.#requireNotReserved(replica, op, body, hash, nowMs)
     const result = this.#scratch
     result.clear()
     this.#fetchedEntry = NO_ENTRY
-    const status = this.#runFetch(replica, hash, context, result)
+    const status = this.#runFetch(replica, hash, freshEntry, nowMs, context, result)
     const entry = this.#fetchedEntry
     const large = entry === NO_ENTRY ? undefined : engine.largeValue(entry)
     const isCoherent = this.#replicas.isCoherent(op)
@@ -216,18 +218,15 @@ export class Dispatcher {
     }
     // An isolated primary may have been replaced, so a FETCH always needs at least the primary's lease.
     const assurance = this.#mustConfirmStamp(op) ? 'round' : this.#requiredAssurance(op)
-    const isCoherenceMet =
-      !isCoherent || this.#canAnswerCoherently(replica, hash, this.#freshEntry(replica, op, body, hash))
+    const isCoherenceMet = !isCoherent || this.#canAnswerCoherently(replica, hash, freshEntry)
     const canAnswerNow =
       isCoherenceMet &&
       (assurance === undefined
         ? replicator.reads.hasLease(replica)
         : replicator.reads.isCurrent(replica, assurance))
     if (canAnswerNow) {
-      if (nearFeed !== undefined && status === Status.ok) {
-        const nowMs = replica.clock.nowMs(clock.monotonicMs())
-        this.#track(nearFeed, replica, op, hash, requestId, this.#freshEntry(replica, op, body, hash), nowMs)
-      }
+      if (nearFeed !== undefined && status === Status.ok)
+        this.#track(nearFeed, replica, op, hash, requestId, freshEntry, nowMs)
       writeResult(w, requestId, status)
       w.raw(result.bytes, 0, result.length)
       if (large !== undefined) context.largeResults.send(requestId, large)
@@ -288,28 +287,27 @@ export class Dispatcher {
   }
 
   /** @throws CacheError PERMISSION_DENIED if the caller could not store what it loads */
-  #requireNotReserved(replica: Replica, op: Operation, body: Uint8Array, hash: number): void {
-    const { engine, clock } = this.#ports
+  #requireNotReserved(replica: Replica, op: Operation, body: Uint8Array, hash: number, nowMs: number): void {
+    const { engine } = this.#ports
     const entry = engine.find(replica.partition, op.regionId, hash, body, op.keyStart, op.keyEnd)
-    if (isReservedForOthers(engine, entry, op.roles, replica.clock.nowMs(clock.monotonicMs())))
+    if (isReservedForOthers(engine, entry, op.roles, nowMs))
       throw reservedEntryError('this key holds an entry that is')
-  }
-
-  /** Returns the entry of the operation's key if it is fresh, and otherwise NO_ENTRY. */
-  #freshEntry(replica: Replica, op: Operation, body: Uint8Array, hash: number): EntryIndex {
-    const nowMs = replica.clock.nowMs(this.#ports.clock.monotonicMs())
-    return this.#lookup.findVisible(replica, op, body, hash, nowMs, false)
   }
 
   /**
    * Writes the payload of a FETCH to `w`.
    * @returns its status: `again` if another client loads the entry, and `passed` if the whole result is written already
    */
-  #runFetch(replica: Replica, hash: number, context: OperationContext, w: ByteWriter): number {
-    const { op, body } = context
-    const { engine, clock, counters, replicator } = this.#ports
-    const nowMs = replica.clock.nowMs(clock.monotonicMs())
-    const freshEntry = this.#lookup.findVisible(replica, op, body, hash, nowMs, false)
+  #runFetch(
+    replica: Replica,
+    hash: number,
+    freshEntry: EntryIndex,
+    nowMs: number,
+    context: OperationContext,
+    w: ByteWriter,
+  ): number {
+    const { op } = context
+    const { engine, counters, replicator } = this.#ports
     if (freshEntry === NO_ENTRY || op.mode === FetchMode.load)
       replicator.curves.read(replica, op.regionId, hash, freshEntry)
     if (freshEntry !== NO_ENTRY) {

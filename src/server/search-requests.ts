@@ -104,7 +104,7 @@ export class SearchRequests {
       partitions: request.partitions,
       outcome: request.outcome,
       bytes: op.tagsEnd - op.tagsStart,
-      tags: Array.from(tagViews(op, body), (tag) => new Uint8Array(tag)),
+      tags: tagViews(op, body).map((tag) => new Uint8Array(tag)),
       staleMs: Math.min(op.graceMs, TTL_MS_MAX),
       scopes: this.#scopesInvalidationStamps ? access.keys(op.regionId)?.where(May.delete) : undefined,
       require: isImported ? undefined : this.#deletePermissionCheck(op, access),

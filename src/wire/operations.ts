@@ -758,21 +758,19 @@ function readTags(r: ByteReader, op: Operation, countMax = TAGS_MAX): void {
 }
 
 /** Where the tags of an operation lie in its body, without their lengths. */
-export function* tagRanges(
+export function tagRanges(
   op: Operation,
   body: Uint8Array,
-): Generator<{ readonly start: number; readonly end: number }> {
+): { readonly start: number; readonly end: number }[] {
   const r = new ByteReader(body, op.tagsStart, op.tagsEnd)
-  for (let left = op.tagCount; left > 0; left--) {
-    const bytes = r.varint()
-    const start = r.skip(bytes)
-    yield { start, end: start + bytes }
-  }
+  const ranges = []
+  while (ranges.length < op.tagCount) ranges.push({ start: r.skip(r.varint()), end: r.at })
+  return ranges
 }
 
 /** The tags of an operation, as views of its body. */
-export function* tagViews(op: Operation, body: Uint8Array): Generator<Uint8Array> {
-  for (const { start, end } of tagRanges(op, body)) yield body.subarray(start, end)
+export function tagViews(op: Operation, body: Uint8Array): Uint8Array[] {
+  return tagRanges(op, body).map(({ start, end }) => body.subarray(start, end))
 }
 
 /** Who wants or has a lock, and what is asked for. */

@@ -102,7 +102,9 @@ export class PassedValues {
       token: op.token,
       regionId: op.regionId,
       key: Buffer.from(body.subarray(op.keyStart, op.keyEnd)),
-      roles: [...tagViews(op, body)].slice(0, op.roleCount).map((role) => Buffer.from(role)),
+      roles: tagViews(op, body)
+        .slice(0, op.roleCount)
+        .map((role) => Buffer.from(role)),
       codec: op.codec,
       value: large?.retain() ?? new Uint8Array(body.subarray(op.valueStart, op.valueEnd)),
       bytes,
