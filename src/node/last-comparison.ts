@@ -29,13 +29,17 @@ const REPEAT_MS = 20
 
 export class LastComparison implements NodeModule {
   readonly #node: NodeContext
+  readonly #onRequest: () => void
 
-  constructor(node: NodeContext) {
+  /** @param onRequest is called when a stopping node asks this one to compare */
+  constructor(node: NodeContext, onRequest: () => void) {
+    this.#onRequest = onRequest
     this.#node = node
   }
 
   start(): void {
     this.#node.control.calls.serve(COMPARE_TOPIC, async (request, signal) => {
+      this.#onRequest()
       await this.#compare('nodeId' in request ? request.nodeId : undefined, signal)
       return {}
     })

@@ -118,7 +118,7 @@ export class NodeCore implements NodeContext {
   readonly conditions: NodeConditions
   readonly recovery: ForcedRecovery
   readonly replicaChecks: ReplicaChecks = new ReplicaChecks(this)
-  readonly lastComparison: LastComparison = new LastComparison(this)
+  readonly lastComparison: LastComparison = new LastComparison(this, () => this.modules.onNodeStopping())
   readonly snapshots: NodeSnapshots | undefined
   readonly modules: NodeModules
   /** Lets clients in this process read from the node directly. */

@@ -24,6 +24,8 @@ export interface NodeModule {
    * @param self the index of this process in the topology, or −1 if it is not listed
    */
   onTopology?(topology: Topology, self: NodeIndex): void
+  /** A peer or this node is about to stop, and has asked this one to compare its replicas (last-comparison.ts). */
+  onNodeStopping?(): void
   metrics?(families: FamilyBuilder): void
   /** The node is stopping: begin no new work. Called once, always before `close`. */
   drain?(): void
@@ -55,6 +57,10 @@ export class NodeModules {
 
   onTopology(topology: Topology, self: NodeIndex): void {
     for (const module of this.#runningModules) module.onTopology?.(topology, self)
+  }
+
+  onNodeStopping(): void {
+    for (const module of this.#runningModules) module.onNodeStopping?.()
   }
 
   metrics(families: FamilyBuilder): void {

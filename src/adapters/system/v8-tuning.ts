@@ -8,44 +8,54 @@ import { IS_NODE } from './runtime.ts'
 /** The headroom must exceed the bytes between two collections and the young generation, or V8 begins to mark anyway. */
 const HEADROOM_PERCENT = 150
 
-const invocations = (maglev: number, turbofan: number): string =>
-  `--invocation-count-for-maglev=${maglev} --invocation-count-for-turbofan=${turbofan}`
+const budget = (bytes: number): string => `--interrupt-budget=${bytes}`
+const calls = (maglev: number, turbofan: number, afterNewType = 500): string =>
+  `--invocation-count-for-maglev=${maglev} --invocation-count-for-turbofan=${turbofan} --minimum-invocations-after-ic-update=${afterNewType}`
 
 /**
  * The thresholds for each major version of Node.js. V8 prints an error for a flag that it does not know, so versions that were
  * not measured keep their defaults. `node --print-flag-values` shows the standard values, which can differ from `--v8-options`.
  */
-const THRESHOLDS: Readonly<Record<number, { readonly standard: string; readonly lowered: string }>> = {
-  20: { standard: '--interrupt-budget=67584', lowered: '--interrupt-budget=16000' },
-  22: { standard: invocations(400, 3000), lowered: invocations(30, 1000) },
-  24: { standard: invocations(400, 10_000), lowered: invocations(30, 1000) },
+const THRESHOLDS: Readonly<Record<number, Readonly<Record<'standard' | 'starting' | 'settled', string>>>> = {
+  20: { standard: budget(67_584), starting: budget(16_000), settled: budget(16_000) },
+  22: { standard: calls(400, 3000), starting: calls(30, 1000), settled: calls(30, 1000) },
+  24: { standard: calls(400, 10_000), starting: calls(30, 1000), settled: calls(30, 250, 100) },
 }
 /** Longer than the time between two steps of a failover or rebalance. */
-const PAUSE_MS = 3000
+const SETTLED_AFTER_MS = 3000
+/** Longer than the takeover of a node's partitions. */
+const PAUSE_MS = 750
 
-/** Undefined until `optimizeSooner` is called. */
+/** Undefined until `optimizeSooner` is called. Until then, delays and pauses do nothing, so an embedded node may ask for them. */
 let thresholds: (typeof THRESHOLDS)[number] | undefined
 let pause: NodeJS.Timeout | undefined
+let settling: NodeJS.Timeout | undefined
 
 /** A call passes many small functions. With V8's own thresholds, they are optimized only after tens of thousands of calls. */
 export function optimizeSooner(): void {
   if (!IS_NODE) return
   thresholds = THRESHOLDS[Number.parseInt(process.versions.node, 10)]
-  if (thresholds !== undefined) setFlagsFromString(thresholds.lowered)
+  delayOptimization('starting')
   // Node.js defines these globals as accessors, which optimized code has to call at each use.
   for (const name of ['Buffer', 'performance', 'process'] as const)
     Object.defineProperty(globalThis, name, { value: globalThis[name], writable: true })
 }
 
-/**
- * Returns to V8's own thresholds for some seconds. A failover, rebalance or stop runs much code for a short time, and compiling
- * that would take the cores from the calls. It does nothing without `optimizeSooner`, so an embedded node may call it too.
- */
-export function pauseEarlyOptimization(): void {
+/** Uses this level for some seconds, and then `settled`. A start or rebalance runs much code too briefly to compile it. */
+export function delayOptimization(level: 'starting' | 'standard'): void {
   if (thresholds === undefined) return
-  setFlagsFromString(thresholds.standard)
+  setFlagsFromString(thresholds[level])
+  clearTimeout(settling)
+  settling = setTimeout(setFlagsFromString, SETTLED_AFTER_MS, thresholds.settled).unref()
+}
+
+/** Calls wait for a takeover, and compiling its code would take as long as running it. Optimized code stays in use. */
+export function pauseOptimization(): void {
+  if (thresholds === undefined) return
+  // The filter `~` matches no function. Unlike `--turbofan`, the filter `*` cannot enable a compiler that the user has disabled.
+  setFlagsFromString('--turbo-filter=~ --maglev-filter=~')
   clearTimeout(pause)
-  pause = setTimeout(setFlagsFromString, PAUSE_MS, thresholds.lowered).unref()
+  pause = setTimeout(setFlagsFromString, PAUSE_MS, '--turbo-filter=* --maglev-filter=*').unref()
 }
 
 /** V8 lets a heap grow to four times its live size. A proxy with full buffers would then exceed the memory that it is said to need. */

@@ -1,9 +1,9 @@
 /**
- * Keeps V8's compiler from slowing the calls down while the cluster changes or the node stops.
+ * Keeps V8's compiler from slowing the calls down while the cluster changes or a node stops.
  * A joining node keeps optimizing early, because V8 would otherwise delay the code of its first calls long after the join.
  */
 
-import { pauseEarlyOptimization } from '../../adapters/system/v8-tuning.ts'
+import { delayOptimization, pauseOptimization } from '../../adapters/system/v8-tuning.ts'
 import { progressOf, stepsLeft } from '../../control/rebalance/progress.ts'
 import type { NodeModule } from '../node-module.ts'
 
@@ -11,9 +11,10 @@ export function compilerModule(): NodeModule {
   let hasJoined = false
   return {
     onTopology(topology, self) {
-      if (hasJoined) pauseEarlyOptimization()
-      else hasJoined = self >= 0 && stepsLeft(progressOf(topology)) === 0
+      delayOptimization(hasJoined ? 'standard' : 'starting')
+      hasJoined ||= self >= 0 && stepsLeft(progressOf(topology)) === 0
     },
-    drain: pauseEarlyOptimization,
+    onNodeStopping: pauseOptimization,
+    drain: () => delayOptimization('standard'),
   }
 }

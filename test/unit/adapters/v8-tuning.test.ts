@@ -72,3 +72,37 @@ it("a node that has joined uses V8's own thresholds after each change, and an em
   const isTuned = /^v2[024]\./.test(process.version)
   expect(lowered).toEqual([false, isTuned, false, isTuned, false])
 })
+
+it('nothing is optimized while a node stops, and the same function is optimized afterwards', () => {
+  const program = `
+    import { mock } from 'node:test'
+    import { setFlagsFromString } from 'node:v8'
+    import { optimizeSooner } from '${FOLDER}/v8-tuning.ts'
+    import { compilerModule } from '${FOLDER}/../../node/process/compiler-module.ts'
+    mock.timers.enable({ apis: ['setTimeout'] })
+    const onlyDuring = (n) => n + 1
+    const alsoAfter = (n) => n + 2
+    const numbers = new Array(500_000).fill(1)
+    optimizeSooner()
+    setFlagsFromString('--trace-opt')
+    for (let stops = 0; stops < 2; stops++) {
+      compilerModule().onNodeStopping()
+      mock.timers.tick(500)
+    }
+    numbers.map(onlyDuring).map(alsoAfter)
+    mock.timers.tick(1000)
+    numbers.map(alsoAfter)`
+  const args = [
+    '--no-warnings',
+    '--no-concurrent-recompilation',
+    '--import',
+    'tsx',
+    '--input-type=module',
+    '--eval',
+    program,
+  ]
+  const { stdout, stderr } = spawnSync(process.execPath, args, { encoding: 'utf8' })
+  expect(stderr).toBe('')
+  expect(/completed.*onlyDuring/.test(stdout)).toBe(!/^v2[024]\./.test(process.version))
+  expect(stdout).toMatch(/completed.*alsoAfter.*TURBOFAN/)
+})
