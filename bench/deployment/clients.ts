@@ -2,8 +2,7 @@
 
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { Redis } from 'ioredis'
-import { fromDist } from '../../scripts/harness/dist.ts'
-import type { connect } from '../../src/client/connect.ts'
+import { connectOf } from '../../scripts/harness/dist.ts'
 import { slotOf } from '../../src/kernel/key-table.ts'
 import { type RedisCommand, ReplicatedWrites } from '../peers/clients/replicated-writes.ts'
 
@@ -30,8 +29,8 @@ export async function ringcacheClient(
   build: string,
   ca?: string,
 ): Promise<Client> {
-  const library = await fromDist<{ connect: typeof connect }>(build, 'index.js')
-  const cache = await library.connect<Uint8Array>({
+  const connect = await connectOf(build)
+  const cache = await connect<Uint8Array>({
     nodes: addresses,
     timeout: '20s',
     ...(ca && { tls: { ca } }),

@@ -42,7 +42,7 @@ export interface Tally {
 
 const TURN_MS = 250
 /** A rate is steady once so many periods in a row have not beaten the best one before them by the factor. */
-const STEADY_PERIODS = 2
+const STEADY_PERIODS = 4
 const STEADY_FACTOR = 1.03
 const PERIOD_MS = 1000
 const KEEP_WARM_MS = 100
