@@ -107,7 +107,7 @@ export class Target {
     const record = region.record(this.topology)
     this.regionId = record.regionId
     this.regionRead = record.read
-    this.keyEnd = encodeStoredKey(region, key, this.key)
+    this.keyEnd = writeStoredKey(region, key, this.key)
     this.partition = locate(region.group(this.topology), record.regionId, this.key, 0, this.keyEnd)
     this.partitionEpoch =
       (this.topology.partitions[this.partition]?.partitionEpoch as number | undefined) ?? 0
@@ -127,29 +127,19 @@ export class Target {
 /** The size of the buffer that `writeStoredKey` needs. */
 export const KEY_BUFFER_BYTES: number = KEY_BYTES_MAX * 4
 
+/** Checks a key without sending it. @throws CacheError INVALID_ARGUMENT or KEY_TOO_LARGE. */
+export function checkKey(region: RegionHandle, key: string): void {
+  const isShort = typeof key === 'string' && key.length * 3 + region.prefixBytes.length <= KEY_BYTES_MAX
+  if (isShort && key.length > 0 && isWellFormed(key)) return
+  writeStoredKey(region, key, new Uint8Array(KEY_BYTES_MAX * 4))
+}
+
 /**
  * Writes the key in its stored form, with the prefix, into the buffer.
  * @returns the number of bytes written
  * @throws CacheError INVALID_ARGUMENT or KEY_TOO_LARGE
  */
-export function writeStoredKey(
-  region: RegionHandle,
-  key: string,
-  buffer: Uint8Array,
-  offset: number,
-): number {
-  return encodeStoredKey(region, key, buffer, offset)
-}
-
-/** Checks a key without sending it. @throws CacheError INVALID_ARGUMENT or KEY_TOO_LARGE. */
-export function checkKey(region: RegionHandle, key: string): void {
-  const isShort = typeof key === 'string' && key.length * 3 + region.prefixBytes.length <= KEY_BYTES_MAX
-  if (isShort && key.length > 0 && isWellFormed(key)) return
-  encodeStoredKey(region, key, new Uint8Array(KEY_BYTES_MAX * 4))
-}
-
-/** Writes prefix and key. @returns the number of bytes. @throws CacheError INVALID_ARGUMENT or KEY_TOO_LARGE. */
-function encodeStoredKey(region: RegionHandle, key: string, buffer: Uint8Array, offset = 0): number {
+export function writeStoredKey(region: RegionHandle, key: string, buffer: Uint8Array, offset = 0): number {
   if (typeof key !== 'string' || key.length === 0) {
     throw invalidArgument(`a key must be a string of at least one character, not ${describeInvalidKey(key)}`)
   }
