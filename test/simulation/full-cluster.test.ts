@@ -185,7 +185,9 @@ it('the holes that evicted large values leave cost a region within its size noth
 it('a backlog that grows at the memory limit takes its room from dead records', async () => {
   await start({ node: { ...SMALL, memoryLimitBytes: 64 * MIB, backlogBytes: 16 * MIB } })
   await write(220)
-  await cluster.run(Promise.all(Array.from({ length: 110 }, (_, i) => cache.delete(`page-${2 * i}`))))
+  await cluster.run(
+    Promise.all(Array.from({ length: 110 }, (_, i) => cache.delete(`page-${2 * i}`, { durability: 'all' }))),
+  )
   const { memory, engine } = planes()[0] as DataPlane
   const backlogBytes = memory.held('backlog')
   expect(engine.deadBytes).toBeGreaterThan(1.5 * MIB)
