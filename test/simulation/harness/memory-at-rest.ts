@@ -31,16 +31,8 @@ export async function memoryAtRest(cluster: TestCluster): Promise<string[]> {
   const early = await remaining(cluster, TRANSFERS_MS_MAX, [uploads])
   early.push(...problemsOf(cluster, [accounts]))
   if (early.length > 0) return early
-  const epochsBefore = epochsOf(cluster)
-  let late = await remaining(cluster, OUTCOMES_MS_MAX, [pending])
-  // A slow network can remove a replica even at rest. It is then copied again, and the time of its outcomes starts anew.
-  if (epochsOf(cluster) > epochsBefore && late.every((problem) => problem.endsWith('outcomes')))
-    late = await remaining(cluster, OUTCOMES_MS_MAX, [pending])
+  const late = await remaining(cluster, OUTCOMES_MS_MAX, [pending])
   return [...late, ...problemsOf(cluster, [accounts, largeValues])]
-}
-
-function epochsOf({ nodes }: TestCluster): number {
-  return sum(nodes, ({ core }) => core?.dataPlane?.topology.epoch ?? 0)
 }
 
 /** The problems that last for `limitMs`. */
