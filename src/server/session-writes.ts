@@ -94,6 +94,7 @@ export class SessionWrites {
     // and the session must not live longer here than there.
     if (session !== undefined && firstIncomplete > session.watermark) {
       session.lastWriteMs = this.#clock.monotonicMs()
+      session.hasGrace = false
       plane.replicator.advanceWatermark(session, firstIncomplete)
     }
   }

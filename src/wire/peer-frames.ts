@@ -4,7 +4,7 @@
  *
  * ```
  * REPLICATE := type(0x22) frameNumber:u32 senderWallMs:f64 watermarks records
- * watermarks := count:varint (session:8 bytes, firstIncomplete:varint)*
+ * watermarks := count:varint (session:8 bytes, (0x80 0x00 idleMs:varint)?, firstIncomplete:varint)*
  * record := partition:varint partitionEpoch:varint sequence:u48 versionEpoch:varint length:varint effect
  * ACK := type(0xa2) frameNumber:u32 count:varint rejection*
  * rejection := partition:varint reason:u8 partitionEpoch:varint lastSequence:u48

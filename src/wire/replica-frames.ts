@@ -14,7 +14,7 @@
  * SYNC_BEGIN := type(0x2a) sync lastEpoch:varint lastSequence:u48 termEpoch:varint termSequence:u48 clockMs:f64
  *               digests:512 bytes
  * SYNC_IDS   := type(0x2b) sync ids*
- * ids        := sessionLow:u32 sessionHigh:u32 firstIncomplete:varint count:varint outcome*
+ * ids        := watermark count:varint outcome*
  * outcome    := counter:varint versionEpoch:varint sequence:u48 number:f64 payload:blob
  * SYNC_RANGE := type(0x2c) sync number:varint fromHash:u32 toHash:u32 held*
  * held       := 0:u8 versionEpoch:varint sequence:u48 effect:blob, or 1:u8 regionId:varint key:blob, or 2:u8 listed

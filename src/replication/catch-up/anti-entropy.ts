@@ -6,7 +6,6 @@
  */
 
 import type { PartitionEpoch } from '../../kernel/ids.ts'
-import { isSupported } from '../../topology/feature-levels/features.ts'
 import type { NodeIndex } from '../../topology/topology.ts'
 import {
   COMPARES_PER_FRAME,
@@ -141,7 +140,7 @@ export class AntiEntropy {
       return { ...position, status: CompareStatus.equal, ...buckets }
     // Two members may differ from the primary in the same buckets, and still differ from each other. So the vote is the
     // member's own digest, if all nodes support that.
-    const votesWithDigest = topology.current !== undefined && isSupported(topology.current, 'contentCheck')
+    const votesWithDigest = topology.supports('contentCheck')
     return {
       ...position,
       status: CompareStatus.differs,

@@ -22,6 +22,7 @@ import { keeps } from '../../kernel/rule-switch.ts'
 import { FrameType, REQUEST_FRAME_BYTES_TARGET } from '../../wire/frames.ts'
 import { beginSyncFrame, encodeSyncBegin, type SyncName, writeSyncEnd } from '../../wire/replica-frames.ts'
 import type { LogSender } from '../followers/log-sender.ts'
+import { writeWatermark } from '../followers/session-watermarks.ts'
 import type { LargeValueSender } from '../large-values/large-value-sender.ts'
 import type { SessionOutcomes, StoredOutcome } from '../state/clients/operation-table.ts'
 import type { NodeState } from '../state/node-state.ts'
@@ -174,7 +175,8 @@ export class SyncAttempt {
         break
       }
       for (const part of partsOf(next.value.outcomesOf(this.name.partition))) {
-        writeOutcomes(w, next.value, part)
+        writeWatermark(this.#parts, w, next.value)
+        writeOutcomes(w, part)
         if (w.length < REQUEST_FRAME_BYTES_TARGET) continue
         bytes += this.#send()
         beginSyncFrame(w, FrameType.syncIds, this.name)
@@ -273,10 +275,7 @@ function* partsOf(outcomes: readonly StoredOutcome[]): Generator<readonly Stored
   }
 }
 
-function writeOutcomes(w: ByteWriter, session: SessionOutcomes, outcomes: readonly StoredOutcome[]): void {
-  w.uint32(session.low)
-  w.uint32(session.high)
-  w.varint(session.watermark)
+function writeOutcomes(w: ByteWriter, outcomes: readonly StoredOutcome[]): void {
   w.varint(outcomes.length)
   for (const outcome of outcomes) {
     w.varint(outcome.counter)

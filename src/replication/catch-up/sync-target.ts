@@ -36,9 +36,9 @@ import {
 } from '../../wire/replica-frames.ts'
 import { concludeCopy } from '../followers/caught-up-learner.ts'
 import type { LogReceiver } from '../followers/log-receiver.ts'
+import { mergeWatermark } from '../followers/session-watermarks.ts'
 import type { LargeValueReceiver } from '../large-values/large-value-receiver.ts'
 import type { Applier } from '../log/applier.ts'
-import { SESSION_GRACE_MS } from '../log/log-follower.ts'
 import type { NodeState } from '../state/node-state.ts'
 import { differingBuckets } from '../state/replicas/digests.ts'
 import { discardOldOutcomes } from '../state/replicas/earlier-ids.ts'
@@ -131,9 +131,7 @@ export class SyncTarget {
     if (replica === undefined || !this.#isCurrentAttempt(replica, syncName)) return
     discardOldOutcomes(replica, this.#parts.operations)
     while (r.remaining > 0) {
-      const session = this.#parts.operations.session(r.uint32(), r.uint32())
-      session.lastWriteMs = this.#parts.clock.monotonicMs() + SESSION_GRACE_MS
-      session.advance(r.varint())
+      const session = mergeWatermark(this.#parts, r)
       for (let count = r.varint(); count > 0; count--) {
         const counter = r.varint()
         const epoch = r.varint()

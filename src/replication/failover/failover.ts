@@ -18,7 +18,6 @@ import { ByteReader } from '../../kernel/bytes.ts'
 import { keeps } from '../../kernel/rule-switch.ts'
 import type { Timer } from '../../kernel/scheduler.ts'
 import type { NodeAt } from '../../topology/changes.ts'
-import { isSupported } from '../../topology/feature-levels/features.ts'
 import {
   majorityOf,
   type NodeIndex,
@@ -437,7 +436,7 @@ export class Failover {
     const { topology, proposals, logger } = this.#parts
     if (replica.state.kind !== 'taking-over' || nowMs - running.removalProposedMs < CUT_AFTER_MS) return
     const node = replica.state.takeover.awaitedNodes.find((member) => this.#isLinkCut(replica, member, nowMs))
-    if (node === undefined || !topology.current || !isSupported(topology.current, 'silentRemoved')) return
+    if (node === undefined || !topology.supports('silentRemoved')) return
     running.removalProposedMs = nowMs
     proposals.removeSilent({ ...partitionAt(replica), node })
     logger.warn('a takeover waits for a node that this one does not reach: repair the network between them', {

@@ -20,11 +20,12 @@ import {
 } from '../../wire/peer-frames.ts'
 import type { FrameStream } from '../../wire/transport.ts'
 import { CarriedValue } from '../large-values/carried-value.ts'
-import { type LogFollower, SESSION_GRACE_MS } from '../log/log-follower.ts'
+import type { LogFollower } from '../log/log-follower.ts'
 import type { LeaseGrants } from '../state/cluster/lease-grants.ts'
 import type { NodeState } from '../state/node-state.ts'
 import type { Replica } from '../state/replicas/replica.ts'
 import { concludeCopy } from './caught-up-learner.ts'
+import { mergeWatermark } from './session-watermarks.ts'
 
 const TIMESTAMP_LIMIT_MS = 2 ** 48
 
@@ -99,11 +100,7 @@ export class LogReceiver {
     }
     this.#parts.follower.recordArrival(this.node, senderWallMs)
     this.#acknowledgeSoon()
-    for (let count = r.varint(); count > 0; count--) {
-      const session = this.#parts.operations.session(r.uint32(), r.uint32())
-      session.lastWriteMs = this.#parts.clock.monotonicMs() + SESSION_GRACE_MS
-      session.advance(r.varint())
-    }
+    for (let count = r.varint(); count > 0; count--) mergeWatermark(this.#parts, r)
     if (r.remaining === 0) this.#parts.follower.observeTime(this.node, senderWallMs)
     while (r.remaining > 0) {
       const partition = r.varint()

@@ -42,6 +42,7 @@ import { maySkipHeartbeat } from './alternating-heartbeats.ts'
 import { invalidationStampFrames } from './invalidation-stamp-frames.ts'
 import { Refusals } from './refusals.ts'
 import { isLaterFrame, SentFrame, sendValue } from './sent-frame.ts'
+import { writeWatermark } from './session-watermarks.ts'
 
 export interface LogSenderParts extends NodeState {
   readonly log: ReplicationLog
@@ -73,7 +74,7 @@ interface CatchUp {
 }
 
 const POOLED_FRAMES_MAX = 64
-const SESSIONS_PER_FRAME = 3000
+const SESSIONS_PER_FRAME = 2000
 
 export class LogSender {
   readonly node: NodeIndex
@@ -637,9 +638,7 @@ export class LogSender {
     let left = count
     for (const session of this.pendingWatermarks) {
       if (left-- === 0) break
-      w.uint32(session.low)
-      w.uint32(session.high)
-      w.varint(session.watermark)
+      writeWatermark(this.#parts, w, session)
     }
     return count
   }

@@ -139,6 +139,7 @@ export class Applier {
     }
     if (outcomes !== undefined) {
       outcomes.lastWriteMs = nowMs
+      outcomes.hasGrace = replica.role !== 'primary'
       // Every replica removes the same entries, so the log need not contain the count.
       const result = kind === EffectKind.clear || kind === EffectKind.clearBegun ? this.removedCount : number
       outcomes.record(counter, replica.partition, versionEpoch, sequence, result, payload)

@@ -18,12 +18,6 @@ import type { Applier } from './applier.ts'
 import { FrameDelay } from './frame-delay.ts'
 import type { ReplicationLog } from './replication-log.ts'
 
-/**
- * Followers keep the results of a client session this much longer than the primary. Otherwise they could receive
- * further operations of a session after forgetting its watermark, which says which results are no longer needed.
- */
-export const SESSION_GRACE_MS = 30_000
-
 export interface LogFollowerParts extends NodeState {
   readonly applier: Applier
   readonly largeValues: LargeValueReceiver
@@ -108,7 +102,7 @@ export class LogFollower {
         end,
         versionEpoch,
         sequence,
-        nowMs + SESSION_GRACE_MS,
+        nowMs,
         largeValue === undefined ? undefined : () => largeValue,
       )
     } catch (error) {

@@ -10,7 +10,6 @@
 import type { LargeValue } from '../../engine/engine.ts'
 import { ByteWriter } from '../../kernel/bytes.ts'
 import type { SleepingTimer } from '../../kernel/scheduler.ts'
-import { isSupported } from '../../topology/feature-levels/features.ts'
 import type { NodeIndex } from '../../topology/topology.ts'
 import { MEDIUM_VALUE_BYTES_MAX } from '../../wire/frames.ts'
 import type { LargeValueSender, StagedValue } from '../large-values/large-value-sender.ts'
@@ -83,7 +82,7 @@ export class ReplicationLog {
     const { engine, topology, scheduler } = this.#parts
     const pendingClears = engine.clears.pending(partition).length
     const entriesToVisit = engine.regionEntries(partition, regionId) === 0 ? 0 : engine.entries(partition)
-    const supportsClearSteps = topology.current !== undefined && isSupported(topology.current, 'clearSteps')
+    const supportsClearSteps = topology.supports('clearSteps')
     if (entriesToVisit === 0 || !supportsClearSteps || pendingClears >= CLEARS_MAX) return EffectKind.clear
     // While an earlier clear is pending, an immediate clear would wrongly count the entries that are already hidden.
     if (pendingClears > 0 || this.#clearedInTurn + entriesToVisit > this.clearedPerTurn)
@@ -168,8 +167,7 @@ export class ReplicationLog {
   /** Whether the value is small enough to be sent on the log stream with its record, and all nodes support that. */
   isMedium({ totalBytes }: LargeValue): boolean {
     const { topology, mediumBytesMax = MEDIUM_VALUE_BYTES_MAX } = this.#parts
-    const { current } = topology
-    return totalBytes <= mediumBytesMax && current !== undefined && isSupported(current, 'recordValues')
+    return totalBytes <= mediumBytesMax && topology.supports('recordValues')
   }
 
   /** Returns the medium value that has to be sent to the node together with the record, if there is one. */

@@ -14,7 +14,6 @@
  */
 
 import { keeps } from '../../kernel/rule-switch.ts'
-import { isSupported } from '../../topology/feature-levels/features.ts'
 import type { NodeIndex } from '../../topology/topology.ts'
 import {
   encodeMemoryQuota,
@@ -129,7 +128,7 @@ export class EntryRoom {
         : Math.max(0, totalRoomBytes - reservedBytes - RESERVATION_SLACK_BYTES)
     const quotas = heldBytes > roomBytes / 2 ? this.#computeQuotas(roomBytes) : undefined
     const ownQuota = quotas?.get(topology.self) ?? UNLIMITED
-    if (this.#sendsQuotas && topology.current !== undefined && isSupported(topology.current, 'allowances')) {
+    if (this.#sendsQuotas && topology.supports('allowances')) {
       for (const [node, receiver] of receivers) this.#sendQuota(receiver, quotas?.get(node) ?? UNLIMITED)
       memoryQuotas.set(topology.self, ownQuota)
     } else {

@@ -19,7 +19,6 @@ import { ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError, toCacheError } from '../../kernel/errors.ts'
 import { keeps } from '../../kernel/rule-switch.ts'
 import { foundedMsOf } from '../../topology/cluster-id.ts'
-import { isSupported } from '../../topology/feature-levels/features.ts'
 import {
   type Attempt,
   type ClientName,
@@ -348,9 +347,7 @@ export class Locks {
     value.clear()
     writeAttempt(value, attempt)
     value.varint(ttlMs)
-    const { current } = this.#parts.topology
-    if (current !== undefined && isSupported(current, 'lockHolders'))
-      writeClientName(value, waiter.clientName)
+    if (this.#parts.topology.supports('lockHolders')) writeClientName(value, waiter.clientName)
     try {
       this.#store(replica, lockRegionOf(name.regionId), name.key, outcome)
     } catch (error) {

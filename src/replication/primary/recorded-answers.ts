@@ -10,7 +10,6 @@
  */
 
 import { keeps } from '../../kernel/rule-switch.ts'
-import { isSupported } from '../../topology/feature-levels/features.ts'
 import { INLINE_VALUE_BYTES_MAX } from '../../wire/frames.ts'
 import { Status } from '../../wire/results.ts'
 import type { LogShipping } from '../followers/log-shipping.ts'
@@ -64,7 +63,7 @@ export class RecordedAnswers {
     const { status, payload = NO_PAYLOAD } = outcome
     const isInline = status !== Status.large && outcome.large === undefined
     if (!isInline || payload.length > INLINE_VALUE_BYTES_MAX || replica.frozen) return false
-    if (topology.current === undefined || !isSupported(topology.current, 'recordedAnswers')) return false
+    if (!topology.supports('recordedAnswers')) return false
     if (!session.admitAnswer(counter)) return false
     const id: OperationId = { sessionLow: session.low, sessionHigh: session.high, counter }
     const w = log.effect

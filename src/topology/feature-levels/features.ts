@@ -84,6 +84,8 @@ const LEVEL_OF = {
   keptPartitions: 9,
   /** The record of a partition lists the parts of its log that start-overs went without (abandoned-ranges.ts). */
   abandonedRanges: 9,
+  /** Nodes tell each other how long a client session has been idle (replication/followers/session-watermarks.ts). */
+  sessionIdleTimes: 9,
 } as const
 
 export type Feature = keyof typeof LEVEL_OF

@@ -358,6 +358,8 @@ function peerSamples(received: readonly Uint8Array[]): Sample[] {
     const r = new ByteReader(body, 13)
     for (let sessions = r.varint(); sessions > 0; sessions--) {
       r.skip(8)
+      // The marker of an idle time, and that time.
+      if (body[r.at] === 0x80 && body[r.at + 1] === 0) r.reset(body, r.at + 2).varint()
       r.varint()
     }
     if (samples.length === 0)

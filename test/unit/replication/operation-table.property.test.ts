@@ -15,6 +15,7 @@ describe("a session's outcomes", () => {
     const windowMax = [64, 100, 1000, 4096, 10_000, 131_072][seed - 1] as number
     const table = new OperationTable({ windowMax })
     const outcomes = table.session(1, 2)
+    outcomes.lastWriteMs = 0
     const model = new Map<
       number,
       { partition: number; sequence: number; number: number; payload: Uint8Array | undefined }
@@ -134,6 +135,7 @@ describe('the table of outcomes', () => {
       session.record(counter, 0, 1, counter, 0, undefined)
     }
     session.advance(998)
+    session.lastWriteMs = 0
     table.sweep(0)
     expect(table.heldBytes).toBe(64 * SLOT_BYTES)
     expect(session.outcomesOf(0).map(({ sequence }) => sequence)).toEqual([998, 999, 1000])

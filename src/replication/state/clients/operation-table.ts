@@ -59,6 +59,11 @@ export interface StoredOutcome {
   readonly payload: Uint8Array | undefined
 }
 
+/**
+ * Followers keep the results of a client session this much longer than the primary. Otherwise they could receive
+ * further operations of a session after forgetting its watermark, which says which results are no longer needed.
+ */
+const SESSION_GRACE_MS = 30_000
 const INITIAL_SLOTS = 4
 /** A ring of at most this size is not worth shrinking. */
 const SMALL_SLOTS = 64
@@ -89,7 +94,9 @@ export class SessionOutcomes {
   readonly low: number
   readonly high: number
   watermark = 0
-  lastWriteMs = 0
+  lastWriteMs: number = Number.NEGATIVE_INFINITY
+  /** Whether the last write was reported by a peer, so that SESSION_GRACE_MS applies. */
+  hasGrace = false
   /** The address that opened the session (kernel/shares.ts). Empty if the session is known from a peer's log. */
   readonly host: string
   readonly #limits: SharedLimits
@@ -361,7 +368,8 @@ export class OperationTable {
 
   /** Drops sessions without a write for `idleMs`, and shrinks the rings of the others. */
   sweep(nowMs: number): void {
-    const isActive = (session: SessionOutcomes): boolean => nowMs - session.lastWriteMs < this.#idleMs
+    const isActive = (session: SessionOutcomes): boolean =>
+      nowMs - session.lastWriteMs < this.#idleMs + (session.hasGrace ? SESSION_GRACE_MS : 0)
     for (const [low, list] of this.#sessions) {
       for (const session of list) session.shrink()
       if (list.every(isActive)) continue

@@ -1,0 +1,43 @@
+/**
+ * Encodes and decodes what nodes tell each other about a client session: its id, how long it has been idle, and its watermark.
+ * Without the idle time, each reconnect and each copy of a partition would restart the session's lifetime.
+ */
+
+import type { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
+import type { SessionOutcomes } from '../state/clients/operation-table.ts'
+import type { NodeState } from '../state/node-state.ts'
+
+/** Precedes an idle time. These two bytes are a padded varint of 0, so no watermark begins with them. */
+const IDLE_MARKER = 0x0080
+/** Shorter idle times are left out, as in almost all frames of the log. */
+const IDLE_MS_MIN = 100
+/** Longer than any session lives. It is sent for a session without writes. */
+const IDLE_MS_MAX = 2 ** 32
+
+export function writeWatermark(
+  { clock, topology }: NodeState,
+  w: ByteWriter,
+  session: SessionOutcomes,
+): void {
+  w.uint32(session.low)
+  w.uint32(session.high)
+  const idleMs = clock.monotonicMs() - session.lastWriteMs
+  if (idleMs >= IDLE_MS_MIN && topology.supports('sessionIdleTimes')) {
+    w.uint16(IDLE_MARKER)
+    w.varint(Math.min(Math.floor(idleMs), IDLE_MS_MAX))
+  }
+  w.varint(session.watermark)
+}
+
+/** Updates the session, which is created if necessary. @throws CacheError PROTOCOL_ERROR if the bytes are malformed */
+export function mergeWatermark({ clock, operations }: NodeState, r: ByteReader): SessionOutcomes {
+  const session = operations.session(r.uint32(), r.uint32())
+  const hasIdleTime = r.bytes[r.at] === IDLE_MARKER && r.bytes[r.at + 1] === 0
+  if (hasIdleTime) r.skip(2)
+  session.lastWriteMs = Math.max(session.lastWriteMs, clock.monotonicMs() - (hasIdleTime ? r.varint() : 0))
+  const watermark = r.varint()
+  // A peer that only repeats what this node knows does not make it a follower of the session.
+  if (!hasIdleTime || watermark > session.watermark) session.hasGrace = true
+  session.advance(watermark)
+  return session
+}

@@ -1,0 +1,52 @@
+/**
+ * Nodes pass client sessions to each other when they reconnect and when they copy a partition. That must not shorten a session's
+ * life, because its client may still retry. It must not extend it either, or an unsteady network would fill the table of sessions.
+ */
+
+import { describe, expect, it, onTestFinished } from 'vitest'
+import { ClusterBench, text } from '../support/cluster-bench.ts'
+
+const IDLE_MS = 60_000
+/** The idle time, the grace of the followers and one sweep, with a second for the frames. */
+const LIFETIME_MS_MAX = 96_000
+
+const DISTURBANCES = {
+  'a broken connection': (bench: ClusterBench, round: number) =>
+    bench.cluster.network.reset(bench.node(round % 3).nodeId, bench.node((round + 1) % 3).nodeId),
+  'a restart': (bench: ClusterBench, round: number) => {
+    bench.cluster.killNode(bench.node(round % 3))
+    bench.cluster.startNode(bench.node(round % 3))
+  },
+}
+
+describe.each(Object.entries(DISTURBANCES))('with %s again and again', (_name, disturb) => {
+  async function start(everyMs: number, level = 9) {
+    const bench = await ClusterBench.start({ node: { featureLevels: { min: 1, max: level } } })
+    const { cluster } = bench
+    onTestFinished(() => cluster.close())
+    const client = await bench.client(0)
+    client.firstIncomplete = 1
+    await bench.run(client.set(bench.keyOf(0), text('v'), { counter: 1 }))
+    let elapsedMs = 0
+    /** @returns how many sessions each node has at that time after the write */
+    return async (atMs: number) => {
+      while (elapsedMs < atMs) {
+        await cluster.time.advance(1000)
+        elapsedMs += 1000
+        if (elapsedMs % everyMs === 0) disturb(bench, elapsedMs / everyMs)
+      }
+      return cluster.nodes.map(({ core }) => core?.dataPlane?.replicator.operations.sessionCount)
+    }
+  }
+
+  it.each([17_000, 41_000, 70_000])('every %i ms, a session ends neither early nor late', async (everyMs) => {
+    const sessionsAt = await start(everyMs)
+    expect(await sessionsAt(IDLE_MS - 1000)).toEqual([1, 1, 1])
+    expect(await sessionsAt(LIFETIME_MS_MAX)).toEqual([0, 0, 0])
+  })
+
+  it('nodes send no idle times below feature level 9', async () => {
+    const sessionsAt = await start(17_000, 8)
+    expect(await sessionsAt(LIFETIME_MS_MAX)).toEqual([1, 1, 1])
+  })
+})

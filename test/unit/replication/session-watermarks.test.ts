@@ -1,0 +1,49 @@
+import { expect, it } from 'vitest'
+import { ByteReader, ByteWriter } from '../../../src/kernel/bytes.ts'
+import { mergeWatermark, writeWatermark } from '../../../src/replication/followers/session-watermarks.ts'
+import { OperationTable } from '../../../src/replication/state/clients/operation-table.ts'
+import type { NodeState } from '../../../src/replication/state/node-state.ts'
+
+const ID = '0100000002000000'
+
+function nodeAt(nowMs: number, isSupported = true): NodeState {
+  const [clock, topology] = [{ monotonicMs: () => nowMs }, { supports: () => isSupported }]
+  return { clock, topology, operations: new OperationTable() } as unknown as NodeState
+}
+
+const merge = (node: NodeState, hex: string) =>
+  mergeWatermark(node, new ByteReader(Buffer.from(ID + hex, 'hex')))
+
+it.each([
+  ['an active session', true, 4, 128, '8001', 0],
+  ['an idle session', true, 300, 128, '8000ac028001', 300],
+  ['an idle session with the watermark 0', true, 300, 0, '8000ac0200', 300],
+  ['a session without writes', true, Number.POSITIVE_INFINITY, 0, '8000808080801000', 2 ** 32],
+  ['an idle session below feature level 9', false, 300, 128, '8001', 0],
+])('writes and reads the bytes of %s', (_name, isSupported, idleMs, watermark, hex, receivedIdleMs) => {
+  const sender = nodeAt(5000, isSupported)
+  const w = new ByteWriter()
+  writeWatermark(
+    sender,
+    w,
+    Object.assign(sender.operations.session(1, 2), { lastWriteMs: 5000 - idleMs, watermark }),
+  )
+  expect(Buffer.from(w.bytes.subarray(0, w.length)).toString('hex')).toBe(ID + hex)
+  expect(merge(nodeAt(50), hex)).toMatchObject({
+    low: 1,
+    high: 2,
+    watermark,
+    lastWriteMs: 50 - receivedIdleMs,
+  })
+})
+
+it('changes nothing for a peer that knows only an older write', () => {
+  const node = nodeAt(5000)
+  const known = { lastWriteMs: 4990, watermark: 200, hasGrace: false }
+  Object.assign(node.operations.session(1, 2), known)
+  expect(merge(node, '8000ac028001')).toMatchObject(known)
+})
+
+it.each(['80', '8000', '8000ac', '8000ac02'])('refuses the truncated bytes %s', (hex) => {
+  expect(() => merge(nodeAt(0), hex)).toThrow(expect.objectContaining({ code: 'PROTOCOL_ERROR' }))
+})
