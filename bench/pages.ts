@@ -51,6 +51,7 @@ export interface Cell {
 const NAMES = Object.keys(VALUES) as ValueName[]
 const HEAD = ['call', 'subject', 'calls/s', 'to ioredis', 'client µs', 'servers µs']
 const TURN_MS = 250
+const WARM_UP_CALLS_PER_SECOND = 500
 const PORTS_APART = 10
 const CLIENT = fileURLToPath(new URL('./pages/client-process.ts', import.meta.url))
 
@@ -59,7 +60,7 @@ const USAGE = `npm run bench -- pages [options]
   --value NAME   ${NAMES.join(', ')}; may be repeated (all)
   --build DIR    also measure another checkout, built
   --seconds N    of each call, value and subject (3)
-  --warmup N     seconds of small values for each subject (10). Each row has a fifth of --seconds more
+  --warmup N     seconds of small values for each subject (10). Each row then warms up for 500 calls times N
   --quick        --seconds 0.5 --warmup 1, to see that everything works
   --profile DIR  write CPU profiles of this build: the client in each row, the nodes in the whole run
   --json FILE    also write the figures to a file
@@ -78,7 +79,8 @@ async function compare(options: Options): Promise<number> {
   if (options.build !== undefined) builds.push(['--build', options.build])
   builds.push(['ioredis', undefined])
   const { values, seconds, warmupSeconds } = options
-  const totalSeconds = builds.length * (warmupSeconds + 2.4 * values.length * seconds)
+  const totalSeconds =
+    builds.length * ((values.includes('380k') ? 4 : 1) * warmupSeconds + 2.4 * values.length * seconds)
   console.log(
     `Node.js ${process.version}, 16 calls in flight. This takes about ${Math.ceil(totalSeconds)} s.`,
   )
@@ -118,7 +120,7 @@ async function measure(
   call: Call,
   options: Options,
 ): Promise<Cell[]> {
-  await inTurns(subjects, value, call, options.seconds / 5)
+  await warmUp(subjects, value, call, options)
   const file =
     options.profile === undefined ? undefined : join(options.profile, `${call}-${value}.cpuprofile`)
   await subjects[0]?.client.call('profile', file)
@@ -126,6 +128,20 @@ async function measure(
   await subjects[0]?.client.call('profile', undefined)
   if (file !== undefined) console.log([file, ...topFunctions(file, 15)].join('\n'))
   return cells
+}
+
+/** V8 compiles a function after a number of calls, so a row with large values needs longer to warm up. */
+async function warmUp(
+  subjects: readonly Subject[],
+  value: ValueName,
+  call: Call,
+  options: Options,
+): Promise<void> {
+  const seconds = options.seconds / 5
+  for (let calls = 0; calls <= WARM_UP_CALLS_PER_SECOND * options.warmupSeconds; ) {
+    const cells = await inTurns(subjects, value, call, seconds)
+    calls += seconds * (cells[0] as Cell).callsPerSecond
+  }
 }
 
 /** The last subject is the peer. */
