@@ -265,7 +265,7 @@ const limits = section({
   }),
   timeoutMax: option(duration('1s', '10m'), {
     description:
-      'The maximum timeout of an operation. Nodes remember the results of writes for twice as long.',
+      'The maximum timeout of an operation. Nodes remember the results of writes for twice as long, and for at least a minute.',
     default: '30s',
   }),
 })

@@ -70,7 +70,12 @@ import { TrackingGuard } from './primary/tracking-guard.ts'
 import { WriteStages } from './primary/write-stages.ts'
 import { FillLeases } from './state/clients/fill-leases.ts'
 import { NearCacheTracker } from './state/clients/near-cache-tracker.ts'
-import { OperationTable, type SessionOutcomes, sessionLimitFor } from './state/clients/operation-table.ts'
+import {
+  OperationTable,
+  SESSION_IDLE_MS,
+  type SessionOutcomes,
+  sessionLimitFor,
+} from './state/clients/operation-table.ts'
 import { PassedValues } from './state/clients/passed-values.ts'
 import { UnacknowledgedChanges } from './state/clients/unacknowledged-changes.ts'
 import { AdoptedTopology } from './state/cluster/adopted-topology.ts'
@@ -209,7 +214,7 @@ export class Replicator {
     const regions = new RegionTable(engine)
     const replicas = new ReplicaTable(regions, new LogFrameClock(clock), scheduler)
     const operations = new OperationTable({
-      idleMs: 2 * options.timeoutMaxMs,
+      idleMs: Math.max(SESSION_IDLE_MS, 2 * options.timeoutMaxMs),
       sessionsMax: sessionLimitFor(memory.limitBytes),
       bytesMax: memory.limitBytes / 8,
       ...(keeps(brokenRules, 'ids-until-watermark') ? {} : { foundMax: 0 }),
@@ -545,7 +550,6 @@ export class Replicator {
 
   /** Forgets the results of the session's operations below `firstIncomplete`, since the client will not retry them. */
   advanceWatermark(session: SessionOutcomes, firstIncomplete: number): void {
-    if (firstIncomplete <= session.watermark) return
     this.shipping.onWatermarkAdvanced(session)
     session.advance(firstIncomplete)
   }

@@ -90,9 +90,9 @@ export class SessionWrites {
     if (this.#ownSession?.isReleased !== false)
       this.#ownSession = plane.replicator.operations.open(this.#sessionLow, this.#sessionHigh, this.#host)
     const session = this.#ownSession
-    // The session's lifetime is extended only when the watermark advances. The other replicas learn only of advances,
-    // and the session must not live longer here than there.
-    if (session !== undefined && firstIncomplete > session.watermark) {
+    // The session must not live longer here than at the followers, so they are told whenever its lifetime is extended.
+    // That happens if the watermark advances, or if this node has kept the session only as a follower.
+    if (session !== undefined && (firstIncomplete > session.watermark || session.hasGrace)) {
       session.lastWriteMs = this.#clock.monotonicMs()
       session.hasGrace = false
       plane.replicator.advanceWatermark(session, firstIncomplete)

@@ -14,7 +14,7 @@
  * SYNC_BEGIN := type(0x2a) sync lastEpoch:varint lastSequence:u48 termEpoch:varint termSequence:u48 clockMs:f64
  *               digests:512 bytes
  * SYNC_IDS   := type(0x2b) sync ids*
- * ids        := watermark count:varint outcome*
+ * ids        := session:8 bytes (0x80 0x00 idleMs:varint)? firstIncomplete:varint count:varint outcome*
  * outcome    := counter:varint versionEpoch:varint sequence:u48 number:f64 payload:blob
  * SYNC_RANGE := type(0x2c) sync number:varint fromHash:u32 toHash:u32 held*
  * held       := 0:u8 versionEpoch:varint sequence:u48 effect:blob, or 1:u8 regionId:varint key:blob, or 2:u8 listed

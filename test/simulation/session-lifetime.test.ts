@@ -50,3 +50,35 @@ describe.each(Object.entries(DISTURBANCES))('with %s again and again', (_name, d
     expect(await sessionsAt(LIFETIME_MS_MAX)).toEqual([1, 1, 1])
   })
 })
+
+async function afterOneIncrement(counter: number, timeoutMaxMs = 30_000) {
+  const bench = await ClusterBench.start({ node: { timeoutMaxMs } })
+  onTestFinished(() => bench.cluster.close())
+  const client = await bench.client(0)
+  client.firstIncomplete = counter
+  const increment = async () =>
+    (await bench.run(client.increment(bench.keyOf(0), 1, { counter }))).reader.float64()
+  expect(await increment()).toBe(1)
+  return { bench, client, increment }
+}
+
+it.each([1000, 5000, 30_000])(
+  'a retry after 29 s has no second effect if timeoutMax is %i ms',
+  async (timeoutMaxMs) => {
+    const { bench, increment } = await afterOneIncrement(1, timeoutMaxMs)
+    await bench.cluster.time.advance(29_000)
+    expect(await increment()).toBe(1)
+  },
+)
+
+it('a primary that got a session back from a follower announces its watermark again', async () => {
+  const { bench, client } = await afterOneIncrement(1_000_000)
+  const { time, network, nodes } = bench.cluster
+  await time.advance(70_000)
+  network.reset(bench.node(0).nodeId, bench.node(1).nodeId)
+  await time.advance(10_000)
+  await bench.run(client.get(bench.keyOf(0)))
+  await time.advance(20_000)
+  const sessions = nodes.flatMap(({ core }) => [...(core?.dataPlane?.replicator.operations.all() ?? [])])
+  expect(sessions).toMatchObject([false, true, true].map((hasGrace) => ({ watermark: 1_000_000, hasGrace })))
+})

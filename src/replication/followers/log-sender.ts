@@ -326,6 +326,11 @@ export class LogSender {
     this.#wasWindowFull = false
     if (this.#replicasToAsk.size > 0) this.#sendAsks()
     while (this.#isLinked && this.#inFlightBytes < this.#windowBytes) {
+      // A follower refuses a record that is far ahead of the watermark it knows, so no record may overtake a watermark.
+      if (this.pendingWatermarks.size > SESSIONS_PER_FRAME) {
+        this.heartbeat()
+        continue
+      }
       const frame = this.#framePool.pop() ?? new SentFrame()
       frame.recordCount = 0
       const watermarkCount = this.#beginFrame()

@@ -7,8 +7,8 @@ import type { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import type { SessionOutcomes } from '../state/clients/operation-table.ts'
 import type { NodeState } from '../state/node-state.ts'
 
-/** Precedes an idle time. These two bytes are a padded varint of 0, so no watermark begins with them. */
-const IDLE_MARKER = 0x0080
+/** Precedes an idle time. This byte and a zero byte are a padded varint, which `ByteWriter` never writes. */
+const IDLE_MARKER = 0x80
 /** Shorter idle times are left out, as in almost all frames of the log. */
 const IDLE_MS_MIN = 100
 /** Longer than any session lives. It is sent for a session without writes. */
@@ -23,7 +23,8 @@ export function writeWatermark(
   w.uint32(session.high)
   const idleMs = clock.monotonicMs() - session.lastWriteMs
   if (idleMs >= IDLE_MS_MIN && topology.supports('sessionIdleTimes')) {
-    w.uint16(IDLE_MARKER)
+    w.uint8(IDLE_MARKER)
+    w.uint8(0)
     w.varint(Math.min(Math.floor(idleMs), IDLE_MS_MAX))
   }
   w.varint(session.watermark)
@@ -36,7 +37,7 @@ export function mergeWatermark({ clock, operations }: NodeState, r: ByteReader):
   if (hasIdleTime) r.skip(2)
   session.lastWriteMs = Math.max(session.lastWriteMs, clock.monotonicMs() - (hasIdleTime ? r.varint() : 0))
   const watermark = r.varint()
-  // A peer that only repeats what this node knows does not make it a follower of the session.
+  // After a reconnect, followers send idle sessions back to their primary, which must still drop them first.
   if (!hasIdleTime || watermark > session.watermark) session.hasGrace = true
   session.advance(watermark)
   return session

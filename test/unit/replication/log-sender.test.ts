@@ -522,7 +522,17 @@ describe('the log to a peer', () => {
     const frames = bench.frames()
     expect(frames.flatMap((frame) => frame.sessions).length).toBe(7000)
     expect(frames[0]?.sessions[6]).toEqual([7, 7])
-    for (const body of frames) expect(body.sessions.length).toBeLessThanOrEqual(3000)
+    for (const body of frames) expect(body.sessions.length).toBeLessThanOrEqual(2000)
+  })
+
+  it('sends no record ahead of a watermark, even if the watermarks need several frames', () => {
+    bench.start()
+    for (let i = 1; i <= 7000; i++) bench.log.pendingWatermarks.add(bench.operations.session(i, 0))
+    bench.append(0)
+    bench.log.flush()
+    const frames = bench.frames()
+    const upToRecord = frames.slice(0, frames.findIndex(({ records }) => records.length > 0) + 1)
+    expect(upToRecord.flatMap(({ sessions }) => sessions).length).toBe(7000)
   })
 
   it('counts a silent peer as gone, and as back when it answers', () => {

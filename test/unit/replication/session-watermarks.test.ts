@@ -44,6 +44,10 @@ it('changes nothing for a peer that knows only an older write', () => {
   expect(merge(node, '8000ac028001')).toMatchObject(known)
 })
 
+it('gives the grace of a follower to a node that learns the watermark of an idle session', () => {
+  expect(merge(nodeAt(5000), '8000ac028001').hasGrace).toBe(true)
+})
+
 it.each(['80', '8000', '8000ac', '8000ac02'])('refuses the truncated bytes %s', (hex) => {
   expect(() => merge(nodeAt(0), hex)).toThrow(expect.objectContaining({ code: 'PROTOCOL_ERROR' }))
 })

@@ -59,6 +59,8 @@ export interface StoredOutcome {
   readonly payload: Uint8Array | undefined
 }
 
+/** Twice the time for which a client may retry a write. Clients do not know if a node has a shorter `timeoutMax`. */
+export const SESSION_IDLE_MS = 60_000
 /**
  * Followers keep the results of a client session this much longer than the primary. Otherwise they could receive
  * further operations of a session after forgetting its watermark, which says which results are no longer needed.
@@ -95,7 +97,7 @@ export class SessionOutcomes {
   readonly high: number
   watermark = 0
   lastWriteMs: number = Number.NEGATIVE_INFINITY
-  /** Whether the last write was reported by a peer, so that SESSION_GRACE_MS applies. */
+  /** Whether this node keeps the session as a follower, for SESSION_GRACE_MS longer. */
   hasGrace = false
   /** The address that opened the session (kernel/shares.ts). Empty if the session is known from a peer's log. */
   readonly host: string
@@ -317,7 +319,7 @@ export class OperationTable {
       answerBytesMax: bytesMax / 2,
     }
     this.#sessionShares = new Shares(options.sessionsMax ?? 10_000)
-    this.#idleMs = options.idleMs ?? 60_000
+    this.#idleMs = options.idleMs ?? SESSION_IDLE_MS
   }
 
   get sessionCount(): number {
