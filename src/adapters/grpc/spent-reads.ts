@@ -11,9 +11,7 @@
  */
 
 import { MessageChannel } from 'node:worker_threads'
-
-/** TypeScript declares it from ES2024; Node.js has it from version 21. */
-type Transferable = ArrayBuffer & { transfer?: (newBytes: number) => ArrayBuffer }
+import { freeBuffer } from '../../kernel/free-buffer.ts'
 
 export class SpentReads {
   readonly #isAlone: () => boolean
@@ -45,8 +43,7 @@ export class SpentReads {
 const nowhere = new MessageChannel().port1
 nowhere.close()
 
-function free(buffer: Transferable): void {
-  if (buffer.transfer !== undefined) buffer.transfer(0)
+function free(buffer: ArrayBuffer): void {
   // Posting a buffer to a closed port detaches it here and drops it.
-  else nowhere.postMessage(undefined, [buffer])
+  if (!freeBuffer(buffer)) nowhere.postMessage(undefined, [buffer])
 }

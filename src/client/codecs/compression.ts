@@ -6,6 +6,7 @@
 
 import { type ByteReader, varintBytes } from '../../kernel/bytes.ts'
 import { CacheError } from '../../kernel/errors.ts'
+import { freeBuffer } from '../../kernel/free-buffer.ts'
 import { word } from '../../kernel/hash.ts'
 import { lz4 } from '../late-packages.ts'
 
@@ -102,6 +103,12 @@ export function decompress(r: ByteReader, rawBytesMax: number): Uint8Array {
   if (raw.length !== rawBytes)
     throw new CacheError('SERIALIZATION', 'a compressed value does not have the length that it declares')
   return raw
+}
+
+/** Frees a result of `compress` or `decompress`. As garbage, such buffers make V8 collect the application's whole heap. */
+export function freeResult(bytes: Uint8Array): void {
+  // A runtime could take the bytes from a pool, which must stay intact.
+  if (bytes.buffer.byteLength - bytes.length < PREFIX_BYTES) freeBuffer(bytes.buffer)
 }
 
 /** Reads the uncompressed length with which a compressed value begins. @throws CacheError SERIALIZATION */

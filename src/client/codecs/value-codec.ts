@@ -15,7 +15,7 @@ import { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import { CacheError, invalidArgument } from '../../kernel/errors.ts'
 import { Codec } from '../../wire/operations.ts'
 import type { RegionHandle } from '../calls/target.ts'
-import { asBuffer, compress, decompress, readRawBytes } from './compression.ts'
+import { asBuffer, compress, decompress, freeResult, readRawBytes } from './compression.ts'
 import { keyIdOf } from './encrypted-value.ts'
 import { KeyFetchNeeded } from './late-value.ts'
 import { type ByteRange, MsgpackCodec } from './msgpack.ts'
@@ -66,7 +66,9 @@ export class ValueCodec implements ByteRange {
   readonly #options: ValueCodecOptions
   readonly #msgpack = new MsgpackCodec()
   readonly #reader = new ByteReader(this.bytes)
+  #compressed: Uint8Array | undefined
   protected readonly release = (): void => {
+    this.#replaceCompressed(undefined)
     this.#setResult(0, NO_BYTES)
     this.#reader.reset(NO_BYTES)
   }
@@ -85,8 +87,8 @@ export class ValueCodec implements ByteRange {
     releaseIfLarge(this.end - this.start, this.release)
     if (this.end - this.start < this.#options.compressFromBytes) return
     const compressed = compress(this.bytes.subarray(this.start, this.end))
-    if (compressed === undefined) return
-    this.#setResult(this.codec | Codec.lz4, compressed)
+    this.#replaceCompressed(compressed)
+    if (compressed !== undefined) this.#setResult(this.codec | Codec.lz4, compressed)
   }
 
   /**
@@ -216,7 +218,11 @@ export class ValueCodec implements ByteRange {
     if (codec & Codec.lz4) {
       releaseIfLarge(end - start, this.release)
       const raw = decompress(this.#reader.reset(bytes, start, end), this.#options.rawBytesMax)
-      return this.decodePlain(codec & ~Codec.lz4, raw, 0, raw.length, true, format)
+      const rawCodec = codec & ~Codec.lz4
+      const value = this.decodePlain(rawCodec, raw, 0, raw.length, true, format)
+      // Values of other formats may refer to their bytes.
+      if (rawCodec === Codec.msgpack || rawCodec === Codec.text || rawCodec === Codec.json) freeResult(raw)
+      return value
     }
     // An encrypted value gets here only if it could not be decrypted. That must be an error, not a version mismatch.
     if ((format === undefined && codec !== VERSIONED) || codec === Codec.encrypted)
@@ -323,6 +329,11 @@ export class ValueCodec implements ByteRange {
       default:
         throw new CacheError('SERIALIZATION', `a value has the unknown codec ${codec}: update this client`)
     }
+  }
+
+  #replaceCompressed(next: Uint8Array | undefined): void {
+    if (this.#compressed !== undefined) freeResult(this.#compressed)
+    this.#compressed = next
   }
 
   #setResult(codec: number, bytes: Uint8Array): void {
