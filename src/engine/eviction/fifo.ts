@@ -9,52 +9,52 @@ import { QueueId, queueOf } from './queue.ts'
  * so a new primary evicts in the same order as the previous one.
  */
 export class FifoPolicy implements ReplaceablePolicy {
-  readonly #table: EntryTable
-  readonly #list: EntryList
-  readonly #inherited: InheritedEntries
+  protected readonly table: EntryTable
+  protected readonly list: EntryList
+  protected readonly inheritedEntries: InheritedEntries
 
   constructor({ table, list, inherited }: PolicyParts) {
-    this.#table = table
-    this.#list = list
-    this.#inherited = inherited
+    this.table = table
+    this.list = list
+    this.inheritedEntries = inherited
   }
 
   inserted(e: EntryIndex): void {
-    this.#list.append(e)
+    this.list.append(e)
   }
 
   inherited(entries: readonly EntryIndex[]): void {
-    this.#inherited.add(entries)
+    this.inheritedEntries.add(entries)
   }
 
-  touched(): void {}
+  touched(_e: EntryIndex): void {}
 
   removed(e: EntryIndex): void {
-    this.#inherited.remove(e, this.#list)
+    this.inheritedEntries.remove(e, this.list)
   }
 
   victim(): EntryIndex {
-    const { first } = this.#list
-    const { oldest } = this.#inherited
-    return oldest !== NIL && (first === NIL || this.#inherited.isOlder(oldest, first)) ? oldest : first
+    const { first } = this.list
+    const { oldest } = this.inheritedEntries
+    return oldest !== NIL && (first === NIL || this.inheritedEntries.isOlder(oldest, first)) ? oldest : first
   }
 
   holds(e: EntryIndex): boolean {
-    return queueOf(this.#table, e) === QueueId.none
+    return queueOf(this.table, e) === QueueId.none
   }
 
   coldest(): EntryIndex {
-    return this.#list.first
+    return this.list.first
   }
 
   adopted(e: EntryIndex): void {
-    this.#list.append(e)
+    this.list.append(e)
   }
 
   close(): void {}
 
   *entries(): Generator<EntryIndex> {
-    yield* this.#inherited
-    yield* this.#list
+    yield* this.inheritedEntries
+    yield* this.list
   }
 }
