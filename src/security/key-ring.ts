@@ -152,7 +152,9 @@ export class KeyRing {
 
   #given(): Promise<unknown> {
     const { provider, timeoutMs } = this.#options
-    const given = (async () => provider())().catch((cause: unknown) => {
+    // The provider runs in a microtask. It may use the client, whose codec can be in the middle of a value right now.
+    const provided = Promise.resolve().then(() => provider())
+    const given = provided.catch((cause: unknown) => {
       if (cause instanceof CacheError) throw cause
       throw new CacheError('CONFIGURATION', `the encryption keys can't be read: ${String(cause)}`, { cause })
     })

@@ -79,6 +79,16 @@ describe('encrypted values', () => {
     },
   )
 
+  it.each([1, 1000])('of %i words come back if the key provider uses the same client', async (words) => {
+    let codec: ValueCodec | undefined
+    const keys = await ringOf(() => {
+      codec?.encode('inner '.repeat(words))
+      return [keyNamed('k1')]
+    })
+    codec = await codecWith([], { keys, nowMs: () => 60_000 })
+    expect(decrypt(codec, encrypt(codec, 'outer '.repeat(words)))).toBe('outer '.repeat(words))
+  })
+
   it('of a custom serializer come back through it', async () => {
     const serializer = {
       encode: (given: unknown) => Buffer.from(`<${String(given)}>`),
