@@ -27,9 +27,6 @@ nodes:
     zone: c
     dataDir: /app/data
 
-memory:
-  limit: 1gb
-
 snapshots:
   interval: 5m
 

@@ -18,6 +18,7 @@ import { rulesOf } from './access.ts'
 import { type AlertsConfig, alertsConfigOf } from './alerts.ts'
 import { type AuditConfig, auditOf } from './audit.ts'
 import { type AuthConfig, authOf, needsTokens } from './auth.ts'
+import { type MemoryChoice, memoryLimitOf } from './default-memory.ts'
 import { type EncryptionConfig, encryptionOf } from './encryption.ts'
 import { factorOf, groupsOf } from './groups.ts'
 import { jobsOf } from './jobs.ts'
@@ -104,6 +105,8 @@ export interface ClusterConfig {
   readonly tls?: TlsConfig
   readonly replication: ReplicationConfig
   readonly memory: MemoryConfig
+  /** Present if the node has chosen its own limit. */
+  readonly memoryChoice?: MemoryChoice
   readonly limits: LimitsConfig
   /** `default` first, the others in the order of the file. */
   readonly regions: readonly RegionConfig[]
@@ -197,11 +200,11 @@ export function complete(file: ClusterFile, warnings: readonly string[]): Cluste
       backlogBytes: backlogOf(file),
       onMajorityLoss: replication.onMajorityLoss,
     },
-    memory: { limitBytes: file.memory.limit, highWatermark: file.memory.highWatermark },
+    memory: { limitBytes: memoryLimitOf(file), highWatermark: file.memory.highWatermark },
     limits: {
       valueBytesMax: limits.value,
       keyBytesMax: limits.key,
-      streamsMax: limits.streams ?? streamsFor(file.memory.limit),
+      streamsMax: limits.streams ?? streamsFor(memoryLimitOf(file)),
       connectionsPerAddressMax: limits.connectionsPerAddress || undefined,
       creditBytes: limits.credit,
       operationsMax: limits.operations,
@@ -262,6 +265,7 @@ function regionsOf(file: ClusterFile): RegionConfig[] {
 }
 
 /** By default a small node keeps a smaller backlog, so that most of its memory is left for entries. */
-export function backlogOf({ replication, memory, limits }: ClusterFile): number {
-  return replication.backlog ?? Math.max(limits.value, Math.min(BACKLOG_BYTES, Math.floor(memory.limit / 8)))
+export function backlogOf(file: ClusterFile): number {
+  const shareBytes = Math.floor(memoryLimitOf(file) / 8)
+  return file.replication.backlog ?? Math.max(file.limits.value, Math.min(BACKLOG_BYTES, shareBytes))
 }

@@ -8,6 +8,7 @@ import { alertContradictions } from './alerts.ts'
 import { authContradictions, needsTokens } from './auth.ts'
 import { backlogOf } from './cluster-config.ts'
 import { correctionOf } from './corrections.ts'
+import { memoryLimitOf } from './default-memory.ts'
 import { encryptionContradictions } from './encryption.ts'
 import { type Exposure, exposure } from './exposure.ts'
 import { factorOf, groupContradictions } from './groups.ts'
@@ -127,7 +128,7 @@ function key({ host, port }: { host: string; port: number }): string {
 }
 
 function replicationContradictions(file: ClusterFile): Problem[] {
-  const { nodes, replication, memory, limits } = file
+  const { nodes, replication, limits } = file
   const factor = factorOf(file)
   const problems: Problem[] = []
   if (factor > nodes.length) {
@@ -144,8 +145,9 @@ function replicationContradictions(file: ClusterFile): Problem[] {
     const reason = `the backlog must be able to hold a value of ${limits.value} bytes (limits.value); raise it or lower limits.value`
     problems.push({ ...conflict(path, backlog, reason), related: ['limits', 'value'] })
   }
-  if (backlog > memory.limit / 2) {
-    const reason = `that is more than half of memory.limit (${memory.limit}); lower it or raise memory.limit`
+  const limitBytes = memoryLimitOf(file)
+  if (backlog > limitBytes / 2) {
+    const reason = `that is more than half of memory.limit (${limitBytes}); lower it or raise memory.limit`
     problems.push({ ...conflict(path, backlog, reason), related: ['memory', 'limit'] })
   }
   return problems

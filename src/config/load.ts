@@ -10,6 +10,7 @@ import { isPemInPlace } from '../kernel/secret-places.ts'
 import { withAuthPaths } from './auth.ts'
 import { type ClusterConfig, complete } from './cluster-config.ts'
 import { contradictions } from './contradictions.ts'
+import { fitMemory } from './default-memory.ts'
 import { type DecodedText, decodeText } from './encoding.ts'
 import { withKeyPaths } from './encryption.ts'
 import { type Problem, problemText, valueAt } from './problems.ts'
@@ -27,6 +28,8 @@ export interface Surroundings {
   readonly home: string
   /** What processes on this machine, or in this container, may use together. */
   readonly memoryBytes: number
+  /** How many nodes share that memory. Undefined for commands and embedded nodes, whose default limit is never lowered. */
+  readonly nodeCount?: number | undefined
 }
 
 /** Most mistakes shown. */
@@ -83,10 +86,10 @@ export function resolveClusterConfig(
   return validate(objectSource(value, name), surroundings)
 }
 
-function ofThisProcess(): Surroundings {
+export function ofThisProcess(nodeCount?: number): Surroundings {
   // Limits of cgroups, version 1 and 2. 0 or a huge number: none.
   const limit = process.constrainedMemory() || Number.POSITIVE_INFINITY
-  return { variables: process.env, home: homedir(), memoryBytes: Math.min(limit, totalmem()) }
+  return { variables: process.env, home: homedir(), memoryBytes: Math.min(limit, totalmem()), nodeCount }
 }
 
 /** @throws CacheError CONFIGURATION */
@@ -132,14 +135,22 @@ function parse(decoded: DecodedText, fileName: string, surroundings: Surrounding
   }
 }
 
-function validate(source: Source, { variables, home, memoryBytes }: Surroundings): ClusterConfig {
+function validate(source: Source, { variables, home, memoryBytes, nodeCount }: Surroundings): ClusterConfig {
   const problems: Problem[] = []
   const file = clusterSchema.read(source.value, [], problems)
   if (file !== undefined && problems.length === 0) file.auth = withSecret(file.auth, variables, problems)
   if (file !== undefined && problems.length === 0) problems.push(...contradictions(file))
   if (file === undefined || problems.length > 0) throw invalid(problems.map((one) => lineOf(one, source)))
-  const warnings = warningsOf(file, memoryBytes).map((one) => lineOf(one, source))
-  return withPaths(complete(file, warnings), (path) => path.replace(/^~(?=$|[/\\])/, () => home))
+  const fitted = nodeCount && !file.memory.limit ? fitMemory(file, memoryBytes, nodeCount) : undefined
+  // A chosen limit has its own warning.
+  const warnings = warningsOf(file, fitted ? Number.POSITIVE_INFINITY : memoryBytes).map((one) =>
+    lineOf(one, source),
+  )
+  const config = {
+    ...complete(fitted?.file ?? file, warnings),
+    ...(fitted && { memoryChoice: fitted.choice }),
+  }
+  return withPaths(config, (path) => path.replace(/^~(?=$|[/\\])/, () => home))
 }
 
 function lineOf(problem: Problem, source: Source): string {

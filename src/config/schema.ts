@@ -69,7 +69,7 @@ export interface ClusterFile {
     backlog?: number | undefined
     onMajorityLoss: 'serve' | 'block'
   }
-  memory: { limit: number; highWatermark: number }
+  memory: { limit?: number | undefined; highWatermark: number }
   limits: {
     value: number
     key: number
@@ -224,10 +224,10 @@ const replication = section({
 })
 
 const memory = section({
-  limit: option(size('128mb', '1024gb'), {
+  limit: inherited(size('128mb', '1024gb'), {
     description:
       "The memory that one node's process may use, including entries and their overhead, the backlog, buffers and the JavaScript heap (40 to 80 MB). At the limit, the node rejects writes.",
-    default: '1gb',
+    otherwise: '1gb, or [less in a small container](deployment.md#the-default-memory-limit)',
   }),
   highWatermark: option(share(0.5, 0.99), {
     description:

@@ -3,16 +3,14 @@
 import { isLoopback, isWildcard } from '../kernel/address.ts'
 import { mistakesIn } from '../topology/region-checks.ts'
 import { misleadingCharacter } from './characters.ts'
+import { LIMIT_BYTES_MIN, memoryLimitOf, mib } from './default-memory.ts'
 import { exposure } from './exposure.ts'
 import type { OptionPath, Problem } from './problems.ts'
 import { givenIn } from './regions.ts'
 import type { ClusterFile } from './schema.ts'
 
-const MIB = 1024 * 1024
 /** Share of the memory of a machine that leaves room for the operating system and for what is not counted. */
 const SUGGESTED_SHARE = 0.75
-/** The smallest `memory.limit`. */
-const LIMIT_MIN = 128 * MIB
 
 /** As in a shell; here `${NAME}` is a variable. */
 const SHELL_VARIABLE = /^(?:\$([A-Za-z_]\w*)|%([A-Za-z_]\w*)%)(?=[/\\]|$)/
@@ -26,7 +24,7 @@ const TTL_MIN_MS = 1000
 
 /** @param memoryBytes what the machine or container has */
 export function warningsOf(file: ClusterFile, memoryBytes: number): Problem[] {
-  const { nodes, memory, regions, backup } = file
+  const { nodes, regions, backup } = file
   const warnings = pathWarnings(['backup', 'storage', 'path'], backup?.storage?.path)
   const exposed = exposure(file)
   if (
@@ -63,10 +61,11 @@ export function warningsOf(file: ClusterFile, memoryBytes: number): Problem[] {
           path: ['access', i, 'regions'],
           message: ` names ${JSON.stringify(name)}, which is not in \`regions\`: the rule allows nothing there unless the region is created by a command`,
         })
-  if (memory.limit > memoryBytes)
+  const limitBytes = memoryLimitOf(file)
+  if (limitBytes > memoryBytes)
     warnings.push({
       path: ['memory', 'limit'],
-      message: ` is ${mib(memory.limit)}, but this machine or container has ${mib(memoryBytes)}: the system may kill the process before the limit is reached. Write ${mib(Math.max(memoryBytes * SUGGESTED_SHARE, LIMIT_MIN))} or less`,
+      message: ` is ${mib(limitBytes)}, but this machine or container has ${mib(memoryBytes)}: the system may kill the process before the limit is reached. Write ${mib(Math.max(memoryBytes * SUGGESTED_SHARE, LIMIT_BYTES_MIN))} or less`,
     })
   return warnings
 }
@@ -88,8 +87,4 @@ function suspicion(path: string): string | undefined {
   if (end === undefined) return undefined
   const what = misleadingCharacter(end)?.what ?? 'a quote or space: delete it'
   return `, a name that begins or ends with ${what}`
-}
-
-function mib(bytes: number): string {
-  return `${Math.floor(bytes / MIB)}mb`
 }

@@ -17,7 +17,10 @@ export const OBSTRUCTED = 'the node does not serve'
 /** The message of the log line that withdraws it. */
 export const UNOBSTRUCTED = 'the node serves'
 
-/** The launcher sets this environment variable for its nodes. They then log `LAUNCHER_MESSAGES` at every `log.level`. */
+/**
+ * The launcher sets this environment variable to the number of its nodes. They then share the machine's memory, and log
+ * `LAUNCHER_MESSAGES` at every `log.level`.
+ */
 export const LAUNCHED_VARIABLE = 'RINGCACHE_LAUNCHED'
 /** The messages from which the launcher learns how a start or a stop goes. */
 export const LAUNCHER_MESSAGES: readonly string[] = [

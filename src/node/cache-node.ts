@@ -20,7 +20,7 @@ import { systemRandom } from '../adapters/system/random.ts'
 import { systemScheduler } from '../adapters/system/scheduler.ts'
 import { decompress } from '../client/codecs/compression.ts'
 import type { ClusterConfig, NodeConfig } from '../config/cluster-config.ts'
-import { loadClusterConfig, resolveClusterConfig } from '../config/load.ts'
+import { loadClusterConfig, ofThisProcess, resolveClusterConfig, type Surroundings } from '../config/load.ts'
 import { startEntry } from '../config/start-entry.ts'
 import { ownAddress } from '../control/node-options.ts'
 import { ByteReader } from '../kernel/bytes.ts'
@@ -173,18 +173,21 @@ export class CacheNode implements AsyncDisposable {
   static async start(options: CacheNodeOptions): Promise<CacheNode> {
     warnOfUnknown(options, ['config', 'nodeId', 'join', 'log', 'isEmbedded'], 'CacheNode.start')
     const { nodeId } = options
+    const nodeCount = Number(process.env[LAUNCHED_VARIABLE]) || 1
+    const surroundings = ofThisProcess(options.isEmbedded ? undefined : nodeCount)
     const config =
       typeof options.config === 'string'
-        ? await loadClusterConfig(options.config)
-        : resolveClusterConfig(options.config)
+        ? await loadClusterConfig(options.config, surroundings)
+        : resolveClusterConfig(options.config, undefined, surroundings)
     const node = findNode(config, nodeId)
     const observer = new NodeObserver(nodeId, systemClock)
     const { log, logFlushed } = openLog(config, options, observer)
     for (const warning of config.warnings) log.warn(warning)
+    if (config.memoryChoice) log[config.memoryChoice.level](config.memoryChoice.message)
     if (config.nodes.length === 2 && options.join === undefined) log.warn(TWO_NODES_WARNING)
     const store = node.dataDir === undefined ? new MemoryStore() : await LevelStore.open(node.dataDir)
     try {
-      const parts = await createParts(config, node, options, { log, observer, store })
+      const parts = await createParts(config, node, options, surroundings, { log, observer, store })
       const health = new HealthService()
       const listen = node.listen?.text
       const server = await startAndListen(parts, listen ?? node.address, health)
@@ -327,6 +330,7 @@ async function createParts(
   config: ClusterConfig,
   node: NodeConfig,
   { config: source, join, isEmbedded = false }: CacheNodeOptions,
+  surroundings: Surroundings,
   basePorts: { readonly log: Log; readonly observer: NodeObserver; readonly store: DurableStore },
 ): Promise<NodeParts> {
   const { log } = basePorts
@@ -353,7 +357,7 @@ async function createParts(
       : processMemory(tls === undefined ? PLAIN_STREAM_BYTES : TLS_STREAM_BYTES),
   })
   const configWatch =
-    typeof source === 'string' ? new ConfigWatch(core, config, resolvePath(source)) : undefined
+    typeof source === 'string' ? new ConfigWatch(core, config, resolvePath(source), surroundings) : undefined
   const isLossless = await readLastStop(basePorts.store, core)
   return {
     config,

@@ -80,7 +80,8 @@ export class LocalCluster {
     }
     let end: 'serving' | 'blocked' | Obstructed
     try {
-      for (const node of stopped) await node.process.start(this.#file, node.address, isTied)
+      for (const node of stopped)
+        await node.process.start(this.#file, node.address, isTied, this.nodes.length)
       end = await untilStarted(nodes.map(startingNode), ports, signal)
       if (typeof end === 'object' && (end.kind === 'refused' || (isTied && end.kind === 'removed')))
         throw this.#obstructionError(end, isTied)

@@ -152,8 +152,11 @@ export class NodeProcess {
     return this.#child?.exitCode !== 0 && this.pid() === undefined && fs.existsSync(this.#pidFile)
   }
 
-  /** @param isTied whether the node stops when this process ends, for whatever reason */
-  async start(configFile: string, address: string, isTied: boolean): Promise<void> {
+  /**
+   * @param isTied whether the node stops when this process ends, for whatever reason
+   * @param nodeCount how many nodes share the memory of this machine
+   */
+  async start(configFile: string, address: string, isTied: boolean, nodeCount: number): Promise<void> {
     try {
       fs.mkdirSync(this.#home.folder, { recursive: true })
       this.#earlierLogBytes = this.#logBytes()
@@ -161,7 +164,7 @@ export class NodeProcess {
       const args = [...NODE_FLAGS, MAIN, 'start', '--config', configFile, '--node', this.id]
       const child = spawn(process.execPath, args, {
         cwd: this.#home.base,
-        env: { ...process.env, [LAUNCHED_VARIABLE]: '1' },
+        env: { ...process.env, [LAUNCHED_VARIABLE]: String(nodeCount) },
         // A node stops when its IPC channel closes.
         stdio: ['ignore', log, log, ...(isTied ? (['ipc'] as const) : [])],
         // In a process group of its own, the node does not get the terminal's Ctrl-C in addition to the launcher's signal.

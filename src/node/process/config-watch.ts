@@ -7,7 +7,7 @@
 
 import type { ClusterConfig } from '../../config/cluster-config.ts'
 import { type Difference, differences, edits } from '../../config/differences.ts'
-import { loadClusterConfig } from '../../config/load.ts'
+import { loadClusterConfig, type Surroundings } from '../../config/load.ts'
 import { type Finding, sortedBySeverity } from '../../control/rebalance/findings.ts'
 import type { Timer } from '../../kernel/scheduler.ts'
 import { within } from '../../kernel/sleep.ts'
@@ -24,16 +24,19 @@ export class ConfigWatch {
   readonly #node: NodeContext
   readonly #configAtStart: ClusterConfig
   readonly #path: string
+  /** Those of the start, so that a default which follows them does not look like an edit. */
+  readonly #surroundings: Surroundings
   /** The running read of the file. Callers share it, so that a disk that hangs blocks only one thread. */
   #pendingRead: Promise<ClusterConfig | undefined> | undefined
   #lastTopology: Topology | undefined
   #loggedDifferences = new Set<string>()
   #timer: Timer | undefined
 
-  constructor(node: NodeContext, configAtStart: ClusterConfig, path: string) {
+  constructor(node: NodeContext, configAtStart: ClusterConfig, path: string, surroundings: Surroundings) {
     this.#node = node
     this.#configAtStart = configAtStart
     this.#path = path
+    this.#surroundings = surroundings
   }
 
   async findings(topology: Topology): Promise<Finding[]> {
@@ -69,7 +72,7 @@ export class ConfigWatch {
 
   async #compare(topology: Topology): Promise<Difference[]> {
     const { ports, options } = this.#node
-    this.#pendingRead ??= loadClusterConfig(this.#path)
+    this.#pendingRead ??= loadClusterConfig(this.#path, this.#surroundings)
       // The error is dropped, because it may quote a secret and the caller may have only the permission `monitor`.
       .catch(() => undefined)
       .finally(() => {
