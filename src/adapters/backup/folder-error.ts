@@ -20,10 +20,15 @@ export function folderError(what: string, error: unknown): CacheError {
       return new CacheError('OVERLOADED', `${failed}: the disk is full; free some space`, cause)
     case 'EACCES':
     case 'EPERM':
-    case 'EROFS':
       return new CacheError(
         'PERMISSION_DENIED',
         `${failed}: permission denied; give the node's user read and write access, or choose another folder`,
+        cause,
+      )
+    case 'EROFS':
+      return new CacheError(
+        'PERMISSION_DENIED',
+        `${failed}: the file system is read-only; mount a writable volume there that all nodes share, or choose another folder`,
         cause,
       )
     case 'ENOTDIR':

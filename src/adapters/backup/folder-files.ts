@@ -35,7 +35,11 @@ export class FolderFiles {
   /** Creates the folder if necessary, and deletes old unfinished files. */
   async prepare(): Promise<void> {
     const partial = join(this.#root, PARTIAL)
-    await makeFolder(partial)
+    await makeFolder(partial).catch(async (error: unknown) => {
+      // A recursive mkdir reports a read-only file system as a missing folder. A plain one throws the real cause.
+      if (codeOf(error) === 'ENOENT') await mkdir(await highestMissing(partial))
+      throw error
+    })
     await access(this.#root, constants.W_OK)
     for (const name of await readdir(partial)) {
       const file = join(partial, name)
@@ -154,6 +158,11 @@ async function moveTo(place: string, partial: string): Promise<void> {
       if (codeOf(error) !== 'ENOENT' || attempt === MOVES_MAX) throw error
     }
   }
+}
+
+async function highestMissing(path: string): Promise<string> {
+  const parent = dirname(path)
+  return parent === path || (await statOf(parent)) ? path : highestMissing(parent)
 }
 
 async function statOf(file: string): Promise<{ size: number; mtimeMs: number } | undefined> {
