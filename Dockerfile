@@ -24,19 +24,21 @@ COPY --from=build /app/node_modules ./node_modules
 COPY --from=build /app/dist ./dist
 COPY package.json LICENSE ./
 COPY proto ./proto
-COPY scripts/healthcheck.mjs ./scripts/healthcheck.mjs
+COPY scripts/healthcheck.mjs scripts/image-health.mjs ./scripts/
 RUN mkdir bin && ln -s ../dist/cli/main.js bin/ringcache && chmod +x dist/cli/main.js
 # Whoever the container runs as can write here, and nobody removes what belongs to others.
 RUN mkdir data && chmod 1777 data
 # A node's default data directory is beside its configuration.
 RUN mkdir -p ../etc/ringcache && ln -s ../../app/data ../etc/ringcache/data
+# A new volume takes its permissions from the folder at which it is mounted, as compose.yaml does here.
+RUN mkdir -m 1777 ../etc/ringcache/backups
 # The user `node`. Kubernetes can verify `runAsNonRoot` only for a number.
 USER 1000:1000
 EXPOSE 7401 7501
 VOLUME /app/data
 # A node listens at its own name; set RINGCACHE_ADDRESS where that is not the name of the container.
 HEALTHCHECK --interval=5s --timeout=5s --start-period=20s --retries=3 \
-  CMD ringcache health --timeout 3s --address "${RINGCACHE_ADDRESS:-$(hostname):7401}"
+  CMD node /app/scripts/image-health.mjs --timeout 3s --address "${RINGCACHE_ADDRESS:-$(hostname):7401}"
 # SIGTERM stops the node in order; give it 10 s more than `snapshots.stopTimeout`.
 STOPSIGNAL SIGTERM
 # The young generation of Node.js 24 would take up to 128 MB of memory.limit.

@@ -30,23 +30,25 @@ services:
     build: .
     hostname: node1
     command: [start, --config, /etc/ringcache/cluster.yaml, --node, node1]
-    volumes: ['./docker:/etc/ringcache:ro', 'node1:/app/data']
+    volumes: ['./docker:/etc/ringcache:ro', 'node1:/app/data', 'backups:/etc/ringcache/backups']
     ports: ['127.0.0.1:7401:7401', '127.0.0.1:7501:7501']
   node2:
     <<: *node
     hostname: node2
     command: [start, --config, /etc/ringcache/cluster.yaml, --node, node2]
-    volumes: ['./docker:/etc/ringcache:ro', 'node2:/app/data']
+    volumes: ['./docker:/etc/ringcache:ro', 'node2:/app/data', 'backups:/etc/ringcache/backups']
     ports: ['127.0.0.1:7402:7401', '127.0.0.1:7502:7501']
   node3:
     <<: *node
     hostname: node3
     command: [start, --config, /etc/ringcache/cluster.yaml, --node, node3]
-    volumes: ['./docker:/etc/ringcache:ro', 'node3:/app/data']
+    volumes: ['./docker:/etc/ringcache:ro', 'node3:/app/data', 'backups:/etc/ringcache/backups']
     ports: ['127.0.0.1:7403:7401', '127.0.0.1:7503:7501']
 
-# The topology and the snapshots outlive the containers. `docker compose down --volumes` deletes them.
+# The topology, the snapshots and the backups outlive the containers. `docker compose down --volumes` deletes them.
 volumes:
   node1:
   node2:
   node3:
+  # All nodes share it: `docker compose exec node1 ringcache backup create --to ./backups`.
+  backups:

@@ -5,8 +5,9 @@ name: ringcache
 # Nothing is encrypted or authenticated: whoever reaches the port may read and change everything.
 insecure: true
 
+# With `listen`, commands in the container find the node at their default address, 127.0.0.1:7401.
 nodes:
-  - { id: node1, address: 'node1:7401' }
+  - { id: node1, address: 'node1:7401', listen: '0.0.0.0:7401' }
 
 snapshots:
   interval: 5m

@@ -121,7 +121,7 @@ function perform(stage: Stage, keyword: string, rest: string, around: Surroundin
       stage.cmd = JSON.parse(rest)
       return
     case 'HEALTHCHECK':
-      stage.healthcheck = rest.replace(/^.*?\bCMD\s+/, '')
+      stage.healthcheck = rest.replace(/^.*?\bCMD\s+/, '').replace(/\S+/g, (word) => inImage(stage, word))
       return
     case 'EXPOSE':
     case 'VOLUME':
