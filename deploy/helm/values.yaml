@@ -10,9 +10,9 @@ image:
   pullPolicy: IfNotPresent
   pullSecrets: [] # such as [{ name: registry }]
 
-# `memory.limit` of each node, such as 2048 or 2Gi. Its container gets 256 MiB more, for probes and commands. It also
+# `memory.limit` of each node, such as 2048 or 2Gi. Its container gets 128 MiB more, for probes and commands. It also
 # sets how many clients can connect: 4 for each MiB, unless `config.limits.streams` is set.
-memoryMiB: '' # default: 256 MiB less than `resources.limits.memory`, or else 1024
+memoryMiB: '' # default: 128 MiB less than `resources.limits.memory`, or else 1024
 cpu: '' # the request; default: `resources.limits.cpu`, or else 500m
 # Requests and limits of a node's container. What you leave out follows from the two values above.
 resources: {}

@@ -34,12 +34,12 @@ describe.skipIf(!existsSync(HELM))('the values of the Helm chart', () => {
     helm(values, 'install', 'ringcache', CHART, '--dry-run=client').match(/(?<=Warning: ).*/g) ?? []
 
   it.each([
-    ['{}', '1024mb', '1280Mi', '1280Mi'],
-    ['memoryMiB: 512', '512mb', '768Mi', '768Mi'],
-    ["memoryMiB: '2048'", '2048mb', '2304Mi', '2304Mi'],
-    ['memoryMiB: 1.5Gi', '1536mb', '1792Mi', '1792Mi'],
-    ['resources: { limits: { memory: 8Gi } }', '7936mb', '8Gi', '8Gi'],
-    ['resources: { limits: { memory: 1G }, requests: { memory: 512Mi } }', '697mb', '512Mi', '1G'],
+    ['{}', '1024mb', '1152Mi', '1152Mi'],
+    ['memoryMiB: 512', '512mb', '640Mi', '640Mi'],
+    ["memoryMiB: '2048'", '2048mb', '2176Mi', '2176Mi'],
+    ['memoryMiB: 1.5Gi', '1536mb', '1664Mi', '1664Mi'],
+    ['resources: { limits: { memory: 8Gi } }', '8064mb', '8Gi', '8Gi'],
+    ['resources: { limits: { memory: 1G }, requests: { memory: 512Mi } }', '825mb', '512Mi', '1G'],
     ['resources: { requests: { memory: 2Gi } }', '1024mb', '2Gi', '2Gi'],
     ['{ memoryMiB: 512, resources: { limits: { memory: 1073741824 } } }', '512mb', 2 ** 30, 2 ** 30],
   ])('%s gives a node %s, in a container of %s to %s', (values, limit, requested, most) => {
@@ -81,8 +81,9 @@ describe.skipIf(!existsSync(HELM))('the values of the Helm chart', () => {
     ['securityContext: { fsGroup: 1001 }', /securityContext\.fsGroup\. Use podSecurityContext/],
     ['replicaCount: 1', /replicaCount.*3 nodes/],
     ['{ replicas: 3, replicaCount: 5 }', /replicaCount.*3 nodes/],
-    ['{ memoryMiB: 1024, resources: { limits: { memory: 1Gi } } }', /ignores resources.*1280Mi/],
+    ['{ memoryMiB: 1024, resources: { limits: { memory: 1Gi } } }', /ignores resources.*1152Mi/],
     ['resources: { limits: { cpu: 100m, memory: 128Mi } }', /ignores resources.*384Mi/],
+    ['resources: { limits: { memory: 256Mi } }', /ignores resources.*384Mi/],
   ])('renders the default pods from %s, and warns', (values, warning) => {
     expect(render(values).find('StatefulSet')).toEqual(render('{}').find('StatefulSet'))
     expect(warningsOf(values)).toEqual([expect.stringMatching(warning)])

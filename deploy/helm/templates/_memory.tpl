@@ -12,10 +12,11 @@
 {{- mulf (trimSuffix "m" $text) (ternary 1 1000 (hasSuffix "m" $text)) | int64 -}}
 {{- end }}
 
-{{/* The MiB that `resources.limits.memory` must have, if it has fewer. Probes and commands need 256 MiB beside the node. */}}
+{{/* The MiB that `resources.limits.memory` must have, if it has fewer. Probes and commands need 128 MiB beside the node,
+which gets less than 256 MiB only from `memoryMiB`. */}}
 {{- define "ringcache.unmetMiB" -}}
 {{- with ((.Values.resources | default dict).limits).memory -}}
-  {{- $needed := add (include "ringcache.mebibytes" (list ($.Values.memoryMiB | default 128) 1048576)) 256 -}}
+  {{- $needed := add (include "ringcache.mebibytes" (list ($.Values.memoryMiB | default 256) 1048576)) 128 -}}
   {{- if lt (include "ringcache.mebibytes" (list . 1) | int64) $needed }}{{ $needed }}{{ end -}}
 {{- end -}}
 {{- end }}
@@ -29,7 +30,7 @@
 {{- define "ringcache.memoryMiB" -}}
 {{- $own := 1024 -}}
 {{- with ((include "ringcache.givenResources" . | fromYaml).limits).memory -}}
-  {{- $own = sub (include "ringcache.mebibytes" (list . 1)) 256 -}}
+  {{- $own = sub (include "ringcache.mebibytes" (list . 1)) 128 -}}
 {{- end -}}
 {{- with .Values.memoryMiB }}{{ $own = include "ringcache.mebibytes" (list . 1048576) | int }}{{ end -}}
 {{- if lt $own 128 }}{{ fail "a node needs more memory: set memoryMiB to at least 128" }}{{ end -}}
@@ -40,7 +41,7 @@
 {{- define "ringcache.resources" -}}
 {{- $given := include "ringcache.givenResources" . | fromYaml -}}
 {{- $requested := include "ringcache.mebibytes" (list (($given.requests).memory | default 0) 1) | int -}}
-{{- $needed := add (include "ringcache.memoryMiB" .) 256 -}}
+{{- $needed := add (include "ringcache.memoryMiB" .) 128 -}}
 {{- $memory := ($given.limits).memory | default (ternary ($given.requests).memory (printf "%dMi" $needed) (ge $requested $needed)) -}}
 {{- $cpu := .Values.cpu | default ($given.limits).cpu | default "500m" | toString -}}
 {{- /* Kubernetes refuses a request above the limit. */ -}}
