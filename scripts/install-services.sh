@@ -11,6 +11,7 @@
 #   prometheus         the distribution's package, with promtool; only by name
 #   dashboard          the distribution's Chromium; only by name
 #   kubernetes         kube-apiserver, etcd and Helm, fetched from conda-forge with micromamba; only by name
+#   podman             the distribution's Podman, and the files of a minimal Debian for a base image; on Debian 12, only by name
 #   python             grpcio-tools and msgpack, installed with pip into a virtual environment in .ringcache/services
 #   s3                 versitygw, a server of the S3 protocol, built with Go into .ringcache/services
 #   collector          an OpenTelemetry Collector, built likewise, which takes minutes
@@ -75,6 +76,19 @@ install_python() {
   echo "services: installed grpcio-tools (at $SECONDS s)"
 }
 
+# The base image of the test is made of these files, so it needs no image registry.
+install_debian() {
+  local archive=$services/bookworm.tar sources=/etc/apt/sources.list.d/debian.sources
+  [ ! -f "$archive" ] || return 0
+  [ -f "$sources" ] || sources=/etc/apt/sources.list
+  mkdir -p "$services"
+  timeout 900 unshare --mount mmdebstrap --variant=minbase --mode=root --dpkgopt='path-exclude=/usr/share/'{man,doc,locale}'/*' \
+    --chrooted-customize-hook='useradd --create-home --uid 1000 --user-group node' bookworm - "$sources" \
+    >"$archive.partial" 2>"$archive.log" || fail "mmdebstrap, which needs root, could not fetch Debian 12; see $archive.log"
+  mv "$archive.partial" "$archive"
+  echo "services: fetched a minimal Debian (at $SECONDS s)"
+}
+
 # fetch_jars NAME TITLE FOLDER_OF_POM
 fetch_jars() {
   local folder=$services/$1
@@ -130,13 +144,18 @@ for name in "$@"; do
     memcached) has memcached || packages+=(memcached) ;;
     nginx) has nginx || packages+=(nginx) ;;
     prometheus) has prometheus && has promtool || packages+=(prometheus) ;;
+    podman)
+      for package in podman podman-compose buildah runc netavark aardvark-dns catatonit iptables iproute2 mmdebstrap; do
+        dpkg --status "$package" >/dev/null 2>&1 || packages+=("$package")
+      done
+      ;;
     postgres)
       has initdb || compgen -G '/usr/lib/postgresql/*/bin/initdb' >/dev/null || packages+=(postgresql)
       has pgbouncer || packages+=(pgbouncer)
       ;;
     cassandra | collector | kafka | kubernetes | python | s3) steps+=("install_$name") ;;
     *)
-      echo "services: unknown name $name; choose from redis, memcached, nginx, postgres, cassandra, kafka, prometheus, dashboard, collector, kubernetes, python and s3" >&2
+      echo "services: unknown name $name; choose from redis, memcached, nginx, postgres, cassandra, kafka, prometheus, dashboard, collector, kubernetes, podman, python and s3" >&2
       exit 2
       ;;
   esac
@@ -156,5 +175,7 @@ status=0
 for process in ${running[@]+"${running[@]}"}; do
   wait "$process" || status=1
 done
+# This step needs one of the packages.
+if [[ $status -eq 0 && " $* " == *" podman "* ]]; then install_debian; fi
 [ "$status" -ne 0 ] || echo "services: $* installed"
 exit "$status"

@@ -230,6 +230,7 @@ export const SUITES: readonly Suite[] = [
     servers: ['kubernetes'],
     byName: true,
   },
+  { name: 'image', minutes: 7, files: testsIn('test/services', 'image'), servers: ['podman'], byName: true },
   { name: 'vendure', minutes: 5, packages: ['vendure'], servers: ['postgres'], byName: true },
   {
     name: 'redis-applications',
