@@ -6,7 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { type Launched, launchNode } from '../launch.ts'
 import { nowMs } from '../monotonic.ts'
 import type { Network } from '../network/network.ts'
-import { accepts } from '../processes.ts'
+import { accepts, type Exit } from '../processes.ts'
 import type { FalseClock } from './false-clock.ts'
 
 /** Only ends a start that hangs: a slow and busy machine stays far below it. */
@@ -16,7 +16,7 @@ const POLL_MS = 10
 
 export interface ClusterNodeOptions {
   readonly id: string
-  readonly network: Network
+  readonly network: Pick<Network, 'kind' | 'addressOf' | 'launch' | 'nodeIsUp'>
   /** `dist/cli/main.js` */
   readonly main: string
   readonly configFile: string
@@ -81,12 +81,14 @@ export class ClusterNode {
     await this.#process?.end('SIGKILL')
   }
 
-  /** SIGTERM: the process ends in order. */
-  async stop(): Promise<void> {
-    if (!this.isRunning) return
+  /** SIGTERM: the process ends in order. @returns how it ended, if it was running */
+  async stop(timeoutMs: number = STOP_TIMEOUT_MS): Promise<Exit | undefined> {
+    if (!this.isRunning) return undefined
     this.#endExpected = true
-    if ((await this.#process?.stop(STOP_TIMEOUT_MS))?.signal === 'SIGKILL')
-      this.surprises.push(`${this.id} did not end within ${STOP_TIMEOUT_MS} ms after SIGTERM`)
+    const exit = await this.#process?.stop(timeoutMs)
+    if (exit?.signal === 'SIGKILL')
+      this.surprises.push(`${this.id} was killed, or did not end within ${timeoutMs} ms after SIGTERM`)
+    return exit
   }
 
   pause(): void {
