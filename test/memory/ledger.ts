@@ -1,0 +1,73 @@
+/** Keys that one writer overwrites in turn. A read must return the last acknowledged revision, or a later one that was sent. */
+
+import assert from 'node:assert/strict'
+import type { Cache } from '../../src/client/cache.ts'
+import type { Values } from './values.ts'
+
+export interface LedgerOptions {
+  readonly name: string
+  readonly keyCount: number
+  readonly valueBytes: number
+  /** Whether a miss is allowed, as in a region without a budget. */
+  readonly isEvictable?: boolean
+}
+
+interface Row {
+  readonly key: string
+  sent: number
+  acknowledged: number
+}
+
+export class Ledger {
+  readonly cache: Cache<Uint8Array>
+  readonly #values: Values
+  readonly #options: LedgerOptions
+  readonly #rows: readonly Row[]
+  #turn = 0
+
+  constructor(cache: Cache<Uint8Array>, values: Values, options: LedgerOptions) {
+    this.cache = cache
+    this.#values = values
+    this.#options = options
+    this.#rows = Array.from({ length: options.keyCount }, (_, at) => ({
+      key: `${options.name}:${at}`,
+      sent: 0,
+      acknowledged: 0,
+    }))
+  }
+
+  /** Checks the next key, so that no loss is covered up, and overwrites it. */
+  async advance(): Promise<void> {
+    const row = this.#rows[this.#turn++ % this.#rows.length] as Row
+    await this.#check(row, this.cache)
+    const revision = ++row.sent
+    await this.cache.set(row.key, this.#values.make(row.key, this.#options.valueBytes, revision))
+    row.acknowledged = revision
+  }
+
+  /** Checks all keys, in the cache or in the rows of a database. */
+  async audit(source: Source = this.cache): Promise<void> {
+    for (let at = 0; at < this.#rows.length; at += 32)
+      await Promise.all(this.#rows.slice(at, at + 32).map((row) => this.#check(row, source)))
+  }
+
+  async #check(row: Row, source: Source): Promise<void> {
+    const { key, acknowledged } = row
+    if (acknowledged === 0) return
+    const value = await source.get(key, { read: 'linearizable' })
+    if (value === undefined && this.#options.isEvictable) return
+    const revision = this.#values.check(key, value)
+    const state = value === undefined ? 'is missing' : `has revision ${revision}`
+    assert(
+      revision >= acknowledged && revision <= row.sent,
+      `${key} ${state}, but revision ${acknowledged} was acknowledged`,
+    )
+  }
+}
+
+interface Source {
+  get(
+    key: string,
+    options: { read: 'linearizable' },
+  ): Promise<Uint8Array | undefined> | Uint8Array | undefined
+}

@@ -1,0 +1,229 @@
+/** Three nodes, a spare one and the node of another site, each in a memory cgroup of its own. It also owns their clients and commands. */
+
+import assert from 'node:assert/strict'
+import { readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { stringify } from 'yaml'
+import { TestAuthority } from '../../scripts/harness/certificates.ts'
+import { ClusterNode } from '../../scripts/harness/cluster/cluster-node.ts'
+import { connectOf } from '../../scripts/harness/dist.ts'
+import { launchCommand, mainOf, type Running } from '../../scripts/harness/launch.ts'
+import { accepts } from '../../scripts/harness/processes.ts'
+import { asking, outputOf } from '../../scripts/harness/run-command.ts'
+import type { Cache } from '../../src/client/cache.ts'
+import type { ConnectOptions } from '../../src/client/options/client-options.ts'
+import { keysText } from '../support/encryption-keys.ts'
+import { PATIENT, PATIENT_REPLICATION } from '../support/patience.ts'
+import { BUCKET, S3_KEY, S3_SECRET, s3ServerInstalled, startS3Server } from '../support/s3-server.ts'
+import { MemoryGroup } from './memory-group.ts'
+import type { Plan } from './plan.ts'
+
+export interface Setting {
+  /** The folder of a built checkout. */
+  readonly build: string
+  readonly firstPort: number
+  /** How much larger than `memory.limit` each group is. */
+  readonly extraBytes: number
+}
+
+export const PARTITION_COUNT = 1024
+const MEMBERS = ['node1', 'node2', 'node3']
+const IDS = [...MEMBERS, 'spare', 'remote']
+
+export class LimitedCluster implements AsyncDisposable {
+  readonly folder: string
+  readonly build: string
+  readonly groups: Map<string, MemoryGroup> = new Map()
+  /** The file of the certificate authority, if the nodes use TLS. */
+  readonly ca: string | undefined
+  readonly #plan: Plan
+  readonly #setting: Setting
+  readonly #nodes = new Map<string, ClusterNode>()
+  readonly #cleanups: (() => unknown)[] = []
+  #isDisposed = false
+
+  constructor(plan: Plan, setting: Setting, folder: string) {
+    this.folder = folder
+    this.build = setting.build
+    this.ca = plan.hasTls ? join(folder, 'ca.crt') : undefined
+    this.#plan = plan
+    this.#setting = setting
+  }
+
+  get members(): ClusterNode[] {
+    return MEMBERS.map((id) => this.node(id))
+  }
+
+  get addresses(): string[] {
+    return MEMBERS.map((id) => this.addressOf(id))
+  }
+
+  /** Describes each process that has ended without being told to. */
+  get deaths(): string[] {
+    return [...this.#nodes].flatMap(([id, node]) =>
+      this.groups.get(id)?.killCount
+        ? [`the kernel killed a process of ${id} for lack of memory`]
+        : node.surprises,
+    )
+  }
+
+  /** Prepares all nodes, and starts the three members. */
+  async start(): Promise<void> {
+    if (this.ca !== undefined) await this.#writeCertificates(this.ca)
+    const backup = this.#plan.operations.includes('s3') ? await this.#startBucket() : undefined
+    for (const [at, id] of IDS.entries()) {
+      assert(
+        !(await accepts(this.#setting.firstPort + at)),
+        `${this.addressOf(id)} is in use; pass another --port`,
+      )
+      this.#addNode(id, { ...this.#configuration(id), backup })
+    }
+    await Promise.all(this.members.map((node) => node.start()))
+    await this.untilSafe()
+  }
+
+  node(id: string): ClusterNode {
+    return this.#nodes.get(id) ?? assert.fail(`there is no node ${id}`)
+  }
+
+  addressOf(id: string): string {
+    return `127.0.0.1:${this.#setting.firstPort + IDS.indexOf(id)}`
+  }
+
+  /** Returns the records of a node's log that have this message. */
+  logged(id: string, message: string): Record<string, unknown>[] {
+    const lines = readFileSync(join(this.folder, `${id}.log`), 'utf8')
+      .split('\n')
+      .slice(0, -1)
+    return lines.filter((line) => line.includes(`"msg":"${message}"`)).map((line) => JSON.parse(line))
+  }
+
+  async connect(options: ConnectOptions = {}): Promise<Cache<Uint8Array>> {
+    this.#assertOpen()
+    const connect = await connectOf(this.build)
+    const cache = await connect<Uint8Array>({
+      nodes: this.addresses,
+      ...PATIENT,
+      ...(this.ca === undefined ? {} : { tls: { ca: this.ca } }),
+      compression: this.#plan.content === 'compressed',
+      // Commands have the keys in the opposite order, so that `key reencrypt` has work to do.
+      encryption: { keys: keysText('old', 'new'), enabled: this.#plan.isEncrypted },
+      ...options,
+    })
+    this.#cleanups.push(() => cache.close({ drain: false }).catch(() => {}))
+    return cache
+  }
+
+  /** Starts a command outside the groups. @param line its words, separated by spaces */
+  launch(line: string, addresses: readonly string[] = this.addresses): Running {
+    this.#assertOpen()
+    const running = launchCommand(asking(addresses, line.split(' ')), {
+      main: mainOf(this.build),
+      cwd: this.folder,
+      env: { RINGCACHE_CA: this.ca, RINGCACHE_ENCRYPTION_KEYS: keysText('new', 'old') },
+    })
+    this.#cleanups.push(() => running.child.kill('SIGKILL'))
+    return running
+  }
+
+  /** Runs commands one after the other. @throws if one does not exit with 0 */
+  async run(...lines: readonly string[]): Promise<void> {
+    for (const line of lines) {
+      const printed = await this.launch(line).ended
+      outputOf({ ...printed, stderr: `${line}: ${printed.stderr.slice(-1000)}` })
+    }
+  }
+
+  async untilSafe(): Promise<void> {
+    // The command does not wait for a cluster that is still starting, but a client does.
+    await (await this.connect()).close()
+    await this.run('cluster safe --wait')
+  }
+
+  async [Symbol.asyncDispose](): Promise<void> {
+    this.#isDisposed = true
+    await Promise.all([...this.#nodes.values()].map((node) => node.kill()))
+    await Promise.all(this.#cleanups.map((cleanup) => cleanup()))
+  }
+
+  /** An operation that a failure has cut short must not reach the cluster of the next seed. */
+  #assertOpen(): void {
+    assert(!this.#isDisposed, 'the run has ended')
+  }
+
+  #addNode(id: string, configuration: object): void {
+    const group = new MemoryGroup(id, this.#plan.limitBytes + this.#setting.extraBytes)
+    this.groups.set(id, group)
+    this.#cleanups.push(() => group[Symbol.asyncDispose]())
+    const configFile = join(this.folder, `${id}.yaml`)
+    writeFileSync(configFile, stringify(configuration))
+    const env = {
+      NODE_ENV: 'production',
+      RINGCACHE_ENCRYPTION_KEYS: this.#plan.isEncrypted ? keysText('old') : '',
+      // With these settings, the AWS SDK contacts only the local server.
+      HOME: this.folder,
+      AWS_PROFILE: '',
+      AWS_EC2_METADATA_DISABLED: 'true',
+      AWS_ACCESS_KEY_ID: S3_KEY,
+      AWS_SECRET_ACCESS_KEY: S3_SECRET,
+    }
+    const node = new ClusterNode({
+      id,
+      main: mainOf(this.build),
+      configFile,
+      dataDir: join(this.folder, 'data', id),
+      logFile: join(this.folder, `${id}.log`),
+      clock: undefined,
+      network: {
+        kind: 'direct',
+        addressOf: () => this.addressOf(id),
+        nodeIsUp: () => {},
+        launch: (_, command, args) => {
+          this.#assertOpen()
+          return { ...group.enclose(command, args), env }
+        },
+      },
+    })
+    this.#nodes.set(id, node)
+  }
+
+  #configuration(ownId: string): object {
+    const { limitBytes, hasTls, isEncrypted, operations } = this.#plan
+    const ids = ownId === 'remote' ? [ownId] : [...new Set([...MEMBERS, ownId])]
+    return {
+      name: ownId === 'remote' ? 'remote' : 'home',
+      nodes: ids.map((id) => ({ id, address: this.addressOf(id) })),
+      memory: { limit: limitBytes },
+      replication: { ...PATIENT_REPLICATION, partitions: PARTITION_COUNT },
+      regions: { budgeted: { size: '16mb' }, behind: { write: 'behind' } },
+      // No command asks for a snapshot, so they go on during all operations of such a seed.
+      snapshots: { interval: operations.includes('snapshots') ? '4s' : '1h' },
+      maintenance: {
+        tasks: [
+          { type: 'cleanup', olderThan: '1s', regions: ['default'] },
+          { type: 'compact', threshold: 0.01 },
+        ],
+      },
+      tls: hasTls ? { folder: this.folder } : undefined,
+      encryption: isEncrypted ? {} : undefined,
+    }
+  }
+
+  async #writeCertificates(caFile: string): Promise<void> {
+    const authority = await TestAuthority.create()
+    writeFileSync(caFile, authority.ca)
+    for (const name of IDS) {
+      const { cert, key } = await authority.node({ name })
+      writeFileSync(join(this.folder, `${name}.crt`), cert)
+      writeFileSync(join(this.folder, `${name}.key`), key, { mode: 0o600 })
+    }
+  }
+
+  /** @returns the `backup` section of cluster.yaml */
+  async #startBucket(): Promise<object> {
+    assert(s3ServerInstalled, 'the S3 server is missing; run scripts/install-services.sh s3')
+    const server = await startS3Server()
+    this.#cleanups.push(() => server.stop())
+    return { storage: { type: 's3', bucket: BUCKET, region: 'us-east-1', endpoint: server.endpoint } }
+  }
+}

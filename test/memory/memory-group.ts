@@ -1,0 +1,80 @@
+/** A memory cgroup of version 1 or 2 without swap, such as a container has. It needs Linux, and usually root. */
+
+import { existsSync, mkdirSync, readFileSync, rmdirSync, writeFileSync } from 'node:fs'
+import { dirname, join } from 'node:path'
+import { until } from '../support/patience.ts'
+
+const ROOT = '/sys/fs/cgroup'
+const IS_VERSION_2 = existsSync(join(ROOT, 'cgroup.controllers'))
+
+export class MemoryGroup implements AsyncDisposable {
+  readonly #folder: string
+
+  constructor(name: string, limitBytes: number) {
+    this.#folder = join(parentFolder(), `ringcache-${process.pid}-${name}`)
+    mkdirSync(this.#folder)
+    try {
+      this.#write(IS_VERSION_2 ? 'memory.max' : 'memory.limit_in_bytes', limitBytes)
+      if (!IS_VERSION_2) this.#write('memory.swappiness', 0)
+      // A kernel without swap accounting lacks this file.
+      const swap = IS_VERSION_2 ? 'memory.swap.max' : 'memory.memsw.limit_in_bytes'
+      if (existsSync(join(this.#folder, swap))) this.#write(swap, IS_VERSION_2 ? 0 : limitBytes)
+    } catch (error) {
+      rmdirSync(this.#folder)
+      throw error
+    }
+  }
+
+  /** The anonymous resident memory of all its processes. */
+  get anonymousBytes(): number {
+    return this.#figure('memory.stat', IS_VERSION_2 ? 'anon' : 'rss')
+  }
+
+  /** The number of its processes that the kernel has killed for lack of memory. */
+  get killCount(): number {
+    return this.#figure(IS_VERSION_2 ? 'memory.events' : 'memory.oom_control', 'oom_kill')
+  }
+
+  /** Wraps a command so that it enters the group before it allocates anything. */
+  enclose(command: string, args: readonly string[]): { command: string; args: string[] } {
+    const members = join(this.#folder, 'cgroup.procs')
+    return { command: 'sh', args: ['-c', 'echo $$ > "$0" && exec "$@"', members, command, ...args] }
+  }
+
+  /** Waits until its processes have ended, and removes it. */
+  async [Symbol.asyncDispose](): Promise<void> {
+    await until(() => read(this.#folder, 'cgroup.procs') === '', 20)
+    rmdirSync(this.#folder)
+  }
+
+  #figure(file: string, name: string): number {
+    const found = new RegExp(`^${name} (\\d+)$`, 'm').exec(read(this.#folder, file))
+    if (found === null) throw new Error(`this kernel does not report ${name} in ${file}`)
+    return Number(found[1])
+  }
+
+  #write(file: string, value: number): void {
+    // `r+` creates no file where the folder is not a cgroup.
+    writeFileSync(join(this.#folder, file), String(value), { flag: 'r+' })
+  }
+}
+
+/**
+ * Returns the group of this process. In version 2, a group with processes cannot limit the memory of its children, so the result
+ * is the nearest ancestor that can.
+ */
+function parentFolder(): string {
+  const pattern = IS_VERSION_2 ? /^0::(.*)$/m : /^\d+:memory:(.*)$/m
+  const own = pattern.exec(read('/proc/self', 'cgroup'))?.[1] ?? '/'
+  const mount = IS_VERSION_2 ? ROOT : join(ROOT, 'memory')
+  for (let folder = join(mount, own); folder.startsWith(mount); folder = dirname(folder)) {
+    // A container may see its own group at the mount point.
+    if (!existsSync(folder)) continue
+    if (!IS_VERSION_2 || read(folder, 'cgroup.subtree_control').includes('memory')) return folder
+  }
+  throw new Error(`no group in ${ROOT} can limit the memory of its children`)
+}
+
+function read(folder: string, file: string): string {
+  return readFileSync(join(folder, file), 'utf8')
+}

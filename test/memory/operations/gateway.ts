@@ -1,0 +1,73 @@
+/** The plain gRPC calls that clients in other languages make. They all go to one node, which passes them on. */
+
+import assert from 'node:assert/strict'
+import { once } from 'node:events'
+import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { promisify } from 'node:util'
+import { credentials, loadPackageDefinition, type ServiceError } from '@grpc/grpc-js'
+import { loadSync } from '@grpc/proto-loader'
+import type { Reply } from '../../support/grpc-stub.ts'
+import { PATIENT } from '../../support/patience.ts'
+import { MB } from '../values.ts'
+import { atOnce, type Operations, type Scene } from './operation.ts'
+
+export const GATEWAY: Operations = {
+  async unary(scene) {
+    const { pages, plan, values, refusals, phase } = scene
+    using stub = openStub(scene)
+    const call = (method: string, request: object): Promise<Reply> =>
+      promisify(stub[method])
+        .call(stub, request, { deadline: Date.now() + 2 * PATIENT.timeout })
+        .catch((error: ServiceError) =>
+          refusals.count(Object.assign(error, { code: error.metadata.get('ringcache-code')[0] })),
+        )
+    const valueBytes = Math.max(...plan.valueBytes)
+    const entries = pages.make(Math.min(plan.limitBytes / 4, 128 * MB, 1000 * valueBytes), valueBytes)
+    const replies = await Promise.all(entries.map(([key, data]) => call('Set', { key, value: { data } })))
+    assert(
+      replies.some((reply) => reply?.applied),
+      'all unary writes were refused',
+    )
+    phase('get')
+    await Promise.all(
+      entries.map(async ([key]) => values.check(key, (await call('Get', { key }))?.entry?.value.data)),
+    )
+    phase('batch')
+    const batch = await call('Batch', { operations: entries.map(([key]) => ({ get: { key } })) })
+    for (const [at, [key]] of entries.entries()) {
+      const { get, error } = batch?.results[at] ?? {}
+      // A batch refuses the reads that exceed its limit with this code.
+      if (error !== undefined && error.code !== 'VALUE_TOO_LARGE') refusals.count(error)
+      values.check(key, get?.entry?.value.data)
+    }
+  },
+
+  async 'unread-streams'(scene) {
+    const { cache, pages, values, refusals } = scene
+    using stub = openStub(scene)
+    const streams = await atOnce(32, async (at) => {
+      const stream = at % 4 === 0 ? stub.Watch({ pattern: 'page:*' }) : stub.Subscribe({ channel: 'news' })
+      await once(stream, 'readable')
+      return stream.on('error', () => {})
+    })
+    const message = values.make('news', 60_000)
+    await atOnce(500, () => refusals.tolerate(cache.publish('news', message)))
+    await pages.pour(1 / 4)
+    for (const stream of streams) stream.cancel()
+  },
+}
+
+function openStub({ cluster, target }: Scene): Reply {
+  const protos: Reply = loadPackageDefinition(loadSync(join(cluster.build, 'proto', 'cache.proto')))
+  const stub = new protos.ringcache.v1.Cache(
+    cluster.addressOf(target.id),
+    cluster.ca === undefined ? credentials.createInsecure() : credentials.createSsl(readFileSync(cluster.ca)),
+    {
+      'grpc.max_receive_message_length': -1,
+      'grpc.ssl_target_name_override': 'localhost',
+      'grpc.enable_http_proxy': 0,
+    },
+  )
+  return Object.assign(stub, { [Symbol.dispose]: () => stub.close() })
+}

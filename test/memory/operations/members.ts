@@ -1,0 +1,81 @@
+/** Nodes that stop, fail, return, join and leave. */
+
+import assert from 'node:assert/strict'
+import { setTimeout as sleep } from 'node:timers/promises'
+import type { ClusterNode } from '../../../scripts/harness/cluster/cluster-node.ts'
+import { until } from '../../support/patience.ts'
+import { PARTITION_COUNT } from '../limited-cluster.ts'
+import type { Operations, Scene } from './operation.ts'
+
+/** The time that the image asks for. */
+const STOP_TIMEOUT_MS = 70_000
+const EVICTED_SHARE_MAX = 0.02
+/** Long enough for a node to sample its memory several times, and to evict. */
+const SETTLE_MS = 2000
+
+export const MEMBERS: Operations = {
+  'restart-one': (scene) => restart(scene, [scene.target]),
+
+  async 'restart-all'(scene) {
+    const count = async (): Promise<number> => {
+      await sleep(SETTLE_MS)
+      return (await scene.cache.keys('page:*')).length
+    }
+    const before = await count()
+    await restart(scene, scene.cluster.members)
+    const lost = before - (await count())
+    assert(lost <= Math.ceil(before * EVICTED_SHARE_MAX), `the warm start lost ${lost} of ${before} entries`)
+  },
+
+  async kill({ cluster, target, pages, refusals, phase }) {
+    refusals.allowOutage()
+    await target.kill()
+    await pages.pour(1 / 4)
+    phase('rejoin')
+    await target.start()
+    await cluster.untilSafe()
+  },
+
+  async stall({ cluster, target, pages, refusals, phase }) {
+    refusals.allowOutage()
+    target.pause()
+    // These calls do not wait for each other, so the records for the stalled follower pile up.
+    await Promise.all([pages.write(2 ** 24, { set: { durability: 'one' } }), pages.pour(1 / 4)])
+    phase('catch up')
+    target.resume()
+    await cluster.untilSafe()
+  },
+
+  async join({ cluster, target, phase }) {
+    await cluster.node('spare').start()
+    await until(async () => (await cluster.launch('node info spare').ended).code === 0)
+    await cluster.run('cluster rebalance --wait')
+    phase('drain')
+    await cluster.run(`node drain ${target.id} --wait`)
+    phase('decommission')
+    await cluster.run(`node drain ${target.id} --undo`, 'node decommission spare --wait')
+    await cluster.node('spare').kill()
+    await cluster.untilSafe()
+  },
+
+  async factor({ cluster, pages, phase }) {
+    await cluster.run('group alter default --factor 2 --wait')
+    await pages.fill()
+    phase('raise')
+    await cluster.run('group alter default --factor 3 --wait')
+    await cluster.untilSafe()
+  },
+}
+
+async function restart({ cluster, refusals, phase }: Scene, nodes: readonly ClusterNode[]): Promise<void> {
+  refusals.allowOutage()
+  for (const exit of await Promise.all(nodes.map((node) => node.stop(STOP_TIMEOUT_MS))))
+    assert(exit?.code === 0, `an orderly stop ended with ${exit?.signal ?? exit?.code}`)
+  phase('warm start')
+  await Promise.all(nodes.map((node) => node.start()))
+  await cluster.untilSafe()
+  for (const { id } of nodes) {
+    const loaded = cluster.logged(id, 'loaded from snapshots').at(-1)?.['partitions'] ?? 0
+    assert(loaded === PARTITION_COUNT, `${id} loaded ${loaded} of ${PARTITION_COUNT} partitions`)
+  }
+}

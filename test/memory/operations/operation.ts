@@ -1,0 +1,30 @@
+/** An operation makes full nodes hold or move many bytes. It leaves the cluster with its three members, and throws if it fails. */
+
+import type { ClusterNode } from '../../../scripts/harness/cluster/cluster-node.ts'
+import type { Cache } from '../../../src/client/cache.ts'
+import type { LimitedCluster } from '../limited-cluster.ts'
+import type { Pages } from '../pages.ts'
+import type { Plan } from '../plan.ts'
+import type { Refusals } from '../refusals.ts'
+import type { Values } from '../values.ts'
+import type { Workload } from '../workload.ts'
+
+export interface Scene {
+  readonly plan: Plan
+  readonly cluster: LimitedCluster
+  /** The member that an operation on one node affects. */
+  readonly target: ClusterNode
+  readonly cache: Cache<Uint8Array>
+  readonly workload: Workload
+  readonly pages: Pages
+  readonly values: Values
+  readonly refusals: Refusals
+  /** Begins a part of the operation that has its own line in the output. */
+  phase(name: string): void
+}
+
+export type Operations = Readonly<Record<string, (scene: Scene) => Promise<void>>>
+
+export function atOnce<T>(count: number, run: (index: number) => Promise<T>): Promise<T[]> {
+  return Promise.all(Array.from({ length: count }, (_, index) => run(index)))
+}

@@ -1,0 +1,54 @@
+/** What a seed draws. */
+
+import { integerBetween, SeededRandom } from '../../src/kernel/random.ts'
+import { MB, VALUE_BYTES_MAX } from './values.ts'
+
+export interface Plan {
+  readonly seed: number
+  readonly limitBytes: number
+  /** The sizes of values, which take turns. */
+  readonly valueBytes: readonly number[]
+  /** The client compresses `compressed` values. It sends `compressible` ones as they are, so that snapshots compress them. */
+  readonly content: 'random' | 'compressible' | 'compressed'
+  readonly hasTls: boolean
+  /** Whether values, snapshots and backups are encrypted. */
+  readonly isEncrypted: boolean
+  readonly operations: readonly string[]
+}
+
+const LIMITS_MB = [256, 256, 256, 256, 256, 320, 320, 384, 384, 512, 512, 1024]
+const SIZES = [200, 2000, 16_000, 200_000, 2 * MB, VALUE_BYTES_MAX]
+const OPERATIONS_PER_SEED = 4
+
+export function drawPlan(seed: number, operations: readonly string[]): Plan {
+  const random = new SeededRandom(seed)
+  const pick = <T>(choices: readonly T[]): T => choices[integerBetween(random, 0, choices.length - 1)] as T
+  return {
+    seed,
+    limitBytes: pick(LIMITS_MB) * MB,
+    valueBytes: pick([...SIZES.map((bytes) => [bytes]), SIZES.slice(0, 4), SIZES]),
+    content: pick<Plan['content']>(['random', 'random', 'compressible', 'compressed']),
+    hasTls: pick([false, true]),
+    isEncrypted: pick([false, true]),
+    operations: deal(seed, operations),
+  }
+}
+
+export function describePlan(plan: Plan): string {
+  return [
+    `seed ${plan.seed}: ${plan.limitBytes / MB} MB`,
+    `${plan.content} values of ${plan.valueBytes.join('/')} B`,
+    plan.hasTls ? 'TLS' : 'no TLS',
+    plan.isEncrypted ? 'encryption' : 'no encryption',
+    plan.operations.join(' '),
+  ].join(', ')
+}
+
+/** Consecutive seeds are dealt from one shuffled deck, so that a few of them cover all operations. */
+function deal(seed: number, operations: readonly string[]): string[] {
+  const handCount = Math.ceil(operations.length / OPERATIONS_PER_SEED)
+  const random = new SeededRandom(Math.floor((seed - 1) / handCount))
+  const deck: string[] = []
+  for (const name of operations) deck.splice(integerBetween(random, 0, deck.length), 0, name)
+  return deck.filter((_, at) => at % handCount === seed % handCount)
+}

@@ -1,0 +1,42 @@
+/** Counts the errors that a full cluster may answer with. All others fail the run. */
+
+import { codeOf } from '../../scripts/harness/dist.ts'
+
+const OUTAGE_CODES = [
+  'UNAVAILABLE',
+  'NO_ROLE',
+  'NOT_READY',
+  'NOT_ENOUGH_REPLICAS',
+  'TIMEOUT',
+  'OUTCOME_UNKNOWN',
+]
+
+export class Refusals {
+  readonly #counts = new Map<string, number>()
+  #allowsOutage = false
+
+  /** Allows the errors of a node that is away, until the next `take`. */
+  allowOutage(): void {
+    this.#allowsOutage = true
+  }
+
+  /** @throws the error if it is not allowed */
+  count(error: unknown): undefined {
+    const code = codeOf(error)
+    if (code !== 'OVERLOADED' && !(this.#allowsOutage && OUTAGE_CODES.includes(code))) throw error
+    this.#counts.set(code, (this.#counts.get(code) ?? 0) + 1)
+  }
+
+  /** @returns the result of the call, or undefined if it was refused */
+  tolerate<T>(call: Promise<T>): Promise<T | undefined> {
+    return call.catch((error) => this.count(error))
+  }
+
+  /** Describes the counts, and starts over. */
+  take(): string {
+    const text = [...this.#counts].map(([code, count]) => `${count} ${code}`).join(', ')
+    this.#counts.clear()
+    this.#allowsOutage = false
+    return text
+  }
+}
