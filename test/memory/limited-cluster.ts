@@ -17,6 +17,7 @@ import { PATIENT, PATIENT_REPLICATION } from '../support/patience.ts'
 import { BUCKET, S3_KEY, S3_SECRET, s3ServerInstalled, startS3Server } from '../support/s3-server.ts'
 import { MemoryGroup } from './memory-group.ts'
 import type { Plan } from './plan.ts'
+import { Refusals } from './refusals.ts'
 
 export interface Setting {
   /** The folder of a built checkout. */
@@ -26,7 +27,6 @@ export interface Setting {
   readonly extraBytes: number
 }
 
-export const PARTITION_COUNT = 1024
 const MEMBERS = ['node1', 'node2', 'node3']
 const IDS = [...MEMBERS, 'spare', 'remote']
 
@@ -34,6 +34,7 @@ export class LimitedCluster implements AsyncDisposable {
   readonly folder: string
   readonly build: string
   readonly groups: Map<string, MemoryGroup> = new Map()
+  readonly refusals: Refusals = new Refusals()
   /** The file of the certificate authority, if the nodes use TLS. */
   readonly ca: string | undefined
   readonly #plan: Plan
@@ -48,6 +49,11 @@ export class LimitedCluster implements AsyncDisposable {
     this.ca = plan.hasTls ? join(folder, 'ca.crt') : undefined
     this.#plan = plan
     this.#setting = setting
+  }
+
+  /** Nodes under load hand over few partitions in a second, so `join` would take minutes with the default number. */
+  get partitionCount(): number {
+    return this.#plan.operations.includes('join') ? 128 : 1024
   }
 
   get members(): ClusterNode[] {
@@ -104,6 +110,7 @@ export class LimitedCluster implements AsyncDisposable {
     const cache = await connect<Uint8Array>({
       nodes: this.addresses,
       ...PATIENT,
+      retry: (attempt, error) => this.refusals.retry(attempt, error),
       ...(this.ca === undefined ? {} : { tls: { ca: this.ca } }),
       compression: this.#plan.content === 'compressed',
       // Commands have the keys in the opposite order, so that `key reencrypt` has work to do.
@@ -194,7 +201,7 @@ export class LimitedCluster implements AsyncDisposable {
       name: ownId === 'remote' ? 'remote' : 'home',
       nodes: ids.map((id) => ({ id, address: this.addressOf(id) })),
       memory: { limit: limitBytes },
-      replication: { ...PATIENT_REPLICATION, partitions: PARTITION_COUNT },
+      replication: { ...PATIENT_REPLICATION, partitions: this.partitionCount },
       regions: { budgeted: { size: '16mb' }, behind: { write: 'behind' } },
       // No command asks for a snapshot, so they go on during all operations of such a seed.
       snapshots: { interval: operations.includes('snapshots') ? '4s' : '1h' },

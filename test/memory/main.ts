@@ -46,7 +46,7 @@ async function main(given: CommandLine, signal: AbortSignal): Promise<number> {
   }
   if (failed.length > 0) say(`Failed seeds: ${failed.join(', ')}`)
   say(`${passedCount} passed, ${failed.length} failed`)
-  return failed.length === 0 ? 0 : 1
+  return failed.length === 0 && !signal.aborted ? 0 : 1
 }
 
 function planOf(seed: number, given: CommandLine): Plan {
@@ -61,9 +61,13 @@ function planOf(seed: number, given: CommandLine): Plan {
   }
 }
 
-// A signal ends the current seed in order, so that its groups are removed.
+// A signal or an uncaught error ends the current seed in order, so that its groups are removed.
 const interruption = new AbortController()
 for (const signal of ['SIGINT', 'SIGTERM'] as const) process.on(signal, () => interruption.abort())
+process.on('uncaughtException', (error) => {
+  say(String(error.stack))
+  interruption.abort()
+})
 try {
   process.exit(await main(new CommandLine(process.argv.slice(2), USAGE), interruption.signal))
 } catch (error) {

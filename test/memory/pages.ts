@@ -11,7 +11,7 @@ import { MB, type Values } from './values.ts'
 export interface PourOptions {
   readonly cache?: Cache<Uint8Array>
   readonly valueBytes?: number
-  readonly set?: Pick<SetOptions, 'ttl' | 'tags' | 'durability'>
+  readonly set?: Pick<SetOptions, 'ttl' | 'durability'>
 }
 
 /** About what an entry takes besides its value. */
@@ -33,6 +33,11 @@ export class Pages {
     this.#values = values
     this.#refusals = refusals
     this.#madeBytes = plan.valueBytes.map(() => 0)
+  }
+
+  get meanValueBytes(): number {
+    const sizes = this.#plan.valueBytes
+    return sizes.length / sizes.reduce((sum, size) => sum + 1 / size, 0)
   }
 
   /** Makes new entries of at least so many bytes. Without `valueBytes`, each size of the plan gets an equal share over time. */

@@ -1,6 +1,8 @@
 /** Counts the errors that a full cluster may answer with. All others fail the run. */
 
 import { codeOf } from '../../scripts/harness/dist.ts'
+import { backoffMs } from '../../src/kernel/backoff.ts'
+import { SeededRandom } from '../../src/kernel/random.ts'
 
 const OUTAGE_CODES = [
   'UNAVAILABLE',
@@ -13,6 +15,7 @@ const OUTAGE_CODES = [
 
 export class Refusals {
   readonly #counts = new Map<string, number>()
+  readonly #random = new SeededRandom(1)
   #allowsOutage = false
 
   /** Allows the errors of a node that is away, until the next `take`. */
@@ -24,7 +27,13 @@ export class Refusals {
   count(error: unknown): undefined {
     const code = codeOf(error)
     if (code !== 'OVERLOADED' && !(this.#allowsOutage && OUTAGE_CODES.includes(code))) throw error
-    this.#counts.set(code, (this.#counts.get(code) ?? 0) + 1)
+    this.#add(code)
+  }
+
+  /** A retry policy with the usual delays, which counts the refusals that a client hides by trying again. */
+  retry(attempt: number, error: unknown): number {
+    if (codeOf(error) === 'OVERLOADED') this.#add('retries after OVERLOADED')
+    return backoffMs({ firstMs: 10, maxMs: 500 }, attempt - 1, this.#random)
   }
 
   /** @returns the result of the call, or undefined if it was refused */
@@ -38,5 +47,9 @@ export class Refusals {
     this.#counts.clear()
     this.#allowsOutage = false
     return text
+  }
+
+  #add(name: string): void {
+    this.#counts.set(name, (this.#counts.get(name) ?? 0) + 1)
   }
 }

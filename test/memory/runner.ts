@@ -13,7 +13,6 @@ import { GATEWAY } from './operations/gateway.ts'
 import { MEMBERS } from './operations/members.ts'
 import type { Operations } from './operations/operation.ts'
 import type { Plan } from './plan.ts'
-import { Refusals } from './refusals.ts'
 import { MB } from './values.ts'
 import { Workload } from './workload.ts'
 
@@ -54,7 +53,7 @@ async function findProblems(plan: Plan, limited: LimitedCluster, signal: AbortSi
 async function perform(plan: Plan, cluster: LimitedCluster, meter: Meter): Promise<void> {
   await cluster.start()
   const cache = await cluster.connect()
-  const refusals = new Refusals()
+  const { refusals } = cluster
   const workload = new Workload(cache, plan, refusals)
   const { pages, values } = workload
   const underLoad = async (name: string, work: () => Promise<void> | undefined): Promise<void> => {

@@ -23,12 +23,22 @@ export class Workload {
   /** Its writes stay pending until `finish`. */
   readonly #behind: StoredCache<Uint8Array>
   readonly #ledgers: Ledger[]
+  #isWritable = false
 
   constructor(cache: Cache<Uint8Array>, plan: Plan, refusals: Refusals) {
     this.values = new Values(plan.content !== 'random')
     this.pages = new Pages(cache, plan, this.values, refusals)
     this.#refusals = refusals
-    this.#behind = cache.region('behind', { store: this.#database, flushInterval: '1h' })
+    const store: MemoryDataStore<Uint8Array> = {
+      ...this.#database,
+      write: (...args) =>
+        this.#isWritable
+          ? this.#database.write(...args)
+          : Promise.reject(new Error('the database is read-only')),
+    }
+    this.#behind = cache.region('behind', { store, flushInterval: '1h' })
+    // Flushes are meant to fail until `finish`, which reports its own failure.
+    cache.on('storeError', () => {})
     const size = { keyCount: 128, valueBytes: Math.min(...plan.valueBytes, 8000) }
     this.#ledgers = [
       new Ledger(cache.region('budgeted'), this.values, { name: 'budgeted', ...size }),
@@ -77,6 +87,7 @@ export class Workload {
 
   /** Flushes the pending writes, and checks that the database has them all. */
   async finish(): Promise<void> {
+    this.#isWritable = true
     await this.#behind.flush()
     for (const ledger of this.#ledgers)
       if (ledger.cache === this.#behind) await ledger.audit(this.#database.rows)

@@ -6,7 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { type Launched, launchNode } from '../launch.ts'
 import { nowMs } from '../monotonic.ts'
 import type { Network } from '../network/network.ts'
-import { accepts, type Exit } from '../processes.ts'
+import { accepts } from '../processes.ts'
 import type { FalseClock } from './false-clock.ts'
 
 /** Only ends a start that hangs: a slow and busy machine stays far below it. */
@@ -46,6 +46,11 @@ export class ClusterNode {
     return this.#process?.isRunning ?? false
   }
 
+  /** Null while the process runs, or if a signal has ended it. */
+  get exitCode(): number | null {
+    return this.#process?.child.exitCode ?? null
+  }
+
   get pid(): number {
     return this.#process?.child.pid ?? 0
   }
@@ -81,14 +86,13 @@ export class ClusterNode {
     await this.#process?.end('SIGKILL')
   }
 
-  /** SIGTERM: the process ends in order. @returns how it ended, if it was running */
-  async stop(timeoutMs: number = STOP_TIMEOUT_MS): Promise<Exit | undefined> {
-    if (!this.isRunning) return undefined
+  /** SIGTERM: the process ends in order. */
+  async stop(timeoutMs: number = STOP_TIMEOUT_MS): Promise<void> {
+    if (!this.isRunning) return
     this.#endExpected = true
     const exit = await this.#process?.stop(timeoutMs)
     if (exit?.signal === 'SIGKILL')
       this.surprises.push(`${this.id} was killed, or did not end within ${timeoutMs} ms after SIGTERM`)
-    return exit
   }
 
   pause(): void {

@@ -10,7 +10,7 @@ import { atOnce, type Operations } from './operation.ts'
 export const CALLS: Operations = {
   async batches({ cache, pages, plan, values, refusals, phase }) {
     // This stays below the number of calls that a client lets wait.
-    const bytes = Math.min(plan.limitBytes / 2, 30_000 * Math.min(...plan.valueBytes))
+    const bytes = Math.min(plan.limitBytes / 2, 30_000 * pages.meanValueBytes)
     await pages.write(bytes)
     phase('mget')
     await pages.read(pages.newest(bytes))
@@ -108,7 +108,7 @@ export const CALLS: Operations = {
 
   async warming({ cluster, cache, pages, plan, refusals, phase }) {
     const { Warmer } = await fromDist<typeof Warming>(cluster.build, 'lib/warming.js')
-    const bytes = Math.min(plan.limitBytes / 4, 20_000 * Math.min(...plan.valueBytes))
+    const bytes = Math.min(plan.limitBytes / 4, 20_000 * pages.meanValueBytes)
     const rows = new Map(pages.make(bytes))
     const warmer = new Warmer(cache)
     await refusals.tolerate(

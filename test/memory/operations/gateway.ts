@@ -48,8 +48,10 @@ export const GATEWAY: Operations = {
     using stub = openStub(scene)
     const streams = await atOnce(32, async (at) => {
       const stream = at % 4 === 0 ? stub.Watch({ pattern: 'page:*' }) : stub.Subscribe({ channel: 'news' })
+      // Cancelling a stream ends it with an error.
+      stream.on('error', () => {})
       await once(stream, 'readable')
-      return stream.on('error', () => {})
+      return stream
     })
     const message = values.make('news', 60_000)
     await atOnce(500, () => refusals.tolerate(cache.publish('news', message)))

@@ -4,7 +4,7 @@ import assert from 'node:assert/strict'
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { ClusterNode } from '../../../scripts/harness/cluster/cluster-node.ts'
 import { until } from '../../support/patience.ts'
-import { PARTITION_COUNT } from '../limited-cluster.ts'
+import { MB } from '../values.ts'
 import type { Operations, Scene } from './operation.ts'
 
 /** The time that the image asks for. */
@@ -40,7 +40,7 @@ export const MEMBERS: Operations = {
     refusals.allowOutage()
     target.pause()
     // These calls do not wait for each other, so the records for the stalled follower pile up.
-    await Promise.all([pages.write(2 ** 24, { set: { durability: 'one' } }), pages.pour(1 / 4)])
+    await Promise.all([pages.write(16 * MB, { set: { durability: 'one' } }), pages.pour(1 / 4)])
     phase('catch up')
     target.resume()
     await cluster.untilSafe()
@@ -69,13 +69,17 @@ export const MEMBERS: Operations = {
 
 async function restart({ cluster, refusals, phase }: Scene, nodes: readonly ClusterNode[]): Promise<void> {
   refusals.allowOutage()
-  for (const exit of await Promise.all(nodes.map((node) => node.stop(STOP_TIMEOUT_MS))))
-    assert(exit?.code === 0, `an orderly stop ended with ${exit?.signal ?? exit?.code}`)
+  await Promise.all(nodes.map((node) => node.stop(STOP_TIMEOUT_MS)))
+  for (const { id, exitCode } of nodes)
+    assert(exitCode === 0, `the orderly stop of ${id} ended with ${exitCode ?? 'a signal'}`)
   phase('warm start')
   await Promise.all(nodes.map((node) => node.start()))
   await cluster.untilSafe()
   for (const { id } of nodes) {
     const loaded = cluster.logged(id, 'loaded from snapshots').at(-1)?.['partitions'] ?? 0
-    assert(loaded === PARTITION_COUNT, `${id} loaded ${loaded} of ${PARTITION_COUNT} partitions`)
+    assert(
+      loaded === cluster.partitionCount,
+      `${id} loaded ${loaded} of ${cluster.partitionCount} partitions`,
+    )
   }
 }
