@@ -110,6 +110,7 @@ export class LimitedCluster implements AsyncDisposable {
     const cache = await connect<Uint8Array>({
       nodes: this.addresses,
       ...PATIENT,
+      newCluster: 'refuse',
       retry: (attempt, error) => this.refusals.retry(attempt, error),
       ...(this.ca === undefined ? {} : { tls: { ca: this.ca } }),
       compression: this.#plan.content === 'compressed',
@@ -117,7 +118,8 @@ export class LimitedCluster implements AsyncDisposable {
       encryption: { keys: keysText('old', 'new'), enabled: this.#plan.isEncrypted },
       ...options,
     })
-    this.#cleanups.push(() => cache.close({ drain: false }).catch(() => {}))
+    // Nothing waits for this, because a client with pending writes tries to flush them until its timeout.
+    this.#cleanups.push(() => void cache.close().catch(() => {}))
     return cache
   }
 
