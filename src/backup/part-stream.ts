@@ -20,7 +20,7 @@ import { openRecord, unsealed } from '../snapshot/stored-record.ts'
 import type { PartPartition } from './backup-manifest.ts'
 
 export const FRAME_HEAD_BYTES = 6
-const QUEUED_BYTES = 2 * 1024 * 1024
+const QUEUED_BYTES = 256 * 1024
 
 export class PartStream implements SnapshotStore {
   /** Completely written partitions. */

@@ -13,7 +13,7 @@ import type { SnapshotStore } from '../snapshot/snapshot-store.ts'
 import { damagedObject, type PartPartition, type PartRecord, partDataName } from './backup-manifest.ts'
 import { FRAME_HEAD_BYTES } from './part-stream.ts'
 
-const WINDOW_BYTES = 8 * 1024 * 1024
+const WINDOW_BYTES = 2 * 1024 * 1024
 const KEY_BYTES_MAX = 256
 /** Records with large entries may be larger than others; see stored-record.ts. */
 const RECORD_BYTES_MAX = 80 * 1024 * 1024
@@ -21,6 +21,7 @@ const RECORD_BYTES_MAX = 80 * 1024 * 1024
 interface Window {
   readonly from: number
   readonly to: number
+  readonly buffer: Uint8Array
   readonly bytes: Promise<Uint8Array>
 }
 
@@ -33,6 +34,8 @@ export class PartView implements SnapshotStore {
   readonly #byPartition = new Map<number, PartPartition>()
   #window: Window | undefined
   #next: Window | undefined
+  /** The buffer of a window that has been read, for reuse. */
+  #spare: Uint8Array | undefined
 
   constructor(store: BackupStore, backup: string, record: PartRecord, signal: AbortSignal | undefined) {
     this.#store = store
@@ -70,7 +73,16 @@ export class PartView implements SnapshotStore {
   }
 
   async *#records(from: number, to: number): AsyncIterable<readonly [string, Uint8Array]> {
-    const source = new Bytes(this.#pieces(from, to))
+    const pieces = this.#pieces(from, to)
+    try {
+      yield* this.#recordsOf(new Bytes(pieces), from, to)
+    } finally {
+      // This closes the file or the download of a partition that is streamed.
+      await pieces.return(undefined)
+    }
+  }
+
+  async *#recordsOf(source: Bytes, from: number, to: number): AsyncIterable<readonly [string, Uint8Array]> {
     for (let at = from; at < to; ) {
       const head = await source.take(FRAME_HEAD_BYTES)
       if (head === undefined) throw this.#damaged(`it ends at byte ${at} instead of ${to}`)
@@ -90,7 +102,7 @@ export class PartView implements SnapshotStore {
     }
   }
 
-  async *#pieces(from: number, to: number): AsyncIterable<Uint8Array> {
+  async *#pieces(from: number, to: number): AsyncGenerator<Uint8Array> {
     const partition = this.#record.partitions.find(
       ({ offsets: [begin, , , end] }) => begin <= from && to <= end,
     )
@@ -108,7 +120,9 @@ export class PartView implements SnapshotStore {
   #windowOf(begin: number, end: number): Window {
     const covers = (window: Window | undefined): window is Window =>
       window !== undefined && window.from <= begin && end <= window.to
+    const previous = this.#window
     if (!covers(this.#window)) {
+      this.#spare = previous?.buffer
       this.#window = covers(this.#next) ? this.#next : this.#fetch(begin)
       this.#next = undefined
     }
@@ -124,14 +138,15 @@ export class PartView implements SnapshotStore {
 
   #fetch(from: number): Window {
     const to = Math.min(from + WINDOW_BYTES, this.#record.bytes)
-    const bytes = this.#whole(from, to)
+    const buffer = this.#spare ?? new Uint8Array(Math.min(WINDOW_BYTES, this.#record.bytes))
+    this.#spare = undefined
+    const bytes = this.#whole(from, to, buffer.subarray(0, to - from))
     // The error is reported to the reader of the window.
     bytes.catch(() => {})
-    return { from, to, bytes }
+    return { from, to, buffer, bytes }
   }
 
-  async #whole(from: number, to: number): Promise<Uint8Array> {
-    const bytes = new Uint8Array(to - from)
+  async #whole(from: number, to: number, bytes: Uint8Array): Promise<Uint8Array> {
     let at = 0
     for await (const piece of this.#store.get(this.#object, { from, to, ...this.#calls })) {
       bytes.set(piece.subarray(0, bytes.length - at), at)
@@ -170,26 +185,26 @@ export class PartView implements SnapshotStore {
 /** Reads a given number of bytes at a time from pieces of any size. */
 class Bytes {
   readonly #pieces: AsyncIterator<Uint8Array>
-  #rest: Buffer = Buffer.alloc(0)
+  #rest: Uint8Array = new Uint8Array(0)
 
   constructor(pieces: AsyncIterable<Uint8Array>) {
     this.#pieces = pieces[Symbol.asyncIterator]()
   }
 
-  /** Undefined if fewer bytes are left. */
+  /** Returns a copy, because windows are reused. Returns undefined if fewer bytes are left. */
   async take(bytes: number): Promise<Buffer | undefined> {
-    if (this.#rest.length < bytes) {
-      const parts = [this.#rest]
-      for (let have = this.#rest.length; have < bytes; ) {
+    const taken = Buffer.allocUnsafe(bytes)
+    for (let filled = 0; filled < bytes; ) {
+      if (this.#rest.length === 0) {
         const { done, value } = await this.#pieces.next()
         if (done === true) return undefined
-        parts.push(Buffer.from(value.buffer, value.byteOffset, value.byteLength))
-        have += value.length
+        this.#rest = value
       }
-      this.#rest = parts.length === 2 && parts[0]?.length === 0 ? (parts[1] as Buffer) : Buffer.concat(parts)
+      const piece = this.#rest.subarray(0, bytes - filled)
+      taken.set(piece, filled)
+      filled += piece.length
+      this.#rest = this.#rest.subarray(piece.length)
     }
-    const taken = this.#rest.subarray(0, bytes)
-    this.#rest = this.#rest.subarray(bytes)
     return taken
   }
 }

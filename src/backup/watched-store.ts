@@ -124,17 +124,12 @@ class Watch {
   readonly #forward = (): void => this.#fail(aborted(this.#outer))
   #timer: { cancel(): void } | undefined
   #reject: ((error: CacheError) => void) | undefined
-  readonly #failed: Promise<never>
 
   constructor(scheduler: Scheduler, stallMs: number, what: string, outer: AbortSignal | undefined) {
     this.#scheduler = scheduler
     this.#stallMs = stallMs
     this.#what = what
     this.#outer = outer
-    this.#failed = new Promise((_, reject) => {
-      this.#reject = reject
-    })
-    this.#failed.catch(() => {})
     if (outer?.aborted === true) this.#forward()
     else outer?.addEventListener('abort', this.#forward, { once: true })
   }
@@ -160,8 +155,13 @@ class Watch {
     this.#timer?.cancel()
   }
 
+  /** `Promise.race` with one promise for all steps would keep the result of every step in memory. */
   race<T>(work: Promise<T>): Promise<T> {
-    return Promise.race([work, this.#failed])
+    return new Promise((resolve, reject) => {
+      this.#reject = reject
+      work.then(resolve, reject)
+      if (this.signal.aborted) reject(this.signal.reason)
+    })
   }
 
   async end<T>(work: Promise<T>): Promise<T> {

@@ -3,9 +3,9 @@
  * transient failures. The middleware here adds what it lacks for S3-compatible servers and long-running processes.
  */
 
-import { subtle } from 'node:crypto'
+import { createHash } from 'node:crypto'
 import { Readable } from 'node:stream'
-import { buffer } from 'node:stream/consumers'
+import { setImmediate as nextTurn } from 'node:timers/promises'
 import { CacheError } from '../../../kernel/errors.ts'
 import * as sdk from './aws-sdk.ts'
 import { orAborted } from './or-aborted.ts'
@@ -31,6 +31,7 @@ interface Learned {
 
 /** The first retry waits for up to this long; the limit doubles with each further one. */
 const RETRY_DELAY_MS = 300
+const HASHED_BYTES_PER_TURN = 256 * 1024
 /** One each for the region, the checksum and the credentials. */
 const CORRECTIONS_MAX = 3
 const HOST_LABEL = /^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/i
@@ -139,6 +140,16 @@ function addCorrections(client: sdk.S3, learned: Learned, credentialsTimeoutMs: 
   })
 }
 
+/** Hashes in slices. The SDK would block the event loop for a whole part, and Web Crypto would copy the part. */
+async function sha256(bytes: Uint8Array): Promise<string> {
+  const hash = createHash('sha256')
+  for (let at = 0; at < bytes.length; at += HASHED_BYTES_PER_TURN) {
+    if (at > 0) await nextTurn()
+    hash.update(bytes.subarray(at, at + HASHED_BYTES_PER_TURN))
+  }
+  return hash.digest('hex')
+}
+
 function addDigests(client: sdk.S3, learned: Learned): void {
   client.middlewareStack.add(
     (next, { commandName }) =>
@@ -146,8 +157,7 @@ function addDigests(client: sdk.S3, learned: Learned): void {
         if (!sdk.HttpRequest.isInstance(args.request) || args.request.body === undefined) return next(args)
         const { headers, body } = args.request
         const bytes = typeof body === 'string' ? Buffer.from(body) : body
-        // The SDK would hash a whole part on the event loop; `subtle` uses the thread pool.
-        headers['x-amz-content-sha256'] = Buffer.from(await subtle.digest('SHA-256', bytes)).toString('hex')
+        headers['x-amz-content-sha256'] = await sha256(bytes)
         // A batch delete requires a checksum, and older servers accept only MD5.
         const replacesCrc32 = commandName === 'DeleteObjectsCommand' && client.config.forcePathStyle === true
         if (replacesCrc32) {
@@ -174,7 +184,8 @@ function addListingCheck(client: sdk.S3): void {
         const { response } = result
         const isListing = commandName === 'ListObjectsV2Command' && sdk.HttpResponse.isInstance(response)
         if (!isListing || response.statusCode !== 200) return result
-        const body = await buffer(response.body)
+        // `buffer` of node:stream/consumers would detach a buffer, which makes V8 discard most of its optimized code.
+        const body = Buffer.concat(await response.body.toArray())
         response.body = Readable.from(body)
         if (body.includes('ListBucketResult') || body.includes('</Error>')) return result
         // An empty response means that the server gave up halfway, which is worth a retry.
