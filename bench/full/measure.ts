@@ -13,6 +13,7 @@ export interface FullOptions {
   /** By node. */
   readonly limitsBytes: readonly number[]
   readonly valueBytes: number | 'pages'
+  readonly build: string | undefined
   readonly fills: number
   readonly firstPort: number
 }

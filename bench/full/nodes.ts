@@ -10,7 +10,11 @@ export interface Nodes extends AsyncDisposable {
   readonly pids: readonly number[]
 }
 
-export async function startNodes(firstPort: number, limitsBytes: readonly number[]): Promise<Nodes> {
+export async function startNodes(
+  firstPort: number,
+  limitsBytes: readonly number[],
+  build: string = THIS_BUILD,
+): Promise<Nodes> {
   const ports = limitsBytes.map((_, at) => firstPort + at)
   await requireFreePorts(ports)
   const addresses = ports.map((port) => `127.0.0.1:${port}`)
@@ -24,7 +28,7 @@ export async function startNodes(firstPort: number, limitsBytes: readonly number
         return [
           // As the launcher and the container image.
           '--max-semi-space-size=16',
-          join(THIS_BUILD, 'dist', 'cli', 'main.js'),
+          join(build, 'dist', 'cli', 'main.js'),
           'start',
           '--config',
           file,
