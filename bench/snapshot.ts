@@ -14,7 +14,7 @@ import { fileURLToPath } from 'node:url'
 import { Level } from 'level'
 import { CommandLine } from '../scripts/harness/command-line.ts'
 import { LevelSnapshotStore } from '../src/adapters/level/level-snapshot-store.ts'
-import type { threadedCompression } from '../src/adapters/lz4/lz4-compression.ts'
+import type { lz4Compression } from '../src/adapters/lz4/lz4-compression.ts'
 import { systemClock } from '../src/adapters/system/clock.ts'
 import { systemRandom } from '../src/adapters/system/random.ts'
 import { systemScheduler } from '../src/adapters/system/scheduler.ts'
@@ -161,10 +161,10 @@ async function measure(data: Data, engine: Engine, folder: string, control: Chil
 
   // The program of the compression thread exists only in dist.
   const built = new URL('../dist/adapters/lz4/lz4-compression.js', import.meta.url).href
-  const lz4 = (await import(built)) as { threadedCompression: typeof threadedCompression }
+  const lz4 = (await import(built)) as { lz4Compression: typeof lz4Compression }
   const library = await SnapshotLibrary.open({
     store: await LevelSnapshotStore.open(join(folder, 'snapshots')),
-    compression: lz4.threadedCompression,
+    compression: lz4.lz4Compression,
     clock: systemClock,
     scheduler: systemScheduler,
     random: systemRandom,

@@ -39,7 +39,7 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} does not hear a node that is running. `ringcache cluster check` names it.'
       - alert: RingcacheMemoryFull
-        expr: sum by (job, instance) (ringcache_memory_bytes) / on (job, instance) ringcache_memory_limit_bytes > 0.95
+        expr: ringcache_memory_used_ratio > 0.95
         for: 2m
         labels: { severity: warning }
         annotations:

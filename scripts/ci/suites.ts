@@ -39,7 +39,7 @@ export const CORE: Suite = {
     ...testsIn(
       'test/integration',
       `access addresses admin coherent-close credentials doors embedded-member gateway hostile http-port kill member-memory
-       node-modules outage pack-thread probes process-life readme rolling-restart start-modules stored-backup tls unary when-serving
+       node-modules outage probes process-life readme rolling-restart start-modules stored-backup tls unary when-serving
        young-values`,
     ),
   ],
@@ -75,6 +75,16 @@ export const SUITES: readonly Suite[] = [
       'src',
       'adapters/backup/ adapters/files/ adapters/keys/ adapters/level/ adapters/lz4/ backup/ node/backup/ node/snapshots/ snapshot/',
     ),
+  },
+  {
+    name: 'memory',
+    minutes: 8,
+    files: testsIn('test/integration', 'memory-cgroups'),
+    servers: ['s3'],
+    covers: [
+      'test/memory/',
+      ...below('src', 'adapters/system/ engine/ kernel/memory- kernel/transfer- replication/memory/'),
+    ],
   },
   {
     name: 'commands',

@@ -60,6 +60,8 @@ export type WriteResult = 'written' | 'kept' | 'expired'
 
 /** The cluster into which the backup is restored. */
 export interface RestoreTarget {
+  /** Waits until this process has memory for a large value, and reserves it until the signal fires. */
+  readonly awaitMemory?: ((until: AbortSignal, bytes: number) => Promise<void>) | undefined
   readonly security: SecurityTarget
   regions(): readonly RegionRecord[]
   /** Rises whenever a partition starts over. */
@@ -110,8 +112,8 @@ export interface RestoreReport extends Omit<RestoreProgress, 'etaMs'> {
   readonly refusals: readonly string[]
 }
 
-const IN_FLIGHT_MAX = 4096
-const IN_FLIGHT_BYTES_MAX = 16 * 1024 * 1024
+const IN_FLIGHT_MAX = 512
+const IN_FLIGHT_BYTES_MAX = 2 * 1024 * 1024
 const REFUSALS_MAX = 10
 const PROGRESS_MS = 250
 
@@ -241,16 +243,24 @@ export class RestoreRun {
       large: async (entry, pieces) => {
         const region = this.#wanted(entry)
         if (region === undefined) return
-        const value = new Uint8Array(entry.largeBytes ?? 0)
         // The pieces come from later records, which replace the fields of the entry.
         const kept = ownCopy(entry)
-        let at = 0
-        for await (const piece of pieces) {
-          value.set(piece, at)
-          at += piece.length
+        const bytes = entry.largeBytes ?? 0
+        const transfer = new AbortController()
+        try {
+          // Smaller values are within the limit of bytes in flight. For a larger one, `#room` awaits its write.
+          if (bytes >= IN_FLIGHT_BYTES_MAX) await this.#target.awaitMemory?.(transfer.signal, bytes)
+          const value = new Uint8Array(bytes)
+          let at = 0
+          for await (const piece of pieces) {
+            value.set(piece, at)
+            at += piece.length
+          }
+          this.#start(region, { ...kept, value })
+          await this.#room()
+        } finally {
+          transfer.abort()
         }
-        this.#start(region, { ...kept, value })
-        await this.#room()
       },
     }
   }

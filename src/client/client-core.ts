@@ -55,6 +55,10 @@ export interface ClientPorts {
   readonly localNode?: LocalNode
   /** Keeps the process alive while calls are pending. A client needs it if it has no sockets that would do so. */
   readonly processHold?: ProcessHold
+  /** A client inside a node waits here for memory, before a call with this signal downloads a large value. */
+  readonly beforeDownload?: ((signal: AbortSignal, bytes: number) => Promise<void>) | undefined
+  /** The most bytes of unused buffers that the client keeps for reuse. */
+  readonly pooledBytesMax?: number
   /** Reads encryption keys from files and the environment. */
   readonly keysFrom?: KeysFrom
   /** Detects deadlocks among loaders and locks. */
@@ -150,7 +154,7 @@ export class ClientCore implements CallServices {
         brokenRules: ports.brokenRules,
       })
     }
-    this.copies = new CopyPool(scheduler)
+    this.copies = new CopyPool(scheduler, ports.pooledBytesMax)
     const { clock } = ports
     const onTokenError = (error: unknown): void => this.status.reportTokenError(error)
     this.#credentials = new Credentials(settings.token, { clock, scheduler, random, failed: onTokenError })

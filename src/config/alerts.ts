@@ -30,7 +30,7 @@ export interface AlertsConfig {
   readonly rules: readonly AlertRule[]
 }
 
-/** Each metric has an alert of its name. A full cache stays up to 6 % above its watermark of 0.85. */
+/** Each metric has an alert of its name. A backup takes a full cache up to 4 % above its watermark of 0.9. */
 const DEFAULTS: Readonly<Record<AlertMetric, Pick<AlertRule, 'threshold' | 'forMs'>>> = {
   memory: { threshold: 0.95, forMs: 30_000 },
   evictionRate: { threshold: 1000, forMs: 60_000 },

@@ -64,7 +64,7 @@ export interface ReplicationConfig {
 export interface MemoryConfig {
   readonly limitBytes: number
   /** Share of the limit, 0..1. */
-  readonly highWatermark: number
+  readonly highWatermark: number | undefined
 }
 
 export interface LimitsConfig {

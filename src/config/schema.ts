@@ -69,7 +69,7 @@ export interface ClusterFile {
     backlog?: number | undefined
     onMajorityLoss: 'serve' | 'block'
   }
-  memory: { limit?: number | undefined; highWatermark: number }
+  memory: { limit?: number | undefined; highWatermark?: number | undefined }
   limits: {
     value: number
     key: number
@@ -226,13 +226,13 @@ const replication = section({
 const memory = section({
   limit: inherited(size('128mb', '1024gb'), {
     description:
-      "The memory that one node's process may use, including entries and their overhead, the backlog, buffers and the JavaScript heap (40 to 80 MB). At the limit, the node rejects writes.",
+      "The memory that one node's process may use, including entries and their overhead, the backlog, buffers, the JavaScript heap and child processes. Close to the limit, the node rejects writes.",
     otherwise: '1gb, or [less in a small container](deployment.md#the-default-memory-limit)',
   }),
-  highWatermark: option(share(0.5, 0.99), {
+  highWatermark: inherited(share(0.5, 0.99), {
     description:
-      'The fraction of `memory.limit` above which the node evicts entries, starting with regions that have no limit of their own. At least 6 % of the limit, and at least 68 MB, are reserved above the watermark.',
-    default: 0.85,
+      'The fraction of `memory.limit` above which the node evicts entries, starting with regions that have no limit of their own. The watermark is lower if [the reserves](limits.md#memory) need more than the remainder.',
+    otherwise: '0.9, or 0.85 for an embedded node',
   }),
 })
 

@@ -79,6 +79,8 @@ export interface NodeOptions {
   readonly memoryHighShare: number
   /** The size of the buffer of recent log records, from which followers catch up. */
   readonly backlogBytes: number
+  /** Whether a full node drops the log records that nobody needs, and stores entries in their place. Default false. */
+  readonly lendsBacklog?: boolean
   /** How many entries a clear visits in one turn of the event loop. Simulations lower it. */
   readonly clearedPerTurn?: number | undefined
   /**

@@ -87,7 +87,7 @@ export class EntryTable {
       throw new CacheError('OVERLOADED', `a node holds at most ${ENTRIES_MAX} entries; add nodes`)
     }
     chargeMemory(this.#memory, CHUNK_ENTRIES * 16)
-    this.#rows.push(new Uint32Array(CHUNK_ENTRIES * 4))
+    this.#rows.push(new Uint32Array(this.#memory.allocator.allocate(CHUNK_ENTRIES * 16).buffer))
     this.#expiry.push(undefined)
     this.#valueVersions.push(undefined)
     this.#stamps.push(undefined)

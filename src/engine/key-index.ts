@@ -337,7 +337,7 @@ export class KeyIndex {
     if (page === undefined) {
       if (this.#freshPage >>> CHUNK_SHIFT === this.#chunks.length) {
         chargeMemory(this.#memory, CHUNK_BYTES)
-        this.#chunks.push(new Uint32Array(CHUNK_PAGES * SLOTS))
+        this.#chunks.push(new Uint32Array(this.#memory.allocator.allocate(CHUNK_PAGES * SLOTS * 4).buffer))
         this.#heads.push(new Uint16Array(CHUNK_PAGES))
       }
       page = this.#freshPage++

@@ -24,6 +24,7 @@ const TAIL_BYTES = 1 << TAIL_SHIFT
 const FREE_SHARE_MAX = 1 / 32
 /** What a look at one block counts for in a slice of compaction. */
 const VISIT_BYTES = 64
+const PAGE_BYTES = 4096
 
 type FullBlock = Block<Segment>
 type TailBlock = Block<FullBlock>
@@ -46,7 +47,9 @@ export class LargeValues {
     const source = {
       take: (): Segment | undefined => {
         const segment = pool.take()
-        if (segment !== undefined) this.#segments++
+        if (segment === undefined) return undefined
+        this.#segments++
+        if (2 * pool.memory.totalBytes > pool.memory.limitBytes) makeResident(segment)
         return segment
       },
       give: (segment: Segment): void => {
@@ -269,6 +272,14 @@ export class LargeValue {
     const at = offset & (block.bytes.length - 1)
     return block.bytes.subarray(at, at + count)
   }
+}
+
+/**
+ * Writes to each page. The kernel counts a page only once it is written, so samples of the process would mistake the
+ * memory of values that are still arriving for free memory.
+ */
+function makeResident({ bytes }: Segment): void {
+  for (let at = 0; at < bytes.length; at += PAGE_BYTES) bytes[at] = 0
 }
 
 function moveSurplus<B extends Buffered>(blocks: Block<B>[], pool: BlockPool<B>): number {

@@ -1,8 +1,8 @@
 /**
  * Allocates the engine's memory in buffers of one size, and reuses them.
  *
- * A dropped ArrayBuffer keeps its pages until a garbage collection, so a process that alternately drops and allocates
- * buffers holds far more than it uses. Therefore returned segments are kept (a share of those in use) and reused, for
+ * A new buffer costs page faults, and in an embedded node a dropped one keeps its pages until a garbage collection.
+ * Therefore returned segments are kept (a share of those in use) and reused, for
  * the record log and for the blocks of large values alike. Kept segments count as held, but are released at once when
  * that keeps the account from being full.
  *
@@ -53,9 +53,9 @@ export class SegmentPool {
     return this.#idle.length
   }
 
-  /** Whether `take` would fail. */
+  /** Whether there is no memory to spare for one more segment, even with the idle ones. */
   get isExhausted(): boolean {
-    return this.#idle.length === 0 && this.memory.totalBytes + this.segmentBytes > this.memory.limitBytes
+    return this.memory.isTight((1 - this.#idle.length) * this.segmentBytes)
   }
 
   take(): Segment | undefined {
@@ -63,8 +63,8 @@ export class SegmentPool {
     this.#fewestIdle = Math.min(this.#fewestIdle, this.#idle.length)
     if (segment === undefined) {
       if (!this.memory.makeRoom(this.segmentBytes)) return undefined
-      const buffer = new ArrayBuffer(this.segmentBytes)
-      segment = { bytes: new Uint8Array(buffer), words: new Uint32Array(buffer) }
+      const bytes = this.memory.allocator.allocate(this.segmentBytes)
+      segment = { bytes, words: new Uint32Array(bytes.buffer) }
       this.memory.add('engine', this.segmentBytes)
     }
     this.#inUse++
@@ -103,22 +103,26 @@ export class SegmentPool {
     const { memory } = this
     const keep = Math.max(IDLE_MIN, Math.floor(this.#inUse * IDLE_SHARE), this.#turnover)
     // A full cache stays at its watermark. What it gave up there, it would soon allocate again.
-    const nearLimitBytes = (memory.highBytes + memory.limitBytes) / 2
-    while (this.#idle.length > (memory.totalBytes > nearLimitBytes ? IDLE_UNDER_PRESSURE : keep)) {
-      this.#idle.pop()
-      this.memory.add('engine', -this.segmentBytes)
-    }
+    const nearLimitBytes = (memory.highBytes + memory.fullBytes) / 2
+    while (
+      this.#idle.length >
+      (memory.busyBytes > nearLimitBytes || memory.isTight(0) ? IDLE_UNDER_PRESSURE : keep)
+    )
+      this.#freeOne()
     memory.makeRoom(1)
-    this.#fewestIdle = Math.min(this.#fewestIdle, this.#idle.length)
   }
 
-  /** Releases nothing if there are too few: an account that stays full has no other segments for new records. */
+  /** Keeps some segments if all would not be enough: an account that stays full has no others for new records. */
   #release(bytes: number): void {
-    const count = Math.ceil(bytes / this.segmentBytes)
-    if (count > this.#idle.length) return
-    this.#idle.length -= count
+    const remaining = this.#idle.length - Math.ceil(bytes / this.segmentBytes)
+    while (this.#idle.length > (remaining < 0 ? IDLE_UNDER_PRESSURE : remaining)) this.#freeOne()
+  }
+
+  /** The cast is safe, because callers have checked that a segment is idle. */
+  #freeOne(): void {
+    this.memory.allocator.free((this.#idle.pop() as Segment).bytes)
     this.#fewestIdle = Math.min(this.#fewestIdle, this.#idle.length)
-    this.memory.add('engine', -count * this.segmentBytes)
+    this.memory.add('engine', -this.segmentBytes)
   }
 }
 

@@ -6,6 +6,7 @@
  */
 
 import { CacheError } from './errors.ts'
+import { OWN_BUFFER_BYTES_MAX, type SpareBuffers } from './spare-buffers.ts'
 
 const encoder = new TextEncoder()
 // Without `ignoreBOM`, a string would lose a leading U+FEFF.
@@ -55,8 +56,13 @@ export class ByteWriter {
   bytes: Uint8Array
   length = 0
   readonly #slab = new Slab()
+  readonly #spares: SpareBuffers | undefined
+  /** The writer's own buffer, while `bytes` is a large one that goes back to the spares. */
+  #own: Uint8Array | undefined
 
-  constructor(capacityBytes = 1024) {
+  /** @param spares the source of large buffers, for a writer of which each stream has one */
+  constructor(capacityBytes = 1024, spares?: SpareBuffers) {
+    this.#spares = spares
     this.bytes = new Uint8Array(capacityBytes)
   }
 
@@ -172,8 +178,19 @@ export class ByteWriter {
     this.length = 0
   }
 
+  /** Clears the writer, and returns a large buffer to the spares. */
+  release(): void {
+    this.length = 0
+    if (this.#own === undefined) return
+    this.#spares?.give(this.bytes)
+    this.bytes = this.#own
+    this.#own = undefined
+  }
+
   #grow(neededBytes: number): void {
-    const grown = new Uint8Array(Math.max(neededBytes, this.bytes.length * 2))
+    const capacityBytes = Math.max(neededBytes, this.bytes.length * 2)
+    if (this.#spares !== undefined && capacityBytes > OWN_BUFFER_BYTES_MAX) this.#own ??= this.bytes
+    const grown = this.#spares?.take(capacityBytes) ?? new Uint8Array(capacityBytes)
     grown.set(this.bytes.subarray(0, this.length))
     this.bytes = grown
   }

@@ -14,7 +14,7 @@ import { GrpcServer, type LateService } from '../adapters/grpc/server.ts'
 import { LevelStore } from '../adapters/level/level-store.ts'
 import { systemClock } from '../adapters/system/clock.ts'
 import { createSystemLog } from '../adapters/system/log.ts'
-import { processMemory } from '../adapters/system/memory.ts'
+import { SystemMemory } from '../adapters/system/memory.ts'
 import { openFilesMax } from '../adapters/system/open-files.ts'
 import { systemRandom } from '../adapters/system/random.ts'
 import { systemScheduler } from '../adapters/system/scheduler.ts'
@@ -31,6 +31,7 @@ import { MemoryStore } from '../kernel/memory-store.ts'
 import { warnOfUnknown } from '../kernel/option-checks.ts'
 import { alignedMs, every, type Timer } from '../kernel/scheduler.ts'
 import { LAUNCHED_VARIABLE, LAUNCHER_MESSAGES } from '../kernel/start-obstacle.ts'
+import { TransferBudget } from '../kernel/transfer-budget.ts'
 import { PeerAccess } from '../membership/peer-access.ts'
 import { FoldedLog } from '../observability/folded-log.ts'
 import { GuardedLog } from '../observability/guarded-log.ts'
@@ -135,9 +136,6 @@ const STREAMS_PER_PEER = 8
 /** The stream limit assumes at least this many peers, to leave room for nodes that join. */
 const PEERS_MIN = 16
 const MIB = 1024 * 1024
-/** The native memory that HTTP/2 allocates for the connection of a client, without and with TLS. */
-const PLAIN_STREAM_BYTES = 24 * 1024
-const TLS_STREAM_BYTES = 80 * 1024
 const TWO_NODES_WARNING =
   'a cluster of two nodes cannot survive the loss of either: the other one has no majority, and stops serving until the first is back or you force a recovery. Run three nodes'
 
@@ -278,6 +276,7 @@ export class CacheNode implements AsyncDisposable {
     health.stop()
     // Running backups and jobs must not delay the last snapshot.
     core.modules.drain()
+    core.memory.allowLastSnapshot()
     const snapshotError = await stopGracefully(core, systemClock, systemScheduler, timeoutMs)
     if (snapshotError === undefined) await writeStopNote(store, core)
     await core.modules.close()
@@ -343,7 +342,7 @@ async function createParts(
   const compression = await compressionOf(config, log)
   const tls = await tlsOf(config, node, join)
   const dialer = new GrpcDialer(tls?.connector)
-  const core = new NodeCore(nodeOptions(config, node, join), {
+  const core = new NodeCore(nodeOptions(config, node, join, isEmbedded), {
     ...ports,
     ...snapshotMedium(config, node, log, compression),
     dialer,
@@ -352,9 +351,7 @@ async function createParts(
     authenticator,
     delegatesAuthentication: join !== undefined && !configuresAuthentication(config),
     uncompress: (stored) => decompress(new ByteReader(stored), config.limits.valueBytesMax),
-    processMemory: isEmbedded
-      ? undefined
-      : processMemory(tls === undefined ? PLAIN_STREAM_BYTES : TLS_STREAM_BYTES),
+    processMemory: isEmbedded ? undefined : new SystemMemory(config.memory.limitBytes, log),
   })
   const configWatch =
     typeof source === 'string' ? new ConfigWatch(core, config, resolvePath(source), surroundings) : undefined
@@ -393,6 +390,7 @@ async function startAndListen(parts: NodeParts, address: string, health: HealthS
     connectionsPerAddressMax: limits.connectionsPerAddressMax,
     messageBytesMax: Math.max(4 * MIB, limits.valueBytesMax + MIB),
     services,
+    transfers: host.transfers,
     ...(tls && { tls: tls.port }),
   }).catch(async (error: unknown) => {
     await core.modules.close()
@@ -402,7 +400,12 @@ async function startAndListen(parts: NodeParts, address: string, health: HealthS
 
 function processContext(parts: NodeParts, services: LateService[]): ProcessContext {
   const { core, config, tls, compression, audit } = parts
-  const { clock, scheduler, random } = core.ports
+  const { clock, scheduler, random, processMemory } = core.ports
+  const { valueBytesMax } = config.limits
+  const transfers =
+    processMemory &&
+    new TransferBudget({ memory: core.memory, process: processMemory, scheduler, valueBytesMax })
+  const beforeDownload = transfers?.take.bind(transfers, 'reply')
   const admin = new AdminRouter()
   const routes: HttpRoute[] = []
   const guardedApi = guardedAdmin(admin.api, () => core.dataPlane?.access)
@@ -413,6 +416,7 @@ function processContext(parts: NodeParts, services: LateService[]): ProcessConte
     compression,
     isLossless: parts.isLossless,
     readiness: parts.readiness,
+    transfers,
     admin,
     guardedAdmin: auditedAdmin(guardedApi, audit),
     tokens: ownTokens(core),
@@ -421,7 +425,7 @@ function processContext(parts: NodeParts, services: LateService[]): ProcessConte
     serveHttp: (added) => routes.push(...added),
     openClient: (options) =>
       new GatewayClient(
-        { clock, scheduler, random, dialer: localDialer(parts) },
+        { clock, scheduler, random, dialer: localDialer(parts), beforeDownload, pooledBytesMax: MIB },
         ownAddress(core.options),
         options,
       ),

@@ -13,8 +13,9 @@ import type { DurableStore } from '../kernel/durable-store.ts'
 import { CacheError, toCacheError } from '../kernel/errors.ts'
 import type { Incarnation, NodeId } from '../kernel/ids.ts'
 import type { Log } from '../kernel/log.ts'
-import { MemoryAccount, type MemorySample } from '../kernel/memory-account.ts'
+import { MemoryAccount } from '../kernel/memory-account.ts'
 import { MemoryStore } from '../kernel/memory-store.ts'
+import type { ProcessMemory } from '../kernel/process-memory.ts'
 import { type Random, randomHex } from '../kernel/random.ts'
 import type { BrokenRules } from '../kernel/rule-switch.ts'
 import { everyAligned, type Scheduler, type Timer } from '../kernel/scheduler.ts'
@@ -51,6 +52,7 @@ import type { NodeContext } from './node-context.ts'
 import { addNodeMetrics } from './node-metrics.ts'
 import { type NodeModule, NodeModules } from './node-module.ts'
 import type { NodeStatus } from './node-status.ts'
+import { backlogNeedsModule } from './peers/backlog-needs.ts'
 import { PeerLinks } from './peers/peer-links.ts'
 import { PeerSessions } from './peers/peer-sessions.ts'
 import { copiesModule } from './recovery/copies.ts'
@@ -75,7 +77,7 @@ export interface NodePorts {
   /**
    * Samples the memory of the process. Undefined if the node shares its process, as embedded and simulated nodes do.
    */
-  readonly processMemory?: ((streams: number) => MemorySample) | undefined
+  readonly processMemory?: ProcessMemory | undefined
   /** Receives events and counts. By default the node creates its own observer. */
   readonly observer?: NodeObserver
   /** The audit log. By default nothing is recorded. */
@@ -94,6 +96,7 @@ export interface NodePorts {
 const CORE_MODULES: readonly ((node: NodeContext) => NodeModule)[] = [
   maintenanceModule,
   memoryReportsModule,
+  backlogNeedsModule,
   copiesModule,
   securityFounderModule,
   callMetricsModule,
@@ -138,8 +141,11 @@ export class NodeCore implements NodeContext {
     this.observer = ports.observer ?? new NodeObserver(options.nodeId, ports.clock)
     this.ports = { ...ports, observer: this.observer, audit: ports.audit ?? NO_AUDIT }
     this.incarnation = randomHex(ports.random, 16)
-    const ownsProcess = ports.processMemory !== undefined
-    this.memory = new MemoryAccount(options.memoryLimitBytes, options.memoryHighShare, ownsProcess)
+    this.memory = new MemoryAccount(
+      options.memoryLimitBytes,
+      options.memoryHighShare,
+      ports.processMemory?.allocator,
+    )
 
     const slowAddresses: SlowAddresses = new Map()
     const streamPorts = {
@@ -197,6 +203,10 @@ export class NodeCore implements NodeContext {
     const details = { address: ownAddress(this.options), incarnation: this.incarnation }
     this.observer.raise('node.started', { message: `${nodeId} started`, details })
     this.#timer = everyAligned(this.ports.scheduler, HOUSEKEEPING_MS, () => this.#runHousekeeping())
+    this.ports.processMemory?.watch((bytes) => {
+      this.memory.observe(bytes)
+      this.#plane?.replicator.room.divideIfChanged()
+    })
     this.modules.start().catch((error: unknown) => this.#onFatalError(toCacheError(error)))
     this.control.start()
     this.#gossip.start()
@@ -317,6 +327,7 @@ export class NodeCore implements NodeContext {
     if (this.#phase !== 'stopped') {
       this.#phase = 'stopped'
       this.#timer?.cancel()
+      this.ports.processMemory?.close()
       void this.modules.close()
       this.#plane?.close()
       this.#clients.close()
@@ -472,8 +483,7 @@ export class NodeCore implements NodeContext {
   }
 
   #runHousekeeping(): void {
-    const { processMemory } = this.ports
-    if (processMemory !== undefined) this.memory.observe(processMemory(this.#clients.count))
+    this.ports.processMemory?.sample()
     this.#plane?.maintain()
     this.calls.tick()
     this.#clients.sweep()

@@ -53,6 +53,7 @@ export function addNodeMetrics(
   for (const purpose of MEMORY_PURPOSES)
     families.set('ringcache_memory_bytes', memory.held(purpose), { purpose })
   families.set('ringcache_memory_limit_bytes', memory.limitBytes)
+  families.set('ringcache_memory_used_ratio', memory.usedShare(plane?.engine.reusableBytes))
   addPartitions(families, plane)
   addRegions(families, plane)
   addSiteMetrics(families, linksOf(plane))

@@ -140,6 +140,12 @@ const catalogue = {
     labels: { purpose: ['engine', 'backlog', 'rest'] },
   },
   ringcache_memory_limit_bytes: { type: 'gauge', unit: 'bytes', help: 'memory.limit.', labels: {} },
+  ringcache_memory_used_ratio: {
+    type: 'gauge',
+    unit: 'ratio',
+    help: 'The share of memory.limit in use, without memory that new entries can reuse. It is 1 while the node is full and rejects writes.',
+    labels: {},
+  },
   ringcache_region_entries: {
     type: 'gauge',
     unit: 'entries',

@@ -299,7 +299,7 @@ export class Replicator {
     // Memory
     const receivers = new Map<NodeIndex, LogReceiver>()
     const memoryQuotas = new MemoryQuotas({ ...state, evictSoon: () => maintenance?.wake() })
-    const room = new EntryRoom({ ...state, receivers, memoryQuotas })
+    const room = new EntryRoom({ ...state, receivers, memoryQuotas, log })
     this.#memoryQuotas = memoryQuotas
     this.room = room
 

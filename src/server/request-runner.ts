@@ -82,6 +82,9 @@ export interface PendingWork {
   readonly downloads: number
 }
 
+/** While all streams together have more unsent bytes, each stream may add only about CONGESTED_CREDIT_BYTES. */
+const UNSENT_BYTES_MAX = 4 * 1024 * 1024
+const CONGESTED_CREDIT_BYTES = 16 * 1024
 const NO_BODY = new Uint8Array(0)
 
 export class RequestRunner implements SessionHandlers {
@@ -118,6 +121,8 @@ export class RequestRunner implements SessionHandlers {
   #isSliceScheduled = false
   /** Whether operations are running. It keeps a completion callback from running the queue re-entrantly. */
   #isBusy = false
+  /** This stream's part of `sends.unsentBytes`. */
+  #unsentBytes = 0
   #paused = false
   #isClosed = false
 
@@ -294,12 +299,14 @@ export class RequestRunner implements SessionHandlers {
       this.#isBusy = false
     }
     this.#results.downloads.pump()
+    this.#countUnsent()
     this.#pauseOrResumeStream()
   }
 
   /** Continues with the queue if the stream was paused. */
   resume(): void {
     if (this.#paused) this.runQueue()
+    else if (this.#unsentBytes > 0) this.#countUnsent()
   }
 
   /** Sends the results that are ready. */
@@ -317,6 +324,7 @@ export class RequestRunner implements SessionHandlers {
 
   close(): void {
     this.#isClosed = true
+    this.#countUnsent()
     this.#results.close()
     this.calls.close()
     this.#requests.clear()
@@ -372,8 +380,25 @@ export class RequestRunner implements SessionHandlers {
     const { options } = this.#ports
     return (
       this.#results.waitingCount + this.#uploadedWrites.waitingCount >= options.operationsMax ||
-      this.#results.heldBytes + this.#stream.queuedBytes > options.creditBytes
+      this.#results.heldBytes + this.#stream.queuedBytes > options.creditBytes ||
+      (this.#countUnsent() > 0 && this.#isNodeCongested)
     )
+  }
+
+  get #isNodeCongested(): boolean {
+    return this.#ports.sends.unsentBytes > Math.max(UNSENT_BYTES_MAX, this.#ports.options.creditBytes)
+  }
+
+  /** Updates and returns this stream's part of the node's unsent bytes. A few bytes count as none. */
+  #countUnsent(): number {
+    const stream = this.#stream
+    const queuedBytes = stream.awaitDrain === undefined ? 0 : stream.queuedBytes
+    const waitingBytes = this.#isClosed ? 0 : queuedBytes + this.#results.heldValueBytes
+    const bytes = waitingBytes > CONGESTED_CREDIT_BYTES ? waitingBytes : 0
+    this.#ports.sends.unsentBytes += bytes - this.#unsentBytes
+    this.#unsentBytes = bytes
+    if (bytes > 0) stream.awaitDrain?.()
+    return bytes
   }
 
   #pauseOrResumeStream(): void {
@@ -439,7 +464,9 @@ export class RequestRunner implements SessionHandlers {
       this.#execute(op, requests.body ?? NO_BODY, requestId)
       this.near.feed?.releaseNotices()
       this.#slice.checkTimeAfter(op.opcode)
-      if (this.#responses.isFull && requests.hasNext) {
+      if (!requests.hasNext || this.#responses.bytes + this.#results.heldBytes <= CONGESTED_CREDIT_BYTES)
+        continue
+      if (this.#responses.isFull || this.#isBlocked() || this.#isNodeCongested) {
         this.#responses.flush(0)
         if (this.#isBlocked()) break
       }

@@ -10,6 +10,7 @@
 import type { LargeValue } from '../engine/engine.ts'
 import { ByteWriter } from '../kernel/bytes.ts'
 import type { Scheduler } from '../kernel/scheduler.ts'
+import { SpareBuffers } from '../kernel/spare-buffers.ts'
 import type { Outcome } from '../replication/state/clients/outcome.ts'
 import {
   beginFrame,
@@ -27,10 +28,11 @@ const FRAME_NUMBER_OFFSET = FRAME_HEADROOM + 1
 const EMPTY_FRAME_BYTES = FRAME_NUMBER_OFFSET + 4
 /** Initial size; grows as needed. */
 const WRITER_BYTES = 1024
+const SPARES = new SpareBuffers()
 
 export class ResponseWriter {
   /** The open frame. */
-  readonly results: ByteWriter = new ByteWriter(WRITER_BYTES)
+  readonly results: ByteWriter = new ByteWriter(WRITER_BYTES, SPARES)
   readonly #stream: FrameStream
   readonly #scheduler: Pick<Scheduler, 'nextTurn'>
   readonly #beforeSend: () => void
@@ -97,6 +99,7 @@ export class ResponseWriter {
     w.patchUint32(FRAME_NUMBER_OFFSET, frameNumber)
     if (this.#attachedBytes === 0) sendFrame(this.#stream, w)
     else this.#sendWithAttachments()
+    w.release()
     this.#begin()
   }
 

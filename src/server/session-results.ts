@@ -8,6 +8,7 @@ import type { ByteWriter } from '../kernel/bytes.ts'
 import { type CacheError, toCacheError } from '../kernel/errors.ts'
 import type { Outcome, OutcomeSink } from '../replication/state/clients/outcome.ts'
 import { MEDIUM_UNDER_WAY_BYTES_MAX } from '../wire/frames.ts'
+import { Opcode } from '../wire/operations.ts'
 import { Status, writeErrorResult } from '../wire/results.ts'
 import type { FrameStream } from '../wire/transport.ts'
 import { Downloads } from './downloads.ts'
@@ -35,6 +36,8 @@ export class SessionResults implements OutcomeSink, LargeResults {
   waitingCount = 0
   /** Bytes held by results that wait. */
   heldBytes = 0
+  /** The part of `heldBytes` that belongs to reads of values. These wait only for other nodes. */
+  heldValueBytes = 0
   /** How often the client was told to ask for a large value again on a bulk stream. */
   tooLargeCount = 0
   readonly downloads: Downloads
@@ -71,7 +74,7 @@ export class SessionResults implements OutcomeSink, LargeResults {
   completed(outcome: Outcome): void {
     this.waitingCount--
     if (this.#isClosed) return
-    this.heldBytes -= outcome.heldBytes
+    this.#hold(outcome, -outcome.heldBytes)
     // A FETCH with the status `again` has waited for another client's load, which does not make it a slow call.
     if (outcome.status === Status.again) this.#callTimer.forget(outcome.requestId)
     else if (outcome.status !== Status.chunked) this.#callTimer.onAnswered(outcome.requestId)
@@ -86,12 +89,12 @@ export class SessionResults implements OutcomeSink, LargeResults {
 
   failed(outcome: Outcome, error: CacheError): void {
     this.waitingCount--
-    this.heldBytes -= outcome.heldBytes
+    this.#hold(outcome, -outcome.heldBytes)
     this.sendError(outcome.requestId, error)
   }
 
   waits(outcome: Outcome): void {
-    this.heldBytes += outcome.heldBytes
+    this.#hold(outcome, outcome.heldBytes)
   }
 
   sendError(requestId: number, error: CacheError): void {
@@ -123,6 +126,11 @@ export class SessionResults implements OutcomeSink, LargeResults {
     this.#isClosed = true
     this.#responses.close()
     this.downloads.close()
+  }
+
+  #hold({ opcode }: Outcome, bytes: number): void {
+    this.heldBytes += bytes
+    if (opcode === Opcode.get || opcode === Opcode.getEntry) this.heldValueBytes += bytes
   }
 
   #writeOutcome(outcome: Outcome): void {

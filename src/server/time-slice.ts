@@ -48,6 +48,8 @@ export class TimeSlice {
  * later turns.
  */
 export class SendScheduler implements TurnScheduler {
+  /** The bytes of responses that wait for slow clients or for other nodes, on all streams. */
+  unsentBytes = 0
   readonly #scheduler: TurnScheduler
   readonly #taskQueue: TaskQueue
   #endOfTurnSendCount = 0

@@ -215,6 +215,7 @@ export class Watches {
    */
   #read(request: Request, changed: ReadonlySet<number> | undefined): boolean {
     const { cursors } = request
+    this.#ports.replicator.log.lending.lastWatchedMs = this.#ports.clock.monotonicMs()
     this.#sections.clear()
     this.#sectionCount = 0
     if (changed === undefined || changed.size > cursors.size) {

@@ -1,6 +1,5 @@
 /**
- * Port for what is done to records before they are stored: compression, on another thread on a node (adapters/lz4), immediate in
- * a simulation; then encryption, if there are keys.
+ * Port for what is done to records before they are stored: compression, and then encryption if there are keys.
  *
  * Packed records have the format of lz4-napi: the raw length as four little-endian bytes, then an LZ4 block
  * (https://github.com/lz4/lz4/blob/dev/doc/lz4_Block_format.md).

@@ -14,7 +14,7 @@ import type { SnapshotStore } from './snapshot-store.ts'
 
 export type RecordSource = Pick<SnapshotStore, 'get' | 'read'>
 
-export const CHUNK_BYTES: number = 1024 * 1024
+export const CHUNK_BYTES: number = 256 * 1024
 const CHUNKS_KEPT = 2
 
 /** All keys from `from` up to `end` (exclusive), in order. */

@@ -1,5 +1,5 @@
 /**
- * Writes records to the store: packs them in parallel and writes them in order, in batches of about 200 KiB. `add`
+ * Writes records to the store: packs them and writes them in order, in batches of about 200 KiB. `add`
  * waits while more than IN_FLIGHT_BYTES are unwritten. Free disk space is checked before the first batch and every
  * ROOM_EVERY_BYTES.
  *
@@ -16,7 +16,7 @@ import { frameRecord, HEAD_BYTES, RecordKind, sealName } from './stored-record.t
 
 /** The store copies a batch before it returns: a larger one would take milliseconds. */
 const BATCH_BYTES = 192 * 1024
-const IN_FLIGHT_BYTES = 4 * 1024 * 1024
+const IN_FLIGHT_BYTES = 1024 * 1024
 /** Least weight of a record that may be packed: its buffers serve one record at a time, however small. */
 const RECORD_BYTES_MIN = 192 * 1024
 const ROOM_EVERY_BYTES = 4 * 1024 * 1024

@@ -20,8 +20,6 @@ import { damaged, openRecord, RecordKind, type StoredRecord, unsealed } from './
 import { TermTable, toggleTerm } from './term-table.ts'
 import type { TimeSlicer } from './time-slicer.ts'
 
-/** Records that are unpacked in parallel. */
-const AHEAD = 4
 const OWNS_NOTHING = new Uint8Array(DIGEST_BUCKETS)
 
 export interface OpenedRecord {
@@ -136,7 +134,6 @@ export class SnapshotChain {
     from: number,
     to: number,
   ): AsyncGenerator<OpenedRecord> {
-    const ahead: Promise<OpenedRecord>[] = []
     let number = from
     if (from < to) {
       for await (const [key, bytes] of this.#store.read(
@@ -145,15 +142,11 @@ export class SnapshotChain {
       )) {
         const expected = recordKey(id, partition, number++)
         if (key !== expected) throw damaged(expected, 'it is missing')
-        const opened = this.#open(id, key, bytes)
-        opened.catch(() => {})
-        ahead.push(opened)
-        if (ahead.length >= AHEAD) yield await (ahead.shift() as Promise<OpenedRecord>)
+        yield await this.#open(id, key, bytes)
         // Asking the store for more would double the work where there are few records.
         if (number === to) break
       }
     }
-    for (const opened of ahead) yield await opened
     if (number !== to) throw damaged(recordKey(id, partition, number), 'it is missing')
   }
 

@@ -5,7 +5,7 @@
  * does not exist. A partition that cannot be sealed, because it left the node or changes faster than it can be read, is
  * skipped. The manifest names it with the reason, and the other partitions are valid.
  *
- * Memory: 4 MiB of unwritten records, the large values of one slice (retained, not copied), and about 32 bytes per
+ * Memory: 1 MiB of unwritten records, the large values of one slice (retained, not copied), and about 32 bytes per
  * entry of one partition.
  */
 
@@ -316,7 +316,7 @@ export class SnapshotWriter {
     numbers: Numbers,
   ): Promise<void> {
     const from = piece * PIECE_BYTES
-    const raw = Uint8Array.from(value.view(from, Math.min(PIECE_BYTES, value.totalBytes - from)))
+    const raw = Buffer.concat(value.views(from, Math.min(PIECE_BYTES, value.totalBytes - from)))
     return this.#pipe.add({
       key: recordKey(this.#options.id, partition, numbers.next++),
       kind: RecordKind.piece,

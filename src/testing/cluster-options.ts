@@ -15,7 +15,7 @@ export const NAMES = {
   node: [
     'access', 'clusterName', 'nodeId', 'address', 'zone', 'nodes', 'join', 'onMajorityLoss', 'membership',
     'rebalance', 'regions', 'partitionCount', 'replicationFactor', 'groups', 'memoryLimitBytes', 'memoryHighShare',
-    'backlogBytes', 'clearedPerTurn', 'mediumBytesMax', 'network', 'replicaTimeoutMs', 'keyBytesMax',
+    'backlogBytes', 'lendsBacklog', 'clearedPerTurn', 'mediumBytesMax', 'network', 'replicaTimeoutMs', 'keyBytesMax',
     'valueBytesMax', 'sessionsMax', 'creditBytes', 'operationsMax', 'timeoutMaxMs', 'snapshots', 'jobs',
     'featureLevels',
   ],

@@ -260,7 +260,7 @@ export interface PublishReply {
 export interface CallContext {
   /** Milliseconds left; undefined: the default. */
   readonly timeoutMs: number | undefined
-  /** Fires when the caller cancels. */
+  /** Fires when the caller cancels, or else when the reply has been sent. */
   readonly signal: AbortSignal
 }
 

@@ -45,6 +45,8 @@ export interface FrameStream {
   join?(): void
   /** Bytes queued here and not yet passed to the network. */
   readonly queuedBytes: number
+  /** Asks for `drained` once the queued bytes have been written, although `send` has not returned false. */
+  awaitDrain?(): void
   /** Stops delivering frames; flow control slows down the sender. */
   pause(): void
   resume(): void

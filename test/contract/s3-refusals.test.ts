@@ -340,7 +340,7 @@ describe('a connection', () => {
       })
       outgoing.writeHead(403).end('no')
     })
-    await expect(store.put('x', zeros(8 * MIB))).rejects.toMatchObject({ code: 'PERMISSION_DENIED' })
+    await expect(store.put('x', zeros(5 * MIB))).rejects.toMatchObject({ code: 'PERMISSION_DENIED' })
     expect(bytes).toBe(0)
   })
 
@@ -352,8 +352,8 @@ describe('a connection', () => {
         outgoing.end()
       })
     })
-    await store.put('x', zeros(8 * MIB))
-    expect(bytes).toBe(8 * MIB)
+    await store.put('x', zeros(5 * MIB))
+    expect(bytes).toBe(5 * MIB)
   })
 
   it.each<[string, RequestListener]>([

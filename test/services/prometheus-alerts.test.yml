@@ -19,12 +19,7 @@ tests:
         exp_alerts: []
   - interval: 1m
     input_series:
-      - {
-          series: 'ringcache_memory_bytes{job="ringcache",instance="a",purpose="engine"}',
-          values: '80x4 90x4',
-        }
-      - { series: 'ringcache_memory_bytes{job="ringcache",instance="a",purpose="rest"}', values: '9x9' }
-      - { series: 'ringcache_memory_limit_bytes{job="ringcache",instance="a"}', values: '100x9' }
+      - { series: 'ringcache_memory_used_ratio{job="ringcache",instance="a"}', values: '0.89x4 0.99x4' }
     alert_rule_test:
       - eval_time: 4m
         alertname: RingcacheMemoryFull

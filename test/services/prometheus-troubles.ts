@@ -21,10 +21,7 @@ export const TROUBLES: readonly (readonly [alert: string, series: Series])[] = [
   ['RingcacheDiskUnwritable', { ringcache_disk_writable: '1 0x30' }],
   ['RingcacheNodeDuplicated', { ringcache_nodes_duplicated: '0 1x30' }],
   ['RingcacheLinkCut', { ringcache_links_cut: '0 1x30' }],
-  [
-    'RingcacheMemoryFull',
-    { 'ringcache_memory_bytes{purpose="engine"}': '85 96x30', ringcache_memory_limit_bytes: '100x30' },
-  ],
+  ['RingcacheMemoryFull', { ringcache_memory_used_ratio: '0.85 0.96x30' }],
   ['RingcacheReplicationLag', { ringcache_replication_lag_seconds: '0 0.75x30' }],
   ['RingcacheReplicationLag', { ringcache_replicas_lagging: '0 3x30' }],
   ['RingcacheEventLoopLag', { ringcache_event_loop_lag_seconds: '0 0.3x30' }],

@@ -81,7 +81,7 @@ describe.skipIf(!s3ServerInstalled)('a bucket of S3', () => {
   it('uploads with CRC-32 checksums, as to Amazon, when only the environment names the server', async () => {
     const store = await S3Store.open({ bucket: BUCKET, prefix: 'crc' })
     closings.push(() => store.close())
-    for (const bytes of [10, 8 * MIB, 16 * MIB, 17 * MIB]) {
+    for (const bytes of [10, 5 * MIB, 10 * MIB, 17 * MIB]) {
       expect(await store.put('x', pieces(bytes))).toBe(bytes)
       expect((await whole(store.get('x'))).equals(await whole(pieces(bytes)))).toBe(true)
     }

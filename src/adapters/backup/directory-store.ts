@@ -29,7 +29,7 @@ export interface DirectoryStoreOptions {
   readonly path: string
   /** Time limit of one step (opening, reading or writing a piece), in milliseconds. Default 30,000. */
   readonly timeoutMs?: number
-  /** Used if it serves this folder; the caller must close it. Default: the store creates and closes its own. */
+  /** Used if it serves this folder; the caller must close it. Default: the open stores of a folder share one. */
   readonly worker?: FolderWorker | undefined
 }
 
@@ -55,7 +55,7 @@ export class DirectoryStore implements BackupStore {
   private constructor({ path, timeoutMs = TIMEOUT_MS, worker }: DirectoryStoreOptions) {
     this.#timeoutMs = timeoutMs
     this.#ownsWorker = worker?.folder !== resolve(path)
-    this.#worker = worker === undefined || this.#ownsWorker ? new FolderWorker(path) : worker
+    this.#worker = worker === undefined || this.#ownsWorker ? FolderWorker.share(path, this) : worker
     this.where = this.#worker.folder
   }
 
@@ -163,7 +163,7 @@ export class DirectoryStore implements BackupStore {
   }
 
   async close(): Promise<void> {
-    if (this.#ownsWorker) await this.#worker.close()
+    if (this.#ownsWorker) await this.#worker.unshare(this)
   }
 
   /** Begins a call, with a number for the file that it opens. The worker must be notified of its end. */

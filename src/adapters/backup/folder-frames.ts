@@ -9,6 +9,7 @@
  */
 
 import type { Writable } from 'node:stream'
+import { noteAllocated } from '../system/allocated-bytes.ts'
 import type { FolderFiles } from './folder-files.ts'
 
 /** The file descriptor of the pipe in the process that does the file work. */
@@ -44,7 +45,10 @@ export function writeFrame(pipe: Writable, head: unknown, body: readonly Uint8Ar
   )
   pipe.cork()
   pipe.write(Buffer.concat([sizes, text]))
-  for (const piece of body) pipe.write(piece)
+  for (const piece of body) {
+    noteAllocated(piece.length)
+    pipe.write(piece)
+  }
   pipe.uncork()
 }
 
@@ -62,6 +66,7 @@ export class FrameReader {
   }
 
   push(chunk: Uint8Array): void {
+    noteAllocated(chunk.length)
     for (let at = 0; at < chunk.length; ) {
       const piece = chunk.subarray(at, at + this.#missing)
       at += piece.length

@@ -14,6 +14,8 @@ import type { Socket } from 'node:net'
 import { dirname } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { CacheError } from '../../kernel/errors.ts'
+import { countChild } from '../system/resident-memory.ts'
+import { IS_NODE } from '../system/runtime.ts'
 import type { FolderFiles } from './folder-files.ts'
 import {
   type FolderAnswer,
@@ -25,6 +27,14 @@ import {
 } from './folder-frames.ts'
 
 const PROGRAM = new URL('./folder-program.js', import.meta.url)
+/** The process counts towards `memory.limit`. It collects its buffers early, and needs no optimizing compiler. */
+const SMALL_PROCESS = [
+  '--expose-gc',
+  '--max-semi-space-size=1',
+  '--single-threaded',
+  '--no-opt',
+  '--no-maglev',
+]
 /** Time limit for starting, in milliseconds, for a busy machine. */
 const START_MS = 30_000
 /** Length of the error output that is kept. */
@@ -58,13 +68,14 @@ export class FolderProcess {
   private constructor(folder: string) {
     this.#folder = folder
     const { program, options } = programOf()
-    this.#child = spawn(process.execPath, [...options, program, folder], {
+    this.#child = spawn(process.execPath, [...(IS_NODE ? SMALL_PROCESS : []), ...options, program, folder], {
       // The current directory may have been deleted.
       cwd: dirname(program),
       env: ownEnvironment(),
       stdio: ['ignore', 'ignore', 'pipe', 'pipe'],
       windowsHide: true,
     })
+    countChild(this.#child)
     this.#child.on('error', (error) => this.#fail(notStarted(folder, error)))
     this.#child.on('exit', () => FolderProcess.#stuck.delete(this.#child))
     this.#child.on('close', (code, signal) => this.#ended(`ended (${signal ?? `exit code ${code}`})`))

@@ -4,8 +4,11 @@
  */
 
 import { Socket } from 'node:net'
+import { allocationListeners } from '../system/allocated-bytes.ts'
 import { FolderFiles } from './folder-files.ts'
 import { type FolderAnswer, type FolderRequest, FrameReader, PIPE_FD, writeFrame } from './folder-frames.ts'
+
+const BUFFER_BYTES_MAX = 4 * 1024 * 1024
 
 const files = new FolderFiles(process.argv[2] ?? '')
 const pipe = new Socket({ fd: PIPE_FD, readable: true, writable: true })
@@ -35,6 +38,12 @@ function end(): void {
 // Terminals and services send signals to the whole process group. The node decides when to stop, as it may still have
 // work to finish.
 for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT'] as const) process.on(signal, () => {})
+
+// Buffers that outlive two young collections are freed only by a full one.
+allocationListeners.add(() => {
+  if (process.memoryUsage().arrayBuffers > BUFFER_BYTES_MAX) globalThis.gc?.()
+  else globalThis.gc?.({ type: 'minor' })
+})
 
 const reader = new FrameReader((head, body) => {
   answer(head as FolderRequest, body).catch(end)

@@ -2,8 +2,8 @@
  * Keeps the process for a backup folder running while it is needed. The first call starts it, and so does the next call
  * after it has ended.
  *
- * On Linux, starting a process copies the page tables, which stops a node for about 40 ms per GB of its memory. A node
- * with a configured folder therefore starts the process early and keeps it (`idleMs: Infinity`).
+ * Starting a process stops the node for some milliseconds. A node with a configured folder therefore starts the process
+ * early and keeps it (`idleMs: Infinity`).
  */
 
 import { resolve } from 'node:path'
@@ -19,9 +19,11 @@ const IDLE_MS = 60_000
 const CLOSE_MS = 2000
 
 export class FolderWorker {
+  static readonly #shared: Map<string, FolderWorker> = new Map()
   /** An absolute path. */
   readonly folder: string
   readonly #idleMs: number
+  readonly #users = new Set<object>()
   #process: FolderProcess | undefined
   #starting: Promise<FolderProcess> | undefined
   /** Calls in progress. */
@@ -32,6 +34,22 @@ export class FolderWorker {
   constructor(path: string, { idleMs = IDLE_MS }: FolderWorkerOptions = {}) {
     this.folder = resolve(path)
     this.#idleMs = idleMs
+  }
+
+  /** Returns the one worker that all users of the folder share, because each process takes 10 MB of `memory.limit`. */
+  static share(path: string, user: object): FolderWorker {
+    const worker = FolderWorker.#shared.get(resolve(path)) ?? new FolderWorker(path)
+    FolderWorker.#shared.set(worker.folder, worker)
+    worker.#users.add(user)
+    return worker
+  }
+
+  /** Closes a shared worker once its last user has left. */
+  async unshare(user: object): Promise<void> {
+    this.#users.delete(user)
+    if (this.#users.size > 0) return
+    if (FolderWorker.#shared.get(this.folder) === this) FolderWorker.#shared.delete(this.folder)
+    await this.close()
   }
 
   /** Starts the process before it is needed, without accessing the folder. @throws CacheError as `begin` */

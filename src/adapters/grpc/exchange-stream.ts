@@ -9,9 +9,9 @@
  */
 
 import { type CacheError, toCacheError } from '../../kernel/errors.ts'
-import { FrameType, isLent, openFrame } from '../../wire/frames.ts'
+import { isLent, openFrame } from '../../wire/frames.ts'
 import type { FrameHandler, FrameStream } from '../../wire/transport.ts'
-import { noteReceived } from '../system/received-bytes.ts'
+import { noteAllocated, noteTraffic } from '../system/allocated-bytes.ts'
 import type { Carrier, CarrierEvents, Outlet } from './carrier.ts'
 import { QUEUE_HIGH_BYTES } from './channel-options.ts'
 import { MessageReader } from './message-reader.ts'
@@ -61,6 +61,7 @@ export abstract class ExchangeStream extends MessageReader implements FrameStrea
 
   send(message: Uint8Array): boolean {
     if (!this.#isOpen()) return true
+    noteTraffic(message.length)
     this.#outlet.send(message)
     return this.#mayGoOn()
   }
@@ -73,6 +74,10 @@ export abstract class ExchangeStream extends MessageReader implements FrameStrea
     }
     this.#outlet.sendParts(head, parts, sent)
     return this.#mayGoOn()
+  }
+
+  awaitDrain(): void {
+    this.#aboveMark = true
   }
 
   join(): void {
@@ -146,8 +151,8 @@ export abstract class ExchangeStream extends MessageReader implements FrameStrea
     const type = body[0]
     if (carrier === undefined || carrier.pings?.takes(type) === true) return
     const isKept = !isLent(type)
-    // A node copies the requests that it can't finish at once.
-    if (isKept || type === FrameType.request) noteReceived(body.length)
+    if (isKept) noteAllocated(body.length)
+    else noteTraffic(body.length)
     if (isKept && !isInChunk) this.giveUpBuffer()
     this.handler?.frame(isKept && isInChunk ? carrier.keep(body) : body)
   }

@@ -17,7 +17,9 @@ export class Http2Carrier implements Carrier {
   /** A destroyed stream reports writes whose bytes its socket may still send. No other stream must get their memory. */
   readonly #written = (): void => {
     if (!this.#stream.destroyed) this.#writer.written()
+    this.#checkDrained()
   }
+  #events: CarrierEvents | undefined
 
   /**
    * @param isAlone whether this is the only stream that its connection has had
@@ -45,7 +47,7 @@ export class Http2Carrier implements Carrier {
       const taken = events.data(chunk, 0, chunk.length)
       if (taken < chunk.length) stream.unshift(chunk.subarray(taken))
     })
-    stream.on('drain', () => events.drained())
+    this.#events = events
     stream.on('end', () => events.ended())
     // The close event follows and reports the error.
     stream.on('error', () => {})
@@ -68,8 +70,12 @@ export class Http2Carrier implements Carrier {
     stream.cork()
     stream.write(this.#writer.frame(head, bytes), this.#written)
     // Called when the socket has taken the last part, or when the stream is destroyed.
+    const done = (): void => {
+      sent()
+      this.#checkDrained()
+    }
     for (const [index, part] of parts.entries())
-      stream.write(part, index === parts.length - 1 ? () => sent() : undefined)
+      stream.write(part, index === parts.length - 1 ? done : undefined)
     stream.uncork()
   }
 
@@ -94,5 +100,10 @@ export class Http2Carrier implements Carrier {
 
   abort(): void {
     if (!this.#stream.destroyed) this.#stream.close(CANCEL)
+  }
+
+  /** The stream's own `drain` event comes only after its queue has exceeded a mark. */
+  #checkDrained(): void {
+    if (!this.#stream.destroyed && this.#stream.writableLength === 0) this.#events?.drained()
   }
 }

@@ -23,7 +23,7 @@ type StreamListener = (stream: ServerHttp2Stream, headers: IncomingHttpHeaders, 
 export function takeStreams(
   server: Server,
   take: (stream: ServerHttp2Stream, headers: IncomingHttpHeaders, isAlone: () => boolean) => boolean,
-  ready: (path: string) => Promise<void> | undefined = () => undefined,
+  ready: (path: string, stream: ServerHttp2Stream) => Promise<void> | undefined = () => undefined,
 ): void {
   const inside: unknown = Reflect.get(server, 'http2Servers')
   const servers: Http2Server[] = inside instanceof Map ? [...inside.keys()] : []
@@ -45,7 +45,7 @@ export function takeStreams(
       const pass = (): void => {
         for (const listener of listeners) listener.call(http2, stream, headers, ...rest)
       }
-      const waiting = ready(headers[':path'] ?? '')
+      const waiting = ready(headers[':path'] ?? '', stream)
       if (waiting === undefined) pass()
       else passLater(stream, waiting, pass)
     }
@@ -63,7 +63,9 @@ function passLater(stream: ServerHttp2Stream, waiting: Promise<void>, pass: () =
     },
     (error: unknown) => {
       const message = error instanceof Error ? error.message : String(error)
-      refuse(stream, new CacheError('INTERNAL', message))
+      refuse(stream, error instanceof CacheError ? error : new CacheError('INTERNAL', message))
+      // The unread part of the request would keep the stream open.
+      stream.resume().close()
     },
   )
 }

@@ -39,6 +39,8 @@ class Spares {
 /** For a burst of frames, and for a full response with its last value. */
 const BURSTS = new Spares(BUFFER_BYTES_MAX, 16)
 const RESPONSES = new Spares(336 * 1024, 8)
+/** Marks a writer that has returned its buffer to BURSTS. */
+const RETURNED = emptyBuffer(0)
 
 /** A buffer with consecutive messages that wait to be written. */
 interface OutBuffer {
@@ -62,6 +64,7 @@ export class MessageWriter {
     const buffer = this.#queue.shift()
     if (buffer === undefined || --buffer.unwritten > 0) return
     buffer.used = 0
+    if (buffer === this.#buffer && buffer.bytes.length === BURSTS.bytes) this.#buffer = RETURNED
     if (buffer === this.#buffer || BURSTS.give(buffer) || RESPONSES.give(buffer)) return
     if (buffer.bytes.length < BUFFER_BYTES_MAX) this.#spare = buffer
   }
@@ -92,6 +95,7 @@ export class MessageWriter {
   }
 
   #nextBuffer(length: number): OutBuffer {
+    if (this.#buffer === RETURNED && length > BUFFER_BYTES_MIN) return BURSTS.take()
     const spare = this.#spare
     this.#spare = undefined
     if (spare !== undefined && length <= spare.bytes.length) return spare

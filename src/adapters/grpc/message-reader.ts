@@ -4,10 +4,10 @@
  */
 
 import { CacheError } from '../../kernel/errors.ts'
+import { OWN_BUFFER_BYTES_MAX, SpareBuffers } from '../../kernel/spare-buffers.ts'
 import { bigEndianAt, PREFIX_BYTES } from './message-framing.ts'
 
-/** Larger buffers are not kept for reuse. */
-const SPARE_BYTES_MAX = 512 * 1024
+const SPARES = new SpareBuffers()
 
 export abstract class MessageReader {
   readonly #messageBytesMax: number
@@ -64,7 +64,7 @@ export abstract class MessageReader {
     if (this.#partialBytes < PREFIX_BYTES) return at
     const length = this.#lengthAt(this.#prefix, 0)
     if (this.#buffer === undefined || this.#buffer.length < length)
-      this.#buffer = new Uint8Array(Buffer.allocUnsafeSlow(length).buffer)
+      this.#buffer = SPARES.take(length) ?? new Uint8Array(Buffer.allocUnsafeSlow(length).buffer)
     const buffer = this.#buffer
     const filled = this.#partialBytes - PREFIX_BYTES
     const count = Math.min(length - filled, end - at)
@@ -72,8 +72,11 @@ export abstract class MessageReader {
     this.#partialBytes += count
     if (filled + count === length) {
       this.#partialBytes = 0
-      if (buffer.length > SPARE_BYTES_MAX) this.giveUpBuffer()
       this.receiveMessage(buffer, 0, length, false)
+      if (this.#buffer === buffer && buffer.length > OWN_BUFFER_BYTES_MAX) {
+        this.giveUpBuffer()
+        SPARES.give(buffer)
+      }
     }
     return at + count
   }

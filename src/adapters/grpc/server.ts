@@ -13,6 +13,7 @@ import { createServer, type Socket, type Server as TcpServer } from 'node:net'
 import { type ConnectionInjector, Server, ServerCredentials } from '@grpc/grpc-js'
 import { parseAddress } from '../../kernel/address.ts'
 import { CacheError } from '../../kernel/errors.ts'
+import type { TransferBudget } from '../../kernel/transfer-budget.ts'
 import type { Accept, Remote, TransportPath } from '../../wire/transport.ts'
 import { listenError } from '../system/listen-error.ts'
 import { TlsPort, type TlsPortOptions } from '../tls/tls-port.ts'
@@ -25,12 +26,15 @@ import { AcceptedDirect } from './direct/direct-ends.ts'
 import { refusalOfConnection } from './direct/frames.ts'
 import { acceptDirect, isDirectPathOn } from './direct/opening.ts'
 import { refuse, takeStreams } from './http2-server.ts'
+import { admitRequest } from './request-gate.ts'
 import { PINGS_HEADER } from './stream-pings.ts'
 
 export interface GrpcServerOptions extends AdmissionOptions {
   readonly accept: Accept
   /** Largest message of the ordinary services, in bytes. Exchange frames have their own limit. Default 32 MiB. */
   readonly messageBytesMax?: number
+  /** Limits the memory of unary requests. Default: no limit. */
+  readonly transfers?: TransferBudget | undefined
   /** Ordinary services: unary calls, health, reflection. */
   readonly services?: readonly LateService[]
   /** Default: nothing is encrypted. */
@@ -53,6 +57,8 @@ export interface LateService {
 }
 
 const MIB = 1024 * 1024
+/** The calls of the cache that can carry values. The others last long, and would keep their budget for that time. */
+const UNARY_PATH = /^\/ringcache\.v1\.Cache\/(?!Watch$|Subscribe$|AcquireLock$)/
 const SESSION_MIB_MIN = 32
 /** A refused connection is cut after this time if the client does not close it. */
 const REFUSED_MS = 1000
@@ -95,9 +101,13 @@ export class GrpcServer {
     })
     this.#injector = this.#server.createConnectionInjector(ServerCredentials.createInsecure())
     const services = (options.services ?? []).map((service) => new LoadedOnce(service, this.#server))
-    takeStreams(this.#server, this.#take, (path) =>
-      services.find((one) => path.startsWith(one.path))?.ready(),
-    )
+    takeStreams(this.#server, this.#take, (path, stream) => {
+      const loading = services.find((one) => path.startsWith(one.path))?.ready()
+      const { transfers } = options
+      if (transfers === undefined || !UNARY_PATH.test(path)) return loading
+      const admit = (): Promise<void> => admitRequest(stream, transfers, messageBytesMax)
+      return loading?.then(admit) ?? admit()
+    })
     this.#usual = services.filter(({ isUsual }) => isUsual)
     this.#tls = options.tls && new TlsPort(options.tls, (socket) => void this.#choosePath(socket))
     this.#listener = createServer({ noDelay: true }, (socket) => this.#connected(socket))

@@ -19,6 +19,7 @@ import { CacheError } from '../../kernel/errors.ts'
 import { Reopenable } from '../../kernel/reopenable.ts'
 import type { SnapshotStore } from '../../snapshot/snapshot-store.ts'
 import { makeFolder } from '../files/synced-folder.ts'
+import { noteAllocated } from '../system/allocated-bytes.ts'
 import { systemScheduler } from '../system/scheduler.ts'
 import { codesOf, diskError, openError } from './level-errors.ts'
 
@@ -38,13 +39,13 @@ const RESERVED_BYTES = 256 * MIB
 const RESERVED_SHARE = 0.1
 const MEMORY_BYTES = 32 * MIB
 const RESERVED_SHARE_MAX = 0.4
-const READ_AHEAD_BYTES = 1024 * 1024
+const READ_AHEAD_BYTES = 256 * 1024
 /** More than enough to fill a read with records of usual size. */
 const ENTRIES_PER_READ = 64
 /** Keys deleted at a time. */
 const KEYS_PER_PART = 256
-/** Larger than the records of a few batches, so that LevelDB writes files of a useful size. */
-const WRITE_BUFFER_BYTES = 16 * 1024 * 1024
+/** LevelDB holds two such buffers, and malloc keeps their memory for each thread that has filled one. */
+const WRITE_BUFFER_BYTES = 2 * MIB
 /** Records are read once, in order, so a cache does not help. */
 const CACHE_BYTES = 1024 * 1024
 /** Smaller than a summary, so that no summary shares a block with the large records of the next partition. */
@@ -144,6 +145,7 @@ export class LevelSnapshotStore implements SnapshotStore {
       const batch = changes.map(({ key, value }) =>
         value === undefined ? { type: 'del' as const, key } : { type: 'put' as const, key, value },
       )
+      for (const { value } of changes) noteAllocated(value?.length ?? 0)
       await db.batch(batch, { sync })
     })
   }
@@ -223,5 +225,6 @@ function entriesOf(
 }
 
 function ownBytes(value: Uint8Array): Uint8Array {
+  noteAllocated(value.length)
   return new Uint8Array(value.buffer, value.byteOffset, value.byteLength)
 }

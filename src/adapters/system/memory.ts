@@ -1,22 +1,116 @@
-/** Measures the memory of this process. */
+/** Samples the memory of this process after allocations and garbage collections, and limits its garbage. */
 
-import type { MemorySample } from '../../kernel/memory-account.ts'
+import { constants, type NodeGCPerformanceDetail, PerformanceObserver } from 'node:perf_hooks'
+import type { Log } from '../../kernel/log.ts'
+import { processFullBytes } from '../../kernel/memory-account.ts'
+import { type BufferAllocator, HEAP_ALLOCATOR, type ProcessMemory } from '../../kernel/process-memory.ts'
+import { allocationListeners } from './allocated-bytes.ts'
+import { GarbageLimit } from './garbage-limit.ts'
+import { loadNativeMemory, type NativeMemory } from './native-memory.ts'
+import { residentBytes } from './resident-memory.ts'
+import { IS_NODE } from './runtime.ts'
+import { collect, limitCompilerQueue } from './v8-tuning.ts'
 
-/**
- * Returns a function that takes a sample: the JavaScript heap and array buffers, including those of Buffers.
- * @param streamBytes what each stream of a client takes besides
- */
-export function processMemory(streamBytes = 0): (streams?: number) => MemorySample {
-  let wasCollected = true
-  // V8 finalizes an object only in a collection of the whole heap.
-  const registry = new FinalizationRegistry<undefined>(() => {
-    wasCollected = true
-  })
-  return (streams = 0) => {
-    const { heapTotal, arrayBuffers } = process.memoryUsage()
-    const sample = { bytes: heapTotal + arrayBuffers + streams * streamBytes, wasCollected }
-    if (wasCollected) registry.register({}, undefined)
-    wasCollected = false
-    return sample
+/** An estimate of the memory outside V8, for systems that do not report anonymous memory. */
+const NATIVE_BYTES = 24 * 1024 * 1024
+/** A full node may stay at `fullBytes`, so only this much more is an emergency. */
+const URGENT_EXCESS_BYTES = 2 * 1024 * 1024
+/** With this much free memory, the compiler may take what it wants. */
+const COMPILER_ROOM_BYTES = 64 * 1024 * 1024
+/** The time between two trims of malloc's heaps, usually and in an emergency. */
+const TRIM_MS = 500
+const URGENT_TRIM_MS = 20
+
+/** The memory of stopped nodes. A node that starts in the same process must not count it until V8 collects it. */
+const closedMemories: WeakRef<NativeMemory>[] = []
+
+export class SystemMemory implements ProcessMemory {
+  readonly allocator: BufferAllocator
+  /** Undefined if the memory of the process can only be estimated. */
+  readonly #native: NativeMemory | undefined
+  readonly #urgentBytes: number
+  readonly #garbage: GarbageLimit | undefined
+  #collections: PerformanceObserver | undefined
+  #listener: ((bytes: number) => void) | undefined
+  #trimmedMs = 0
+  #busyMs = 0
+
+  constructor(limitBytes: number, log: Log) {
+    this.#native = IS_NODE && residentBytes() !== undefined ? nativeMemory(log) : undefined
+    for (const closed of closedMemories.splice(0)) closed.deref()?.freeAll()
+    this.allocator = this.#native ?? HEAP_ALLOCATOR
+    this.#urgentBytes = processFullBytes(limitBytes) + URGENT_EXCESS_BYTES
+    this.#garbage = IS_NODE ? new GarbageLimit(limitBytes) : undefined
   }
+
+  watch(listener: (bytes: number) => void): void {
+    this.#listener = listener
+    if (!IS_NODE) return
+    allocationListeners.add(this.#onActivity)
+    this.#collections = new PerformanceObserver((list) => {
+      const kinds = list
+        .getEntries()
+        .map((entry) => (Reflect.get(entry, 'detail') as NodeGCPerformanceDetail).kind)
+      if (kinds.includes(constants.NODE_PERFORMANCE_GC_MAJOR)) this.#garbage?.onFullCollection()
+      this.#onActivity()
+    })
+    this.#collections.observe({ type: 'gc' })
+  }
+
+  sample(): void {
+    let bytes = this.#native === undefined ? estimatedBytes() : residentBytes()
+    if (bytes === undefined) return
+    if (IS_NODE && bytes > this.#urgentBytes - COMPILER_ROOM_BYTES) limitCompilerQueue()
+    const isUrgent = bytes > this.#urgentBytes
+    if (this.#trimIfDue(isUrgent)) bytes = residentBytes() ?? bytes
+    this.#listener?.(bytes)
+    // The listener may have released spare memory, which is cheaper than a collection.
+    this.#garbage?.enforce(isUrgent && ((this.#native && residentBytes()) ?? bytes) > this.#urgentBytes)
+  }
+
+  collect(): void {
+    if (IS_NODE) collect('full')
+    // A second collection waits for the thread that frees the buffers of the first.
+    if (IS_NODE) collect('young')
+    this.#native?.trim()
+    this.sample()
+  }
+
+  close(): void {
+    if (this.#native !== undefined) closedMemories.push(new WeakRef(this.#native))
+    allocationListeners.delete(this.#onActivity)
+    this.#collections?.disconnect()
+  }
+
+  readonly #onActivity = (): void => {
+    this.#busyMs = performance.now()
+    this.sample()
+  }
+
+  #trimIfDue(isUrgent: boolean): boolean {
+    const nowMs = performance.now()
+    const isIdle = this.#trimmedMs > this.#busyMs + TRIM_MS && !isUrgent
+    if (this.#native === undefined || isIdle) return false
+    if (nowMs - this.#trimmedMs < (isUrgent ? URGENT_TRIM_MS : TRIM_MS)) return false
+    this.#native.trim()
+    this.#trimmedMs = performance.now()
+    return true
+  }
+}
+
+function nativeMemory(log: Log): NativeMemory | undefined {
+  try {
+    return loadNativeMemory()
+  } catch (error) {
+    log.warn(
+      'the process may exceed memory.limit, because the package koffi could not be loaded: install ringcache with its optional dependencies, and outside any bundle',
+      { reason: String(error) },
+    )
+    return undefined
+  }
+}
+
+function estimatedBytes(): number {
+  const { heapTotal, arrayBuffers } = process.memoryUsage()
+  return heapTotal + arrayBuffers + NATIVE_BYTES
 }

@@ -1,8 +1,7 @@
-/** Tunes V8 for a process that runs nothing but a node or a proxy. That changes the whole process, so only commands switch it on. */
+/** Tunes V8 for a process that runs nothing but a node or a proxy. Only commands change its settings for good. */
 
-import { setFlagsFromString } from 'node:v8'
+import { getHeapStatistics, setFlagsFromString } from 'node:v8'
 import { runInNewContext } from 'node:vm'
-import { collectWith } from './received-bytes.ts'
 import { IS_NODE } from './runtime.ts'
 
 /** The headroom must exceed the bytes between two collections and the young generation, or V8 begins to mark anyway. */
@@ -21,10 +20,13 @@ const THRESHOLDS: Readonly<Record<number, Readonly<Record<'standard' | 'starting
   22: { standard: calls(400, 3000), starting: calls(30, 1000), settled: calls(30, 1000) },
   24: { standard: calls(400, 10_000), starting: calls(30, 1000), settled: calls(30, 250, 100) },
 }
+const IS_MEASURED = Number.parseInt(process.versions.node, 10) in THRESHOLDS
 /** Longer than the time between two steps of a failover or rebalance. */
 const SETTLED_AFTER_MS = 3000
 /** Longer than the takeover of a node's partitions. */
 const PAUSE_MS = 750
+const COMPILER_BYTES_MAX = 8 * 1024 * 1024
+const CATCH_UP_MS = 100
 
 /** Undefined until `optimizeSooner` is called. Until then, delays and pauses do nothing, so an embedded node may ask for them. */
 let thresholds: (typeof THRESHOLDS)[number] | undefined
@@ -51,11 +53,26 @@ export function delayOptimization(level: 'starting' | 'standard'): void {
 
 /** Calls wait for a takeover, and compiling its code would take as long as running it. Optimized code stays in use. */
 export function pauseOptimization(): void {
+  pauseFor(PAUSE_MS)
+}
+
+/**
+ * Lets the compilers catch up if their queue takes much memory. The first detached buffer, for example, makes V8 discard most of its
+ * optimized code, and it then queues hundreds of functions, which take up to 50 MB.
+ */
+export function limitCompilerQueue(): void {
+  if (pause === undefined && getHeapStatistics().malloced_memory > COMPILER_BYTES_MAX) pauseFor(CATCH_UP_MS)
+}
+
+function pauseFor(ms: number): void {
   if (thresholds === undefined) return
   // The filter `~` matches no function. Unlike `--turbofan`, the filter `*` cannot enable a compiler that the user has disabled.
   setFlagsFromString('--turbo-filter=~ --maglev-filter=~')
   clearTimeout(pause)
-  pause = setTimeout(setFlagsFromString, PAUSE_MS, '--turbo-filter=* --maglev-filter=*').unref()
+  pause = setTimeout(() => {
+    pause = undefined
+    setFlagsFromString('--turbo-filter=* --maglev-filter=*')
+  }, ms).unref()
 }
 
 /** V8 lets a heap grow to four times its live size. A proxy with full buffers would then exceed the memory that it is said to need. */
@@ -63,17 +80,42 @@ export function limitHeapGrowth(): void {
   if (IS_NODE) setFlagsFromString('--heap-growing-percent=100')
 }
 
+/** Undefined unless `sizeHeapForNode` has taken control of the young generation. */
+let mayYoungGenerationGrow: boolean | undefined
+let gc: ((options?: { type: 'minor' }) => void) | undefined
+
 /**
- * Keeps received messages from starting collections of the whole heap.
- *
- * Stored entries, and requests that are copied, get new memory outside the heap. V8 collects the whole heap for every 64 MiB of that,
- * and before Node.js 24 for every 8 MiB. With values of some kilobytes, full collections would take a tenth to a fifth of
- * the node's time. A collection of the young generation frees the same buffers in a millisecond.
+ * Leaves the size of the heap to garbage-limit.ts. With its own headroom, V8 before Node.js 24 would collect the whole
+ * heap for every 8 MiB of new buffers, which takes a tenth to a fifth of the node's time.
  */
-export function collectYoungOften(): void {
+export function sizeHeapForNode(): void {
+  if (!IS_NODE) return
   setFlagsFromString(`--heap-growing-percent=${HEADROOM_PERCENT}`)
-  setFlagsFromString('--expose-gc')
-  // Only a new context gets the function. If a release of Node.js ignores the flag, the node is merely slower.
-  const gc: unknown = runInNewContext('globalThis.gc')
-  if (typeof gc === 'function') collectWith(() => gc({ type: 'minor' }))
+  if (!IS_MEASURED) return
+  // Each running compilation takes several MiB. Node.js 20 does not have this flag.
+  if (!process.versions.node.startsWith('20.')) setFlagsFromString('--concurrent-turbofan-max-threads=1')
+  mayYoungGenerationGrow = true
+  letYoungGenerationGrow(false)
+}
+
+/** V8 reads `--max-semi-space-size` only at its start, but it reads the growth factor whenever it grows. */
+export function letYoungGenerationGrow(mayGrow: boolean): void {
+  if (mayYoungGenerationGrow === undefined || mayYoungGenerationGrow === mayGrow) return
+  mayYoungGenerationGrow = mayGrow
+  setFlagsFromString(`--semi-space-growth-factor=${mayGrow ? 2 : 1}`)
+}
+
+/** Collects garbage. `incremental` collects the young generation, and has V8 begin to mark the whole heap. */
+export function collect(kind: 'young' | 'incremental' | 'full'): void {
+  if (gc === undefined) {
+    setFlagsFromString('--expose-gc')
+    // Only a new context gets the function.
+    gc = runInNewContext('globalThis.gc ?? (() => {})')
+  }
+  // V8 checks this trigger, a percentage of the heap's headroom, after each collection of the young generation.
+  const startsMarking = kind === 'incremental' && IS_MEASURED
+  if (startsMarking) setFlagsFromString('--incremental-marking-hard-trigger=1')
+  if (kind === 'full') gc?.()
+  else gc?.({ type: 'minor' })
+  if (startsMarking) setFlagsFromString('--incremental-marking-hard-trigger=0')
 }

@@ -2,7 +2,7 @@
 
 import { inspect } from 'node:util'
 import { systemScheduler } from '../../adapters/system/scheduler.ts'
-import { collectYoungOften, optimizeSooner } from '../../adapters/system/v8-tuning.ts'
+import { optimizeSooner, sizeHeapForNode } from '../../adapters/system/v8-tuning.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import { Command } from '../command.ts'
 import { NodeRun } from '../node-run.ts'
@@ -17,9 +17,9 @@ export function startCommand(): Command {
     .requiredOption('-n, --node <id>', 'id of this node in the configuration')
     .option('-c, --config <file>', 'configuration file of the cluster', 'cluster.yaml')
     .action(async ({ node: nodeId, config }: { node: string; config: string }) => {
+      sizeHeapForNode()
       // Takes longer to load than everything that the other commands need.
       const { CacheNode } = await import('../../node/cache-node.ts')
-      collectYoungOften()
       optimizeSooner()
       const run = new NodeRun({
         start: () => CacheNode.start({ config, nodeId }),

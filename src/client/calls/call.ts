@@ -49,6 +49,8 @@ export abstract class OneCall<T> {
    * counts, so this one must neither settle the call nor finish its operation id.
    */
   protected isReadingLateResult = false
+  /** Set only in a client inside a node (`ClientPorts.beforeDownload`). Other calls do not have the field. */
+  declare beforeDownload?: (bytes: number) => Promise<void>
   /** Whether the promise was returned to the application. The stack trace of an error then shows who awaits it. */
   isAwaited = false
   /** The operation as the call order tracks it, which keeps it behind earlier calls on its key. */
@@ -97,6 +99,16 @@ export abstract class OneCall<T> {
     } finally {
       this.isReadingLateResult = false
     }
+  }
+
+  /** Starts the download of a large value, once there is memory for it. */
+  protected download(bytes: number, start: () => void): void {
+    if (this.beforeDownload === undefined) start()
+    else
+      this.beforeDownload(bytes).then(
+        () => this.settled || start(),
+        (error: CacheError) => this.reject(0, error),
+      )
   }
 
   nextAttempt(_slot: number): number {

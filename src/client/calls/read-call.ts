@@ -133,8 +133,8 @@ export class ReadCall extends OneRead<unknown> implements Reader, ValueReceiver 
           if (!this.settled) this.#nearRead?.store(undefined)
           this.resolve(undefined)
         } else if (status === Status.large) {
-          r.varint()
-          if (!this.settled) this.#readOnBulkStream(slot)
+          const bytes = r.varint()
+          if (!this.settled) this.download(bytes, () => this.#readOnBulkStream(slot))
         } else {
           expectStatus(status, Status.ok)
           readValue(this, slot, r, this.#opcode, this.#services, this.#region, this.#key, this.#nearRead)

@@ -89,7 +89,11 @@ export class RegionCalls {
   /** Submits one step of a call, and aborts it when the call's signal fires. */
   send<T>(step: OneCall<T> & Step, options: CallOptions | undefined): Promise<T> {
     const { core } = this
-    if (options?.signal !== undefined) watchSignal(step, options.signal, core)
+    if (options?.signal !== undefined) {
+      watchSignal(step, options.signal, core)
+      const { beforeDownload } = core.ports
+      if (beforeDownload !== undefined) step.beforeDownload = beforeDownload.bind(undefined, options.signal)
+    }
     core.meter.traceRequest(step)
     if (step.submit !== undefined) step.submit()
     else if (!step.isSettled(0)) core.router.submit(step, 0)

@@ -26,6 +26,9 @@ import type { RegionCalls } from './region-calls.ts'
 import { CURRENT_IS_LARGE } from './shown-entry.ts'
 import type { RegionHandle, Target } from './target.ts'
 
+/** The answer to a failed condition does not state the size of a large current value. */
+const ASSUMED_CURRENT_BYTES = 4 * 1024 * 1024
+
 /** Makes a call that consists of one write. */
 export function write<O extends WriteOptions>(
   calls: RegionCalls,
@@ -177,7 +180,7 @@ export class WriteCall extends OneCall<WriteOutcome> implements Call, ValueRecei
       readKind: ReadCode.primary,
       link: undefined,
     })
-    this.#services.router.submit(read, 0)
+    this.download(ASSUMED_CURRENT_BYTES, () => this.#services.router.submit(read, 0))
   }
 
   #releaseValueBuffer(): void {

@@ -16,6 +16,8 @@ export class RawValue {
 }
 
 export class RawValueCodec extends ValueCodec {
+  #lastMessage: RawValue | undefined
+
   constructor() {
     super({ serializer: 'msgpack', compressFromBytes: Number.POSITIVE_INFINITY, rawBytesMax: 0 })
   }
@@ -27,6 +29,14 @@ export class RawValueCodec extends ValueCodec {
     this.start = 0
     this.end = value.bytes.length
     releaseIfLarge(this.end, this.release)
+  }
+
+  /** The subscriptions of a channel share one copy of each message, because a gateway may have a thousand of them. */
+  override decodeMessage(codec: number, bytes: Uint8Array, start: number, end: number): RawValue {
+    const last = this.#lastMessage
+    if (last?.codec === codec && Buffer.compare(last.bytes, bytes.subarray(start, end)) === 0) return last
+    this.#lastMessage = this.decode(codec, bytes, start, end)
+    return this.#lastMessage
   }
 
   override decode(codec: number, bytes: Uint8Array, start: number, end: number, owned = false): RawValue {

@@ -19,6 +19,7 @@ const CLEAR_AFTER_IDLE_MS = 2_000
 
 export class CopyPool {
   readonly #scheduler: Scheduler
+  readonly #freeBytesMax: number
   /** The unused buffers by their size, which is a power of two. */
   readonly #free = new Map<number, Uint8Array[]>()
   #freeBytes = 0
@@ -26,7 +27,8 @@ export class CopyPool {
   #isIdle = false
   #closed = false
 
-  constructor(scheduler: Scheduler) {
+  constructor(scheduler: Scheduler, freeBytesMax: number = FREE_BYTES_MAX) {
+    this.#freeBytesMax = freeBytesMax
     this.#scheduler = scheduler
   }
 
@@ -58,7 +60,7 @@ export class CopyPool {
   }
 
   #recycle(buffer: Uint8Array): void {
-    if (this.#closed || this.#freeBytes + buffer.length > FREE_BYTES_MAX) return
+    if (this.#closed || this.#freeBytes + buffer.length > this.#freeBytesMax) return
     const sameSizeBuffers = this.#free.get(buffer.length)
     if (sameSizeBuffers === undefined) this.#free.set(buffer.length, [buffer])
     else sameSizeBuffers.push(buffer)

@@ -64,7 +64,8 @@ function checkFillLevels(nodes: readonly NodeMemory[]): Finding[] {
   const extremes = unevenExtremes(nodes, fillRatioOf)
   if (extremes === undefined) return []
   const [most, least] = extremes.map(
-    (one) => `${one.nodeId} uses ${mibText(one.heldBytes)} of ${mibText(one.roomBytes)}`,
+    (one) =>
+      `${one.nodeId} uses ${mibText(one.heldBytes)} of ${mibText(Math.max(one.heldBytes, one.roomBytes))}`,
   )
   const advice = 'the fullest node limits the cluster, so raise its memory.limit or lower its weight'
   return findingIfAny('memory-uneven', 1, `${most} for entries, ${least}`, advice)

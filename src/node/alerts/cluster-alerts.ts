@@ -63,7 +63,10 @@ export class ClusterAlerts implements Partial<api.AdminApi> {
       // The cast is safe, because only `#pollNodes` on a node of this cluster makes this call.
       this.#adoptIfNewer(state as FiringState)
       const { options, memory } = node
-      const nodeFields = { nodeId: options.nodeId, memory: memory.totalBytes / memory.limitBytes }
+      const nodeFields = {
+        nodeId: options.nodeId,
+        memory: memory.usedShare(node.dataPlane?.engine.reusableBytes),
+      }
       return {
         state: this.#state,
         reading: {

@@ -12,7 +12,7 @@ import type { ClusterConfig } from '../../config/cluster-config.ts'
 import { ownAddress } from '../../control/node-options.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import type { BackupStore } from '../../snapshot/backup-store.ts'
-import type { AdminApi, WritePartsReply, WritePartsRequest } from '../../wire/admin.ts'
+import type { WritePartsReply, WritePartsRequest } from '../../wire/admin.ts'
 import { requireTopology } from '../admin/topology-changes.ts'
 import type { GatewayClient } from '../gateway/gateway-client.ts'
 import type { NodeContext } from '../node-context.ts'
@@ -51,7 +51,7 @@ export function backupModule(node: NodeContext, host: ProcessContext): NodeModul
   const control = new BackupControl({
     ...commonPorts,
     bytesPerSecond,
-    target: restoreTarget(node, host.admin.api, client),
+    target: restoreTarget(node, host, client),
     parts: {
       writeParts: async (address, request) =>
         address === ownAddress(options) ? agent.ask(request) : peers.writeParts(address, request),
@@ -115,16 +115,21 @@ class PeerChannels {
   }
 }
 
-function restoreTarget(node: NodeContext, admin: AdminApi, client: GatewayClient): ClusterTarget {
+function restoreTarget(
+  node: NodeContext,
+  { admin, transfers }: ProcessContext,
+  client: GatewayClient,
+): ClusterTarget {
   const { control, ports } = node
   return new ClusterTarget({
     ...ports,
+    awaitMemory: transfers?.take.bind(transfers, 'restore'),
     security: new ClusterSecurity(node),
     topology: () => control.topology,
     createRegion: async (region) => {
       // A region whose group this cluster lacks goes into the default group.
       const group = control.topology?.groups.find(({ name }) => name === region.group)?.name ?? ''
-      await admin.createRegion({ name: region.name, group, settings: region })
+      await admin.api.createRegion({ name: region.name, group, settings: region })
     },
     client: (region) => client.region(region),
   })

@@ -26,6 +26,7 @@ export interface RestoreTargetPorts {
   readonly scheduler: Scheduler
   readonly random: Random
   readonly security: SecurityTarget
+  readonly awaitMemory?: RestoreTarget['awaitMemory']
   topology(): Topology | undefined
   createRegion(region: RegionRecord): Promise<void>
   /** @throws CacheError UNKNOWN_REGION, UNAVAILABLE */
@@ -46,12 +47,14 @@ interface WriteOptions {
 
 export class ClusterTarget implements RestoreTarget {
   readonly security: SecurityTarget
+  readonly awaitMemory: RestoreTarget['awaitMemory']
   readonly #ports: RestoreTargetPorts
   readonly #clients = new Map<string, Promise<CacheClient<RawValue>>>()
 
   constructor(ports: RestoreTargetPorts) {
     this.#ports = ports
     this.security = ports.security
+    this.awaitMemory = ports.awaitMemory
   }
 
   regions(): readonly RegionRecord[] {

@@ -107,7 +107,7 @@ export class VitalSigns {
   #checkMemory(): void {
     const { memory, options, ports } = this.#node
     const { totalBytes: bytes, highBytes, limitBytes } = memory
-    const hasMemoryPressure = bytes >= highBytes * (this.#hasMemoryPressure ? RELIEVED_SHARE : 1)
+    const hasMemoryPressure = memory.busyBytes >= highBytes * (this.#hasMemoryPressure ? RELIEVED_SHARE : 1)
     if (hasMemoryPressure === this.#hasMemoryPressure) return
     this.#hasMemoryPressure = hasMemoryPressure
     const message = `${options.nodeId} uses ${Math.round((100 * bytes) / limitBytes)} % of memory.limit`

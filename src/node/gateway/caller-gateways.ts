@@ -7,6 +7,7 @@
  */
 
 import { CacheError } from '../../kernel/errors.ts'
+import type { TransferBudget } from '../../kernel/transfer-budget.ts'
 import type { Callers } from '../../security/callers.ts'
 import type { Identity } from '../../security/identity.ts'
 import type { CacheCalls, CallContext } from '../../wire/cache-service.ts'
@@ -28,6 +29,7 @@ export interface CallerGatewaysPorts {
   /** Opens a client that acts with the caller's identity. */
   open(identity: Identity): GatewayClient
   readonly valueBytesMax: number
+  readonly transfers?: TransferBudget | undefined
 }
 
 export class CallerGateways {
@@ -46,7 +48,7 @@ export class CallerGateways {
 
   readonly call: CacheCalls<Identity> = (method, request, context, caller) =>
     this.use(caller, (clients) => {
-      const gateway = new Gateway(clients, this.#ports.valueBytesMax)
+      const gateway = new Gateway(clients, this.#ports.valueBytesMax, this.#ports.transfers)
       const serve = gateway[method] as (request: object, call: CallContext) => Promise<object>
       return serve.call(gateway, request, context)
     })

@@ -12,6 +12,7 @@ import type { Entry } from '../../client/operations/entry.ts'
 import type { SetOptions } from '../../client/options/client-options.ts'
 import { deleteMatching } from '../../client/searches/invalidation.ts'
 import { CacheError, invalidArgument, toCacheError } from '../../kernel/errors.ts'
+import { type TransferBudget, UNBUDGETED_BYTES_MAX } from '../../kernel/transfer-budget.ts'
 import type * as api from '../../wire/cache-service.ts'
 import { runAtomic } from './atomic-call.ts'
 import type { RegionClients } from './gateway-client.ts'
@@ -25,7 +26,7 @@ import {
   readOptions,
   writeOptions,
 } from './request-options.ts'
-import { getAndDeleteReply, rateLimitReply, rawValueOf, valueMessage } from './value-message.ts'
+import { getAndDeleteReply, messageBytes, rateLimitReply, rawValueOf, valueMessage } from './value-message.ts'
 
 const BATCH_OPERATIONS_MAX = 10_000
 /**
@@ -39,8 +40,12 @@ const SCAN_LIMIT_MAX = 10_000
 export class Gateway implements api.CacheService {
   readonly #clients: RegionClients
   readonly #valueBytesMax: number
+  readonly #transfers: TransferBudget | undefined
+  /** The bytes of the values in the reply so far. With a budget, each call has its own gateway. */
+  #replyBytes = 0
 
-  constructor(clients: RegionClients, valueBytesMax: number) {
+  constructor(clients: RegionClients, valueBytesMax: number, transfers?: TransferBudget) {
+    this.#transfers = transfers
     this.#clients = clients
     this.#valueBytesMax = valueBytesMax
   }
@@ -53,7 +58,7 @@ export class Gateway implements api.CacheService {
       allowStale: request.allowStale,
     })
     if (entry === undefined) return { found: false }
-    return { found: true, entry: this.#entryMessage(entry, request.acceptLz4) }
+    return { found: true, entry: await this.#entryMessage(entry, request.acceptLz4, call) }
   }
 
   async set(request: api.SetRequest, call: api.CallContext): Promise<api.SetReply> {
@@ -69,7 +74,7 @@ export class Gateway implements api.CacheService {
     if (result.ok) return { applied: true, version: result.version }
     return result.current === undefined
       ? { applied: false }
-      : { applied: false, current: this.#entryMessage(result.current, false) }
+      : { applied: false, current: await this.#entryMessage(result.current, false, call) }
   }
 
   async delete(request: api.DeleteRequest, call: api.CallContext): Promise<api.DeleteReply> {
@@ -164,6 +169,8 @@ export class Gateway implements api.CacheService {
   ): Promise<api.GetAndDeleteReply> {
     const client = await this.#clients(request.region)
     const value = await client.getAndDelete(request.key, writeOptions(request, call))
+    // The entry is gone, so its value is returned even if the budget refuses it.
+    if (value !== undefined) await this.#addToReply(value, request.acceptLz4, call).catch(() => {})
     return getAndDeleteReply(value, request.acceptLz4, this.#valueBytesMax)
   }
 
@@ -242,7 +249,21 @@ export class Gateway implements api.CacheService {
     throw invalidArgument('an operation of the batch is empty, or unknown to this release')
   }
 
-  #entryMessage(entry: Entry<RawValue>, acceptLz4: boolean): api.EntryMessage {
+  /** Waits until the reply has memory for the value. A large value has got most of it before its download. */
+  async #addToReply(value: RawValue, acceptLz4: boolean, { signal }: api.CallContext): Promise<void> {
+    const bytes = Math.min(messageBytes(value, acceptLz4), this.#valueBytesMax)
+    this.#replyBytes += bytes
+    if (this.#transfers === undefined || this.#replyBytes <= UNBUDGETED_BYTES_MAX) return
+    const missingBytes = Math.min(bytes, this.#replyBytes - this.#transfers.valueBytesOf('reply', signal))
+    if (missingBytes > 0) await this.#transfers.take('reply', signal, missingBytes, value.bytes.length)
+  }
+
+  async #entryMessage(
+    entry: Entry<RawValue>,
+    acceptLz4: boolean,
+    call: api.CallContext,
+  ): Promise<api.EntryMessage> {
+    await this.#addToReply(entry.value, acceptLz4, call)
     return {
       value: valueMessage(entry.value, acceptLz4, this.#valueBytesMax),
       version: entry.version,

@@ -10,7 +10,7 @@ const STREAM_BYTES_MAX = 1024 * 1024
  * Once all streams of a node together have queued this many bytes, the limit of each stream drops to
  * STREAM_BYTES_GUARANTEED. Slow readers then cannot use up the memory, and the other streams keep going.
  */
-const SHARED_BYTES_MAX = 32 * 1024 * 1024
+const SHARED_BYTES_MAX = 16 * 1024 * 1024
 const STREAM_BYTES_GUARANTEED = 32 * 1024
 /** The estimated memory of a queued reply, without its key or channel and its value. */
 const REPLY_OVERHEAD_BYTES = 256

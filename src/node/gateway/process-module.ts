@@ -13,6 +13,7 @@ export function gatewayModule(node: NodeContext, host: ProcessContext): NodeModu
   const gateways = new CallerGateways({
     callers,
     open: (identity) => host.openClient({ token: callers.tokensOf(identity) }),
+    transfers: host.transfers,
     valueBytesMax: options.valueBytesMax,
   })
   const streams = new OpenStreams({

@@ -3,7 +3,7 @@
  * the name of their encoding, so that callers in any language can decode them.
  */
 
-import { decompress } from '../../client/codecs/compression.ts'
+import { decompress, readRawBytes } from '../../client/codecs/compression.ts'
 import { RawValue } from '../../client/codecs/raw-value.ts'
 import type { RateLimitResult } from '../../client/operations/rate-limit.ts'
 import { ByteReader } from '../../kernel/bytes.ts'
@@ -28,6 +28,11 @@ const ENCODING_BY_CODEC: Readonly<Record<number, EncodingName>> = {
 const CODEC_BY_ENCODING = new Map(
   Object.entries(ENCODING_BY_CODEC).map(([codec, name]) => [name, Number(codec)]),
 )
+
+/** The size that `valueMessage` will give the value. */
+export function messageBytes({ codec, bytes }: RawValue, acceptLz4: boolean): number {
+  return acceptLz4 || (codec & Codec.lz4) === 0 ? bytes.length : readRawBytes(new ByteReader(bytes))
+}
 
 /** @param acceptLz4 leave a compressed value compressed */
 export function valueMessage(

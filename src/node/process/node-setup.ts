@@ -4,7 +4,7 @@ import { join } from 'node:path'
 import { AuditFolder } from '../../adapters/audit/audit-folder.ts'
 import { keysFrom } from '../../adapters/keys/key-places.ts'
 import { LevelSnapshotStore } from '../../adapters/level/level-snapshot-store.ts'
-import { threadedCompression } from '../../adapters/lz4/lz4-compression.ts'
+import { lz4Compression } from '../../adapters/lz4/lz4-compression.ts'
 import { systemClock } from '../../adapters/system/clock.ts'
 import { systemRandom } from '../../adapters/system/random.ts'
 import { systemScheduler } from '../../adapters/system/scheduler.ts'
@@ -12,7 +12,7 @@ import { NodeTls } from '../../adapters/tls/node-tls.ts'
 import { auditFolderOf } from '../../config/audit.ts'
 import type { ClusterConfig, NodeConfig } from '../../config/cluster-config.ts'
 import { nodeCertificatesOf } from '../../config/tls.ts'
-import type { NodeOptions } from '../../control/node-options.ts'
+import { type NodeOptions, SINGLE_NODE } from '../../control/node-options.ts'
 import { CacheError } from '../../kernel/errors.ts'
 import type { Log } from '../../kernel/log.ts'
 import { KeyRing } from '../../security/key-ring.ts'
@@ -21,6 +21,8 @@ import { type Compression, withKeys } from '../../snapshot/compression.ts'
 import type { SnapshotMedium } from '../snapshots/node-snapshots.ts'
 
 const KEYS_TIMEOUT_MS = 10_000
+/** The default of `memory.highWatermark` for a node that has a process to itself. */
+const HIGH_WATERMARK = 0.9
 
 export function findNode(config: ClusterConfig, nodeId: string): NodeConfig {
   const node = config.nodes.find(({ id }) => id === nodeId)
@@ -36,7 +38,7 @@ export function findNode(config: ClusterConfig, nodeId: string): NodeConfig {
  * @throws CacheError CONFIGURATION if there are no usable keys
  */
 export async function compressionOf({ encryption }: ClusterConfig, log: Log): Promise<Compression> {
-  if (encryption === undefined) return threadedCompression
+  if (encryption === undefined) return lz4Compression
   const failed = ({ message }: CacheError): void =>
     log.warn('the encryption keys could not be reloaded; the current keys stay in use', { why: message })
   const ports = { clock: systemClock, scheduler: systemScheduler, failed }
@@ -45,7 +47,7 @@ export async function compressionOf({ encryption }: ClusterConfig, log: Log): Pr
     { provider, timeoutMs: KEYS_TIMEOUT_MS, refreshMs: KEYS_TIMEOUT_MS },
     ports,
   )
-  return withKeys(threadedCompression, new StorageKeys(keyRing, systemRandom))
+  return withKeys(lz4Compression, new StorageKeys(keyRing, systemRandom))
 }
 
 /** Returns the folder of the audit log, or undefined if the node keeps no audit log. */
@@ -77,6 +79,7 @@ export function nodeOptions(
   config: ClusterConfig,
   self: NodeConfig,
   join: readonly string[] | undefined,
+  isEmbedded = false,
 ): NodeOptions {
   const { replication, memory, limits } = config
   return {
@@ -96,8 +99,9 @@ export function nodeOptions(
     replicationFactor: replication.factor,
     groups: config.groups,
     memoryLimitBytes: memory.limitBytes,
-    memoryHighShare: memory.highWatermark,
+    memoryHighShare: memory.highWatermark ?? (isEmbedded ? SINGLE_NODE.memoryHighShare : HIGH_WATERMARK),
     backlogBytes: replication.backlogBytes,
+    lendsBacklog: !isEmbedded,
     network: replication.network,
     replicaTimeoutMs: replication.replicaTimeoutMs,
     keyBytesMax: limits.keyBytesMax,

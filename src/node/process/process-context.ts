@@ -3,6 +3,7 @@
 import type { LateService } from '../../adapters/grpc/server.ts'
 import type { NodeTls } from '../../adapters/tls/node-tls.ts'
 import type { ClusterConfig } from '../../config/cluster-config.ts'
+import type { TransferBudget } from '../../kernel/transfer-budget.ts'
 import type { CalledAdmin } from '../../security/audited-admin.ts'
 import type { VouchedToken } from '../../security/callers.ts'
 import type { Compression } from '../../snapshot/compression.ts'
@@ -20,6 +21,8 @@ export interface ProcessContext {
   readonly tls: NodeTls | undefined
   /** Compresses the records of snapshots and backups, and encrypts them if the configuration has keys. */
   readonly compression: Compression
+  /** Undefined in an embedded node. */
+  readonly transfers: TransferBudget | undefined
   /** Whether a partition has come through the last restart without a loss. */
   readonly isLossless: LosslessCheck
   readonly readiness: Readiness

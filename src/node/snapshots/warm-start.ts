@@ -30,7 +30,7 @@ import type { Topology } from '../../topology/topology.ts'
 
 const WARNINGS_MAX = 10
 /** Partitions loaded at the same time: while some wait for the disk, another is put into memory. */
-const LOADS_AT_ONCE = 6
+const LOADS_AT_ONCE = 3
 /**
  * Time slice of each partition per turn of the event loop. The node serves no clients yet, but must answer the other
  * nodes.
@@ -81,7 +81,9 @@ export async function warmStart(
   const loadRemaining = async (): Promise<void> => {
     for (const partition of partitionQueue) if (!(await loader.load(partition))) break
   }
+  ports.memory.isLoading = true
   await Promise.all(Array.from({ length: LOADS_AT_ONCE }, loadRemaining))
+  ports.memory.isLoading = false
   loader.reportDamage()
   const { partitions, entries, expired, ofUnknownRegions, failed } = loader
   log.info('loaded from snapshots', {
@@ -103,8 +105,8 @@ class Loader {
   readonly #ports: WarmStartPorts
   readonly #signal: AbortSignal
   readonly #records: RecordSource
-  /** Rejects when loading must end. All partitions share it, because an abort listener for each would be costly. */
-  readonly #aborted: Promise<never>
+  /** Ends each read that is under way. They share one abort listener, because a listener for each would be costly. */
+  readonly #abortReads = new Set<() => void>()
   partitions = 0
   entries = 0
   expired = 0
@@ -130,12 +132,9 @@ class Loader {
     this.#ports = ports
     this.#signal = signal
     this.#records = ports.library.readAhead()
-    this.#aborted = new Promise((_, reject) => {
-      const abort = (): void => reject(new CacheError('ABORTED', 'loading timed out'))
-      if (signal.aborted) abort()
-      else signal.addEventListener('abort', abort, { once: true })
+    signal.addEventListener('abort', () => {
+      for (const abort of this.#abortReads) abort()
     })
-    this.#aborted.catch(() => {})
   }
 
   get foundDamage(): boolean {
@@ -158,11 +157,11 @@ class Loader {
   /** @returns false when loading must end */
   async load(partition: number): Promise<boolean> {
     const { memory, log } = this.#ports
-    const bytesMax = memory.highBytes + RESERVE_SHARE * (memory.limitBytes - memory.highBytes)
+    const bytesMax = memory.highBytes + RESERVE_SHARE * (memory.fullBytes - memory.highBytes)
     const candidates = this.#snapshots.filter(({ partitions }) => partitions.has(partition))
     let abandonedCount = 0
     for (const { id } of candidates) {
-      if (this.#signal.aborted || memory.totalBytes >= bytesMax) {
+      if (this.#signal.aborted || memory.busyBytes >= bytesMax) {
         const why = this.#signal.aborted ? 'loading timed out' : 'the memory is full'
         log.warn('loading from snapshots ended early', { partition, why })
         return false
@@ -188,6 +187,16 @@ class Loader {
     return true
   }
 
+  /** `Promise.race` with one promise for the abort would keep all results in memory, with their saved logs. */
+  #unlessAborted<T>(reading: Promise<T>): Promise<T> {
+    return new Promise((resolve, reject) => {
+      const abort = (): void => reject(new CacheError('ABORTED', 'loading timed out'))
+      this.#abortReads.add(abort)
+      void reading.then(resolve, reject).then(() => this.#abortReads.delete(abort))
+      if (this.#signal.aborted) abort()
+    })
+  }
+
   /** Discards the saved state if the partition has started over without it. @returns whether it was discarded */
   #discardIfAbandoned(partition: number, { lastEpoch, lastSequence }: SnapshotPosition): boolean {
     if (!isAbandoned(this.#topology.partitions[partition], { epoch: lastEpoch, sequence: lastSequence }))
@@ -206,24 +215,22 @@ class Loader {
     if (!spares.beginLoading(partition)) return undefined
     try {
       // Each read races against the abort, so that a hanging disk cannot block the start.
-      const summary =
-        readsPositionFirst && (await Promise.race([library.summary(id, partition), this.#aborted]))
+      const summary = readsPositionFirst && (await this.#unlessAborted(library.summary(id, partition)))
       if (summary && this.#discardIfAbandoned(partition, summary)) return 'abandoned'
       // Load the snapshot's invalidation stamps, the logical times at which tags were invalidated, before its entries.
       // Without the stamps, an invalidated entry could appear valid (R129).
       const invalidationStamps =
         this.#invalidationStamps.get(id) ?? library.loadInvalidationStamps(id, engine.invalidationStamps)
       this.#invalidationStamps.set(id, invalidationStamps)
-      await Promise.race([invalidationStamps, this.#aborted])
-      const result = await Promise.race([
+      await this.#unlessAborted(invalidationStamps)
+      const result = await this.#unlessAborted(
         library.loadInto(id, partition, engine, {
           nowMs: clock.wallMs(),
           sliceMs: SLICE_MS,
           signal: this.#signal,
           records: this.#records,
         }),
-        this.#aborted,
-      ])
+      )
       if (result === undefined) {
         spares.endLoading(partition, undefined)
         return undefined

@@ -261,19 +261,9 @@ export class LogSender {
    * copied again. That can happen to a member that left the in-sync set and returned with records that nobody else has.
    */
   resumeIfPrefix(replica: Replica, member: FollowerProgress, end: LogEnd): void {
-    if (member.hasPrefixLog || this.#isPrefix(replica, end)) this.#resume(replica, member, end.sequence)
+    if (member.hasPrefixLog || this.#parts.log.hasPrefix(replica, end))
+      this.#resume(replica, member, end.sequence)
     else this.#exclude(replica, member, 'its log has diverged, or its position is unknown here')
-  }
-
-  #isPrefix(replica: Replica, end: LogEnd): boolean {
-    const { backlog } = this.#parts.log
-    if (end.sequence === 0) return true
-    if (end.sequence === replica.lastSequence) return end.epoch === replica.lastEpoch
-    let record = replica.firstRecord < backlog.first ? NO_RECORD : replica.firstRecord
-    while (record !== NO_RECORD && backlog.sequence(record) < end.sequence) record = backlog.next(record)
-    return (
-      record !== NO_RECORD && backlog.sequence(record) === end.sequence && backlog.epoch(record) === end.epoch
-    )
   }
 
   /** The follower holds everything up to `lastSequence` under this epoch: sends it the records after that. */

@@ -10,7 +10,6 @@ import { finishFrame, REQUEST_FRAME_BYTES_TARGET } from '../../wire/frames.ts'
 import { beginTail, type FetchTail, TailStatus } from '../../wire/replica-frames.ts'
 import type { ReplicationLog } from '../log/replication-log.ts'
 import { NO_RECORD } from '../state/replicas/backlog.ts'
-import type { Replica } from '../state/replicas/replica.ts'
 import type { ReplicaTable } from '../state/replicas/replica-table.ts'
 
 export class TailSource {
@@ -43,7 +42,11 @@ export class TailSource {
       clockMs: replica.clock.reachedMs,
     }
     // If the requester's log ends with records that this node lacks, the logs have diverged, and no tail fits.
-    let record = this.#isPrefix(replica, request) ? this.#recordOf(replica, request.fromSequence) : NO_RECORD
+    const isPrefix = this.#log.hasPrefix(replica, {
+      epoch: request.lastEpoch,
+      sequence: request.fromSequence - 1,
+    })
+    let record = isPrefix ? this.#log.recordOf(replica, request.fromSequence) : NO_RECORD
     if (record === NO_RECORD || this.#log.wasRefused(from, record)) {
       beginTail(w, { ...head, status: TailStatus.unavailable })
       return finishFrame(w)
@@ -62,19 +65,5 @@ export class TailSource {
       record = backlog.next(record)
     }
     return finishFrame(w)
-  }
-
-  /** Whether the backlog shows that the requester's log is a prefix of this replica's log. */
-  #isPrefix(replica: Replica, request: FetchTail): boolean {
-    if (request.fromSequence === 1) return true
-    const previousRecord = this.#recordOf(replica, request.fromSequence - 1)
-    return previousRecord !== NO_RECORD && this.#log.backlog.epoch(previousRecord) === request.lastEpoch
-  }
-
-  #recordOf(replica: Replica, sequence: number): number {
-    const { backlog } = this.#log
-    let record = replica.firstRecord < backlog.first ? NO_RECORD : replica.firstRecord
-    while (record !== NO_RECORD && backlog.sequence(record) < sequence) record = backlog.next(record)
-    return record !== NO_RECORD && backlog.sequence(record) === sequence ? record : NO_RECORD
   }
 }

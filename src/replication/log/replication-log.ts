@@ -17,8 +17,10 @@ import type { Outcome } from '../state/clients/outcome.ts'
 import { brokenInvariant } from '../state/invariant.ts'
 import type { NodeState } from '../state/node-state.ts'
 import { Backlog, NO_RECORD, type PinnedValue } from '../state/replicas/backlog.ts'
+import type { LogEnd } from '../state/replicas/log-end.ts'
 import type { FollowerProgress, Replica } from '../state/replicas/replica.ts'
 import type { Applier } from './applier.ts'
+import { BacklogLending } from './backlog-lending.ts'
 import { EffectKind } from './effects.ts'
 import { SiteNotes } from './site-notes.ts'
 
@@ -46,6 +48,7 @@ export class ReplicationLog {
   /** The shared buffer for the next effect. Callers clear it, write the effect and then call `append`. */
   readonly effect: ByteWriter = new ByteWriter(4096)
   readonly backlog: Backlog
+  readonly lending: BacklogLending
   readonly notes: SiteNotes
   /** The most entries that clears may visit in one turn of the event loop. */
   readonly clearedPerTurn: number
@@ -66,7 +69,10 @@ export class ReplicationLog {
         parts.memory.add('backlog', delta)
         if (delta > 0) parts.engine.log.reclaim()
       },
+      undefined,
+      parts.memory.allocator,
     )
+    this.lending = new BacklogLending(parts, this.backlog)
   }
 
   /** Time of the replica's partition for its next effect, in whole milliseconds. */
@@ -151,6 +157,24 @@ export class ReplicationLog {
     })
     this.backlog.setStageId(record, stageId)
     this.#stageIdByRecord.set(record, stageId)
+  }
+
+  /** Whether the backlog shows that a log which ends at `end` is a prefix of the replica's log. */
+  hasPrefix(replica: Replica, end: LogEnd): boolean {
+    if (end.sequence === 0) return true
+    if (end.sequence === replica.lastSequence) return end.epoch === replica.lastEpoch
+    const record = this.recordOf(replica, end.sequence)
+    if (record !== NO_RECORD) return this.backlog.epoch(record) === end.epoch
+    // The last common record need not be in the backlog, as long as its successor is.
+    return this.recordOf(replica, end.sequence + 1) !== NO_RECORD && replica.epochBeforeFirst === end.epoch
+  }
+
+  /** Returns the backlog's record with this sequence, or NO_RECORD. */
+  recordOf(replica: Replica, sequence: number): number {
+    const { backlog } = this
+    let record = replica.firstRecord < backlog.first ? NO_RECORD : replica.firstRecord
+    while (record !== NO_RECORD && backlog.sequence(record) < sequence) record = backlog.next(record)
+    return record !== NO_RECORD && backlog.sequence(record) === sequence ? record : NO_RECORD
   }
 
   /** The number of stages that records in the backlog refer to. */
@@ -251,6 +275,7 @@ export class ReplicationLog {
     effectBytes: number,
     pinned: PinnedValue | undefined,
   ): number {
+    this.lending.trim()
     const record = this.backlog.append(
       replica.partition,
       versionEpoch,

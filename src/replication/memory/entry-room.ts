@@ -22,6 +22,7 @@ import {
   UNLIMITED_BYTES,
 } from '../../wire/memory-quota-frame.ts'
 import type { LogReceiver } from '../followers/log-receiver.ts'
+import type { ReplicationLog } from '../log/replication-log.ts'
 import type { NodeState } from '../state/node-state.ts'
 import { fairShares } from './fair-shares.ts'
 import type { MemoryQuotas } from './memory-quotas.ts'
@@ -31,6 +32,7 @@ export interface EntryRoomParts extends NodeState {
   readonly receivers: ReadonlyMap<NodeIndex, LogReceiver>
   /** The quotas that this node obeys as a primary. */
   readonly memoryQuotas: MemoryQuotas
+  readonly log: ReplicationLog
 }
 
 /** The memory that one primary's partitions use on this node, in regions without and with a budget (a size limit). */
@@ -46,6 +48,8 @@ const STEP_SHARE = 1 / 256
 const RESEND_SHARE = 1 / 512
 /** The smallest room, as a share of the limit. Without it, a memory leak in one node could empty the whole cluster. */
 const ROOM_SHARE_MIN = 1 / 8
+/** The backlog begins to lend its memory at this share of the room, so before the first entry is evicted. */
+const LENDING_FROM_SHARE = 0.95
 /** How long memory is kept free for a large value that was refused. Its sender tries again much sooner. */
 const RESERVATION_MS = 5000
 /** Extra bytes that are freed for a refused value, because memory is reclaimed only in whole segments. */
@@ -63,6 +67,8 @@ export class EntryRoom {
   readonly #sentQuotas = new WeakMap<LogReceiver, MemoryQuota>()
   /** `engine.entriesBytes` at the last division. */
   #dividedAtBytes = 0
+  /** `memory.overheadBytes` at the last division. */
+  #dividedAtOverheadBytes = 0
   /** Monotonic time until which `engine.awaitedValueBytes` is kept free. */
   #reservedUntilMs = 0
 
@@ -91,9 +97,12 @@ export class EntryRoom {
     return { heldBytes, roomBytes: Math.floor(roomBytes) }
   }
 
-  /** Divides the room again if the size of the entries has changed enough. Call it after storing entries. */
+  /** Divides the room again if the entries or the other memory have changed enough. Call it after storing entries. */
   divideIfChanged(): void {
-    if (Math.abs(this.#parts.engine.entriesBytes - this.#dividedAtBytes) >= this.#stepBytes) this.divide()
+    const { engine, memory } = this.#parts
+    const overheadGrowthBytes = Math.max(0, memory.overheadBytes - this.#dividedAtOverheadBytes)
+    if (Math.abs(engine.entriesBytes - this.#dividedAtBytes) + overheadGrowthBytes >= this.#stepBytes)
+      this.divide()
   }
 
   /**
@@ -117,7 +126,8 @@ export class EntryRoom {
   }
 
   divide(): void {
-    const { engine, topology, receivers, memoryQuotas } = this.#parts
+    const { engine, topology, receivers, memoryQuotas, memory, log } = this.#parts
+    this.#dividedAtOverheadBytes = memory.overheadBytes
     this.#dividedAtBytes = engine.entriesBytes
     memoryQuotas.requestRecount()
     const { heldBytes, roomBytes: totalRoomBytes } = this.measure()
@@ -126,6 +136,8 @@ export class EntryRoom {
       reservedBytes === 0
         ? totalRoomBytes
         : Math.max(0, totalRoomBytes - reservedBytes - RESERVATION_SLACK_BYTES)
+    const lentBytes = Math.max(0, log.backlog.bytesMax - memory.held('backlog'))
+    log.lending.isMemoryShort = heldBytes + lentBytes > roomBytes * LENDING_FROM_SHARE
     const quotas = heldBytes > roomBytes / 2 ? this.#computeQuotas(roomBytes) : undefined
     const ownQuota = quotas?.get(topology.self) ?? UNLIMITED
     if (this.#sendsQuotas && topology.supports('allowances')) {

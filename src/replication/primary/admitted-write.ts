@@ -31,7 +31,7 @@ const BATCH_SLACK_BYTES = 4 * 1024 * 1024
  * free (R105): in a full cache it takes most of the headroom below the limit, and evictions would not reduce it.
  */
 export function hasRoomForBatch({ engine, memory }: NodeState, bytes: number): boolean {
-  return memory.limitBytes - memory.totalBytes + engine.reusableBytes >= bytes + BATCH_SLACK_BYTES
+  return memory.fullBytes - memory.totalBytes + engine.reusableBytes >= bytes + BATCH_SLACK_BYTES
 }
 
 /** The time to live of the entry that a write stores. In a region with a database, entries always expire (R144). */

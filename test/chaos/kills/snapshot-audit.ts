@@ -3,7 +3,7 @@
 import { cpSync, existsSync, readFileSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { LevelSnapshotStore } from '../../../src/adapters/level/level-snapshot-store.ts'
-import { threadedCompression } from '../../../src/adapters/lz4/lz4-compression.ts'
+import { lz4Compression } from '../../../src/adapters/lz4/lz4-compression.ts'
 import { systemClock } from '../../../src/adapters/system/clock.ts'
 import { systemRandom } from '../../../src/adapters/system/random.ts'
 import { systemScheduler } from '../../../src/adapters/system/scheduler.ts'
@@ -30,7 +30,7 @@ export async function auditSnapshots(dataDir: string, scratch: string): Promise<
   try {
     const library = await SnapshotLibrary.open({
       store,
-      compression: threadedCompression,
+      compression: lz4Compression,
       clock: systemClock,
       scheduler: systemScheduler,
       random: systemRandom,

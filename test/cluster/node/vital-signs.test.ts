@@ -47,10 +47,10 @@ it('measures the lag of a slow replica and of the event loop, and forgets both',
 
 it('reports memory pressure once while eviction holds a node at its watermark', async () => {
   const { core, kinds } = await open()
-  const memory = { totalBytes: 0, highBytes: 850, limitBytes: 1000 }
+  const memory = { totalBytes: 0, busyBytes: 0, highBytes: 850, limitBytes: 1000 }
   const { ports, options, control } = core
   const vitals = new VitalSigns({ ports, options, control, memory } as NodeCore)
-  for (memory.totalBytes of [800, 860, 820, 855, 800, 700, 870]) vitals.check()
+  for (memory.busyBytes of [800, 860, 820, 855, 800, 700, 870]) vitals.check()
   expect(kinds('memory')).toEqual(['memory.pressure', 'memory.relieved', 'memory.pressure'])
 })
 

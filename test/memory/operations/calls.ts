@@ -4,6 +4,7 @@ import assert from 'node:assert/strict'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { fromDist } from '../../../scripts/harness/dist.ts'
 import type * as Warming from '../../../src/warming/index.ts'
+import { until } from '../../support/patience.ts'
 import { MB, VALUE_BYTES_MAX } from '../values.ts'
 import { atOnce, type Operations } from './operation.ts'
 
@@ -75,6 +76,14 @@ export const CALLS: Operations = {
     await pages.fill()
   },
 
+  async 'memory-returns'({ cluster, cache, target }) {
+    const group = cluster.groups.get(target.id) ?? assert.fail('the node has no group')
+    const { bytes } = await cache.stats()
+    const bytesMax = group.anonymousBytes - bytes / 2
+    // The load goes on, so its new entries are removed again.
+    await until(() => cache.clear().then(() => group.anonymousBytes < bytesMax))
+  },
+
   async expiry({ pages, phase }) {
     await pages.pour(1 / 3, { set: { ttl: '2s' } })
     await sleep(2000)
@@ -95,6 +104,17 @@ export const CALLS: Operations = {
     await Promise.all(
       clients.map((cache) => pages.write(MB, { cache, valueBytes: 100_000 }).then(() => cache.close())),
     )
+  },
+
+  async 'slow-readers'({ cluster, pages }) {
+    const clients = await atOnce(40, () => cluster.connect())
+    await pages.write(12 * MB, { valueBytes: 32_000 })
+    const keys = pages.newest(12 * MB)
+    const reads = Promise.all(clients.map((cache) => pages.read(keys, cache).then(() => cache.close())))
+    await sleep(0)
+    // This blocks the clients' process, so the responses wait in the nodes.
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1500)
+    await reads
   },
 
   async locks({ cluster, refusals }) {

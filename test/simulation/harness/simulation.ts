@@ -127,6 +127,7 @@ class Run {
         partitionCount: partitions,
         replicationFactor,
         backlogBytes,
+        lendsBacklog: true,
         ...loweredLimits(scenario.seed),
         onMajorityLoss: 'serve',
         ...(scenario.hasty ? { membership: HASTY } : {}),

@@ -1,23 +1,88 @@
-import { setImmediate as nextTurn } from 'node:timers/promises'
-import { setFlagsFromString } from 'node:v8'
-import { runInNewContext } from 'node:vm'
-import { expect, it } from 'vitest'
-import { processMemory } from '../../../src/adapters/system/memory.ts'
+/** Each case runs in a process of its own, because it measures or changes the whole process. */
 
-it('samples of the process tell of each full collection once', async () => {
-  setFlagsFromString('--expose-gc')
-  const collect = runInNewContext('gc') as () => void
-  const sample = processMemory()
-  sample()
-  for (let collections = 0; collections < 2; collections++) {
-    expect(sample().wasCollected).toBe(false)
-    do {
-      collect()
-      await nextTurn()
-    } while (!sample().wasCollected)
-  }
+import { execFileSync } from 'node:child_process'
+import { describe, expect, it } from 'vitest'
+
+const FOLDER = new URL('../../../src/adapters/system', import.meta.url).href
+
+/** Runs the body of an async function in the process of a node of 256 MB, and returns its result. */
+function run(body: string) {
+  const program = `
+    import { spawn } from 'node:child_process'
+    import { once } from 'node:events'
+    import { setImmediate as nextTurn } from 'node:timers/promises'
+    import { getHeapSpaceStatistics } from 'node:v8'
+    import { noteAllocated } from '${FOLDER}/allocated-bytes.ts'
+    import { SystemMemory } from '${FOLDER}/memory.ts'
+    import { countChild } from '${FOLDER}/resident-memory.ts'
+    import { sizeHeapForNode } from '${FOLDER}/v8-tuning.ts'
+    const MIB = 2 ** 20
+    sizeHeapForNode()
+    const memory = new SystemMemory(256 * MIB, console)
+    let sampledBytes
+    memory.watch((bytes) => (sampledBytes = bytes))
+    const sample = () => (memory.sample(), sampledBytes / MIB)
+    console.log(JSON.stringify(await (async () => { ${body} })()))`
+  const args = ['--import', 'tsx', '--input-type=module', '--eval', program]
+  return JSON.parse(execFileSync(process.execPath, args, { encoding: 'utf8' }))
+}
+
+describe.runIf(process.platform === 'linux')('the memory of a process on Linux', () => {
+  it('falls as soon as scattered buffers are freed, and reused buffers are empty', () => {
+    const { freedMib, isEmpty } = run(`
+      const buffers = Array.from({ length: 100 }, () => memory.allocator.allocate(MIB).fill(1))
+      const before = sample()
+      for (let i = 0; i < 100; i += 2) memory.allocator.free(buffers[i])
+      return { freedMib: before - sample(), isEmpty: !memory.allocator.allocate(MIB).includes(1) }`)
+    expect(freedMib).toBeGreaterThan(40)
+    expect(isEmpty).toBe(true)
+  })
+
+  it('falls once a closed node is replaced, and the holes of malloc are trimmed', () => {
+    const freedMib = run(`
+      globalThis.mapped = Array.from({ length: 50 }, () => memory.allocator.allocate(MIB).fill(1))
+      globalThis.small = Array.from({ length: 1000 }, () => Buffer.alloc(MIB / 16, 1))
+      const before = sample()
+      memory.close()
+      new SystemMemory(256 * MIB, console)
+      for (let i = 0; i < 999; i++) if (i % 10 > 0) small[i] = undefined
+      for (let i = 0; i < 100 && before - sample() <= 90; i++) await nextTurn(memory.collect())
+      return before - sample()`)
+    expect(freedMib).toBeGreaterThan(90)
+  })
+
+  it('includes a child process until it exits', () => {
+    const childMib = run(`
+      const child = spawn(process.execPath, ['-e', 'kept = Buffer.alloc(2 ** 26, 1); console.log(); process.stdin.resume()'])
+      countChild(child)
+      await once(child.stdout, 'data')
+      const before = sample()
+      child.kill()
+      await once(child, 'exit')
+      return before - sample()`)
+    expect(childMib).toBeGreaterThan(55)
+  })
 })
 
-it('samples include what the streams of clients take outside JavaScript', () => {
-  expect(processMemory(2 ** 30)(100).bytes).toBeGreaterThan(100 * 2 ** 30)
+it('dead buffers are collected long before V8 would do so at 32 MiB', () => {
+  const peakMib = run(`
+    let peak = 0
+    for (let i = 0; i < 400; i++) {
+      noteAllocated(Buffer.alloc(MIB / 4).length)
+      peak = Math.max(peak, process.memoryUsage().arrayBuffers)
+      await nextTurn()
+    }
+    return peak / MIB`)
+  expect(peakMib).toBeLessThan(20)
+})
+
+it.runIf(/^v2[024]\./.test(process.version))('the young generation of a small node stays small', () => {
+  const youngMib = run(`
+    const kept = []
+    for (let i = 0; i < 2e6; i++) {
+      kept[i % 100_000] = { i }
+      if (i % 10_000 === 0) await nextTurn()
+    }
+    return getHeapSpaceStatistics().find((space) => space.space_name === 'new_space').space_size / MIB`)
+  expect(youngMib).toBeLessThan(9)
 })

@@ -3,31 +3,6 @@ import { expect, it } from 'vitest'
 
 const FOLDER = new URL('../../../src/adapters/system', import.meta.url).href
 
-/** Whether each 4 MiB of received messages start a young collection. The module changes its whole process. */
-function collects(isOwner: boolean): boolean {
-  const program = `
-    import { setImmediate } from 'node:timers/promises'
-    import { GCProfiler } from 'node:v8'
-    import { noteReceived } from '${FOLDER}/received-bytes.ts'
-    import { collectYoungOften } from '${FOLDER}/v8-tuning.ts'
-    if (${isOwner}) collectYoungOften()
-    const profiler = new GCProfiler()
-    profiler.start()
-    for (let i = 0; i < 16; i++) {
-      noteReceived(4 * 1024 * 1024)
-      await setImmediate()
-    }
-    const young = profiler.stop().statistics.filter(({ gcType }) => gcType === 'Scavenge').length
-    console.log(String(young >= 15))`
-  const args = ['--import', 'tsx', '--input-type=module', '--eval', program]
-  return execFileSync(process.execPath, args, { encoding: 'utf8' }).trim() === 'true'
-}
-
-it('received messages start young collections, and only in a process of a node', () => {
-  expect(collects(true)).toBe(true)
-  expect(collects(false)).toBe(false)
-})
-
 it('this release of Node.js knows each threshold that it is given, so nothing is printed', () => {
   const program = `
     import { cachedDataVersionTag } from 'node:v8'

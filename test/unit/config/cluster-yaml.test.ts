@@ -78,7 +78,7 @@ describe('a valid file', () => {
         backlogBytes: 64 * 1024 ** 2,
         onMajorityLoss: 'serve',
       },
-      memory: { limitBytes: 1024 ** 3, highWatermark: 0.85 },
+      memory: { limitBytes: 1024 ** 3, highWatermark: undefined },
       limits: {
         valueBytesMax: 16 * 1024 ** 2,
         keyBytesMax: 1024,

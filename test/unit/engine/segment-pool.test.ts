@@ -1,6 +1,7 @@
 import { describe, expect, it } from 'vitest'
 import { chargeMemory, type Segment, SegmentPool } from '../../../src/engine/segment-pool.ts'
 import { MemoryAccount } from '../../../src/kernel/memory-account.ts'
+import { HEAP_ALLOCATOR } from '../../../src/kernel/process-memory.ts'
 
 const MIB = 1024 * 1024
 
@@ -84,4 +85,18 @@ describe('an account that is 1 MiB below its limit, with two idle segments', () 
     pool.give(used[0] as Segment)
     expect([memory.level, pool.idleCount]).toEqual(['high', 0])
   })
+})
+
+it('a pool asks for compaction while its idle segments cannot make up for what the process needs', () => {
+  const memory = new MemoryAccount(1024 * MIB, 0.9, HEAP_ALLOCATOR)
+  const pool = new SegmentPool(memory, MIB)
+  for (const segment of take(pool, 2)) pool.give(segment)
+  memory.add('engine', 870 * MIB)
+  memory.observe(950 * MIB)
+  expect(pool.isExhausted).toBe(false)
+  memory.expectedRestBytes = 130 * MIB
+  expect(pool.isExhausted).toBe(true)
+  memory.expectedRestBytes = 0
+  memory.observe(1003 * MIB)
+  expect([pool.idleCount, pool.isExhausted]).toEqual([2, true])
 })

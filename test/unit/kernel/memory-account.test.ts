@@ -1,11 +1,8 @@
 import { describe, expect, it } from 'vitest'
 import { MemoryAccount } from '../../../src/kernel/memory-account.ts'
+import { HEAP_ALLOCATOR } from '../../../src/kernel/process-memory.ts'
 
 const MIB = 1024 * 1024
-
-function observe(account: MemoryAccount, bytes: number, samples: number, wasCollected = false): void {
-  for (let i = 0; i < samples; i++) account.observe({ bytes, wasCollected })
-}
 
 describe('MemoryAccount', () => {
   it('adds up what is held, by purpose', () => {
@@ -26,39 +23,43 @@ describe('MemoryAccount', () => {
     expect(levels).toEqual(['normal', 'normal', 'high', 'high', 'full'])
   })
 
-  it('leaves room for garbage and the runtime above the watermark', () => {
+  it('leaves room above the watermark for garbage, and in a process for jobs and the kernel', () => {
     expect(new MemoryAccount(1000 * MIB, 0.99).highBytes).toBe(936 * MIB)
-    expect(new MemoryAccount(200 * MIB, 0.85, true).highBytes).toBe(120 * MIB)
-    expect(new MemoryAccount(1000 * MIB, 0.85, true).highBytes).toBe(850 * MIB)
+    const { highBytes, fullBytes } = new MemoryAccount(256 * MIB, 0.9, HEAP_ALLOCATOR)
+    expect([Math.floor(highBytes / MIB), fullBytes / MIB]).toEqual([166, 226])
+    expect(new MemoryAccount(1000 * MIB, 0.85, HEAP_ALLOCATOR).highBytes).toBe(850 * MIB)
   })
 
-  it('expects the heap of a busy process before samples show it', () => {
-    const account = new MemoryAccount(1000 * MIB, 0.85, true)
-    observe(account, 20 * MIB, 1, true)
-    expect([account.totalBytes, account.busyBytes]).toEqual([20 * MIB, 56 * MIB])
-    observe(account, 90 * MIB, 16, true)
-    expect([account.totalBytes, account.busyBytes]).toEqual([90 * MIB, 90 * MIB])
+  it('counts each sample at once, but evicts only for what exceeds the allowance', () => {
+    const account = new MemoryAccount(2048 * MIB, 0.9, HEAP_ALLOCATOR)
+    account.add('engine', 400 * MIB)
+    const figures = [430, 520, 550, 450].map((mebibytes) => {
+      account.observe(mebibytes * MIB)
+      return [account.totalBytes / MIB, account.busyBytes / MIB]
+    })
+    expect(figures).toEqual([
+      [430, 480],
+      [520, 480],
+      [550, 510],
+      [450, 480],
+    ])
   })
 
-  it('counts what the process holds beyond what was reported, once it has outlasted a collection', () => {
-    const account = new MemoryAccount(1000)
-    account.add('engine', 400)
-    observe(account, 500, 1, true)
-    expect(account.held('rest')).toBe(100)
-    observe(account, 900, 15, true)
-    expect(account.held('rest')).toBe(100)
-    observe(account, 900, 1)
-    expect(account.held('rest')).toBe(500)
-    observe(account, 300, 1)
-    expect(account.held('rest')).toBe(0)
+  it('refuses allocations before the process reaches its limit', () => {
+    const account = new MemoryAccount(256 * MIB, 0.9, HEAP_ALLOCATOR)
+    account.add('engine', 100 * MIB)
+    account.observe(221 * MIB)
+    expect([account.makeRoom(5 * MIB), account.makeRoom(6 * MIB)]).toEqual([true, false])
+    expect(account.usedShare(29 * MIB)).toBe(0.75)
+    account.observe(240 * MIB)
+    expect([account.level, account.usedShare(38 * MIB)]).toEqual(['full', 1])
+    account.isLoading = true
+    expect(account.makeRoom(6 * MIB)).toBe(true)
   })
 
-  it('does not count garbage, however long it waits for its collection', () => {
-    const account = new MemoryAccount(1000)
-    observe(account, 100, 1, true)
-    observe(account, 900, 100)
-    observe(account, 120, 1, true)
-    observe(account, 900, 100)
-    expect(account.held('rest')).toBe(120)
+  it('has room for some entries however large the rest of the process is', () => {
+    const account = new MemoryAccount(256 * MIB, 0.9, HEAP_ALLOCATOR)
+    account.observe(1000 * MIB)
+    expect(account.makeRoom(50 * MIB)).toBe(true)
   })
 })

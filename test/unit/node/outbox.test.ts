@@ -12,10 +12,10 @@ function filled(shared: WaitingBytes): { outbox: Outbox; taken: number } {
   return { outbox, taken }
 }
 
-it('slow readers hold 1 MiB each and 32 MiB together, leave a reserve to others, and free all when they go', async () => {
+it('slow readers hold 1 MiB each and 16 MiB together, leave a reserve to others, and free all when they go', async () => {
   const shared = { bytes: 0 }
   const readers = Array.from({ length: 40 }, () => filled(shared))
-  expect(readers.map(({ taken }) => taken)).toEqual([...Array(32).fill(64), ...Array(8).fill(2)])
+  expect(readers.map(({ taken }) => taken)).toEqual([...Array(16).fill(64), ...Array(24).fill(2)])
   const emptied = readers.map(({ outbox }) => outbox.whenEmpty())
   for (const { outbox } of readers) {
     outbox.close()

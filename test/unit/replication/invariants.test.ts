@@ -60,7 +60,7 @@ describe('a replica', () => {
 // These checks come before any use of the other parts, so the tests leave those out.
 describe('the log', () => {
   it('takes new records only at a primary', () => {
-    const log = new ReplicationLog({ backlogBytes: 1000 } as ReplicationLogParts)
+    const log = new ReplicationLog({ backlogBytes: 1000, memory: {} } as ReplicationLogParts)
     expect(() => log.append(follower(), undefined, 0, undefined)).toThrow('ordered a record')
   })
 

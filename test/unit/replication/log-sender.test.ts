@@ -4,6 +4,7 @@ import { beforeEach, describe, expect, it } from 'vitest'
 import { ByteReader } from '../../../src/kernel/bytes.ts'
 import { integerBetween, SeededRandom, uniform } from '../../../src/kernel/random.ts'
 import { FrameStamps, LogSender, type LogSenderParts } from '../../../src/replication/followers/log-sender.ts'
+import { ReplicationLog } from '../../../src/replication/log/replication-log.ts'
 import { OperationTable } from '../../../src/replication/state/clients/operation-table.ts'
 import { Backlog } from '../../../src/replication/state/replicas/backlog.ts'
 import { type FollowerProgress, Replica } from '../../../src/replication/state/replicas/replica.ts'
@@ -47,6 +48,8 @@ class Bench {
     const parts = {
       log: {
         backlog,
+        hasPrefix: ReplicationLog.prototype.hasPrefix,
+        recordOf: ReplicationLog.prototype.recordOf,
         valueToAttach: () => undefined,
         sendValueIfMissing: (_: number, record: number) => missing.has(record),
       },

@@ -92,6 +92,7 @@ describe('reading ahead', () => {
     )
     const ahead = new ReadAhead(store)
     for (let partition = 0; partition < 500; partition++) await partitionIn(ahead, IDS[0], partition)
-    expect(store.accesses).toBeLessThanOrEqual(2 * Math.ceil((500 * 6001) / CHUNK_BYTES) + 1)
+    // A partition that lies across the end of a chunk takes two accesses of its own.
+    expect(store.accesses).toBeLessThanOrEqual(3 * Math.ceil((500 * 6001) / CHUNK_BYTES) + 1)
   })
 })

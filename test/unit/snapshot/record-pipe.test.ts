@@ -73,8 +73,8 @@ async function turns(count: number): Promise<void> {
 it('has few records under way while the disk hangs, however small they are', async () => {
   const { store, compression, pipe, added } = begin()
   await turns(20 * RECORDS)
-  expect(compression.held).toBeGreaterThan(10)
-  expect(compression.heldMax).toBeLessThanOrEqual(24)
+  expect(compression.held).toBeGreaterThan(3)
+  expect(compression.heldMax).toBeLessThanOrEqual(6)
   store.answer()
   await added
   await pipe.flush()
@@ -86,7 +86,7 @@ it('gives back what records were packed into when the disk fails', async () => {
   const { store, compression, pipe, added } = begin()
   const rejection = expect(added).rejects.toThrow('full')
   await turns(20 * RECORDS)
-  expect(compression.held).toBeGreaterThan(10)
+  expect(compression.held).toBeGreaterThan(3)
   store.fail(new CacheError('STORAGE_FAILED', 'the disk is full'))
   await rejection
   await pipe.end()

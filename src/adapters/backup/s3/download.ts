@@ -5,6 +5,7 @@
 
 import { type Backoff, backoffMs } from '../../../kernel/backoff.ts'
 import { sleep } from '../../../kernel/sleep.ts'
+import { noteAllocated } from '../../system/allocated-bytes.ts'
 import { systemRandom } from '../../system/random.ts'
 import { systemScheduler } from '../../system/scheduler.ts'
 import type { S3 } from './aws-sdk.ts'
@@ -35,6 +36,7 @@ export async function* download(
     let skip = response.ContentRange === undefined ? at : 0
     try {
       for await (const piece of response.Body as AsyncIterable<Uint8Array>) {
+        noteAllocated(piece.length)
         const wanted = piece.subarray(skip, skip + to - at)
         skip = Math.max(0, skip - piece.length)
         at += wanted.length

@@ -4,15 +4,19 @@
  */
 
 import { CacheError } from '../../../kernel/errors.ts'
+import { noteAllocated } from '../../system/allocated-bytes.ts'
 import type { CompletedPart, S3 } from './aws-sdk.ts'
 import { orAborted } from './or-aborted.ts'
 import type { SdkError } from './store-error.ts'
 
-/** All parts but the last have exactly this size, which some servers require. */
-const PART_BYTES = 8 * 1024 * 1024
+/** All parts but the last have exactly this size, which some servers require. S3 allows no smaller parts. */
+const PART_BYTES = 5 * 1024 * 1024
 const CONCURRENT_PARTS = 2
 /** How long aborting the multipart upload may delay the error. */
 const CLEANUP_MS_MAX = 5000
+
+/** The buffers of finished uploads, until the next object of a backup or the garbage collector takes them. */
+const spareBuffers: WeakRef<Buffer>[] = []
 
 /** @returns the number of bytes stored */
 export async function upload(
@@ -24,7 +28,8 @@ export async function upload(
   // The first failure cancels everything else, and is the reason of this signal.
   const failure = new AbortController()
   const abortSignal = AbortSignal.any([signal, failure.signal])
-  const parts = partsOf(content, abortSignal)
+  const buffers: Buffer[] = []
+  const parts = partsOf(content, abortSignal, buffers)
   const uploads: Promise<CompletedPart>[] = []
   let UploadId: string | undefined
   let bytes = 0
@@ -35,6 +40,7 @@ export async function upload(
       bytes += Body.length
       if (isLast && uploads.length === 0) {
         await client.putObject({ ...object, Body }, { abortSignal })
+        keepForReuse(buffers)
         return bytes
       }
       if (uploads.length === 0) {
@@ -56,6 +62,7 @@ export async function upload(
       const isRetry = error.name === 'NoSuchUpload' && (error.$metadata?.attempts ?? 1) > 1
       if (!isRetry || (await client.headObject(object, { abortSignal })).ContentLength !== bytes) throw error
     })
+    keepForReuse(buffers)
     return bytes
   } catch (error) {
     failure.abort(error)
@@ -70,27 +77,43 @@ export async function upload(
   }
 }
 
+/** Only a successful upload passes its buffers on, because a failed request may still be sending them. */
+function keepForReuse(buffers: readonly Buffer[]): void {
+  spareBuffers.push(...buffers.slice(-CONCURRENT_PARTS).map((buffer) => new WeakRef(buffer)))
+}
+
+function newPartBuffer(): Buffer {
+  return spareBuffers.pop()?.deref() ?? Buffer.allocUnsafeSlow(PART_BYTES)
+}
+
 function unreadable(error: unknown): never {
   throw error instanceof CacheError
     ? error
     : new CacheError('UNAVAILABLE', `the data to upload could not be read: ${String(error)}`)
 }
 
-/** Yields the full parts, and returns the last part. */
+/** Yields the full parts, and returns the last part. The memory of a part is reused CONCURRENT_PARTS parts later. */
 async function* partsOf(
   content: AsyncIterable<Uint8Array>,
   signal: AbortSignal,
+  buffers: Buffer[],
 ): AsyncGenerator<Buffer, Buffer> {
-  const pieces: Uint8Array[] = []
-  let room = PART_BYTES
+  let part = newPartBuffer()
+  buffers.push(part)
+  let filled = 0
   for await (let piece of content) {
     signal.throwIfAborted()
-    for (; piece.length > room; room = PART_BYTES) {
-      yield Buffer.concat([...pieces.splice(0), piece.subarray(0, room)])
-      piece = piece.subarray(room)
+    noteAllocated(piece.length)
+    while (filled + piece.length > PART_BYTES) {
+      part.set(piece.subarray(0, PART_BYTES - filled), filled)
+      piece = piece.subarray(PART_BYTES - filled)
+      yield part
+      part = buffers.at(-CONCURRENT_PARTS) ?? newPartBuffer()
+      buffers.push(part)
+      filled = 0
     }
-    pieces.push(piece)
-    room -= piece.length
+    part.set(piece, filled)
+    filled += piece.length
   }
-  return Buffer.concat(pieces)
+  return part.subarray(0, filled)
 }

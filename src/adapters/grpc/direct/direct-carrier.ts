@@ -47,12 +47,12 @@ export abstract class DirectCarrier extends FrameParser implements Carrier {
   #hasActivity = true
 
   /** @param lastFrame ends the direction of this end */
-  protected constructor(socket: Socket, lastFrame: Buffer) {
+  protected constructor(socket: Socket, lastFrame: Buffer, isAccepted = false) {
     super()
     this.socket = socket
     this.#lastFrame = lastFrame
     this.#pings = new DirectPings(socket, () => this.sendControl(PING))
-    this.#outflow = new Outflow(socket, () => this.#events?.drained())
+    this.#outflow = new Outflow(socket, () => this.#events?.drained(), isAccepted)
     this.inflow = new Inflow(
       (bytes) => this.sendControl(windowUpdates(bytes)),
       () => {

@@ -47,7 +47,7 @@ export class AcceptedDirect extends DirectCarrier implements AcceptedCarrier {
   protected override readonly lastPeerStream: number = STREAM
 
   constructor(socket: Socket) {
-    super(socket, TRAILERS)
+    super(socket, TRAILERS, true)
     this.sendControl(Buffer.concat([SETTINGS_ACK, RESPONSE]))
   }
 

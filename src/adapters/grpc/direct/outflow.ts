@@ -19,7 +19,15 @@ const WINDOW_BYTES_MAX = 2 ** 31 - 1
 const SHARED_BYTES = 64 * 1024
 const NOTHING = Buffer.alloc(0)
 
+/**
+ * A TLS socket keeps buffers of the size of its largest write for as long as it lives. So the sockets that a process has
+ * accepted share this many bytes, and write larger responses in portions.
+ */
+const TLS_SHARED_BYTES = 4 * 1024 * 1024
+const TLS_PORTION_BYTES_MIN = 32 * 1024
+
 let shared: ArrayBuffer | undefined
+const acceptedTlsFlows = new Set<Outflow>()
 
 interface Piece {
   bytes: Uint8Array
@@ -32,6 +40,7 @@ export class Outflow {
   readonly #drained: () => void
   /** TLS completes every write later, and other runtimes may keep the bytes without saying so. */
   readonly #writesAtOnce: boolean
+  readonly #writesPortions: boolean
   readonly #writer = new MessageWriter()
   readonly #waiting: Piece[] = []
   #waitingBytes = 0
@@ -45,10 +54,12 @@ export class Outflow {
     this.checkDrained()
   }
 
-  constructor(socket: Socket, drained: () => void) {
+  constructor(socket: Socket, drained: () => void, isAccepted = false) {
     this.#socket = socket
     this.#drained = drained
     this.#writesAtOnce = IS_NODE && !('encrypted' in socket)
+    this.#writesPortions = isAccepted && 'encrypted' in socket
+    if (this.#writesPortions) acceptedTlsFlows.add(this)
   }
 
   get queuedBytes(): number {
@@ -58,7 +69,7 @@ export class Outflow {
   send(message: Uint8Array): void {
     const socket = this.#socket
     const length = PREFIX_BYTES + message.length
-    if (this.#waitingBytes > 0 || length > this.#windowBytes) {
+    if (this.#waitingBytes > 0 || length > this.#sendableBytes) {
       this.#add(this.#writer.frame(message), this.#written)
       this.#sendWaiting()
       return
@@ -103,12 +114,21 @@ export class Outflow {
   /** To be called when any write to the socket has completed. */
   checkDrained(): void {
     if (this.queuedBytes === 0) this.#drained()
+    else if (this.#writesPortions && !this.#socket.destroyed && this.#socket.writableLength === 0)
+      this.#sendWaiting()
   }
 
   /** Releases what waits, once the socket is destroyed. */
   drop(): void {
+    acceptedTlsFlows.delete(this)
     this.#end = undefined
     for (const { done } of this.#waiting.splice(0)) done?.()
+  }
+
+  get #sendableBytes(): number {
+    if (!this.#writesPortions) return this.#windowBytes
+    const portionBytes = Math.max(TLS_PORTION_BYTES_MIN, Math.floor(TLS_SHARED_BYTES / acceptedTlsFlows.size))
+    return Math.min(this.#windowBytes, portionBytes - this.#socket.writableLength)
   }
 
   #sendShared(message: Uint8Array, length: number): void {
@@ -130,8 +150,8 @@ export class Outflow {
   #sendWaiting(): void {
     const socket = this.#socket
     socket.cork()
-    while (this.#waitingBytes > 0 && this.#windowBytes > 0)
-      this.#sendFrame(Math.min(this.#waitingBytes, this.#windowBytes, FRAME_BYTES_MAX))
+    while (this.#waitingBytes > 0 && this.#sendableBytes > 0)
+      this.#sendFrame(Math.min(this.#waitingBytes, this.#sendableBytes, FRAME_BYTES_MAX))
     if (this.#waitingBytes === 0 && this.#end !== undefined) {
       socket.write(this.#end.bytes, this.#end.done)
       this.#end = undefined
@@ -142,7 +162,7 @@ export class Outflow {
   #sendFrame(length: number): void {
     const header = Buffer.allocUnsafe(HEADER_BYTES)
     writeHeader(header, length, Type.data, 0, STREAM)
-    this.#socket.write(header)
+    this.#socket.write(header, this.#writesPortions ? () => this.checkDrained() : undefined)
     this.#windowBytes -= length
     this.#waitingBytes -= length
     let left = length

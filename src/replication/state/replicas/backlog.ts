@@ -16,6 +16,7 @@
 
 import { copyBytes } from '../../../engine/record.ts'
 import type { ByteWriter } from '../../../kernel/bytes.ts'
+import { type BufferAllocator, HEAP_ALLOCATOR } from '../../../kernel/process-memory.ts'
 import { brokenInvariant } from '../invariant.ts'
 
 /** Memory that a record keeps alive outside the ring: the blocks of a large value. */
@@ -27,12 +28,16 @@ export interface PinnedValue {
 export const NO_RECORD = -1
 
 const CHUNK_BYTES = 1024 * 1024
+/** Smaller columns take about a MiB, which is not worth returning. */
+const SHRINK_FROM_SLOTS = 32_768
+const SPARE_CHUNKS_MAX = 2
 
 export class Backlog {
   readonly bytesMax: number
   readonly #recordsMax: number
   readonly #onDropped: (record: number) => void
   readonly #onMemoryChange: (delta: number) => void
+  readonly #allocator: BufferAllocator
   /** The chunks of the ring. A record never spans chunks; a record above CHUNK_BYTES gets a chunk of its own. */
   readonly #chunks: (Uint8Array | undefined)[] = []
   readonly #spareChunks: Uint8Array[] = []
@@ -49,6 +54,8 @@ export class Backlog {
   #next: Float64Array = new Float64Array(1024)
   readonly #pinned = new Map<number, PinnedValue>()
   #heldBytes = 0
+  /** The bytes of the kept effects, without pinned values. */
+  ringBytes = 0
   /** The number of the oldest record that is still held. */
   first = 0
   /** Number of the next record. */
@@ -63,7 +70,9 @@ export class Backlog {
     onDropped: (record: number) => void,
     onMemoryChange: (delta: number) => void,
     recordsMax = 262_144,
+    allocator: BufferAllocator = HEAP_ALLOCATOR,
   ) {
+    this.#allocator = allocator
     this.bytesMax = bytesMax
     this.#onDropped = onDropped
     this.#onMemoryChange = onMemoryChange
@@ -98,8 +107,10 @@ export class Backlog {
       throw brokenInvariant('a record of the backlog got a second successor', partition)
     const bytes = effectBytes + (pinned?.byteLength ?? 0)
     while (this.first < this.end && (this.#heldBytes + bytes > this.bytesMax || this.#isAtRecordLimit()))
-      this.#dropOldest()
-    if (this.end - this.first > this.#mask) this.#growColumns()
+      this.dropOldest()
+    if (this.end - this.first > this.#mask) this.#resizeColumns(2 * (this.#mask + 1))
+    else if (this.#mask > SHRINK_FROM_SLOTS && 3 * (this.end - this.first) < this.#mask)
+      this.#resizeColumns((this.#mask + 1) / 2)
     const record = this.end++
     const slot = record & this.#mask
     const target = this.#reserveSpace(effectBytes, slot)
@@ -112,6 +123,7 @@ export class Backlog {
     if (previous >= this.first) this.#next[previous & this.#mask] = record
     if (pinned !== undefined) this.#pinned.set(record, pinned)
     this.#heldBytes += bytes
+    this.ringBytes += effectBytes
     return record
   }
 
@@ -167,9 +179,38 @@ export class Backlog {
     return this.#chunkOf(slot)[this.#offset[slot] as number] as number
   }
 
+  /** Drops the oldest record. The backlog must not be empty. */
+  dropOldest(): void {
+    const record = this.first
+    const slot = record & this.#mask
+    this.#onDropped(record)
+    const pinned = this.#pinned.get(record)
+    if (pinned !== undefined) {
+      this.#pinned.delete(record)
+      this.#heldBytes -= pinned.byteLength
+      pinned.release()
+    }
+    this.#heldBytes -= this.#length[slot] as number
+    this.ringBytes -= this.#length[slot] as number
+    this.first = record + 1
+    if (this.first === this.end && this.#heldBytes !== 0)
+      throw brokenInvariant(`an empty backlog counts ${this.#heldBytes} bytes`)
+    // Chunks before that of the oldest record are free.
+    const oldestChunk =
+      this.first < this.end ? (this.#chunkNumber[this.first & this.#mask] as number) : this.#newestChunk()
+    while (this.#firstChunkNumber < oldestChunk) {
+      const chunk = this.#chunks.shift()
+      this.#firstChunkNumber++
+      if (chunk === undefined) continue
+      if (chunk.length === CHUNK_BYTES && this.#spareChunks.length < SPARE_CHUNKS_MAX)
+        this.#spareChunks.push(chunk)
+      else this.#free(chunk)
+    }
+  }
+
   /** Releases all memory. */
   close(): void {
-    while (this.first < this.end) this.#dropOldest()
+    while (this.first < this.end) this.dropOldest()
     this.#onMemoryChange(-CHUNK_BYTES * this.#spareChunks.length)
     this.#spareChunks.length = 0
     for (const chunk of this.#chunks) if (chunk !== undefined) this.#onMemoryChange(-chunk.length)
@@ -184,32 +225,6 @@ export class Backlog {
 
   #isAtRecordLimit(): boolean {
     return this.end - this.first >= this.#recordsMax
-  }
-
-  #dropOldest(): void {
-    const record = this.first
-    const slot = record & this.#mask
-    this.#onDropped(record)
-    const pinned = this.#pinned.get(record)
-    if (pinned !== undefined) {
-      this.#pinned.delete(record)
-      this.#heldBytes -= pinned.byteLength
-      pinned.release()
-    }
-    this.#heldBytes -= this.#length[slot] as number
-    this.first = record + 1
-    if (this.first === this.end && this.#heldBytes !== 0)
-      throw brokenInvariant(`an empty backlog counts ${this.#heldBytes} bytes`)
-    // Chunks before that of the oldest record are free.
-    const oldestChunk =
-      this.first < this.end ? (this.#chunkNumber[this.first & this.#mask] as number) : this.#newestChunk()
-    while (this.#firstChunkNumber < oldestChunk) {
-      const chunk = this.#chunks.shift()
-      this.#firstChunkNumber++
-      if (chunk === undefined) continue
-      if (chunk.length === CHUNK_BYTES && this.#spareChunks.length < 4) this.#spareChunks.push(chunk)
-      else this.#onMemoryChange(-chunk.length)
-    }
   }
 
   #newestChunk(): number {
@@ -236,12 +251,16 @@ export class Backlog {
 
   #allocate(bytes: number): Uint8Array {
     this.#onMemoryChange(bytes)
-    return new Uint8Array(bytes)
+    return this.#allocator.allocate(bytes)
   }
 
-  #growColumns(): void {
+  #free(chunk: Uint8Array): void {
+    this.#allocator.free(chunk)
+    this.#onMemoryChange(-chunk.length)
+  }
+
+  #resizeColumns(slots: number): void {
     const oldMask = this.#mask
-    const slots = (oldMask + 1) * 2
     const chunk = new Float64Array(slots)
     const offset = new Uint32Array(slots)
     const length = new Uint32Array(slots)

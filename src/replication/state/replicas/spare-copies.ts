@@ -190,9 +190,9 @@ export class SpareCopies {
   }
 
   #lacksMemoryFor(copy: CompleteCopy | undefined): boolean {
-    const { totalBytes, highBytes, limitBytes } = this.#node.memory
+    const { busyBytes, highBytes, busyBytesMax } = this.#node.memory
     const share = copy === undefined ? 0 : copy.source === 'snapshot' ? 1 : RESERVE_SHARE
-    return totalBytes >= highBytes + share * (limitBytes - highBytes)
+    return busyBytes >= highBytes + share * (busyBytesMax - highBytes)
   }
 }
 

@@ -1,0 +1,50 @@
+/**
+ * Holds a large unary request back until the node has memory for it. grpc-js would collect every request at once. While a
+ * request waits, HTTP/2's flow control stops its sender.
+ */
+
+import type { ServerHttp2Stream } from 'node:http2'
+import { CacheError } from '../../kernel/errors.ts'
+import { type TransferBudget, UNBUDGETED_BYTES_MAX } from '../../kernel/transfer-budget.ts'
+import { noteAllocated } from '../system/allocated-bytes.ts'
+import { bigEndianAt, PREFIX_BYTES } from './message-framing.ts'
+
+/** The most that arrives on a stream which nobody reads: its window, and the buffer of Node.js. */
+const UNREAD_BYTES_MAX = 128 * 1024
+/** A caller that stops sending or reading must not keep its budget. This is longer than any wait for that budget. */
+const STALL_MS = 45_000
+
+/** Resolves when grpc-js may read the stream. @throws CacheError as `TransferBudget.take` */
+export async function admitRequest(
+  stream: ServerHttp2Stream,
+  budget: TransferBudget,
+  messageBytesMax: number,
+): Promise<void> {
+  stream.on('timeout', () => {
+    // A call that the node itself is still working on has its own deadline.
+    if (!stream.readableEnded || stream.writableLength > 0) stream.destroy()
+  })
+  stream.setTimeout(STALL_MS)
+  const bytes = await announcedBytes(stream)
+  noteAllocated(bytes)
+  // grpc-js refuses a message that is too large without reading it.
+  if (bytes <= UNBUDGETED_BYTES_MAX || bytes > messageBytesMax || stream.destroyed) return
+  const closing = new AbortController()
+  stream.once('close', () => closing.abort())
+  await budget.take('request', closing.signal, bytes, Math.min(bytes, UNREAD_BYTES_MAX))
+}
+
+/** Reads the length of the first message, and leaves the stream paused and unread. */
+function announcedBytes(stream: ServerHttp2Stream): Promise<number> {
+  return new Promise((resolve, reject) => {
+    let start: Buffer | undefined
+    const onEnd = (): void => reject(new CacheError('UNSUPPORTED', 'the call ended without a request'))
+    const onData = (chunk: Buffer): void => {
+      start = start === undefined ? chunk : Buffer.concat([start, chunk])
+      if (start.length < PREFIX_BYTES) return
+      stream.pause().off('data', onData).off('end', onEnd).unshift(start)
+      resolve(bigEndianAt(start, 1))
+    }
+    stream.on('data', onData).once('end', onEnd)
+  })
+}

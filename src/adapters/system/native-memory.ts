@@ -1,0 +1,97 @@
+/**
+ * Returns freed memory to Linux, for which Node.js has no function. It calls the C library through koffi.
+ *
+ * An ordinary ArrayBuffer comes from malloc, which keeps freed memory unless it lies at the end of a heap. Evicting entries
+ * would then not lower the memory of the process, and every burst of work would raise it for good.
+ *
+ * Invariant: pages are unmapped only after their buffer was collected. A view of a freed buffer reads zeros, and cannot
+ * crash the process.
+ */
+
+import { createRequire } from 'node:module'
+import { CacheError } from '../../kernel/errors.ts'
+import type { BufferAllocator } from '../../kernel/process-memory.ts'
+import { noteAllocated } from './allocated-bytes.ts'
+
+export interface NativeMemory extends BufferAllocator {
+  /** Returns the free pages of malloc's heaps. */
+  trim(): void
+  /** Frees all buffers that are still in use. */
+  freeAll(): void
+}
+
+/** These constants of <sys/mman.h> and <malloc.h> are the same on all processors that koffi supports. */
+const PROT_READ_WRITE = 0x3
+const MAP_PRIVATE_ANONYMOUS = 0x22
+const MAP_FAILED = -1
+const MADV_DONTNEED = 4
+const MADV_DONTFORK = 10
+const MADV_NOHUGEPAGE = 15
+const M_TRIM_THRESHOLD = -1
+const M_MMAP_THRESHOLD = -3
+/** By default, glibc raises these thresholds until the heap of each thread may keep 64 MiB, which no trim returns. */
+const THRESHOLD_BYTES = 2 * 1024 * 1024
+/** The size of segments and of the chunks of the backlog. */
+const REUSED_BYTES = 1024 * 1024
+
+/** It belongs to the module, because it must outlive the node whose buffers it unmaps. */
+const mappings = new FinalizationRegistry<{ readonly bytes: number; unmap(): void }>(({ bytes, unmap }) => {
+  totalMappedBytes -= bytes
+  unmap()
+})
+let totalMappedBytes = 0
+
+/** The bytes that V8 counts as buffers, although they never await its garbage collection. */
+export function mappedBytes(): number {
+  return totalMappedBytes
+}
+
+/** @throws Error if koffi is not installed, or cannot be loaded */
+export function loadNativeMemory(): NativeMemory {
+  const koffi = createRequire(import.meta.url)('koffi') as typeof import('koffi')
+  const libc = koffi.load(null)
+  const mmap = libc.func('intptr_t mmap(void *, size_t, int, int, int, long)')
+  const munmap = libc.func('int munmap(intptr_t, size_t)')
+  const madvise = libc.func('int madvise(void *, size_t, int)')
+  /** Freed buffers hold only address space. They are reused, because V8 counts new ones towards its next collection. */
+  const freed: Uint8Array[] = []
+  const mapped = new Set<Uint8Array>()
+  return {
+    allocate(bytes) {
+      noteAllocated(bytes)
+      if (bytes === REUSED_BYTES && freed.length > 0) return freed.pop() as Uint8Array
+      const address: number | bigint = mmap(null, bytes, PROT_READ_WRITE, MAP_PRIVATE_ANONYMOUS, -1, 0)
+      if (address === MAP_FAILED)
+        throw new CacheError('OVERLOADED', 'the system has no more memory for this node: lower memory.limit')
+      const buffer = new Uint8Array(koffi.view(BigInt(address), bytes))
+      mappings.register(buffer.buffer, { bytes, unmap: munmap.bind(undefined, address, bytes) })
+      totalMappedBytes += bytes
+      // Starting a child process would copy the page tables, and huge pages would fill freed buffers again.
+      for (const advice of [MADV_DONTFORK, MADV_NOHUGEPAGE]) madvise(buffer, bytes, advice)
+      mapped.add(buffer)
+      return buffer
+    },
+    free(buffer) {
+      if (madvise(buffer, buffer.length, MADV_DONTNEED) === 0 && buffer.length === REUSED_BYTES)
+        freed.push(buffer)
+      else mapped.delete(buffer)
+    },
+    freeAll() {
+      for (const buffer of mapped) madvise(buffer, buffer.length, MADV_DONTNEED)
+      mapped.clear()
+    },
+    trim: mallocTrim(libc),
+  }
+}
+
+function mallocTrim(libc: ReturnType<typeof import('koffi').load>): () => void {
+  try {
+    const trim = libc.func('int malloc_trim(size_t)')
+    const mallopt = libc.func('int mallopt(int, int)')
+    for (const option of [M_TRIM_THRESHOLD, M_MMAP_THRESHOLD]) mallopt(option, THRESHOLD_BYTES)
+    return () => void trim(0)
+  } catch {
+    // These functions belong to glibc. The malloc of musl returns memory by itself.
+    return () => {}
+  }
+}

@@ -1,0 +1,20 @@
+/** Large buffers that all streams of a process share, so that an idle stream holds none and a busy one allocates none. */
+
+/** A stream keeps a buffer up to this size for itself. */
+export const OWN_BUFFER_BYTES_MAX: number = 16 * 1024
+const SPARE_BYTES_MAX = 512 * 1024
+const SPARES_MAX = 8
+
+export class SpareBuffers {
+  readonly #spares: Uint8Array[] = []
+
+  /** Returns a buffer with old content and at least this size, or undefined. */
+  take(bytes: number): Uint8Array | undefined {
+    const spare = bytes > OWN_BUFFER_BYTES_MAX ? this.#spares.pop() : undefined
+    return spare !== undefined && spare.length >= bytes ? spare : undefined
+  }
+
+  give(buffer: Uint8Array): void {
+    if (buffer.length <= SPARE_BYTES_MAX && this.#spares.length < SPARES_MAX) this.#spares.push(buffer)
+  }
+}
