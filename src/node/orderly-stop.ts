@@ -4,7 +4,8 @@
  * 1. A node with snapshots saves one while it still serves, and hands over the partitions that its stop would lose.
  * 2. The replicas of its partitions are compared (last-comparison.ts).
  * 3. The node drains: it refuses new work with NOT_READY, and answers the pending operations.
- * 4. A node with snapshots saves the changes since step 1. If that is slow and other nodes remain, step 5 starts early.
+ * 4. A node with snapshots saves the changes since step 1. If the remaining nodes can serve every partition, step 5
+ *    comes first, so that no client waits for the disk.
  * 5. The node announces that it leaves, and other nodes take over.
  *
  * All clients wait during the drain, so a single write that lacks its quorum must not prolong the drain. After
@@ -53,11 +54,11 @@ export async function stopGracefully(
   while (!node.drain() && clock.monotonicMs() < drainDeadlineMs) await sleep(scheduler, DRAIN_CHECK_MS)
   node.abortPending()
   let leavePromise: Promise<void> | undefined
-  const startLeaving = (): void => {
+  const startLeaving = (): Promise<void> => {
     leavePromise ??= node.leave()
+    return leavePromise
   }
   if (node.snapshots !== undefined) snapshotError ??= await node.snapshots.saveRest(startLeaving)
-  startLeaving()
-  await leavePromise
+  await startLeaving()
   return snapshotError ?? handoffError
 }

@@ -90,6 +90,7 @@ export interface Verification {
 
 const CHAIN_MAX = 8
 const SNAPSHOTS_MAX = 1000
+const SMALL_PARTITION_BYTES = 8 * 1024
 
 export class SnapshotLibrary {
   readonly #ports: SnapshotLibraryPorts
@@ -405,7 +406,10 @@ export class SnapshotLibrary {
     const newest = this.newest(clusterId)
     if (newest === undefined || newest.chain >= this.#chainMax || newest.sealedWith?.key !== key)
       return undefined
-    return this.#chain(newest.id)
+    // The writer reads summaries, and skips entries. So reading ahead pays only if there are few entries in between.
+    const chain = this.#chain(newest.id)
+    const isSmall = chain.manifests.every(({ storedBytes, partitions }) => storedBytes <= partitions.length * SMALL_PARTITION_BYTES)
+    return isSmall ? this.#chain(newest.id, this.readAhead()) : chain
   }
 
   #chain(id: string, records: RecordSource = this.#ports.store): SnapshotChain {

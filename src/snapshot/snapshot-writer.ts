@@ -159,7 +159,8 @@ export class SnapshotWriter {
   async #writePartition(partition: number): Promise<string | undefined> {
     const { engine } = this.#options.source
     if (this.#position(partition) === undefined) return NOT_HELD
-    let base = await this.#baseOf(partition)
+    // Writing an empty partition in full costs less than reading its base.
+    let base = engine.entries(partition) === 0 ? undefined : await this.#baseOf(partition)
     if (this.#position(partition) === undefined) return NOT_HELD
     const tally: Tally = { crc: 0, rawBytes: 0, storedBytes: 0 }
     const numbers = { next: 0, writtenEntries: 0 }
@@ -216,7 +217,9 @@ export class SnapshotWriter {
         walk.known = await this.#unlessDamaged(partition, base.terms())
         if (walk.known === undefined) return giveUp('damaged base')
       }
-      await pace.turn({ isUrgent: isUrgent || walk.pressing })
+      // Empty and unchanged partitions share a slice, because a thousand turns of a busy event loop take seconds.
+      const isTrivial = walk.held && (walk.whole || source.engine.entries(partition) === 0)
+      if (!isTrivial || pace.over) await pace.turn({ isUrgent: isUrgent || walk.pressing })
       if (!walk.held) return giveUp('left')
       const before = batch.bytes + batch.largeBytes
       walk.slice(batch, pace)

@@ -1,5 +1,6 @@
 /** All nodes of a cluster with snapshots stop in order, and start again. Nothing is lost, in this site or in another. */
 
+import { type NodeCore } from '../../src/node/node-core.ts'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import type { Cache } from '../../src/client/cache.ts'
 import type { NodeOptions } from '../../src/control/node-options.ts'
@@ -181,6 +182,22 @@ it('a founder that stops while its store opens does not blame its disk', async (
 })
 
 describe('on slow disks', () => {
+  it('calls do not wait for the last changes of a node that others can replace', async () => {
+    const { cluster, cache } = await filled(3, {})
+    setSpeed(cluster.nodes, 5000)
+    const [node] = cluster.nodes as [TestNode]
+    const stopping = cluster.stopNode(node)
+    let longestMs = 0
+    while (node.core !== undefined) {
+      const begunMs = cluster.time.monotonicMs()
+      await cluster.run(cache.mset(ENTRIES))
+      longestMs = Math.max(longestMs, cluster.time.monotonicMs() - begunMs)
+      await cluster.time.advance(100)
+    }
+    expect(await stopping).toBeUndefined()
+    expect(longestMs).toBeLessThan(300)
+  })
+
   it('nodes that are still saving start no partition over that a faster one has left', async () => {
     const { cluster, cache } = await filled(3, { replicationFactor: 1 })
     await cluster.run(cache.mset(pages(150)))
@@ -225,6 +242,28 @@ describe('with another site', () => {
     for (const node of eu.cluster.nodes) await stop(eu.cluster, node)
     await start(eu.cluster)
     await expectAll(eu, us)
+  })
+
+  it('a full node that has left keeps its entries and logs until it has saved them', async () => {
+    const { eu, run } = await sites(3, { memoryLimitBytes: 16 * MIB, backlogBytes: MIB })
+    const { cluster } = eu
+    const [node, ...others] = cluster.nodes as [TestNode, ...TestNode[]]
+    const core = node.core as NodeCore
+    await run(Promise.resolve(core.snapshots?.save()))
+    await run(eu.cache.mset(KEYS.map((key) => [`late:${key}`, 1] as const), { durability: 'all' }))
+    core.drain()
+    core.memory.add('rest', core.memory.limitBytes - core.memory.totalBytes - MIB)
+    setSpeed([node], 20_000)
+    const saving = core.snapshots?.saveRest(() => core.leave())
+    await cluster.waitFor(() => core.status().primaries === 0, 500)
+    expect(await run(Promise.resolve(saving))).toBeUndefined()
+    for (const each of [node, ...others]) cluster.killNode(each)
+    setSpeed([node], 1e9)
+    cluster.startNode(node)
+    await cluster.waitFor(() => node.core?.snapshots?.isReady === true)
+    const copies = [...(node.core?.dataPlane?.replicator.spares.complete.values() ?? [])]
+    expect(copies.map(({ stop }) => stop?.incarnation)).toEqual(Array(8).fill(core.incarnation))
+    expect(node.core?.status().entries).toBeGreaterThanOrEqual(2 * KEYS.length)
   })
 
   it('five nodes stop one after the other, first those that share a partition', async () => {

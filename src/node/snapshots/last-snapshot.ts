@@ -2,9 +2,9 @@
  * Decides how long an orderly stop waits for its snapshot: while the snapshot progresses, up to
  * `snapshots.stopTimeout`.
  *
- * If other nodes can serve all of this node's partitions, this node gives up sooner on a disk that hangs. If the disk
- * is only slow, this node lets the others take over, so that clients need not wait. It still finishes the snapshot,
- * because the other nodes may be stopped next.
+ * If other nodes can serve all of this node's partitions, this node gives up sooner on a disk that hangs. It also
+ * lets the others take over, so that clients need not wait for its last changes. It still saves those, because the other
+ * nodes may be stopped next.
  *
  * A stall is measured by counting checks, so time in which the process got no CPU is not blamed on the disk.
  */
@@ -28,10 +28,6 @@ export const STOP_TIMEOUT_MS = 60_000
 const CHECK_INTERVAL_MS = 250
 const STALL_LIMIT_MS = 5_000
 const ONLY_COPY_STALL_LIMIT_MS = 20_000
-/**
- * How long clients wait before other nodes may take over. It is below the default call timeout, so calls do not fail.
- */
-const CLIENTS_WAIT_MS = 1_500
 
 /** Waits until `work` ends, stalls, or passes the monotonic deadline `untilMs`. */
 export async function waitWhileProgressing(
@@ -39,17 +35,15 @@ export async function waitWhileProgressing(
   untilMs: number,
   { clock, scheduler, progress, canOthersServe, leave }: LastSnapshotPorts,
 ): Promise<'ended' | 'stalled' | 'late'> {
-  const begunMs = clock.monotonicMs()
   const completion = work.then(() => true)
   let lastProgress = progress()
   let stalledMs = 0
   while (!(await within(scheduler, CHECK_INTERVAL_MS, completion, () => false))) {
     stalledMs = progress() === lastProgress ? stalledMs + CHECK_INTERVAL_MS : 0
     lastProgress = progress()
-    const nowMs = clock.monotonicMs()
-    if (nowMs >= untilMs) return 'late'
+    if (clock.monotonicMs() >= untilMs) return 'late'
     if (stalledMs >= (canOthersServe() ? STALL_LIMIT_MS : ONLY_COPY_STALL_LIMIT_MS)) return 'stalled'
-    if (nowMs - begunMs >= CLIENTS_WAIT_MS && canOthersServe()) leave?.()
+    if (canOthersServe()) leave?.()
   }
   return 'ended'
 }

@@ -90,6 +90,8 @@ const FINAL_SAVE_SHARE = 0.25
  * is taken out of `FINAL_SAVE_SHARE`.
  */
 const RECORD_SHARE = 0.05
+/** How long the last changes wait for the takeover, which needs this node's vote and would compete with them for its CPU. */
+const TAKEOVER_WAIT_MS = 250
 /** The shortest pause between the end of a snapshot and the start of the next. */
 const PAUSE_MIN_MS = 500
 /**
@@ -215,14 +217,19 @@ export class NodeSnapshots implements NodeModule {
   /**
    * Saves the changes since a successful `save`. Call it once the node is drained, when only the logs of other
    * primaries still cause changes.
-   * @param leave is called if that takes long, and other nodes can take over meanwhile
+   * @param leave is called as soon as other nodes can take over, and resolves when they have
    * @returns an error if the changes were not saved
    */
-  async saveRest(leave: () => void = () => {}): Promise<CacheError | undefined> {
+  async saveRest(leave: () => Promise<void> = async () => {}): Promise<CacheError | undefined> {
     this.#isDrained = true
-    return this.#stopDeadlineMs === undefined
-      ? undefined
-      : this.#writeShutdownSnapshot(this.#stopDeadlineMs, leave)
+    if (this.#stopDeadlineMs === undefined) return undefined
+    const { clock, scheduler } = this.#ports
+    this.#ports.plane()?.replicator.spares.retainAll()
+    if (this.#handoff?.isPassedOn === true) {
+      const waitMs = Math.min(TAKEOVER_WAIT_MS, Math.max(0, this.#stopDeadlineMs - clock.monotonicMs()) / 4)
+      await within(scheduler, waitMs, leave(), () => {})
+    }
+    return this.#writeShutdownSnapshot(this.#stopDeadlineMs, () => void leave())
   }
 
   /** Resolves once another process may open the store, or after `CLOSE_TIMEOUT_MS` if the disk hangs. */

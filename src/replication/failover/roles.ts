@@ -161,7 +161,10 @@ export class Roles {
         this.enter(replica, partitionEpoch, KEPT, primary, inSync)
         break
       case 'drop':
-        if (replica !== undefined) this.#drop(replica, partitionEpoch, isUnderReplicated)
+        // A stopping node has yet to save the entries and the log, which a spare copy would not have (R167).
+        if (spares.retainsAll && replica?.hasAllEntries === true && replica.role !== 'learner') {
+          if (replica.role !== 'kept') this.enter(replica, partitionEpoch, KEPT, primary, inSync)
+        } else if (replica !== undefined) this.#drop(replica, partitionEpoch, isUnderReplicated)
         return
     }
     if (replica === undefined) return

@@ -1,6 +1,6 @@
 /**
  * One run in which all nodes of a cluster with snapshots stop in order and start together. The seed draws the number of nodes
- * and copies, their sequence, the pauses, and the speed of each disk. Applications write all the time, and nothing fails.
+ * and copies, their sequence, the pauses, the speed of each disk, and whether the nodes are full. Applications write all the time, and nothing fails.
  *
  * Invariants: every node saves its data, every acknowledged write is there afterwards, and no site is emptied.
  */
@@ -38,6 +38,9 @@ const PAUSES_MAX_MS = [0, 30, 300, 3000, 12_000, 12_000, 45_000, 150_000]
 /** A disk that needs more than 5 s for one write of up to 700 kB may count as hanging. */
 const BYTES_PER_SECOND = [150e3, 600e3, 4e6, 40e6, 500e6]
 const PAGE_BYTES = 16_000
+const MIB = 2 ** 20
+/** Such a node has room for 2 MiB of entries. */
+const SMALL_MEMORY = { memoryLimitBytes: 16 * MIB, memoryHighShare: 0.25, backlogBytes: MIB }
 /** Applications write often for so long after a stop has begun or ended, and seldom in the rest of a pause. */
 const BUSY_MS = 300
 const DELIVERY_MS = 20_000
@@ -58,6 +61,8 @@ class StopRun {
   /** The one that stops. */
   readonly #cluster: TestCluster
   readonly #other: TestCluster | undefined
+  /** Whether the nodes have so little memory that they evict pages. */
+  readonly #isFull: boolean
   #busyUntilMs = 0
   #isWriting = false
 
@@ -77,8 +82,10 @@ class StopRun {
       keepFulls: 2,
       bytesPerSecond: 0,
     }
+    this.#isFull = seed % 3 === 0
     const shared: TestClusterOptions = {
-      regions: [{}, { name: 'pages' }],
+      // The budget protects the entries of the ledger from eviction.
+      regions: [this.#isFull ? { sizeBytes: MIB } : {}, { name: 'pages' }],
       log: (nodeId) => this.#log.of(nodeId),
       ...(brokenRules && { brokenRules }),
     }
@@ -86,7 +93,7 @@ class StopRun {
       ...shared,
       seed,
       nodes,
-      node: { partitionCount, replicationFactor, snapshots },
+      node: { partitionCount, replicationFactor, snapshots, ...(this.#isFull && SMALL_MEMORY) },
       network: { latencyMaxMs: this.#pick([3, 12]), bufferBytes: 4e6, receiveBytes: 4e6 },
       ...(hasSites && { site: 'eu' }),
     })
@@ -146,6 +153,8 @@ class StopRun {
     const page = Uint32Array.from({ length: PAGE_BYTES / 4 }, () => this.#random.uint32())
     const keys = Array.from({ length: this.#pick([0, 20, 100]) }, (_, i) => `page:${i}`)
     await eu.run(Promise.all(keys.map((key) => pages.set(key, new Uint8Array(page.buffer)))))
+    for (let at = 0; this.#isFull && (await eu.run(pages.stats())).entries >= keys.length + at; at += 20)
+      await eu.run(pages.mset(Array.from({ length: 20 }, (_, i) => [`more:${at + i}`, new Uint8Array(page.buffer)] as const)))
     return sites
   }
 

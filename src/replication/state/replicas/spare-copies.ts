@@ -59,6 +59,7 @@ export class SpareCopies {
   readonly #freeAtMs = new Map<number, number>()
   readonly #completeCopies = new Map<number, CompleteCopy>()
   #isFreeing = false
+  #retainsAll = false
   #timer: Timer | undefined
   #closed = false
 
@@ -83,6 +84,15 @@ export class SpareCopies {
     const copy = this.#completeCopies.get(partition)
     const record = this.#node.topology.current?.partitions[partition]
     return copy === undefined || isAbandoned(record, copy) ? undefined : copy
+  }
+
+  /** Whether the node is stopping, and keeps every copy for its last snapshot (R167). */
+  get retainsAll(): boolean {
+    return this.#retainsAll
+  }
+
+  retainAll(): void {
+    this.#retainsAll = true
   }
 
   /** Prepares a partition for loading. @returns false if this node already holds data of it */
@@ -181,6 +191,7 @@ export class SpareCopies {
     for (const [partition, atMs] of this.#freeAtMs) {
       if (atMs === Number.POSITIVE_INFINITY) continue
       const copy = this.#completeCopies.get(partition)
+      if (copy !== undefined && this.#retainsAll) continue
       if (this.#lacksMemoryFor(copy)) yield partition
       else if (atMs > nowMs) continue
       else if (copy !== undefined && topology.mayNeedSpareCopy(partition))
