@@ -29,8 +29,8 @@ import { wantedPlacement } from '../../topology/placement/placement.ts'
 import type { Topology } from '../../topology/topology.ts'
 
 const WARNINGS_MAX = 10
-/** Partitions loaded at the same time: while some wait for the disk, another is put into memory. */
-const LOADS_AT_ONCE = 3
+/** Partitions loaded at the same time: while one waits for the disk, the other is put into memory. */
+const LOADS_AT_ONCE = 2
 /**
  * Time slice of each partition per turn of the event loop. The node serves no clients yet, but must answer the other
  * nodes.
