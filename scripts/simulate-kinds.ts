@@ -1,6 +1,6 @@
 /**
  * The kinds of runs of `npm run simulate`: one cluster, its routine operation, a region with a database, several sites, or
- * steady traffic without faults.
+ * steady traffic without faults, alone or during planned operations.
  */
 
 import { simulateCopies } from '../test/simulation/harness/copy-simulation.ts'
@@ -9,9 +9,9 @@ import { simulate } from '../test/simulation/harness/simulation.ts'
 import { withOrderlyStops } from '../test/simulation/harness/stop-simulation.ts'
 import { simulateStore } from '../test/simulation/harness/store-simulation.ts'
 import { simulateSites } from '../test/simulation/sites/simulation.ts'
-import { simulateSteady } from '../test/simulation/steady/simulation.ts'
+import { simulatePlanned, simulateSteady } from '../test/simulation/steady/simulation.ts'
 
-export type RunKind = 'cache' | 'copies' | 'stores' | 'sites' | 'steady'
+export type RunKind = 'cache' | 'copies' | 'stores' | 'sites' | 'steady' | 'planned'
 
 export const SIMULATIONS: Readonly<Record<RunKind, typeof simulate>> = {
   cache: withOrderlyStops(withRestarts(simulate), { hasSites: false }),
@@ -19,4 +19,5 @@ export const SIMULATIONS: Readonly<Record<RunKind, typeof simulate>> = {
   stores: simulateStore,
   sites: withOrderlyStops(simulateSites, { hasSites: true }),
   steady: simulateSteady,
+  planned: simulatePlanned,
 }

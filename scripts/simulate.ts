@@ -15,8 +15,8 @@ import {
 import { ANY_SIZE, type ScenarioLimits } from '../test/simulation/harness/scenario.ts'
 import { schedulesOf } from '../test/simulation/rules/schedules.ts'
 import { missingEvents } from '../test/simulation/sites/simulation.ts'
-import { drawWorkload } from '../test/simulation/steady/draw.ts'
-import { describeWorkload } from '../test/simulation/steady/workload.ts'
+import { drawPlannedWorkload, drawWorkload } from '../test/simulation/steady/draw.ts'
+import { describeWorkload, OPERATIONS } from '../test/simulation/steady/workload.ts'
 import { scriptArguments } from './script-arguments.ts'
 import { type RunKind, SIMULATIONS } from './simulate-kinds.ts'
 import { WorkerPool } from './simulate-pool.ts'
@@ -39,6 +39,7 @@ Runs clusters under random faults on virtual time. Each seed is one run.
   --stores         simulates a region with a database, whose applications and database fail, too
   --sites          simulates two or three linked clusters, whose links and synchronizers fail, too
   --steady         simulates steady traffic on busy keys, without faults, and checks how long calls wait
+  --planned        does the same during restarts, joins, backups and other planned operations, on slow disks
 
   --seed N         replays one seed
   --trace          with --seed: prints the events of the run
@@ -65,13 +66,14 @@ const { values } = scriptArguments(USAGE, {
     stores: { type: 'boolean', default: false },
     sites: { type: 'boolean', default: false },
     steady: { type: 'boolean', default: false },
+    planned: { type: 'boolean', default: false },
   },
 })
 
-const chosen = (['copies', 'stores', 'sites', 'steady'] as const).filter((name) => values[name])
-if (chosen.length > 1) throw new Error('give only one of --copies, --stores, --sites and --steady')
-if (values.steady && (values.mutations || values.rule !== undefined || values.nodes !== undefined))
-  throw new Error('--steady runs three healthy nodes: leave out --mutations, --rule and --nodes')
+const chosen = (['copies', 'stores', 'sites', 'steady', 'planned'] as const).filter((name) => values[name])
+if (chosen.length > 1) throw new Error('give only one of --copies, --stores, --sites, --steady and --planned')
+if ((values.steady || values.planned) && (values.mutations || values.rule !== undefined || values.nodes !== undefined))
+  throw new Error(`--${chosen[0]} chooses its own healthy nodes: leave out --mutations, --rule and --nodes`)
 const kind: RunKind = chosen[0] ?? 'cache'
 const simulate = SIMULATIONS[kind]
 const COUNTED = {
@@ -80,6 +82,7 @@ const COUNTED = {
   stores: 'applications and database',
   sites: 'events and errors',
   steady: 'traffic',
+  planned: 'traffic and operations',
 }
 
 function limitsOf(nodes: string | undefined): ScenarioLimits {
@@ -120,6 +123,7 @@ async function one(seed: number): Promise<boolean> {
   const startedMs = performance.now()
   const rule = ruleOf(values.rule)
   if (kind === 'steady') console.log(`seed ${seed} draws ${describeWorkload(drawWorkload(seed))}`)
+  if (kind === 'planned') console.log(`seed ${seed} draws ${describeWorkload(drawPlannedWorkload(seed))}`)
   const report = await simulate(seed, {
     limits: limitsOf(values.nodes),
     ...(rule === undefined ? {} : { brokenRules: new Set([rule]) }),
@@ -168,6 +172,7 @@ async function many(first: number, count: number): Promise<boolean> {
     stores: [],
     sites: missingEvents(errors),
     steady: [],
+    planned: OPERATIONS.filter((name) => !errors.has(name)),
   }
   const missing = count >= BATCH_MIN ? neverMet[kind] : []
   console.log(coverageLine(sum))

@@ -5,6 +5,7 @@ import { EveryNode } from '../../src/admin/every-node.ts'
 import { CacheError } from '../../src/kernel/errors.ts'
 import { AdminRouter } from '../../src/node/admin/admin-router.ts'
 import { type AdminPorts, AdminService } from '../../src/node/admin/admin-service.ts'
+import { failoverAdmin } from '../../src/node/admin/failover-admin.ts'
 import { groupsAdmin } from '../../src/node/admin/groups-admin.ts'
 import type { NodeCore } from '../../src/node/node-core.ts'
 import type { TestCluster, TestNode } from '../../src/testing/test-cluster.ts'
@@ -22,6 +23,7 @@ export function apiOf(
   }
   router.register(new AdminService({ ...ports, ...(asksOthers && reports), control, nodeId: options.nodeId }))
   router.register(groupsAdmin(control))
+  router.register(failoverAdmin(control))
   return router.api
 }
 

@@ -35,6 +35,19 @@ const PORTION_KEYS = 1024
 /** Without a store, a portion takes one round trip. One is to spare. */
 const ROUND_TRIPS_PER_PORTION = 2
 
+/**
+ * The timers of a planned change of primaries: a stopping node checks its pending calls every 10 ms, handovers are collected
+ * for up to 40 ms, the coordinator looks for work every 100 ms, and a refused call is repeated within 100 ms.
+ */
+const PAUSE_TIMERS_MS = 250
+/**
+ * The old primary ends its writes and announces the change (2). The change may wait for another commit, and each of the
+ * two takes 3. The new primary collects the log (2), and the client connects and repeats its call (2).
+ */
+const PAUSE_ROUND_TRIPS = 12
+/** In each of the two commits, a voter writes its promise, its vote and the result. */
+const PAUSE_VOTER_WRITES = 6
+
 /** A write or an invalidation may end a load that is under way, and may also remove or expire the value of the next. */
 export const LOADS_PER_CHANGE = 2
 
@@ -92,4 +105,11 @@ export function longCallMarginMs(call: Call, workload: Workload): number {
   if (longCall === undefined || longCall.method === 'mget') return 0
   const removesItsTag = call.steps === 'tags' && call.effect === 'invalidate' && longCall.tag === BUSY_TAG
   return removesItsTag || call.concernsLongCall ? longCallBoundMs(longCall, workload) : 0
+}
+
+/** What planned operations may add to the bound of a call. The disks for snapshots and backups have no part in it. */
+export function plannedMarginMs(workload: Workload): number {
+  const { plan } = workload
+  if (plan === undefined) return 0
+  return PAUSE_TIMERS_MS + PAUSE_ROUND_TRIPS * roundTripMs(workload) + PAUSE_VOTER_WRITES * plan.voterWriteMs
 }

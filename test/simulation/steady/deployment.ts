@@ -4,21 +4,25 @@ import type { StoredCache } from '../../../src/client/cache.ts'
 import type { ConnectOptions } from '../../../src/client/options/client-options.ts'
 import type { Log } from '../../../src/kernel/log.ts'
 import type { Random } from '../../../src/kernel/random.ts'
-import { TestCluster } from '../../../src/testing/test-cluster.ts'
+import { PERMISSIONS } from '../../../src/security/access.ts'
+import { TestCluster, type TestClusterOptions, type TestNode } from '../../../src/testing/test-cluster.ts'
 import type { TestRegion } from '../../../src/testing/test-regions.ts'
 import { keysText } from '../../support/encryption-keys.ts'
+import { rule } from '../../support/guarded-cluster.ts'
 import { simulatedProxy } from '../../support/redis/simulated-proxy.ts'
 import { throwFailures } from './client-calls.ts'
 import type { Database } from './database.ts'
 import { pick } from './draw.ts'
-import { BUSY_TAG, busyKeys, type Call, type LongCall, uses, type Workload } from './workload.ts'
+import { BUSY_TAG, busyKeys, type Call, type LongCall, type Plan, uses, type Workload } from './workload.ts'
 
-const REGION = 'default'
+export const REGION = 'default'
 /** The network is fast for its latency, so that its bandwidth limits no call. */
 const BUFFER_BYTES = 16 * 1024 * 1024
 /** The fastest frame between nodes takes this share of the time of the slowest. */
 const LATENCY_SPREAD = 0.7
 const CONNECTIONS_PER_PROXY = 4
+/** The longest write of a simulated disk whose slowness is 1. */
+const DISK_WRITE_MS = 4
 const FLUSH_INTERVAL_MS = 100
 /** A long call writes this. It is too short to be compressed. */
 const LISTED_VALUE = 'x'.repeat(1000)
@@ -41,7 +45,7 @@ export interface CallerParts {
 }
 
 export function clusterFor(seed: number, workload: Workload, log: (nodeId: string) => Log): TestCluster {
-  const { store, peerPingMs, isCoherent } = workload
+  const { store, peerPingMs, isCoherent, plan } = workload
   const region: TestRegion = {
     name: REGION,
     ...(isCoherent && { coherent: true }),
@@ -55,7 +59,26 @@ export function clusterFor(seed: number, workload: Workload, log: (nodeId: strin
     bufferBytes: BUFFER_BYTES,
     receiveBytes: BUFFER_BYTES,
   }
-  return new TestCluster({ seed, regions: [region], network, log })
+  const cluster = new TestCluster({ seed, regions: [region], network, log, ...(plan && plannedOptions(plan)) })
+  if (plan !== undefined) for (const node of cluster.nodes) slowDownDisks(node, plan)
+  return cluster
+}
+
+function plannedOptions({ nodes, copies }: Plan): TestClusterOptions {
+  return {
+    nodes,
+    node: {
+      replicationFactor: copies,
+      snapshots: { intervalMs: 10_000, onStop: true, keepFulls: 2, bytesPerSecond: 0 },
+      access: [rule({ pattern: '*', channels: ['*'], permissions: PERMISSIONS, roles: ['app'] })],
+    },
+    authenticator: { identify: ({ address }) => ({ name: address, roles: ['app'], proof: 'token' }) },
+  }
+}
+
+export function slowDownDisks({ disk, snapshotDisk }: TestNode, plan: Plan): void {
+  disk.slowness = plan.voterWriteMs / DISK_WRITE_MS
+  if (snapshotDisk !== undefined) snapshotDisk.slowness = plan.slowWriteMs / DISK_WRITE_MS
 }
 
 export async function startClient(parts: CallerParts, host: string): Promise<Caller> {
@@ -109,7 +132,7 @@ export async function startProxy(parts: CallerParts, host: string): Promise<Call
 }
 
 /** Clients may be farther from the nodes than these are from each other. */
-function placeHost({ cluster, workload }: CallerParts, host: string): void {
+export function placeHost({ cluster, workload }: Pick<CallerParts, 'cluster' | 'workload'>, host: string): void {
   const extraMs = (workload.clientPingMs - workload.peerPingMs) / 2
   for (const { nodeId } of cluster.nodes) {
     cluster.network.delay(host, nodeId, extraMs)

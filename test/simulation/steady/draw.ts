@@ -9,6 +9,7 @@ import {
   BUSY_TAG,
   type Call,
   type LongCall,
+  OPERATIONS,
   roundTripMs,
   type StoreMode,
   type WeightedCall,
@@ -21,6 +22,8 @@ const BOUNDS_PER_RUN = 24
 const OVERLOAD_MS = 16_000
 /** Limits the CPU time of a run. A small call on one key counts 1. */
 const WORK_MAX = 12_000
+/** Planned operations take seconds, so their runs have a low rate. Several calls still arrive during each pause. */
+const PLANNED_WORK_PER_MS = 0.15
 
 /** Enough keys for a long call to outlast the bound of a short one. A batch sends all its calls at once. */
 const LONG_KEYS_MAX = { mset: 24_000, mget: 100_000, mdelete: 70_000, batch: 10_000 } as const
@@ -92,6 +95,29 @@ export function drawWorkload(seed: number): Workload {
     isOverloaded: overload !== undefined,
   }
   return overload === undefined ? withinBudget(workload) : workload
+}
+
+/** Takes the calls and features of a steady workload, and spreads them over more partitions on a local network. */
+export function drawPlannedWorkload(seed: number): Workload {
+  const random = new SeededRandom(seed ^ 0x091a_22ed)
+  let steady = drawWorkload(random.uint32())
+  while (steady.isOverloaded || steady.longCall !== undefined) steady = drawWorkload(random.uint32())
+  const clientPingMs = logUniform(random, 0.2, 5)
+  const network = { ...steady, clientPingMs, peerPingMs: Math.min(clientPingMs, steady.peerPingMs) }
+  const keysPerType = pick(random, [4, 16])
+  return {
+    ...network,
+    keysPerType,
+    callsPerRoundTrip: (PLANNED_WORK_PER_MS * roundTripMs(network)) / workPerCall(steady) / keysPerType,
+    loadMs: logUniform(random, 1, 50),
+    plan: {
+      operations: [pick(random, OPERATIONS), pick(random, OPERATIONS)],
+      nodes: pick(random, [3, 3, 3, 4, 5]),
+      copies: pick(random, [2, 3]),
+      slowWriteMs: pick(random, [100, 400, 1000]),
+      voterWriteMs: pick(random, [1, 4, 20]),
+    },
+  }
 }
 
 /** For how long calls arrive. */
@@ -212,10 +238,13 @@ function workOf(call: Call, { valueBytes }: Workload): number {
   return asksAllPartitions ? 6 : 1 + valueBytes / 8000
 }
 
+function workPerCall(workload: Workload): number {
+  return workload.calls.reduce((sum, { call, share }) => sum + share * workOf(call, workload), 0)
+}
+
 /** Uses fewer keys, and then a lower rate, if the run would take too much CPU time. */
 function withinBudget(workload: Workload): Workload {
-  const workPerCall = workload.calls.reduce((sum, { call, share }) => sum + share * workOf(call, workload), 0)
-  const rateMax = WORK_MAX / workPerCall / (durationMs(workload) / roundTripMs(workload))
+  const rateMax = WORK_MAX / workPerCall(workload) / (durationMs(workload) / roundTripMs(workload))
   const keysMax = Math.max(1, Math.floor(rateMax / workload.callsPerRoundTrip))
   return {
     ...workload,

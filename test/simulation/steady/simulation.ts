@@ -4,6 +4,8 @@
  *
  * - No call fails, and none takes longer than its bound (bounds.ts). bottlenecks.ts has the exceptions.
  * - A key is loaded no more often than its writes and invalidations explain.
+ *
+ * If the workload has a plan, calls arrive until its operations have ended (operations.ts).
  */
 
 import { SeededRandom, uniform } from '../../../src/kernel/random.ts'
@@ -13,16 +15,19 @@ import { RunLog } from '../harness/run-log.ts'
 import type { RunOptions } from '../harness/scenario.ts'
 import type { SimulationReport } from '../harness/simulation.ts'
 import { Admission, bottlenecksOf, queueingMarginMs } from './bottlenecks.ts'
-import { callBoundMs, LOADS_PER_CHANGE, longCallBoundMs, longCallMarginMs } from './bounds.ts'
+import { callBoundMs, LOADS_PER_CHANGE, longCallBoundMs, longCallMarginMs, plannedMarginMs } from './bounds.ts'
 import { CallRecord } from './call-record.ts'
 import { Database } from './database.ts'
 import { type Caller, clusterFor, startClient, startProxy } from './deployment.ts'
-import { drawWorkload, durationMs, pick } from './draw.ts'
+import { drawPlannedWorkload, drawWorkload, durationMs, pick } from './draw.ts'
+import { Operator } from './operations.ts'
+import { sleep } from '../../../src/kernel/sleep.ts'
 import {
   busyKeys,
   type Call,
   describeWorkload,
   type LongCall,
+  type Plan,
   roundTripMs,
   usesProxy,
   type Workload,
@@ -34,6 +39,9 @@ const WRONG_CALLS_MAX = 200
 const DRAIN_MS_MAX = 60_000
 /** The long call begins after this share of the run. */
 const LONG_CALL_START = 0.2
+/** Calls arrive for this long before and after each planned operation. */
+const OPERATION_GAP_MS = 300
+const PLAN_MS_MAX = 300_000
 
 /** The calls of one kind. */
 interface Source {
@@ -48,6 +56,13 @@ export function simulateSteady(
   options: Pick<RunOptions, 'trace'> = {},
 ): Promise<SimulationReport> {
   return runWorkload(seed, drawWorkload(seed), options)
+}
+
+export function simulatePlanned(
+  seed: number,
+  options: Pick<RunOptions, 'trace'> = {},
+): Promise<SimulationReport> {
+  return runWorkload(seed, drawPlannedWorkload(seed), options)
 }
 
 export function runWorkload(
@@ -72,6 +87,8 @@ class SteadyRun {
   readonly #callers: Caller[] = []
   /** For each key, the calls that may have caused a load of it. */
   readonly #changes = new Map<string, number>()
+  /** How often each planned operation has succeeded. */
+  readonly #operations = new Map<string, number>()
 
   constructor(seed: number, workload: Workload, trace: RunOptions['trace']) {
     this.#seed = seed
@@ -117,15 +134,35 @@ class SteadyRun {
   async #sendCalls(): Promise<void> {
     const { time } = this.#cluster
     const workload = this.#workload
-    const { longCall, isEven } = workload
+    const { longCall, isEven, plan } = workload
     const intervalMs = roundTripMs(workload) / (workload.callsPerRoundTrip * workload.keysPerType)
-    const endMs = time.monotonicMs() + durationMs(workload)
+    const endMs = time.monotonicMs() + (plan === undefined ? durationMs(workload) : PLAN_MS_MAX)
+    let hasPlanEnded = false
+    if (plan !== undefined)
+      void this.#operate(plan).then(() => {
+        hasPlanEnded = true
+      })
     if (longCall !== undefined)
       time.after(LONG_CALL_START * durationMs(workload), () => this.#beginLong(longCall))
-    while (time.monotonicMs() < endMs && this.#sum(({ wrong }) => wrong) < WRONG_CALLS_MAX) {
+    while (!hasPlanEnded && time.monotonicMs() < endMs && this.#sum(({ wrong }) => wrong) < WRONG_CALLS_MAX) {
       this.#begin(this.#drawSource())
       // Exponential intervals are those of independent users.
       await time.advance(isEven ? intervalMs : -intervalMs * Math.log(1 - uniform(this.#random)))
+    }
+    if (plan !== undefined && !hasPlanEnded) this.#log.violation('the planned operations did not end')
+  }
+
+  async #operate(plan: Plan): Promise<void> {
+    const { time } = this.#cluster
+    const operator = new Operator(this.#cluster, this.#workload, plan, new SeededRandom(this.#random.uint32()))
+    await sleep(time, OPERATION_GAP_MS)
+    for (const name of plan.operations) {
+      this.#log.say(`${name} begins`)
+      await operator[name]().then(
+        () => this.#operations.set(name, (this.#operations.get(name) ?? 0) + 1),
+        (error: unknown) => this.#log.violation(`${name} failed: ${String(error)}`),
+      )
+      await sleep(time, OPERATION_GAP_MS)
     }
   }
 
@@ -215,6 +252,7 @@ class SteadyRun {
         ['calls', this.#sum(({ count }) => count)],
         ['loads', [...this.#database.loads.values()].reduce((sum, loads) => sum + loads, 0)],
         ['calls refused under overload', this.#sum(({ refused }) => refused)],
+        ...this.#operations,
       ]),
       history: [],
       traceHash: this.#cluster.trace.digest,
@@ -226,7 +264,7 @@ function recordOf(call: Call, workload: Workload): CallRecord {
   const queueingMs = queueingMarginMs(call, workload)
   return new CallRecord({
     name: call.name,
-    boundMs: callBoundMs(call, workload) + queueingMs + longCallMarginMs(call, workload),
+    boundMs: callBoundMs(call, workload) + queueingMs + longCallMarginMs(call, workload) + plannedMarginMs(workload),
     roundTripMs: roundTripMs(workload),
     overloadedKeys: workload.isOverloaded && queueingMs > 0 ? busyKeys(workload, 'any') : [],
   })

@@ -89,7 +89,22 @@ export interface LongCall {
   readonly tag: string | undefined
 }
 
+export const OPERATIONS = ['restart','rollingRestart','join','drain','decommission','failover','backup','changeRegions','changeRules'] as const
+export type OperationName = (typeof OPERATIONS)[number]
+
+/** The operations that run one after the other while the calls arrive, and the cluster on which they run. */
+export interface Plan {
+  readonly operations: readonly OperationName[]
+  readonly nodes: number
+  readonly copies: number
+  /** The longest time of one write to the disks for snapshots and backups. */
+  readonly slowWriteMs: number
+  /** The longest time in which a voter writes the topology. */
+  readonly voterWriteMs: number
+}
+
 export interface Workload {
+  readonly plan?: Plan
   readonly calls: readonly WeightedCall[]
   readonly longCall: LongCall | undefined
   /** Busy keys of each type that the calls need. */
@@ -143,7 +158,7 @@ export function busyKeys(workload: Workload, type: KeyType | 'any'): string[] {
 }
 
 export function describeWorkload(workload: Workload): string {
-  const { calls, longCall, nearCache, store } = workload
+  const { calls, longCall, nearCache, store, plan } = workload
   const loads = store !== undefined || calls.some(({ call }) => call.steps === 'load' || call.locks)
   return [
     calls.map(({ call, share }) => `${Math.round(100 * share)} % ${call.name}`).join(' + '),
@@ -160,6 +175,8 @@ export function describeWorkload(workload: Workload): string {
     longCall &&
       `one ${longCall.method} of ${longCall.keyCount} keys${longCall.tag ? ` with the tag ${longCall.tag}` : ''}`,
     workload.isOverloaded && 'overloaded on purpose',
+    plan && `${plan.operations.join(' + ')} on ${plan.nodes} nodes with ${plan.copies} copies`,
+    plan && `disk writes of ${plan.slowWriteMs} ms (${plan.voterWriteMs} ms for the topology)`,
   ]
     .filter(Boolean)
     .join(', ')

@@ -15,6 +15,8 @@ export class MemoryStore implements BackupStore {
   /** What a step that names this object ends with. */
   failing: (what: 'put' | 'get' | 'list' | 'delete', name: string) => CacheError | 'hang' | undefined = () =>
     undefined
+  /** Each step that succeeds waits for this. */
+  delay: () => Promise<void> = () => Promise.resolve()
 
   async put(
     name: string,
@@ -70,6 +72,6 @@ export class MemoryStore implements BackupStore {
   #step(what: 'put' | 'get' | 'list' | 'delete', name: string): Promise<void> {
     const end = this.failing(what, name)
     if (end === 'hang') return new Promise(() => {})
-    return end === undefined ? Promise.resolve() : Promise.reject(end)
+    return end === undefined ? this.delay() : Promise.reject(end)
   }
 }

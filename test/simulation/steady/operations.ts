@@ -1,0 +1,130 @@
+/**
+ * The planned operations that a seed draws from. Each follows the guide, and ends once it has taken effect. The simulated
+ * network has no TLS, so test/integration/tls.test.ts replaces certificates on real sockets.
+ */
+
+import type { Admin } from '../../../src/admin/admin.ts'
+import type { Random } from '../../../src/kernel/random.ts'
+import { sleep } from '../../../src/kernel/sleep.ts'
+import { AccessAdmin } from '../../../src/node/admin/access-admin.ts'
+import type { TestCluster, TestNode } from '../../../src/testing/test-cluster.ts'
+import { adminOf } from '../../support/admin-on-cluster.ts'
+import { rule } from '../../support/guarded-cluster.ts'
+import { backUp, coreOf } from './backup.ts'
+import { placeHost, REGION, slowDownDisks } from './deployment.ts'
+import { pick } from './draw.ts'
+import type { OperationName, Plan, Workload } from './workload.ts'
+
+/** Fewer nodes cannot fail over. */
+const NODES_MIN = 3
+const POLL_MS = 50
+const WAIT = { wait: true } as const
+
+export class Operator implements Record<OperationName, () => Promise<unknown>> {
+  readonly #cluster: TestCluster
+  readonly #workload: Workload
+  readonly #plan: Plan
+  readonly #random: Random
+  readonly #admin: Admin
+
+  constructor(cluster: TestCluster, workload: Workload, plan: Plan, random: Random) {
+    this.#cluster = cluster
+    this.#workload = workload
+    this.#plan = plan
+    this.#random = random
+    this.#admin = adminOf(cluster)
+  }
+
+  restart(): Promise<void> {
+    return this.#restart(this.#anyNode(), pick(this.#random, [0, 500, 3000]))
+  }
+
+  async rollingRestart(): Promise<void> {
+    for (const node of this.#running()) await this.#restart(node, 0)
+  }
+
+  async join(): Promise<void> {
+    const cluster = this.#cluster
+    const node = cluster.addNode()
+    slowDownDisks(node, this.#plan)
+    for (let i = 0; i < this.#workload.clients; i++)
+      placeHost({ cluster, workload: this.#workload }, `app-${i}`)
+    await this.#start(node)
+    await this.#admin.rebalance(WAIT)
+  }
+
+  async drain(): Promise<void> {
+    const { nodeId } = await this.#spareNode()
+    await this.#admin.drainNode(nodeId, WAIT)
+    await this.#admin.drainNode(nodeId, { undo: true })
+    await this.#admin.rebalance(WAIT)
+  }
+
+  async decommission(): Promise<void> {
+    const node = await this.#spareNode()
+    await adminOf(this.#cluster, this.#running(node)).decommissionNode(node.nodeId, WAIT)
+    await this.#stop(node)
+  }
+
+  async failover(): Promise<void> {
+    const from = this.#anyNode()
+    await this.#admin.failoverNode(from.nodeId, this.#anyNode(from).nodeId)
+    await this.#admin.failbackNode(from.nodeId)
+  }
+
+  backup(): Promise<void> {
+    return backUp(this.#anyNode(), this.#running(), this.#plan.slowWriteMs)
+  }
+
+  async changeRegions(): Promise<void> {
+    const { regions } = this.#admin
+    await regions.create('other')
+    await regions.alter(REGION, { ttl: '2h', durability: pick(this.#random, ['quorum', 'all'] as const) })
+    await regions.drop('other')
+  }
+
+  /** Grants and revokes a permission of another role than that of the clients. */
+  async changeRules(): Promise<void> {
+    const core = coreOf(this.#anyNode())
+    const access = new AccessAdmin({
+      control: core.admin,
+      accessTable: () => core.dataPlane?.access,
+      requiresAuthentication: () => true,
+    })
+    const reading = rule({ pattern: '*', permissions: ['read'], roles: ['reports'] })
+    for (const action of ['ALLOW', 'DENY'] as const)
+      await access.changeAccess({ action, rule: reading, open: false })
+  }
+
+  async #restart(node: TestNode, downMs: number): Promise<void> {
+    await this.#admin.checkSafe(WAIT)
+    await this.#stop(node)
+    await sleep(this.#cluster.time, downMs)
+    await this.#start(node)
+    await this.#admin.checkSafe(WAIT)
+  }
+
+  async #stop(node: TestNode): Promise<void> {
+    const error = await this.#cluster.stopNode(node)
+    if (error !== undefined) throw error
+  }
+
+  async #start(node: TestNode): Promise<void> {
+    this.#cluster.startNode(node)
+    while (node.core?.state !== 'serving') await sleep(this.#cluster.time, POLL_MS)
+  }
+
+  /** Chooses a node that the cluster can do without. The smallest cluster gets another node first. */
+  async #spareNode(): Promise<TestNode> {
+    if (this.#running().length === NODES_MIN) await this.join()
+    return this.#anyNode()
+  }
+
+  #anyNode(except?: TestNode): TestNode {
+    return pick(this.#random, this.#running(except))
+  }
+
+  #running(except?: TestNode): TestNode[] {
+    return this.#cluster.nodes.filter((node) => node.core !== undefined && node !== except)
+  }
+}
