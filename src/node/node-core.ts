@@ -48,6 +48,7 @@ import { NodeConditions } from './conditions/node-conditions.ts'
 import { maintenanceModule } from './jobs/maintenance.ts'
 import { NodeJobs } from './jobs/node-jobs.ts'
 import { LastComparison } from './last-comparison.ts'
+import { leaseRecallModule, recallLeases } from './lease-recall.ts'
 import type { NodeContext } from './node-context.ts'
 import { addNodeMetrics } from './node-metrics.ts'
 import { type NodeModule, NodeModules } from './node-module.ts'
@@ -100,6 +101,7 @@ const CORE_MODULES: readonly ((node: NodeContext) => NodeModule)[] = [
   copiesModule,
   securityFounderModule,
   callMetricsModule,
+  leaseRecallModule,
 ]
 
 const HOUSEKEEPING_MS = 500
@@ -312,6 +314,8 @@ export class NodeCore implements NodeContext {
     this.abortPending()
     const { scheduler, clock } = this.ports
     const untilMs = clock.monotonicMs() + LEAVE_WAIT_MS
+    if (this.#plane?.topology.regions.some(({ coherent }) => coherent))
+      await recallLeases(this, this.#plane.replicator)
     await this.#gossip.leave()
     const mustStay = (): boolean => {
       const { topology, self } = this.control

@@ -86,6 +86,8 @@ export class Failover {
    * sets are neither settled nor shrunk, because the topology would then forget the earlier primaries (X15).
    */
   readonly #aheadOfSnapshot = new Set<number>()
+  /** For each replica, the epoch whose primary has recalled all leases of near caches before it stopped. */
+  readonly #recalledEpochs = new WeakMap<Replica, number>()
   readonly #reader: ByteReader = new ByteReader(new Uint8Array(0))
   #timer: Timer | undefined
   #timerDueMs = Number.POSITIVE_INFINITY
@@ -189,6 +191,12 @@ export class Failover {
   forget(replica: Replica): void {
     this.#runningTakeovers.delete(replica)
     this.#settleProposedMs.delete(replica)
+  }
+
+  /** Records that no near cache holds a lease from this epoch or an earlier one, and that none will get one. */
+  onLeasesRecalled(partition: number, partitionEpoch: number): void {
+    const replica = this.#parts.replicas.get(partition)
+    if (replica?.partitionEpoch === partitionEpoch) this.#recalledEpochs.set(replica, partitionEpoch)
   }
 
   onPosition(replica: Replica, node: NodeIndex, position: Position): void {
@@ -314,6 +322,8 @@ export class Failover {
   #serve(replica: Replica, record: PartitionRecord, takeover: Takeover): void {
     this.#runningTakeovers.delete(replica)
     this.#waitForNearCacheLeases(replica, record, takeover)
+    // No earlier primary serves any more. The next one would mistake a lease granted to them for that of a near cache.
+    replica.leaseUntilMs = NEVER
     this.takeovers++
     if (this.#parts.savedLogs.isOutdated(replica)) this.#aheadOfSnapshot.add(replica.partition)
     replica.become(PRIMARY)
@@ -361,13 +371,14 @@ export class Failover {
   /**
    * Near caches may still use answers of coherent regions that an earlier primary gave. Reads and writes of those
    * regions wait until the clients' leases are over. An earlier primary that answered has reported when that is;
-   * otherwise a full lease is assumed (R79).
+   * otherwise a full lease is assumed, unless the primary of the preceding epoch has recalled all leases (R79).
    */
   #waitForNearCacheLeases(replica: Replica, record: PartitionRecord, { answers }: Takeover): void {
     const { clock, unacknowledged, regions } = this.#parts
     if (!regions.hasCoherent || !this.#awaitsClients) return
     const nowMs = clock.monotonicMs()
     const isRecovery = record.recoveredAt === record.partitionEpoch
+    if (!isRecovery && this.#recalledEpochs.get(replica) === record.partitionEpoch - 1) return
     const former = isRecovery ? [NO_NODE] : primariesOf(record.unsettled, replica.self)
     let untilMs = NEVER
     for (const node of former)

@@ -1,0 +1,54 @@
+/**
+ * After a takeover, calls in coherent regions wait a second for the leases that the former primary gave to near caches
+ * (R79). A stopping node spares them that wait. It has its clients drop its partitions, and tells the other nodes for
+ * which partitions all clients have confirmed that.
+ *
+ * The recall only saves time. If a client does not confirm, or a node misses the call or runs an earlier release, the
+ * new primary waits as it does after a crash.
+ */
+
+import { sleep } from '../kernel/sleep.ts'
+import type { Replicator } from '../replication/replicator.ts'
+import { isUp } from '../topology/topology.ts'
+import type { NodeContext } from './node-context.ts'
+import type { NodeModule } from './node-module.ts'
+
+/** The topic of the call between nodes. Its field `partitions` lists pairs of a partition and its epoch. */
+const RECALLED_TOPIC = 'leases.recalled'
+/** How long the stopping node waits for its clients, and then for the other nodes. Its partitions pause meanwhile. */
+const WAIT_MS = 150
+const POLL_MS = 2
+
+export function leaseRecallModule(node: NodeContext): NodeModule {
+  return {
+    start: () =>
+      node.control.calls.serve(RECALLED_TOPIC, async (request) => {
+        if ('partitions' in request && Array.isArray(request.partitions))
+          for (const [partition, epoch] of request.partitions)
+            node.dataPlane?.replicator.failover.onLeasesRecalled(partition, epoch)
+        return {}
+      }),
+  }
+}
+
+/** The node must have stopped answering its clients for good, so that it gives no new leases. Never rejects. */
+export async function recallLeases({ control, ports }: NodeContext, replicator: Replicator): Promise<void> {
+  const { tracker, unacknowledged } = replicator
+  const isRecalled = ({ partition }: { readonly partition: number }): boolean =>
+    unacknowledged.isAcknowledged(partition, undefined)
+  for (const partition of tracker.partitions) tracker.untrackPartition(partition)
+  const untilMs = ports.clock.monotonicMs() + WAIT_MS
+  while (!replicator.primaries.every(isRecalled) && ports.clock.monotonicMs() < untilMs)
+    await sleep(ports.scheduler, POLL_MS)
+  const partitions = replicator.primaries
+    // A replica that is still taking over does not know yet which leases earlier primaries gave.
+    .filter((replica) => replica.role === 'primary' && isRecalled(replica))
+    .map(({ partition, partitionEpoch }) => [partition, partitionEpoch])
+  await Promise.allSettled(
+    (control.topology?.nodes ?? [])
+      .filter(({ state }, index) => isUp(state) && index !== control.self)
+      .map(({ nodeId }) =>
+        control.calls.call(nodeId, RECALLED_TOPIC, { partitions }, { timeoutMs: WAIT_MS }),
+      ),
+  )
+}
