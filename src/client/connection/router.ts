@@ -170,6 +170,8 @@ export class Router {
       )
         return
       const readKind = readKindOf(call.readKind, target.regionRead)
+      const connectionError = call.link && this.#linkIfFailed(call.link)?.operations.lastError
+      if (connectionError !== undefined) throw connectionError
       const link = call.link ?? this.#chooseLink(target, readKind)
       if (this.#reachability.needsAdmission)
         this.#reachability.requireResponsive(link, call.deadlineMs, isNew)
@@ -278,7 +280,7 @@ export class Router {
 
   #retryLater(call: Call, slot: number, error: CacheError, stage: FailureStage): boolean {
     // A node requested by name has no substitute. A full local queue is not worth a retry.
-    if (call.link?.isDown === true) return false
+    if (call.link !== undefined && (call.link.isDown || this.#linkIfFailed(call.link))) return false
     if (error.code === 'OVERLOADED' && error.node === undefined) return false
     const nowMs = this.#options.clock.nowMs()
     const attempt = call.nextAttempt(slot)
@@ -291,6 +293,16 @@ export class Router {
     reserve(budget)
     this.#retries.add(call, slot, nowMs, delayMs, error)
     return true
+  }
+
+  /**
+   * Returns the link if the topology lists its node as failed. Calls for that very node do not wait for it, because a
+   * node that has left refuses them for as long as it saves its snapshot.
+   */
+  #linkIfFailed(link: Call['link']): NodeLink | undefined {
+    return this.#view.links.byNodeIndex.find(
+      (candidate, index) => candidate === link && this.topology.nodes[index]?.state === 'failed',
+    )
   }
 
   /** The retry policy's answer. A custom policy that throws counts as giving up, so that the call always settles. */
