@@ -72,7 +72,10 @@ const { values } = scriptArguments(USAGE, {
 
 const chosen = (['copies', 'stores', 'sites', 'steady', 'planned'] as const).filter((name) => values[name])
 if (chosen.length > 1) throw new Error('give only one of --copies, --stores, --sites, --steady and --planned')
-if ((values.steady || values.planned) && (values.mutations || values.rule !== undefined || values.nodes !== undefined))
+if (
+  (values.steady || values.planned) &&
+  (values.mutations || values.rule !== undefined || values.nodes !== undefined)
+)
   throw new Error(`--${chosen[0]} chooses its own healthy nodes: leave out --mutations, --rule and --nodes`)
 const kind: RunKind = chosen[0] ?? 'cache'
 const simulate = SIMULATIONS[kind]

@@ -27,7 +27,12 @@ export async function backUp(leader: TestNode, nodes: readonly TestNode[], write
     confirmedMs: () => core.control.voterContactMs(),
     parts: { writeParts: async (address, request) => (agents.get(address) as PartAgent).ask(request) },
   }
-  await new BackupRun({ name: 'planned', place: '', bytesPerSecond: 0, resume: false }, store, ports, {}).run()
+  await new BackupRun(
+    { name: 'planned', place: '', bytesPerSecond: 0, resume: false },
+    store,
+    ports,
+    {},
+  ).run()
   for (const agent of agents.values()) agent.close()
 }
 

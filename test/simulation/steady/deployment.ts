@@ -59,7 +59,13 @@ export function clusterFor(seed: number, workload: Workload, log: (nodeId: strin
     bufferBytes: BUFFER_BYTES,
     receiveBytes: BUFFER_BYTES,
   }
-  const cluster = new TestCluster({ seed, regions: [region], network, log, ...(plan && plannedOptions(plan)) })
+  const cluster = new TestCluster({
+    seed,
+    regions: [region],
+    network,
+    log,
+    ...(plan && plannedOptions(plan)),
+  })
   if (plan !== undefined) for (const node of cluster.nodes) slowDownDisks(node, plan)
   return cluster
 }
@@ -132,7 +138,10 @@ export async function startProxy(parts: CallerParts, host: string): Promise<Call
 }
 
 /** Clients may be farther from the nodes than these are from each other. */
-export function placeHost({ cluster, workload }: Pick<CallerParts, 'cluster' | 'workload'>, host: string): void {
+export function placeHost(
+  { cluster, workload }: Pick<CallerParts, 'cluster' | 'workload'>,
+  host: string,
+): void {
   const extraMs = (workload.clientPingMs - workload.peerPingMs) / 2
   for (const { nodeId } of cluster.nodes) {
     cluster.network.delay(host, nodeId, extraMs)

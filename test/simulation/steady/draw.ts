@@ -101,7 +101,8 @@ export function drawWorkload(seed: number): Workload {
 export function drawPlannedWorkload(seed: number): Workload {
   const random = new SeededRandom(seed ^ 0x091a_22ed)
   let steady = drawWorkload(random.uint32())
-  while (steady.isOverloaded || steady.longCall !== undefined) steady = drawWorkload(random.uint32())
+  while (steady.isOverloaded || steady.longCall !== undefined || steady.calls.length === 0)
+    steady = drawWorkload(random.uint32())
   const clientPingMs = logUniform(random, 0.2, 5)
   const network = { ...steady, clientPingMs, peerPingMs: Math.min(clientPingMs, steady.peerPingMs) }
   const keysPerType = pick(random, [4, 16])
@@ -113,10 +114,33 @@ export function drawPlannedWorkload(seed: number): Workload {
     plan: {
       operations: [pick(random, OPERATIONS), pick(random, OPERATIONS)],
       nodes: pick(random, [3, 3, 3, 4, 5]),
-      copies: pick(random, [2, 3]),
+      // Write-behind refuses writes unless two copies are in sync, so it needs a third while a node is down.
+      copies: pick(random, steady.store === 'write-behind' ? [3] : [2, 3]),
       slowWriteMs: pick(random, [100, 400, 1000]),
       voterWriteMs: pick(random, [1, 4, 20]),
     },
+  }
+}
+
+/** One client makes the first call of each method, so rarely that hardly any waits for another. */
+export function quietWorkload(methods: readonly (keyof typeof CLIENT_CALLS)[]): Workload {
+  return {
+    calls: methods.flatMap((method) =>
+      CLIENT_CALLS[method].slice(0, 1).map((call) => ({ method, call, share: 1 / methods.length })),
+    ),
+    longCall: undefined,
+    keysPerType: 1,
+    callsPerRoundTrip: 0.2,
+    isEven: true,
+    clientPingMs: 5,
+    peerPingMs: 5,
+    loadMs: 10,
+    valueBytes: 8,
+    clients: 1,
+    nearCache: undefined,
+    isCoherent: false,
+    store: undefined,
+    isOverloaded: false,
   }
 }
 

@@ -9,19 +9,25 @@
  */
 
 import { SeededRandom, uniform } from '../../../src/kernel/random.ts'
+import { sleep } from '../../../src/kernel/sleep.ts'
 import type { TestCluster } from '../../../src/testing/test-cluster.ts'
 import { noCoverage } from '../harness/coverage.ts'
 import { RunLog } from '../harness/run-log.ts'
 import type { RunOptions } from '../harness/scenario.ts'
 import type { SimulationReport } from '../harness/simulation.ts'
 import { Admission, bottlenecksOf, queueingMarginMs } from './bottlenecks.ts'
-import { callBoundMs, LOADS_PER_CHANGE, longCallBoundMs, longCallMarginMs, plannedMarginMs } from './bounds.ts'
+import {
+  callBoundMs,
+  LOADS_PER_CHANGE,
+  longCallBoundMs,
+  longCallMarginMs,
+  plannedMarginMs,
+} from './bounds.ts'
 import { CallRecord } from './call-record.ts'
 import { Database } from './database.ts'
 import { type Caller, clusterFor, startClient, startProxy } from './deployment.ts'
 import { drawPlannedWorkload, drawWorkload, durationMs, pick } from './draw.ts'
 import { Operator } from './operations.ts'
-import { sleep } from '../../../src/kernel/sleep.ts'
 import {
   busyKeys,
   type Call,
@@ -154,7 +160,12 @@ class SteadyRun {
 
   async #operate(plan: Plan): Promise<void> {
     const { time } = this.#cluster
-    const operator = new Operator(this.#cluster, this.#workload, plan, new SeededRandom(this.#random.uint32()))
+    const operator = new Operator(
+      this.#cluster,
+      this.#workload,
+      plan,
+      new SeededRandom(this.#random.uint32()),
+    )
     await sleep(time, OPERATION_GAP_MS)
     for (const name of plan.operations) {
       this.#log.say(`${name} begins`)
@@ -264,7 +275,8 @@ function recordOf(call: Call, workload: Workload): CallRecord {
   const queueingMs = queueingMarginMs(call, workload)
   return new CallRecord({
     name: call.name,
-    boundMs: callBoundMs(call, workload) + queueingMs + longCallMarginMs(call, workload) + plannedMarginMs(workload),
+    boundMs:
+      callBoundMs(call, workload) + queueingMs + longCallMarginMs(call, workload) + plannedMarginMs(workload),
     roundTripMs: roundTripMs(workload),
     overloadedKeys: workload.isOverloaded && queueingMs > 0 ? busyKeys(workload, 'any') : [],
   })

@@ -7,7 +7,7 @@ import { sized } from '../../support/test-size.ts'
 import { Admission, bottlenecksOf } from './bottlenecks.ts'
 import { CallRecord } from './call-record.ts'
 import { CLIENT_CALLS, NOT_DRAWN } from './client-calls.ts'
-import { drawWorkload } from './draw.ts'
+import { drawWorkload, quietWorkload } from './draw.ts'
 import { PROXY_CALLS } from './proxy-calls.ts'
 import { runWorkload, simulateSteady } from './simulation.ts'
 import type { Workload } from './workload.ts'
@@ -16,28 +16,6 @@ import type { Workload } from './workload.ts'
 const INTERNAL_MEMBERS = ['constructor', 'handle', 'core', 'metrics', 'locks', 'pendingWrites', 'inspect']
 
 const seedsUpTo = (last: number): number[] => Array.from({ length: last }, (_, i) => i + 1)
-
-/** One client makes the first call of each method, so rarely that hardly any waits for another. */
-function quietWorkload(methods: readonly (keyof typeof CLIENT_CALLS)[]): Workload {
-  return {
-    calls: methods.flatMap((method) =>
-      CLIENT_CALLS[method].slice(0, 1).map((call) => ({ method, call, share: 1 / methods.length })),
-    ),
-    longCall: undefined,
-    keysPerType: 1,
-    callsPerRoundTrip: 0.2,
-    isEven: true,
-    clientPingMs: 5,
-    peerPingMs: 5,
-    loadMs: 10,
-    valueBytes: 8,
-    clients: 1,
-    nearCache: undefined,
-    isCoherent: false,
-    store: undefined,
-    isOverloaded: false,
-  }
-}
 
 describe('a healthy cluster under steady traffic', () => {
   it.each(seedsUpTo(sized(6, 60)))('ends every call within its bound, with seed %i', async (seed) => {

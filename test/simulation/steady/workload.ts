@@ -89,7 +89,17 @@ export interface LongCall {
   readonly tag: string | undefined
 }
 
-export const OPERATIONS = ['restart','rollingRestart','join','drain','decommission','failover','backup','changeRegions','changeRules'] as const
+export const OPERATIONS = [
+  'restart',
+  'rollingRestart',
+  'join',
+  'drain',
+  'decommission',
+  'failover',
+  'backup',
+  'changeRegions',
+  'changeRules',
+] as const
 export type OperationName = (typeof OPERATIONS)[number]
 
 /** The operations that run one after the other while the calls arrive, and the cluster on which they run. */
@@ -162,7 +172,7 @@ export function describeWorkload(workload: Workload): string {
   const loads = store !== undefined || calls.some(({ call }) => call.steps === 'load' || call.locks)
   return [
     calls.map(({ call, share }) => `${Math.round(100 * share)} % ${call.name}`).join(' + '),
-    `${workload.callsPerRoundTrip.toFixed(1)} calls per round trip of ${roundTripMs(workload).toFixed(1)} ms`,
+    `${workload.callsPerRoundTrip.toPrecision(2)} calls per round trip of ${roundTripMs(workload).toFixed(1)} ms`,
     counted(busyKeys(workload, 'any').length, 'key', 'keys'),
     usesProxy(workload)
       ? counted(workload.clients, 'proxy', 'proxies')

@@ -1,0 +1,34 @@
+/** Planned operations under steady traffic. No test depends on what a certain seed draws. */
+
+import { describe, expect, it } from 'vitest'
+import { sized } from '../../support/test-size.ts'
+import type { DrawnMethod } from './client-calls.ts'
+import { quietWorkload } from './draw.ts'
+import { runWorkload, simulatePlanned } from './simulation.ts'
+import { OPERATIONS, type OperationName } from './workload.ts'
+
+async function expectUnnoticed(operation: OperationName, methods: readonly DrawnMethod[]): Promise<void> {
+  const { violations, errors } = await runWorkload(1, {
+    ...quietWorkload(methods),
+    keysPerType: 16,
+    callsPerRoundTrip: 0.03,
+    plan: { operations: [operation], nodes: 3, copies: 2, slowWriteMs: 2000, voterWriteMs: 1 },
+  })
+  expect(violations).toEqual([])
+  expect(errors.get(operation)).toBe(1)
+  expect(errors.get('calls')).toBeGreaterThan(20)
+}
+
+describe('a cluster with slow disks', () => {
+  it.each(OPERATIONS)('ends reads and writes within their bound during the operation %s', (operation) =>
+    expectUnnoticed(operation, ['get', 'set']),
+  )
+
+  it('returns statistics without waiting for a node that has left', () =>
+    expectUnnoticed('rollingRestart', ['set', 'stats']))
+
+  it.each(Array.from({ length: sized(2, 30) }, (_, i) => i + 1))(
+    'ends every call within its bound during planned operations, with seed %i',
+    async (seed) => expect((await simulatePlanned(seed)).violations).toEqual([]),
+  )
+})
