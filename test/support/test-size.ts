@@ -50,6 +50,7 @@ export const FAST_FILES: readonly string[] = [
     'simulation',
     'access call-order.property client guarantees membership random-runs redis-proxy-entries sites/imports tags',
   ),
+  'simulation/steady/planned.test.ts',
 ]
 
 /** The unit and cluster tests that `npm test` leaves out, because each takes seconds or starts processes. */
