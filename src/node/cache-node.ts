@@ -382,6 +382,7 @@ async function startAndListen(parts: NodeParts, address: string, health: HealthS
   if (warning !== undefined) core.ports.log.warn(warning)
   return GrpcServer.listen(address, {
     accept: core.accept,
+    refused: core.calls.refusals.report,
     streamsMax: {
       cache: limits.streamsMax,
       cluster: STREAMS_PER_PEER * Math.max(PEERS_MIN, 2 * config.nodes.length),

@@ -5,6 +5,7 @@
 
 import { ByteReader, ByteWriter } from '../kernel/bytes.ts'
 import { CacheError, toCacheError } from '../kernel/errors.ts'
+import { isLimitCode } from '../kernel/refusal-log.ts'
 import type { Timer } from '../kernel/scheduler.ts'
 import { callerOf } from '../kernel/shares.ts'
 import type { Audit } from '../security/audit.ts'
@@ -286,7 +287,9 @@ export class ClientSession implements FrameHandler {
 
   #logRefusal({ code, message }: CacheError): void {
     const { address } = this.#remote
-    this.#ports.log.warn('a client stream was refused', { code, reason: message, remoteAddress: address })
+    if (isLimitCode(code)) this.#ports.calls.refusals.report('a client stream', { code, message }, address)
+    else
+      this.#ports.log.warn('a client stream was refused', { code, reason: message, remoteAddress: address })
     if (code !== 'UNAUTHENTICATED' && code !== 'PERMISSION_DENIED') return
     const isOpen = this.#state === 'open'
     this.#ports.audit.record({

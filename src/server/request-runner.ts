@@ -11,7 +11,7 @@
 import type { NodeOptions } from '../control/node-options.ts'
 import { ByteReader, type ByteWriter } from '../kernel/bytes.ts'
 import type { Clock } from '../kernel/clock.ts'
-import { CacheError, type ErrorCode, toCacheError } from '../kernel/errors.ts'
+import { CacheError, toCacheError } from '../kernel/errors.ts'
 import type { Log } from '../kernel/log.ts'
 import { type BrokenRules, keeps } from '../kernel/rule-switch.ts'
 import type { Scheduler } from '../kernel/scheduler.ts'
@@ -518,7 +518,7 @@ export class RequestRunner implements SessionHandlers {
     const downloads = this.#results.downloads.count
     const { isTimed, arrivedMs } = this.#requests
     if (isTimed) this.#tracedCalls.begin(requestId, arrivedMs)
-    let refusal: ErrorCode | undefined
+    let refusal: CacheError | undefined
     try {
       const plane = this.#ports.dataPlane()
       if (plane === undefined) {
@@ -542,7 +542,7 @@ export class RequestRunner implements SessionHandlers {
         this.#ports.log.error('an operation failed unexpectedly', { error: cacheError })
       }
       writeErrorResult(this.#out, requestId, cacheError.code, cacheError.message)
-      refusal = cacheError.code
+      refusal = cacheError
       this.#dropUploadOf(op)
     }
     if (refusal !== undefined || this.#results.tooLargeCount > tooLargeCount)

@@ -101,7 +101,7 @@ export class SessionResults implements OutcomeSink, LargeResults {
     if (this.#isClosed) return
     writeErrorResult(this.#out, requestId, error.code, error.message)
     this.#parts.traced.appendTimes(requestId)
-    this.#callTimer.onAnswered(requestId, error.code)
+    this.#callTimer.onAnswered(requestId, error)
     this.#flushAndResume()
   }
 
@@ -139,9 +139,9 @@ export class SessionResults implements OutcomeSink, LargeResults {
       try {
         this.send(outcome.requestId, large)
       } catch (error) {
-        const { code, message } = toCacheError(error)
-        writeErrorResult(this.#out, outcome.requestId, code, message)
-        this.#callTimer.onAnswered(outcome.requestId, code)
+        const refusal = toCacheError(error)
+        writeErrorResult(this.#out, outcome.requestId, refusal.code, refusal.message)
+        this.#callTimer.onAnswered(outcome.requestId, refusal)
         return
       }
     }

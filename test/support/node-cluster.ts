@@ -1,6 +1,6 @@
 /** Real nodes on real sockets, in this process. */
 
-import { silentLog } from '../../src/kernel/log.ts'
+import { type Log, silentLog } from '../../src/kernel/log.ts'
 import { CacheNode } from '../../src/node/cache-node.ts'
 import { PATIENT_REPLICATION, WAIT_MS_MAX } from './patience.ts'
 
@@ -18,6 +18,7 @@ export async function startNodeCluster(
   firstPort: number,
   count: number,
   more: object = {},
+  log: Log = silentLog,
 ): Promise<NodeCluster> {
   const addresses = Array.from({ length: count }, (_, index) => `127.0.0.1:${firstPort + index}`)
   const { replication = { partitions: 64, backlog: '16mb' } }: { replication?: object } = more
@@ -33,9 +34,7 @@ export async function startNodeCluster(
     ...more,
     replication: { ...(count > 1 ? PATIENT_REPLICATION : {}), ...replication },
   }
-  const nodes = await Promise.all(
-    config.nodes.map(({ id }) => CacheNode.start({ config, nodeId: id, log: silentLog })),
-  )
+  const nodes = await Promise.all(config.nodes.map(({ id }) => CacheNode.start({ config, nodeId: id, log })))
   const close = async (): Promise<void> => {
     await Promise.all(nodes.map((node) => node.close(1000)))
   }

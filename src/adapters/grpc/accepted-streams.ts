@@ -1,5 +1,6 @@
 /** Admits the Exchange streams of a node, on either path, and gives out their flow-control windows (channel-options.ts). */
 
+import type { ReportRefusal } from '../../kernel/refusal-log.ts'
 import { encodeError } from '../../wire/handshake.ts'
 import type { Accept, FrameHandler, Remote, StreamService, WideStream } from '../../wire/transport.ts'
 import type { Admission } from './admission.ts'
@@ -19,23 +20,28 @@ const WIDE_WINDOWS = {
   far: { streamsMax: FAR_STREAMS_WIDE, bytes: FAR_WINDOW_BYTES },
 } as const
 
+const SUBJECTS = { cache: 'a client stream', cluster: 'a stream of a peer' } as const
+
 const IGNORE: FrameHandler = { frame(): void {}, drained(): void {}, closed(): void {} }
 
 export class AcceptedStreams {
   readonly #admission: Admission
   readonly #accept: Accept
+  readonly #refused: ReportRefusal | undefined
   /** Clients' streams with a wide window. */
   readonly #wideStreams: Record<WideStream, number> = { operations: 0, bulk: 0, far: 0 }
 
-  constructor(admission: Admission, accept: Accept) {
+  constructor(admission: Admission, accept: Accept, refused?: ReportRefusal) {
     this.#admission = admission
     this.#accept = accept
+    this.#refused = refused
   }
 
   accept(service: StreamService, carrier: AcceptedCarrier, remote: Remote): void {
     const connection = remote.address
     const refusal = this.#admission.refusal(service, connection)
     if (refusal !== undefined) {
+      this.#refused?.(SUBJECTS[service], { code: 'OVERLOADED', message: refusal }, connection)
       const refused = new GrpcServerStream(carrier, connection, { widen(): void {}, closed(): void {} })
       refused.send(encodeError('OVERLOADED', refusal))
       refused.close()
@@ -54,6 +60,7 @@ export class AcceptedStreams {
         this.#wideStreams[kind]++
         carrier.widen(bytes)
       },
+      rejected: (error) => this.#refused?.(SUBJECTS[service], error, connection),
       closed: () => {
         if (wide !== undefined) this.#wideStreams[wide]--
         this.#admission.closed(service, connection)

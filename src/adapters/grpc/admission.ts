@@ -99,6 +99,8 @@ export class Admission {
       return this.#lackOfFiles()
     const streams = this.#streams[service]
     if (streams.allows(callerOf(connection))) return undefined
+    if (service === 'cluster')
+      return `this node has ${streams.used} streams of other nodes open, which is the limit: list all nodes in its cluster.yaml, and restart it`
     return `this node has ${streams.used} streams open, which is the limit: close some clients, or raise limits.streams`
   }
 

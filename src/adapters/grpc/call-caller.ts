@@ -6,6 +6,7 @@
 import { X509Certificate } from 'node:crypto'
 import type { ServerUnaryCall } from '@grpc/grpc-js'
 import { toCacheError } from '../../kernel/errors.ts'
+import type { ReportRefusal } from '../../kernel/refusal-log.ts'
 import type { Audit } from '../../security/audit.ts'
 import type { AuditAction } from '../../security/audit-actions.ts'
 import type { Caller } from '../../security/audited-admin.ts'
@@ -20,6 +21,7 @@ export type CalledBy = Pick<ServerUnaryCall<unknown, unknown>, 'metadata' | 'get
 export interface CallPorts {
   readonly callers: Callers
   readonly audit: Audit
+  readonly refused: ReportRefusal
 }
 
 /** @throws CacheError UNAUTHENTICATED, which is recorded as a refusal of `action` */

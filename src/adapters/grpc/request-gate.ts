@@ -4,7 +4,8 @@
  */
 
 import type { ServerHttp2Stream } from 'node:http2'
-import { CacheError } from '../../kernel/errors.ts'
+import { CacheError, toCacheError } from '../../kernel/errors.ts'
+import type { Refusal } from '../../kernel/refusal-log.ts'
 import { type TransferBudget, UNBUDGETED_BYTES_MAX } from '../../kernel/transfer-budget.ts'
 import { noteAllocated } from '../system/allocated-bytes.ts'
 import { bigEndianAt, PREFIX_BYTES } from './message-framing.ts'
@@ -19,6 +20,7 @@ export async function admitRequest(
   stream: ServerHttp2Stream,
   budget: TransferBudget,
   messageBytesMax: number,
+  refused: (refusal: Refusal) => void,
 ): Promise<void> {
   stream.on('timeout', () => {
     // A call that the node itself is still working on has its own deadline.
@@ -28,10 +30,19 @@ export async function admitRequest(
   const bytes = await announcedBytes(stream)
   noteAllocated(bytes)
   // grpc-js refuses a message that is too large without reading it.
-  if (bytes <= UNBUDGETED_BYTES_MAX || bytes > messageBytesMax || stream.destroyed) return
+  if (bytes > messageBytesMax) {
+    const message = `the request has ${bytes} bytes; at most ${messageBytesMax} are allowed: split it, or raise limits.value`
+    return refused({ code: 'VALUE_TOO_LARGE', message })
+  }
+  if (bytes <= UNBUDGETED_BYTES_MAX || stream.destroyed) return
   const closing = new AbortController()
   stream.once('close', () => closing.abort())
-  await budget.take('request', closing.signal, bytes, Math.min(bytes, UNREAD_BYTES_MAX))
+  await budget
+    .take('request', closing.signal, bytes, Math.min(bytes, UNREAD_BYTES_MAX))
+    .catch((error: unknown) => {
+      refused(toCacheError(error))
+      throw error
+    })
 }
 
 /** Reads the length of the first message, and leaves the stream paused and unread. */

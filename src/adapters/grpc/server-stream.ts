@@ -10,6 +10,8 @@ import { ExchangeStream } from './exchange-stream.ts'
 export interface ServerStreamEvents {
   /** Enlarges the flow-control window. */
   widen(kind: WideStream): void
+  /** The peer has sent a frame that is too large or malformed. */
+  rejected?(error: CacheError): void
   closed(): void
 }
 
@@ -47,6 +49,7 @@ export class GrpcServerStream extends ExchangeStream {
   protected override rejected(error: CacheError): void {
     if (this.state !== 'open') return
     this.failure = error
+    this.#events.rejected?.(error)
     this.send(encodeError(error.code, error.message))
     this.endOrderly()
   }

@@ -13,6 +13,7 @@ import { createServer, type Socket, type Server as TcpServer } from 'node:net'
 import { type ConnectionInjector, Server, ServerCredentials } from '@grpc/grpc-js'
 import { parseAddress } from '../../kernel/address.ts'
 import { CacheError } from '../../kernel/errors.ts'
+import type { ReportRefusal } from '../../kernel/refusal-log.ts'
 import type { TransferBudget } from '../../kernel/transfer-budget.ts'
 import type { Accept, Remote, TransportPath } from '../../wire/transport.ts'
 import { listenError } from '../system/listen-error.ts'
@@ -31,6 +32,8 @@ import { PINGS_HEADER } from './stream-pings.ts'
 
 export interface GrpcServerOptions extends AdmissionOptions {
   readonly accept: Accept
+  /** Is told of the connections, streams and requests that the server refuses. */
+  readonly refused?: ReportRefusal
   /** Largest message of the ordinary services, in bytes. Exchange frames have their own limit. Default 32 MiB. */
   readonly messageBytesMax?: number
   /** Limits the memory of unary requests. Default: no limit. */
@@ -86,7 +89,7 @@ export class GrpcServer {
   private constructor(options: GrpcServerOptions) {
     this.#options = options
     this.#admission = new Admission(options)
-    this.#streams = new AcceptedStreams(this.#admission, options.accept)
+    this.#streams = new AcceptedStreams(this.#admission, options.accept, options.refused)
     this.#isDirect = options.isDirect ?? isDirectPathOn(process.env)
     const messageBytesMax = options.messageBytesMax ?? 32 * 1024 * 1024
     this.#server = new Server({
@@ -105,7 +108,10 @@ export class GrpcServer {
       const loading = services.find((one) => path.startsWith(one.path))?.ready()
       const { transfers } = options
       if (transfers === undefined || !UNARY_PATH.test(path)) return loading
-      const admit = (): Promise<void> => admitRequest(stream, transfers, messageBytesMax)
+      const admit = (): Promise<void> =>
+        admitRequest(stream, transfers, messageBytesMax, (refusal) =>
+          options.refused?.('a gRPC call', refusal, this.#remoteOfSession(stream.session)?.address ?? ''),
+        )
       return loading?.then(admit) ?? admit()
     })
     this.#usual = services.filter(({ isUsual }) => isUsual)
@@ -175,6 +181,8 @@ export class GrpcServer {
     if (this.#admission.isCrowded) this.#departures.probe()
     const refusal = this.#admission.connected(socket)
     if (refusal !== undefined) {
+      const address = `${socket.remoteAddress}:${socket.remotePort}`
+      this.#options.refused?.('a connection', { code: 'OVERLOADED', message: refusal }, address)
       // Behind TLS nobody would understand it.
       if (this.#tls === undefined) socket.end(refusalOfConnection(refusal))
       else socket.end()

@@ -35,6 +35,7 @@ export function streamMethods(streams: CacheStreams<Caller>, ports: CallPorts): 
     <Method extends keyof StreamRequests>(method: Method) =>
     (call: ServerWritableStream<StreamRequests[Method], object>): void => {
       serve(method, call).catch((error: unknown) => {
+        ports.refused('a gRPC call', toCacheError(error), call.getPeer())
         // This is how grpc-js ends a stream with a status.
         if (!call.cancelled) call.emit('error', statusOf(toCacheError(error)))
       })

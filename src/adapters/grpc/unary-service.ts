@@ -13,10 +13,11 @@ import {
 } from '@grpc/grpc-js'
 import type { ServiceDefinition } from '@grpc/proto-loader'
 import { CacheError, ERROR_KINDS, toCacheError } from '../../kernel/errors.ts'
+import type { ReportRefusal } from '../../kernel/refusal-log.ts'
 import { ADMIN_METHODS } from '../../security/admin-calls.ts'
 import type { CalledAdmin, Caller } from '../../security/audited-admin.ts'
 import type { Identity } from '../../security/identity.ts'
-import type { CacheCalls, CacheService, CallContext } from '../../wire/cache-service.ts'
+import type { BatchReply, CacheCalls, CacheService, CallContext } from '../../wire/cache-service.ts'
 import { type CallPorts, callerOf } from './call-caller.ts'
 import { CODE_TRAILER } from './http2-server.ts'
 import type { GrpcService } from './server.ts'
@@ -53,12 +54,16 @@ type UnaryCall = ServerUnaryCall<object, object>
 export function cacheMethods(calls: CacheCalls<Identity>, ports: CallPorts): UntypedServiceImplementation {
   const handle = async (method: keyof CacheService, call: UnaryCall): Promise<object> => {
     const context = contextOf(call)
-    const { identity } = await callerOf(call, 'client.called', ports)
-    return calls(method, call.request, context, identity)
+    const { identity, address } = await callerOf(call, 'client.called', ports)
+    const reply = await calls(method, call.request, context, identity)
+    if (method === 'batch')
+      for (const { error } of (reply as BatchReply).results)
+        if (error) ports.refused('a gRPC call', error, address)
+    return reply
   }
   // Counted apart, so that callers who wait for a lock cannot keep its holder from releasing it.
-  const waiting = unaryMethods(['acquireLock'], handle, 'requests for locks')
-  return { ...unaryMethods(CACHE_METHODS, handle), ...waiting }
+  const waiting = unaryMethods(['acquireLock'], ports.refused, handle, 'requests for locks')
+  return { ...unaryMethods(CACHE_METHODS, ports.refused, handle), ...waiting }
 }
 
 /** @param definition of `ringcache.v1.Admin` */
@@ -67,7 +72,11 @@ export function adminService(
   service: CalledAdmin,
   ports: CallPorts,
 ): GrpcService {
-  const methods = unaryMethods(ADMIN_METHODS, async (method, call) => {
+  // Operators see their own invalid arguments, which may contain secrets.
+  const refused: ReportRefusal = (subject, refusal, address) => {
+    if (refusal.code === 'OVERLOADED') ports.refused(subject, refusal, address)
+  }
+  const methods = unaryMethods(ADMIN_METHODS, refused, async (method, call) => {
     const caller = await callerOf(call, 'admin.called', ports)
     const handler = service[method] as (request: object, caller: Caller) => Promise<object>
     return handler.call(service, call.request, caller)
@@ -78,20 +87,23 @@ export function adminService(
 /** The methods share one bound. */
 function unaryMethods<Method extends string>(
   names: readonly Method[],
+  refused: ReportRefusal,
   handle: (method: Method, call: UnaryCall) => Promise<object>,
   what = 'unary calls',
 ): UntypedServiceImplementation {
   let calls = 0
 
+  const fail = (call: UnaryCall, reply: sendUnaryData<object>, error: CacheError): void => {
+    refused('a gRPC call', error, call.getPeer())
+    reply(statusOf(error))
+  }
+
   const serve =
     (method: Method) =>
     (call: UnaryCall, reply: sendUnaryData<object>): void => {
       if (calls >= CALLS_MAX) {
-        reply(
-          statusOf(
-            new CacheError('OVERLOADED', `this node has ${calls} ${what} in progress, which is the limit`),
-          ),
-        )
+        const message = `this node has ${calls} ${what} in progress, which is the limit`
+        fail(call, reply, new CacheError('OVERLOADED', message))
         return
       }
       calls++
@@ -102,7 +114,7 @@ function unaryMethods<Method extends string>(
         },
         (error: unknown) => {
           calls--
-          reply(statusOf(toCacheError(error)))
+          fail(call, reply, toCacheError(error))
         },
       )
     }

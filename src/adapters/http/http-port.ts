@@ -8,6 +8,7 @@
 import { createServer as createHttpServer, type IncomingMessage, type ServerResponse } from 'node:http'
 import { createServer, type Server, type Socket } from 'node:net'
 import type { Address } from '../../kernel/address.ts'
+import type { ReportRefusal } from '../../kernel/refusal-log.ts'
 import { callerOf, Shares } from '../../kernel/shares.ts'
 import { type HttpReply, type HttpRequest, TOKEN_HEADER } from '../../wire/http.ts'
 import { listenError } from '../system/listen-error.ts'
@@ -17,6 +18,7 @@ export interface HttpPortOptions {
   /** Never rejects. */
   answer(request: HttpRequest): Promise<HttpReply>
   readonly tls?: TlsPortOptions | undefined
+  readonly refused?: ReportRefusal
   /** Default 256. */
   readonly connectionsMax?: number
   /** Default 15 s. */
@@ -68,6 +70,8 @@ export class HttpPort {
     socket.on('error', () => {})
     const caller = callerOf(addressOf(socket))
     if (!this.#shares.take(caller)) {
+      const message = `the HTTP port has ${this.#shares.used} connections, which is the limit: close some`
+      this.#options.refused?.('a connection', { code: 'OVERLOADED', message }, addressOf(socket))
       socket.destroy()
       return
     }

@@ -28,9 +28,8 @@ export function gatewayModule(node: NodeContext, host: ProcessContext): NodeModu
       // Services load on first use. Look for the folder of .proto files now, so that a broken installation fails the
       // start.
       protoFolder()
-      host.serveGrpc(
-        ordinaryServices(gateways.call, streams.serve, host.guardedAdmin, { callers, audit: ports.audit }),
-      )
+      const callPorts = { callers, audit: ports.audit, refused: node.calls.refusals.report }
+      host.serveGrpc(ordinaryServices(gateways.call, streams.serve, host.guardedAdmin, callPorts))
     },
     drain: () => streams.stop(),
     close: () => gateways.close(),

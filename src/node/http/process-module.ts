@@ -39,7 +39,11 @@ export function httpModule(node: NodeContext, host: ProcessContext): NodeModule 
         },
       ])
       const { HttpPort } = await import('../../adapters/http/http-port.ts')
-      port = new HttpPort({ answer: (request) => answerHttp(request, ports), tls: host.tls?.port })
+      port = new HttpPort({
+        answer: (request) => answerHttp(request, ports),
+        tls: host.tls?.port,
+        refused: node.calls.refusals.report,
+      })
       await port.listen(http)
     },
     drain() {

@@ -5,7 +5,9 @@
 
 import type { Engine } from '../../engine/engine.ts'
 import type { Clock } from '../../kernel/clock.ts'
-import type { ErrorCode } from '../../kernel/errors.ts'
+import type { CacheError, ErrorCode } from '../../kernel/errors.ts'
+import type { Log } from '../../kernel/log.ts'
+import { RefusalLog } from '../../kernel/refusal-log.ts'
 import { Sampler } from '../../kernel/sampler.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
 import type { Operation } from '../../wire/operations.ts'
@@ -38,14 +40,19 @@ export class CallMonitor {
   /** The number of failed reads and writes of each region id. Attempts that the client repeats do not count. */
   readonly failuresByRegion: Map<number, number> = new Map()
   readonly clock: Clock
+  readonly refusals: RefusalLog
   readonly sampler: Sampler
   readonly stallDetector: StallDetector
   readonly hotKeys: HotKeys
   readonly slowLog: SlowLog = new SlowLog()
   readonly #observers: ((call: TimedCall) => void)[] = []
 
-  constructor({ clock, scheduler }: { readonly clock: Clock; readonly scheduler: Scheduler }, seed: number) {
+  constructor(
+    { clock, scheduler, log }: { readonly clock: Clock; readonly scheduler: Scheduler; readonly log: Log },
+    seed: number,
+  ) {
     this.clock = clock
+    this.refusals = new RefusalLog(log, clock)
     this.sampler = new Sampler(seed)
     this.stallDetector = new StallDetector(clock, scheduler)
     this.hotKeys = new HotKeys(clock.monotonicMs())
@@ -61,7 +68,9 @@ export class CallMonitor {
     for (const observer of this.#observers) observer(call)
   }
 
-  recordRefusal(code: ErrorCode): void {
+  recordRefusal(error: CacheError, address: string): void {
+    const { code } = error
+    this.refusals.report('an operation', error, address)
     this.refusalsByCode.set(code, (this.refusalsByCode.get(code) ?? 0) + 1)
   }
 
@@ -88,9 +97,11 @@ export class CallMonitor {
     const nowMs = this.clock.monotonicMs()
     this.sampler.adjust(nowMs)
     this.hotKeys.advance(nowMs)
+    this.refusals.flush()
   }
 
   close(): void {
     this.stallDetector.close()
+    this.refusals.flush(0)
   }
 }

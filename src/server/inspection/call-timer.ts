@@ -8,7 +8,7 @@
  */
 
 import { NO_ENTRY } from '../../engine/engine.ts'
-import type { ErrorCode } from '../../kernel/errors.ts'
+import type { CacheError, ErrorCode } from '../../kernel/errors.ts'
 import { KEY_BYTES_MAX } from '../../kernel/key.ts'
 import type { SlowCause } from '../../wire/admin-inspection.ts'
 import { INLINE_VALUE_BYTES_MAX } from '../../wire/frames.ts'
@@ -137,7 +137,7 @@ export class CallTimer {
     op: Operation,
     body: Uint8Array,
     requestId: number,
-    error: ErrorCode | undefined,
+    error: CacheError | undefined,
     waits: boolean,
     frameEndedMs?: number,
   ): void {
@@ -154,7 +154,7 @@ export class CallTimer {
       }
     }
     if (this.#largeRequestId !== requestId) this.#largeBytes = 0
-    if (error !== undefined) this.#monitor.recordRefusal(error)
+    if (error !== undefined) this.#monitor.recordRefusal(error, this.#ports.address)
     else if (weight > 0) this.#countKey(op, body, weight)
     const waitsOnPurpose =
       waits &&
@@ -172,14 +172,14 @@ export class CallTimer {
     this.#lastClockMs = frameEndedMs ?? this.#monitor.clock.monotonicMs()
     if (call !== this.#currentCall) return
     call.weight = waits ? 0 : weight
-    this.#finish(call, this.#lastClockMs, error)
+    this.#finish(call, this.#lastClockMs, error?.code)
   }
 
   /** Called when an operation that waited has its answer, or the last chunk of its value was sent. */
-  onAnswered(requestId: number, error?: ErrorCode): void {
-    if (error !== undefined) this.#monitor.recordRefusal(error)
+  onAnswered(requestId: number, error?: CacheError): void {
+    if (error !== undefined) this.#monitor.recordRefusal(error, this.#ports.address)
     const call = this.#takeWaitingCall(requestId)
-    if (call !== undefined) this.#finish(call, this.#monitor.clock.monotonicMs(), error)
+    if (call !== undefined) this.#finish(call, this.#monitor.clock.monotonicMs(), error?.code)
   }
 
   /** Stops timing an operation that was cancelled, or that waited on purpose. */

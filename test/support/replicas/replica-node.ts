@@ -96,7 +96,7 @@ export class ReplicaNode {
           dataPlane: () => this.plane,
           isStopping: () => false,
           hasMajority: () => true,
-          calls: new CallMonitor({ clock: host, scheduler: host }, 1),
+          calls: new CallMonitor({ clock: host, scheduler: host, log: silentLog }, 1),
           taskQueue: new TaskQueue(host),
           sends: new SendScheduler(host),
           admitted: () => {},
