@@ -60,7 +60,10 @@ export async function startCheckedProxy(
   const listener = new Listener(certificates, (socket) =>
     core.accept(socket, textOf({ host: socket.remoteAddress ?? 'unknown', port: socket.remotePort ?? 0 })),
   )
-  const httpPort = new HttpPort({ answer: (request) => answerHttp(core, request) })
+  const httpPort = new HttpPort({
+    answer: (request) => answerHttp(core, request),
+    refused: (_, { message }) => core.warn(message),
+  })
   const renewal =
     certificates && every(systemScheduler, CERTIFICATE_CHECK_MS, () => void renew(certificates, core))
   let closed: Promise<void> | undefined

@@ -1,6 +1,7 @@
 /** The proxy in front of a secured cluster, and as a command. */
 
 import { connect as connectPlain } from 'node:net'
+import { setTimeout as sleep } from 'node:timers/promises'
 import { connect as connectTls } from 'node:tls'
 import { expect, it, onTestFinished } from 'vitest'
 import { CertificateFolder, TestAuthority } from '../../scripts/harness/certificates.ts'
@@ -140,6 +141,59 @@ it('the proxy is not ready without a majority, also if no connection has given a
   await expect.poll(status).toBe(503)
 })
 
+it('the proxy logs refusals, and each loss and return of its cluster', async () => {
+  const warnings: string[] = []
+  const http = `127.0.0.1:${PORT + 4}`
+  await using proxy = await startProxy({
+    nodes: [`127.0.0.1:${PORT}`],
+    listen: '127.0.0.1:0',
+    http,
+    lazy: true,
+    connectTimeout: '1s',
+    databases: { 0: 'default' },
+    onWarning: (text) => warnings.push(text),
+  })
+  const last = () => warnings.findLast((text) => text.startsWith('the cluster is'))
+  const redis = new RespClient(connectPlain(proxy.port, '127.0.0.1'))
+  for (let round = 0; round < 2; round++) {
+    await expect.poll(last).toMatch(/unreachable or has no majority/)
+    await using _cluster = await startNodeCluster(PORT, 1)
+    await expect.poll(() => redis.send('GET', 'k')).toBe('nil')
+    await expect.poll(last).toBe('the cluster is reachable again')
+    await redis.send('LPUSH', 'k', 'v')
+  }
+  expect(warnings).toContainEqual(matching(/^LPUSH from .* was refused/))
+  expect(await (await fetch(`http://${http}/metrics`)).text()).toContain(
+    'ringcache_proxy_refusals_total{command="lpush"} 2',
+  )
+})
+
+it('the proxy does not take a revoked token for the loss of its cluster', async () => {
+  const [web, ops] = [newToken(systemRandom), newToken(systemRandom)]
+  const tokens = Object.entries({ web, ops }).map(([name, token]) => ({
+    name,
+    hash: hashOfToken(token),
+    roles: ['admin'],
+  }))
+  await using cluster = await startNodeCluster(PORT, 1, { auth: { tokens } })
+  const warnings: string[] = []
+  await using proxy = await startProxy({
+    ...PATIENT,
+    nodes: cluster.addresses,
+    auth: { token: ops },
+    listen: '127.0.0.1:0',
+    onWarning: (text) => warnings.push(text),
+  })
+  const redis = new RespClient(connectPlain(proxy.port, '127.0.0.1'))
+  expect(await redis.send('AUTH', web)).toBe('+OK')
+  const revoke = ['auth', 'revoke', 'web', '--address', cluster.addresses.join(), ...PATIENT_COMMAND]
+  await launchCommand(revoke, { env: { RINGCACHE_TOKEN: ops } }).ended
+  await expect.poll(() => redis.send('GET', 'k')).toMatch(/^-NOAUTH/)
+  // The proxy checks its clients once a second.
+  await sleep(2000)
+  expect(warnings).toEqual([])
+})
+
 it('serves 256 tokens within a third of its memory, and refuses a further one', async () => {
   const secrets = Array.from({ length: 257 }, () => newToken(systemRandom))
   const tokens = secrets.map((secret, i) => ({
@@ -148,7 +202,8 @@ it('serves 256 tokens within a third of its memory, and refuses a further one', 
     roles: ['admin'],
   }))
   const options = await securedCluster(PORT, { auth: { tokens } }, 'certificate-or-token')
-  await using proxy = await startProxy(options)
+  const warnings: string[] = []
+  await using proxy = await startProxy({ ...options, onWarning: (text) => warnings.push(text) })
   const residentBytes = process.memoryUsage.rss()
   const replies = []
   for (const secret of secrets) {
@@ -156,5 +211,6 @@ it('serves 256 tokens within a third of its memory, and refuses a further one', 
     replies.push((await redis.all(`AUTH ${secret}`, 'SET k v'))[0])
   }
   expect(replies).toEqual([...Array(256).fill('+OK'), matching(/^-TRYAGAIN .* at most 256 tokens/)])
+  expect(warnings).toContainEqual(matching(/refused, because .* 256 tokens/))
   expect(process.memoryUsage.rss() - residentBytes).toBeLessThan(512 * 1024 * 1024)
 })

@@ -34,6 +34,8 @@ export class Accounts {
   readonly #opening = new Map<string, Promise<Account>>()
   #contact: Promise<void> | undefined
   #isClosed = false
+  /** What the clients last knew, or what the last attempt to connect found. */
+  #hasCluster = true
   needsPassword: boolean
 
   constructor(ports: AccountsPorts) {
@@ -96,6 +98,16 @@ export class Accounts {
       )
   }
 
+  /** Whether the cluster serves, as far as is known. Unlike `isReady`, it asks no node and ignores short outages. */
+  hasCluster(): boolean {
+    // A client whose token has expired or was revoked is disconnected from a healthy cluster, too.
+    const clients = Array.from(this.#open.values(), ({ client }) => client).filter(
+      ({ core }) => !core.router.nodes.some((link) => link.operations.lastError?.code === 'UNAUTHENTICATED'),
+    )
+    if (clients.length > 0) this.#hasCluster = clients.some(({ status }) => status !== 'disconnected')
+    return this.#hasCluster
+  }
+
   /** Closes the clients that no connection has used for a while. */
   sweep(idleMs: number = ACCOUNT_IDLE_MS): void {
     const nowMs = this.#ports.clock.monotonicMs()
@@ -127,10 +139,22 @@ export class Accounts {
 
   async #isAccepted(token: string): Promise<boolean> {
     try {
-      await (await this.#ports.connect(token)).close()
+      await (await this.#openClient(token)).close()
       return true
     } catch (error) {
       if (isUnauthenticated(error)) return false
+      throw error
+    }
+  }
+
+  async #openClient(token: string): Promise<CacheClient<Value>> {
+    try {
+      const client = await this.#ports.connect(token)
+      this.#hasCluster = true
+      return client
+    } catch (error) {
+      if (isUnauthenticated(error)) this.#hasCluster = true
+      else if (toCacheError(error).code === 'UNAVAILABLE') this.#hasCluster = false
       throw error
     }
   }
@@ -139,12 +163,12 @@ export class Accounts {
     const begun = this.#opening.get(token)
     if (begun !== undefined) return begun
     if (this.#open.size + this.#opening.size >= ACCOUNTS_MAX) this.sweep(LOGIN_GRACE_MS)
-    if (this.#open.size + this.#opening.size >= ACCOUNTS_MAX || this.#opening.size >= LOGINS_MAX)
-      throw new ReplyError(
-        `TRYAGAIN the proxy serves at most ${ACCOUNTS_MAX} tokens, and checks ${LOGINS_MAX} new ones at a time`,
-      )
-    const opening = this.#ports
-      .connect(token)
+    if (this.#open.size + this.#opening.size >= ACCOUNTS_MAX || this.#opening.size >= LOGINS_MAX) {
+      const reason = `the proxy serves at most ${ACCOUNTS_MAX} tokens, and checks ${LOGINS_MAX} new ones at a time`
+      this.#ports.warn(`a password was refused, because ${reason}`)
+      throw new ReplyError(`TRYAGAIN ${reason}`)
+    }
+    const opening = this.#openClient(token)
       .then(async (client) => {
         if (this.#isClosed) await client.close()
         const account = new Account(client, token, this.#ports)

@@ -20,6 +20,8 @@ const CHECK_MS = 1000
 /** The same warning is given once in this time. */
 const REPEAT_MS = 60_000
 const WARNINGS_MAX = 100
+const CLUSTER_LOST = 'the cluster is unreachable or has no majority, so commands fail: run `ringcache status`'
+const CLUSTER_REGAINED = 'the cluster is reachable again'
 
 const DROP_TEXTS: Readonly<Record<DropReason, string>> = {
   protocol: 'it sent something other than a Redis command, or too large a one',
@@ -46,6 +48,7 @@ export class ProxyCore {
   readonly #timers: readonly Timer[]
   readonly #startedMs: number
   #isStopping = false
+  #hasCluster = true
   #lastClosed: (() => void) | undefined
 
   constructor(ports: ProxyPorts) {
@@ -166,6 +169,10 @@ export class ProxyCore {
     const nowMs = this.#ports.clock.monotonicMs()
     for (const connection of this.#connections) connection.check(nowMs)
     this.#accounts.sweep()
+    if (this.#accounts.hasCluster() === this.#hasCluster) return
+    this.#hasCluster = !this.#hasCluster
+    // Repetitions are logged too, so that the last line is true. It takes a whole timeout to lose the cluster.
+    this.#ports.warn(this.#hasCluster ? CLUSTER_REGAINED : CLUSTER_LOST)
   }
 
   #held(bytes: number): void {
