@@ -24,6 +24,7 @@ it('reports a lost node once, as events and by webhook', async () => {
     replication: { ...PATIENT_REPLICATION, partitions: 16 },
     alerts,
   })
+  using first = new ObservedNode(`127.0.0.1:${PORT}`)
   using second = new ObservedNode(`127.0.0.1:${PORT + 1}`)
   using third = new ObservedNode(`127.0.0.1:${PORT + 2}`)
   const events = async (...kinds: string[]): Promise<string[]> => {
@@ -50,7 +51,10 @@ it('reports a lost node once, as events and by webhook', async () => {
     .poll(() => notices)
     .toMatchObject([{ status: 'firing' }, { status: 'resolved', alert: 'lost' }])
   await expect.poll(() => events('node.recovered')).toEqual(['node1 is up again'])
-  await expect.poll(() => events('rebalance.finished')).not.toEqual([])
+  for (const kind of ['rebalance.started', 'rebalance.finished', 'alert.fired'])
+    await expect.poll(() => events(kind)).not.toEqual([])
+  const resolutions = () => Promise.all([first, second, third].map((node) => node.events('alert.resolved')))
+  await expect.poll(async () => (await resolutions()).flat()).not.toEqual([])
 
   await Promise.all([cluster.kill('node1'), cluster.kill('node3')])
   await expect.poll(() => second.events('majority')).toMatchObject([{ kind: 'majority.lost' }])

@@ -143,6 +143,7 @@ it.runIf(isFull)('a restore writes what it is told to, and no more', async () =>
   await Promise.all([cache.clear(), other.clear()])
   const verify = await ask(addresses, 'backup', 'verify', 'x', ...to)
   expect([verify.code, verify.stdout]).toEqual([3, expect.stringContaining('x is damaged')])
+  expect((await ask(addresses, 'events', 'tail')).stdout).toMatch(/backup\.created.*backup\.damaged/s)
   const failed = await ask(addresses, 'backup', 'restore', 'x', ...to)
   expect([failed.code, failed.stderr]).toEqual([3, expect.stringMatching(/partition \d+: .*--skip-damaged/)])
   const rest = await ask(addresses, 'backup', 'restore', 'x', '--skip-damaged', '-o', 'json', ...to)
