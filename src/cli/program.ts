@@ -15,37 +15,47 @@ const { version } = JSON.parse(readFileSync(new URL('../../package.json', import
 const adminCommands = () => import('./commands/admin-commands.ts')
 const dataCommands = () => import('./commands/data-commands.ts')
 
-/** In the order of the help. */
-const COMMANDS: Readonly<Record<string, () => Promise<Command>>> = {
-  init: async () => (await import('./commands/init.ts')).initCommand(),
-  up: async () => (await import('./commands/up.ts')).upCommand(),
-  down: async () => (await import('./commands/up.ts')).downCommand(),
-  start: async () => (await import('./commands/start.ts')).startCommand(),
-  proxy: async () => (await import('./commands/proxy.ts')).proxyCommand(),
-  status: async () => (await adminCommands()).statusCommand(),
-  health: async () => (await import('./commands/health.ts')).healthCommand(),
-  cluster: async () => (await adminCommands()).clusterCommand(),
-  cert: async () => (await import('./commands/cert/cert.ts')).certCommand(),
-  token: async () => (await import('./commands/token.ts')).tokenCommand(),
-  auth: async () => (await adminCommands()).authCommand(),
-  node: async () => (await adminCommands()).nodeCommand(),
-  region: async () => (await adminCommands()).regionCommand(),
-  group: async () => (await adminCommands()).groupCommand(),
-  site: async () => (await import('./commands/site/site.ts')).siteCommand(),
-  key: async () => (await dataCommands()).keyCommand(),
-  tag: async () => (await dataCommands()).tagCommand(),
-  slow: async () => (await adminCommands()).slowCommand(),
-  client: async () => (await adminCommands()).clientCommand(),
-  lock: async () => (await dataCommands()).lockCommand(),
-  message: async () => (await dataCommands()).messageCommand(),
-  store: async () => (await dataCommands()).storeCommand(),
-  backup: async () => (await import('./commands/backup/backup.ts')).backupCommand(),
-  jobs: async () => (await adminCommands()).jobsCommand(),
-  events: async () => (await adminCommands()).eventsCommand(),
-  alert: async () => (await adminCommands()).alertCommand(),
-  access: async () => (await adminCommands()).accessCommand(),
-  audit: async () => (await adminCommands()).auditCommand(),
-  metrics: async () => (await adminCommands()).metricsCommand(),
+/** The commands under their headings, in the order of the help. */
+const COMMANDS: Readonly<Record<string, Readonly<Record<string, () => Promise<Command>>>>> = {
+  'Run nodes:': {
+    init: async () => (await import('./commands/init.ts')).initCommand(),
+    up: async () => (await import('./commands/up.ts')).upCommand(),
+    down: async () => (await import('./commands/up.ts')).downCommand(),
+    start: async () => (await import('./commands/start.ts')).startCommand(),
+    proxy: async () => (await import('./commands/proxy.ts')).proxyCommand(),
+  },
+  'Monitor the cluster:': {
+    status: async () => (await adminCommands()).statusCommand(),
+    health: async () => (await import('./commands/health.ts')).healthCommand(),
+    events: async () => (await adminCommands()).eventsCommand(),
+    alert: async () => (await adminCommands()).alertCommand(),
+    metrics: async () => (await adminCommands()).metricsCommand(),
+    slow: async () => (await adminCommands()).slowCommand(),
+    client: async () => (await adminCommands()).clientCommand(),
+  },
+  'Manage the cluster:': {
+    cluster: async () => (await adminCommands()).clusterCommand(),
+    node: async () => (await adminCommands()).nodeCommand(),
+    region: async () => (await adminCommands()).regionCommand(),
+    group: async () => (await adminCommands()).groupCommand(),
+    site: async () => (await import('./commands/site/site.ts')).siteCommand(),
+    backup: async () => (await import('./commands/backup/backup.ts')).backupCommand(),
+    jobs: async () => (await adminCommands()).jobsCommand(),
+  },
+  'Work with data:': {
+    key: async () => (await dataCommands()).keyCommand(),
+    tag: async () => (await dataCommands()).tagCommand(),
+    lock: async () => (await dataCommands()).lockCommand(),
+    message: async () => (await dataCommands()).messageCommand(),
+    store: async () => (await dataCommands()).storeCommand(),
+  },
+  'Secure the cluster:': {
+    cert: async () => (await import('./commands/cert/cert.ts')).certCommand(),
+    token: async () => (await import('./commands/token.ts')).tokenCommand(),
+    auth: async () => (await adminCommands()).authCommand(),
+    access: async () => (await adminCommands()).accessCommand(),
+    audit: async () => (await adminCommands()).auditCommand(),
+  },
 }
 
 /** Builds the command tree. If `name` is a command, only that one is loaded; help and misspelt names need all. */
@@ -61,10 +71,15 @@ export async function createProgram(name = ''): Promise<Command> {
       'key get user:1',
       'region create sessions --ttl 30m',
     )
-  const only = Object.hasOwn(COMMANDS, name) ? COMMANDS[name] : undefined
-  const loaders = only === undefined ? Object.values(COMMANDS) : [only]
-  for (const command of await Promise.all(loaders.map((load) => load()))) program.addCommand(command)
-  return program
+  const all = Object.entries(COMMANDS).flatMap(([heading, loaders]) =>
+    Object.entries(loaders).map(([key, load]) => ({ key, heading, load })),
+  )
+  const named = all.filter(({ key }) => key === name)
+  const loading = (named.length > 0 ? named : all).map(async ({ heading, load }) =>
+    (await load()).helpGroup(heading),
+  )
+  for (const command of await Promise.all(loading)) program.addCommand(command)
+  return program.commandsGroup('Get help:').helpCommand(true)
 }
 
 /** Runs a command. @param given what follows `ringcache` */
@@ -76,6 +91,7 @@ export async function run(given: readonly string[]): Promise<void> {
   const program = await createProgram(name)
   try {
     refuseSecrets(name, options)
+    suggestSubcommands(program, args[nameAt])
     await program.parseAsync(args, { from: 'user' })
   } catch (error) {
     if (!(error instanceof CacheError)) throw error
@@ -84,6 +100,18 @@ export async function run(given: readonly string[]): Promise<void> {
     // A process manager may have loaded code that keeps the process alive, and would show the node as running.
     if (name === 'start') process.exit()
   }
+}
+
+/** Refuses a subcommand that was typed without its group. Commander would suggest a group with a similar spelling. */
+function suggestSubcommands(program: Command, name: string | undefined): void {
+  const find = (command: Command): Command[] =>
+    command.name() === name ? [command] : command.commands.flatMap(find)
+  const found = program.commands.flatMap(find)
+  if (found.length === 0 || found.some(({ parent }) => parent === program)) return
+  const names = found.map(({ fullName }) => fullName)
+  const suggestion =
+    names.length === 1 ? `(Did you mean ${names[0]}?)` : ['Did you mean one of these?', ...names].join('\n  ')
+  program.error(`error: unknown command '${name}'\n${suggestion}`)
 }
 
 /** Other users of the machine can read a command line. The fencing token of a lock is no secret. */

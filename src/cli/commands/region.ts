@@ -201,7 +201,7 @@ function integer(text: string): number {
 
 function listTable(regions: readonly RegionUsage[]): string {
   return table(
-    ['REGION', 'ENTRIES', 'LIMIT', 'SIZE', 'LIMIT', 'TTL', ...OTHER_COLUMNS],
+    ['REGION', 'ENTRIES', 'MAX ENTRIES', 'SIZE', 'MAX SIZE', 'TTL', ...OTHER_COLUMNS],
     regions.map((region) => [
       region.name,
       region.entries ?? '?',

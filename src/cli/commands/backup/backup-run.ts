@@ -1,5 +1,6 @@
 /** Shared code of the backup commands: the place, progress, and Ctrl-C. */
 
+import { Option } from 'commander'
 import { systemClock } from '../../../adapters/system/clock.ts'
 import type { AdminBackups, BackupOptions } from '../../../admin/backups.ts'
 import { onOneLine } from '../../../kernel/one-line.ts'
@@ -10,6 +11,7 @@ import { withProgress } from '../../terminal/progress.ts'
 
 export interface PlaceOptions extends SharedOptions {
   readonly to?: string
+  readonly from?: string
   readonly rate?: number
 }
 
@@ -22,9 +24,14 @@ export function backupCommand(name: string): ClusterCommand {
   )
 }
 
+/** A command that only reads from the location, and therefore also accepts `--from`. */
+export function readingCommand(name: string): ClusterCommand {
+  return backupCommand(name).addOption(new Option('--from <place>', 'the same as --to').conflicts('to'))
+}
+
 /** @param text describes the progress */
 export function withRun<T>(
-  { to, rate, ...options }: PlaceOptions,
+  { to, from, rate, ...options }: PlaceOptions,
   run: (backups: AdminBackups, common: BackupOptions) => Promise<T>,
   text?: (run: BackupRunMessage) => string,
 ): Promise<T> {
@@ -32,7 +39,7 @@ export function withRun<T>(
   const stop = new AbortController()
   process.once('SIGINT', () => stop.abort())
   const common: BackupOptions = {
-    to,
+    to: to ?? from,
     rate,
     signal: stop.signal,
     onProgress: (now) => line.show(text?.(now) ?? ''),

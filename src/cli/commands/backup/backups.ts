@@ -12,7 +12,7 @@ import { EXIT } from '../../exit-codes.ts'
 import { durationText, entriesText, percent, print, sizeText, timeText } from '../../terminal/output.ts'
 import { withoutHidden } from '../../terminal/shown-text.ts'
 import { namedValues, table } from '../../terminal/table.ts'
-import { backupCommand, type PlaceOptions, withRun } from './backup-run.ts'
+import { backupCommand, type PlaceOptions, readingCommand, withRun } from './backup-run.ts'
 
 interface CreateOptions extends PlaceOptions {
   readonly resume?: boolean
@@ -53,9 +53,9 @@ function createCommand(): Command {
 }
 
 function listCommand(): Command {
-  return backupCommand('list')
+  return readingCommand('list')
     .description('List the backups, newest first.')
-    .example('--to ./backups')
+    .example('--from ./backups')
     .action(async (options: PlaceOptions) => {
       const listings = await withRun(options, (backups, common) => backups.list(common))
       print(options, listings, () => listTable(listings))
@@ -63,9 +63,9 @@ function listCommand(): Command {
 }
 
 function showCommand(): Command {
-  return backupCommand('show')
+  return readingCommand('show')
     .description('Show the details of a backup.')
-    .example('before-upgrade --to ./backups')
+    .example('before-upgrade --from ./backups')
     .argument('<name>', 'name of the backup')
     .action(async (name: string, options: PlaceOptions) => {
       const manifest = await withRun(options, (backups, common) => backups.show(name, common))
@@ -74,9 +74,9 @@ function showCommand(): Command {
 }
 
 function verifyCommand(): Command {
-  return backupCommand('verify')
+  return readingCommand('verify')
     .description('Read a whole backup and verify its counts and checksums.')
-    .example('before-upgrade --to ./backups')
+    .example('before-upgrade --from ./backups')
     .argument('<name>', 'name of the backup')
     .option('--rate <bytes>', 'maximum bytes to read per second, such as 50mb', size)
     .action(async (name: string, options: CreateOptions) => {
@@ -91,11 +91,11 @@ function verifyCommand(): Command {
 }
 
 function restoreCommand(): Command {
-  return backupCommand('restore')
+  return readingCommand('restore')
     .description(
       'Restore a backup into the cluster. The cluster may have different nodes and partitions than the one that was backed up. Existing keys are kept by default.',
     )
-    .example('before-upgrade --to ./backups --dry-run', 'before-upgrade --to ./backups --overwrite')
+    .example('before-upgrade --from ./backups --dry-run', 'before-upgrade --from ./backups --overwrite')
     .argument('<name>', 'name of the backup')
     .option('--region <name,...>', 'restore only these regions', listed)
     .option('--prefix <text>', 'restore only keys with this prefix')
