@@ -49,9 +49,14 @@ const REPLICATION_AT_START = ['network', 'replicaTimeoutMs', 'backlogBytes', 'on
 
 const NAMES_MAX = 10
 
-export function differences(config: ClusterConfig, topology: Topology): Difference[] {
+/** @param running the ids of the listed nodes that are no members, although a process answers at their address */
+export function differences(
+  config: ClusterConfig,
+  topology: Topology,
+  running: readonly string[] = [],
+): Difference[] {
   return [
-    ...nodeDifferences(config, topology),
+    ...nodeDifferences(config, topology, running),
     ...config.groups.flatMap((group) => groupDifferences(group, topology)),
     ...config.regions.flatMap((region) => regionDifferences(region, topology)),
     ...config.regions.flatMap((region) => siteDifferences(region, topology)),
@@ -84,14 +89,20 @@ function asWritten(config: ClusterConfig): ClusterConfig {
   return { ...config, limits: { ...limits, streamsMax: 0 } }
 }
 
-function nodeDifferences(config: ClusterConfig, { nodes, ring }: Topology): Difference[] {
+function nodeDifferences(
+  config: ClusterConfig,
+  { nodes, ring }: Topology,
+  running: readonly string[],
+): Difference[] {
   const members = nodes.filter(({ state }) => state !== 'gone').map(({ nodeId }) => ({ name: nodeId }))
   const listed = config.nodes.map(({ id }) => ({ name: id }))
   const found = config.nodes.flatMap(({ id, weight, zone }) => {
     if (!members.some(({ name }) => name === id))
       return [
         info(
-          `lists ${id}, which is no member: run \`ringcache start --node ${id}\`, or remove it from the file`,
+          running.includes(id)
+            ? `lists ${id}, which runs but is no member: ${outsiderAdvice(id)}`
+            : `lists ${id}, which is no member: run \`ringcache start --node ${id}\`, or remove it from the file`,
         ),
       ]
     const placed = ring.nodes.find(({ nodeId }) => nodeId === id)
@@ -104,6 +115,10 @@ function nodeDifferences(config: ClusterConfig, { nodes, ring }: Topology): Diff
     ]
   })
   return [...found, ...lacking('nodes', listed, members)]
+}
+
+function outsiderAdvice(id: string): string {
+  return `if it was decommissioned, stop it and remove it from the file. Otherwise its log or \`ringcache health --node ${id}\` says why`
 }
 
 function groupDifferences(group: NewGroup, { groups }: Topology): Difference[] {

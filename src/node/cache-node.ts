@@ -9,7 +9,15 @@
 import { resolve as resolvePath } from 'node:path'
 import { filesWarning } from '../adapters/grpc/admission.ts'
 import { GrpcDialer } from '../adapters/grpc/dialer.ts'
-import { HealthService, INTACT, LIVENESS, MAJORITY, READINESS, REPLICAS } from '../adapters/grpc/health.ts'
+import {
+  ALONE,
+  HealthService,
+  INTACT,
+  LIVENESS,
+  MAJORITY,
+  READINESS,
+  REPLICAS,
+} from '../adapters/grpc/health.ts'
 import { GrpcServer, type LateService } from '../adapters/grpc/server.ts'
 import { LevelStore } from '../adapters/level/level-store.ts'
 import { systemClock } from '../adapters/system/clock.ts'
@@ -376,6 +384,9 @@ async function startAndListen(parts: NodeParts, address: string, health: HealthS
   const services = [health.service]
   const host = processContext(parts, services)
   core.modules.add(...PROCESS_MODULES.map((create) => create(core, host)))
+  core.modules.add({
+    onTopology: ({ nodes }) => health.set(ALONE, new Set(nodes.map(({ nodeId }) => nodeId)).size === 1),
+  })
   await core.modules.start()
   const filesMax = openFilesMax()
   const warning = filesWarning(limits.streamsMax, filesMax)

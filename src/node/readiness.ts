@@ -14,6 +14,7 @@ import { waitingFor } from '../topology/kept-partitions.ts'
 import { wantedPlacement } from '../topology/placement/placement.ts'
 import { isUp, type NodeIndex, type Topology } from '../topology/topology.ts'
 import { isBlocked, lacksValidSet } from '../topology/validity.ts'
+import { isStray } from './conditions/start-obstacle.ts'
 import type { NodeContext } from './node-context.ts'
 
 /** The least time between two log lines about the start. */
@@ -40,7 +41,8 @@ export class Readiness {
     const waitingCount = this.#findUnservedPartitions(topology).filter(
       (partition) => !lostPartitions.has(partition),
     ).length
-    this.#isStarted = waitingCount === 0 && lostPartitions.size < topology.partitions.length
+    this.#isStarted =
+      waitingCount === 0 && lostPartitions.size < topology.partitions.length && !isStray(this.#node)
     this.#logProgress(waitingCount)
     return waitingCount > 0
   }
@@ -55,6 +57,8 @@ export class Readiness {
   get obstacle(): string | undefined {
     const { dataPlane, control } = this.#node
     if (dataPlane === undefined) return 'the node is waiting for its cluster'
+    if (control.isRemoved) return 'the node was removed from its cluster'
+    if (isStray(this.#node)) return 'the node has formed a cluster of its own; see its log'
     if (!control.hasMajority) return 'no majority of the voters answers; run `ringcache cluster check`'
     if (this.isStarting) return 'some partitions do not serve yet'
     const { topology } = dataPlane

@@ -16,10 +16,12 @@ export const MAJORITY = 'ringcache.majority'
 export const INTACT = 'ringcache.intact'
 /** Serving unless the process must be restarted. A restart would cost a node without a majority its entries. */
 export const LIVENESS = 'ringcache.liveness'
+/** Serving while the node's cluster has never had another member. */
+export const ALONE = 'ringcache.alone'
 /** Another name of `READINESS`. */
 const CACHE = 'ringcache.v1.Cache'
 
-const NAMES = [READINESS, CACHE, REPLICAS, MAJORITY, INTACT, LIVENESS]
+const NAMES = [READINESS, CACHE, REPLICAS, MAJORITY, INTACT, LIVENESS, ALONE]
 
 /** Every service starts as NOT_SERVING. */
 export class HealthService {

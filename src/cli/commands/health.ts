@@ -1,7 +1,7 @@
 /** `ringcache health`: probes nodes, for people and for the health checks of containers. */
 
 import { Option } from 'commander'
-import { LIVENESS, READINESS, REPLICAS } from '../../adapters/grpc/health.ts'
+import { ALONE, LIVENESS, READINESS, REPLICAS } from '../../adapters/grpc/health.ts'
 import { checkHealth, type Health } from '../../adapters/grpc/health-check.ts'
 import { loadClusterConfig } from '../../config/load.ts'
 import { invalidArgument } from '../../kernel/errors.ts'
@@ -19,9 +19,11 @@ interface HealthOptions extends SharedOptions {
 
 const TEXTS = {
   serving: 'serving',
-  'not serving': 'not serving: its log and `ringcache status` say why',
+  'not serving': 'not serving: its log says why',
   unreachable: 'unreachable: check that the node runs at this address',
 } as const
+const STRAY_TEXT =
+  'not serving: it has formed a cluster of its own. Stop it, move its data directory away, and start it with this configuration'
 
 export function healthCommand(): Command {
   return new ClusterCommand('health')
@@ -37,14 +39,17 @@ export function healthCommand(): Command {
       ),
     )
     .action(async (options: HealthOptions) => {
-      const nodes = await Promise.all(
-        (await chosenAddresses(options)).map(async (address) => ({
-          address,
-          health: await healthOf(address, options),
-        })),
-      )
       const texts = options.live === true ? { ...TEXTS, serving: 'alive' } : TEXTS
-      print(options, nodes, () => namedValues(nodes.map(({ address, health }) => [address, texts[health]])))
+      const results = await Promise.all(
+        (await chosenAddresses(options)).map(async (address) => {
+          const health = await healthOf(address, options)
+          return health === 'serving' && (await isStray(address, options))
+            ? { address, health: 'not serving', text: STRAY_TEXT }
+            : { address, health, text: texts[health] }
+        }),
+      )
+      const nodes = results.map(({ address, health }) => ({ address, health }))
+      print(options, nodes, () => namedValues(results.map(({ address, text }) => [address, text])))
       if (nodes.some(({ health }) => health === 'unreachable')) process.exitCode = EXIT.unreachable
       else if (nodes.some(({ health }) => health !== 'serving')) process.exitCode = EXIT.failed
     })
@@ -53,6 +58,23 @@ export function healthCommand(): Command {
 async function healthOf(address: string, { live, member, timeout }: HealthOptions): Promise<Health> {
   const health = await checkHealth(address, timeout, live === true ? LIVENESS : READINESS)
   return health === 'serving' && member === true ? checkHealth(address, timeout, REPLICAS) : health
+}
+
+/**
+ * Whether the node is alone in its cluster, while most nodes of the configuration are members of a larger one. The node
+ * cannot know that if it was started with a file that lists no others. Addresses that do not come from a configuration
+ * may belong to different clusters on purpose.
+ */
+async function isStray(address: string, options: HealthOptions): Promise<boolean> {
+  if (options.live || (options.address ?? process.env['RINGCACHE_ADDRESS']) !== undefined) return false
+  const ask = (at: string, service: string): Promise<Health> => checkHealth(at, options.timeout, service)
+  if ((await ask(address, ALONE)) !== 'serving') return false
+  const areMembers = await Promise.all(
+    (await addressesOf(options)).map(
+      async (at) => (await ask(at, ALONE)) === 'not serving' && (await ask(at, REPLICAS)) === 'serving',
+    ),
+  )
+  return areMembers.filter(Boolean).length > areMembers.length / 2
 }
 
 async function chosenAddresses(options: HealthOptions): Promise<readonly string[]> {

@@ -9,6 +9,12 @@ import type { ControlMessage } from '../../wire/control-frames.ts'
 import type { NodeOptions } from '../node-options.ts'
 import { ControlLink, type ControlLinkHandler } from './control-link.ts'
 
+/** The configured nodes that the topology does not know, if they are the majority of the configuration. Otherwise none. */
+export function strangers({ nodes }: NodeOptions, topology: Topology | undefined): NodeOptions['nodes'] {
+  const unknown = nodes.filter(({ nodeId }) => !topology?.nodes.some((node) => node.nodeId === nodeId))
+  return unknown.length > nodes.length / 2 ? unknown : []
+}
+
 export class ControlLinks {
   readonly #options: NodeOptions
   readonly #identity: PeerIdentity
@@ -35,6 +41,7 @@ export class ControlLinks {
 
   /**
    * Keeps a stream to every node of the topology and, while this node is not a member, also to the configured nodes.
+   * A member also dials its `strangers`, to learn whether they form another cluster.
    */
   update(topology: Topology | undefined, isMember: boolean): void {
     const { nodeId, nodes, join = [] } = this.#options
@@ -46,6 +53,7 @@ export class ControlLinks {
       if (voter.nodeId !== nodeId) wantedAddresses.add(voter.address)
     if (!isMember)
       for (const address of [...nodes.map((node) => node.address), ...join]) wantedAddresses.add(address)
+    else for (const { address } of strangers(this.#options, topology)) wantedAddresses.add(address)
     wantedAddresses.delete(this.#identity.address)
     for (const link of [...this.#links.values()]) if (!wantedAddresses.has(link.address)) this.drop(link)
     for (const address of wantedAddresses) {

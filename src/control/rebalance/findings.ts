@@ -24,6 +24,8 @@ export interface Finding extends FindingKind {
   readonly code: FindingCode
   /** How many partitions, nodes or copies it concerns. */
   readonly count: number
+  /** The node whose absence the finding explains. */
+  readonly nodeId?: string
   /** A clause that says what is wrong. */
   readonly cause: string
   /** What to do, with commands in backticks. */
@@ -50,6 +52,8 @@ const KINDS = {
   'moves-need-node': { severity: 'warning' },
   'node-unsteady': { severity: 'info' },
   'node-waiting': { severity: 'warning' },
+  'node-refusing': { severity: 'warning' },
+  'node-stray': { severity: 'critical', unsafe: true },
   'node-duplicated': { severity: 'warning', unsafe: true },
   'links-cut': { severity: 'warning', unsafe: true },
   'disks-unwritable': { severity: 'warning' },

@@ -23,7 +23,7 @@ import {
 } from './condition-findings.ts'
 import type { DiskWatch } from './disk-watch.ts'
 import { DuplicateWatch } from './duplicate-watch.ts'
-import { startObstacle } from './start-obstacle.ts'
+import { isStray, refusalFindings, startObstacle, strayFindings } from './start-obstacle.ts'
 
 /** The topic of the call between nodes. */
 const CONDITION_TOPIC = 'condition'
@@ -77,11 +77,15 @@ export class NodeConditions implements NodeModule {
 
   /** Gathers the findings of all nodes, each of which first tests its disk. */
   async findings(topology: Topology): Promise<Finding[]> {
+    if (isStray(this.#node)) return strayFindings(this.#node)
     const { control, options, ports } = this.#node
     const ids = topology.nodes.flatMap(({ nodeId, state }) => (state === 'gone' ? [] : nodeId))
     const reports = await this.#gather([...ids, options.nodeId], true)
     const isStill = ports.clock.monotonicMs() - this.#adoptedMs >= STANDSTILL_MS
-    const dangers = checkDangers(topology, reports, this.#createAlivePredicate())
+    const dangers = [
+      ...checkDangers(topology, reports, this.#createAlivePredicate()),
+      ...refusalFindings(this.#node, topology),
+    ]
     // Without a majority, no node serves and nothing moves. The finding `voters-lost` already explains both.
     if (!control.hasMajority && !control.isRemoved) return dangers
     const unsteady = [...reports.values()].flatMap((report) => report.unsteady)
@@ -98,6 +102,7 @@ export class NodeConditions implements NodeModule {
     probe: boolean,
     nodesToAsk: readonly { readonly nodeId: string }[] = topology.nodes,
   ): Promise<Finding[]> {
+    if (isStray(this.#node)) return strayFindings(this.#node)
     const isAlive = this.#createAlivePredicate()
     const ids = nodesToAsk.map(({ nodeId }) => nodeId).filter(isAlive)
     return checkDangers(topology, await this.#gather(ids, probe), isAlive)

@@ -2,6 +2,9 @@
 
 import type { ControlPlane } from '../../control/control-plane.ts'
 import type { ControlLink } from '../../control/links/control-link.ts'
+import { strangers } from '../../control/links/control-links.ts'
+import { type Finding, findingIfAny } from '../../control/rebalance/findings.ts'
+import { REJOIN_ADVICE, refusingCluster } from '../../control/wrong-cluster.ts'
 import type { ErrorCode } from '../../kernel/errors.ts'
 import type { StartObstacle } from '../../kernel/start-obstacle.ts'
 import { isUp, majorityOf, type Topology } from '../../topology/topology.ts'
@@ -9,6 +12,7 @@ import type { NodeContext } from '../node-context.ts'
 
 /** These errors are permanent: another attempt with the same configuration and data directory fails too. */
 const PERMANENT_ERROR_CODES: readonly (ErrorCode | undefined)[] = ['WRONG_CLUSTER', 'UNAUTHENTICATED']
+const STRAY_CAUSE = 'has formed a cluster of its own, apart from most nodes of its configuration'
 
 /**
  * Returns the obstacle, or undefined if the process is a member and reaches a majority of the voters. An obstacle of
@@ -19,10 +23,42 @@ export function startObstacle(node: NodeContext, isLoading: boolean): StartObsta
   const { topology } = control
   if (topology === undefined) return noClusterObstacle(node)
   if (control.isRemoved) return removalObstacle(node, topology)
+  if (isStray(node)) return { kind: 'refused', reason: `it ${STRAY_CAUSE}: ${REJOIN_ADVICE}` }
   if (!control.hasMajority) return noMajorityObstacle(node, topology)
   if (isUp(topology.nodes[control.self]?.state)) return undefined
   if (isLoading) return { kind: 'passing', reason: 'it is loading its snapshots' }
   return { kind: 'passing', reason: ['the voters have not admitted it', ...missingLinks(node)].join('; ') }
+}
+
+/**
+ * Whether most nodes of this node's own configuration belong to one other cluster of the same name. Only the answers to
+ * its own streams count, so a foreign node that connects to it has no influence.
+ */
+export function isStray({ control, options }: NodeContext): boolean {
+  const clusterIds = strangers(options, control.topology).flatMap(
+    ({ address }) => refusingCluster(control.links.find((link) => link.address === address)?.lastError) ?? [],
+  )
+  return clusterIds.some((id) => clusterIds.filter((other) => other === id).length > options.nodes.length / 2)
+}
+
+export function strayFindings({ options }: NodeContext): Finding[] {
+  return findingIfAny('node-stray', 1, `${options.nodeId} ${STRAY_CAUSE}`, REJOIN_ADVICE, [])
+}
+
+/** Reports the members at whose address a process refuses this node. They look dead, but cannot simply be started. */
+export function refusalFindings({ control }: NodeContext, { nodes }: Topology): Finding[] {
+  return control.links.filter(isRefused).flatMap(({ address, lastError }) => {
+    const nodeId = nodes.find((node) => node.address === address && node.state !== 'gone')?.nodeId
+    if (nodeId === undefined) return []
+    const cause = `${nodeId} runs, but cannot take part in this cluster`
+    return findingIfAny(
+      'node-refusing',
+      1,
+      cause,
+      `the connection was refused (${lastError?.message})`,
+      [],
+    ).map((finding) => ({ ...finding, nodeId }))
+  })
 }
 
 /** Describes each node to which no stream is open, as a part of a log message. */

@@ -5,6 +5,7 @@
  */
 
 import { type NodeOptions, ownLevels } from '../../control/node-options.ts'
+import { wrongCluster } from '../../control/wrong-cluster.ts'
 import { ByteReader } from '../../kernel/bytes.ts'
 import { CacheError, toCacheError } from '../../kernel/errors.ts'
 import type { Log } from '../../kernel/log.ts'
@@ -35,6 +36,8 @@ export interface PeerSessionPorts extends PeerAdmissionPorts {
   readonly audit: Audit
   /** The other end did not prove that it is a node of this cluster. */
   onAuthenticationFailed(): void
+  /** Whether to log a refusal with WRONG_CLUSTER now. The other node tries again several times a second. */
+  mayLogWrongCluster(): boolean
   dataPlane(): DataPlane | undefined
   /** The peer has identified itself: older streams of its lane are closed. */
   onAdmitted(session: PeerSession, hello: PeerHello): void
@@ -197,7 +200,7 @@ export class PeerSession implements FrameHandler {
     if (hello.clusterName !== options.clusterName) {
       throw new CacheError(
         'WRONG_CLUSTER',
-        `this node belongs to cluster ${options.clusterName}, not ${hello.clusterName}`,
+        `the cluster of ${options.nodeId} is named ${options.clusterName}, and that of ${hello.nodeId} is named ${hello.clusterName}: correct \`name\` or the addresses in the cluster.yaml that is wrong, and restart its node`,
       )
     }
     if (hello.targetNodeId !== '' && hello.targetNodeId !== options.nodeId) {
@@ -221,10 +224,7 @@ export class PeerSession implements FrameHandler {
       return
     }
     if (lineage !== '' && hello.clusterId !== '' && hello.clusterId !== lineage) {
-      throw new CacheError(
-        'WRONG_CLUSTER',
-        `this node belongs to cluster ${lineage}, ${hello.nodeId} to ${hello.clusterId}: to have one of them join the other, move its data directory away`,
-      )
+      throw wrongCluster({ nodeId: options.nodeId, clusterId: lineage }, hello)
     }
     if (plane !== undefined) requireLevel(levelOf(plane.topology), hello.levels ?? FIRST_LEVEL, hello.nodeId)
     const diskId = this.#ports.diskId()
@@ -278,7 +278,9 @@ export class PeerSession implements FrameHandler {
     if (this.#closed) return
     const { log } = this.#ports
     // UNAVAILABLE and NOT_READY are normal while nodes restart, so they are logged only at debug level.
-    const report = error.code === 'UNAVAILABLE' || error.code === 'NOT_READY' ? log.debug : log.warn
+    const isNormal = error.code === 'UNAVAILABLE' || error.code === 'NOT_READY'
+    const isRepeated = error.code === 'WRONG_CLUSTER' && !this.#ports.mayLogWrongCluster()
+    const report = isNormal || isRepeated ? log.debug : log.warn
     report.call(log, 'a stream of a peer was refused', {
       node: this.hello?.nodeId,
       code: error.code,

@@ -7,12 +7,15 @@ import type { NodeContext } from '../node-context.ts'
 import type { PeerLinks } from './peer-links.ts'
 import { PeerSession, type PeerSessionPorts } from './peer-session.ts'
 
+const WRONG_CLUSTER_LOG_INTERVAL_MS = 30_000
+
 export class PeerSessions {
   readonly #ports: PeerSessionPorts
   readonly #sessions = new Set<PeerSession>()
 
   constructor(node: NodeContext, gossip: Gossip, links: PeerLinks, access: PeerAccess) {
     const { options, incarnation, ports, control } = node
+    let nextLogMs = Number.NEGATIVE_INFINITY
     this.#ports = {
       ...ports,
       options,
@@ -27,6 +30,12 @@ export class PeerSessions {
       gossip: (stream, hello, prove) => gossip.adopt(stream, hello, prove),
       addressesOf: (nodeId) => addressesOf(node, nodeId),
       onAuthenticationFailed: () => ports.observer.count('ringcache_node_streams_refused_total'),
+      mayLogWrongCluster: () => {
+        const nowMs = ports.clock.monotonicMs()
+        if (nowMs < nextLogMs) return false
+        nextLogMs = nowMs + WRONG_CLUSTER_LOG_INTERVAL_MS
+        return true
+      },
       onAdmitted: (session, hello) => {
         if (hello.lane === 'control') node.conditions.processes.recordGreeting(hello)
         control.peerIsReachable(hello.address)

@@ -5,6 +5,7 @@
  * old text would advise the operator to undo a change that was just made.
  */
 
+import { checkHealth } from '../../adapters/grpc/health-check.ts'
 import type { ClusterConfig } from '../../config/cluster-config.ts'
 import { type Difference, differences, edits } from '../../config/differences.ts'
 import { loadClusterConfig, type Surroundings } from '../../config/load.ts'
@@ -12,11 +13,13 @@ import { type Finding, sortedBySeverity } from '../../control/rebalance/findings
 import type { Timer } from '../../kernel/scheduler.ts'
 import { within } from '../../kernel/sleep.ts'
 import type { Topology } from '../../topology/topology.ts'
+import { isStray } from '../conditions/start-obstacle.ts'
 import type { NodeContext } from '../node-context.ts'
 
 /** Logging is delayed after a topology change, because the operator often goes on to edit the file or change more. */
 const LOG_AFTER_MS = 2000
 const READ_TIMEOUT_MS = 2000
+const PROBE_TIMEOUT_MS = 500
 const FINDINGS_MAX = 20
 const COMPARED_FIELDS = ['groups', 'regions', 'ring', 'security', 'alerts', 'jobs'] as const
 
@@ -40,6 +43,8 @@ export class ConfigWatch {
   }
 
   async findings(topology: Topology): Promise<Finding[]> {
+    // The file of a stray node describes another cluster, so the advice would be wrong.
+    if (isStray(this.#node)) return []
     const file = `the cluster.yaml of ${this.#node.options.nodeId}`
     return sortedBySeverity(await this.#compare(topology))
       .slice(0, FINDINGS_MAX)
@@ -80,9 +85,22 @@ export class ConfigWatch {
       })
     const config = await within(ports.scheduler, READ_TIMEOUT_MS, this.#pendingRead, () => undefined)
     if (config !== undefined)
-      return [...differences(config, topology), ...edits(config, this.#configAtStart, options.nodeId)]
+      return [
+        ...differences(config, topology, await runningOutsiders(config, topology)),
+        ...edits(config, this.#configAtStart, options.nodeId),
+      ]
     const text =
       'cannot be read or has mistakes, so the node could not start again: `ringcache status --config` with that file names them'
     return [{ severity: 'info', text }]
   }
+}
+
+/** The ids of the listed nodes that are no members, but answer. The advice to start them would fail. */
+async function runningOutsiders(config: ClusterConfig, { nodes }: Topology): Promise<string[]> {
+  const probes = config.nodes
+    .filter(({ id }) => !nodes.some(({ nodeId, state }) => nodeId === id && state !== 'gone'))
+    .map(async ({ id, address }) =>
+      (await checkHealth(address, PROBE_TIMEOUT_MS)) === 'unreachable' ? [] : [id],
+    )
+  return (await Promise.all(probes)).flat()
 }
