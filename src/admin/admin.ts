@@ -235,7 +235,7 @@ export class Admin {
     await this.#link.nodes.any().removeNode({ nodeId })
   }
 
-  /** Moves partitions until each node has its share. Failovers stay in force. */
+  /** Moves partitions until each node has its share, and ends a pause. Failovers stay in force. */
   rebalance(options: RebalanceOptions = {}): Promise<RebalanceReply> {
     return rebalance(this.#link, options)
   }

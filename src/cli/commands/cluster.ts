@@ -127,7 +127,7 @@ function verifiedText({ partitions, entries, single, differences }: VerifiedRepl
 function rebalanceCommand(): Command {
   return new ClusterCommand('rebalance')
     .description(
-      'Move partitions until each node has its share. If a rebalance is running, the command shows its progress.',
+      'Move partitions until each node has its share. If a rebalance is running, the command shows its progress. If it is paused, the command ends the pause.',
     )
     .example('--dry-run', '--wait')
     .option('--dry-run', 'show what would move without moving it')
@@ -136,6 +136,12 @@ function rebalanceCommand(): Command {
     .clientAction(async (admin, options: RebalanceOptions) => {
       const { dryRun, includeDrained, wait } = options
       const onProgress = progressReporter(options, progressText)
+      if ((await admin.rebalance({ dryRun: true })).progress.state === 'paused')
+        report(
+          dryRun
+            ? 'the rebalance is paused; without --dry-run, this command ends the pause'
+            : 'ending the pause of the rebalance; `ringcache cluster pause` pauses it again',
+        )
       const reply = await admin.rebalance({ dryRun, includeDrained, wait, onProgress })
       print(options, reply, () => {
         const first =

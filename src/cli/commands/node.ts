@@ -1,11 +1,12 @@
 /** `ringcache node`: lists nodes, fails them over, and removes them from the cluster. */
 
+import type { Admin } from '../../admin/admin.ts'
 import type { WaitOptions } from '../../admin/link.ts'
 import type { FailoverResult } from '../../admin/moves.ts'
 import type { FailoverReply } from '../../wire/admin.ts'
 import { Command } from '../command.ts'
 import { ClusterCommand, type SharedOptions } from '../connection/connection.ts'
-import { print, progressText } from '../terminal/output.ts'
+import { print, progressText, report } from '../terminal/output.ts'
 import { progressReporter } from '../terminal/progress.ts'
 import { namedValues } from '../terminal/table.ts'
 import { nodeTable } from './status.ts'
@@ -80,18 +81,32 @@ function leaveCommand(name: 'drain' | 'decommission', description: string): Comm
       print(options, node ?? { nodeId, state: 'gone' }, () =>
         node === undefined ? `${nodeId} has left the cluster` : nodeTable([node]),
       )
+      if (name === 'decommission' && !undo) await warnOfFewNodes(admin, nodeId)
     })
 }
 
 function removeCommand(): Command {
   return new ClusterCommand('remove')
-    .description('Remove a failed node that will not return.')
+    .description(
+      'Remove a failed node that will not return. Start its replacement first if fewer than three nodes would remain, because they cannot fail over.',
+    )
     .example('node3')
     .argument('<node>', 'id of the node')
     .clientAction(async (admin, options, nodeId: string) => {
       await admin.removeNode(nodeId)
       print(options, { nodeId, state: 'gone' }, () => `${nodeId} was removed from the cluster`)
+      await warnOfFewNodes(admin, nodeId)
     })
+}
+
+async function warnOfFewNodes(admin: Admin, removedId: string): Promise<void> {
+  // The change has been made, so a failure of this question must not fail the command.
+  const nodes = await admin.getNodes().catch(() => [])
+  const left = nodes.map(({ nodeId }) => nodeId).filter((nodeId) => nodeId !== removedId)
+  if (left.length === 0 || left.length >= 3) return
+  report(
+    `warning: ${left.length === 1 ? 'one node remains' : 'two nodes remain'}, which cannot fail over: if ${left.join(' or ')} fails, the cluster stops serving.\nAdd nodes until three run: list each in cluster.yaml, and run \`ringcache start --node <id>\`.`,
+  )
 }
 
 function failoverCommand(): Command {

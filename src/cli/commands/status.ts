@@ -27,7 +27,8 @@ export function statusCommand(): Command {
     .clientAction(async (admin, options: StatusOptions) => {
       if (options.watch === true) return watch(admin, options)
       const status = await admin.getStatus()
-      print(options, status, () => statusText(status))
+      const text = options.output === 'json' ? '' : await statusText(admin, status)
+      print(options, status, () => text)
     })
 }
 
@@ -38,7 +39,7 @@ async function watch(admin: Admin, { output }: StatusOptions): Promise<never> {
   const start = process.stdout.isTTY ? CLEAR_SCREEN : ''
   for (let shown = ''; ; await pause(WATCH_MS)) {
     const text = await admin.getStatus().then(
-      (status) => (isJson ? shownJson(status) : statusText(status)),
+      (status) => (isJson ? shownJson(status) : statusText(admin, status)),
       (error: unknown) => {
         const { code, message, retryable } = toCacheError(error)
         if (!retryable && code !== 'CLOSED') throw error
@@ -51,7 +52,7 @@ async function watch(admin: Admin, { output }: StatusOptions): Promise<never> {
   }
 }
 
-function statusText(status: ClusterStatus): string {
+async function statusText(admin: Admin, status: ClusterStatus): Promise<string> {
   const { partitions, partitionsFull, partitionsBlocked, partitionsUnsettled } = status
   const overview = namedValues([
     ['summary', servedText(status)],
@@ -66,10 +67,20 @@ function statusText(status: ClusterStatus): string {
     ],
     ['regions', status.regions.join(', ')],
     ['rebalance', progressText(status.progress)],
-    ['safe', status.safe ? 'yes: any one node may stop' : 'no: see `ringcache cluster check`'],
+    ...(await safetyLines(admin, status)).map((line, at) => [at === 0 ? 'safe' : '', line] as const),
   ])
   const problem = status.problem === '' ? [] : [`critical: ${onOneLine(status.problem)}`]
   return [overview, nodeTable(status.members), ...problem].join('\n\n')
+}
+
+/** Says whether a node may stop, with one line for each reason against it. */
+async function safetyLines(admin: Admin, { safe, problem }: ClusterStatus): Promise<string[]> {
+  if (safe) return ['yes: any one node may stop']
+  if (problem !== '') return ['no: see the critical problem below']
+  // The overview is still useful if this second call fails.
+  const answer = await admin.checkSafe().catch(() => undefined)
+  const [first = 'see `ringcache cluster check`', ...others] = answer?.reasons ?? []
+  return [`no: ${first}`, ...others]
 }
 
 /** What the state of the cluster means for an application. */
@@ -82,7 +93,11 @@ function servedText(status: ClusterStatus): string {
   if (copies === undefined || copiesWanted === undefined)
     return `all keys are served${partitionsFull < partitions ? ', but copies are missing' : ''}`
   const share = `${copies} of ${copiesWanted} ${copiesWanted === 1 ? 'copy' : 'copies'}`
-  return `all keys are served, ${copies < copiesWanted && partitionsFull > 0 ? 'some ' : ''}with ${share}`
+  const copiesInSync = status.members
+    .filter((node) => ['active', 'drained', 'leaving'].includes(stateOf(node)))
+    .reduce((sum, { primaries, backups }) => sum + primaries + backups, 0)
+  const isUneven = copies < copiesWanted && copiesInSync !== copies * partitions
+  return `all keys are served, ${isUneven ? 'some ' : ''}with ${share}`
 }
 
 export function nodeTable(nodes: ClusterStatus['members']): string {

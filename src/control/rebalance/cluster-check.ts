@@ -76,6 +76,7 @@ export function checkCluster(topology: Topology, liveness: Liveness): Finding[] 
 function checkPartitions(topology: Topology): Finding[] {
   const { all, full, blocked, lost, unsettled, learning, single } = countPartitions(topology)
   const shareOfAll = (count: number): string => `${count} of ${all} partitions`
+  const { copies, copiesWanted } = fewestCopies(topology)
   const recover = 'ringcache cluster recover --accept-loss'
   const lostAdvice = `start the failed nodes again, or run \`${recover}\` and lose the data that only they held`
   return [
@@ -92,7 +93,7 @@ function checkPartitions(topology: Topology): Finding[] {
     ...findingIfAny(
       'partitions-incomplete',
       all - full,
-      `${shareOfAll(all - full)} do not have all their copies in sync yet`,
+      `${shareOfAll(all - full)} ${copies < copiesWanted ? 'do not have all their copies in sync yet' : 'still have to move a copy to another node'}`,
     ),
     ...findingIfAny(
       'partitions-unsettled',
@@ -113,8 +114,8 @@ function checkNodes({ nodes, ring }: Topology, liveness: Liveness): Finding[] {
   const failovers = (ring.failovers ?? []).map(({ from, to }) => `${from} to ${to}`)
   // A failed node that was replaced is no further risk.
   const unsafe = ring.nodes.some(({ nodeId, weight }) => weight > 0 && failed.includes(nodeId))
-  const failedAdvice = 'start them again, or `ringcache node remove` those that are gone for good'
-  const failoverAdvice = '`ringcache node failback` returns the primaries'
+  const failedAdvice = 'restart them, or start replacements and then remove the failed nodes'
+  const failoverAdvice = `\`ringcache node failback ${ring.failovers?.[0]?.from}\` returns the primaries`
   return [
     ...findingIfAny(
       'nodes-failed',

@@ -19,7 +19,7 @@ export function checkGroups({ groups, ring }: Topology): Finding[] {
       'group-short',
       1,
       cause,
-      `add nodes, or change it with \`ringcache group alter ${name}\``,
+      `add nodes, or accept fewer copies with \`ringcache group alter ${name} --factor ${Math.max(1, usableNodes.length)}\``,
     )
   })
 }

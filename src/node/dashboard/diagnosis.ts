@@ -56,15 +56,17 @@ const ALERT_ADVICE: Readonly<Record<string, readonly [string, string]>> = {
 
 export function diagnose(symptoms: Symptoms): Problem[] {
   const absenceProblems = absentNodeProblems(symptoms)
+  const isNodeAbsent =
+    absenceProblems.length > 0 || symptoms.nodes.some(({ silence }) => silence !== undefined)
   const problems = sortedBySeverity([
     ...absenceProblems,
     ...pauseProblems(symptoms),
     ...regionErrorProblems(symptoms),
     ...hotKeyProblems(symptoms),
     ...bigKeyProblems(symptoms),
-    ...alertProblems(symptoms, absenceProblems.length > 0),
+    ...alertProblems(symptoms, isNodeAbsent),
     ...new Map(symptoms.reported.map((problem) => [problem.title, problem])).values(),
-    ...fromFindings(symptoms, absenceProblems.length > 0),
+    ...fromFindings(symptoms, isNodeAbsent),
   ])
   if (problems.length <= PROBLEMS_MAX) return problems
   const overflow = problems.splice(PROBLEMS_MAX - 1)
@@ -76,12 +78,14 @@ export function diagnose(symptoms: Symptoms): Problem[] {
 }
 
 function absentNodeProblems({ nodes, isAllServed, stopped, findings }: Symptoms): Problem[] {
+  const unexplained = nodes.filter((node) => !findings.some(({ nodeId }) => nodeId === node.nodeId))
   const nodeIdsWith = (silence: string): string[] =>
-    nodes.flatMap((node) => (node.silence === silence ? node.nodeId : []))
+    unexplained.flatMap((node) => (node.silence === silence ? node.nodeId : []))
   const effect = findings.find(({ role, severity }) => role === 'effect' && severity === 'warning')
   const risk = effect === undefined ? '' : ` ${sentence(messageOf(effect))}`
   // Without a majority no node can be removed, so the advice is left to the finding `voters-lost`.
   const lacksMajority = findings.some(({ code }) => code === 'voters-lost')
+  const mayRemove = nodes.filter(({ silence }) => silence === undefined).length >= 3
   const problem = (
     ids: readonly string[],
     state: string,
@@ -104,19 +108,21 @@ function absentNodeProblems({ nodes, isAllServed, stopped, findings }: Symptoms)
     ...problem(
       nodeIdsWith('unreachable'),
       'down',
-      'Start the process again, or remove the node if it is gone for good.',
-      (id) => [startCommand(id), `ringcache node remove ${shellWord(id)}`],
+      mayRemove
+        ? 'Start the process again, or remove the node if it is gone for good.'
+        : 'Start the process again. If the node is gone for good, start a replacement before you remove it, because fewer than three nodes cannot fail over.',
+      (id) => [startCommand(id), ...(mayRemove ? [`ringcache node remove ${shellWord(id)}`] : [])],
     ),
     ...problem(
       nodeIdsWith('stalled'),
       'stalled',
       'No answer arrives, and no connection is refused. The process is frozen or lacks CPU or memory, or its machine or network has failed. Restart it if it stays so.',
-      (id) => [`ringcache node info ${shellWord(id)}`, startCommand(id)],
+      (id) => [`ringcache node info ${shellWord(id)}`],
     ),
     ...problem(
       stopped,
       'stopped',
-      'Start the process again, or its copies are rebuilt on the other nodes.',
+      'Start the process again. Otherwise its copies are rebuilt on the other nodes, if there are enough of them.',
       (id) => [startCommand(id)],
     ),
   ]

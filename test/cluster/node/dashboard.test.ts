@@ -251,6 +251,18 @@ describe('the diagnosis', () => {
     expect(problemsOf({ nodes, isAllServed: false })[0]?.advice).toMatch(/^Start the process/)
   })
 
+  it.each([
+    ['unreachable', 'ab', ['ringcache start --node x']],
+    ['unreachable', 'abc', ['ringcache start --node x', 'ringcache node remove x']],
+    ['stalled', 'abc', ['ringcache node info x']],
+  ] as const)(
+    'suggests only commands that help a node that is %s beside the nodes %s',
+    (silence, others, commands) => {
+      const nodes = [...[...others].map((id) => node(id)), node('x', { silence })]
+      expect(problemsOf({ nodes })[0]?.commands).toEqual(commands)
+    },
+  )
+
   it('suggests a drain only if the other nodes can take the copies', () => {
     const load = { perSecond: 0, memoryBytes: 1, limitBytes: 2, pauseMs: 900, snapshot: undefined }
     const commands = (canDrain: boolean) =>
