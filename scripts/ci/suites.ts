@@ -100,6 +100,15 @@ export const SUITES: readonly Suite[] = [
     ),
   },
   {
+    name: 'reports',
+    minutes: 3,
+    files: testsIn('test/integration', 'finding-commands limit-refusals node-reports operator-signals'),
+    covers: below(
+      'src',
+      'cli/ kernel/refusal-log.ts node/conditions/ node/dashboard/ node/readiness.ts observability/',
+    ),
+  },
+  {
     name: 'releases',
     minutes: 6,
     files: [
