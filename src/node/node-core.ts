@@ -135,6 +135,8 @@ export class NodeCore implements NodeContext {
   readonly #peers: PeerSessions
   #plane: DataPlane | undefined
   #failure: CacheError | undefined
+  /** Whether the writes before the drain have their quorum. Those with the durability `one` were answered without it. */
+  #isLogCommitted: (() => boolean) | undefined
   #timer: Timer | undefined
   #phase: 'new' | 'running' | 'draining' | 'stopped' = 'new'
 
@@ -288,13 +290,14 @@ export class NodeCore implements NodeContext {
 
   /**
    * Stops accepting work: client operations get NOT_READY, and clients retry until another node takes over. Returns
-   * true once all pending operations are answered. Call it repeatedly until it does, and then call `leave` and `close`.
+   * true once all pending operations are answered and replicated. Call it repeatedly until it does, and then call `leave` and `close`.
    */
   drain(): boolean {
     if (this.#phase === 'running') this.#phase = 'draining'
     this.modules.drain()
     this.#plane?.endWaits()
-    return this.#clients.all().every((session) => session.isSettled)
+    this.#isLogCommitted ??= this.#plane?.replicator.watchCommit()
+    return this.#clients.all().every((session) => session.isSettled) && this.#isLogCommitted?.() !== false
   }
 
   /** Ends the streams of operations that are still pending. Their clients repeat them at the next primary. */

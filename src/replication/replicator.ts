@@ -534,6 +534,24 @@ export class Replicator {
     return this.#replicas.primaries
   }
 
+  /** Returns a test of whether a quorum holds all records logged until now. Partitions that reach no quorum do not count. */
+  watchCommit(): () => boolean {
+    const ends = this.primaries.map((replica) => ({ replica, sequence: replica.lastSequence }))
+    return () =>
+      ends.every(
+        ({ replica, sequence }) =>
+          replica.role !== 'primary' ||
+          replica.commitSequence >= sequence ||
+          this.shipping.availableReplicaCount(replica) < replica.quorum,
+      )
+  }
+
+  /** Keeps all copies and logs for the last snapshot of a stopping node, whatever roles it loses (R167). */
+  retainForSnapshot(): void {
+    this.spares.retainAll()
+    this.savedLogs.rememberPrimaries()
+  }
+
   /** The time of the replica's partition, in whole milliseconds. */
   timeMs(replica: Pick<Replica, 'clock'>): number {
     return this.log.timeMs(replica)

@@ -408,7 +408,9 @@ export class SnapshotLibrary {
       return undefined
     // The writer reads summaries, and skips entries. So reading ahead pays only if there are few entries in between.
     const chain = this.#chain(newest.id)
-    const isSmall = chain.manifests.every(({ storedBytes, partitions }) => storedBytes <= partitions.length * SMALL_PARTITION_BYTES)
+    const isSmall = chain.manifests.every(
+      ({ storedBytes, partitions }) => storedBytes <= partitions.length * SMALL_PARTITION_BYTES,
+    )
     return isSmall ? this.#chain(newest.id, this.readAhead()) : chain
   }
 

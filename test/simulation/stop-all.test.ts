@@ -1,11 +1,11 @@
 /** All nodes of a cluster with snapshots stop in order, and start again. Nothing is lost, in this site or in another. */
 
-import { type NodeCore } from '../../src/node/node-core.ts'
 import { describe, expect, it, onTestFinished } from 'vitest'
 import type { Cache } from '../../src/client/cache.ts'
 import type { NodeOptions } from '../../src/control/node-options.ts'
 import { STOPPING_TOPIC } from '../../src/control/node-phases.ts'
 import { SeededRandom } from '../../src/kernel/random.ts'
+import type { NodeCore } from '../../src/node/node-core.ts'
 import { createTestCluster, TestCluster, type TestNode } from '../../src/testing/test-cluster.ts'
 import { type LinkedSite, linkedSites } from '../support/linked-sites.ts'
 import { isFull } from '../support/test-size.ts'
@@ -61,6 +61,16 @@ describe('while the cluster goes on', () => {
     const { cluster, cache } = await filled(5, { replicationFactor: 2 })
     for (const node of holders(cluster)) await stop(cluster, node)
     expect(await read(cluster, cache)).toEqual(ALL)
+  })
+
+  it('a node drains until a quorum holds the writes that it has acknowledged alone', async () => {
+    const { cluster, cache } = await filled(3, { partitionCount: 1 })
+    const [primary, ...followers] = holders(cluster) as [TestNode, ...TestNode[]]
+    for (const { nodeId } of followers) cluster.network.delay(primary.nodeId, nodeId, 200)
+    await cluster.run(cache.set('alone', 1, { durability: 'one' }))
+    await cluster.waitFor(() => primary.core?.drain() === true)
+    cluster.killNode(primary, { what: 'power' })
+    expect(followers.map(({ core }) => core?.status().entries)).toContain(KEYS.length + 1)
   })
 
   it('all copies of a partition can stop at once', async () => {
@@ -250,7 +260,12 @@ describe('with another site', () => {
     const [node, ...others] = cluster.nodes as [TestNode, ...TestNode[]]
     const core = node.core as NodeCore
     await run(Promise.resolve(core.snapshots?.save()))
-    await run(eu.cache.mset(KEYS.map((key) => [`late:${key}`, 1] as const), { durability: 'all' }))
+    await run(
+      eu.cache.mset(
+        KEYS.map((key) => [`late:${key}`, 1] as const),
+        { durability: 'all' },
+      ),
+    )
     core.drain()
     core.memory.add('rest', core.memory.limitBytes - core.memory.totalBytes - MIB)
     setSpeed([node], 20_000)
@@ -287,16 +302,19 @@ describe('with another site', () => {
     expect(await run(us.cache.get('undelivered'))).toBe(1)
   })
 
-  it('a node says so if a partition has more undelivered changes than a snapshot takes', async () => {
-    const { eu, run } = await sites(1, { partitionCount: 1, backlogBytes: 64 * MIB })
-    await run(eu.sync.close())
-    await run(eu.cache.set('undelivered', 1))
-    const value = page()
-    const batch = Array.from({ length: 50 }, (_, i) => [`page:${i}`, value] as const)
-    for (let i = 0; i < 44; i++) await run(eu.cache.region('pages').mset(batch))
-    const error = await run(eu.cluster.stopNode(eu.cluster.nodes[0] as TestNode))
-    expect(error?.message).toMatch(/1 partitions have changes that other sites lack/)
-  })
+  it.each([1, 3])(
+    'one of %i nodes says so if a partition has more undelivered changes than a snapshot takes',
+    async (nodes) => {
+      const { eu, run } = await sites(nodes, { partitionCount: 1, backlogBytes: 64 * MIB })
+      await run(eu.sync.close())
+      await run(eu.cache.set('undelivered', 1))
+      const value = page()
+      const batch = Array.from({ length: 50 }, (_, i) => [`page:${i}`, value] as const)
+      for (let i = 0; i < 44; i++) await run(eu.cache.region('pages').mset(batch))
+      const error = await run(eu.cluster.stopNode(holders(eu.cluster)[0] as TestNode))
+      expect(error?.message).toMatch(/1 partitions have changes that other sites lack/)
+    },
+  )
 
   it('a node says so if its partitions go on without changes that the other site lacks', async () => {
     const { eu, run } = await sites(3, { replicationFactor: 1 })

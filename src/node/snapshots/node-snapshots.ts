@@ -224,7 +224,7 @@ export class NodeSnapshots implements NodeModule {
     this.#isDrained = true
     if (this.#stopDeadlineMs === undefined) return undefined
     const { clock, scheduler } = this.#ports
-    this.#ports.plane()?.replicator.spares.retainAll()
+    this.#ports.plane()?.replicator.retainForSnapshot()
     if (this.#handoff?.isPassedOn === true) {
       const waitMs = Math.min(TAKEOVER_WAIT_MS, Math.max(0, this.#stopDeadlineMs - clock.monotonicMs()) / 4)
       await within(scheduler, waitMs, leave(), () => {})

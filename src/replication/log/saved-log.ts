@@ -89,6 +89,7 @@ export class SavedLogs {
   readonly #savedEndPositions = new Map<number, Position>()
   /** The partitions whose saved log lacks changes that were not delivered. */
   readonly #truncatedPartitions = new Set<number>()
+  #formerPrimaries: ReadonlySet<Replica> = new Set()
 
   constructor(node: NodeState, backlog: Backlog, reserved: ReservedRemovals) {
     this.#node = node
@@ -100,6 +101,11 @@ export class SavedLogs {
   get lossWarning(): string | undefined {
     if (this.#truncatedPartitions.size === 0) return undefined
     return `${this.#truncatedPartitions.size} partitions have changes that other sites lack, before the last ${RECORDS_BYTES_MAX / 2 ** 20} MiB of their log. Unless another replica sends them, those sites may empty the partitions: let the synchronizer catch up before nodes stop`
+  }
+
+  /** Call it before other nodes take over, so that `lossWarning` still covers the partitions that this node has led. */
+  rememberPrimaries(): void {
+    this.#formerPrimaries = new Set(this.#node.replicas.primaries)
   }
 
   /** Encodes the replica's log. Returns undefined if no region of the partition is linked to other sites. */
@@ -227,7 +233,8 @@ export class SavedLogs {
     // Only a primary learns what was delivered.
     const hasUndeliveredChange = (record: number): boolean =>
       notedEffects(backlog, record).some(isUndelivered)
-    if (replica.role === 'primary' && backlogRecords.slice(0, firstSavableIndex).some(hasUndeliveredChange))
+    const wasPrimary = replica.role === 'primary' || this.#formerPrimaries.has(replica)
+    if (wasPrimary && backlogRecords.slice(0, firstSavableIndex).some(hasUndeliveredChange))
       this.#truncatedPartitions.add(replica.partition)
     const firstSavedIndex = backlogRecords.findIndex(
       (record, index) =>

@@ -154,7 +154,11 @@ class StopRun {
     const keys = Array.from({ length: this.#pick([0, 20, 100]) }, (_, i) => `page:${i}`)
     await eu.run(Promise.all(keys.map((key) => pages.set(key, new Uint8Array(page.buffer)))))
     for (let at = 0; this.#isFull && (await eu.run(pages.stats())).entries >= keys.length + at; at += 20)
-      await eu.run(pages.mset(Array.from({ length: 20 }, (_, i) => [`more:${at + i}`, new Uint8Array(page.buffer)] as const)))
+      await eu.run(
+        pages.mset(
+          Array.from({ length: 20 }, (_, i) => [`more:${at + i}`, new Uint8Array(page.buffer)] as const),
+        ),
+      )
     return sites
   }
 
