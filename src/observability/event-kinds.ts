@@ -66,7 +66,8 @@ export const EVENT_KINDS: Readonly<Record<EventKind, EventKindFacts>> = {
   'node.down': {
     severity: 'error',
     meaning: 'a node crashed, was stopped or cannot be reached. `details.nodeId` names it',
-    advice: 'start it again, or remove it with `ringcache node remove`. Its log says why it ended',
+    advice:
+      'start it again, or start a replacement and then remove it with `ringcache node remove`. Its log says why it ended',
   },
   'node.recovered': {
     severity: 'info',

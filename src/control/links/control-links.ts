@@ -9,8 +9,12 @@ import type { ControlMessage } from '../../wire/control-frames.ts'
 import type { NodeOptions } from '../node-options.ts'
 import { ControlLink, type ControlLinkHandler } from './control-link.ts'
 
-/** The configured nodes that the topology does not know, if they are the majority of the configuration. Otherwise none. */
+/**
+ * The configured nodes that the topology does not know, if they are the majority of the configuration. A cluster of several
+ * nodes has none, so that foreign nodes cannot make its members doubt it.
+ */
 export function strangers({ nodes }: NodeOptions, topology: Topology | undefined): NodeOptions['nodes'] {
+  if (new Set(topology?.nodes.map(({ nodeId }) => nodeId)).size > 1) return []
   const unknown = nodes.filter(({ nodeId }) => !topology?.nodes.some((node) => node.nodeId === nodeId))
   return unknown.length > nodes.length / 2 ? unknown : []
 }

@@ -10,7 +10,7 @@ export function checkGroups({ groups, ring }: Topology): Finding[] {
     const usableNodes = ownTakersOf(ring.nodes, group)
     if (nodes !== undefined && usableNodes.length === 0) {
       const cause = `none of the nodes of the group ${name} (${nodes.join(', ')}) takes data, so others hold it`
-      const advice = `bring them back, or name others with \`ringcache group alter ${name} --nodes\``
+      const advice = `bring them back, or name others with \`ringcache group alter ${name} --nodes ID,ID\``
       return findingIfAny('group-displaced', 1, cause, advice)
     }
     if (usableNodes.length >= replicationFactor) return []
@@ -19,7 +19,7 @@ export function checkGroups({ groups, ring }: Topology): Finding[] {
       'group-short',
       1,
       cause,
-      `add nodes, or accept fewer copies with \`ringcache group alter ${name} --factor ${Math.max(1, usableNodes.length)}\``,
+      `add nodes, or accept fewer copies with \`ringcache group alter ${name} --factor ${Math.max(1, usableNodes.length)}\`, unless a region has a higher minInSync`,
     )
   })
 }

@@ -66,7 +66,7 @@ export function diagnose(symptoms: Symptoms): Problem[] {
     ...bigKeyProblems(symptoms),
     ...alertProblems(symptoms, isNodeAbsent),
     ...new Map(symptoms.reported.map((problem) => [problem.title, problem])).values(),
-    ...fromFindings(symptoms, isNodeAbsent),
+    ...fromFindings(symptoms, isNodeAbsent, absenceProblems.length > 0),
   ])
   if (problems.length <= PROBLEMS_MAX) return problems
   const overflow = problems.splice(PROBLEMS_MAX - 1)
@@ -222,14 +222,19 @@ function alertProblems(symptoms: Symptoms, isNodeAbsent: boolean): Problem[] {
  * because `absentNodeProblems` covers them. Otherwise only the first effect is shown, because all effects share one
  * cause.
  */
-function fromFindings({ findings, nodes }: Symptoms, isNodeAbsent: boolean): Problem[] {
+function fromFindings({ findings, nodes }: Symptoms, isNodeAbsent: boolean, isRiskShown: boolean): Problem[] {
   const effect = findings.find(({ role }) => role === 'effect')
   return findings
-    .filter((one) => one.role === undefined || (!isNodeAbsent && (one.role === 'absence' || one === effect)))
+    .filter(
+      (one) =>
+        one.role === undefined || (one.role === 'absence' ? !isNodeAbsent : one === effect && !isRiskShown),
+    )
     .map(({ severity, role, cause, advice, commands = ['ringcache cluster check'] }) => {
       const title = cause.replaceAll('`', '')
       const defaultAdvice =
-        role === 'effect' ? 'The cluster repairs this by itself. Stop no node until it has.' : ''
+        role === 'effect' && !isNodeAbsent
+          ? 'The cluster repairs this by itself. Stop no node until it has.'
+          : ''
       return {
         severity,
         title: nodes.some(({ nodeId }) => title.startsWith(`${nodeId} `)) ? title : capitalized(title),

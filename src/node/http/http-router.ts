@@ -10,6 +10,7 @@
 
 import { CacheError, type ErrorCode, toCacheError } from '../../kernel/errors.ts'
 import type { Log } from '../../kernel/log.ts'
+import type { RefusalLog } from '../../kernel/refusal-log.ts'
 import type { AccessTable } from '../../security/access.ts'
 import type { Audit } from '../../security/audit.ts'
 import type { Callers } from '../../security/callers.ts'
@@ -26,6 +27,7 @@ export interface HttpRouterPorts {
   readonly callers: Pick<Callers, 'identify'>
   readonly audit: Audit
   readonly log: Log
+  readonly refused?: RefusalLog['report']
   table(): AccessTable | undefined
 }
 
@@ -63,6 +65,7 @@ export async function answerHttp(request: HttpRequest, ports: HttpRouterPorts): 
     const isProxied =
       code === 'UNAUTHENTICATED' && request.authorization.some((value) => BASIC_AUTH.test(value))
     const status = isProxied ? 403 : (STATUS_BY_CODE[code] ?? 503)
+    if (code === 'OVERLOADED') ports.refused?.('an operation', toCacheError(error), address)
     if (status === 500) ports.log.error('an HTTP request failed unexpectedly', { path, error })
     if (status === 401 || status === 403) {
       const details = { path: route?.path, code, reason: message }

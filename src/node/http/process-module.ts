@@ -20,6 +20,7 @@ export function httpModule(node: NodeContext, host: ProcessContext): NodeModule 
     routes: host.httpRoutes,
     names: [hostName, http.host, publicHost, ...(host.config.httpHosts ?? [])],
     callers: node.callers,
+    refused: node.calls.refusals.report,
     table: () => node.dataPlane?.access,
   }
   let port: HttpPort | undefined
