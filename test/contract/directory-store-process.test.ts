@@ -134,7 +134,9 @@ describe.skipIf(process.platform !== 'linux')('a backup folder', () => {
   it('is asked by a few processes only when it keeps even those that are killed', async ({ skip }) => {
     const release = hangFolder(folder) ?? skip('only root may mount a folder that hangs')
     try {
-      const attempts = await Promise.allSettled(Array.from({ length: 8 }, () => open({ timeoutMs: 500 })))
+      const attempts = await Promise.allSettled(
+        Array.from({ length: 8 }, () => open({ timeoutMs: 500, worker: new FolderWorker(folder) })),
+      )
       expect(attempts.map(({ status }) => status)).toEqual(Array(8).fill('rejected'))
       await expect(open()).rejects.toMatchObject({
         code: 'UNAVAILABLE',
