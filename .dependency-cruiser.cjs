@@ -221,9 +221,12 @@ module.exports = {
     {
       name: 'no-dev-packages-in-src',
       comment:
-        'An optional peer is a development package too, for the tests. The build bundles the packages of authority.ts, aws-sdk.ts and the dashboard.',
+        'An optional peer is a development package too, for the tests. The build bundles the packages of authority.ts, aws-sdk.ts, schedule.ts and the dashboard.',
       severity: 'error',
-      from: { path: '^src/', pathNot: '^src/(dashboard/|adapters/(tls/authority|backup/s3/aws-sdk)\\.ts$)' },
+      from: {
+        path: '^src/',
+        pathNot: '^src/(dashboard/|adapters/(tls/authority|backup/s3/aws-sdk)\\.ts$|jobs/schedule\\.ts$)',
+      },
       to: {
         dependencyTypes: ['npm-dev', 'npm-no-pkg', 'npm-unknown'],
         dependencyTypesNot: ['npm-peer'],

@@ -19,9 +19,10 @@ const root = path.resolve(path.dirname(fileURLToPath(import.meta.url)), '..')
 const dist = path.join(root, 'dist')
 const target = path.join(dist, 'commonjs')
 const BUNDLE = 'ringcache.cjs'
+const manifest = JSON.parse(fs.readFileSync(path.join(root, 'package.json'), 'utf8'))
 
 /** The entry points of package.json that are built, as paths in dist without an ending: `node/index`. */
-const entries = Object.values(JSON.parse(fs.readFileSync(path.join(root, 'package.json'), 'utf8')).exports)
+const entries = Object.values(manifest.exports)
   .map((conditions) => /^\.\/dist\/commonjs\/(.+)\.js$/.exec(conditions.require?.default ?? '')?.[1])
   .filter((entry) => entry !== undefined && fs.existsSync(path.join(dist, `${entry}.js`)))
 
@@ -58,7 +59,7 @@ async function bundle() {
     },
     outfile: path.join(target, BUNDLE),
     bundle: true,
-    packages: 'external',
+    external: Object.keys({ ...manifest.dependencies, ...manifest.peerDependencies }),
     platform: 'node',
     format: 'cjs',
     target: 'node20.19',

@@ -3,8 +3,8 @@
  * time. Our code is not minified, so that users can read it and its stack traces.
  * What only some uses need is in files of its own, as the modules import it on demand.
  *
- * Some development dependencies are bundled, with their licences: the library that creates certificates, the AWS SDK, and
- * Preact and uPlot in the dashboard's page.
+ * Some development dependencies are bundled, with their licences: the library that creates certificates, the AWS SDK, croner,
+ * and Preact and uPlot in the dashboard's page.
  * The SDK is one CommonJS file, so that dist/commonjs can load the same copy. So is src/client/package-loaders.ts.
  */
 
