@@ -140,14 +140,16 @@ describe('a node among hostile clients', () => {
     }
     // 8 × 30 × 200 × 60,000 bytes were asked for: 2.9 GB.
     let highest = 0
-    const served = async (): Promise<number> => {
+    const served = async (): Promise<void> => {
       expect(written(await honest.set('honest', new Uint8Array(10)))).toBeGreaterThan(0)
       highest = Math.max(highest, process.memoryUsage().arrayBuffers)
       await sleep(20)
-      return highest - before
     }
-    await until(async () => (await served()) > 8 * MIB)
-    // It stays there.
+    // One response nearly fills the window of a client, so the node has to hold all later ones.
+    await until(async () => {
+      await served()
+      return sessions.every(({ socket }) => socket.bytesRead > value.length)
+    })
     for (let i = 0; i < 50; i++) await served()
     expect(highest - before).toBeLessThan(64 * MIB)
     for (const session of sessions) session.destroy()
