@@ -82,7 +82,7 @@ function apply(topology: Topology, record: JobsRecord, transform: JobChange): Jo
 }
 
 function define(record: JobsRecord, job: JobDefinition, sinceMs: number): JobOutcome {
-  const wrong = wrongIn(job)
+  const wrong = wrongDefinition(job)
   if (wrong !== undefined) return refuse(wrong)
   if (!isCount(sinceMs)) return refuse('no time')
   if (record.jobs.some(({ name }) => name === job.name)) return refuse(`the job ${job.name} exists already`)
@@ -92,7 +92,7 @@ function define(record: JobsRecord, job: JobDefinition, sinceMs: number): JobOut
 }
 
 function alter(record: JobsRecord, job: JobDefinition, sinceMs: number): JobOutcome {
-  const wrong = wrongIn(job)
+  const wrong = wrongDefinition(job)
   if (wrong !== undefined) return refuse(wrong)
   const known = record.jobs.find(({ name }) => name === job.name)
   if (known === undefined || !isCount(sinceMs)) return refuse(`there is no job ${job.name}`)
@@ -236,7 +236,7 @@ function definitionOf(job: JobDefinition): JobDefinition {
   return { name, kind, schedule, timeZone, timeLimitMs, startWithinMs, spec }
 }
 
-function isSameDefinition(a: JobDefinition, b: JobDefinition): boolean {
+export function isSameDefinition(a: JobDefinition, b: JobDefinition): boolean {
   return (
     a.kind === b.kind &&
     a.schedule === b.schedule &&
@@ -247,7 +247,8 @@ function isSameDefinition(a: JobDefinition, b: JobDefinition): boolean {
   )
 }
 
-function wrongIn(job: JobDefinition): string | undefined {
+/** The reason why no cluster accepts this definition, or undefined if the definition is valid. */
+export function wrongDefinition(job: JobDefinition): string | undefined {
   if (![job.timeLimitMs, job.startWithinMs].every(isCount))
     return `the job ${job.name} has an invalid time limit or start window`
   if (job.schedule.length > 4 * JOB_NAME_MAX || job.timeZone.length > JOB_NAME_MAX)

@@ -12,6 +12,7 @@ import { CacheError, invalidArgument, toCacheError } from '../../kernel/errors.t
 import type { Log } from '../../kernel/log.ts'
 import type { Scheduler, Timer } from '../../kernel/scheduler.ts'
 import type { Observer } from '../../observability/observer.ts'
+import { isSameDefinition, wrongDefinition } from '../../topology/apply-jobs.ts'
 import type { TopologyChange } from '../../topology/changes.ts'
 import {
   type EndedRun,
@@ -219,16 +220,21 @@ export class NodeJobs implements NodeModule {
     if (outcome.kind === 'expired') throw unknownOutcome()
   }
 
-  /** Adds this job to the cluster, or replaces the one of the same name. */
+  /**
+   * Adds this job to the cluster, or replaces the one of the same name.
+   * @throws CacheError INVALID_ARGUMENT, NOT_READY, UNAVAILABLE, OUTCOME_UNKNOWN
+   */
   async define(job: JobDefinition): Promise<void> {
+    const wrong = wrongDefinition(job)
+    if (wrong !== undefined) throw invalidArgument(wrong)
     for (let attempt = 0; attempt < SUBMIT_ATTEMPTS_MAX; attempt++) {
       const isDefined = this.record.jobs.some(({ name }) => name === job.name)
       const sinceMs = this.#wallMs()
       const outcome = await this.#submit({ kind: isDefined ? 'JobAltered' : 'JobDefined', job, sinceMs })
       if (outcome.kind === 'expired') throw unknownOutcome()
       if (outcome.kind === 'committed') return
-      // A refused alteration is not retried: the job already has this definition, or a concurrent change won.
-      if (isDefined) return
+      // A refusal is a success only if the job has this definition. Another node may have dropped the job instead.
+      if (this.record.jobs.some((known) => known.name === job.name && isSameDefinition(known, job))) return
     }
     throw new CacheError('UNAVAILABLE', `the job ${job.name} could not be changed: try again`)
   }
