@@ -5,7 +5,7 @@
  * admits all of them. A call may then take long or fail, but its error must name the busy key.
  */
 
-import { type Call, roundTripMs, type Workload } from './workload.ts'
+import { busyKeys, type Call, roundTripMs, type Workload } from './workload.ts'
 
 export type BottleneckName = 'lock' | 'write-through' | 'large values' | 'optimistic retries'
 
@@ -14,7 +14,7 @@ export interface Bottleneck {
   /** Whether the call passes through the bottleneck. */
   takesTurn(call: Call, workload: Workload): boolean
   /** The longest time for which a call occupies the bottleneck, including the pause before a retry. */
-  turnMs(workload: Workload): number
+  turnMs(workload: Workload, call: Call): number
   /**
    * Whether calls that do not pass through the bottleneck wait behind those that do, to keep the order of their key.
    */
@@ -23,6 +23,8 @@ export interface Bottleneck {
 
 /** Writes of larger values to one key are sent one at a time. */
 export const LARGE_VALUE_BYTES: number = 32 * 1024
+/** `getAndDelete` and `getAndTouch` of a larger value are refused, read the entry, and then change it. */
+const RETURNED_VALUE_BYTES_MAX = 64 * 1024
 /** Calls that may arrive at the bottleneck at the same time. */
 const BURST = 3
 const UTILIZATION = 0.5
@@ -50,8 +52,10 @@ const BOTTLENECKS: readonly Bottleneck[] = [
   },
   {
     name: 'large values',
-    takesTurn: ({ effect }, { valueBytes }) => effect === 'store' && valueBytes > LARGE_VALUE_BYTES,
-    turnMs: roundTripMs,
+    takesTurn: (call, workload) =>
+      (call.effect === 'store' && workload.valueBytes > LARGE_VALUE_BYTES) ||
+      returnsLargeValue(call, workload),
+    turnMs: (workload, call) => (returnsLargeValue(call, workload) ? 3 : 1) * roundTripMs(workload),
     delaysOthers: true,
   },
   {
@@ -72,7 +76,7 @@ export function bottlenecksOf(workload: Workload): Bottleneck[] {
 export function queueingMarginMs(call: Call, workload: Workload): number {
   return bottlenecksOf(workload)
     .filter(({ takesTurn, delaysOthers }) => delaysOthers || takesTurn(call, workload))
-    .reduce((sumMs, { turnMs }) => sumMs + BURST * turnMs(workload), 0)
+    .reduce((sumMs, one) => sumMs + BURST * longestTurnMs(one, workload), 0)
 }
 
 /** Keeps the calls that run one at a time below the capacity, with a token bucket (GCRA) for each bottleneck. */
@@ -88,9 +92,25 @@ export class Admission {
 
   admits(call: Call, nowMs: number): boolean {
     const needed = [...this.#fullAtMs].filter(([{ takesTurn }]) => takesTurn(call, this.#workload))
-    const intervalMs = ({ turnMs }: Bottleneck): number => turnMs(this.#workload) / UTILIZATION
-    if (needed.some(([one, fullAtMs]) => fullAtMs - nowMs > (BURST - 1) * intervalMs(one))) return false
+    const intervalMs = ({ turnMs }: Bottleneck): number => turnMs(this.#workload, call) / UTILIZATION
+    // All calls have the same limit, because calls with long turns would otherwise keep the others out.
+    const burstMs = (one: Bottleneck): number =>
+      ((BURST - 1) * longestTurnMs(one, this.#workload)) / UTILIZATION
+    if (needed.some(([one, fullAtMs]) => fullAtMs - nowMs > burstMs(one))) return false
     for (const [one, fullAtMs] of needed) this.#fullAtMs.set(one, Math.max(fullAtMs, nowMs) + intervalMs(one))
     return true
   }
+}
+
+function longestTurnMs({ turnMs }: Bottleneck, workload: Workload): number {
+  return Math.max(...workload.calls.map(({ call }) => turnMs(workload, call)))
+}
+
+function returnsLargeValue({ name, keyType }: Call, workload: Workload): boolean {
+  if (name !== 'getAndDelete' && name !== 'getAndTouch') return false
+  const valueKeys = busyKeys(workload, 'value')
+  return (
+    workload.valueBytes > RETURNED_VALUE_BYTES_MAX &&
+    busyKeys(workload, keyType).some((key) => valueKeys.includes(key))
+  )
 }

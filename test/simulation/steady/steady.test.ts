@@ -4,13 +4,13 @@ import { describe, expect, it } from 'vitest'
 import { CacheError } from '../../../src/kernel/errors.ts'
 import { openOwnCluster } from '../../support/client-on-cluster.ts'
 import { sized } from '../../support/test-size.ts'
-import { Admission, bottlenecksOf } from './bottlenecks.ts'
+import { Admission, bottlenecksOf, queueingMarginMs } from './bottlenecks.ts'
 import { CallRecord } from './call-record.ts'
 import { CLIENT_CALLS, NOT_DRAWN } from './client-calls.ts'
 import { drawWorkload, quietWorkload } from './draw.ts'
 import { PROXY_CALLS } from './proxy-calls.ts'
 import { runWorkload, simulateSteady } from './simulation.ts'
-import type { Workload } from './workload.ts'
+import { roundTripMs, type Workload } from './workload.ts'
 
 /** The class of the client has these for the package's own tools. They are not part of `Cache`. */
 const INTERNAL_MEMBERS = ['constructor', 'handle', 'core', 'metrics', 'locks', 'pendingWrites', 'inspect']
@@ -38,6 +38,14 @@ describe('a healthy cluster under steady traffic', () => {
       })
       expect(violations).toEqual([])
       expect(errors.get('calls refused under overload')).toBeGreaterThan(0)
+    },
+  )
+
+  it.each(['getAndDelete', 'getAndTouch'] as const)(
+    'ends %s of a large value within its bound while the key is not overloaded',
+    async (method) => {
+      const workload = { ...quietWorkload(['set', method]), valueBytes: 70_000, callsPerRoundTrip: 2 }
+      expect((await runWorkload(1, workload)).violations).toEqual([])
     },
   )
 
@@ -117,6 +125,24 @@ describe('the check', () => {
     record.fail('busy', 2000, new CacheError('TIMEOUT', message))
     expect(record.violations()).toHaveLength(violationCount)
   })
+
+  it.each([
+    [9, ['set', 'getAndDelete'], 65_537],
+    [9, ['get', 'getAndTouch'], 65_537],
+    [3, ['set', 'getAndDelete'], 65_536],
+    [3, ['set', 'delete'], 65_537],
+    [0, ['get', 'getAndTouch'], 65_536],
+    [0, ['increment', 'getAndTouch'], 65_537],
+  ] as const)(
+    'adds %i round trips to the bounds of %j with values of %i bytes',
+    (trips, methods, valueBytes) => {
+      const workload = { ...quietWorkload(methods), valueBytes }
+      const margins = workload.calls.map(
+        ({ call }) => queueingMarginMs(call, workload) / roundTripMs(workload),
+      )
+      expect(margins).toEqual([trips, trips])
+    },
+  )
 
   it('limits only the calls that run one at a time', () => {
     const workload = quietWorkload(['lock', 'get'])
