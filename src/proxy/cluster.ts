@@ -5,6 +5,7 @@ import { connectWith } from '../client/connect.ts'
 import { resolveSettings } from '../client/options/client-options.ts'
 import { resolveTls } from '../client/options/tls-options.ts'
 import { CacheError } from '../kernel/errors.ts'
+import { DecodedHashes } from './data/decoded-hashes.ts'
 import { ProxyCodec, type Value } from './data/values.ts'
 import type { ProxyOptions, ProxySettings } from './options.ts'
 import type { ProxyPorts } from './server/proxy-core.ts'
@@ -28,8 +29,13 @@ export function clusterPorts(
   checkCluster: (name: string) => void,
 ): Pick<ProxyPorts, 'connect' | 'createRegion' | 'passwords' | 'isMajorityMissing'> {
   const { nodes = [], embedded, auth, timeout = TIMEOUT_DEFAULT, connectTimeout = TIMEOUT_DEFAULT } = options
+  const hashes = new DecodedHashes()
   const open = (place: Parameters<typeof connectWith>[0]): Promise<CacheClient<Value>> =>
-    connectWith({ ...CLIENT_OPTIONS, timeout, connectTimeout, ...place }, {}, (form) => new ProxyCodec(form))
+    connectWith(
+      { ...CLIENT_OPTIONS, timeout, connectTimeout, ...place },
+      {},
+      (form) => new ProxyCodec(form, hashes),
+    )
   // A lazy proxy reports wrong options at once, too.
   resolveSettings({ nodes, timeout, connectTimeout, ...(auth && { auth }) })
   if (embedded) {

@@ -37,6 +37,8 @@ export const VALUE_BYTES_MAX: number = 16 * MIB
 /** One hash. Every command on it transfers all of it. */
 export const HASH_BYTES_MAX: number = 8 * MIB
 export const HASH_FIELDS_MAX = 10_000
+/** The decoded hashes that a proxy keeps, together with their stored bytes. */
+export const DECODED_HASHES_BYTES_MAX: number = 32 * MIB
 /** Commands under way on one connection. One with several keys counts once for each. */
 export const PIPELINE_MAX = 1024
 export const WATCHED_MAX = 128

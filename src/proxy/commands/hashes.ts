@@ -18,7 +18,7 @@ import {
   type KeyCommand,
   type KeyCommands,
   onKey,
-  readValue,
+  readShared,
 } from './key-command.ts'
 
 type Fields = Hash['fields']
@@ -34,7 +34,7 @@ export const HASH_COMMANDS: KeyCommands = {
   hstrlen: reader(3, (fields, [name = '']) => fields.get(name)?.length ?? 0),
   hscan: onKey(-3, (key, [cursor = '', ...options]) => {
     if (!/^[+-]?\d{1,20}$/.test(cursor)) throw new ReplyError('ERR invalid cursor')
-    return readValue(key, (value) => [
+    return readShared(key, (value) => [
       '0',
       value === undefined ? [] : matching(hashOf(value).fields, options),
     ])
@@ -76,7 +76,7 @@ function change(draft: Draft, key: string, changes: Iterable<readonly [Binary, B
 }
 
 function reader(arity: number, answer: (fields: Fields, args: readonly Binary[]) => Reply): KeyCommand {
-  return onKey(arity, (key, args) => readValue(key, (value) => answer(hashOf(value).fields, args)))
+  return onKey(arity, (key, args) => readShared(key, (value) => answer(hashOf(value).fields, args)))
 }
 
 function setter(command: string, answer: (added: number) => Reply): KeyCommand {

@@ -59,6 +59,11 @@ export function readValue(key: string, answer: (value: Value | undefined) => Rep
   )
 }
 
+/** As `readValue`, for a value that may be a large hash. Concurrent reads of the key share their fetches. */
+export function readShared(key: string, answer: (value: Value | undefined) => Reply): Step {
+  return Object.assign(readValue(key, answer), { answer })
+}
+
 export function changing(key: string, run: Step['run'], direct?: Step['direct']): Step {
   return { keys: [key], access: 'change', run, direct }
 }

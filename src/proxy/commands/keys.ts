@@ -13,7 +13,7 @@ import {
   type KeyCommands,
   onKey,
   reading,
-  readValue,
+  readShared,
   ttlOf,
 } from './key-command.ts'
 
@@ -29,7 +29,7 @@ export const KEY_COMMANDS: KeyCommands = {
   unlink: counting(remove),
   exists: counting(has),
   touch: counting(has),
-  type: onKey(2, (key) => readValue(key, (value) => status(typeOf(value)))),
+  type: onKey(2, (key) => readShared(key, (value) => status(typeOf(value)))),
   rename: rename(true),
   renamenx: rename(false),
   expire: expire('expire', 'ex'),

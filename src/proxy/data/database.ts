@@ -35,6 +35,7 @@ export class Database {
   readonly cache: Cache<Value>
   readonly #calls: RegionCalls
   readonly #target: Target
+  readonly #executor: Executor
   readonly #queue: KeyQueue
   readonly #ports: ExecutorPorts
   /** The last topology that had the region. */
@@ -44,7 +45,8 @@ export class Database {
     this.cache = client.region(region)
     this.#calls = new RegionCalls(client.core, new RegionHandle(region, '', true))
     this.#target = new Target(client.core.router.topology)
-    this.#queue = new KeyQueue(new Executor(this.cache, ports))
+    this.#executor = new Executor(this.cache, ports)
+    this.#queue = new KeyQueue(this.#executor)
     this.#ports = ports
   }
 
@@ -57,8 +59,8 @@ export class Database {
 
   /** The step has its place in the order of its keys when this returns. */
   run(step: AnyStep): Promise<Reply> {
-    if (step.direct !== undefined && !step.needsTypeCheck && this.#queue.isIdle(step.keys[0] ?? ''))
-      return step.direct(this.cache)
+    const called = this.#callIfIdle(step)
+    if (called !== undefined) return called
     const { stepwise } = step
     if (stepwise !== undefined) {
       const isAcross = groupBy(step.keys, (key) => this.partitionOf([key])).size > 1
@@ -196,14 +198,21 @@ export class Database {
     return steps.map((step) => replies.get(step) ?? null)
   }
 
+  /** Returns undefined if the step has to go through the queue. */
+  #callIfIdle(step: AnyStep): Promise<Reply> | undefined {
+    return !step.needsTypeCheck && this.#queue.isIdle(step.keys[0] ?? '')
+      ? this.#executor.call(step)
+      : undefined
+  }
+
   #submit(
     steps: readonly AnyStep[],
     watched?: Watched,
     more?: Pick<Job, 'stepwise' | 'isAcross'>,
   ): Promise<Reply[]> {
     const only = steps.length === 1 && watched === undefined ? steps[0] : undefined
-    if (only?.direct !== undefined && !only.needsTypeCheck && this.#queue.isIdle(only.keys[0] ?? ''))
-      return only.direct(this.cache).then((reply) => [reply])
+    const called = only && this.#callIfIdle(only)
+    if (called !== undefined) return called.then((reply) => [reply])
     const keys =
       only?.keys.length === 1
         ? only.keys

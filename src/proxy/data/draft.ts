@@ -27,6 +27,8 @@ export interface Step {
   run(draft: Draft): Reply
   /** Does the same with one call of the client. What such a step changes may depend only on whether the key exists. */
   readonly direct?: ((cache: Cache<Value>) => Promise<Reply>) | undefined
+  /** Computes the reply of `direct` from the value of the key. Steps that have this function can share a fetch. */
+  readonly answer?: (value: Value | undefined) => Reply
   /** Set if `direct` would change a hash, which the command has to refuse. The key is then read first. */
   readonly needsTypeCheck?: boolean
   /** Does the same without atomicity, if the keys are in several partitions or too large for one commit. Not within MULTI. */

@@ -17,6 +17,7 @@ import { toReplyError } from '../resp/errors.ts'
 import { type Reply, ReplyError } from '../resp/reply.ts'
 import { isPlain, isRefusal, updateCounter } from './counter-update.ts'
 import type { AnyStep } from './draft.ts'
+import { SharedReads } from './shared-reads.ts'
 import { TooLargeToCommit, Transaction, type TransactionPorts, type Watched } from './transaction.ts'
 import { typeOf, type Value } from './values.ts'
 
@@ -53,10 +54,19 @@ const RUNS_MAX = 3
 export class Executor {
   readonly #cache: Cache<Value>
   readonly #ports: ExecutorPorts
+  readonly #reads: SharedReads
 
   constructor(cache: Cache<Value>, ports: ExecutorPorts) {
     this.#cache = cache
     this.#ports = ports
+    this.#reads = new SharedReads((key) => cache.get(key))
+  }
+
+  /** Makes the direct call of a step, which later jobs cannot overtake. Returns undefined if the step has no such call. */
+  call({ keys, answer, direct }: AnyStep): Promise<Reply> | undefined {
+    if (answer !== undefined) return this.#reads.get(keys[0] ?? '').then(answer)
+    this.#reads.flush(keys)
+    return direct?.(this.#cache)
   }
 
   /** Resolves once later calls on the keys cannot overtake the jobs. Never rejects. */
@@ -75,7 +85,7 @@ export class Executor {
       const unchecked = run.kind === 'direct' ? run.jobs.filter(({ steps }) => steps[0]?.needsTypeCheck) : []
       if (run.kind === 'direct' && (unchecked.length === 0 || (await this.#haveNoHash(unchecked))))
         for (const job of this.#inTime(run.jobs))
-          job.steps[0]?.direct?.(this.#cache).then((reply) => job.resolve([reply]), job.reject)
+          for (const step of job.steps) this.call(step)?.then((reply) => job.resolve([reply]), job.reject)
       else
         for (let retries = 0; !(await this.#attempt(run)); retries++)
           await sleep(scheduler, backoffMs(CONFLICT_BACKOFF, retries, random))
@@ -95,6 +105,7 @@ export class Executor {
   async #attempt(run: Run): Promise<boolean> {
     const jobs = this.#inTime(run.jobs)
     if (run.kind !== 'increment') return this.#transact(jobs)
+    this.#flushReads(jobs)
     try {
       const steps = stepsOf(jobs).filter(isPlain)
       const replies = await updateCounter(this.#cache, steps, this.#ports.clock.wallMs())
@@ -110,6 +121,7 @@ export class Executor {
   async #transact(jobs: readonly Job[]): Promise<boolean> {
     const [first] = jobs
     if (first === undefined) return true
+    this.#flushReads(jobs)
     try {
       const steps = stepsOf(jobs)
       const replies = await new Transaction(this.#cache, this.#ports).run(steps, first.watched)
@@ -128,6 +140,7 @@ export class Executor {
   }
 
   async #runStepwise(job: Job): Promise<void> {
+    this.#flushReads([job])
     if (this.#inTime([job]).length > 0)
       await job.stepwise?.(this.#cache).then((reply) => job.resolve([reply]), job.reject)
   }
@@ -144,6 +157,10 @@ export class Executor {
     }
     while (groups.length > 0) await Promise.all(groups.splice(0, PIPELINE_MAX).map(run))
     job.resolve(job.steps.map((step) => replies.get(step) ?? null))
+  }
+
+  #flushReads(jobs: readonly Job[]): void {
+    for (const { steps } of jobs) for (const { keys } of steps) this.#reads.flush(keys)
   }
 
   /** Rejects the jobs whose time is up, and returns the others. */

@@ -7,17 +7,26 @@
 import { isUtf8 } from 'node:buffer'
 import { asBuffer } from '../../client/codecs/compression.ts'
 import { RawValue } from '../../client/codecs/raw-value.ts'
-import { ValueCodec } from '../../client/codecs/value-codec.ts'
+import { ValueCodec, type ValueCodecOptions } from '../../client/codecs/value-codec.ts'
 import { ByteWriter } from '../../kernel/bytes.ts'
 import { Codec } from '../../wire/operations.ts'
 import { Refusal } from '../resp/errors.ts'
 import { type Binary, ReplyError } from '../resp/reply.ts'
+import type { DecodedHashes } from './decoded-hashes.ts'
 import { HASH_CODEC, Hash } from './hash.ts'
 
 /** Text or bytes, a counter, a hash, or a value in another format. */
 export type Value = Binary | number | Hash | RawValue
 
 export class ProxyCodec extends ValueCodec {
+  readonly #hashes: DecodedHashes
+  #isDecodingHash = false
+
+  constructor(options: ValueCodecOptions, hashes: DecodedHashes) {
+    super(options)
+    this.#hashes = hashes
+  }
+
   override encode(value: Value): void {
     if (typeof value === 'string') {
       const bytes = Buffer.from(value, 'latin1')
@@ -38,7 +47,24 @@ export class ProxyCodec extends ValueCodec {
   }
 
   protected override decodePlain(codec: number, bytes: Uint8Array, start: number, end: number): unknown {
-    // The base class calls this method again with what it has decompressed.
+    // A compressed hash is kept only under its compressed bytes.
+    if ((codec & ~Codec.lz4) !== HASH_CODEC || this.#isDecodingHash)
+      return this.#decode(codec, bytes, start, end)
+    const stored = asBuffer(bytes).subarray(start, end)
+    const known = this.#hashes.find(codec, stored)
+    if (known !== undefined) return known
+    this.#isDecodingHash = true
+    try {
+      const value = this.#decode(codec, bytes, start, end)
+      if (value instanceof Hash) this.#hashes.keep(codec, stored, value)
+      return value
+    } finally {
+      this.#isDecodingHash = false
+    }
+  }
+
+  #decode(codec: number, bytes: Uint8Array, start: number, end: number): unknown {
+    // The base class calls `decodePlain` again with what it has decompressed.
     if (codec & Codec.lz4 || codec === Codec.counter)
       return super.decodePlain(codec, bytes, start, end, false, undefined)
     const format = codec & Codec.mask

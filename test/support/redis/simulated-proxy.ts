@@ -6,6 +6,7 @@ import { resolveSettings } from '../../../src/client/options/client-options.ts'
 import { CacheError } from '../../../src/kernel/errors.ts'
 import { SeededRandom } from '../../../src/kernel/random.ts'
 import { CLIENT_OPTIONS } from '../../../src/proxy/cluster.ts'
+import { DecodedHashes } from '../../../src/proxy/data/decoded-hashes.ts'
 import { ProxyCodec } from '../../../src/proxy/data/values.ts'
 import { Interpreter } from '../../../src/proxy/lua/interpreter.ts'
 import { regionsOf } from '../../../src/proxy/options.ts'
@@ -34,9 +35,10 @@ export async function simulatedProxy(
     nodes: cluster.nodes.map(({ address }) => address),
   })
   const warnings: string[] = []
+  const hashes = new DecodedHashes()
   const connect = (): ReturnType<ProxyPorts['connect']> =>
     openClient(
-      { ...machine, dialer: cluster.network.dialer(host), newCodec: (form) => new ProxyCodec(form) },
+      { ...machine, dialer: cluster.network.dialer(host), newCodec: (form) => new ProxyCodec(form, hashes) },
       settings,
     )
   const core = new ProxyCore({
