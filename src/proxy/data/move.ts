@@ -1,15 +1,26 @@
 /**
  * RENAME and RENAMENX where no atomic group can carry them out: the entry is copied, and then the source is deleted.
  *
- * Invariant: the source is deleted only in the version that every replica in sync holds under the new name. So a failure
- * or a competing command can leave both keys, but cannot lose the value.
+ * Invariants:
+ * - The source is deleted only in the version that every replica in sync holds under the new name. So a failure or a
+ *   competing command can leave both keys, but cannot lose the value.
+ * - If another command removes the source first, the copy is undone, provided that the copy created the new key and nobody
+ *   else has written that key since. A competing rename to the same key writes its own version, which therefore stays.
+ * - Nothing is undone after an error, because the source may have been deleted by this command.
  */
 
 import type { Cache } from '../../client/cache.ts'
 import type { SetResult } from '../../client/calls/shown-entry.ts'
 import type { SetOptions } from '../../client/options/client-options.ts'
+import { CacheError } from '../../kernel/errors.ts'
+import type { Version } from '../../kernel/ids.ts'
 import { ReplyError } from '../resp/reply.ts'
 import { refuseEncrypted, type Value } from './values.ts'
+
+interface Copy {
+  readonly version: Version
+  readonly hasCreatedKey: boolean
+}
 
 const COPIES_MAX = 16
 
@@ -22,26 +33,51 @@ export async function move(
   to: string,
   replaces: boolean,
 ): Promise<boolean> {
-  let when: SetOptions['when'] = replaces ? undefined : 'absent'
+  let copy: Copy | undefined
   for (let copies = 0; copies < COPIES_MAX; copies++) {
     const [entry, ttlMs] = await Promise.all([cache.getEntry(from), cache.ttl(from)])
     if (entry === undefined || ttlMs === undefined) {
-      if (copies === 0) throw noSuchKey()
-      return true
+      if (copy === undefined) throw noSuchKey()
+      // The value that the copy has replaced cannot be restored.
+      if (!copy.hasCreatedKey) return true
+      await cache.delete(to, { when: { version: copy.version } })
+      throw noSuchKey()
     }
     const { value, version, tags, accessControl } = entry
     refuseEncrypted(value)
     const options = { ttl: Math.max(1, ttlMs), tags, accessControl, durability: 'all' } as const
-    if (when === undefined) when = { version: await cache.set(to, value, options) }
-    else {
-      const copy: SetResult<Value> = await cache.set(to, value, { ...options, when })
-      if (!copy.ok && copies === 0) return false
-      if (!copy.ok) break
-      when = { version: copy.version }
+    if (copy === undefined) {
+      copy = await firstCopy(cache, to, value, options, replaces)
+      if (copy === undefined) return false
+    } else {
+      const next: SetResult<Value> = await cache.set(to, value, {
+        ...options,
+        when: { version: copy.version },
+      })
+      if (!next.ok) break
+      copy = { version: next.version, hasCreatedKey: copy.hasCreatedKey }
     }
     if (await cache.delete(from, { when: { version } })) return true
   }
   throw new ReplyError(
     'TRYAGAIN the key was copied but not deleted, because other clients changed the keys meanwhile: repeat the command, or give both keys a common hash tag',
   )
+}
+
+/** Returns undefined if the key exists and must not be replaced. */
+async function firstCopy(
+  cache: Cache<Value>,
+  key: string,
+  value: Value,
+  options: Pick<SetOptions, 'ttl' | 'tags' | 'accessControl' | 'durability'>,
+  replaces: boolean,
+): Promise<Copy | undefined> {
+  try {
+    const created = await cache.set(key, value, { ...options, when: 'absent' })
+    if (created.ok) return { version: created.version, hasCreatedKey: true }
+  } catch (error) {
+    // A condition needs the permission to read the key, which RENAME does not require.
+    if (!(replaces && error instanceof CacheError && error.code === 'PERMISSION_DENIED')) throw error
+  }
+  return replaces ? { version: await cache.set(key, value, options), hasCreatedKey: false } : undefined
 }

@@ -1,0 +1,97 @@
+/** A rename across partitions, with the command of another proxy before each of its steps. */
+
+import { afterAll, beforeAll, beforeEach, expect, it, vi } from 'vitest'
+import type { Cache } from '../../../src/client/cache.ts'
+import { CacheError } from '../../../src/kernel/errors.ts'
+import { move } from '../../../src/proxy/data/move.ts'
+import type { Value } from '../../../src/proxy/data/values.ts'
+import { createTestCluster, type TestCluster } from '../../../src/testing/test-cluster.ts'
+import type { RespClient } from '../../support/redis/resp-client.ts'
+import { simulatedProxy } from '../../support/redis/simulated-proxy.ts'
+
+const LOST = '-ERR no such key'
+
+let cluster: TestCluster
+let cache: Cache<Value>
+let redis: RespClient
+let other: RespClient
+
+const ask = (...lines: string[]) => cluster.run(other.all(...lines))
+const reset = () => ask('DEL new third', 'SET old v')
+const rename = () => cluster.run(move(cache, 'old', 'new', true))
+
+beforeAll(async () => {
+  cluster = await createTestCluster({ seed: 1 })
+  const proxy = await simulatedProxy(cluster)
+  redis = proxy.connect()
+  other = (await simulatedProxy(cluster, 'other')).connect()
+  cache = await cluster.run(proxy.openClient())
+})
+beforeEach(async () => {
+  vi.restoreAllMocks()
+  await reset()
+})
+afterAll(() => cluster.close())
+
+/** Another proxy runs one pipeline before each attempt to delete the source. */
+function beforeDeletes(...pipelines: string[][]): void {
+  const remove = cache.delete.bind(cache)
+  vi.spyOn(cache, 'delete').mockImplementation(async (...args) => {
+    await other.all(...(pipelines.shift() ?? []))
+    return remove(...args)
+  })
+}
+
+// An outcome has the two replies, and then the values of `new` and `third`.
+it.each([
+  ['RENAME old new', 'DEL old', ['+OK,:0,$v,nil', `${LOST},:1,nil,nil`]],
+  ['RENAMENX old new', 'DEL old', [':1,:0,$v,nil', `${LOST},:1,nil,nil`]],
+  ['RENAME old new', 'RENAME old third', [`+OK,${LOST},$v,nil`, `${LOST},+OK,nil,$v`]],
+  ['RENAME old new', 'RENAME old new', [`+OK,${LOST},$v,nil`, `${LOST},+OK,$v,nil`, '+OK,+OK,$v,nil']],
+])(
+  '%s beside %s leaves the value only where a successful command put it',
+  async (first, second, outcomes) => {
+    for (let i = 0; i < 12; i++) {
+      await reset()
+      const renamed = redis.all(first)
+      await cluster.time.advance(i / 2)
+      const replies = await cluster.run(Promise.all([renamed, other.all(second)]))
+      const [old, ...values] = await ask('GET old', 'GET new', 'GET third')
+      expect(outcomes).toContain([...replies, ...values].join())
+      expect(old).toBe('nil')
+    }
+  },
+)
+
+it.each([
+  ['removes its copy', [['DEL old']], 'nil'],
+  ['removes a copy that it has repeated', [['SET old w'], ['DEL old']], 'nil'],
+  ['leaves the copy of a winner with the same new key', [['RENAME old new']], '$v'],
+  ['leaves a later write to the new key', [['DEL old', 'SET new w']], '$w'],
+])('a rename that loses its source %s', async (_, pipelines, left) => {
+  beforeDeletes(...pipelines)
+  await expect(rename()).rejects.toThrow('ERR no such key')
+  expect(await ask('GET old', 'GET new')).toEqual(['nil', left])
+})
+
+it('a rename that has replaced a key succeeds although its source was deleted', async () => {
+  await ask('SET new w')
+  beforeDeletes(['DEL old'])
+  expect(await rename()).toBe(true)
+  expect(await ask('GET new')).toEqual(['$v'])
+})
+
+it('a rename keeps its copy if the outcome of deleting the source is unknown', async () => {
+  vi.spyOn(cache, 'delete').mockImplementationOnce(async () => {
+    await other.send('DEL', 'old')
+    throw new CacheError('TIMEOUT', 'no reply')
+  })
+  await expect(rename()).rejects.toThrow('no reply')
+  expect(await ask('GET new')).toEqual(['$v'])
+})
+
+it('a rename succeeds if a conditional write to the new key is not permitted', async () => {
+  vi.spyOn(cache, 'set').mockRejectedValueOnce(new CacheError('PERMISSION_DENIED', 'it needs read'))
+  expect(await rename()).toBe(true)
+  expect(await ask('GET old', 'GET new')).toEqual(['nil', '$v'])
+})
