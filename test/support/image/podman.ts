@@ -23,6 +23,8 @@ const NODE_RELEASE = '24.24.0'
 const BASE_IMAGE = 'node:24-bookworm-slim'
 /** Where the build finds the user's settings of npm. */
 const NPM_SETTINGS = '/etc/npmrc'
+/** The certificate authorities that Node.js trusts on this machine, which the build needs to reach a private registry. */
+const { NODE_EXTRA_CA_CERTS: EXTRA_AUTHORITIES } = process.env
 
 /** `scripts/install-services.sh podman` installs it. */
 export const hasPodman: boolean = process.getuid?.() === 0 && existsSync(DEBIAN)
@@ -41,6 +43,7 @@ export class Podman {
   async build(tag: string): Promise<void> {
     await this.#namespaces.printed(/ready/)
     const variables = ['PATH=/usr/local/bin:/usr/sbin:/usr/bin', `NPM_CONFIG_USERCONFIG=${NPM_SETTINGS}`]
+    if (EXTRA_AUTHORITIES !== undefined) variables.push(`NPM_CONFIG_CAFILE=${EXTRA_AUTHORITIES}`)
     const changes = variables.map((one) => `--change=ENV ${one}`)
     await this.call('import', ...changes, writeBaseImage(this.#folder), BASE_IMAGE)
     const flags = ['--pull=never', '--format=docker', '--layers=false', '--network=host', this.#cgroupFlag]
@@ -155,7 +158,7 @@ function writeBaseImage(folder: string): string {
 function npmMounts(): string[] {
   const targets = { userconfig: NPM_SETTINGS, globalconfig: '/usr/local/etc/npmrc', cafile: undefined }
   return Object.entries(targets).flatMap(([setting, target]) => {
-    const file = printedBy('npm', 'config', 'get', setting)
+    const file = (setting === 'cafile' && EXTRA_AUTHORITIES) || printedBy('npm', 'config', 'get', setting)
     return existsSync(file) ? [`--volume=${file}:${target ?? file}:ro`] : []
   })
 }
