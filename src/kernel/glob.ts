@@ -172,7 +172,7 @@ export function elementsOf(pattern: Uint8Array, from: number, to: number): (Elem
   return elements
 }
 
-function* charactersOf(key: Uint8Array, start: number, end: number): Generator<number> {
+export function* charactersOf(key: Uint8Array, start: number, end: number): Generator<number> {
   for (let k = start; k < end; k += characterBytes(key, k, end)) yield characterAt(key, k, end)
 }
 

@@ -3,8 +3,11 @@
 import { randomBytes } from 'node:crypto'
 import { describe, expect, it, onTestFinished, vi } from 'vitest'
 import type { Cache } from '../../src/client/cache.ts'
+import { PORTION_MAX } from '../../src/client/calls/portions.ts'
 import { SearchCall } from '../../src/client/calls/search-call.ts'
 import { PendingWrite } from '../../src/client/order/pending-writes.ts'
+import { Glob } from '../../src/kernel/glob.ts'
+import { createTestCluster } from '../../src/testing/test-cluster.ts'
 import { GuardedCluster } from '../support/guarded-cluster.ts'
 import { keysOf } from './harness/scripted-cluster.ts'
 import { timedCluster } from './harness/timed-calls.ts'
@@ -323,4 +326,25 @@ describe('with access rules', () => {
     expect([...outcomes.values()].filter((outcome) => outcome instanceof Error)).toEqual([])
     expect(await run(cache.has(LAST))).toBe(false)
   })
+})
+
+it('does not match each entry of a long mset against every invalidated pattern', async () => {
+  const cluster = await createTestCluster({ nodes: 1, node: { partitionCount: 1 } })
+  const cache = await cluster.connect({ timeout: '30s' })
+  const importing = cache.mset(Array.from({ length: 2000 }, (_, i) => [`product:${i}`, i] as const))
+  const invalidating = Array.from({ length: 50 }, (_, i) => cache.invalidate('pattern', `user:${i}:*`))
+  const { matches } = Glob.prototype
+  let clientMatchCount = 0
+  // A spy would record each of the node's matches too. The client's keys begin at the start of their buffer.
+  Glob.prototype.matches = function (key, start, end) {
+    if (start === 0) clientMatchCount++
+    return matches.call(this, key, start, end)
+  }
+  await cluster
+    .run(Promise.all([importing, ...invalidating]))
+    .finally(() => (Glob.prototype.matches = matches))
+  expect(await cluster.run(cache.get('product:1999'))).toBe(1999)
+  // Each invalidation looks at the one portion that is under way when it begins.
+  expect(clientMatchCount).toBeLessThanOrEqual(invalidating.length * PORTION_MAX)
+  cluster.close()
 })

@@ -18,6 +18,7 @@
 
 import { CacheError, quoteKey, throwIfAborted, toCacheError } from '../../kernel/errors.ts'
 import { Glob } from '../../kernel/glob.ts'
+import { GlobIndex } from '../../kernel/glob-index.ts'
 import type { Version } from '../../kernel/ids.ts'
 import { keeps } from '../../kernel/rule-switch.ts'
 import { within } from '../../kernel/sleep.ts'
@@ -323,7 +324,8 @@ class Invalidation implements LaterInvalidation {
 class ListInvalidations {
   #firstTagInvalidation: Invalidation | undefined
   readonly #byTag = new Map<string, Invalidation[]>()
-  readonly #patternInvalidations: Invalidation[] = []
+  readonly #byPattern = new GlobIndex<Invalidation>()
+  readonly #storedKey = new Uint8Array(KEY_BUFFER_BYTES)
   readonly #unansweredInvalidations: Invalidation[] = []
   readonly #lateEntries = new LateEntries()
   readonly #list: LongCallList
@@ -341,7 +343,7 @@ class ListInvalidations {
     this.#unansweredInvalidations.push(invalidation)
     for (const write of pending) this.#lateEntries.watch(write)
     if (!('tags' in scope)) {
-      this.#patternInvalidations.push(invalidation)
+      this.#byPattern.add('pattern' in scope ? scope.pattern : patternOfPrefix(scope.prefix), invalidation)
       return
     }
     this.#firstTagInvalidation ??= invalidation
@@ -359,19 +361,32 @@ class ListInvalidations {
   applyTo(write: PendingWrite): void {
     write.lateEntries = this.#lateEntries
     while (this.#unansweredInvalidations.at(-1)?.isUnanswered === false) this.#unansweredInvalidations.pop()
-    if (
-      this.#unansweredInvalidations.length > 0 ||
-      (this.#patternInvalidations.length > 0 && !write.isDroppable)
-    )
+    if (this.#unansweredInvalidations.length > 0 || (!this.#byPattern.isEmpty && !write.isDroppable))
       this.#lateEntries.watch(write)
     const tags = write.entries.flatMap((entry) => entry.tags)
     if (write.entries.length > 0 && this.#firstTagInvalidation !== undefined)
       write.overtakenBy = this.#firstTagInvalidation
-    for (const candidates of [this.#patternInvalidations, ...tags.map((tag) => this.#byTag.get(tag) ?? [])])
+    for (const candidates of [
+      ...this.#patternsMatching(write),
+      ...tags.map((tag) => this.#byTag.get(tag) ?? []),
+    ])
       for (const invalidation of candidates) {
         invalidation.addEarlierWrite(write)
         if (write.isDroppable && write.matchingInvalidations?.at(-1)?.hasTakenEffect === true) return
       }
+  }
+
+  #patternsMatching({ entries }: PendingWrite): Iterable<readonly Invalidation[]> {
+    if (this.#byPattern.isEmpty) return []
+    const matches = entries.flatMap(({ region, key }) => {
+      try {
+        return this.#byPattern.matching(this.#storedKey, writeStoredKey(region, key, this.#storedKey))
+      } catch {
+        // A write with an invalid key stores nothing.
+        return []
+      }
+    })
+    return entries.length > 1 ? new Set(matches) : matches
   }
 
   /**
@@ -390,6 +405,10 @@ class ListInvalidations {
     }
     return true
   }
+}
+
+function patternOfPrefix(prefix: string): Uint8Array {
+  return Buffer.from(`${prefix.replaceAll(/[*?[\\]/g, '\\$&')}*`)
 }
 
 /**
