@@ -39,6 +39,7 @@ export const ignoredArguments: IgnoredArguments = new IgnoredArguments()
 
 export function refuseUnknown(options: unknown, known: readonly string[], what: string): void {
   if (typeof options === 'string') throw invalidArgument(`the options of ${what} must be an object`)
+  if (isPromise(options)) throw invalidArgument(`the options of ${what} are a promise: await it`)
   const [name] = unknownOf(options, known, what)
   if (name !== undefined)
     throw invalidArgument(`${what} has no option ${JSON.stringify(name)}; there are: ${known.join(', ')}`)
@@ -82,13 +83,35 @@ export function checkType(value: unknown, name: string, type: 'boolean' | 'funct
     throw invalidArgument(`${name} must be ${type === 'boolean' ? 'true or false' : `a ${type}`}`)
 }
 
+/** Refuses a value that looks as if it switched an option on, although only `true` does. */
+export function checkFlag(value: unknown, name: string): void {
+  if (value && value !== 'false') checkType(value, name, 'boolean')
+}
+
+/** Like `checkFlag`, but only warns. It is for options without which the call still has its effect. */
+export function warnOfFlag(value: unknown, name: string): void {
+  if (value && value !== true) ignoredArguments.warn(`the option ${name} was ignored; give true or false`)
+}
+
+/** Whether the value can be meant as options. A promise, a Date, an array or an AbortSignal cannot. */
+export function isOptionsObject(value: unknown): value is Readonly<Record<string, unknown>> {
+  return Object.prototype.toString.call(value) === '[object Object]'
+}
+
+/** Also recognizes the promises of libraries, such as the queries of a database client. */
+export function isPromise(value: unknown): boolean {
+  return typeof Object(value).then === 'function'
+}
+
 function unknownOf(options: unknown, known: readonly string[], what: string): string[] {
   if (options === undefined || options === null) return []
-  if (typeof options === 'object')
+  if (typeof options === 'object' && !isPromise(options))
     return Object.keys(options).filter(
       (name) => !known.includes(name) && Reflect.get(options, name) !== undefined,
     )
-  ignoredArguments.warn(`${what} ignored a ${typeof options}; it takes an object with: ${known.join(', ')}`)
+  ignoredArguments.warn(
+    `${what} ignored a ${isPromise(options) ? 'promise' : typeof options}; it takes an object with: ${known.join(', ')}`,
+  )
   return []
 }
 
@@ -96,7 +119,9 @@ function rangeOf(min: number, max: number): string {
   return max === Infinity ? `of at least ${min}` : `from ${min} to ${max}`
 }
 
-function shown(value: unknown): string {
+/** Describes a caller's value for an error message. It never throws, and does not show the content of objects. */
+export function shown(value: unknown): string {
+  if (isPromise(value)) return 'a promise that was not awaited'
   if (typeof value === 'string') return JSON.stringify(value)
   return Object(value) === value ? `of type ${typeof value}` : String(value)
 }

@@ -32,6 +32,7 @@ import { simulatedStore } from './simulated-store.ts'
 import { resolveTestRegions, type TestRegion } from './test-regions.ts'
 import { TraceHash } from './trace-hash.ts'
 import { VirtualTime } from './virtual-time.ts'
+import { WaitingCalls } from './waiting-calls.ts'
 
 export interface TestClusterOptions {
   /** Number of nodes, 1..100. Default 3. */
@@ -116,6 +117,7 @@ export class TestCluster {
   readonly random: SeededRandom
   /** Hash of everything that nodes and clients have sent so far. Two runs with the same seed have the same hash. */
   readonly trace: TraceHash
+  readonly #waitingCalls = new WaitingCalls()
   readonly #nodes: TestNode[] = []
   readonly #bootstrapCount: number
   readonly #options: TestClusterOptions
@@ -271,6 +273,7 @@ export class TestCluster {
       random: new SeededRandom(this.random.uint32()),
       dialer: this.network.dialer(machine),
       brokenRules: this.#options.brokenRules,
+      processHold: this.#waitingCalls,
       workWatcher: this.time.realIo,
     }
     return this.run(openClient<V>(ports, resolveSettings({ ...options, nodes })))
@@ -296,6 +299,7 @@ export class TestCluster {
 
   /** Stops every node at once, without a graceful shutdown. */
   close(): void {
+    this.#waitingCalls.close()
     for (const node of this.nodes) node.core?.close()
   }
 

@@ -9,6 +9,7 @@
 
 import type { Clock } from '../kernel/clock.ts'
 import type { Scheduler, Timer } from '../kernel/scheduler.ts'
+import { type Duration, parseDurationMs } from '../kernel/units.ts'
 import { RealIo } from './real-io.ts'
 
 /** Wall-clock time at which every run starts: 2024-01-01T00:00:00Z. */
@@ -111,10 +112,12 @@ export class VirtualTime implements Clock, Scheduler {
   }
 
   /**
-   * Runs everything that is due within the next `durationMs`, then sets the clock to exactly that time. In an advance of
-   * ten minutes or more, a test cluster skips the heartbeats of idle nodes.
+   * Runs everything that is due within the next `duration`, such as `'1h'` or a number of milliseconds, then sets the
+   * clock to exactly that time. In an advance of ten minutes or more, a test cluster skips the heartbeats of idle nodes.
+   * @throws CacheError INVALID_ARGUMENT
    */
-  advance(durationMs: number): Promise<void> {
+  advance(duration: Duration): Promise<void> {
+    const durationMs = Number.isFinite(duration) ? Number(duration) : parseDurationMs(duration)
     if (durationMs >= LONG_ADVANCE_MS && this.longAdvance && !this.afterEvent)
       return this.longAdvance(durationMs)
     return this.runTo(this.#nowMs + durationMs)

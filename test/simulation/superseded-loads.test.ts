@@ -2,7 +2,8 @@
 
 import { describe, expect, it } from 'vitest'
 import type { Cache } from '../../src/client/cache.ts'
-import type { GetOrSetOptions } from '../../src/client/loading/load-options.ts'
+import type { GetOrSetOptions, Loader } from '../../src/client/loading/load-options.ts'
+import { sleep } from '../../src/kernel/sleep.ts'
 import { ROUND_TRIP_MS, timedCluster } from './harness/timed-calls.ts'
 
 const LOAD_MS = 300
@@ -119,5 +120,51 @@ describe('a loader that finds nothing', () => {
 
   it('serves only its own process if it skips the cache', async () => {
     expect(await slowestOf(({ skip }) => skip())).toBeGreaterThan(4 * LOAD_MS)
+  })
+})
+
+describe.each<[string, Loader<unknown>]>([
+  ['finds nothing', () => undefined],
+  ['skips the cache', ({ skip }) => [skip(), 'old'][1]],
+  ['throws', () => Promise.reject(new Error('old'))],
+  ['returns a value that cannot be stored', () => ({ old() {} })],
+])('a load that %s', (_, finish) => {
+  async function startLoad() {
+    const { cluster, cache, connect } = await timedCluster({ node: { partitionCount: 4 } })
+    const other = await connect('other')
+    const slowly =
+      (load: Loader<unknown>): Loader<unknown> =>
+      (context) =>
+        sleep(cluster.time, LOAD_MS).then(() => load(context))
+    cache.on('loaderError', () => {})
+    cache.getOrSet('k', slowly(finish), { tags: 't' }).catch(() => {})
+    await cluster.time.advance(ROUND_TRIP_MS)
+    return { cluster, cache, other, loadNew: slowly(() => 'new') }
+  }
+
+  it('does not answer a call that began after a deletion, while its confirmation was on the way', async () => {
+    const { cluster, cache, other, loadNew } = await startLoad()
+    for (const { nodeId } of cluster.nodes) cluster.network.delay(nodeId, 'client', 4 * ROUND_TRIP_MS)
+    await cluster.time.advance(LOAD_MS)
+    await cluster.run(other.delete('k'))
+    void other.getOrSet('k', loadNew)
+    await cluster.time.advance(1)
+    expect(await cluster.run(cache.getOrSet('k', loadNew))).toBe('new')
+  })
+
+  it('does not answer a call that began after its tag was invalidated', async () => {
+    const { cluster, cache, other, loadNew } = await startLoad()
+    await cluster.run(other.invalidateTags('t'))
+    expect(await cluster.run(cache.getOrSet('k', loadNew))).toBe('new')
+  })
+
+  it('does not answer a later call that asks for a fresh value', async () => {
+    const { cluster, cache, loadNew } = await startLoad()
+    expect(await cluster.run(cache.getOrSet('k', loadNew, { fresh: true }))).toBe('new')
+  })
+
+  it('answers a later call if nothing has changed', async () => {
+    const { cluster, cache, loadNew } = await startLoad()
+    expect(await cluster.run(cache.getOrSet('k', loadNew).catch(String))).not.toBe('new')
   })
 })

@@ -91,6 +91,10 @@ export class ValueCodec implements ByteRange {
     if (compressed !== undefined) this.#setResult(this.codec | Codec.lz4, compressed)
   }
 
+  hasCustomSerializer(region: RegionHandle): boolean {
+    return typeof (region.format?.serializer ?? this.#options.serializer) !== 'string'
+  }
+
   /**
    * Returns whether a call's value is to be encrypted.
    * @param choice the option `encryption` of the call

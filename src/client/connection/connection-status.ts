@@ -7,6 +7,7 @@
  */
 
 import { type CacheError, invalidArgument, quoteKey } from '../../kernel/errors.ts'
+import { shown } from '../../kernel/option-checks.ts'
 import type { Scheduler } from '../../kernel/scheduler.ts'
 import type { Mismatch } from '../codecs/value-format.ts'
 import type { Invalidation } from '../near/near-caches.ts'
@@ -80,6 +81,8 @@ const EVENTS: readonly string[] = [
 ] satisfies (keyof EventDetails)[]
 /** More listeners of one event than this are probably a leak. The same number as EventEmitter's. */
 const LISTENER_WARNING_THRESHOLD = 10
+/** The most causes that one client warns of. */
+const WARNINGS_MAX = 256
 
 interface Registration {
   readonly listener: (detail: unknown) => void
@@ -94,8 +97,7 @@ export class ConnectionStatus {
   readonly #mismatchCounts = new Map<string, number>()
   readonly #scheduler: Scheduler
   #hasWarnedOfLeak = false
-  /** The failure events that have already caused a process warning, which is emitted only once for each. */
-  readonly #warnedEvents = new Set<string>()
+  readonly #warnedCauses = new Set<string>()
   #state: ConnectionState = 'connecting'
 
   constructor(scheduler: Scheduler) {
@@ -109,7 +111,7 @@ export class ConnectionStatus {
   /** Returns a function that removes the listener. @throws CacheError INVALID_ARGUMENT. */
   on<E extends keyof EventDetails>(event: E, listener: (detail: EventDetails[E]) => void): () => void {
     if (!EVENTS.includes(event))
-      throw invalidArgument(`there is no event ${JSON.stringify(event)}; there are: ${EVENTS.join(', ')}`)
+      throw invalidArgument(`there is no event ${shown(event)}; there are: ${EVENTS.join(', ')}`)
     if (typeof listener !== 'function')
       throw invalidArgument(`cache.on('${event}', listener) needs a function as listener`)
     const listeners = this.#listeners.get(event) ?? new Set()
@@ -151,6 +153,31 @@ export class ConnectionStatus {
       error,
       (reason) => `getOrSet of ${quoteKey(key)} failed in the background (${reason})`,
     )
+  }
+
+  /** Reports a loaded value that cannot be stored. */
+  reportRefusedValue(detail: LoaderError): void {
+    const { key, error } = detail
+    // Keys, paths and numbers differ between occurrences of the same mistake.
+    const cause = String(error)
+      .replaceAll(/"(?:[^"\\]|\\.)*"/g, '')
+      .replaceAll(/the value\S*|\d+/g, '')
+      .slice(0, 200)
+    this.#emitFailure(
+      'loaderError',
+      detail,
+      error,
+      (reason) =>
+        `getOrSet could not store the value of ${quoteKey(key)}, and will load it again (${reason})`,
+      cause,
+    )
+  }
+
+  /** Emits a process warning, unless this client has warned of the cause before. */
+  warnOnce(cause: string, message: string): void {
+    if (this.#warnedCauses.has(cause) || this.#warnedCauses.size >= WARNINGS_MAX) return
+    this.#warnedCauses.add(cause)
+    process.emitWarning(message, 'CacheWarning')
   }
 
   reportStoreError(detail: StoreError): void {
@@ -195,20 +222,20 @@ export class ConnectionStatus {
 
   readonly #emitInvalidation = (event: Invalidation): void => this.#emit('invalidation', event)
 
-  /** Emits a failure event. If it has no listener, its first occurrence becomes a process warning instead. */
+  /** Emits a failure event. If it has no listener, the first failure of each cause becomes a process warning instead. */
   #emitFailure(
     event: keyof EventDetails,
     detail: unknown,
     error: unknown,
     describeFailure: (reason: string) => string,
+    cause: string = event,
   ): void {
     if ((this.#listeners.get(event)?.size ?? 0) > 0) this.#emit(event, detail)
-    else if (!this.#warnedEvents.has(event)) {
-      this.#warnedEvents.add(event)
+    else {
       const reason = error instanceof Error ? error.message : String(error)
-      process.emitWarning(
+      this.warnOnce(
+        cause,
         `${describeFailure(reason)}: listen to cache.on('${event}') to learn of such failures`,
-        'CacheWarning',
       )
     }
   }

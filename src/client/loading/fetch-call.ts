@@ -7,7 +7,7 @@
  */
 
 import type { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
-import { type CacheError, toCacheError } from '../../kernel/errors.ts'
+import { CacheError, quoteKey, toCacheError } from '../../kernel/errors.ts'
 import {
   Codec,
   type FetchMode,
@@ -26,6 +26,7 @@ import { requireOpcodeSupport } from '../calls/protocol-version.ts'
 import { expectStatus, LargeRead, readValue, type ValueReceiver } from '../calls/read-call.ts'
 import { ATTACHED_VALUE_TOO_LARGE, readAttachedEntry } from '../calls/shown-entry.ts'
 import type { RegionHandle, Target } from '../calls/target.ts'
+import { isRateLimitState } from '../codecs/rate-limit-state.ts'
 import type { NearRead } from '../near/near-read.ts'
 import type { Entry } from '../operations/entry.ts'
 import type { CallOrder } from '../order/call-order.ts'
@@ -185,13 +186,16 @@ export class FetchCall extends OneRead<FetchResult> implements Reader, ValueRece
   }
 
   /** Receives the entry, whose value was perhaps read separately. */
-  receive(_slot: number, entry: unknown): void {
+  receive(slot: number, result: unknown): void {
+    const entry = result as Entry<unknown> | undefined
     const { kind, token } = this.#partialResult
     const isSuperseded = this.pending?.isOvertaken === true && this.pending.attempts > 1
-    if (kind === 'passed') this.resolve({ kind, token, entry: undefined, value: entry })
+    if (kind === 'passed') this.resolve({ kind, token, entry: undefined, value: result })
     // The entry may have been deleted before its large value was read.
     else if (entry === undefined && kind !== 'granted') this.#resolveAskAgain(this.#request.ticket)
-    else this.resolve({ kind, token, entry: entry as Entry<unknown> | undefined, isSuperseded })
+    else if (kind === 'fresh' && isRateLimitState(entry?.value))
+      this.reject(slot, rateLimitError(this.#request.key))
+    else this.resolve({ kind, token, entry, isSuperseded })
   }
 
   /**
@@ -251,4 +255,9 @@ export class FetchCall extends OneRead<FetchResult> implements Reader, ValueRece
     )
     this.#services.router.submit(read, 0)
   }
+}
+
+function rateLimitError(key: string): CacheError {
+  const text = `the key ${quoteKey(key)} holds a rate limit, and not a value: give rate limits keys of their own`
+  return new CacheError('WRONG_TYPE', text, { key })
 }

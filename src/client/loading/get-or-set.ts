@@ -5,7 +5,8 @@
  * - A load is *new enough* for the calls that began before its lease was requested. They take its outcome, whether or
  *   not it can be stored, so no caller waits for more than two loads of its process (R159).
  * - A later call must ask the primary, because the entry may have been deleted since that load began. It takes the
- *   outcome only if the load stored nothing, and the primary has confirmed that nothing changed meanwhile.
+ *   outcome only if the load stored nothing, and the primary has confirmed that nothing changed meanwhile. That
+ *   confirmation must have been requested after the call began.
  * - Each caller gets its own copy of the value. One caller's abort never fails another caller.
  * - A call takes at most `timeout` plus `hardTimeout`, also if it waited for others before it may load itself.
  * - While the cluster is unreachable, each process loads once per key for all concurrent callers, and stores nothing.
@@ -17,6 +18,7 @@ import { uniform } from '../../kernel/random.ts'
 import { keeps } from '../../kernel/rule-switch.ts'
 import { sleep, within } from '../../kernel/sleep.ts'
 import { FetchMode } from '../../wire/operations.ts'
+import { isRateLimitState } from '../codecs/rate-limit-state.ts'
 import { MISS, type NearCache } from '../near/near-cache.ts'
 import { NearRead } from '../near/near-read.ts'
 import { type Entry, makeEntry } from '../operations/entry.ts'
@@ -35,6 +37,7 @@ const CALLER_ERROR_CODES: ReadonlySet<ErrorCode> = new Set([
   'INVALID_ARGUMENT',
   'KEY_TOO_LARGE',
   'UNKNOWN_REGION',
+  'WRONG_TYPE',
   'ABORTED',
   'CLOSED',
   'UNSUPPORTED',
@@ -51,14 +54,14 @@ interface JoinableLoad {
   readonly end: Promise<LoadOutcome>
   /** The time after which other calls stop waiting for this load. */
   readonly untilMs: number
-  /** When the load answered its own caller. It is `Infinity` until then. */
-  endMs: number
 }
 
 /** A load of this process that has the lease. */
 interface LeasedLoad extends JoinableLoad {
   /** The sequence number of the FETCH that was granted the lease. */
   readonly request: number
+  /** Whether the load has answered its own caller. */
+  hasAnswered: boolean
 }
 
 /** The state of a call that was not a plain hit. */
@@ -84,6 +87,7 @@ export class GetOrSet {
 
   /** Numbers the FETCH requests. Unlike the clock, the numbers also order requests within one millisecond. */
   #requestCount = 0
+  readonly #lastRequestNumber = (): number => this.#requestCount
 
   constructor(services: LoadServices) {
     this.#services = services
@@ -122,6 +126,7 @@ export class GetOrSet {
     const entry = near.entry(call.region, call.key)
     if (entry === undefined || entry.isAbsent || (hasRefreshOption && entry.head === undefined)) return MISS
     const value = near.valueOf(entry)
+    if (isRateLimitState(value)) return MISS
     if (hasRefreshOption && entry.head !== undefined)
       this.#refreshIfDue(call, makeEntry(entry.head, value, this.#services.core.wallMs()))
     return value
@@ -251,15 +256,17 @@ export class GetOrSet {
     waitDeadlineMs: number,
     callDeadlineMs: number,
   ): Promise<LoadOutcome | undefined> {
-    const { call, startMs, firstRequestNumber } = miss
+    const { call, firstRequestNumber } = miss
     const { region, key } = call
     for (let previousLoad: LeasedLoad | undefined; ; ) {
       const load = this.#busyKeys.loadsOf(key)?.get(region, key)
-      if (load === undefined || load === previousLoad || load.endMs < startMs) return undefined
+      if (load === undefined || load === previousLoad) return undefined
       const end = await this.#awaitOutcome(load.end, Math.min(waitDeadlineMs, load.untilMs))
       if (end === undefined) return undefined
-      if (end.isShareable) return outcomeForWaiter(end) ?? (await this.#loadUnshared(call, callDeadlineMs))
-      const own = load.request > firstRequestNumber ? outcomeForWaiter(end) : undefined
+      const isNewEnough = load.request > firstRequestNumber
+      if (end.confirmedUpToRequest >= firstRequestNumber && (isNewEnough || modeOf(call) === FetchMode.load))
+        return outcomeForWaiter(end) ?? (await this.#loadUnshared(call, callDeadlineMs))
+      const own = isNewEnough ? outcomeForWaiter(end) : undefined
       if (own !== undefined) return own
       previousLoad = load
     }
@@ -365,15 +372,13 @@ export class GetOrSet {
 
   #startLeasedLoad(call: LoadCall, request: number, lease: Omit<LoadRequest, keyof LoadCall>): LoadRun {
     const { region, key } = call
-    const run = new LoadRun(this.#services, { ...call, ...lease })
-    const load = { ...this.#toJoinableLoad(call, run), request }
+    const run = new LoadRun(this.#services, { ...call, ...lease, lastRequestNumber: this.#lastRequestNumber })
+    const load = { ...this.#toJoinableLoad(call, run), request, hasAnswered: false }
     const busy = this.#busyKeys.enter(key)
     busy.loads ??= new KeyMap()
     busy.loads.set(region, key, load)
-    // A call that begins after the loader's caller has returned must not share the outcome. The entry may have changed
-    // between the node's confirmation and the start of that call.
     void run.answer.then(() => {
-      load.endMs = this.#services.clock.monotonicMs()
+      load.hasAnswered = true
     })
     void run.end.then(() => this.#busyKeys.leave(busy))
     return run
@@ -382,7 +387,7 @@ export class GetOrSet {
   #toJoinableLoad({ settings }: LoadCall, { end }: LoadRun): JoinableLoad {
     // The margin gives a load that reaches its `hardTimeout` the time to release its lease.
     const untilMs = this.#services.clock.monotonicMs() + settings.leaseMs + settings.cacheTimeoutMs / 2
-    return { end, untilMs, endMs: Number.POSITIVE_INFINITY }
+    return { end, untilMs }
   }
 
   /**
@@ -500,7 +505,7 @@ export class GetOrSet {
     if (!isRefreshDue(entry, settings.options, durations.of(region, key), uniform(random))) return
     const nowMs = this.#services.clock.monotonicMs()
     const running = this.#busyKeys.loadsOf(key)?.get(region, key)
-    if (running?.endMs === Number.POSITIVE_INFINITY && nowMs < running.untilMs) return
+    if (running?.hasAnswered === false && nowMs < running.untilMs) return
     // Refresh requests are throttled, because otherwise every hit in the near cache would send one.
     if ((this.#nextRefreshMs.get(region, key) ?? 0) > nowMs) return
     this.#nextRefreshMs.set(region, key, nowMs + REFRESH_PAUSE_MS)

@@ -15,15 +15,23 @@ export interface LoadOutcome {
   /** Whether the loader failed because its caller aborted. Such a failure is not counted against the database. */
   readonly isAborted: boolean
   /**
-   * Whether every waiting call may use the outcome: nothing was stored, and the entry did not change during the load.
+   * If nothing was stored and the primary has confirmed that the entry did not change during the load, this is the
+   * number of the last FETCH that was submitted before the request for that confirmation. Otherwise it is 0.
    */
-  readonly isShareable: boolean
+  readonly confirmedUpToRequest: number
   /** Makes the value for another caller. Undefined if it can't be copied. */
   readonly copy: (() => unknown) | undefined
 }
 
 export function successOutcome(value: unknown): LoadOutcome {
-  return { value, error: undefined, isFailed: false, isAborted: false, isShareable: false, copy: undefined }
+  return {
+    value,
+    error: undefined,
+    isFailed: false,
+    isAborted: false,
+    confirmedUpToRequest: 0,
+    copy: undefined,
+  }
 }
 
 export function failureOutcome(error: unknown): LoadOutcome {

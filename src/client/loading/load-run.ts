@@ -36,6 +36,7 @@ import {
   type LoadSettings,
 } from './load-options.ts'
 import type { LoadServices } from './load-services.ts'
+import { warnOfLostMethods } from './lost-methods.ts'
 
 /** How often the lease is renewed. The node may give it to another client after 2 s without a renewal. */
 const RENEW_INTERVAL_MS = 500
@@ -64,6 +65,8 @@ export interface LoadRequest extends LoadCall {
   readonly previous: Entry<unknown> | undefined
   /** Identifies the lease to store the value, or is 0 if the load has no lease. */
   readonly token: number
+  /** Returns the number of the client's latest FETCH. Only a load with a lease needs it. */
+  readonly lastRequestNumber?: () => number
   /** Whether the waiting caller has set the option `returnEarly`. */
   readonly returnsEarly?: boolean
   /** Whether the client has written the key since the call began. The loaded value is then returned but not stored. */
@@ -158,20 +161,26 @@ export class LoadRun {
         reportNotStored({ region: region.name, key, ...reason })
       } else if (value === undefined && !this.#isSkipped) {
         core.near?.of(region).forget(key)
+        const confirmedUpToRequest = this.#request.lastRequestNumber?.() ?? 0
         if (previous !== undefined && token > 0 && (await this.#remove()))
-          return { ...end, copy: () => undefined, isShareable: true }
+          return { ...end, copy: () => undefined, confirmedUpToRequest }
       }
       const copy = end.copy ?? this.#makeCopier(end.value)
       // With `accessControl`, an empty result is not passed to other processes, because their roles may see a value.
       const isAbsent = value === undefined && !this.#isSkipped && !this.#hasAccessControl()
-      const released = this.#release(this.#encodedTags(), isAbsent ? 'found-nothing' : 'end')
+      const released = this.#release(isAbsent ? 'found-nothing' : 'end')
       this.#tryReturnEarly(released, 0)
       // Waiting callers get this outcome too. Otherwise each would run the loader again, since nothing was stored.
-      return { ...end, copy, isShareable: await released }
+      return { ...end, copy, confirmedUpToRequest: await released }
     } catch (error) {
       const isAborted = !this.#hasTimedOut && isCallersAbort(error, settings.options.signal)
       if (isAdmitted && !isAborted) breaker?.recordFailure(error)
-      return { ...failureOutcome(error), isAborted, isShareable: (await this.#release()) && !isAborted }
+      const confirmedUpToRequest = await this.#release('end')
+      return {
+        ...failureOutcome(error),
+        isAborted,
+        confirmedUpToRequest: isAborted ? 0 : confirmedUpToRequest,
+      }
     } finally {
       this.#hasLease = false
       this.#renewalTimer?.cancel()
@@ -239,15 +248,19 @@ export class LoadRun {
 
   /** Stores the value, and returns the reason if that fails. The caller of `getOrSet` gets the value in any case. */
   async #store(value: unknown, loadMs: number): Promise<Omit<NotStored, 'region' | 'key'> | undefined> {
-    const { reportLoaderError } = this.#services
-    const { key, settings } = this.#request
+    const { status, values } = this.#services.core
+    const { region, key, settings } = this.#request
     try {
-      if (await this.#write(this.#buildWrite(value))) return undefined
+      const mutation = this.#buildWrite(value)
+      // A schema that converts the value, or a custom serializer, can restore the methods.
+      if (this.#outcome?.value === value && !values.hasCustomSerializer(region))
+        warnOfLostMethods(status, key, value)
+      if (await this.#write(mutation)) return undefined
       return { reason: loadMs >= settings.leaseMs ? 'late' : 'superseded' }
     } catch (error) {
       // An outage is not reported as a `loaderError`, because nothing is wrong with the value.
       if (isOutage(toCacheError(error))) return { reason: 'unavailable', error }
-      reportLoaderError(key, error)
+      status.reportRefusedValue({ key, error })
       return { reason: 'refused', error }
     }
   }
@@ -377,13 +390,17 @@ export class LoadRun {
   }
 
   /**
-   * Releases the lease. Resolves to true if this client held it until now and none of the tags was invalidated
-   * meanwhile.
+   * Releases the lease, and resolves to the outcome's `confirmedUpToRequest`. The primary confirms the load if this
+   * client has held the lease until now and none of the tags was invalidated meanwhile.
    */
-  #release(tags?: Uint8Array, step: LeaseStep = 'end'): Promise<boolean> {
-    if (!this.#hasLease) return Promise.resolve(false)
+  #release(step: LeaseStep): Promise<number> {
+    if (!this.#hasLease) return Promise.resolve(0)
     this.#hasLease = false
-    return this.#sendLeaseStep(step, tags).catch(() => false)
+    const requestNumber = this.#request.lastRequestNumber?.() ?? 0
+    return this.#sendLeaseStep(step, this.#encodedTags()).then(
+      (isConfirmed) => (isConfirmed ? requestNumber : 0),
+      () => 0,
+    )
   }
 
   #sendLeaseStep(step: LeaseStep, tags?: Uint8Array): Promise<boolean> {

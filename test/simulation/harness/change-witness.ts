@@ -18,6 +18,8 @@ export class ChangeWitness {
   /** By value, when it was true: the time at which it was read, or at which the call that stored it had ended. */
   readonly #values = new Map<number, { readonly key: string; asOfMs: number }>()
   readonly #changes = new Map<string, Changes>()
+  /** For each key, when a load last found no row. */
+  readonly #absentAtMs = new Map<string, number>()
   #lastValue = 0
 
   constructor(nowMs: () => number) {
@@ -31,6 +33,19 @@ export class ChangeWitness {
   /** A value that is read from the database now. */
   loaded(key: string): number {
     return this.#value(key, this.#nowMs())
+  }
+
+  /** Records that a load has just found no row for the key. */
+  foundNothing(key: string): void {
+    this.#absentAtMs.set(key, this.#nowMs())
+  }
+
+  /** Returns what is wrong with a loading call that returned no value. A load that is new enough must have found none. */
+  absenceComplaint(key: string, oldestMs: number): string | undefined {
+    const atMs = this.#absentAtMs.get(key)
+    if (atMs === undefined) return `${key} is absent, although every load has found it`
+    if (atMs >= oldestMs) return undefined
+    return `${key} is absent as of ${atMs.toFixed(1)}, before a change at ${oldestMs.toFixed(1)}`
   }
 
   /** A value that a call is about to store. */

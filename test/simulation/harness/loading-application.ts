@@ -1,6 +1,8 @@
 /**
  * An application that loads entries with `getOrSet`, from a database that all share, and changes them: it deletes, sets,
  * clears, and invalidates tags. Whatever it reads must be at least as new as the last change that was acknowledged before.
+ * That includes the results of loads that store nothing, because they find no row, skip the cache, throw, or return a
+ * value that cannot be stored.
  */
 
 import type { Cache } from '../../../src/client/cache.ts'
@@ -24,6 +26,10 @@ export interface LoadingPorts {
   isLost(key: string): boolean
   /** Whether a lease may have outlasted its time: a machine was suspended with its clocks. */
   areLeasesDoubtful(): boolean
+  /** All loading applications of the run, including this one. */
+  readonly applications: readonly LoadingApplication[]
+  /** Delays everything that the nodes send to this client. 0 ends the delay. */
+  delayAnswers(extraMs: number): void
   violation(what: string): void
   readonly say: ((line: string) => void) | undefined
 }
@@ -41,33 +47,43 @@ const CROWD = Array.from({ length: 50 }, (_, i) => `{load-0}:${i}`)
 const CROWDED = 'crowd'
 /** No entry carries it; some reads name it. */
 const PAGE = 'page'
-/** The database is down for a moment. */
+/** A failed query. Its `cause` is a value of the witness, which tells when the query ran. */
 class DatabaseError extends Error {}
+const ANSWER_DELAY_MAX_MS = 40
 const LOAD_MAX_MS = 300
 /** A call may end this much later than it should. */
 const LATE_MS = 100
 
 export class LoadingApplication {
   readonly #ports: LoadingPorts
-  /** When each own load has ended, by its value. */
+  /** When each own load has ended, by its value, or by its key if it found nothing. */
   readonly #loadEnds = new Map<unknown, number>()
+  readonly #races: Promise<void>[] = []
+  #isRunning = false
   loads = 0
   changes = 0
 
   constructor(ports: LoadingPorts) {
     this.#ports = ports
+    // The failures of loaders are intended, and would otherwise become warnings.
+    ports.cache.on('loaderError', () => {})
   }
 
   /** Operates until `enough` says so, with two calls at a time. */
   async run(enough: () => boolean): Promise<void> {
-    const { random, thinkMaxMs } = this.#ports
+    const { random, thinkMaxMs, applications, delayAnswers } = this.#ports
     const lane = async (): Promise<void> => {
       while (!enough()) {
         await sleep(this.#ports.host, (uniform(random) * thinkMaxMs) / 2)
         await this.#one()
       }
     }
+    if (this === applications[0]) delayAnswers(uniform(random) * ANSWER_DELAY_MAX_MS)
+    this.#isRunning = true
     await Promise.all([lane(), lane()])
+    this.#isRunning = false
+    await Promise.all(this.#races)
+    delayAnswers(0)
   }
 
   /** Reads the entry until that works. */
@@ -197,7 +213,12 @@ export class LoadingApplication {
       ...(uniform(random) < 0.3 ? { refreshAhead: 0.5 } : {}),
       ...(uniform(random) < 0.3 ? { softTimeout: 50 } : {}),
     }
-    const call = (): Promise<unknown> => cache.getOrSet(key, this.#loader(key), options)
+    const call = (): Promise<unknown> =>
+      cache.getOrSet(key, this.#loader(key), options).then(
+        (result) =>
+          typeof result === 'object' && result !== null && 'value' in result ? result.value : result,
+        (error) => (error instanceof DatabaseError ? error.cause : Promise.reject(error)),
+      )
     const limitMs = hardMs + timeoutMs
     await this.#checked([key], 'getOrSet', options.grace !== undefined, false, call, limitMs)
   }
@@ -210,12 +231,30 @@ export class LoadingApplication {
       context.set({ tags: TAGS.get(key) ?? [] })
       const [before, after, luck] = [uniform(random) ** 2, uniform(random) ** 2, uniform(random)]
       await sleep(this.#ports.host, (before * LOAD_MAX_MS) / 2)
-      const value = witness.loaded(key)
+      const value = luck < 0.08 ? undefined : witness.loaded(key)
+      if (value === undefined) witness.foundNothing(key)
       await sleep(this.#ports.host, (after * LOAD_MAX_MS) / 2)
-      this.#loadEnds.set(value, host.monotonicMs())
-      if (luck < 0.06) throw new DatabaseError('the database is down')
+      this.#loadEnds.set(value ?? key, host.monotonicMs())
+      if (luck >= 0.26) return value
+      if (this.#isRunning && uniform(random) < 0.5) this.#races.push(this.#raceConfirmation(key))
+      if (value === undefined) return undefined
+      if (luck < 0.14) throw new DatabaseError('the database is down', { cause: value })
+      if (luck < 0.2) return { value, unstorable: () => {} }
+      context.skip()
       return value
     }
+  }
+
+  /**
+   * Runs while the node confirms the end of a load that stored nothing. Another client deletes the key and begins to
+   * load it, and then this client asks for the key again.
+   */
+  async #raceConfirmation(key: string): Promise<void> {
+    const { applications, host, random } = this.#ports
+    const other = applications.findLast((application) => application !== this) ?? this
+    await sleep(host, uniform(random) * 5)
+    await other.#change('delete', [key], () => other.#ports.cache.delete(key))
+    await Promise.all([other.#load(key), sleep(host, uniform(random) * 5).then(() => this.#load(key))])
   }
 
   async #read(key: string): Promise<void> {
@@ -246,10 +285,13 @@ export class LoadingApplication {
     try {
       const value = await call()
       this.#trace(`${what} ${key} -> ${String(value)}`, startedMs)
-      const complaint = witness.complaint(key, value, oldestMs)
+      const complaint =
+        what === 'getOrSet' && value === undefined
+          ? witness.absenceComplaint(key, oldestMs)
+          : witness.complaint(key, value, oldestMs)
       if (
         complaint === undefined ||
-        this.#isSharedAlone(value, startedMs) ||
+        this.#isSharedAlone(value ?? key, startedMs) ||
         isLost(key === CROWDED ? (CROWD[0] as string) : key) ||
         (!isAlwaysCurrent && areLeasesDoubtful())
       )
@@ -305,7 +347,6 @@ export class LoadingApplication {
   }
 
   #failed(what: string, error: unknown): CacheError | undefined {
-    if (error instanceof DatabaseError) return undefined
     if (error instanceof CacheError && EXPECTED.has(error.code)) return error
     const description = error instanceof Error ? error.stack : String(error)
     this.#ports.violation(`${this.#ports.name} ${what} ended ${description}`)

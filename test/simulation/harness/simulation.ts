@@ -402,6 +402,10 @@ class Run {
       thinkMaxMs,
       isLost: (key) => this.#watch.recovered.has(partitionOfKey(key, partitions, LOADED_ID)),
       areLeasesDoubtful: () => nodes.some(({ host }) => host.lostTimeWithin(LEASE_MAX_MS)),
+      applications: this.#loaders,
+      delayAnswers: (extraMs) => {
+        for (const { nodeId } of nodes) this.#cluster.network.delay(nodeId, name, extraMs)
+      },
       violation: (what) => this.#log.violation(what),
       say: this.#log.isRead ? (line) => this.#log.say(line) : undefined,
     })
