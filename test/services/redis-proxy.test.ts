@@ -154,6 +154,44 @@ describe.each([2, 3])('with RESP%i', (protocol) => {
       ),
     ))
 
+  it.each(['?', '[^a]', '*', '**', '*?', ''])(
+    'the pattern %j treats an empty name in the same way',
+    (pattern) =>
+      compare((redis) =>
+        Promise.all([
+          redis.send(
+            'EVAL',
+            "redis.call('hset', '', '', 1) return redis.call('keys', ARGV[1])",
+            1,
+            '',
+            pattern,
+          ),
+          redis.send('HSCAN', '', 0, 'MATCH', pattern),
+          redis.send('KEYS', pattern),
+        ]),
+      ),
+  )
+
+  it.each(['', '+0', '-1', '-', '0'.repeat(30), `${2n ** 64n - 1n}`, `${2n ** 64n}`, `-${2n ** 64n}`])(
+    'the cursor %j gets the same replies',
+    (cursor) => compare((redis) => redis.all(`SCAN ${cursor}`, 'HSET h a 1', `HSCAN h ${cursor}`)),
+  )
+
+  it.each(['+inf', '-Infinity', 'nan'])('sums with %s get the same errors', (number) =>
+    compare((redis) =>
+      redis.all(
+        ...[`INCRBYFLOAT k ${number}`, `SET k ${number}`, 'INCRBYFLOAT k 1', 'INCRBYFLOAT k x'],
+        ...[`HINCRBYFLOAT h a ${number}`, `HSET h a ${number}`, 'HINCRBYFLOAT h a 1'],
+      ),
+    ),
+  )
+
+  it('the reply of INFO has the same type', () => compare((redis) => redis.all('INFO cluster', 'INFO none')))
+
+  it.each(['\va', '\f a\vb\f \v', '\v"a"'])('the inline argument %j is the same word', (text) =>
+    compare((redis) => redis.raw(`ECHO ${text}\r\n`)),
+  )
+
   it('subscribers get the same messages', () =>
     compare(async (redis, other) => {
       const answers = await redis.all(

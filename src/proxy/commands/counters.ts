@@ -22,7 +22,7 @@ export const COUNTER_COMMANDS: KeyCommands = {
   }),
   incrbyfloat: onKey(3, (key, [by = '']) =>
     changing(key, (draft) => {
-      const sum = decimalText(fixedPoint(bytesOf(draft.get(key)?.value ?? 0)) + fixedPoint(by))
+      const sum = decimalSum(fixedPoint(bytesOf(draft.get(key)?.value ?? 0)), fixedPoint(by))
       draft.rewrite(key, sum)
       return sum
     }),
@@ -49,7 +49,8 @@ function exactNumber(value: bigint): number | undefined {
 }
 
 /** The number times 10 to the power of PLACES. */
-export function fixedPoint(text: Binary): bigint {
+export function fixedPoint(text: Binary): bigint | 'infinite' {
+  if (/^[+-]?inf(inity)?$/i.test(text)) return 'infinite'
   const [, sign, whole, fraction = '', exponent = '0'] = DECIMAL.exec(text) ?? []
   if (whole === undefined) throw new ReplyError('ERR value is not a valid float')
   const digits = BigInt(`${sign}${whole}${fraction}`)
@@ -57,7 +58,13 @@ export function fixedPoint(text: Binary): bigint {
   return shift < 0n ? digits / 10n ** -shift : digits * 10n ** shift
 }
 
-export function decimalText(value: bigint): Binary {
+export function decimalSum(old: bigint | 'infinite', by: bigint | 'infinite'): Binary {
+  if (old === 'infinite' || by === 'infinite')
+    throw new ReplyError('ERR increment would produce NaN or Infinity')
+  return decimalText(old + by)
+}
+
+function decimalText(value: bigint): Binary {
   if (value < 0n) return `-${decimalText(-value)}`
   const digits = String(value).padStart(PLACES + 1, '0')
   return digits.slice(0, -PLACES) + `.${digits.slice(-PLACES)}`.replace(/\.?0*$/, '')

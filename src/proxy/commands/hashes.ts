@@ -5,14 +5,15 @@ import { Glob } from '../../kernel/glob.ts'
 import { integerBetween, type Random } from '../../kernel/random.ts'
 import type { Draft, Step } from '../data/draft.ts'
 import { Hash } from '../data/hash.ts'
-import { keyOf } from '../data/names.ts'
+import { isMatchInRedis, keyOf } from '../data/names.ts'
 import { type Value, wrongType } from '../data/values.ts'
 import { HASH_FIELDS_MAX, VALUE_BYTES_MAX } from '../limits.ts'
 import { Refusal, syntaxError, wrongArity } from '../resp/errors.ts'
 import { type Binary, OK, type Reply, ReplyError, replyBytes } from '../resp/reply.ts'
-import { decimalText, fixedPoint, sumOf } from './counters.ts'
+import { decimalSum, fixedPoint, sumOf } from './counters.ts'
 import {
   changing,
+  cursorOf,
   integerOf,
   isInt64,
   type KeyCommand,
@@ -33,7 +34,7 @@ export const HASH_COMMANDS: KeyCommands = {
   hexists: reader(3, (fields, [name = '']) => Number(fields.has(name))),
   hstrlen: reader(3, (fields, [name = '']) => fields.get(name)?.length ?? 0),
   hscan: onKey(-3, (key, [cursor = '', ...options]) => {
-    if (!/^[+-]?\d{1,20}$/.test(cursor)) throw new ReplyError('ERR invalid cursor')
+    cursorOf(cursor)
     return readShared(key, (value) => [
       '0',
       value === undefined ? [] : matching(hashOf(value).fields, options),
@@ -53,7 +54,7 @@ export const HASH_COMMANDS: KeyCommands = {
     }),
   ),
   hincrby: adder('an integer', integerOf, sumOf),
-  hincrbyfloat: adder('a float', fixedPoint, (old, by) => decimalText(old + by)),
+  hincrbyfloat: adder('a float', fixedPoint, decimalSum),
 }
 
 function hashOf(value: Value = new Hash()): Hash {
@@ -87,12 +88,12 @@ function setter(command: string, answer: (added: number) => Reply): KeyCommand {
   })
 }
 
-function adder(
+function adder<N extends bigint | 'infinite'>(
   kind: string,
-  parse: (text: Binary) => bigint,
-  add: (old: bigint, by: bigint) => bigint | Binary,
+  parse: (text: Binary) => N,
+  add: (old: N, by: N) => bigint | Binary,
 ): KeyCommand {
-  const parseField = (text: Binary = '0'): bigint => {
+  const parseField = (text: Binary = '0'): N => {
     try {
       return parse(text)
     } catch {
@@ -101,6 +102,7 @@ function adder(
   }
   return onKey(4, (key, [name = '', amount = '']) => {
     const by = parse(amount)
+    if (by === 'infinite') throw new ReplyError('ERR value is NaN or Infinity')
     return changing(key, (draft) => {
       const sum = add(parseField(fieldsIn(draft, key).get(name)), by)
       change(draft, key, [[name, String(sum)]])
@@ -115,13 +117,14 @@ function matching(fields: Fields, options: readonly Binary[]): Binary[] {
   for (let i = 0; i < options.length; i += 2) {
     const [option, value] = [options[i]?.toLowerCase(), options[i + 1]]
     if (value === undefined) throw syntaxError()
-    if (option === 'match') pattern = value
+    if (option === 'match') pattern = keyOf(value)
     else if (option !== 'count' || integerOf(value) < 1n) throw syntaxError()
   }
-  const glob = new Glob(encodePattern('', keyOf(pattern)))
+  const glob = new Glob(encodePattern('', pattern))
   return [...fields].flatMap((field) => {
-    const name = Buffer.from(keyOf(field[0]))
-    return glob.matches(name, 0, name.length) ? field : []
+    const text = keyOf(field[0])
+    const name = Buffer.from(text)
+    return glob.matches(name, 0, name.length) && isMatchInRedis(text, pattern) ? field : []
   })
 }
 

@@ -83,6 +83,13 @@ export function integerOf(text: Binary = ''): bigint {
   return value
 }
 
+/** Accepts what Redis does: up to 64 bits in decimal. A negative cursor wraps around, and an empty one is 0. */
+export function cursorOf(text: Binary): number {
+  const [, sign, digits] = /^([+-]?)0{0,1000}(\d{1,20})$/.exec(text || '0') ?? []
+  if (digits === undefined || BigInt(digits) >= 2n ** 64n) throw new ReplyError('ERR invalid cursor')
+  return Number(BigInt.asUintN(64, BigInt(`${sign}${digits}`)))
+}
+
 /** The milliseconds that are left, at most 100 years. With 0 or less, the time is up. */
 export function ttlOf(command: string, unit: ExpiryUnit, amount: bigint, wallMs: number): number {
   const ms = unit.startsWith('e') ? amount * 1000n : amount

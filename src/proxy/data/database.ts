@@ -12,6 +12,7 @@ import { type Reply, replyBytes } from '../resp/reply.ts'
 import type { AnyStep } from './draft.ts'
 import { Executor, type ExecutorPorts, groupBy, type Job } from './executor.ts'
 import { KeyQueue } from './key-queue.ts'
+import { isMatchInRedis } from './names.ts'
 import type { Watched } from './transaction.ts'
 import { typeOf, type Value } from './values.ts'
 
@@ -128,7 +129,7 @@ export class Database {
         fetch(firstPartition + partition + i, i === 0 ? bucket : 0, encoded, count * KEY_BYTES_GUESS),
       )
       for (const page of await Promise.all(asked)) {
-        if (page.keys.length > 0) keys = keys.concat(page.keys)
+        if (page.keys.length > 0) keys = keys.concat(page.keys.filter((key) => isMatchInRedis(key, pattern)))
         bucket = page.nextBucket % SCAN_BUCKETS
         if (page.nextBucket < SCAN_BUCKETS) break
         partition++

@@ -38,6 +38,14 @@ export function textOf(name: Binary): string {
   })
 }
 
+/**
+ * Whether Redis agrees that a key matches a pattern, both as `keyOf` gives them. The empty name is stored as one character,
+ * which `?` would match. In Redis, only `*` and the empty pattern match that name.
+ */
+export function isMatchInRedis(key: string, pattern: string): boolean {
+  return key !== EMPTY || pattern === '*' || pattern === EMPTY
+}
+
 export function channelOf(name: Binary): string {
   return keyOf(name).replaceAll('*', STAR)
 }

@@ -14,7 +14,7 @@ import { Glob } from '../../kernel/glob.ts'
 import { DATA_COMMANDS } from '../commands/data-commands.ts'
 import type { Database } from '../data/database.ts'
 import { Draft, type Step } from '../data/draft.ts'
-import { keyOf, nameOf } from '../data/names.ts'
+import { isMatchInRedis, keyOf, nameOf } from '../data/names.ts'
 import { ARGUMENT_BYTES, PIPELINE_MAX, SCRIPT_MEMORY_BYTES } from '../limits.ts'
 import { toReplyError, unsupported } from '../resp/errors.ts'
 import { type Binary, type Reply, ReplyError } from '../resp/reply.ts'
@@ -83,10 +83,10 @@ export class ScanningScript implements Scanner {
     if (created.length > 0) {
       if (scanOption(args, 'type') !== undefined)
         throw unsupported('SCAN with TYPE in a script that has created keys', 'create them after the scan')
-      const glob = new Glob(
-        Buffer.from(keyOf((command === 'keys' ? args[0] : scanOption(args, 'match')) ?? '*')),
-      )
-      const matches = (key: string): boolean => glob.matches(Buffer.from(key), 0, Buffer.byteLength(key))
+      const pattern = keyOf((command === 'keys' ? args[0] : scanOption(args, 'match')) ?? '*')
+      const glob = new Glob(Buffer.from(pattern))
+      const matches = (key: string): boolean =>
+        glob.matches(Buffer.from(key), 0, Buffer.byteLength(key)) && isMatchInRedis(key, pattern)
       keys = [...new Set([...keys, ...created.filter(matches)])]
     }
     return command === 'keys' ? keys.map(nameOf) : [page.cursor, keys.map(nameOf)]

@@ -9,7 +9,7 @@ const ESCAPES: Readonly<Record<string, Binary>> = { n: '\n', r: '\r', t: '\t', b
 
 /** Undefined if a quote is not closed, or is closed in the middle of a word. */
 export function inlineWords(line: Binary): Binary[] | undefined {
-  if (!/["']/.test(line)) return line.match(/[^ \t\r]+/g) ?? []
+  if (!/["']/.test(line)) return line.match(/[^ \t-\r][^ \t\r]*/g) ?? []
   const words: Binary[] = []
   for (const [, plain, double, single] of line.matchAll(WORD)) {
     const inQuotes = double?.replace(/\\(x[0-9a-fA-F]{2}|.)/gs, unescaped) ?? single?.replaceAll("\\'", "'")

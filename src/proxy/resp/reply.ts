@@ -15,6 +15,8 @@ export type Reply = Binary | number | bigint | null | ReplyError | Marked | Repl
 
 type Marked =
   | { readonly type: 'status'; readonly text: Binary }
+  /** Text for people to read. RESP2 has a bulk string for it. */
+  | { readonly type: 'verbatim'; readonly text: Binary }
   | { readonly type: 'nullArray' }
   /** The items of a map alternate between key and value. `several` are replies of their own to one command. */
   | { readonly type: 'map' | 'push' | 'several'; readonly items: Reply[] }
@@ -39,6 +41,7 @@ export function encodeReply(reply: Reply, protocol: Protocol): Binary {
   if (reply instanceof ReplyError) return `-${oneLine(reply.message)}\r\n`
   if (Array.isArray(reply)) return `*${reply.length}\r\n${encodeAll(reply, protocol)}`
   if (reply.type === 'status') return `+${oneLine(reply.text)}\r\n`
+  if (reply.type === 'verbatim') return encodeVerbatim(reply.text, protocol)
   if (reply.type === 'nullArray') return protocol === 3 ? '_\r\n' : '*-1\r\n'
   const { type, items } = reply
   if (type === 'several') return encodeAll(items, protocol)
@@ -56,6 +59,10 @@ export function replyBytes(reply: Reply): number {
   if (Array.isArray(reply)) return reply.reduce((sum: number, item) => sum + replyBytes(item), 8)
   if (typeof reply === 'object' && reply !== null && 'items' in reply) return replyBytes(reply.items)
   return typeof reply === 'string' ? reply.length + 8 : 8
+}
+
+function encodeVerbatim(text: Binary, protocol: Protocol): Binary {
+  return protocol === 3 ? `=${text.length + 4}\r\ntxt:${text}\r\n` : encodeReply(text, protocol)
 }
 
 function encodeAll(replies: readonly Reply[], protocol: Protocol): Binary {

@@ -56,10 +56,11 @@ export async function info({ ports, account }: Session, args: readonly Binary[])
       .filter(([, { entries }]) => entries > 0)
       .map(([index, { entries }]) => `db${index}:keys=${entries},expires=0,avg_ttl=0`),
   }
-  return Object.entries(sections)
+  const text = Object.entries(sections)
     .filter(([name]) => isAsked(name))
     .map(([name, lines]) => [`# ${name}`, ...lines, ''].join('\r\n'))
     .join('\r\n')
+  return { type: 'verbatim', text }
 }
 
 function humanBytes(bytes: number): string {

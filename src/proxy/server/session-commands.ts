@@ -1,6 +1,6 @@
 /** The commands that concern a connection, a whole database or messages, and not single keys. */
 
-import { integerOf } from '../commands/key-command.ts'
+import { cursorOf, integerOf } from '../commands/key-command.ts'
 import type { Database } from '../data/database.ts'
 import { keyOf, nameOf } from '../data/names.ts'
 import { ARGUMENT_BYTES, DATABASE_COUNT, REPLY_BYTES_MAX } from '../limits.ts'
@@ -141,7 +141,7 @@ function config([word = '', ...names]: readonly Binary[]): Reply {
 }
 
 async function scan(session: Session, [from = '', ...args]: readonly Binary[]): Promise<Reply> {
-  if (!/^\d{1,20}$/.test(from)) throw new ReplyError('ERR invalid cursor')
+  const cursor = cursorOf(from)
   const options = { match: '*', count: '10', type: undefined as Binary | undefined }
   for (let i = 0; i < args.length; i += 2) {
     const [name, value] = [args[i]?.toLowerCase(), args[i + 1]]
@@ -153,7 +153,7 @@ async function scan(session: Session, [from = '', ...args]: readonly Binary[]): 
   const type = options.type?.toLowerCase()
   if (type !== undefined && type !== 'string' && type !== 'hash') return ['0', []]
   const database = await session.database()
-  const page = await database.scan(Number(from), keyOf(options.match), count)
+  const page = await database.scan(cursor, keyOf(options.match), count)
   return [String(page.cursor), (type ? await database.ofType(page.keys, type) : page.keys).map(nameOf)]
 }
 

@@ -17,7 +17,8 @@ const value = fc.oneof(
 const index = one('0 1 2 5 -1 -2 -9 x')
 const seconds = one('1000000 3000000 0 -1 x 9223372036854775807')
 const millis = one('1000000000 3000000000 0 -5')
-const pattern = fc.constantFrom('*', '{t}?', '{t}[^a]', 'k*', '*\\*', '*[b-a]', '*\xff', 'none')
+const pattern = fc.constantFrom('*', '{t}?', '{t}[^a]', 'k*', '*\\*', '*[b-a]', '*\xff', 'none', '', '**')
+const cursor = fc.constantFrom('0', '0', '7', 'x', '', '-1', '18446744073709551615', '18446744073709551616')
 
 function words(...parts: (string | fc.Arbitrary<string | string[]>)[]): Words {
   return fc
@@ -46,8 +47,8 @@ function hashCommand(name: fc.Arbitrary<string>): Words {
     words('HGET HEXISTS HSTRLEN', name, field),
     words('HSETNX', name, field, value),
     words('HINCRBY', name, field, integer),
-    words('HINCRBYFLOAT', name, 'float', '1 0.5 -2.25 3e2 x'),
-    words('HSCAN', name, '0 0 7 x', some(fc.oneof(words('MATCH', pattern), words('COUNT TYPE', index)))),
+    words('HINCRBYFLOAT', name, 'float', '1 0.5 -2.25 3e2 x +inf nan'),
+    words('HSCAN', name, cursor, some(fc.oneof(words('MATCH', pattern), words('COUNT TYPE', index)))),
     // These counts leave nothing to chance.
     words('HRANDFIELD', name, '0 100 x 9223372036854775807 -9223372036854775808', some(one('WITHVALUES x'))),
   )
@@ -148,7 +149,7 @@ const onOneHash = fc
 const single = fc.oneof(
   { weight: 12, arbitrary: queueable },
   { weight: 2, arbitrary: words('TTL PTTL', key) },
-  words('INCRBYFLOAT', 'float', '1 0.5 -2.25 3e2 .125 x'),
+  words('INCRBYFLOAT', 'float', '1 0.5 -2.25 3e2 .125 x -Infinity nan'),
   words('KEYS', pattern),
   words('RENAME RENAMENX', key, key),
   words('DBSIZE EXEC DISCARD UNWATCH'),

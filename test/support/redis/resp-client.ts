@@ -63,11 +63,11 @@ export class RespClient {
     const line = this.#input.slice(this.#at, end)
     const [type, count] = [line.charAt(0), Number(line.slice(1))]
     this.#at = end + 2
-    if (!'$*%>'.includes(type) || count < 0) return line === '$-1' ? 'nil' : line
-    if (type === '$') {
+    if (!'$=*%>'.includes(type) || count < 0) return line === '$-1' ? 'nil' : line
+    if (type === '$' || type === '=') {
       this.#at += count + 2
       this.#needed = this.#at - 1
-      return this.#at > this.#input.length ? undefined : `$${this.#input.slice(end + 2, this.#at - 2)}`
+      return this.#at > this.#input.length ? undefined : type + this.#input.slice(end + 2, this.#at - 2)
     }
     const items: Answer[] = [type]
     while (items.length <= (type === '%' ? 2 * count : count)) {
