@@ -427,11 +427,16 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       'see each change, and give the same names, in a session with %s',
       async (setting) => {
         await install(
-          `drop table if exists scores; create table scores (score real, at timestamptz, span interval, b bytea, f float8);
-        insert into scores values (1234567, '2026-01-02 03:04Z', '1 day', 'a', 0.30000000000000004)`,
-          { table: 'scores', region: 'pages', tags: ['{at}', '{span}', '{b}', '{f}'], columns: ['score'] },
+          `drop table if exists scores; create table scores (score real, at timestamptz, span interval, b bytea, f float8, origin regclass);
+        insert into scores values (1234567, '2026-01-02 03:04Z', '1 day', 'a', 0.30000000000000004, 'scores')`,
+          {
+            table: 'scores',
+            region: 'pages',
+            tags: ['{at}', '{span}', '{b}', '{f}', '{origin}'],
+            columns: ['score'],
+          },
         )
-        const names = ['2026-01-02 03:04:00+00', '1 day', '\\x61', '0.30000000000000004']
+        const names = ['2026-01-02 03:04:00+00', '1 day', '\\x61', '0.30000000000000004', 'public.scores']
         const dropped = await droppedBy(names)
         expect(
           await dropped(`begin; set local ${setting}; update scores set score = score + 1; commit`),

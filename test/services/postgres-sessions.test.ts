@@ -240,6 +240,18 @@ describe.skipIf(!postgresInstalled)('with PostgreSQL', () => {
       expect(await get(ordinary, id)).toEqual({ ...row, r: 7654320 })
     })
 
+    it('loads nested bytes and the names of tables as in an ordinary one', async () => {
+      const table = `rows_${++tableCount}`
+      await sql(String.raw`create domain ${table}_digest as bytea; create type ${table}_file as (body bytea);
+        create table ${table} (id integer primary key, digests ${table}_digest[], file ${table}_file, origin regclass);
+        insert into ${table} values (1, array['\x00ff'::bytea], row('\x00ff'), '${table}')`)
+      expect(await get(await opened(table, 'id'))).toEqual({
+        digests: String.raw`{"\\x00ff"}`,
+        file: String.raw`("\\x00ff")`,
+        origin: table,
+      })
+    })
+
     it('writes, loads and deletes keys and values', async () => {
       const table = `rows_${++tableCount}`
       const unusual = await opened(table, undefined)

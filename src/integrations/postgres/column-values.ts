@@ -20,6 +20,11 @@ export function mayHaveFloats({ baseType, labels }: Column): boolean {
   return labels === null && !WITHOUT_FLOATS.test(baseType)
 }
 
+/** Whether the type is not known here. Its text may then contain bytes or names, as that of a composite type or `regclass` does. */
+export function hasUnknownType(column: Column): boolean {
+  return mayHaveFloats(column) && !/^(real|double precision|point|circle)(\[\])?$/.test(column.baseType)
+}
+
 /**
  * Whether a member is what a load gave, after its way through the cache and the application.
  * @param isLocal whether its column ignores the offset of a time

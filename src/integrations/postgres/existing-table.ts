@@ -24,11 +24,18 @@ import {
   type Table,
   TableChanged,
 } from './catalog.ts'
-import { cellOf, isLocalTime, isReadAsText, isUnchanged, mayHaveFloats } from './column-values.ts'
+import {
+  cellOf,
+  hasUnknownType,
+  isLocalTime,
+  isReadAsText,
+  isUnchanged,
+  mayHaveFloats,
+} from './column-values.ts'
 import type { Query } from './connections.ts'
 import { beginOfWrite, writeBatch } from './rejections.ts'
 import { type KeyPattern, RowKeys } from './row-keys.ts'
-import { checkLoad, HAS_EXACT_FLOATS, IS_ORDINARY, stateOf } from './sessions.ts'
+import { checkLoad, HAS_EXACT_FLOATS, HAS_USUAL_TEXTS, IS_ORDINARY, stateOf } from './sessions.ts'
 
 export interface TableOptions {
   readonly key: KeyPattern
@@ -151,7 +158,9 @@ export class ExistingTable<V> implements Table<V> {
     const selected = members.map((one) => `t.${quoted(one.name)}${isReadAsText(one) ? '::text' : ''}`)
     const parameters = this.#keys.parameters(keys)
     const oid = `$${parameters.length + 1}::regclass`
-    const isOrdinary = members.some(mayHaveFloats) ? `${IS_ORDINARY} and ${HAS_EXACT_FLOATS}` : IS_ORDINARY
+    let isOrdinary = IS_ORDINARY
+    if (members.some(mayHaveFloats)) isOrdinary += ` and ${HAS_EXACT_FLOATS}`
+    if (members.some(hasUnknownType)) isOrdinary += ` and ${HAS_USUAL_TEXTS}`
     const rows = await query<[string, string | null, string | null, ...unknown[]]>(
       `select ${revisionOf(oid)}, ${stateOf(oid, isOrdinary)}, found.* from (select) as always left join (
          select ${['k.n::text', ...selected]} from ${this.#table} t, ${this.#keys.list}

@@ -26,10 +26,12 @@ export const IS_ORDINARY = `current_setting('transaction_isolation') = 'read com
   and current_setting('client_encoding') = 'UTF8'`
 /** A further condition for a load of floating-point numbers, which are otherwise rounded. */
 export const HAS_EXACT_FLOATS = `current_setting('extra_float_digits')::integer > 0`
+/** A further condition for a load of values that stay text, and may contain bytes or the names of database objects. */
+export const HAS_USUAL_TEXTS = `current_setting('bytea_output') = 'hex' and current_setting('quote_all_identifiers') = 'off'`
 
 /** With other values, PostgreSQL rounds numbers, refuses valid input, or prints values and types as we can't read them. */
 const FORMATS = `set local datestyle = 'ISO'; set local extra_float_digits = 1; set local client_encoding = 'UTF8';
-  set local array_nulls = on; set local xmloption = content; set local quote_all_identifiers = off`
+  set local array_nulls = on; set local xmloption = content; set local quote_all_identifiers = off; set local bytea_output = hex`
 
 /** The session's `lock_timeout` and `statement_timeout`. */
 const TIME_LIMITS = /^(55P03|57014)$/

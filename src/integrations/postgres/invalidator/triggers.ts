@@ -35,7 +35,7 @@ export interface InvalidatorSqlOptions {
 const LOCK = '  perform pg_catalog.pg_advisory_xact_lock(1919512167, 1);'
 /** With them, a value has one text, whoever writes it, and different numbers have different texts. */
 const FORMATS = `set datestyle = ''ISO'' set timezone = ''UTC'' set intervalstyle = postgres
-      set extra_float_digits = 1 set bytea_output = hex`
+      set extra_float_digits = 1 set bytea_output = hex set quote_all_identifiers = off`
 /** A condition: the role may replace or drop the function `p`, and no trigger has it. */
 const IS_SPARE = `pg_has_role(p.proowner, 'usage')
       and not exists (select from pg_depend where refclassid = 'pg_proc'::regclass and refobjid = p.oid)`
