@@ -5,7 +5,7 @@
 
 import { type CacheError, invalidArgument } from '../kernel/errors.ts'
 import type { Version } from '../kernel/ids.ts'
-import { ignoredArguments, warnOfUnknown } from '../kernel/option-checks.ts'
+import { ignoredArguments, warnOfFlag, warnOfUnknown } from '../kernel/option-checks.ts'
 import type { Duration } from '../kernel/units.ts'
 import type { KeyRing } from '../security/key-ring.ts'
 import { Opcode } from '../wire/operations.ts'
@@ -13,7 +13,7 @@ import type { StoredCache } from './cache.ts'
 import { type Answer, Mutation } from './calls/mutation.ts'
 import { RegionCalls } from './calls/region-calls.ts'
 import type { SetResult } from './calls/shown-entry.ts'
-import { RegionHandle } from './calls/target.ts'
+import { checkKey, RegionHandle } from './calls/target.ts'
 import { write } from './calls/write-call.ts'
 import { ClientCore, type ClientPorts } from './client-core.ts'
 import type { Mismatch } from './codecs/value-format.ts'
@@ -135,6 +135,7 @@ export class CacheClient<V = unknown> implements StoredCache<V> {
   peek<T>(key: string): T | undefined
   peek(key: string): unknown {
     const { near, region } = this.#storedRegion?.reads.calls ?? this.#calls
+    if (typeof key !== 'string' && key) checkKey(region, key)
     if (near === undefined) {
       warnWithoutNearCache()
       return undefined
@@ -389,7 +390,7 @@ export class CacheClient<V = unknown> implements StoredCache<V> {
   }
 
   region<T = V>(name: string, options: RegionOptions<T> & Partial<StoreOptions<T>> = {}): StoredCache<T> {
-    checkRegionOptions(options)
+    checkRegionOptions(name, options)
     const core = this.#core
     const region = this.#calls.region.forRegion(name, formatOf(core, options))
     const settings = storeSettings(options)
@@ -425,6 +426,7 @@ export class CacheClient<V = unknown> implements StoredCache<V> {
 
   close(options?: CloseOptions): Promise<void> {
     warnOfUnknown(options, ['drain', 'timeout'], 'close')
+    warnOfFlag(options?.drain, 'drain')
     if (options?.timeout !== undefined && options.drain === undefined)
       ignoredArguments.warn('close ignored the option "timeout"; it needs drain: true')
     return options?.drain === true ? this.#core.drain(options.timeout) : this.#core.close()

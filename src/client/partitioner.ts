@@ -9,7 +9,9 @@ import type { Version } from '../kernel/ids.ts'
 import { refuseUnknown, warnOfUnknown } from '../kernel/option-checks.ts'
 import type { Cache } from './cache.ts'
 import { CacheClient } from './cache-client.ts'
+import { iteratorError } from './calls/members.ts'
 import type { ClientCore } from './client-core.ts'
+import { listOfEntries } from './operations/many-entries.ts'
 import type { ReadOptions, SetOptions, WriteOptions } from './options/client-options.ts'
 
 const SINGLE_KEY_METHODS = [
@@ -156,11 +158,8 @@ function createPartitioner<V>(cache: Cache<V>, partitionKey: (key: string) => st
       return all.map((key) => values.get(key))
     },
     async mset(entries: Parameters<Cache<V>['mset']>[0], options?: SetOptions & { readonly when?: never }) {
-      const isPlainObject = typeof entries === 'object' && entries !== null && !(Symbol.iterator in entries)
       // The cast is safe, because each region's `mset` validates its entries.
-      const all = listOf(
-        (isPlainObject ? Object.entries(entries) : entries) as Iterable<readonly [string, V]>,
-      )
+      const all = listOf(listOfEntries(entries) as Iterable<readonly [string, V]>)
       const results = await runPerRegion(
         all,
         (entry) => entry?.[0],
@@ -182,7 +181,11 @@ function identity(key: string): string {
 }
 
 function listOf<T>(items: Iterable<T>): T[] {
-  if (typeof items === 'object' && items !== null && Symbol.iterator in items) return [...items]
+  try {
+    if (typeof items === 'object' && items !== null && Symbol.iterator in items) return [...items]
+  } catch (cause) {
+    throw iteratorError(cause)
+  }
   throw invalidArgument('a call of many keys takes a list, such as an array')
 }
 

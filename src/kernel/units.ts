@@ -18,7 +18,7 @@ const BYTES_PER_UNIT: Readonly<Record<string, number>> = { b: 1, kb: 1024, mb: 1
 
 /** @throws CacheError INVALID_ARGUMENT naming `what` when the value is not a duration, or is negative or not finite. */
 export function parseDurationMs(value: Duration, what = 'duration'): number {
-  const ms = typeof value === 'number' ? value : parseWithUnit(value, MS_PER_UNIT)
+  const ms = typeof value === 'number' ? value : parseWithUnit(String(value), MS_PER_UNIT)
   if (ms === undefined || !Number.isFinite(ms) || ms < 0) {
     throw invalidArgument(
       `${what} is ${shown(value)}; give milliseconds as a number, or a string such as '250ms', '30s', '5m', '1h', '7d'`,
@@ -40,6 +40,7 @@ export function parseBytes(value: Bytes, what = 'size'): number {
 
 /** JSON has no NaN: it would be shown as null. */
 function shown(value: number | string): string {
+  if (typeof value === 'bigint' || typeof value === 'symbol') return `a ${typeof value}`
   return typeof value === 'number' ? String(value) : JSON.stringify(value)
 }
 

@@ -59,7 +59,7 @@ export const SLOW_FILES: readonly string[] = [
     'unit',
     `adapters/process-memory adapters/v8-tuning backup/backup-run cli/cert cli/help engine/index-building.property
     engine/tag-index fuzz/parsers house/docs integrations/kafka-trail replication/hit-curves snapshot/snapshot-crash
-    admin/export/entry-line backup/restore-run client/codecs/plain-writer client/codecs/value-codec
+    admin/wrong-arguments admin/export/entry-line backup/restore-run client/codecs/plain-writer client/codecs/value-codec
     engine/invalidation-stamps.property replication/backlog.property replication/range-stages topology/apply-jobs.property`,
   ),
   ...testsIn(
@@ -68,6 +68,7 @@ export const SLOW_FILES: readonly string[] = [
     client/stores/tables client/stores/write-behind house/guide integrations/next integrations/next-build proxy/embedded
     replication/learners.simulated server/hostile-clients server/hostile-client-frames testing/test-cluster warming/across-sites
     client/direct-reads-of-members client/get-or-set client/invalidation client/messages client/stores/methods
+    client/list-order client/wrong-arguments
     proxy/hash-reads proxy/rename
     proxy/server replication/log-receiver server/operation-ids server/topology-push server/upload-drop warming/warm`,
   ),

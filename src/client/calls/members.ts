@@ -242,7 +242,7 @@ export class Members<T, R> implements ReservedList {
   }
 }
 
-function iteratorError(cause: unknown): CacheError {
+export function iteratorError(cause: unknown): CacheError {
   if (cause instanceof CacheError) return cause
   return new CacheError('INVALID_ARGUMENT', 'the list threw an error in place of its next member', { cause })
 }

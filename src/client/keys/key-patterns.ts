@@ -7,6 +7,7 @@
  */
 
 import { invalidArgument } from '../../kernel/errors.ts'
+import { shown } from '../../kernel/option-checks.ts'
 import type { ClientCore } from '../client-core.ts'
 
 /** An argument of a key pattern. A number gives the same key as its text. */
@@ -59,7 +60,7 @@ export function generateKey(core: ClientCore, name: string, args: readonly unkno
   const pattern = patterns.get(name)
   if (pattern !== undefined) return keyOf(name, pattern, args)
   const names = [...BUILT_IN_ARITIES.keys(), ...patterns.keys()].join(', ')
-  throw invalidArgument(`there is no key pattern ${JSON.stringify(name)}; there are: ${names}`)
+  throw invalidArgument(`there is no key pattern ${shown(name)}; there are: ${names}`)
 }
 
 /** @throws CacheError INVALID_ARGUMENT */

@@ -1,10 +1,13 @@
 /** The options of `getOrSet`, and what its loader gets. */
 
 import { invalidArgument } from '../../kernel/errors.ts'
+import { checkFlag, warnOfFlag } from '../../kernel/option-checks.ts'
 import { type Duration, parseDurationMs } from '../../kernel/units.ts'
+import { checkTag, listOfTags } from '../calls/mutation.ts'
 import { replicationOf } from '../calls/replication.ts'
 import type { Entry } from '../operations/entry.ts'
-import { parseGraceMs, parseTtlMs, type SetOptions } from '../options/client-options.ts'
+import { checkRoles } from '../operations/set.ts'
+import { durabilityCode, parseGraceMs, parseTtlMs, type SetOptions } from '../options/client-options.ts'
 
 export interface GetOrSetOptions<V = unknown> extends Omit<SetOptions, 'when'> {
   /** Share of the time to live, 0 to 1, by which it is shortened at random, so that entries do not expire together. */
@@ -129,6 +132,13 @@ function settingsOf(options: GetOrSetOptions, timeoutMs: number): LoadSettings {
     throw invalidArgument(`earlyExpiration is ${String(beta)}; give a number of at least 0, such as 1`)
   // Wrong options are reported at once, not after the load.
   replicationOf(options)
+  durabilityCode(options.durability)
+  checkFlag(options.fresh, 'fresh')
+  warnOfFlag(options.returnEarly, 'returnEarly')
+  if (options.accessControl !== undefined) checkRoles(options.accessControl)
+  // Only the types of the tags are checked. Their length may depend on data, and must not fail a call that can load.
+  if (options.tags !== undefined && options.tags !== null)
+    for (const tag of listOfTags(options.tags)) if (typeof tag !== 'string') checkTag(tag)
   if (options.ttl !== undefined) parseTtlMs(options.ttl)
   if (options.negativeTtl !== undefined) parseTtlMs(options.negativeTtl)
   const hardTimeoutMs = positiveMs(options.hardTimeout, 'hardTimeout', Number.POSITIVE_INFINITY)

@@ -4,8 +4,9 @@ import { CacheError, invalidArgument, throwIfAborted } from '../../kernel/errors
 import { errorOfCall, rejectWithCallers } from '../calls/call-error.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
 import { untilAborted } from '../calls/signals.ts'
+import { checkKey } from '../calls/target.ts'
 import type { ClientCore } from '../client-core.ts'
-import { checkKeyList } from '../operations/many-keys.ts'
+import { keysOf } from '../operations/many-keys.ts'
 import { backgroundStores } from './background-stores.ts'
 import { Breaker } from './breaker.ts'
 import { GetOrSet } from './get-or-set.ts'
@@ -58,6 +59,7 @@ export function getOrSet(
   return calls.enter('getOrSet', key, rawOptions, (options) => {
     if (typeof load !== 'function')
       throw invalidArgument('getOrSet needs a function that loads the value: getOrSet(key, load)')
+    if (typeof key !== 'string') checkKey(calls.region, key)
     return getOrLoad(calls, key, load, options, false)
   })
 }
@@ -73,7 +75,8 @@ export function getOrSetMany(
     try {
       if (typeof load !== 'function')
         throw invalidArgument('getOrSetMany needs a function that loads values: (keys) => values')
-      const allKeys = [...checkKeyList(keys, 'getOrSetMany')]
+      const allKeys = [...keysOf(keys, 'getOrSetMany')]
+      for (const key of allKeys) if (typeof key !== 'string') checkKey(calls.region, key)
       const { breaker } = calls.core.features.get(loadingFeature)
       for (let from = 0; from < allKeys.length; from += BATCH_KEYS_MAX) {
         const batchKeys = allKeys.slice(from, from + BATCH_KEYS_MAX)

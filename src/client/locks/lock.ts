@@ -11,6 +11,7 @@ import { CacheError, quoteKey } from '../../kernel/errors.ts'
 import { warnOfUnknown } from '../../kernel/option-checks.ts'
 import type { Scheduler, Timer } from '../../kernel/scheduler.ts'
 import { type Attempt, fencingToken, type LockToken } from '../../wire/locks.ts'
+import { checkSignal } from '../calls/signals.ts'
 import type { CallOptions } from '../options/client-options.ts'
 
 /** A lock that this client holds. It ends when the client releases it, or does not extend it within its `ttl`. */
@@ -125,6 +126,7 @@ export class HeldLock implements Lock {
 
   async extend(options?: CallOptions): Promise<void> {
     warnOfUnknown(options, ['timeout', 'signal'], 'extend')
+    checkSignal(options?.signal)
     if (!this.isHeld) throw this.#lostError()
     const ttlStart = await this.#services.extend(this, options)
     if (ttlStart === undefined) this.lose('another client may have it')
@@ -162,6 +164,7 @@ export class HeldLock implements Lock {
   }
 
   async #release(options: CallOptions | undefined): Promise<void> {
+    checkSignal(options?.signal)
     this.#checkExpiry()
     if (this.#state === 'held') this.#state = 'released'
     this.#timer?.cancel()

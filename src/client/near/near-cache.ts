@@ -311,6 +311,8 @@ function memoryOf(value: unknown, encoded: EncodedValue): number {
 
 /** Hashes a key to its write counter. A collision is harmless: at worst an answer is not cached. */
 function counterIndex(key: string): number {
+  // The router refuses such a key later.
+  if (typeof key !== 'string') return 0
   let hash = key.length
   // Only the end of the key is hashed, because keys tend to share their beginning.
   for (let i = Math.max(0, key.length - 12); i < key.length; i++)

@@ -124,13 +124,17 @@ export class Atomic<V = unknown, R = Version | boolean | number> {
     )
   }
 
-  delete(key: string): this {
+  delete(key: string): this
+  delete(key: string, surplus?: unknown): this {
+    refuseSurplus('atomic.delete', surplus)
     this.#writes.push({ key, mutation: new DeleteMutation(undefined, this.#defaults) })
     return this
   }
 
   /** Deletes the entry and returns its value. The group fails with VALUE_TOO_LARGE if that takes more than 64 KiB. */
-  getAndDelete(key: string): Atomic<V, R | V | undefined> {
+  getAndDelete(key: string): Atomic<V, R | V | undefined>
+  getAndDelete(key: string, surplus?: unknown): Atomic<V, R | V | undefined> {
+    refuseSurplus('atomic.getAndDelete', surplus)
     this.#writes.push({ key, mutation: new ReturningMutation('getAndDelete', undefined, this.#defaults) })
     return this as Atomic<V, R | V | undefined>
   }
@@ -432,4 +436,13 @@ class AtomicCall extends PrimaryCall<AtomicResult<unknown>> implements Call {
     if (!this.isReadingLateResult) this.#operationIds?.finish(this.#operationNumber)
     this.resolve(result)
   }
+}
+
+/** Refuses a second key, a condition or a mode, because a deletion that ignored them would do something else. */
+function refuseSurplus(method: string, surplus: unknown): void {
+  const { when, mode } = Object(surplus)
+  if (typeof surplus === 'string' || when !== undefined || mode === 'stale')
+    throw invalidArgument(
+      `${method} takes one key and no options: call it once for each key, and use check() for a condition`,
+    )
 }

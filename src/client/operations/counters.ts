@@ -2,6 +2,7 @@
 
 import type { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import { invalidArgument } from '../../kernel/errors.ts'
+import { checkFlag } from '../../kernel/option-checks.ts'
 import { Opcode } from '../../wire/operations.ts'
 import { Status } from '../../wire/results.ts'
 import { Answer, Mutation, type WriteDefaults } from '../calls/mutation.ts'
@@ -59,6 +60,7 @@ export class CountMutation extends Mutation {
     this.#step = checkCounterStep(by)
     this.#initial = checkCounterStep(initial)
     this.#floor = min === undefined ? Number.NEGATIVE_INFINITY : checkCounterStep(min)
+    checkFlag(restartTtl, 'restartTtl')
     this.#restartsTtl = restartTtl === true
     if (when !== undefined && when !== 'present')
       throw invalidArgument("when must be 'present': count() creates what is absent")

@@ -5,6 +5,7 @@
 
 import { CacheError, type ErrorCode, invalidArgument, toCacheError } from '../../kernel/errors.ts'
 import type { Version } from '../../kernel/ids.ts'
+import { isOptionsObject, isPromise } from '../../kernel/option-checks.ts'
 import { nextTurn } from '../../kernel/sleep.ts'
 import { addCallers, errorOfCall } from '../calls/call-error.ts'
 import { ManyWritesItem } from '../calls/many-writes.ts'
@@ -45,7 +46,7 @@ export async function setMany(
   entries: Readonly<Record<string, unknown>> | Iterable<EntryTuple>,
   options: SetOptions | undefined,
 ): Promise<Map<string, Version | CacheError>> {
-  const call = new SetManyCall(calls, listOf(entries), options)
+  const call = new SetManyCall(calls, listOfEntries(entries), options)
   const completion = call.run()
   call.entries.reserve(completion)
   await completion
@@ -220,19 +221,28 @@ function notSentError({ code, message, node, outcome }: CacheError): CacheError 
   )
 }
 
-function listOf(entries: Readonly<Record<string, unknown>> | Iterable<EntryTuple>): Iterable<EntryTuple> {
-  if (typeof entries !== 'object' || entries === null)
-    throw invalidArgument('mset takes { key: value } or [[key, value, options], …]')
-  return Symbol.iterator in entries
-    ? (entries as Iterable<EntryTuple>)
-    : Object.keys(entries).map((key) => [key, entries[key]])
+/** @throws CacheError INVALID_ARGUMENT for an object that does not hold its entries as properties */
+export function listOfEntries(
+  entries: Readonly<Record<string, unknown>> | Iterable<EntryTuple>,
+): Iterable<EntryTuple> {
+  const usage = 'mset takes { key: value } or [[key, value, options], …]'
+  if (typeof entries !== 'object' || entries === null) throw invalidArgument(usage)
+  if (Symbol.iterator in entries) return entries as Iterable<EntryTuple>
+  if (isPromise(entries)) throw invalidArgument(`${usage}, not a promise: await it`)
+  if (Symbol.asyncIterator in entries)
+    throw invalidArgument(
+      `${usage}, not an asynchronous iterator: collect its entries first, or use warm() of ringcache/warming`,
+    )
+  const keys = Object.keys(entries)
+  if (keys.length === 0 && !isOptionsObject(entries)) throw invalidArgument(usage)
+  return keys.map((key) => [key, entries[key]])
 }
 
 export function keyOfEntry(entry: unknown): unknown {
   return Array.isArray(entry) ? entry[0] : undefined
 }
 
-function checkEntry(entry: EntryTuple): void {
+export function checkEntry(entry: EntryTuple): void {
   if (Array.isArray(entry)) return
   throw invalidArgument('each entry of mset must be [key, value] or [key, value, options]')
 }

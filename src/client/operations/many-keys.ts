@@ -1,17 +1,19 @@
 /** Implements `mget` and `mdelete`. A short `mget` is a single call. All other lists of keys are sent in portions. */
 
 import { CacheError, invalidArgument, toCacheError } from '../../kernel/errors.ts'
+import { warnOfFlag } from '../../kernel/option-checks.ts'
 import { Flag } from '../../wire/operations.ts'
 import { errorOfCall } from '../calls/call-error.ts'
 import { ManyReads } from '../calls/many-reads.ts'
 import { ManyWrites, ManyWritesItem } from '../calls/many-writes.ts'
-import { Members } from '../calls/members.ts'
+import { iteratorError, Members } from '../calls/members.ts'
 import { encodeTags } from '../calls/mutation.ts'
 import { PORTION_MAX, type Portion, sendInPortions } from '../calls/portions.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
 import { checkKey } from '../calls/target.ts'
 import { mayUseNearCache, stalenessOf } from '../near/near-read.ts'
 import { type CallOptions, type ReadOptions, readCode, type WriteOptions } from '../options/client-options.ts'
+import { Scan } from '../searches/scan.ts'
 import { allAnswers } from '../searches/search.ts'
 import { DeleteMutation } from './delete.ts'
 
@@ -51,11 +53,16 @@ async function getInPortions(
   return values
 }
 
-/** Deletes the keys and resolves to the number of deleted entries. On failure, the error's `done` has that number. */
+/**
+ * Deletes the keys and resolves to the number of deleted entries. On failure, the error's `done` has that number.
+ * @param isScan whether the keys come straight from a scan. They can then be collected into portions, because the
+ * application cannot see when each is taken.
+ */
 export async function deleteMany(
   calls: RegionCalls,
   keys: Iterable<string> | AsyncIterable<string>,
   options: WriteOptions | undefined,
+  isScan: boolean = keys instanceof Scan,
 ): Promise<number> {
   let deletedCount = 0
   const send = async (portion: readonly string[]): Promise<KeyResults<never>> => {
@@ -72,7 +79,8 @@ export async function deleteMany(
     return { results: [], bytes: 0 }
   }
   try {
-    await sendKeys(calls, 'mdelete', keys, options, send)
+    if (!isScan && isAsyncList(keys)) await sendEachKey(calls, keys, options, send)
+    else await sendKeys(calls, 'mdelete', keys, options, send)
     return deletedCount
   } catch (error) {
     throw errorOfCall(toCacheError(error), { operation: 'mdelete', done: deletedCount })
@@ -94,6 +102,7 @@ function createReadCall(
   keys: readonly string[],
   options: ReadOptions | undefined,
 ): ManyReads {
+  warnOfFlag(options?.allowStale, 'allowStale')
   const flags = options?.allowStale === true ? Flag.allowStale : 0
   const requestedKind = options?.read === undefined ? readKind : readCode(options.read)
   const tags = options?.tags === undefined ? undefined : encodeTags(options.tags)
@@ -186,6 +195,55 @@ function sendKeys<T>(
   const completion = run()
   keys.reserve(completion)
   return completion
+}
+
+/**
+ * Sends each key of an asynchronous iterator as soon as it arrives. If a key waited for the rest of its portion, later
+ * calls on that key would overtake it.
+ */
+async function sendEachKey(
+  calls: RegionCalls,
+  list: AsyncIterable<string>,
+  options: CallOptions | undefined,
+  send: (keys: readonly string[]) => Promise<unknown>,
+): Promise<void> {
+  let failure: CacheError | undefined
+  const recordFailure = (error: unknown): void => {
+    if (failure === undefined || toCacheError(error).outcome === 'unknown') failure = toCacheError(error)
+  }
+  const sendKey = (key: string): Promise<unknown> => send([key]).catch(recordFailure)
+  const keys = new Members(calls, list, {
+    isWrite: true,
+    keyOf: (key) => key,
+    check: (key) => checkKey(calls.region, key),
+    sendEarly: sendKey,
+  })
+  await sendInPortions(calls.portionLimits(options), async (countMax) => {
+    const requests: Promise<unknown>[] = []
+    await keys
+      .take((key) => failure === undefined && requests.push(sendKey(key)) < countMax)
+      ?.catch(recordFailure)
+    const count = requests.length
+    return count === 0
+      ? undefined
+      : { count, isLast: count < countMax, end: Promise.all(requests).then(() => 0) }
+  }).catch(recordFailure)
+  if (failure === undefined) return
+  await keys.close()
+  throw failure
+}
+
+function isAsyncList(keys: Iterable<string> | AsyncIterable<string>): keys is AsyncIterable<string> {
+  return Symbol.asyncIterator in Object(keys)
+}
+
+/** Yields the keys of a list, and turns an error of its iterator into INVALID_ARGUMENT. */
+export function* keysOf(keys: Iterable<string>, method: string): Generator<string> {
+  try {
+    yield* checkKeyList(keys, method)
+  } catch (cause) {
+    throw iteratorError(cause)
+  }
 }
 
 /** Refuses a string, which is iterable but is not a list of keys. */

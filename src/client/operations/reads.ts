@@ -2,6 +2,7 @@
  * Implements the reads of one key: `get`, `getEntry`, `has` and `ttl`. The near cache answers where it is allowed to.
  */
 
+import { warnOfFlag } from '../../kernel/option-checks.ts'
 import { Flag, Opcode } from '../../wire/operations.ts'
 import { encodeTags } from '../calls/mutation.ts'
 import type { Link } from '../calls/pending.ts'
@@ -59,6 +60,7 @@ export function readChecked(
   link?: Link,
 ): Promise<unknown> {
   const { core, region } = calls
+  warnOfFlag(options?.allowStale, 'allowStale')
   const flags = options?.allowStale === true ? Flag.allowStale : 0
   const requestedKind = options?.read === undefined ? calls.readKind : readCode(options.read)
   const tags = options?.tags === undefined ? undefined : encodeTags(options.tags)

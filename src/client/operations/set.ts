@@ -168,7 +168,7 @@ export function setMutation(
     mutation.setCondition(options.when)
     const { tags, accessControl } = options
     if (tags !== undefined || accessControl !== undefined) {
-      const roles = accessControl === undefined ? [] : encodeRoles(accessControl)
+      const roles = accessControl === undefined ? [] : [...new Set(checkRoles(accessControl))].map(roleTag)
       mutation.hasAccessControl = roles.length > 0
       mutation.tags = encodeTags(tags === undefined ? [] : tags, roles)
       if (mutation.tags !== undefined) mutation.flags |= Flag.tags
@@ -208,8 +208,8 @@ export function checkSize(valueCodec: ValueCodec, valueBytesMax: number): number
   )
 }
 
-/** @throws CacheError INVALID_ARGUMENT */
-function encodeRoles(accessControl: AccessControl): readonly Uint8Array[] {
+/** Returns the names of the roles. @throws CacheError INVALID_ARGUMENT */
+export function checkRoles(accessControl: AccessControl): readonly string[] {
   const roles: unknown = (accessControl as Partial<AccessControl> | null)?.roles
   const isValid =
     Array.isArray(roles) &&
@@ -219,5 +219,5 @@ function encodeRoles(accessControl: AccessControl): readonly Uint8Array[] {
   if (!isValid)
     throw invalidArgument(`accessControl is { roles: [...] } with 1 to ${ENTRY_ROLES_MAX} names of roles`)
   warnOfUnknown(accessControl, ['roles'], 'accessControl')
-  return [...new Set(roles as readonly string[])].map(roleTag)
+  return accessControl.roles
 }

@@ -9,7 +9,7 @@
  */
 
 import { type CacheError, invalidArgument } from '../../kernel/errors.ts'
-import { IgnoredArguments } from '../../kernel/option-checks.ts'
+import { IgnoredArguments, isOptionsObject } from '../../kernel/option-checks.ts'
 import { checkSignal } from '../calls/signals.ts'
 import {
   display,
@@ -73,10 +73,10 @@ export class CallOptionsCheck {
     for (const name in options) {
       isEmpty = false
       if (knownNames.has(name) || this.#ignoredNames[method]?.has(name) === true) continue
-      if (!isPlainObject(options)) return this.#handleNonOptions(method, options)
+      if (!isOptionsObject(options)) return this.#handleNonOptions(method, options)
       this.#handleUnknownOption(method, name, options)
     }
-    if (isEmpty && !isPlainObject(options)) return this.#handleNonOptions(method, options)
+    if (isEmpty && !isOptionsObject(options)) return this.#handleNonOptions(method, options)
     checkSignal((options as { readonly signal?: unknown }).signal)
     return options
   }
@@ -140,7 +140,7 @@ export function mergeOptions<T extends object>(
   shared: object | undefined,
   specific: T | undefined,
 ): T | undefined {
-  if (shared === undefined || (specific !== undefined && typeof specific !== 'object')) return specific
+  if (shared === undefined || !isOptionsObject(specific ?? {})) return specific
   const merged: Record<string, unknown> = {}
   for (const [name, value] of Object.entries(shared))
     if (OPTIONS_BY_METHOD[method].has(name)) merged[name] = value
@@ -230,9 +230,4 @@ function isTypoOf(callerName: string, name: string): boolean {
     callerPart[1] === correctPart[0] &&
     correctPart.length === 2
   )
-}
-
-/** Whether the object can be meant as options: a Date, an array or an AbortSignal can't. */
-function isPlainObject(options: object): boolean {
-  return Object.prototype.toString.call(options) === '[object Object]'
 }

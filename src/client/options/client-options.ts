@@ -13,6 +13,7 @@ import {
   integerIn,
   oneOf,
   refuseUnknown,
+  shown,
   warnOfUnknown,
 } from '../../kernel/option-checks.ts'
 import { type Bytes, type Duration, parseBytes, parseDurationMs } from '../../kernel/units.ts'
@@ -369,7 +370,7 @@ export function durabilityCode(durability: Durability | undefined): number {
   if (durability === undefined) return DurabilityCode.region
   const code = Object.hasOwn(DurabilityCode, durability) ? DurabilityCode[durability] : undefined
   if (code === undefined)
-    throw invalidArgument(`durability is ${JSON.stringify(durability)}; give 'one', 'quorum' or 'all'`)
+    throw invalidArgument(`durability is ${shown(durability)}; give 'one', 'quorum' or 'all'`)
   return code
 }
 
@@ -378,7 +379,7 @@ export function readCode(read: ReadKind | undefined): number {
   const code = Object.hasOwn(ReadCode, read) ? ReadCode[read] : undefined
   if (code === undefined) {
     throw invalidArgument(
-      `read is ${JSON.stringify(read)}; give 'primary', 'replica', 'nearest', 'majority' or 'linearizable'`,
+      `read is ${shown(read)}; give 'primary', 'replica', 'nearest', 'majority' or 'linearizable'`,
     )
   }
   return code

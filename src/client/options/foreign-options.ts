@@ -5,6 +5,8 @@
  * Keyv, cache-manager, lru-cache, node-cache, memcached and HTTP. Case, hyphens and underscores do not matter.
  */
 
+import { isPromise, shown } from '../../kernel/option-checks.ts'
+
 /** What to use in place of another library's option. */
 export interface Suggestion {
   /** The option that does the same here; undefined if none does. */
@@ -117,6 +119,7 @@ export function display(value: unknown): string {
     const text = value.length <= 40 ? value : `${value.slice(0, 40)}…`
     return /['\\\p{C}]/u.test(text) ? JSON.stringify(text) : `'${text}'`
   }
+  if (isPromise(value)) return shown(value)
   if (value === null || typeof value === 'number' || typeof value === 'boolean' || value === undefined)
     return String(value)
   return typeof value === 'function'

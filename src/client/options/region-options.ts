@@ -4,7 +4,7 @@
  */
 
 import { invalidArgument } from '../../kernel/errors.ts'
-import { refuseUnknown } from '../../kernel/option-checks.ts'
+import { checkType, refuseUnknown } from '../../kernel/option-checks.ts'
 import type { Serializer } from '../codecs/value-format.ts'
 import { isStandardSchema, type StandardSchema } from '../formats/standard-schema.ts'
 import { STORE_OPTIONS, type StoreOptions } from '../stores/store-options.ts'
@@ -34,8 +34,15 @@ const REGION_OPTIONS: readonly (keyof RegionOptions)[] = ['schema', 'serializer'
 const VERSION_PATTERN = /^v(0|[1-9]\d{0,8})$/
 
 /** @throws CacheError INVALID_ARGUMENT naming the option. */
-export function checkRegionOptions(options: RegionOptions & Partial<StoreOptions>): void {
-  if (typeof options !== 'object' || options === null || isStandardSchema(options))
+export function checkRegionOptions(name: string, options: RegionOptions & Partial<StoreOptions>): void {
+  checkType(name, 'the name of a region', 'string')
+  if (
+    typeof options !== 'object' ||
+    options === null ||
+    Symbol.iterator in options ||
+    options instanceof Date ||
+    isStandardSchema(options)
+  )
     throw invalidArgument("the options of a region are an object: region('users', { schema })")
   refuseUnknown(options, [...REGION_OPTIONS, ...STORE_OPTIONS], 'region')
   const { schema, serializer, version, migrate } = options

@@ -4,6 +4,7 @@
  */
 
 import { invalidArgument } from '../../kernel/errors.ts'
+import { checkType, ignoredArguments, shown } from '../../kernel/option-checks.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
 import { sendsToOtherSites } from '../calls/site-call.ts'
 import { WriteCall } from '../calls/write-call.ts'
@@ -66,7 +67,7 @@ export async function deleteMatching(
   }
   const pattern = encodePattern(calls.region.prefix, glob)
   const overtakenCount = await invalidateAfterWrites(calls, { pattern }, options, async () => {
-    deletedCount += await deleteMany(calls, keysToDelete(calls, glob), options)
+    deletedCount += await deleteMany(calls, keysToDelete(calls, glob), options, true)
     return undefined
   })
   return deletedCount + overtakenCount
@@ -103,7 +104,12 @@ export function invalidate(calls: RegionCalls, strategy: string, args: readonly 
     const builtIn = BUILT_IN_STRATEGIES.get(strategy)
     if (builtIn === undefined) {
       const names = [...BUILT_IN_STRATEGIES.keys(), ...strategies.keys()].join(', ')
-      throw invalidArgument(`there is no strategy ${JSON.stringify(strategy)}; there are: ${names}`)
+      throw invalidArgument(`there is no strategy ${shown(strategy)}; there are: ${names}`)
+    }
+    if (builtIn !== byTag && args[1] !== undefined) {
+      const advice = `invalidate('${strategy}', target) takes one target and no options`
+      if (typeof args[1] === 'string') throw invalidArgument(`${advice}: call it once for each target`)
+      ignoredArguments.warn(`${advice}, so it ignored its other arguments`)
     }
     if (!calls.core.router.hasTopology) await calls.locate('invalidate', undefined)
     await builtIn(calls, args)
@@ -112,6 +118,7 @@ export function invalidate(calls: RegionCalls, strategy: string, args: readonly 
 
 /** @throws CacheError INVALID_ARGUMENT */
 export function registerStrategy({ core }: RegionCalls, name: string, strategy: InvalidationStrategy): void {
+  if (Object(name) === name) checkType(name, 'the name of an invalidation strategy', 'string')
   if (typeof strategy !== 'function') throw invalidArgument('an invalidation strategy must be a function')
   if (BUILT_IN_STRATEGIES.has(name))
     throw invalidArgument(`the strategy ${name} is built in: choose another name`)

@@ -169,7 +169,7 @@ export class Scan implements AsyncIterable<string> {
   }
 
   #setCursor(cursor: string): void {
-    const match = CURSOR_FORMAT.exec(cursor)
+    const match = CURSOR_FORMAT.exec(String(cursor))
     const bucket = Number(match?.[3])
     if (match === null || match[1] !== encodeURIComponent(this.#region.name) || bucket >= SCAN_BUCKETS) {
       throw invalidCursorError()

@@ -11,6 +11,7 @@ import { ReadCode } from '../../wire/operations.ts'
 import { encodeTags } from '../calls/mutation.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
 import { untilAborted } from '../calls/signals.ts'
+import { checkKey } from '../calls/target.ts'
 import {
   ADJUST_LOAD,
   type AdjustedRead,
@@ -20,7 +21,7 @@ import {
 } from '../loading/load-options.ts'
 import { loadFromStore } from '../loading/loading-calls.ts'
 import type { Entry } from '../operations/entry.ts'
-import { checkKeyList } from '../operations/many-keys.ts'
+import { keysOf } from '../operations/many-keys.ts'
 import { readChecked } from '../operations/reads.ts'
 import type { ReadOptions } from '../options/client-options.ts'
 import { inPortions } from './in-portions.ts'
@@ -85,7 +86,7 @@ export class StoredReads {
   mget(keys: Iterable<string>, callerOptions: ReadOptions | undefined): Promise<unknown[]> {
     return this.#parts.calls.enterSteps('mget', undefined, callerOptions, async (options) => {
       const values: unknown[] = []
-      await inPortions(checkKeyList(keys, 'mget'), async (portion) => {
+      await inPortions(keysOf(keys, 'mget'), async (portion) => {
         values.push(
           ...(await Promise.all(portion.map(async (key) => this.#readInOrder(key, options, this.value)))),
         )
@@ -138,6 +139,7 @@ export class StoredReads {
     const { calls, store } = this.#parts
     const { order } = calls.core
     const { table } = store.link
+    if (typeof callerKey !== 'string') checkKey(calls.region, callerKey)
     const layoutRead = table?.pendingFirstRead()
     if (layoutRead !== undefined) {
       const callNumber = order.callNumber()

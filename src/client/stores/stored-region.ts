@@ -16,7 +16,7 @@ import { WriteCall } from '../calls/write-call.ts'
 import type { ClientCore } from '../client-core.ts'
 import { RawValue } from '../codecs/raw-value.ts'
 import { DeleteMutation } from '../operations/delete.ts'
-import { keyOfEntry } from '../operations/many-entries.ts'
+import { checkEntry, keyOfEntry, listOfEntries } from '../operations/many-entries.ts'
 import { checkKeyList } from '../operations/many-keys.ts'
 import type { CallOptions, DeleteOptions, SetOptions, WriteOptions } from '../options/client-options.ts'
 import type { RegionOptions } from '../options/region-options.ts'
@@ -114,8 +114,6 @@ export class StoredRegion {
 
   mset(entries: Entries, callerOptions: SetOptions | undefined): Promise<Map<string, Version | CacheError>> {
     return this.#calls.enterSteps('mset', undefined, callerOptions, async (options) => {
-      if (typeof entries !== 'object' || entries === null)
-        throw invalidArgument('entries must be an object, or an iterable of [key, value]')
       const outcomes = new Map<string, Version | CacheError>()
       const mergesWrites = this.#store.link.table !== undefined
       const setEntry = async ([key, value, entryOptions]: readonly [
@@ -137,8 +135,9 @@ export class StoredRegion {
           outcomes.set(key, this.#calls.failure(error, 'mset', key))
         }
       }
-      await writeList(this.#calls, Symbol.iterator in entries ? entries : Object.entries(entries), {
+      await writeList(this.#calls, listOfEntries(entries), {
         isWrite: true,
+        check: checkEntry,
         keyOf: (pair) => this.canonicalKey(keyOfEntry(pair)),
         sendEarly: setEntry,
         undroppableTags: (pair) => pair?.[2]?.tags ?? options?.tags ?? [],
@@ -163,9 +162,12 @@ export class StoredRegion {
             failure = toCacheError(error)
         }
       }
-      const handling = { isWrite: true, keyOf: this.canonicalKey, sendEarly: deleteKey }
+      const check = (key: string): void => checkKey(this.handle, this.canonicalKey(key))
+      const handling = { isWrite: true, check, keyOf: this.canonicalKey, sendEarly: deleteKey }
       await writeList(this.#calls, checkKeyList(keys, 'mdelete'), handling, () => {
-        if (failure !== undefined) throw errorOfCall(failure, { operation: 'mdelete', done: deletedCount })
+        if (failure !== undefined) throw failure
+      }).catch((error: unknown) => {
+        throw errorOfCall(toCacheError(error), { operation: 'mdelete', done: deletedCount })
       })
       return deletedCount
     })

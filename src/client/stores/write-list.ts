@@ -12,7 +12,7 @@ const PORTION_BYTES = 64 * 1024 * 1024
 
 /**
  * @param handling its `sendEarly` is used to write each member of the list, and must not reject
- * @param throwIfFailed runs after each portion, and throws to stop the call
+ * @param throwIfFailed runs before each member and after each portion, and throws to stop the call
  */
 export function writeList<T>(
   calls: RegionCalls,
@@ -24,9 +24,12 @@ export function writeList<T>(
   const run = async (): Promise<void> => {
     const portionWrites: Promise<void>[] = []
     try {
+      const pendingCheck = members.checkAll(calls.core.scheduler)
+      if (pendingCheck !== undefined) await pendingCheck
       for (let isPortionFull = true; isPortionFull; ) {
         isPortionFull = false
         const pendingTake = members.take((member, earlyWrite) => {
+          if (earlyWrite === undefined) throwIfFailed()
           portionWrites.push(earlyWrite ?? members.submit(() => handling.sendEarly(member)))
           isPortionFull =
             portionWrites.length === PORTION_KEYS_MAX || calls.core.pending.bytes > PORTION_BYTES

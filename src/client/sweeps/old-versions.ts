@@ -6,11 +6,13 @@
 import { invalidArgument } from '../../kernel/errors.ts'
 import { Codec } from '../../wire/operations.ts'
 import type { RegionCalls } from '../calls/region-calls.ts'
+import { replicationOf } from '../calls/replication.ts'
 import type { RegionHandle } from '../calls/target.ts'
 import { KeyFetchNeeded } from '../codecs/late-value.ts'
 import type { RawValue } from '../codecs/raw-value.ts'
 import { ValueMismatch } from '../codecs/value-format.ts'
 import { RegionFormat } from '../formats/region-format.ts'
+import { durabilityCode } from '../options/client-options.ts'
 import type { RemoveOldVersionsOptions } from '../options/methods.ts'
 import { scanIncludingStale } from '../searches/thorough-scan.ts'
 import { isCounterOrRateLimit, type StoredEntry, Sweep, visitInBatches } from './sweep.ts'
@@ -38,6 +40,9 @@ export async function removeOldVersions(
   const { format } = region
   if (!(format instanceof RegionFormat) || format.version === 0)
     throw invalidArgument(`${METHOD} needs a region with a version: region('users', { version: 'v2' })`)
+  // Wrong options are reported even if there is nothing to remove.
+  durabilityCode(options?.durability)
+  replicationOf(options)
   const planDecodingRegion = region.forRegion(region.name, {
     ...format,
     check: (value) => value,

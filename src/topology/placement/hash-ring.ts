@@ -13,8 +13,8 @@
  */
 
 import { hash as digestOf } from 'node:crypto'
-import { CacheError } from '../../kernel/errors.ts'
-import { warnOfUnknown } from '../../kernel/option-checks.ts'
+import { CacheError, invalidArgument } from '../../kernel/errors.ts'
+import { numberIn, shown, warnOfUnknown } from '../../kernel/option-checks.ts'
 import { type Circle, placeBounded } from './bounded-placement.ts'
 import { type RingMember, zoneOf } from './ring-member.ts'
 
@@ -120,6 +120,7 @@ export class ConsistentHashRing implements Circle {
    * smaller.
    */
   owners(key: string, count = 1): string[] {
+    checkCount(count)
     const order = this.walk(key)
     const wanted = Math.min(count, order.length)
     const chosen: number[] = []
@@ -142,6 +143,8 @@ export class ConsistentHashRing implements Circle {
    * @param keys 65,536 at most
    */
   place(keys: readonly string[], count: number): string[][] {
+    if (!Array.isArray(keys)) throw invalidArgument('the keys to place must be an array')
+    checkCount(count)
     demand(keys.length <= 65_536, `${keys.length} keys to place; 65,536 at most`)
     const placed = placeBounded(this, keys, count)
     return placed.map((members) => members.map((member) => (this.members[member] as RingMember).id))
@@ -208,7 +211,13 @@ function memberOf(node: RingMember | string, weight?: number): RingMember {
 }
 
 function sha256Place(text: string): number {
+  if (typeof text !== 'string' && !ArrayBuffer.isView(text))
+    throw invalidArgument(`the key is ${shown(text)}; give a string`)
   return Number.parseInt(digestOf('sha256', text, 'hex').slice(0, PLACE_DIGITS), 16)
+}
+
+function checkCount(count: number | string): void {
+  numberIn(typeof count === 'string' ? Number(count) : count, 'count', 0)
 }
 
 function demand(condition: boolean, problem: string): void {

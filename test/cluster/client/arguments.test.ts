@@ -1,5 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import { shareCluster } from '../../support/client-on-cluster.ts'
+import { callMethod } from '../../support/wrong-arguments.ts'
 
 const open = shareCluster({ nodes: 1 })
 
@@ -83,6 +84,21 @@ describe('arguments', () => {
       }
     }
     expect(await failure(cache.set('k', { own: new Own() }))).toMatchObject({ code: 'SERIALIZATION', cause })
+  })
+
+  it('that lack an await are refused, also with a near cache', async () => {
+    const { cache, failure, requests } = await open({ nearCache: true })
+    const calls: [string, ...unknown[]][] = [
+      ['mset', Promise.resolve({ a: 1 })],
+      ['get', Reflect.get(Promise.resolve({ id: 'a' }), 'id')],
+      ['getOrSet', 'a', () => 1, { tags: Promise.resolve(['tag']) }],
+      ['region', 'sessions', Promise.resolve({ version: 'v2' })],
+    ]
+    for (const [method, ...args] of calls) {
+      const call = async () => callMethod(cache, method, args)
+      expect(await failure(call()), method).toMatchObject({ code: 'INVALID_ARGUMENT' })
+    }
+    expect(requests).toEqual([])
   })
 
   it('at the limit are accepted', async () => {

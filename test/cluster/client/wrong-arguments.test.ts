@@ -1,0 +1,330 @@
+/**
+ * Calls every method of the client with generated mistakes. Each call must be refused with INVALID_ARGUMENT and change
+ * nothing, or have the same result and effect as the call that was meant.
+ */
+
+import { isDeepStrictEqual } from 'node:util'
+import { describe, expect, it, onTestFinished, vi } from 'vitest'
+import { OPTIONS_BY_METHOD } from '../../../src/client/options/methods.ts'
+import { partitioner } from '../../../src/client/partitioner.ts'
+import { CacheError } from '../../../src/kernel/errors.ts'
+import { IgnoredArguments } from '../../../src/kernel/option-checks.ts'
+import { isFull } from '../../support/test-size.ts'
+import {
+  callMethod,
+  isRecord,
+  type Mistake,
+  methodsOf,
+  wrongArguments,
+  wrongOptions,
+} from '../../support/wrong-arguments.ts'
+import { openStored } from './stores/stored-cluster.ts'
+
+const [KEY, OTHER, COUNTER, ABSENT] = ['{k}a', '{k}b', '{k}n', '{k}x']
+/** Stands where any value is right, so that only a forgotten `await` is a mistake. */
+const VALUE = 'new'
+const TTL = { ttl: '5h' }
+const LIMIT = { limit: 3, window: '5h' }
+const load = (): string => VALUE
+
+/** The correct arguments of each method. A method of a batch or an atomic group uses the row of the same name. */
+const ROWS: Record<string, readonly unknown[]> = {
+  get: [KEY, {}],
+  getEntry: [KEY, {}],
+  peek: [KEY],
+  has: [KEY, {}],
+  ttl: [KEY, {}],
+  set: [KEY, VALUE, TTL],
+  delete: [KEY, {}],
+  evict: [KEY, {}],
+  expire: [KEY, '5h', {}],
+  touch: [KEY, {}],
+  getAndDelete: [KEY, {}],
+  getAndTouch: [KEY, TTL],
+  increment: [COUNTER, 2, {}],
+  decrement: [COUNTER, 2, {}],
+  count: [COUNTER, 2, TTL],
+  rateLimit: [ABSENT, LIMIT],
+  getOrSet: [ABSENT, load, TTL],
+  getOrSetMany: [[KEY, ABSENT], (keys: string[]) => keys.map(load), TTL],
+  wrap: [load, { key: ABSENT }],
+  mget: [[KEY, OTHER], {}],
+  mset: [
+    [
+      [KEY, VALUE],
+      [ABSENT, VALUE],
+    ],
+    TTL,
+  ],
+  mdelete: [[KEY, OTHER], {}],
+  scan: ['*a', {}],
+  keys: ['*a', {}],
+  invalidateTags: [['tag'], {}],
+  invalidate: ['pattern', '*a'],
+  registerInvalidationStrategy: ['own', load],
+  clear: [{}],
+  reencrypt: [{}],
+  removeOldVersions: [{}],
+  generateKey: ['user', VALUE],
+  registerKeyPattern: ['own', load],
+  publish: ['news', VALUE, {}],
+  subscribe: ['news', load, {}],
+  watch: [KEY, {}],
+  lock: [KEY, {}],
+  tryLock: [KEY, {}],
+  withLock: [KEY, load, {}],
+  region: ['users', { version: 'v2' }],
+  stats: [{}],
+  on: ['newCluster', load],
+  close: [{ drain: true, timeout: '1s' }],
+  regionOf: [KEY],
+  flush: [],
+  batch: [],
+  atomic: [],
+  execute: [{}],
+  'atomic.check': [KEY, 'absent'],
+  'atomic.delete': [KEY],
+  'atomic.getAndDelete': [KEY],
+  'lock.extend': [{ timeout: '1s', signal: new AbortController().signal }],
+  'lock.release': [{ timeout: '1s', signal: new AbortController().signal }],
+}
+/** These methods belong to the classes, but not to their public interfaces. */
+const INTERNAL_METHODS = ['inspect', 'lock.lose']
+
+/** A correct value of each option. An option that takes any value has `undefined`. */
+const OPTIONS: Record<string, unknown> = {
+  ...TTL,
+  ...LIMIT,
+  timeout: '1s',
+  signal: new AbortController().signal,
+  read: 'primary',
+  allowStale: true,
+  tags: ['tag'],
+  maxStaleness: '1s',
+  fallback: undefined,
+  durability: 'one',
+  replication: 1,
+  batchSize: 10,
+  cursor: '1:users:0:0',
+  grace: '1h',
+  accessControl: { roles: ['admin'] },
+  encryption: true,
+  when: 'present',
+  ttlJitter: 0,
+  refreshAhead: 0.1,
+  earlyExpiration: 1,
+  softTimeout: '1s',
+  hardTimeout: '1s',
+  cacheTimeout: '1s',
+  graceBackoff: '1s',
+  negativeTtl: '1s',
+  fresh: true,
+  returnEarly: true,
+  initial: 5,
+  min: 1,
+  restartTtl: true,
+  cost: 2,
+  algorithm: 'fixed',
+  blockFor: '1h',
+  whenUnavailable: 'deny',
+  onMissed: load,
+  from: 'cursor',
+  waitTimeout: '1s',
+  maxHold: '1s',
+  mode: 'stale',
+  expireAfter: '1h',
+  pattern: '*a',
+  encryptPlain: true,
+  rate: 100,
+  onProgress: load,
+}
+
+/** Other clients take several keys or patterns as separate arguments. None of these methods may ignore the last one. */
+const SURPLUS_ARGUMENTS: Record<string, readonly (readonly unknown[])[]> = {
+  delete: [
+    [KEY, OTHER],
+    [KEY, { when: 'never' }],
+  ],
+  getAndDelete: [[KEY, OTHER]],
+  evict: [[KEY, OTHER]],
+  touch: [[KEY, OTHER]],
+  set: [[KEY, VALUE, 'EX', 60]],
+  mget: [[KEY, OTHER]],
+  mset: [[KEY, VALUE]],
+  mdelete: [[KEY, OTHER]],
+  invalidateTags: [['other', 'tag']],
+  invalidate: [
+    ['pattern', '*a', '*b'],
+    ['cascade', KEY, OTHER],
+  ],
+  subscribe: [['news', 'sports']],
+  watch: [[KEY, OTHER]],
+}
+
+const SETUPS = [false, true]
+  .flatMap((nearCache) =>
+    [false, true].flatMap((hasStore) => ['', 'p:'].map((keyPrefix) => ({ nearCache, hasStore, keyPrefix }))),
+  )
+  .filter((_, index) => isFull || index === 4 || index === 3)
+
+/** The members of results that differ between two equal calls. */
+const VARYING = /^(version|valueVersion|sequence|createdAt|expiresAt|reset.*|remainingMs)$/
+
+function comparable(result: unknown): string | undefined {
+  return JSON.stringify(result, (name, value) => {
+    if (value instanceof Error) throw value
+    if (VARYING.test(name)) return undefined
+    // Times are compared in hours.
+    if (typeof value === 'number' && value > 1000) return Math.round(value / 3_600_000)
+    return value instanceof Map ? [...value] : value
+  })
+}
+
+function lastPart(path: string): string {
+  return path.replace(/.*\./, '')
+}
+
+function* mistakesOf(path: string, args: readonly unknown[]): Generator<Mistake> {
+  const method = lastPart(path)
+  for (const mistake of wrongArguments(args)) {
+    const isValue = args[mistake.position] === VALUE
+    const isObjectOfEntries = method === 'mset' && isRecord(mistake.wrong)
+    if (isValue ? mistake.wrong instanceof Promise : !isObjectOfEntries) yield mistake
+  }
+  for (const surplus of SURPLUS_ARGUMENTS[method] ?? [])
+    yield { title: JSON.stringify(surplus), args: surplus, position: -1, wrong: surplus, meanings: [] }
+  const last = args.at(-1)
+  // The options of a batch's operations reach the methods of the client, whose rows cover them.
+  if (!isRecord(last) || path.startsWith('batch.')) return
+  const options = { ...last }
+  for (const name of Reflect.get(OPTIONS_BY_METHOD, path) ?? []) {
+    expect(OPTIONS).toHaveProperty(name)
+    if (OPTIONS[name] !== undefined) options[name] = OPTIONS[name]
+  }
+  yield* wrongOptions(args, options)
+}
+
+async function openSubject({ nearCache, hasStore, keyPrefix }: (typeof SETUPS)[number]) {
+  const { users, copies, store, run, requests, connect } = await openStored({
+    region: hasStore ? { write: 'through' } : {},
+    connect: { nearCache, keyPrefix, encryption: { keys: [{ id: 'one', key: Buffer.alloc(32, 1) }] } },
+    cluster: { nodes: 1 },
+  })
+  const cache = hasStore ? users : copies
+  const lock = await run(cache.lock(OTHER))
+  await run(lock.release())
+  const partitioned = partitioner(cache, { partitionKey: () => 'users' })
+  const paths = Object.entries({
+    '': cache,
+    'batch.': cache.batch(),
+    'atomic.': cache.atomic(),
+    'lock.': lock,
+  })
+    .flatMap(([prefix, target]) => methodsOf(target).map((method) => prefix + method))
+    .concat(hasStore ? [] : Object.keys(partitioned).map((method) => `partitioner.${method}`))
+    .filter((path) => !INTERNAL_METHODS.includes(path))
+
+  /** Makes the call, and uses what it returns, because some mistakes show only then. */
+  const perform = async (
+    path: string,
+    args: readonly unknown[],
+    spare: object | undefined,
+  ): Promise<unknown> => {
+    const method = lastPart(path)
+    if (path.startsWith('lock.')) {
+      const held = await cache.lock(KEY)
+      return (async () => callMethod(held, method, args))().finally(() => held.release())
+    }
+    if (/^(batch|atomic)\./.test(path)) {
+      const group = path.startsWith('batch.') ? cache.batch() : cache.atomic()
+      if (method === 'execute') return callMethod(group.set(KEY, VALUE), method, args)
+      callMethod(group, method, args)
+      return group.execute({ timeout: '1s' })
+    }
+    const target = method === 'removeOldVersions' ? cache.region('users', { version: 'v2' }) : cache
+    const returned = callMethod(path === method ? (spare ?? target) : partitioned, method, args)
+    const result = Object(await returned)
+    if (typeof result === 'function') return result()
+    if (method === 'region' || method === 'regionOf') return result.get(KEY)
+    if (method === 'scan') return cache.mdelete(result)
+    if (method === 'stats') return Object.keys(result)
+    return Symbol.asyncDispose in result ? result[Symbol.asyncDispose]() : returned
+  }
+  const readState = async (): Promise<string | undefined> => {
+    const keys = (await copies.keys()).sort()
+    // A rate limit holds a time, and may be unreadable.
+    const entries = await Promise.all(
+      keys.map((key) => copies.getEntry(key, { read: 'primary' }).catch(() => undefined)),
+    )
+    return comparable([
+      keys,
+      entries.map((entry) => (entry?.value instanceof Uint8Array ? undefined : entry)),
+      [...store.rows].sort(),
+    ])
+  }
+  const reset = async (): Promise<void> => {
+    await cache.mdelete([...store.rows.keys()])
+    await copies.clear()
+    await cache.mset({ [KEY]: 'a', [OTHER]: 'b' }, { ttl: '2h', tags: 'tag' })
+    if (!hasStore) await copies.increment(COUNTER, 1, { ttl: '2h' })
+    await cache.get(KEY)
+  }
+  await run(reset())
+  const initialState = await run(readState())
+
+  const attempt = async (path: string, args: readonly unknown[]) => {
+    const spare = path === 'close' ? await connect() : undefined
+    const observe = async () => {
+      requests.length = 0
+      const outcome = await perform(path, args, spare)
+        .then(comparable)
+        .then(
+          (result) => ({ result, error: undefined }),
+          (error) => ({
+            result: String(error),
+            error: error instanceof CacheError ? error.code : 'no CacheError',
+          }),
+        )
+      const state = requests.length === 0 ? initialState : await readState()
+      if (state !== initialState) await reset()
+      return { ...outcome, change: state === initialState ? undefined : state }
+    }
+    return run(observe())
+  }
+  return { paths, attempt }
+}
+
+describe.each(SETUPS)('with near cache $nearCache, store $hasStore and key prefix $keyPrefix', (setup) => {
+  it('every method refuses a wrong argument, or does what its caller meant', async () => {
+    const warn = vi.spyOn(IgnoredArguments.prototype, 'warn').mockImplementation(() => {})
+    onTestFinished(() => warn.mockRestore())
+    const { paths, attempt } = await openSubject(setup)
+    const faults: string[] = []
+    for (const path of paths) {
+      const args = ROWS[path] ?? ROWS[lastPart(path)]
+      if (args === undefined) {
+        faults.push(`${path}: add a row for this method`)
+        continue
+      }
+      const { error, result } = await attempt(path, args)
+      // A region that writes to a store refuses some methods whatever their arguments.
+      if (error !== undefined && !result?.includes('copies of rows'))
+        faults.push(`${path}: the row fails: ${result}`)
+      for (const { title, position, wrong, meanings, args: wrongArgs } of mistakesOf(path, args)) {
+        warn.mockClear()
+        const outcome = await attempt(path, wrongArgs)
+        const isRefused =
+          outcome.error === 'INVALID_ARGUMENT' ||
+          (outcome.error === 'SERIALIZATION' && args[position] === VALUE)
+        if (isRefused && outcome.change === undefined) continue
+        // Not every argument has an effect that this test can see, so a promise must at least cause a warning.
+        const isUnnoticed = wrong instanceof Promise && warn.mock.calls.length === 0
+        let isMeant = false
+        if (outcome.error === undefined && !isUnnoticed)
+          for (const meant of meanings) isMeant ||= isDeepStrictEqual(outcome, await attempt(path, meant))
+        if (!isMeant) faults.push(`${path}: ${title}: ${outcome.error ?? 'succeeded'}: ${outcome.result}`)
+      }
+    }
+    expect(faults.join('\n')).toBe('')
+  }, 300_000)
+})

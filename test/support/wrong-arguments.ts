@@ -1,0 +1,91 @@
+/** Turns the arguments of a correct call into those of mistaken calls. */
+
+import { inspect } from 'node:util'
+
+export interface Mistake {
+  readonly title: string
+  readonly args: readonly unknown[]
+  /** The index of the wrong argument. */
+  readonly position: number
+  readonly wrong: unknown
+  /** The arguments of the calls that the caller may have meant. */
+  readonly meanings: readonly (readonly unknown[])[]
+}
+
+export function isRecord(value: unknown): value is Record<string, unknown> {
+  return typeof value === 'object' && value !== null && Object.getPrototypeOf(value) === Object.prototype
+}
+
+/** Returns the public methods of an object's class. */
+export function methodsOf(instance: object): string[] {
+  return Object.entries(Object.getOwnPropertyDescriptors(Object.getPrototypeOf(instance)))
+    .filter(([name, { value }]) => name !== 'constructor' && typeof value === 'function')
+    .map(([name]) => name)
+}
+
+/** Calls a method with arguments that the compiler would refuse. */
+export function callMethod(target: object, method: string, args: readonly unknown[]): unknown {
+  return Reflect.apply(Reflect.get(target, method), target, args)
+}
+
+/** Replaces each argument in turn with each of its wrong forms. An empty form may also mean to leave it out. */
+export function* wrongArguments(args: readonly unknown[]): Generator<Mistake> {
+  for (const [position, right] of args.entries())
+    for (const [form, wrong] of formsOf(right))
+      yield {
+        title: `argument ${position + 1} is ${form}`,
+        args: args.with(position, wrong),
+        position,
+        wrong,
+        meanings: wrong ? [args] : [args, args.with(position, undefined)],
+      }
+}
+
+/** Adds each wrong form of each option to the last argument. */
+export function* wrongOptions(args: readonly unknown[], options: object): Generator<Mistake> {
+  for (const [option, right] of Object.entries(options)) {
+    const argsWith = (value: unknown): unknown[] => args.with(-1, { ...Object(args.at(-1)), [option]: value })
+    const [given, omitted] = [argsWith(right), argsWith(undefined)]
+    for (const [form, wrong] of formsOf(right))
+      if (wrong !== undefined)
+        yield {
+          title: `${option} is ${form}`,
+          args: argsWith(wrong),
+          position: args.length - 1,
+          wrong,
+          meanings: wrong ? [given] : [given, omitted],
+        }
+  }
+}
+
+function* formsOf(right: unknown): Generator<[string, unknown]> {
+  yield ['a promise', Promise.resolve(right)]
+  yield ['in an array', [right]]
+  yield ['in a set', new Set([right])]
+  if (typeof right !== 'function') yield ['a function', () => right]
+  if (!isRecord(right)) yield ['in an object', { key: right }]
+  if (typeof right === 'string') yield ['a buffer', Buffer.from(right)]
+  if (typeof right === 'number' || typeof right === 'boolean') yield ['a string', String(right)]
+  for (const other of [undefined, null, Number.NaN, 7n, Symbol('wrong'), new Date(0)])
+    yield [inspect(other), other]
+  if (typeof right !== 'boolean') yield ['true', true]
+  if (typeof right !== 'number') yield ['a number', -7]
+  if (Array.isArray(right)) yield* formsOfList(right)
+}
+
+function* formsOfList(list: readonly unknown[]): Generator<[string, unknown]> {
+  yield ['its first member', list[0]]
+  yield ['flat', list.flat()]
+  yield ['a set', new Set(list)]
+  yield ['an iterator', list.values()]
+  yield ['a list of promises', list.map(async (member) => member)]
+  yield ['a list of objects', list.map((member) => ({ key: [member].flat()[0], value: 1 }))]
+  yield ['a list that ends with null', [...list, null]]
+  yield [
+    'an asynchronous iterator',
+    (async function* () {
+      yield* list
+    })(),
+  ]
+  yield ['an iterator that throws', { [Symbol.iterator]: () => ({ next: () => JSON.parse('') }) }]
+}
