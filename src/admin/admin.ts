@@ -21,6 +21,7 @@ import {
   metricFamilies,
   metrics,
 } from './analytics.ts'
+import { checkOptionTypes } from './arguments.ts'
 import { AdminBackups } from './backups.ts'
 import { type EventOptions, type Events, type FollowOptions, followEvents } from './events.ts'
 import { closedError, type SilentNode } from './every-node.ts'
@@ -164,11 +165,12 @@ export class Admin {
    * with TIMEOUT if the cluster makes no progress towards that.
    */
   async checkSafe(options: WaitOptions<ClusterSafeReply> = {}): Promise<ClusterSafeReply> {
+    checkOptionTypes(options, 'checkSafe')
     warnOfUnknown(options, WAIT_OPTIONS, 'checkSafe')
     const ask = (): Promise<ClusterSafeReply> => this.#link.nodes.any().clusterSafe({})
     const patience = new Patience(this.#link, options.signal)
     for (let answer = await ask(); ; answer = await patience.ask(ask)) {
-      if (answer.safe || options.wait !== true) return answer
+      if (answer.safe || !options.wait) return answer
       options.onProgress?.(answer, patience.causes)
       await patience.pause(SAFE_POLL_MS, answer.reasons.join('\n'))
     }
@@ -274,6 +276,7 @@ export class Admin {
   async forceRecovery(
     options: { readonly acceptLoss: true } | { readonly dryRun: true },
   ): Promise<ForceRecoveryReply> {
+    checkOptionTypes(options ?? {}, 'forceRecovery')
     warnOfUnknown(options, ['acceptLoss', 'dryRun'], 'forceRecovery')
     const { acceptLoss, dryRun }: { acceptLoss?: boolean; dryRun?: boolean } = options ?? {}
     if (acceptLoss !== true && dryRun !== true)

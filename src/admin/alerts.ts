@@ -1,9 +1,9 @@
 /** Lists and changes the alerts of a running cluster. */
 
 import { invalidArgument } from '../kernel/errors.ts'
-import { refuseUnknown } from '../kernel/option-checks.ts'
 import { type Duration, parseDurationMs } from '../kernel/units.ts'
 import type { AlertMessage } from '../wire/admin.ts'
+import { checkOptions } from './arguments.ts'
 import type { AdminLink } from './link.ts'
 
 export interface AlertChanges {
@@ -41,7 +41,7 @@ export class AdminAlerts {
 
   /** Adds an alert, which needs `metric` and `threshold`, or changes what is given of an existing one. Returns all. */
   async set(name: string, changes: AlertChanges): Promise<readonly AlertMessage[]> {
-    refuseUnknown(changes ?? {}, ['metric', 'threshold', 'for', 'region'], 'alerts.set')
+    checkOptions(changes ?? {}, ['metric', 'threshold', 'for', 'region'], 'alerts.set')
     const api = this.#link.nodes.any()
     const known = (await api.listAlerts({})).alerts.find((alert) => alert.name === name)
     const { metric = known?.metric, threshold: given, for: forMs = known?.forMs ?? 0, region } = changes ?? {}

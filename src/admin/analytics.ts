@@ -2,10 +2,10 @@
 
 import { invalidArgument } from '../kernel/errors.ts'
 import { applicationHitRatio } from '../kernel/hit-ratio.ts'
-import { refuseUnknown } from '../kernel/option-checks.ts'
 import { mergedMetrics } from '../observability/cluster/merged-metrics.ts'
 import type { MetricName } from '../observability/metrics.ts'
 import type { MetricFamilyMessage, MetricSampleMessage } from '../wire/admin.ts'
+import { checkOptions } from './arguments.ts'
 import type { SilentNode } from './every-node.ts'
 import type { AdminLink } from './link.ts'
 
@@ -54,12 +54,12 @@ export interface Distribution {
 }
 
 export async function metricFamilies({ nodes }: AdminLink, options: MetricOptions): Promise<MetricFamilies> {
-  refuseUnknown(options, ['node'], 'a request for metrics')
+  checkOptions(options, ['node'], 'a request for metrics')
   const { node } = options
   const known = await nodes.find()
   if (node !== undefined && !known.some(({ nodeId }) => nodeId === node))
     throw invalidArgument(
-      `there is no node ${node}; use one of ${known.map(({ nodeId, address }) => nodeId || address).join(', ')}`,
+      `there is no node ${String(node)}; use one of ${known.map(({ nodeId, address }) => nodeId || address).join(', ')}`,
     )
   const { answers, missing } = await nodes.ask('getMetrics', ({ nodeId }) =>
     node === undefined || nodeId === node ? {} : undefined,

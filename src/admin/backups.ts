@@ -10,10 +10,10 @@ import type { RestoreReport } from '../backup/restore-run.ts'
 import type { Verification } from '../backup/verify-run.ts'
 import { backoffMs } from '../kernel/backoff.ts'
 import { CacheError, type ErrorCode, throwIfAborted } from '../kernel/errors.ts'
-import { refuseUnknown } from '../kernel/option-checks.ts'
 import { sleep } from '../kernel/sleep.ts'
 import { type Bytes, parseBytes } from '../kernel/units.ts'
 import type { AdminApi, BackupRunMessage, StartBackupRunRequest } from '../wire/admin.ts'
+import { checkOptions, checkOptionTypes } from './arguments.ts'
 import { type AdminLink, checkList } from './link.ts'
 
 export interface BackupOptions {
@@ -53,10 +53,11 @@ export class AdminBackups {
   }
 
   /** Backs up the running cluster. The name defaults to the current time; `resume` continues an unfinished backup. */
-  create(
+  async create(
     name?: string,
     options: BackupOptions & { readonly resume?: boolean | undefined } = {},
   ): Promise<BackupManifest> {
+    checkOptionTypes(options, 'backups.create')
     const { resume = false, ...rest } = options
     const now = new Date(this.#link.clock.wallMs()).toISOString()
     const named = name ?? now.slice(0, 19).replace(/[-:]/g, '').replace('T', '-')
@@ -79,6 +80,7 @@ export class AdminBackups {
 
   /** The report counts the entries that the cluster `refused`, and names `damaged` parts that were skipped. */
   async restore(name: string, options: RestoreOptions = {}): Promise<RestoreReport> {
+    checkOptionTypes(options, 'backups.restore')
     const {
       mode = 'absent',
       regions = [],
@@ -96,7 +98,7 @@ export class AdminBackups {
   }
 
   async #run<T>(wanted: Wanted, options: BackupOptions): Promise<T> {
-    refuseUnknown(options, ['to', 'rate', 'signal', 'onProgress'], `backups.${wanted.action.toLowerCase()}`)
+    checkOptions(options, ['to', 'rate', 'signal', 'onProgress'], `backups.${wanted.action.toLowerCase()}`)
     throwIfAborted(options.signal)
     const api = this.#link.nodes.any()
     const request = requestOf(wanted, options)

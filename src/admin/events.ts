@@ -1,12 +1,13 @@
 /** The events of all nodes, in order of time. */
 
 import { CacheError } from '../kernel/errors.ts'
-import { integerIn, refuseUnknown } from '../kernel/option-checks.ts'
+import { integerIn } from '../kernel/option-checks.ts'
 import { sleep } from '../kernel/sleep.ts'
 import { type Duration, parseDurationMs } from '../kernel/units.ts'
 import { EventFeed } from '../observability/cluster/event-feed.ts'
 import { EVENT_KINDS } from '../observability/event-kinds.ts'
 import type { EventMessage } from '../wire/admin.ts'
+import { checkOptions } from './arguments.ts'
 import type { EveryNode, SilentNode } from './every-node.ts'
 import { checkKinds } from './kinds.ts'
 import { type AdminLink, checkList } from './link.ts'
@@ -41,7 +42,7 @@ const POLLS_PER_FIND = 10
 
 /** Yields the latest events, and then the new ones once a second. After a first answer, it outlasts any outage. */
 export async function* followEvents(link: AdminLink, options: FollowOptions): AsyncGenerator<Events, void> {
-  refuseUnknown(options, ['since', 'kinds', 'limit', 'signal'], 'a request for events')
+  checkOptions(options, ['since', 'kinds', 'limit', 'signal'], 'a request for events')
   const { since = 0, kinds = [], limit = 100, signal } = options
   checkKinds('event kind', checkList(kinds, 'kinds'), Object.keys(EVENT_KINDS))
   integerIn(limit, 'limit', 1)

@@ -8,6 +8,7 @@
 import { CacheError, type ErrorCode, toCacheError } from '../kernel/errors.ts'
 import type { AdminApi, NodeViewMessage } from '../wire/admin.ts'
 import { type AdminChannelPort, adminClient } from './admin-client.ts'
+import { checkTexts } from './arguments.ts'
 
 export interface AskedNode {
   /** Empty when the node at this address is unknown. */
@@ -178,6 +179,7 @@ export class EveryNode {
 
   async #call(address: string, method: keyof AdminApi, request: object, timeoutMs: number): Promise<object> {
     if (this.#isClosed) throw closedError()
+    checkTexts(request)
     const channel = this.#channels.get(address) ?? this.#open(address)
     this.#channels.set(address, channel)
     try {

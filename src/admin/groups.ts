@@ -1,10 +1,11 @@
 /** Lists, creates and alters the placement groups of a running cluster. */
 
 import { CacheError, invalidArgument } from '../kernel/errors.ts'
-import { integerIn, refuseUnknown } from '../kernel/option-checks.ts'
+import { integerIn } from '../kernel/option-checks.ts'
 import { FACTOR_MAX } from '../topology/placement/groups.ts'
 import { PARTITIONS_MAX } from '../topology/record-codec.ts'
 import type { GroupMessage } from '../wire/admin.ts'
+import { checkOptions } from './arguments.ts'
 import { type AdminLink, checkList, WAIT_OPTIONS, type WaitOptions } from './link.ts'
 import { Patience } from './patience.ts'
 
@@ -35,7 +36,7 @@ export class AdminGroups {
 
   /** Creates a group without regions. It cannot be dropped. */
   async create(name: string, options: NewGroup = {}): Promise<GroupMessage> {
-    refuseUnknown(options, ['factor', 'nodes', 'partitions'], 'groups.create')
+    checkOptions(options, ['factor', 'nodes', 'partitions'], 'groups.create')
     const partitions = countOf(options.partitions, 'partitions', PARTITIONS_MAX)
     return this.#link.nodes.any().createGroup({ name, partitions, ...placingOf(options) })
   }
@@ -49,8 +50,8 @@ export class AdminGroups {
     changes: GroupChanges,
     options: WaitOptions<GroupMessage> = {},
   ): Promise<GroupMessage> {
-    refuseUnknown(changes ?? {}, ['factor', 'nodes'], 'groups.alter')
-    refuseUnknown(options, WAIT_OPTIONS, 'groups.alter')
+    checkOptions(changes ?? {}, ['factor', 'nodes'], 'groups.alter')
+    checkOptions(options, WAIT_OPTIONS, 'groups.alter')
     const api = this.#link.nodes.any()
     let group = await api.alterGroup({
       name,
@@ -58,7 +59,7 @@ export class AdminGroups {
       allNodes: changes?.nodes === 'all',
     })
     const patience = new Patience(this.#link, options.signal)
-    while (options.wait === true && group.partitionsLeft > 0) {
+    while (options.wait && group.partitionsLeft > 0) {
       if (group.obstacle !== '')
         throw new CacheError(
           'UNAVAILABLE',

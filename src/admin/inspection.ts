@@ -1,13 +1,14 @@
 /** Hot keys, big keys, slow calls and clients of the whole cluster. */
 
 import { invalidArgument } from '../kernel/errors.ts'
-import { durationIn, integerIn, refuseUnknown } from '../kernel/option-checks.ts'
+import { durationIn, integerIn } from '../kernel/option-checks.ts'
 import { sleep } from '../kernel/sleep.ts'
 import { typedDuration } from '../kernel/unit-text.ts'
 import { type Bytes, type Duration, parseBytes } from '../kernel/units.ts'
 import * as merged from '../observability/cluster/merged-inspection.ts'
 import type * as api from '../wire/admin.ts'
 import { HOT_WINDOW_MS_MAX } from '../wire/admin-inspection.ts'
+import { checkOptions } from './arguments.ts'
 import type { SilentNode } from './every-node.ts'
 import type { AdminLink } from './link.ts'
 
@@ -89,7 +90,7 @@ export async function clients(
   { nodes }: AdminLink,
   options: Pick<InspectionOptions, 'limit'>,
 ): Promise<Clients> {
-  refuseUnknown(options, ['limit'], 'getClients')
+  checkOptions(options, ['limit'], 'getClients')
   const { limit } = requestOf(options, 'getClients')
   const { answers, missing } = await nodes.askAll('listClients', { limit: LIMIT_MAX })
   const all = merged.mergedClients(answers)
@@ -104,7 +105,7 @@ export function listing<T>(items: readonly T[], limit: number, missing: readonly
 }
 
 function requestOf(options: InspectionOptions, call: string, ...more: string[]): api.InspectionRequest {
-  refuseUnknown(options, ['region', 'limit', ...more], call)
+  checkOptions(options, ['region', 'limit', ...more], call)
   const { region = '', limit = LIMIT } = options
   return { region, limit: integerIn(limit, 'limit', 1, LIMIT_MAX) }
 }

@@ -1,7 +1,7 @@
 /** The cluster's jobs: their schedules, runs and results. */
 
 import { CacheError, invalidArgument } from '../kernel/errors.ts'
-import { refuseUnknown, warnOfUnknown } from '../kernel/option-checks.ts'
+import { warnOfUnknown } from '../kernel/option-checks.ts'
 import { sleep } from '../kernel/sleep.ts'
 import type {
   AdminApi,
@@ -11,6 +11,7 @@ import type {
   ListJobsReply,
   OpenRunMessage,
 } from '../wire/admin.ts'
+import { checkOptions, checkOptionTypes } from './arguments.ts'
 import type { AdminLink, WaitOptions } from './link.ts'
 import { Patience } from './patience.ts'
 
@@ -50,7 +51,7 @@ export class AdminJobs {
   async schedule(name: string, changes: ScheduleChanges): Promise<JobMessage> {
     if (typeof changes !== 'object' || changes === null)
       throw invalidArgument("jobs.schedule needs options, such as { schedule: '0 3 * * *' }")
-    refuseUnknown(changes, ['schedule', 'timeZone'], 'jobs.schedule')
+    checkOptions(changes, ['schedule', 'timeZone'], 'jobs.schedule')
     const api = this.#link.nodes.any()
     const { definition } = await find(api, name)
     const { schedule = definition.schedule, timeZone = definition.timeZone } = changes
@@ -67,10 +68,12 @@ export class AdminJobs {
   /** Runs a job now, and returns its result, also if the run failed. */
   async run(
     name: string,
-    { signal, onProgress, ...options }: DryRunOptions & Omit<WaitOptions<OpenRunMessage>, 'wait'> = {},
+    options: DryRunOptions & Omit<WaitOptions<OpenRunMessage>, 'wait'> = {},
   ): Promise<EndedRunMessage> {
+    checkOptionTypes(options, 'jobs.run')
+    const { signal, onProgress, ...startOptions } = options
     const api = this.#link.nodes.any()
-    const atMs = await start(api, name, options)
+    const atMs = await start(api, name, startOptions)
     // The job has a time limit of its own.
     const patience = new Patience(this.#link, signal)
     for (;;) {
@@ -96,7 +99,10 @@ export class AdminJobs {
     wanted: readonly JobDefinitionMessage[],
     options: DryRunOptions = {},
   ): Promise<{ set: string[]; dropped: string[] }> {
-    refuseUnknown(options, ['dryRun'], 'jobs.apply')
+    checkOptions(options, ['dryRun'], 'jobs.apply')
+    const isList: boolean = Array.isArray(wanted)
+    if (!isList || wanted.some((job) => typeof job?.name !== 'string'))
+      throw invalidArgument('jobs.apply needs an array of jobs, each with a name')
     for (const job of wanted) warnOfUnknown(job, FIELDS, 'a job of jobs.apply')
     const api = this.#link.nodes.any()
     const known = (await api.listJobs({})).jobs.map(({ definition }) => definition)
@@ -116,7 +122,7 @@ export class AdminJobs {
 }
 
 async function start(api: AdminApi, name: string, options: DryRunOptions): Promise<number> {
-  refuseUnknown(options, ['dryRun'], 'a run of a job')
+  checkOptions(options, ['dryRun'], 'a run of a job')
   return (await api.runJob({ name, dryRun: options.dryRun ?? false })).atMs
 }
 
@@ -126,7 +132,7 @@ async function find(api: AdminApi, name: string): Promise<JobMessage> {
   if (job !== undefined) return job
   const known = jobs.map(({ definition }) => definition.name).join(', ')
   throw invalidArgument(
-    `there is no job ${name}; ${known === '' ? 'define jobs in the `maintenance` or `backup` section of cluster.yaml' : `use one of ${known}`}`,
+    `there is no job ${String(name)}; ${known === '' ? 'define jobs in the `maintenance` or `backup` section of cluster.yaml' : `use one of ${known}`}`,
   )
 }
 

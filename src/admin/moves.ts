@@ -1,7 +1,6 @@
 /** Work that moves partitions, and the waits for it: rebalances, failovers, and emptying a node. */
 
 import { CacheError, invalidArgument } from '../kernel/errors.ts'
-import { refuseUnknown } from '../kernel/option-checks.ts'
 import type {
   FailoverNodeRequest,
   FailoverReply,
@@ -9,6 +8,7 @@ import type {
   ProgressMessage,
   RebalanceReply,
 } from '../wire/admin.ts'
+import { checkOptions } from './arguments.ts'
 import { type AdminLink, WAIT_OPTIONS, type WaitOptions } from './link.ts'
 import { Patience } from './patience.ts'
 
@@ -37,7 +37,7 @@ const FAILOVER_POLL_MS = 500
 const UNDONE_COUNT = 3
 
 export async function rebalance(link: AdminLink, options: RebalanceOptions): Promise<RebalanceReply> {
-  refuseUnknown(options, ['dryRun', 'includeDrained', ...WAIT_OPTIONS], 'rebalance')
+  checkOptions(options, ['dryRun', 'includeDrained', ...WAIT_OPTIONS], 'rebalance')
   const { dryRun = false, includeDrained = false, wait = false } = options
   const api = link.nodes.any()
   const patience = new Patience(link, options.signal)
@@ -58,13 +58,15 @@ export async function leave(
   nodeId: string,
   options: LeaveOptions,
 ): Promise<NodeViewMessage | undefined> {
-  refuseUnknown(options, ['undo', 'force', ...WAIT_OPTIONS], call)
+  checkOptions(options, ['undo', 'force', ...WAIT_OPTIONS], call)
   const { undo = false, force = false, wait = false } = options
   const api = link.nodes.any()
   await api[call]({ nodeId, undo, force })
   const patience = new Patience(link, options.signal)
   for (let undoneCount = 0; ; ) {
-    const node = (await patience.ask(() => api.listNodes({}))).nodes.find((one) => one.nodeId === nodeId)
+    const node = (await patience.ask(() => api.listNodes({}))).nodes.find(
+      (one) => one.nodeId === String(nodeId),
+    )
     if (node === undefined || !wait || undo) return node
     const partitionsLeft = node.primaries + node.backups + node.learners
     if (call === 'decommissionNode' && node.state === 'failed')
@@ -97,7 +99,7 @@ export async function failover(
 ): Promise<FailoverResult> {
   if (typeof request.from !== 'string' || typeof request.to !== 'string')
     throw invalidArgument("name each node by its id or address, such as failoverNode('node1', 'node2')")
-  refuseUnknown(options, WAIT_OPTIONS, 'a failover')
+  checkOptions(options, WAIT_OPTIONS, 'a failover')
   const patience = new Patience(link, options.signal)
   const before = await link.nodes.list()
   const api = link.nodes.any()

@@ -7,6 +7,7 @@
  */
 
 import { type CacheError, invalidArgument, toCacheError } from '../kernel/errors.ts'
+import { shown } from '../kernel/option-checks.ts'
 import type { Timer } from '../kernel/scheduler.ts'
 import type { ListNodesReply, NodeViewMessage } from '../wire/admin.ts'
 import type { AdminLink } from './link.ts'
@@ -42,7 +43,7 @@ export class NodeWatch {
 
   on<E extends keyof AdminEvents>(event: E, listener: (detail: AdminEvents[E]) => void): () => void {
     if (!EVENTS.includes(event))
-      throw invalidArgument(`there is no event ${JSON.stringify(event)}; there are: ${EVENTS.join(', ')}`)
+      throw invalidArgument(`there is no event ${shown(event)}; there are: ${EVENTS.join(', ')}`)
     if (typeof listener !== 'function')
       throw invalidArgument(`admin.on('${event}', listener) needs a function as listener`)
     const registration = { event, listener }

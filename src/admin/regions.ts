@@ -1,6 +1,6 @@
 /** Lists, creates, alters and drops the regions of a running cluster. */
 
-import { refuseUnknown, warnOfUnknown } from '../kernel/option-checks.ts'
+import { checkType, warnOfUnknown } from '../kernel/option-checks.ts'
 import { regionAdvice } from '../observability/cluster/region-advice.ts'
 import { regionContents } from '../observability/cluster/region-contents.ts'
 import { mistakesIn, mistakeText, settingsFrom, warnOfMistake } from '../topology/region-checks.ts'
@@ -14,6 +14,7 @@ import {
 } from '../topology/region-settings.ts'
 import type { RegionMessage } from '../wire/admin.ts'
 import type { RegionAdvice } from '../wire/admin-curves.ts'
+import { checkOptions, checkOptionTypes, checkTexts } from './arguments.ts'
 import { type Listing, listing } from './inspection.ts'
 import type { AdminLink } from './link.ts'
 
@@ -58,6 +59,7 @@ export class AdminRegions {
    * @throws CacheError UNKNOWN_REGION
    */
   async advise(name = ''): Promise<Listing<RegionAdvice>> {
+    checkType(name, 'the name of a region', 'string')
     const { nodes } = this.#link
     const { answers, missing } = await nodes.askAll('listHitCurves', { region: name, limit: CURVES_MAX })
     const { regions } = await nodes.any().listRegions({})
@@ -67,12 +69,14 @@ export class AdminRegions {
 
   /** The settings of a region, or undefined if there is none of that name. */
   async get(name: string): Promise<RegionMessage | undefined> {
+    checkType(name ?? '', 'the name of a region', 'string')
     return (await this.#link.nodes.any().listRegions({})).regions.find((region) => region.name === name)
   }
 
   async create(name: string, options: NewRegion = {}): Promise<RegionMessage> {
-    refuseUnknown(options, CREATE_OPTIONS, 'regions.create')
+    checkOptions(options, CREATE_OPTIONS, 'regions.create')
     const { group = '' } = options
+    checkTexts({ name })
     const settings = settingsFrom(options, name)
     const { region } = await this.#link.nodes.any().createRegion({ name, group, settings })
     await this.#warnOfMistakes(settings, region)
@@ -81,7 +85,8 @@ export class AdminRegions {
 
   /** Settings that are left out keep their values. */
   async alter(name: string, changes: RegionChanges): Promise<RegionMessage> {
-    refuseUnknown(changes ?? {}, ALTER_OPTIONS, 'regions.alter')
+    checkOptions(changes ?? {}, ALTER_OPTIONS, 'regions.alter')
+    checkTexts({ name })
     const settings = settingsFrom(changes ?? {}, name)
     const { region } = await this.#link.nodes.any().alterRegion({ name, settings })
     await this.#warnOfMistakes(settings, region)
@@ -90,6 +95,7 @@ export class AdminRegions {
 
   /** Deletes the region and its entries. One with `write` needs `force`, because its database may lack some writes. */
   async drop(name: string, options: { readonly force?: boolean } = {}): Promise<void> {
+    checkOptionTypes(options, 'regions.drop')
     warnOfUnknown(options, ['force'], 'regions.drop')
     const { force = false } = options
     await this.#link.nodes.any().dropRegion({ name, force })

@@ -1,9 +1,9 @@
 /** Compares the replicas of all partitions, in steps that each take a fraction of a second. */
 
 import type { CacheError } from '../kernel/errors.ts'
-import { refuseUnknown } from '../kernel/option-checks.ts'
 import { retrying } from '../kernel/retrying.ts'
 import type { AdminApi, VerifyReplicasReply, VerifyReplicasRequest } from '../wire/admin.ts'
+import { checkOptions } from './arguments.ts'
 import type { AdminLink } from './link.ts'
 
 export interface VerifyOptions {
@@ -38,7 +38,7 @@ const BACKOFF = { firstMs: 100, maxMs: 100 }
 const RETRY_FOR_MS = 15_000
 
 export async function verify(link: AdminLink, options: VerifyOptions): Promise<VerifiedReplicas> {
-  refuseUnknown(options, ['signal', 'onProgress'], 'verify')
+  checkOptions(options, ['signal', 'onProgress'], 'verify')
   const { clock } = link
   const api = link.nodes.any()
   const { partitions } = await api.status({})

@@ -1,0 +1,49 @@
+/**
+ * Checks the arguments of admin calls before anything is sent. Protocol Buffers convert whatever they are given, so a
+ * node could not see the mistake: a promise would arrive as the name "[object Promise]", or as `force: true`.
+ */
+
+import { invalidArgument } from '../kernel/errors.ts'
+import { checkType, isOptionsObject, refuseUnknown, shown } from '../kernel/option-checks.ts'
+
+const FLAGS = ['wait', 'undo', 'force', 'dryRun', 'includeDrained', 'resume', 'skipDamaged']
+/** The options and the fields of requests that hold text. */
+const TEXTS = ['name', 'nodeId', 'region', 'group', 'prefix', 'schedule', 'timeZone']
+
+/** Refuses unknown options, and options of the wrong type. */
+export function checkOptions(options: unknown, known: readonly string[], what: string): void {
+  checkOptionTypes(options, what)
+  refuseUnknown(options, known, what)
+}
+
+/** A number in place of the options passes, because `map` and `forEach` put an index there. */
+export function checkOptionTypes(options: unknown, what: string): void {
+  if (typeof options === 'number' || options === false) return
+  if (!isOptionsObject(options)) throw invalidArgument(`the options of ${what} must be an object`)
+  const { signal, onProgress, to, metric } = options
+  if (signal !== undefined && signal !== null && typeof Object(signal).aborted !== 'boolean')
+    throw invalidArgument('signal must be an AbortSignal')
+  if (onProgress !== undefined && onProgress !== null) checkType(onProgress, 'onProgress', 'function')
+  if (to !== undefined) checkType(to, 'to', 'string')
+  if (metric !== undefined) checkType(metric, 'metric', 'string')
+  for (const name of FLAGS) {
+    const flag = options[name]
+    if (Object(flag) === flag || typeof flag === 'symbol' || flag === 'false')
+      checkType(flag, name, 'boolean')
+  }
+  checkTexts(options)
+}
+
+/** Refuses text fields whose conversion to a string cannot be what the caller meant. */
+export function checkTexts(fields: object): void {
+  for (const name of TEXTS) {
+    const value: unknown = Reflect.get(fields, name)
+    const isWrong =
+      value === true ||
+      typeof value === 'function' ||
+      typeof value === 'symbol' ||
+      value instanceof Date ||
+      (typeof value === 'object' && String(value).startsWith('[object '))
+    if (isWrong) throw invalidArgument(`${name} is ${shown(value)}; give a string`)
+  }
+}

@@ -1,0 +1,169 @@
+/**
+ * Calls every method of the admin client with generated mistakes. Each call must be refused with INVALID_ARGUMENT before
+ * it changes anything, or send the same requests as the call that was meant.
+ */
+
+import { isDeepStrictEqual } from 'node:util'
+import { expect, it, onTestFinished, vi } from 'vitest'
+import { loadAdminService } from '../../../src/adapters/grpc/proto.ts'
+import { Admin } from '../../../src/admin/admin.ts'
+import { EveryNode } from '../../../src/admin/every-node.ts'
+import { CacheError, invalidArgument } from '../../../src/kernel/errors.ts'
+import { IgnoredArguments } from '../../../src/kernel/option-checks.ts'
+import { handlingOf } from '../../../src/security/admin-calls.ts'
+import { VirtualTime } from '../../../src/testing/virtual-time.ts'
+import type { AdminApi } from '../../../src/wire/admin.ts'
+import {
+  callMethod,
+  isRecord,
+  methodsOf,
+  wrongArguments,
+  wrongOptions,
+} from '../../support/wrong-arguments.ts'
+
+const NAME = 'one'
+const PROGRESS = { signal: new AbortController().signal, onProgress: () => {} }
+const WAIT = { ...PROGRESS, wait: true }
+const BACKUP = { ...PROGRESS, to: '/backups', rate: '1mb' }
+const INSPECTION = { region: NAME, limit: 5 }
+const EVENTS = { since: '1h', kinds: [], limit: 5 }
+const JOB = {
+  name: NAME,
+  kind: 'backup',
+  schedule: '',
+  timeZone: '',
+  timeLimitMs: 0,
+  startWithinMs: 0,
+  spec: '',
+}
+
+/** The correct arguments of each method. The flags are false, because a mistake must not switch one on. */
+const ROWS: Record<string, readonly unknown[]> = {
+  getMetrics: [{ node: NAME }],
+  getMetricFamilies: [{ node: NAME }],
+  getHotKeys: [{ ...INSPECTION, threshold: 1, timeWindow: '30s' }],
+  getBigKeys: [{ ...INSPECTION, threshold: '1kb' }],
+  getSlowCalls: [INSPECTION],
+  getClients: [{ limit: 5 }],
+  checkSafe: [WAIT],
+  verify: [PROGRESS],
+  getEvents: [EVENTS],
+  followEvents: [EVENTS],
+  on: ['nodeDown', () => {}],
+  getNode: [NAME],
+  failoverNode: [NAME, NAME, WAIT],
+  failbackNode: [NAME, WAIT],
+  drainNode: [NAME, { ...WAIT, undo: false, force: false }],
+  decommissionNode: [NAME, { undo: false, force: false }],
+  removeNode: [NAME],
+  rebalance: [{ ...WAIT, dryRun: false, includeDrained: false }],
+  recover: [{ acceptLoss: true }],
+  forceRecovery: [{ acceptLoss: true, dryRun: false }],
+  'regions.advise': [NAME],
+  'regions.get': [NAME],
+  'regions.create': [NAME, { ttl: '1h', group: NAME }],
+  'regions.alter': [NAME, { ttl: '1h' }],
+  'regions.drop': [NAME, { force: false }],
+  'groups.create': [NAME, { factor: 2, partitions: 4, nodes: [NAME] }],
+  'groups.alter': [NAME, { factor: 2 }, WAIT],
+  'backups.create': [NAME, { ...BACKUP, resume: false }],
+  'backups.list': [BACKUP],
+  'backups.show': [NAME, BACKUP],
+  'backups.verify': [NAME, BACKUP],
+  'backups.restore': [NAME, { regions: [NAME], prefix: 'p:', dryRun: false, skipDamaged: false }],
+  'backups.delete': [NAME, BACKUP],
+  'jobs.history': [NAME],
+  'jobs.schedule': [NAME, { schedule: '0 3 * * *', timeZone: 'UTC' }],
+  'jobs.start': [NAME, { dryRun: false }],
+  'jobs.run': [NAME, { ...PROGRESS, dryRun: false }],
+  'jobs.cancel': [NAME],
+  'jobs.apply': [[JOB], { dryRun: false }],
+  'jobs.drop': [NAME],
+  'alerts.set': [NAME, { metric: 'hitRatio', threshold: '90%', for: '1m', region: NAME }],
+  'alerts.remove': [NAME],
+}
+const WITHOUT_ARGUMENTS =
+  `getDistribution getHealth getStatus check getNodes pauseRebalance resumeRebalance cancelRebalance
+  close regions.list groups.list sites.list sites.status sites.emptied jobs.list alerts.list`.split(/\s+/)
+/** These are steps of `addSite` and `removeSite`. */
+const INTERNAL_METHODS = ['sites.change', 'sites.clear', 'sites.renumber']
+
+/** Every reply takes its fields from this object. */
+const REPLY = {
+  safe: true,
+  nodeId: NAME,
+  nodes: [{ nodeId: NAME, address: 'one:1', state: 'active' }],
+  region: {},
+  regions: [{ name: NAME }],
+  progress: {},
+  result: '{}',
+  jobs: [{ definition: JOB }],
+  runs: [{ manual: true }],
+}
+const service = loadAdminService()
+
+/** Opens an admin client whose node records the requests, as Protocol Buffers deliver them. */
+function openAdmin() {
+  const requests: { method: keyof AdminApi; request: object }[] = []
+  const call = async (method: keyof AdminApi, given: object): Promise<object> => {
+    const definition = service[method.replace(/^./, (letter) => letter.toUpperCase())]
+    if (definition === undefined) throw invalidArgument(`there is no call ${method}`)
+    requests.push({ method, request: definition.requestDeserialize(definition.requestSerialize(given)) })
+    return definition.responseDeserialize(definition.responseSerialize(REPLY))
+  }
+  const time = new VirtualTime()
+  const nodes = new EveryNode((address) => ({ address, call, close: () => {} }), ['one:1'], 5000)
+  return { admin: new Admin({ nodes, clock: time, scheduler: time }), requests }
+}
+
+async function attempt(path: string, args: readonly unknown[]) {
+  const { admin, requests } = openAdmin()
+  const [method = '', part] = path.split('.').reverse()
+  try {
+    const result = await callMethod(part === undefined ? admin : Reflect.get(admin, part), method, args)
+    await Object(result).next?.()
+    return { requests, result: JSON.stringify(result) }
+  } catch (error) {
+    return { requests, error }
+  }
+}
+
+it('every method of the admin client has a row', () => {
+  const { admin } = openAdmin()
+  const paths = Object.entries(admin).flatMap(([name, part]) =>
+    methodsOf(part).map((method) => `${name}.${method}`),
+  )
+  expect([...Object.keys(ROWS), ...WITHOUT_ARGUMENTS, ...INTERNAL_METHODS].sort()).toEqual(
+    [...methodsOf(admin), ...paths].sort(),
+  )
+})
+
+it('every method of the admin client refuses a wrong argument, or does what its caller meant', async () => {
+  const warn = vi.spyOn(IgnoredArguments.prototype, 'warn').mockImplementation(() => {})
+  onTestFinished(() => warn.mockRestore())
+  const faults: string[] = []
+  for (const [path, args] of Object.entries(ROWS)) {
+    expect.soft((await attempt(path, args)).error, path).toBeUndefined()
+    const last = args.at(-1)
+    for (const { title, wrong, meanings, args: wrongArgs } of [
+      ...wrongArguments(args),
+      ...wrongOptions(args, isRecord(last) ? last : {}),
+    ]) {
+      // A number is a valid name, and a valid way to switch a flag on.
+      if (
+        (typeof wrong === 'number' || typeof wrong === 'bigint') &&
+        (await attempt(path, wrongArgs)).error === undefined
+      )
+        continue
+      const outcome = await attempt(path, wrongArgs)
+      const { error, requests } = outcome
+      const hasOnlyAsked = requests.every(({ method, request }) => handlingOf(method, request).isQuestion)
+      if (error instanceof CacheError && error.code === 'INVALID_ARGUMENT' && hasOnlyAsked) continue
+      let isMeant = false
+      if (error === undefined && !(wrong instanceof Promise))
+        for (const meant of meanings) isMeant ||= isDeepStrictEqual(outcome, await attempt(path, meant))
+      if (!isMeant) faults.push(`${path}: ${title}: ${error ?? 'succeeded'}`)
+    }
+  }
+  expect(faults.join('\n')).toBe('')
+})
