@@ -182,10 +182,10 @@ export class RequestRunner implements SessionHandlers {
       valueBytesMax: options.valueBytesMax,
       dataPlane: () => ports.dataPlane(),
       timeoutMs: (op) => this.#timeoutMs(op),
-      write: (dispatcher, op, body, requestId, staged) => {
+      write: (plane, op, body, requestId, staged) => {
         // The access rules may have changed while the value was copied to the replicas.
         access.check(op, body)
-        this.#writes.write(dispatcher, op, body, requestId, this.#timeoutMs(op), staged)
+        this.#writes.write(plane, op, body, requestId, this.#timeoutMs(op), staged)
       },
       onRefused: (requestId, error) => this.#results.sendError(requestId, error),
       onUploadUsed: (requestId, bytes, sinceMs) => this.calls.recordLargeValue(requestId, bytes, sinceMs),
@@ -314,11 +314,12 @@ export class RequestRunner implements SessionHandlers {
     this.#responses.flush(0)
   }
 
-  /** Drops uploads that have stalled. */
+  /** Drops uploads that have stalled, and forgets idle sessions. */
   sweep(): void {
     const { clock, options } = this.#ports
     const nowMs = clock.monotonicMs()
     this.#uploadedWrites.sweep(nowMs - options.timeoutMaxMs)
+    this.#writes.sweep(nowMs)
     this.calls.sweep(nowMs)
   }
 
@@ -346,17 +347,9 @@ export class RequestRunner implements SessionHandlers {
     if (!isRecorded) this.#followedRequests.recordUnlogged(requestId, 'undone')
   }
 
-  write({ dispatcher }: DataPlane): void {
+  write(plane: DataPlane): void {
     const { op, body, requestId, timeoutMs } = this.#context
-    const effect = this.#writes.write(
-      dispatcher,
-      op,
-      body,
-      requestId,
-      timeoutMs,
-      undefined,
-      this.#mayChangeData,
-    )
+    const effect = this.#writes.write(plane, op, body, requestId, timeoutMs, undefined, this.#mayChangeData)
     if (effect === 'undone') this.#askToResend(requestId)
     else if (effect === 'unchanged') this.#followedRequests.recordUnlogged(requestId, effect)
     else if (effect === 'postponed') this.#followedRequests.recordUnlogged(requestId, 'undone')

@@ -7,10 +7,9 @@ import type { Clock } from '../kernel/clock.ts'
 import { invalidArgument } from '../kernel/errors.ts'
 import type { StagedValue } from '../replication/large-values/large-value-sender.ts'
 import type { WriteDisposition, WriteRequest } from '../replication/primary/primary.ts'
-import type { SessionOutcomes } from '../replication/state/clients/operation-table.ts'
+import { SESSION_IDLE_MS, type SessionOutcomes } from '../replication/state/clients/operation-table.ts'
 import type { Operation } from '../wire/operations.ts'
 import type { DataPlane } from './data-plane.ts'
-import type { Dispatcher } from './dispatcher.ts'
 import type { SessionResults } from './session-results.ts'
 
 const FOREIGN_SESSIONS_MAX = 64
@@ -21,8 +20,8 @@ export class SessionWrites {
   readonly #host: string
   readonly #sessionLow: number
   readonly #sessionHigh: number
-  /** Other sessions whose operation ids the stream has used. */
-  readonly #foreignSessions = new Set<string>()
+  /** When the stream last used the operation ids of each other session. */
+  readonly #foreignSessions = new Map<string, number>()
   /**
    * Caches the stream's own session to save a look-up per frame. The session table releases it after a long time
    * without writes.
@@ -39,7 +38,7 @@ export class SessionWrites {
 
   /** @throws CacheError when the write is refused */
   write(
-    dispatcher: Dispatcher,
+    plane: DataPlane,
     op: Operation,
     body: Uint8Array,
     requestId: number,
@@ -47,9 +46,10 @@ export class SessionWrites {
     staged: StagedValue | undefined,
     mayChange = true,
   ): WriteDisposition {
+    const { dispatcher } = plane
     const replica = dispatcher.primaryForWrite(op, body)
     const isOwnSession = op.session === ''
-    if (!isOwnSession) this.#admitForeignSession(op.session)
+    if (!isOwnSession) this.#admitForeignSession(plane, op.session, op.counter)
     const request: WriteRequest = {
       host: this.#host,
       op,
@@ -77,11 +77,12 @@ export class SessionWrites {
    * Returns the session in which to store a read's answer for retries, or undefined if the read has no operation id or
    * the session table is full.
    */
-  sessionOfRead({ replicator }: DataPlane, { counter, session }: Operation): SessionOutcomes | undefined {
+  sessionOfRead(plane: DataPlane, { counter, session }: Operation): SessionOutcomes | undefined {
     if (counter === 0) return undefined
     const [low, high] = [sessionIdHalf(session, 0), sessionIdHalf(session, 1)]
-    if (low !== this.#sessionLow || high !== this.#sessionHigh) this.#admitForeignSession(session)
-    return replicator.operations.open(low, high, this.#host)
+    if (low !== this.#sessionLow || high !== this.#sessionHigh)
+      this.#admitForeignSession(plane, session, counter)
+    return plane.replicator.operations.open(low, high, this.#host)
   }
 
   /** Lets the nodes forget the results of operations below `firstIncomplete`, which the client will not retry. */
@@ -92,24 +93,41 @@ export class SessionWrites {
     const session = this.#ownSession
     // The session must not live longer here than at the followers, so they are told whenever its lifetime is extended.
     // That happens if the watermark advances, or if this node has kept the session only as a follower.
-    if (session !== undefined && (firstIncomplete > session.watermark || session.hasGrace)) {
-      session.lastWriteMs = this.#clock.monotonicMs()
-      session.hasGrace = false
-      plane.replicator.advanceWatermark(session, firstIncomplete)
-    }
+    if (session !== undefined && (firstIncomplete > session.watermark || session.hasGrace))
+      this.#announceWatermark(plane, session, firstIncomplete)
+  }
+
+  /** Forgets the other sessions that the stream no longer uses, so that an old stream does not reach their limit. */
+  sweep(nowMs: number): void {
+    for (const [session, usedMs] of this.#foreignSessions)
+      if (nowMs - usedMs >= SESSION_IDLE_MS) this.#foreignSessions.delete(session)
+  }
+
+  #announceWatermark({ replicator }: DataPlane, session: SessionOutcomes, watermark: number): void {
+    session.lastWriteMs = this.#clock.monotonicMs()
+    session.hasGrace = false
+    replicator.advanceWatermark(session, watermark)
   }
 
   /**
    * Limits the number of other sessions that a stream uses, so that one client cannot fill the shared session table.
+   *
+   * A client sends a session's watermark only to that session's own node. If that node has failed after the others
+   * dropped the idle session, no watermark arrives, so one is assumed.
    */
-  #admitForeignSession(session: string): void {
-    if (this.#foreignSessions.has(session)) return
-    if (this.#foreignSessions.size >= FOREIGN_SESSIONS_MAX) {
+  #admitForeignSession(plane: DataPlane, session: string, counter: number): void {
+    if (!this.#foreignSessions.has(session) && this.#foreignSessions.size >= FOREIGN_SESSIONS_MAX) {
       throw invalidArgument(
         `ids of more than ${FOREIGN_SESSIONS_MAX} other sessions on one stream; use the stream's own`,
       )
     }
-    this.#foreignSessions.add(session)
+    this.#foreignSessions.set(session, this.#clock.monotonicMs())
+    if (counter === 0) return
+    const { operations } = plane.replicator
+    const outcomes = operations.open(sessionIdHalf(session, 0), sessionIdHalf(session, 1), this.#host)
+    if (outcomes?.watermark !== 0) return
+    const watermark = outcomes.watermarkAround(counter)
+    if (watermark > 0) this.#announceWatermark(plane, outcomes, watermark)
   }
 }
 

@@ -17,7 +17,6 @@ import type { StreamThrottle } from '../replication/large-values/bulk-pace.ts'
 import type { StagedValue } from '../replication/large-values/large-value-sender.ts'
 import { Operation } from '../wire/operations.ts'
 import type { DataPlane } from './data-plane.ts'
-import type { Dispatcher } from './dispatcher.ts'
 import { Uploads } from './uploads.ts'
 
 export interface UploadedWritesPorts {
@@ -29,7 +28,7 @@ export interface UploadedWritesPorts {
   timeoutMs(op: Operation): number
   /** Runs the write, now that its value is complete. @throws CacheError when it is refused */
   write(
-    dispatcher: Dispatcher,
+    plane: DataPlane,
     op: Operation,
     body: Uint8Array,
     requestId: number,
@@ -116,7 +115,7 @@ export class UploadedWrites {
       bodyWithValue.set(upload, body.length)
       op.valueStart = body.length
       op.valueEnd = bodyWithValue.length
-      this.#ports.write(plane.dispatcher, op, bodyWithValue, requestId, undefined)
+      this.#ports.write(plane, op, bodyWithValue, requestId, undefined)
       return
     }
     try {
@@ -163,7 +162,7 @@ export class UploadedWrites {
         return
       }
       try {
-        this.#ports.write(plane.dispatcher, opCopy, body, requestId, staged)
+        this.#ports.write(plane, opCopy, body, requestId, staged)
       } catch (thrown) {
         this.#ports.onRefused(requestId, toCacheError(thrown))
       } finally {

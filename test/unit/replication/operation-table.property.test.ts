@@ -71,8 +71,20 @@ describe("a session's outcomes", () => {
     expect(table.heldBytes).toBe(outcomes.slots * SLOT_BYTES)
   })
 
+  it('begin at any logged counter while no watermark is known, and keep their limit', () => {
+    const outcomes = new OperationTable({ windowMax: 1000 }).session(1, 1)
+    for (const counter of [50_004, 50_000]) {
+      outcomes.reserve(counter)
+      outcomes.record(counter, 1, 1, 1, 0, undefined)
+    }
+    expect([outcomes.slots, outcomes.outcomesOf(1).length]).toEqual([8, 2])
+    for (const counter of [48_004, 52_000])
+      expect(codeOf(() => outcomes.reserve(counter))).toBe('PROTOCOL_ERROR')
+  })
+
   it('grow for what a primary logged, up to what no primary would admit', () => {
     const outcomes = new OperationTable({ windowMax: 1000 }).session(1, 1)
+    outcomes.advance(1)
     outcomes.reserve(1500)
     outcomes.record(1500, 1, 1, 1, 0, undefined)
     expect(outcomes.find(1500)).toBe(true)
@@ -99,6 +111,7 @@ describe('the table of outcomes', () => {
     for (let i = 0; i < 32; i++) table.admit(i, 0, 'greedy')
     expect(codeOf(() => table.admit(99, 0, 'greedy'))).toBe('OVERLOADED')
     const other = table.admit(99, 0, 'other')
+    for (const session of table.all()) session.record(0, 0, 1, 1, 0, undefined)
     expect(codeOf(() => table.admit(0, 0, 'greedy').admit(2000))).toBe('ok')
     expect(codeOf(() => table.admit(1, 0, 'greedy').admit(100))).toBe('OVERLOADED')
     expect(codeOf(() => other.admit(100))).toBe('ok')
@@ -111,6 +124,7 @@ describe('the table of outcomes', () => {
     const table = new OperationTable({ bytesMax: 64 * SLOT_BYTES * 20, idleMs: 1000 })
     const sessions: SessionOutcomes[] = []
     for (let i = 0; i < 10; i++) sessions.push(table.admit(i, i))
+    for (const session of sessions) session.record(0, 0, 1, 1, 0, undefined)
     for (const session of sessions) session.admit(63)
     // One client alone must not take what is left for all.
     expect(codeOf(() => sessions[0]?.admit(100_000))).toBe('OVERLOADED')

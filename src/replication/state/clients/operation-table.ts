@@ -4,7 +4,8 @@
  * Linearizability at Large Scale and Low Latency", SOSP 2015).
  *
  * Each session has a ring of outcomes, indexed by counter, from its watermark (the smallest counter that the client has
- * not finished) upwards.
+ * not finished) upwards. If the oldest outcome lies above the watermark, the ring begins there. So a session that was
+ * dropped while idle needs no more memory than a new one when it continues with high counters.
  *
  * Invariants:
  * - An outcome at or above the watermark is dropped only with its whole session, `idleMs` after the session's last
@@ -104,6 +105,7 @@ export class SessionOutcomes {
   readonly #limits: SharedLimits
   #heldBytes = 0
   #mask = INITIAL_SLOTS - 1
+  #oldestCounter = Number.POSITIVE_INFINITY
   #newestCounter = 0
   #ring: Float64Array = new Float64Array(INITIAL_SLOTS * FIELDS_PER_SLOT).fill(-1)
   /** The encoded results that do not fit into a slot, such as those of batches, by counter. */
@@ -141,6 +143,14 @@ export class SessionOutcomes {
   }
 
   /**
+   * The watermark to assume if none is known. It puts the counter into the middle of the window, because the session's
+   * other unfinished writes may lie on either side. If it is too high, a write is refused as stale, but never repeated.
+   */
+  watermarkAround(counter: number): number {
+    return counter - Math.floor(this.#limits.windowMax / 2)
+  }
+
+  /**
    * Checks that an outcome of this counter can be stored, and grows the ring if necessary.
    * @throws CacheError STALE_OPERATION, or OVERLOADED.
    */
@@ -160,14 +170,15 @@ export class SessionOutcomes {
       )
     }
     const slots = this.#mask + 1
-    const extraBytes = span <= slots ? 0 : (powerOfTwo(span) - slots) * SLOT_BYTES
+    const neededSlots = this.#slotsWith(counter)
+    const extraBytes = neededSlots <= slots ? 0 : (powerOfTwo(neededSlots) - slots) * SLOT_BYTES
     if (!bytes.allows(this.host, extraBytes)) {
       throw new CacheError(
         'OVERLOADED',
         `outcomes of unfinished writes take ${bytes.used} bytes, as many as are allowed: wait for some to finish`,
       )
     }
-    if (span > slots) this.#resize(span)
+    if (neededSlots > slots) this.#resize(neededSlots)
   }
 
   /**
@@ -187,15 +198,17 @@ export class SessionOutcomes {
 
   /** Makes room for an outcome that a primary logged. @throws CacheError PROTOCOL_ERROR if no primary would admit it */
   reserve(counter: number): void {
-    const span = counter - this.watermark + 1
-    if (span <= this.#mask + 1) return
+    if (counter < this.watermark) return
+    const neededSlots = this.#slotsWith(counter)
+    // No watermark is known if the record waited in its primary's backlog until all nodes had dropped the session.
+    const span = this.watermark === 0 ? neededSlots : Math.max(neededSlots, counter - this.watermark + 1)
     if (span > 2 * this.#limits.windowMax) {
       throw new CacheError(
         'PROTOCOL_ERROR',
         `operation ${counter} of a session that stands at ${this.watermark}`,
       )
     }
-    this.#resize(span)
+    if (neededSlots > this.#mask + 1) this.#resize(neededSlots)
   }
 
   /** Stores the outcome of a counter for which `admit` or `reserve` made room in the same event-loop turn. */
@@ -208,6 +221,7 @@ export class SessionOutcomes {
     payload: Uint8Array | undefined,
   ): void {
     if (counter < this.watermark) return
+    if (counter < this.#oldestCounter) this.#oldestCounter = counter
     if (counter > this.#newestCounter) this.#newestCounter = counter
     const ring = this.#ring
     const at = (counter & this.#mask) * FIELDS_PER_SLOT
@@ -244,7 +258,7 @@ export class SessionOutcomes {
     const outcomes: StoredOutcome[] = []
     const ring = this.#ring
     const logId = logIdOf(this.#limits, partition)
-    for (let counter = this.watermark; counter <= this.#newestCounter; counter++) {
+    for (let counter = this.#firstCounter(); counter <= this.#newestCounter; counter++) {
       const at = (counter & this.#mask) * FIELDS_PER_SLOT
       if (ring[at + COUNTER] !== counter || ring[at + LOG_ID] !== logId) continue
       outcomes.push({
@@ -260,7 +274,7 @@ export class SessionOutcomes {
 
   /** Shrinks the ring after a burst of writes has finished. */
   shrink(): void {
-    const span = Math.max(SMALL_SLOTS, this.#newestCounter - this.watermark + 1)
+    const span = Math.max(SMALL_SLOTS, this.#newestCounter - this.#firstCounter() + 1)
     if (this.#mask + 1 >= 4 * span) this.#resize(span)
   }
 
@@ -279,6 +293,16 @@ export class SessionOutcomes {
     return this.#mask + 1
   }
 
+  /** The counter at which the ring begins, or Infinity before the first outcome. */
+  #firstCounter(): number {
+    return Math.max(this.watermark, this.#oldestCounter)
+  }
+
+  /** How many slots the stored outcomes and that of this counter need. */
+  #slotsWith(counter: number): number {
+    return Math.max(counter, this.#newestCounter) - Math.min(counter, this.#firstCounter()) + 1
+  }
+
   #accountBytes(bytes: number): void {
     this.#heldBytes += bytes
     this.#limits.bytes.add(this.host, bytes)
@@ -290,7 +314,7 @@ export class SessionOutcomes {
     const old = this.#ring
     const ring = new Float64Array(slots * FIELDS_PER_SLOT).fill(-1)
     const mask = slots - 1
-    for (let counter = this.watermark; counter <= this.#newestCounter; counter++) {
+    for (let counter = this.#firstCounter(); counter <= this.#newestCounter; counter++) {
       const from = (counter & this.#mask) * FIELDS_PER_SLOT
       if (old[from + COUNTER] !== counter) continue
       const to = (counter & mask) * FIELDS_PER_SLOT
