@@ -624,6 +624,7 @@ export class ControlPlane implements ControlLinkHandler, ControlSessionHandler {
     this.#proposals.onTopology(topology, last?.changes)
     this.#consensus?.adopted()
     this.#claims.onTopology()
+    this.copyPositions.dropDeparted(topology)
     this.#ticker.tickSoon()
     try {
       this.#ports.adopted(topology, self)

@@ -285,8 +285,12 @@ export class Gossip implements GossipLinkHandler {
     wanted.delete(this.#identity.nodeId)
     for (const [nodeId, link] of this.#links) {
       if (wanted.has(nodeId)) continue
+      const { incarnation } = link
       link.close()
       this.#links.delete(nodeId)
+      // A closed link reports nothing. The report is deferred, because the effects of another event may be running.
+      if (incarnation !== undefined)
+        this.#ports.scheduler.endOfTurn(() => this.down(link, incarnation, undefined))
     }
     const isTakenBack = before === 'dead' && changed?.verdict === 'suspect'
     const returned = isTakenBack || changed?.verdict === 'alive' ? changed : undefined

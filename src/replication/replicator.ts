@@ -22,6 +22,7 @@ import {
   type SleepingTimer,
   type Timer,
 } from '../kernel/scheduler.ts'
+import { isVacant } from '../topology/apply-nodes.ts'
 import { isSupported } from '../topology/feature-levels/features.ts'
 import { lacksReplica } from '../topology/placement/redundancy.ts'
 import type { NodeIndex, RegionRecord, Topology } from '../topology/topology.ts'
@@ -454,7 +455,7 @@ export class Replicator {
 
     this.#timers = [
       everyAligned(scheduler, HEARTBEAT_MS, () => this.#heartbeat()),
-      everyAligned(scheduler, SESSION_SWEEP_MS, () => operations.sweep(clock.monotonicMs())),
+      everyAligned(scheduler, SESSION_SWEEP_MS, () => this.#sweep()),
     ]
   }
 
@@ -680,6 +681,17 @@ export class Replicator {
     const hasPendingLoads = this.fillLeases.expire()
     const hasLockWaiters = this.locks.expire()
     return hasPendingResponses || hasPendingLoads || hasLockWaiters || this.reads.waiting > 0
+  }
+
+  /** Forgets idle sessions, and processes that have left the cluster. */
+  #sweep(): void {
+    this.operations.sweep(this.#clock.monotonicMs())
+    const topology = this.#topology.current
+    topology?.nodes.forEach((_, node) => {
+      if (!isVacant(topology, node)) return
+      this.syncs.forgetPeer(node)
+      this.largeValuesOut.forgetPeer(node)
+    })
   }
 
   #checkIdleness(): void {

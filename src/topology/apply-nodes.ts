@@ -64,6 +64,11 @@ export function isNamed(partitions: readonly PartitionRecord[], node: NodeIndex)
   )
 }
 
+/** Whether the process at this index has left the cluster, and no partition refers to it any more. */
+export function isVacant({ nodes, partitions }: Topology, node: NodeIndex): boolean {
+  return nodes[node]?.state === 'gone' && !isNamed(partitions, node)
+}
+
 function join(
   topology: Topology,
   node: Omit<NodeRecord, 'state'>,

@@ -203,6 +203,17 @@ describe('a node that leaves', () => {
     for (const node of cluster.nodes) cluster.expectAlive(node, leaver)
   })
 
+  it('does not wait for a node that was removed while its stream was open', async () => {
+    const cluster = await GossipCluster.started(3)
+    await cluster.time.until(cluster.node(3).gossip?.leave() ?? Promise.reject(new Error('not running')))
+    const { gossip } = cluster.node(1)
+    gossip?.setPeers([cluster.node(2)])
+    await cluster.time.advance(100)
+    const left = gossip?.leave().then(() => 'acknowledged')
+    await cluster.time.advance(500)
+    expect(await Promise.race([left, 'waiting'])).toBe('acknowledged')
+  })
+
   it('waits a second at most for those that do not hear', async () => {
     const cluster = await GossipCluster.started(3)
     cluster.node(2).host.pause()

@@ -103,9 +103,16 @@ export class RecordClaims {
       setBounded(this.#reportedEpochs, from.nodeId, epoch)
   }
 
-  /** Restarts the wait of all claims. A node that still advances by other means needs no unconfirmed record. */
+  /**
+   * Restarts the wait of all claims. A node that still advances by other means needs no unconfirmed record.
+   * Also forgets the reports of nodes that have left.
+   */
   onTopology(): void {
     this.#lastAdoption = this.#now()
+    const nodes = this.#ports.topologyLog.topology?.nodes ?? []
+    for (const nodeId of this.#reportedEpochs.keys())
+      if (!nodes.some((node) => node.nodeId === nodeId && node.state !== 'gone'))
+        this.#reportedEpochs.delete(nodeId)
   }
 
   /** Adopts the claims that are confirmed or overdue, and drops the claims that are refuted or outdated. */

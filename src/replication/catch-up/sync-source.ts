@@ -228,6 +228,12 @@ export class SyncSource {
     this.#runSliceSoon()
   }
 
+  /** Forgets the pace of a process that has left the cluster. */
+  forgetPeer(node: NodeIndex): void {
+    this.#busyUntilMs.delete(node)
+    this.#largeWindows.delete(node)
+  }
+
   close(): void {
     this.#closed = true
     this.#copyPace.close()

@@ -11,6 +11,7 @@
  */
 
 import { afterInput, type Timer } from '../../kernel/scheduler.ts'
+import { isVacant } from '../../topology/apply-nodes.ts'
 import type { Durability, NodeIndex, Topology } from '../../topology/topology.ts'
 import { MEDIUM_UNDER_WAY_BYTES_MAX } from '../../wire/frames.ts'
 import type { StagedValue } from '../large-values/large-value-sender.ts'
@@ -101,7 +102,7 @@ export class LogShipping {
         current !== undefined &&
         current.nodeId === previous?.nodeId &&
         current.incarnation === previous.incarnation
-      const needsSender = current !== undefined && self >= 0 && node !== self
+      const needsSender = current !== undefined && self >= 0 && node !== self && !isVacant(topology, node)
       if (this.#peers[node] !== undefined && (!isSameProcess || !needsSender)) {
         this.#peers[node]?.stop()
         this.#peers[node] = undefined
@@ -139,10 +140,10 @@ export class LogShipping {
 
   /**
    * A client session's watermark (its lowest unfinished operation) has advanced. Peers receive it with the next
-   * records.
+   * records. A peer that is not linked may never return, and is sent all watermarks if it does.
    */
   onWatermarkAdvanced(session: SessionOutcomes): void {
-    for (const peer of this.#peers) peer?.pendingWatermarks.add(session)
+    for (const peer of this.#peers) if (peer?.linked === true) peer.pendingWatermarks.add(session)
   }
 
   /** Sends pending records early to as many followers as a waiting write with this durability needs. */

@@ -254,6 +254,11 @@ export class LargeValueSender {
     if (stage.holders.size >= stage.pendingWrite.needed) this.#finishWait(stage, undefined)
   }
 
+  /** Drops the queue of a process that has left the cluster. Its stream has ended before. */
+  forgetPeer(node: NodeIndex): void {
+    this.#queues.delete(node)
+  }
+
   close(): void {
     for (const stageId of [...this.#stages.keys()]) this.end(stageId)
     for (const queue of this.#queues.values()) queue.steps.stop()
