@@ -3,6 +3,7 @@
  *
  * - Each account equals what the node really stores, which is summed anew from entries, records and tables.
  * - Nothing is pending, and only entries and the backlog refer to large values.
+ * - No table refers to a client, session or node that no longer exists (departed.ts).
  *
  * Uploads must be gone long before a node drops stalled ones by itself, because that would hide a leak.
  */
@@ -14,6 +15,7 @@ import { SLOT_BYTES } from '../../../src/replication/state/clients/operation-tab
 import type { DataPlane } from '../../../src/server/data-plane.ts'
 import type { TestCluster } from '../../../src/testing/test-cluster.ts'
 import type { NodeIndex } from '../../../src/topology/topology.ts'
+import { departed } from './departed.ts'
 
 type Check = (plane: DataPlane, core: NodeCore) => string[]
 
@@ -32,7 +34,10 @@ export async function memoryAtRest(cluster: TestCluster): Promise<string[]> {
   early.push(...problemsOf(cluster, [accounts]))
   if (early.length > 0) return early
   const late = await remaining(cluster, OUTCOMES_MS_MAX, [pending])
-  return [...late, ...problemsOf(cluster, [accounts, largeValues])]
+  // A search of all tables is slow, so each run draws one node for it.
+  const drawnIndex = cluster.random.uint32() % cluster.nodes.length
+  const drawn = { nodes: cluster.nodes.slice(drawnIndex, drawnIndex + 1) }
+  return [...late, ...problemsOf(cluster, [accounts, largeValues]), ...problemsOf(drawn, [departed])]
 }
 
 /** The problems that last for `limitMs`. */
@@ -42,7 +47,7 @@ async function remaining(cluster: TestCluster, limitMs: number, checks: readonly
   return problemsOf(cluster, checks)
 }
 
-function problemsOf({ nodes }: TestCluster, checks: readonly Check[]): string[] {
+function problemsOf({ nodes }: Pick<TestCluster, 'nodes'>, checks: readonly Check[]): string[] {
   return nodes.flatMap(({ nodeId, core }) => {
     const plane = core?.dataPlane
     if (core === undefined || plane === undefined) return []

@@ -5,6 +5,7 @@ import type { BrokenRules } from '../../../src/kernel/rule-switch.ts'
 import type { MembershipOptions } from '../../../src/membership/options.ts'
 import type { TestClusterOptions } from '../../../src/testing/test-cluster.ts'
 import { PAGES } from './memory-pressure.ts'
+import { MANY_WRITES } from './old-age.ts'
 import { drawSpeeds, FAST, type Speeds } from './slowness.ts'
 import { COLD_REGIONS } from './whole-data.ts'
 
@@ -86,6 +87,12 @@ export interface Scenario {
   readonly speeds: Speeds
   /** Whether some nodes stay away for minutes after the faults. */
   readonly healsPartly: boolean
+  /** How many writes the clients with histories have made to each node before the run. */
+  readonly earlierWrites: number
+  /** How a node ended that was removed before the run, if there is one. */
+  readonly removedNode: 'crash' | 'stop' | undefined
+  /** Whether the clients are idle before the faults, until the nodes have forgotten their sessions. */
+  readonly beginsIdle: boolean
 }
 
 /** The same seed and limits draw the same scenario. */
@@ -134,7 +141,12 @@ export function scenarioOf(seed: number, limits: ScenarioLimits = ANY_SIZE): Sce
   // The loss of a majority pauses nodes for good, which the end of a stall would undo.
   const speeds = { ...drawSpeeds(random), ...(drawn.losesMajority && { stalls: undefined }) }
   const more = { speeds, healsPartly: seed % 4 === 3, memoryLimitsBytes }
-  return { ...drawn, readers, coherent, messengers, primitives, lockers, watchers, ...more }
+  const past = {
+    earlierWrites: chance(0.5) ? MANY_WRITES : 0,
+    removedNode: (['crash', 'stop', undefined, undefined] as const)[between(0, 3)],
+    beginsIdle: seed % 8 === 6,
+  }
+  return { ...drawn, ...past, readers, coherent, messengers, primitives, lockers, watchers, ...more }
 }
 
 /** Only the clients whose keys have histories. Such runs are cheap, which suits a search for a violation. */
@@ -153,6 +165,9 @@ export const PLAIN: Partial<Scenario> = {
   memoryLimitsBytes: [],
   speeds: FAST,
   healsPartly: false,
+  earlierWrites: 0,
+  removedNode: undefined,
+  beginsIdle: false,
 }
 
 export interface RunOptions {

@@ -25,10 +25,10 @@ import { lockState } from './lock-state.ts'
 import { LOCK_TTL_MS, LockingApplication, LockWitness } from './locking-application.ts'
 import { LostMajority } from './lost-majority.ts'
 import { loweredLimits } from './lowered-limits.ts'
-import { memoryAtRest } from './memory-at-rest.ts'
 import { MemoryPressure, PAGES } from './memory-pressure.ts'
 import { MessageWitness, MessagingApplication } from './messaging-application.ts'
 import { NearReader } from './near-reader.ts'
+import { addRemovedNode, ageClient, checkRest, LONG_IDLE_MS } from './old-age.ts'
 import { OVERLAPPING, overlappingClient } from './overlapping-client.ts'
 import { before, partitionOfKey } from './partition-history.ts'
 import { PARTLY_HEALED_MS_MAX, PartlyHealed, PROBER } from './partly-healed.ts'
@@ -158,8 +158,10 @@ class Run {
 
   async run(): Promise<SimulationReport> {
     const { time } = this.#cluster
+    const { removedNode, earlierWrites } = this.#scenario
     try {
       await this.#cluster.start()
+      if (removedNode !== undefined) await addRemovedNode(this.#cluster, removedNode)
       await this.#cluster.run(this.#data.write(), FILL_MS_MAX)
       time.afterEvent = () => {
         // First, since the invariants reset the marks of the nodes on which something ran.
@@ -173,7 +175,7 @@ class Run {
       await this.#heal()
       if (this.#scenario.healsPartly && this.#log.violations.length === 0) await this.#healPartly(faults)
       if (this.#log.violations.length === 0)
-        for (const problem of await memoryAtRest(this.#cluster)) this.#log.violation(problem)
+        for (const problem of await checkRest(this.#cluster, earlierWrites)) this.#log.violation(problem)
     } catch (error) {
       this.#log.violation(error instanceof Error ? (error.stack ?? error.message) : String(error))
     }
@@ -233,6 +235,7 @@ class Run {
     const grouped = regroups
       ? await this.#cluster.connect({ timeout: timeoutMs, connectTimeout: 20_000 }, GROUPED)
       : undefined
+    if (this.#scenario.beginsIdle) await this.#cluster.time.advance(LONG_IDLE_MS)
     if (this.#scenario.losesMajority) this.#lostMajority = await this.#loseMajority()
     const disaster = this.#lostMajority
     this.#slowness.begin(this.#scenario.speeds, SLOW_MS_MAX)
@@ -324,6 +327,7 @@ class Run {
     const { timeoutMs, thinkMaxMs } = this.#scenario
     const name = `client-${process}`
     const cache = await this.#cluster.connect({ timeout: timeoutMs, connectTimeout: 20_000 }, name)
+    ageClient(cache, this.#scenario.earlierWrites)
     return new Application({
       process,
       cache,

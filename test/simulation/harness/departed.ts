@@ -1,0 +1,72 @@
+/**
+ * Checks that no table of a node at rest refers to a client, session or node that no longer exists.
+ *
+ * All tables are searched, so a new one needs no entry here. Only a table that is keyed by the index of a node has to be
+ * listed, because a number does not show what it stands for.
+ */
+
+import type { NodeCore } from '../../../src/node/node-core.ts'
+import { ClientSession } from '../../../src/server/client-session.ts'
+import type { DataPlane } from '../../../src/server/data-plane.ts'
+import { type Field, reachableTables } from '../../support/reachable-tables.ts'
+
+/** The classes of the simulation, which lead to other machines, and those whose keys name entries or records on disk. */
+const OUTSIDE = /^(Simulated\w+|VirtualTime|HostTask|End|Engine|CheckedStore)$/
+/** Matches the ids of nodes, processes, disks and sessions. */
+const IDS = /\bnode-\d+|\b[0-9a-f]{16,32}\b/g
+const STREAMS = 'ClientSessions.#sessions'
+const BY_CLIENT_HOST = 'Shares.#byCaller'
+const BY_NODE_INDEX = [
+  'LogShipping.#peers',
+  'LargeValueSender.#queues',
+  'LargeValueReceiver.#stagesBySender',
+  'MemoryQuotas.#accounts',
+  'SyncSource.#busyUntilMs',
+  'SyncSource.#largeWindows',
+]
+/** The tables that may name departed nodes, since they do not grow with them. */
+const REMEMBERING = [
+  // These have a limit. They remember ended processes on purpose, so that old messages are not believed.
+  'MemberTable.#members',
+  'RecordClaims.#refutedIncarnations',
+  // These drop their old entries with the next topology, greeting, stop or vote.
+  'GossipLiveness.#members',
+  'DuplicateWatch.#greetings',
+  'NodePhases.#stopping',
+  'VoteChecks.#ballotsByNode',
+]
+
+export function departed({ topology }: DataPlane, core: NodeCore): string[] {
+  const { tables, fields } = reachableTables(core, (object) => OUTSIDE.test(object.constructor?.name))
+  const missing = [STREAMS, BY_CLIENT_HOST, ...BY_NODE_INDEX].filter(
+    (name) => !tables.some((table) => table.name === name),
+  )
+  const streams = tables.flatMap(({ name, keys }) => (name === STREAMS ? keys : []))
+  const members = topology.nodes.filter(({ state }) => state !== 'gone')
+  const existingIds = new Set<string | undefined>([
+    ...members.flatMap(({ nodeId, incarnation, diskId }) => [nodeId, incarnation, diskId]),
+    ...streams.flatMap((stream) =>
+      stream instanceof ClientSession ? [stream.hello?.session, stream.host] : [],
+    ),
+  ])
+  const isDeparted = (name: string, key: unknown): boolean => {
+    if (typeof key === 'number') return BY_NODE_INDEX.includes(name) && topology.nodes[key]?.state === 'gone'
+    if (typeof key !== 'string') return false
+    const ids: string[] = name === BY_CLIENT_HOST ? [key] : (key.match(IDS) ?? [])
+    return ids.some((id) => !existingIds.has(id))
+  }
+  const problems = tables.flatMap(({ name, keys, values }) => {
+    if (REMEMBERING.some((prefix) => name.startsWith(prefix))) return []
+    return keys.flatMap((key, i) => {
+      if ([key, values[i]].some((object) => fields.get(object)?.some(marksEnd)))
+        return `keeps an ended session or stream in ${name}`
+      return isDeparted(name, key) ? `keeps ${key} in ${name}` : []
+    })
+  })
+  return [...missing.map((name) => `has no table ${name}`), ...new Set(problems)]
+}
+
+/** Whether a field says that its object has ended. */
+function marksEnd([name, value]: Field): boolean {
+  return value === 'closed' || (value === true && /^#?(is|has)?(closed|released|ended|over)$/i.test(name))
+}

@@ -1,0 +1,90 @@
+/** Gives the clients and the cluster of a run a long past, without the cost of simulating it. */
+
+import type { Cache } from '../../../src/client/cache.ts'
+import { CacheClient } from '../../../src/client/cache-client.ts'
+import { SeededRandom } from '../../../src/kernel/random.ts'
+import { SimulatedDisk } from '../../../src/testing/simulated-disk.ts'
+import { SimulatedHost } from '../../../src/testing/simulated-host.ts'
+import type { TestCluster, TestNode } from '../../../src/testing/test-cluster.ts'
+import { COLD } from '../../support/cold-entries.ts'
+import { memoryAtRest } from './memory-at-rest.ts'
+import { mayLose } from './possible-losses.ts'
+
+/** After this long without a write, no node knows a session, even if its clock is slow. */
+export const LONG_IDLE_MS = 105_000
+/** More than twice the writes that a session may have unfinished. */
+export const MANY_WRITES = 270_000
+const WAIT_MS_MAX = 30_000
+const KEYS = 24
+
+/** Puts a client into the state that it has after so many writes to each node. */
+export function ageClient(cache: Cache, writes: number): void {
+  if (writes === 0) return
+  if (!(cache instanceof CacheClient)) throw new Error('only a connected client can be aged')
+  for (const { ids, operations } of cache.core.router.nodes) {
+    for (let i = 0; i < writes; i++) ids.finish(ids.next())
+    operations.batcher.probe()
+  }
+}
+
+/** Lets a node join and end, and removes it. It is not among `cluster.nodes`, so no fault starts it again. */
+export async function addRemovedNode(cluster: TestCluster, end: 'crash' | 'stop'): Promise<void> {
+  const nodeId = 'node-99'
+  const host = new SimulatedHost(nodeId, cluster.time)
+  const newDisk = () => new SimulatedDisk(host, new SeededRandom(cluster.random.uint32()))
+  const snapshotDisk = cluster.nodes[0]?.snapshotDisk && newDisk()
+  const node: TestNode = {
+    nodeId,
+    address: '10.0.0.99:7401',
+    host,
+    disk: newDisk(),
+    snapshotDisk,
+    core: undefined,
+  }
+  const control = cluster.nodes[0]?.core?.control
+  const record = () => control?.topology?.nodes.find((one) => one.nodeId === nodeId)
+  cluster.startNode(node)
+  await cluster.waitFor(() => node.core?.state === 'serving' && cluster.isServing(), WAIT_MS_MAX)
+  if (end === 'stop') await cluster.run(cluster.stopNode(node))
+  else cluster.killNode(node)
+  await cluster.waitFor(() => record()?.state === 'failed', WAIT_MS_MAX)
+  const failed = record()
+  if (control === undefined || failed === undefined) throw new Error(`${nodeId} is not a member`)
+  const process = { nodeId: failed.nodeId, incarnation: failed.incarnation }
+  await cluster.run(control.submit({ kind: 'NodeRemoved', process }))
+  const hasVote = (): boolean => control.topology?.voters.some((voter) => voter.nodeId === nodeId) === true
+  await cluster.waitFor(() => record()?.state === 'gone' && !hasVote() && cluster.isServing(), WAIT_MS_MAX)
+}
+
+/**
+ * Checks the memory at rest. That lasts until the nodes have forgotten all sessions, so it is also a long idle period for
+ * an aged client, which then writes during a failover.
+ * @returns what is wrong
+ */
+export async function checkRest(cluster: TestCluster, earlierWrites: number): Promise<string[]> {
+  if (earlierWrites === 0) return memoryAtRest(cluster)
+  // This region accepts writes with a single copy.
+  const cache = await cluster.connect(
+    { region: COLD, timeout: WAIT_MS_MAX, connectTimeout: WAIT_MS_MAX },
+    'aged',
+  )
+  ageClient(cache, earlierWrites)
+  return [...(await memoryAtRest(cluster)), ...(await writeInFailover(cluster, cache))]
+}
+
+/**
+ * Kills a primary just after the client has sent it writes. Each write must take effect once.
+ * @returns what is wrong
+ */
+export async function writeInFailover(cluster: TestCluster, cache: Cache): Promise<string[]> {
+  const victim = cluster.nodes.find(
+    ({ core }) =>
+      core?.dataPlane?.replicator.primaries.length &&
+      mayLose(cluster, core.control.topology, core.incarnation),
+  )
+  if (victim === undefined) return []
+  const results = Array.from({ length: KEYS }, (_, i) => cache.increment(`after-rest-${i}`).catch(String))
+  cluster.killNode(victim, { what: 'power' })
+  const wrong = (await cluster.run(Promise.all(results))).filter((result) => result !== 1)
+  return wrong.slice(0, 1).map((result) => `the first increment after a long rest ended with ${result}`)
+}

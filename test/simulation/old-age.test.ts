@@ -1,0 +1,111 @@
+/** Clients that have made many writes, and clusters that have lost nodes, behave like new ones. */
+
+import { expect, it, onTestFinished } from 'vitest'
+import { createTestCluster, type TestCluster } from '../../src/testing/test-cluster.ts'
+import {
+  Flag,
+  Opcode,
+  writeOperationId,
+  writeOperationStart,
+  writeTarget,
+} from '../../src/wire/operations.ts'
+import { Status } from '../../src/wire/results.ts'
+import { ClusterBench, text } from '../support/cluster-bench.ts'
+import type { RawClient } from '../support/raw-client.ts'
+import { sized } from '../support/test-size.ts'
+import { departed } from './harness/departed.ts'
+import { unhealed } from './harness/healing.ts'
+import { addRemovedNode, ageClient, LONG_IDLE_MS, MANY_WRITES, writeInFailover } from './harness/old-age.ts'
+
+async function startBench(): Promise<ClusterBench> {
+  const bench = await ClusterBench.start({ network: { slowShare: 0 } })
+  onTestFinished(() => bench.cluster.close())
+  return bench
+}
+
+function tablesOf({ nodes }: TestCluster) {
+  return nodes.flatMap(({ core }) => core?.dataPlane?.replicator.operations ?? [])
+}
+
+/** Sends the first node an increment that was first meant for another node. @returns the result, or NaN after a refusal */
+async function retry(
+  bench: ClusterBench,
+  client: RawClient,
+  session: number,
+  counter: number,
+): Promise<number> {
+  const key = text(bench.keyOf(0))
+  const { status, reader } = await bench.run(
+    client.request((w) => {
+      writeOperationStart(w, Opcode.increment, Flag.session, 0)
+      writeTarget(w, 0, 0, key, 0, key.length)
+      writeOperationId(w, counter, String(session).padStart(16, '0'))
+      w.float64(1)
+      w.float64(0)
+    }),
+  )
+  return status === Status.ok ? reader.float64() : Number.NaN
+}
+
+it.each(sized([MANY_WRITES], [60_000, 132_000, MANY_WRITES]))(
+  'after %i writes and a long pause, writes in a failover succeed and need little memory',
+  async (writes) => {
+    const { cluster } = await startBench()
+    const cache = await cluster.connect({ timeout: 20_000 })
+    ageClient(cache, writes)
+    await cluster.time.advance(LONG_IDLE_MS)
+    expect(tablesOf(cluster).map((table) => table.sessionCount)).toEqual([0, 0, 0])
+    expect(await writeInFailover(cluster, cache)).toEqual([])
+    expect(tablesOf(cluster).map((table) => table.heldBytes < 10_000)).toEqual([true, true])
+  },
+)
+
+it('retries of a forgotten session take effect once in any order, and followers get a watermark for them', async () => {
+  const bench = await startBench()
+  const client = await bench.client(0)
+  const counters = [0, -1, 4, -65_535, 65_535].map((distance) => 2 ** 40 + distance)
+  const results: number[] = []
+  for (const counter of [...counters, ...counters]) results.push(await retry(bench, client, 1, counter))
+  expect(results).toEqual([1, 2, 3, 4, 5, 1, 2, 3, 4, 5])
+  for (const table of tablesOf(bench.cluster)) expect(table.session(0, 1).watermark).toBe(2 ** 40 - 65_536)
+})
+
+it('followers accept a record whose session all nodes have forgotten during an outage', async () => {
+  const bench = await startBench()
+  const { cluster } = bench
+  const client = await bench.client(0)
+  for (const from of cluster.nodes)
+    for (const to of cluster.nodes) cluster.network.cut(from.nodeId, to.nodeId)
+  client.firstIncomplete = MANY_WRITES
+  await bench.run(client.increment(bench.keyOf(0), 1, { counter: MANY_WRITES }))
+  await cluster.time.advance(LONG_IDLE_MS)
+  for (const from of cluster.nodes)
+    for (const to of cluster.nodes) cluster.network.reset(from.nodeId, to.nodeId)
+  cluster.network.healAll()
+  await cluster.waitFor(() => unhealed(cluster).length === 0, 60_000)
+  const holders = tablesOf(cluster).filter((table) => [...table.all()].some((one) => one.find(MANY_WRITES)))
+  expect(holders).toHaveLength(2)
+})
+
+it('the limit of other sessions on a stream counts only those in recent use', async () => {
+  const bench = await startBench()
+  const client = await bench.client(0)
+  for (let session = 1; session <= 64; session++) await retry(bench, client, session, 1)
+  expect(await retry(bench, client, 65, 1)).toBeNaN()
+  await bench.cluster.time.advance(65_000)
+  expect(await retry(bench, client, 65, 1)).toBe(65)
+})
+
+it('nodes keep nothing of a removed node, and no session of a closed client for a failed node', async () => {
+  const snapshots = { intervalMs: 300_000, onStop: false, keepFulls: 1, bytesPerSecond: 0 }
+  const cluster = await createTestCluster({ nodes: 4, node: { snapshots }, network: { slowShare: 0 } })
+  onTestFinished(() => cluster.close())
+  await addRemovedNode(cluster, 'crash')
+  for (const node of cluster.nodes.slice(3)) cluster.killNode(node)
+  const cache = await cluster.connect({ timeout: 20_000 })
+  await cluster.run(Promise.all(Array.from({ length: 20 }, (_, i) => cache.set(`key-${i}`, i))))
+  await cluster.run(cache.close())
+  await cluster.time.advance(LONG_IDLE_MS)
+  for (const { core } of cluster.nodes.slice(0, sized(2, 3)))
+    expect(core?.dataPlane && departed(core.dataPlane, core)).toEqual([])
+})
