@@ -46,9 +46,15 @@ export function launchNode(configFile: string, id: string, options?: LaunchOptio
 
 /** Starts a command that ends by itself, and collects what it prints. */
 export function launchCommand(words: readonly string[], options: Omit<LaunchOptions, 'stdio'> = {}): Running {
-  const { child, ended } = launch(words, options)
-  const limit = setTimeout(() => child.kill('SIGKILL'), COMMAND_MS_MAX)
-  void ended.then(() => clearTimeout(limit))
+  const running = launchService(words, options)
+  const limit = setTimeout(() => running.child.kill('SIGKILL'), COMMAND_MS_MAX)
+  void running.ended.then(() => clearTimeout(limit))
+  return running
+}
+
+/** Starts a command that runs until the caller stops it, and collects what it prints. */
+export function launchService(words: readonly string[], options: Omit<LaunchOptions, 'stdio'> = {}): Running {
+  const { child } = launch(words, options)
   const printed = { stdout: '', stderr: '' }
   for (const name of ['stdout', 'stderr'] as const)
     child[name]?.setEncoding('utf8').on('data', (text: string) => {
