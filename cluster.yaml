@@ -19,6 +19,7 @@ nodes:
     zone: c
 
 replication:
+  partitions: 64 # balances up to 14 nodes, and is fixed when the cluster first starts
   factor: 3 # copies of every entry
   durability: quorum # a write is acknowledged once two of the three hold it
   read: primary # and read where every write is known

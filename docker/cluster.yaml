@@ -27,6 +27,10 @@ nodes:
     zone: c
     dataDir: /app/data
 
+# This number balances up to 14 nodes. It is fixed when the cluster first starts.
+replication:
+  partitions: 64
+
 snapshots:
   interval: 5m
 

@@ -10,7 +10,7 @@ import { type Caller, type Row, runCalls, Workload } from './workload.ts'
 
 /** The servers of a subject. Each primary of Redis has `copies` − 1 replicas. */
 export type Layout =
-  | { readonly kind: 'ringcache'; readonly build: string }
+  | { readonly kind: 'ringcache'; readonly build: string; readonly partitions?: number }
   | { readonly kind: 'redis'; readonly primaries: number; readonly copies: number }
   | { readonly kind: 'empty' }
 

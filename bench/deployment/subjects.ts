@@ -63,7 +63,7 @@ export class Subjects implements AsyncDisposable {
    * @param networkAt makes the network of a subject. Without it, nothing is between the processes.
    */
   async start(
-    { build: otherBuild, portBase, isTls }: SharedOptions & { readonly isTls?: boolean },
+    { build: otherBuild, partitions, portBase, isTls }: SharedOptions & { readonly isTls?: boolean },
     peers: Readonly<Record<string, Layout>>,
     clients: number,
     networkAt?: (firstPort: number) => ProxyNetwork,
@@ -75,6 +75,9 @@ export class Subjects implements AsyncDisposable {
     const ca = folder && readFileSync(folder.sources.ca, 'utf8')
     const layouts: Record<string, Layout> = {
       ringcache: { kind: 'ringcache', build: THIS_BUILD },
+      ...(partitions !== undefined && {
+        '--partitions': { kind: 'ringcache', build: THIS_BUILD, partitions },
+      }),
       ...(otherBuild !== undefined && { '--build': { kind: 'ringcache', build: otherBuild } }),
       ...peers,
     }
@@ -165,7 +168,7 @@ async function* startServers(
 ): AsyncGenerator<Pick<Servers, 'addresses' | 'pids' | 'stop'>> {
   if (layout.kind === 'ringcache') {
     const sections = certificates === undefined ? [] : [`tls: { folder: '${certificates}' }`]
-    yield startRingcache(firstPort, { network, sections }, layout.build)
+    yield startRingcache(firstPort, { network, sections, partitions: layout.partitions }, layout.build)
   } else if (layout.kind === 'redis') {
     const { primaries, copies } = layout
     // With TLS, each server has two ports.

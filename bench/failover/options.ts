@@ -20,6 +20,7 @@ export interface FailoverOptions {
   readonly downMs: number
   readonly firstPort: number
   readonly build: string
+  readonly partitions: number | undefined
   readonly json: string | undefined
   readonly logFolder: string | undefined
 }
@@ -33,6 +34,7 @@ export const USAGE: string = `npm run bench -- failover [options]
   --target LIST    of ${TARGETS.join(', ')}: Redis Cluster 3+3 with its node timeout of 15 s, and with 2 s (ringcache)
   --fault LIST     of ${KINDS.join(', ')}: kill -9 of a primary, SIGSTOP, all its traffic lost (needs root), SIGTERM (kill)
   --entries N      stored besides the keys that are called: 100 bytes, a time to live and two tags each (1000000)
+  --partitions N   of the cluster (the number that init writes)
   --count N        faults of each kind (10)
   --rate N         sets, and as many gets, per second (500)
   --timeout MS     of calls of the ringcache client (its default, 2000)
@@ -50,6 +52,7 @@ export function parseOptions(given: CommandLine): FailoverOptions {
     targets: given.someOf('target', TARGETS) ?? ['ringcache'],
     faults: given.someOf('fault', KINDS) ?? ['kill'],
     entries: given.whole('entries', 1_000_000, 0, 100_000_000),
+    partitions: given.has('partitions') ? given.whole('partitions', 0, 3, 16_384) : undefined,
     count: given.whole('count', 10, 1, 1000),
     perSecond: given.whole('rate', 500, 1, 20_000),
     timeoutMs: given.whole('timeout', 2_000, 100, 30_000),

@@ -3,12 +3,12 @@
 import type { ClusterNode } from '../../scripts/harness/cluster/cluster-node.ts'
 import { ProcessCluster } from '../../scripts/harness/cluster/process-cluster.ts'
 import type { End, Network } from '../../scripts/harness/network/network.ts'
+import { initialPartitions } from '../peers/partitions.ts'
 import type { TopologyView } from './messages.ts'
 import type { FailoverOptions } from './options.ts'
 import type { FailoverTarget } from './target.ts'
 
 const NODES = 3
-const PARTITIONS = 1024
 /** So that the entries fill about half of a node. */
 const MEMORY_PER_ENTRY_BYTES = 430
 const MEMORY_BYTES_MIN = 512 * 2 ** 20
@@ -30,11 +30,15 @@ export class RingcacheTarget implements FailoverTarget {
   static async start(
     network: Network,
     folder: string,
-    { build, entries }: Pick<FailoverOptions, 'build' | 'entries'>,
+    {
+      build,
+      entries,
+      partitions = initialPartitions(build),
+    }: Pick<FailoverOptions, 'build' | 'entries' | 'partitions'>,
     view: () => Promise<TopologyView>,
   ): Promise<RingcacheTarget> {
     const cluster = await ProcessCluster.start({
-      ...{ nodes: NODES, spares: 0, network, build, folder, partitions: PARTITIONS },
+      ...{ nodes: NODES, spares: 0, network, build, folder, partitions },
       smallDisk: false,
       falseClock: false,
       memoryLimit: `${Math.ceil(Math.max(MEMORY_BYTES_MIN, entries * MEMORY_PER_ENTRY_BYTES) / 2 ** 20)}mb`,

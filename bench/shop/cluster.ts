@@ -8,6 +8,7 @@ import { ClusterNode } from '../../scripts/harness/cluster/cluster-node.ts'
 import { launchCommand, mainOf } from '../../scripts/harness/launch.ts'
 import { DirectNetwork } from '../../scripts/harness/network/direct-network.ts'
 import { THIS_BUILD } from '../peers/build.ts'
+import { initialPartitions } from '../peers/partitions.ts'
 
 const FOUNDERS = 3
 const SETTLE_TIMEOUT_MS = 600_000
@@ -18,7 +19,13 @@ export class ShopCluster implements AsyncDisposable {
   /** Of the first three nodes. */
   readonly addresses: readonly string[]
 
-  constructor(ports: readonly number[], memoryBytes: number, folder: string, build: string = THIS_BUILD) {
+  constructor(
+    ports: readonly number[],
+    memoryBytes: number,
+    folder: string,
+    build: string = THIS_BUILD,
+    partitions: number = initialPartitions(build),
+  ) {
     const example = parse(readFileSync(join(THIS_BUILD, 'examples/shop/cluster.yaml'), 'utf8')) as object
     const network = new DirectNetwork(ports[0] as number)
     const listed = ports.map((port, at) => {
@@ -29,7 +36,10 @@ export class ShopCluster implements AsyncDisposable {
       const { id, dataDir } = listed[at] as (typeof listed)[number]
       const configFile = `${dataDir}.yaml`
       const nodes = listed.slice(0, Math.max(FOUNDERS, at + 1))
-      writeFileSync(configFile, stringify({ ...example, nodes, memory: { limit: memoryBytes } }))
+      writeFileSync(
+        configFile,
+        stringify({ ...example, nodes, replication: { partitions }, memory: { limit: memoryBytes } }),
+      )
       void network.addNode(id)
       return new ClusterNode({
         id,

@@ -32,21 +32,22 @@ const MEASURED_SHARE = 0.75
 const WARM_UP_ROUNDS = 20
 
 export async function compare(options: ShopBenchOptions, folder: string): Promise<Compared[]> {
-  const caches: (readonly [title: string, cache: PeerCopies | string])[] = [
+  const caches: (readonly [title: string, cache: PeerCopies | string, partitions?: number])[] = [
     ...options.peerCopies.map((copies) => [PEERS[copies].title, copies] as const),
     ...(options.build === undefined ? [] : [['--build', options.build] as const]),
+    ...(options.partitions === undefined ? [] : [['--partitions', THIS_BUILD, options.partitions] as const]),
     ['ringcache', THIS_BUILD],
   ]
   const started: AsyncDisposable[] = []
   const subjects: { readonly metered: Metered; readonly turns: Figures[] }[] = []
   try {
-    for (const [at, [name, cache]] of caches.entries()) {
+    for (const [at, [name, cache, partitions]] of caches.entries()) {
       const firstPort = options.firstPort + at * PORT_COUNT
       const plan = planOf({ ...options, firstPort }, join(folder, String(at)))
       mkdirSync(plan.folder)
       await requireFreePorts([...plan.nodePorts, ...plan.shopPorts, ...plan.redisPorts])
       const shops = new Shops(plan.shopPorts, typeof cache === 'string' ? cache : THIS_BUILD)
-      const pids = await start(plan, cache, shops, started).finally(() => started.push(shops))
+      const pids = await start(plan, cache, partitions, shops, started).finally(() => started.push(shops))
       const customers = new Customers(shops.ports, plan.catalogue, plan.customers)
       const metered = { name, shops, customers, serverPids: () => pids, progress: () => 'its turn' }
       using _progress = new Meter(metered)
@@ -79,6 +80,7 @@ export async function compare(options: ShopBenchOptions, folder: string): Promis
 async function start(
   plan: Plan,
   cache: PeerCopies | string,
+  partitions: number | undefined,
   shops: Shops,
   started: AsyncDisposable[],
 ): Promise<readonly number[]> {
@@ -87,7 +89,7 @@ async function start(
     started.push(peer)
     return peer.pids
   }
-  const cluster = new ShopCluster(plan.nodePorts, plan.memoryBytes, plan.folder, cache)
+  const cluster = new ShopCluster(plan.nodePorts, plan.memoryBytes, plan.folder, cache, partitions)
   started.push(cluster)
   await cluster.start()
   await shops.start('ringcache', plan.nodePorts.slice(0, 3), plan.catalogue.products, plan.folder)

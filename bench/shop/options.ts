@@ -19,6 +19,7 @@ export interface ShopBenchOptions {
   /** Whether the caches take turns, without failures. */
   readonly isComparison: boolean
   readonly build: string | undefined
+  readonly partitions: number | undefined
   readonly firstPort: number
   readonly json: string | undefined
 }
@@ -34,7 +35,8 @@ export const USAGE: string = `npm run bench -- shop [options]
   --no-peer        leave out BentoCache with Redis
   --compare        no failures: fill all caches, and let each take turns of 1 s for three quarters of --minutes
   --build DIR      the same, also with another checkout, built
-  --port-base N    first of the 12 loopback ports used, or of 48 in a comparison (7500)
+  --partitions N   the same, also with N partitions, besides the number that init writes
+  --port-base N    first of the 12 loopback ports used, or of 60 in a comparison (7500)
   --json FILE      also write the results there
 
 Exits with 1 when a customer of the shop on ringcache would have noticed a fault.
@@ -51,8 +53,9 @@ export function parseOptions(given: CommandLine): ShopBenchOptions {
   if (peerCopies.length === 0) throw new UsageError(`--peer-copies ${chosen}: give 1 or 3`)
   const build = given.path('build')
   return {
-    isComparison: given.has('compare') || build !== undefined,
+    isComparison: given.has('compare') || given.has('partitions') || build !== undefined,
     build,
+    partitions: given.has('partitions') ? given.whole('partitions', 0, 1, 16_384) : undefined,
     durationMs: 60_000 * given.number('minutes', 20, 0.5, 240),
     memoryBytes: 2 ** 20 * given.whole('memory', 1024, 256, 16_384),
     traceFile,

@@ -5,6 +5,7 @@ import { nowMs } from '../../scripts/harness/monotonic.ts'
 import { TwoSites, type TwoSitesOptions } from '../../scripts/harness/sites/two-sites.ts'
 import { quantile } from '../../scripts/harness/statistics.ts'
 import type { Cache } from '../../src/client/cache.ts'
+import { partitionCountFor } from '../../src/topology/placement/partition-count.ts'
 
 export interface SitesOptions {
   readonly parts: readonly string[]
@@ -21,7 +22,11 @@ export interface SitesOptions {
 export const LAG_MARGIN_MS = 150
 export const VALUE: string = randomBytes(100).toString('hex')
 /** The region `plain` has no sites. */
-export const CONFIG: object = { memory: { limit: '1gb' }, regions: { linked: {}, plain: {} } }
+export const CONFIG: object = {
+  memory: { limit: '1gb' },
+  replication: { partitions: partitionCountFor(3) },
+  regions: { linked: {}, plain: {} },
+}
 
 const CALLS_IN_FLIGHT = 256
 const KEYS = 50_000

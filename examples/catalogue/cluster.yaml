@@ -7,6 +7,10 @@ nodes:
   - { id: node2, address: '127.0.0.1:7402', http: '127.0.0.1:7502', zone: b }
   - { id: node3, address: '127.0.0.1:7403', http: '127.0.0.1:7503', zone: c }
 
+# This number balances up to 14 nodes. It is fixed when the cluster first starts.
+replication:
+  partitions: 64
+
 regions:
   products: { size: 64mb, policy: lru }
   views: { maxEntries: 100000 }

@@ -184,7 +184,7 @@ const replication = section({
   }),
   partitions: option(wholeNumber(1, PARTITIONS_MAX), {
     description:
-      'The number of partitions that the keys are divided into. A partition is the unit of ownership and replication. The number is fixed when the cluster first starts.',
+      'The number of partitions that the keys are divided into. A partition is the unit of ownership and replication. The number is fixed when the cluster first starts. Fewer partitions make writes faster, so `ringcache init` writes 64 for a small cluster, which balances up to 14 nodes.',
     default: 1024,
   }),
   durability: option(choice(...DURABILITIES), {

@@ -7,11 +7,12 @@ import { stringify } from 'yaml'
 import { TestAuthority } from '../../scripts/harness/certificates.ts'
 import { ClusterNode } from '../../scripts/harness/cluster/cluster-node.ts'
 import { connectOf } from '../../scripts/harness/dist.ts'
-import { launchCommand, mainOf, type Running } from '../../scripts/harness/launch.ts'
+import { launchCommand, launchService, mainOf, type Running } from '../../scripts/harness/launch.ts'
 import { accepts } from '../../scripts/harness/processes.ts'
 import { asking, outputOf } from '../../scripts/harness/run-command.ts'
 import type { Cache } from '../../src/client/cache.ts'
 import type { ConnectOptions } from '../../src/client/options/client-options.ts'
+import { partitionCountFor } from '../../src/topology/placement/partition-count.ts'
 import { keysText } from '../support/encryption-keys.ts'
 import { PATIENT, PATIENT_REPLICATION } from '../support/patience.ts'
 import { BUCKET, S3_KEY, S3_SECRET, s3ServerInstalled, startS3Server } from '../support/s3-server.ts'
@@ -51,9 +52,13 @@ export class LimitedCluster implements AsyncDisposable {
     this.#setting = setting
   }
 
-  /** Nodes under load hand over few partitions in a second, so `join` would take minutes with the default number. */
+  /**
+   * Odd seeds have the few, large partitions of a new cluster. So do seeds with `join`, which would take minutes with
+   * 1,024 partitions, because nodes under load hand over few in a second.
+   */
   get partitionCount(): number {
-    return this.#plan.operations.includes('join') ? 128 : 1024
+    const { seed, operations } = this.#plan
+    return seed % 2 === 1 || operations.includes('join') ? partitionCountFor(MEMBERS.length) : 1024
   }
 
   get members(): ClusterNode[] {
@@ -126,11 +131,14 @@ export class LimitedCluster implements AsyncDisposable {
   /** Starts a command outside the groups. @param line its words, separated by spaces */
   launch(line: string, addresses: readonly string[] = this.addresses): Running {
     this.#assertOpen()
-    const running = launchCommand(asking(addresses, line.split(' ')), {
-      main: mainOf(this.build),
-      cwd: this.folder,
-      env: { RINGCACHE_CA: this.ca, RINGCACHE_ENCRYPTION_KEYS: keysText('new', 'old') },
-    })
+    const running = (line === 'site sync' ? launchService : launchCommand)(
+      asking(addresses, line.split(' ')),
+      {
+        main: mainOf(this.build),
+        cwd: this.folder,
+        env: { RINGCACHE_CA: this.ca, RINGCACHE_ENCRYPTION_KEYS: keysText('new', 'old') },
+      },
+    )
     this.#cleanups.push(() => running.child.kill('SIGKILL'))
     return running
   }

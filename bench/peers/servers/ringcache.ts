@@ -1,7 +1,7 @@
 /**
  * Three ringcache nodes, run as separate processes as `npm start` does, each with a replica of every partition. All
  * options have their defaults, except the addresses, the log level, those given on the command line and, for the soak
- * test, the size of the default region.
+ * test, the size of the default region. The number of partitions is the one that the build's `init` writes.
  */
 
 import { execFile } from 'node:child_process'
@@ -10,12 +10,14 @@ import { join } from 'node:path'
 import { promisify } from 'node:util'
 import type { ProxyNetwork } from '../../../scripts/harness/network/proxy-network.ts'
 import { THIS_BUILD } from '../build.ts'
+import { initialPartitions } from '../partitions.ts'
 import type { Durability, Servers } from '../peer.ts'
 import { requireFreePorts, ServerProcess } from './process.ts'
 
 export interface RingcacheSettings {
   /** Default 3. */
   readonly nodes?: number
+  readonly partitions?: number | undefined
   /** Size limit of the default region in the whole cluster. Default: none. */
   readonly regionBytes?: number
   /** Whether the default region is coherent. */
@@ -51,7 +53,7 @@ export async function startRingcache(
 ): Promise<Servers> {
   const ports = Array.from({ length: settings.nodes ?? NODES }, (_, at) => firstPort + at)
   await requireFreePorts(ports)
-  const { network } = settings
+  const { network, partitions = initialPartitions(build) } = settings
   const ids = ports.map((_, at) => `node${at + 1}`)
   for (const id of ids) {
     await network?.addNode(id)
@@ -61,7 +63,7 @@ export async function startRingcache(
     const redirect = network?.launch(id, process.execPath, [])
     const args = (folder: string): string[] => {
       const file = join(folder, 'cluster.yaml')
-      writeFileSync(file, configuration(ports, settings))
+      writeFileSync(file, configuration(ports, { ...settings, partitions }))
       const command = [commandOf(build), 'start', '--config', file, '--node', id]
       return [YOUNG_GENERATION, ...(redirect?.args ?? []), ...profiling(at, settings), ...command]
     }
@@ -112,7 +114,7 @@ function configuration(ports: readonly number[], settings: RingcacheSettings): s
     'name: bench',
     'nodes:',
     ...nodes,
-    `replication: { factor: ${settings.copies ?? Math.min(3, ports.length)}, durability: ${settings.durability ?? 'quorum'}, read: primary }`,
+    `replication: { partitions: ${settings.partitions}, factor: ${settings.copies ?? Math.min(3, ports.length)}, durability: ${settings.durability ?? 'quorum'}, read: primary }`,
     'log: { level: warn }',
     `regions: { default: ${region} }`,
     ...(settings.sections ?? []),

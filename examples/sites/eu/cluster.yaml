@@ -10,5 +10,9 @@ nodes:
       dataDir: none,
     }
 
+# This number balances up to 14 nodes. It is fixed when the cluster first starts.
+replication:
+  partitions: 64
+
 regions:
   sessions: { ttl: 30m, sites: { mode: copy } }

@@ -118,7 +118,8 @@ export class TwoSites implements AsyncDisposable {
     const starting = [start('eu', firstPort), start('us', firstPort + 5)] as const
     try {
       const [eu, us] = await Promise.all(starting)
-      await addSite(us, [eu], { regions: [region], mode })
+      const withoutAddresses = ({ addresses: _, ...site }: Site): Omit<Site, 'addresses'> => site
+      await addSite(withoutAddresses(us), [withoutAddresses(eu)], { regions: [region], mode })
       return new TwoSites(options, eu, us, resources)
     } catch (error) {
       await Promise.allSettled(starting)

@@ -4,6 +4,7 @@ import { writeFile } from 'node:fs/promises'
 import { basename, parse, resolve } from 'node:path'
 import { CacheError } from '../../kernel/errors.ts'
 import { NODES_MAX } from '../../kernel/ids.ts'
+import { balancedNodesMax, partitionCountFor } from '../../topology/placement/partition-count.ts'
 import { wholeNumberUpTo } from '../arguments/whole-number.ts'
 import { Command } from '../command.ts'
 import { DEFAULT_CONFIG, withConfig } from '../launcher/command-line.ts'
@@ -65,6 +66,7 @@ function configText({ config, nodes, port }: InitOptions): string {
     (_, i) =>
       `  - { id: node${i + 1}, address: '127.0.0.1:${port + i}', http: '127.0.0.1:${port + HTTP_OFFSET + i}'${dataDir(`node${i + 1}`)} }`,
   )
+  const partitionCount = partitionCountFor(nodes)
   return `# A cluster on this machine: \`ringcache up\` runs it.
 # Every option, its range and its default: node_modules/ringcache/docs/reference/configuration.md
 
@@ -74,6 +76,10 @@ name: '${clusterNameOf(config)}'
 # Clients connect to \`address\`. The \`http\` port has the dashboard, /metrics, /healthz and /readyz.
 nodes:
 ${lines.join('\n')}
+
+# This number balances up to ${balancedNodesMax(partitionCount)} nodes. It is fixed when the cluster first starts.
+replication:
+  partitions: ${partitionCount}
 
 # What one node may use, including the copies that it holds for others.
 memory:

@@ -6,6 +6,8 @@
  * safe cluster can lose any one node without losing data. A rolling restart waits for this state after each node.
  */
 
+import { takersOf } from '../../topology/placement/groups.ts'
+import { EXCESS_MAX, partitionCountFor, roundingExcess } from '../../topology/placement/partition-count.ts'
 import { wantedPlacement } from '../../topology/placement/placement.ts'
 import { isUp, majorityOf, type Topology } from '../../topology/topology.ts'
 import { isBlocked, lacksValidSet } from '../../topology/validity.ts'
@@ -71,6 +73,20 @@ export function fewestCopies({ groups, partitions, nodes }: Topology): CopyCount
 
 export function checkCluster(topology: Topology, liveness: Liveness): Finding[] {
   return [...checkPartitions(topology), ...checkNodes(topology, liveness), ...checkVoters(topology)]
+}
+
+/** Reports the placement groups that have too few partitions to balance their nodes. */
+export function checkPartitionCounts({ groups, ring }: Pick<Topology, 'groups' | 'ring'>): Finding[] {
+  return groups.flatMap((group) => {
+    const nodeCount = Math.max(1, takersOf(ring.nodes, group).length)
+    const excess = roundingExcess(group.partitionCount, nodeCount)
+    return findingIfAny(
+      'partitions-too-few',
+      excess > EXCESS_MAX ? group.partitionCount : 0,
+      `the group ${group.name} has outgrown its ${group.partitionCount} partitions, so some of its ${nodeCount} nodes serve ${Math.round(100 * excess)} % more keys than the mean`,
+      `restore a backup into a new cluster with ${partitionCountFor(nodeCount)} partitions, or create the busy regions in a new group with that many`,
+    )
+  })
 }
 
 function checkPartitions(topology: Topology): Finding[] {

@@ -62,6 +62,7 @@ const KINDS = {
   'voters-tight': { severity: 'warning', unsafe: true, role: 'effect' },
   'group-displaced': { severity: 'warning' },
   'group-short': { severity: 'warning' },
+  'partitions-too-few': { severity: 'info' },
   'feature-level': { severity: 'info' },
   'budgets-exceed-memory': { severity: 'warning' },
   'holdings-uneven': { severity: 'warning' },

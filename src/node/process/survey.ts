@@ -3,6 +3,7 @@
  * can take seconds.
  */
 
+import { checkPartitionCounts } from '../../control/rebalance/cluster-check.ts'
 import type { Finding } from '../../control/rebalance/findings.ts'
 import type { Topology } from '../../topology/topology.ts'
 import { checkMemory } from '../admin/memory-check.ts'
@@ -24,6 +25,7 @@ export async function survey(
   return [
     ...conditionFindings,
     ...checkMemory(topology, memoryReports),
+    ...checkPartitionCounts(topology),
     ...replicaFindings,
     ...configFindings,
   ]

@@ -1,0 +1,21 @@
+/** Chooses the number of partitions of a measured cluster. */
+
+import { execFileSync } from 'node:child_process'
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { mainOf } from '../../scripts/harness/launch.ts'
+
+const OMITTED_PARTITIONS = 1024
+
+/** Returns the number that a user of this build gets from `ringcache init`. */
+export function initialPartitions(build: string): number {
+  const folder = mkdtempSync(join(tmpdir(), 'ringcache-init-'))
+  try {
+    execFileSync(process.execPath, [mainOf(build), 'init'], { cwd: folder })
+    const [, count] = /partitions: (\d+)/.exec(readFileSync(join(folder, 'cluster.yaml'), 'utf8')) ?? []
+    return Number(count ?? OMITTED_PARTITIONS)
+  } finally {
+    rmSync(folder, { recursive: true })
+  }
+}
