@@ -87,7 +87,11 @@ class PrivateFields {
   /** Calls a function on the exchange. @returns the inspector's id of the result */
   #call(functionDeclaration: string, values: Runtime.CallArgument[]): string {
     let resultId = ''
-    const call = { objectId: this.#exchangeId, functionDeclaration, arguments: values }
+    const call: Runtime.CallFunctionOnParameterType = {
+      objectId: this.#exchangeId,
+      functionDeclaration,
+      arguments: values,
+    }
     this.#session.post('Runtime.callFunctionOn', call, (_, { result }) => {
       resultId = result.objectId ?? ''
     })
