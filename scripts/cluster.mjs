@@ -75,7 +75,7 @@ function command(usage, description, exampleArgs = '') {
   return added.addHelpText('after', `\nExample:\n  ${example}`)
 }
 
-/** @returns whether all nodes serve */
+/** Prints a table with the state of each node, and returns whether all nodes are serving. */
 async function printStatus(cluster) {
   const states = await Promise.all(cluster.nodes.map(stateOf))
   console.log(stateTable(cluster, states))

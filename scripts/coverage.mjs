@@ -1,13 +1,14 @@
 /**
- * `npm run coverage`: runs `npm test` with the same arguments, and writes which lines of src ran to coverage/index.html. It counts
- * the code that runs in the processes of the tests, and not the built package, which has no source maps.
+ * `npm run coverage` runs `npm test` with the same arguments, and writes the line coverage of src to
+ * coverage/index.html. The report counts the code that runs in the test processes, but not the built package, which has
+ * no source maps.
  */
 
 import { spawnSync } from 'node:child_process'
 import path from 'node:path'
 import { prepare, root, runScript } from './prepare.mjs'
 
-/** It is fetched on first use, because nothing else needs it. */
+/** The coverage tool. `npx` fetches it on first use, because no other script needs it. */
 const C8 = 'c8@12.0.0'
 const OPTIONS = ['--include=src', '--merge-async', '--reporter=html', '--reporter=text-summary']
 

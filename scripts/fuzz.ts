@@ -1,9 +1,9 @@
 /**
- * `npm run fuzz`: feeds the parsers of the product with inputs made from valid ones (test/fuzz), and prints what each target has
- * read and refused.
+ * `npm run fuzz` feeds ringcache's parsers with mutations of valid inputs (test/fuzz), and prints how many inputs each
+ * target has accepted and refused.
  *
- * A finding is printed with its input, as short as it could be made, and the command that repeats it. A parser that does not end is
- * reported after 20 seconds of computing.
+ * Each finding is printed with its minimized input and the command that reproduces it. A parser that hangs is reported
+ * after 20 seconds of CPU time.
  */
 
 import { Worker } from 'node:worker_threads'
@@ -11,11 +11,11 @@ import { countSteps, type Finding, Fuzzer } from '../test/fuzz/fuzzer.ts'
 import { TARGETS } from '../test/fuzz/targets.ts'
 import { scriptArguments } from './script-arguments.ts'
 
-/** Cases of a target before the next one has its turn. */
+/** The number of cases to run on one target before switching to the next target. */
 const ROUND = 500
 const PROGRESS_MS = 30_000
 const HANG_MS = 20_000
-/** Findings of one target that are shown. */
+/** The maximum number of findings that are printed for one target. */
 const FINDINGS_MAX = 5
 const SHOWN_BYTES = 400
 
@@ -59,9 +59,12 @@ function show({ target, seed, problem, input }: Finding): void {
   console.log(`  again: ${repeatLine(target, seed)}`)
 }
 
-/** Watches from another thread, because a parser that does not end also holds up the timers of this one. */
+/** Detects a hanging parser from a worker thread, because such a parser also blocks the timers of the main thread. */
 class Watchdog {
-  /** Position of the target, seed, and a count that rises with each case. */
+  /**
+   * The state shared with the worker: the index of the current target, the current seed, and the number of cases
+   * started.
+   */
   readonly #state = new Int32Array(new SharedArrayBuffer(12))
   readonly #worker: Worker
 

@@ -1,27 +1,38 @@
 /**
- * The suites of `.ci/run`. Each test file and each case of test/packages belongs to exactly one of them, which runs it in its
- * full size. `npm run check -- suites` enforces that.
+ * Defines the test suites of `.ci/run`. Each test file and each case of test/packages belongs to exactly one suite,
+ * which runs the test at full size. `npm run check -- suites` enforces this rule.
  */
 
 export interface Suite {
   readonly name: string
-  /** On two slow cores, with the installation of its servers. The end of each run prints the real time beside it. */
+  /**
+   * The expected duration on two slow cores, including the installation of the suite's servers. At its end, each run
+   * prints the actual duration beside this estimate.
+   */
   readonly minutes: number
-  /** The beginnings of the paths of its test files. If several suites match a file, the longest match wins. */
+  /** The path prefixes of the suite's test files. If several suites match a file, the longest prefix wins. */
   readonly files?: readonly string[]
-  /** Cases of test/packages, as `CASE` or `CASE:SOURCE`, the longest first. */
+  /**
+   * The cases of test/packages that the suite runs, written as `CASE` or `CASE:SOURCE`, with the slowest case first.
+   */
   readonly packages?: readonly string[]
-  /** Names for scripts/install-services.sh. */
+  /** The servers that the suite needs, by the names that scripts/install-services.sh accepts. */
   readonly servers?: readonly string[]
-  /** Whether its tests run earlier releases, which are built first. */
+  /** Whether the suite's tests run earlier releases of ringcache, which must be built first. */
   readonly needsReleases?: true
-  /** The beginnings of the paths of the code that it tests. A commit that changes those, or its tests, gives it priority. */
+  /**
+   * The path prefixes of the code that the suite tests. The suite gets priority if a commit changes that code or the
+   * suite's tests.
+   */
   readonly covers?: readonly string[]
-  /** It needs unusual tools or large downloads, so it runs only when it is named. */
+  /** Set if the suite runs only when it is requested by name, because it needs unusual tools or large downloads. */
   readonly byName?: true
 }
 
-/** The declared minutes of a run without names. The rest of half an hour is left for a slower machine. */
+/**
+ * The limit on the total `minutes` of the suites that run when no suite is requested by name. The rest of half an hour
+ * is a margin for slower machines.
+ */
 export const RUN_MINUTES_MAX = 27
 
 const words = (text: string): string[] => text.trim().split(/\s+/)
@@ -29,7 +40,10 @@ const below = (folder: string, names: string): string[] => words(names).map((nam
 const testsIn = (folder: string, names: string): string[] =>
   below(folder, names).map((path) => `${path}.test.ts`)
 
-/** Runs on every commit, after `npm run check`, `npm test` and the slow tests, whose time its minutes include. */
+/**
+ * The suite that runs on every commit, after `npm run check`, `npm test` and the slow tests. The `minutes` include the
+ * time of those three steps.
+ */
 export const CORE: Suite = {
   name: 'core',
   minutes: 19,

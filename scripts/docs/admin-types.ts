@@ -1,9 +1,9 @@
 /**
  * Generates src/wire/admin.ts, the types of the admin calls, from proto/admin.proto and its comments.
  *
- * The types describe what src/adapters/grpc/proto.ts decodes. A message that a caller left out of a request is null, while
- * nodes fill in all messages of a reply. proto-loader's own generator writes two mutable types for each message, under other
- * names than `ringcache/admin` exports, so this file prints what protobufjs parses.
+ * The types describe what src/adapters/grpc/proto.ts decodes. A message that a caller left out of a request is null,
+ * while nodes fill in all messages of a reply. proto-loader's own generator writes two mutable types for each message,
+ * under other names than `ringcache/admin` exports, so this file prints what protobufjs parses.
  */
 
 import { readFileSync } from 'node:fs'
@@ -31,7 +31,7 @@ const SCALARS: Readonly<Record<string, string>> = {
 /** Messages that the package exports under another name. */
 const NAMES: Readonly<Record<string, string>> = { FailoverNodeReply: 'FailoverReply' }
 
-/** Fields whose type does not follow from the proto file. */
+/** Handwritten TypeScript declarations for the fields whose type cannot be derived from the proto file. */
 const DECLARATIONS: Readonly<Record<string, string>> = {
   'BackupRun.code': "code: ErrorCode | ''",
   'WritePartsReply.code': "code: ErrorCode | ''",
@@ -42,7 +42,10 @@ const DECLARATIONS: Readonly<Record<string, string>> = {
   'TestAccessReply.rule': 'rule?: AccessRuleMessage | null',
 }
 
-/** Returns the whole file. @throws Error for a kind of field that has no TypeScript type here */
+/**
+ * Returns the full text of src/wire/admin.ts.
+ * @throws Error if a field has a protobuf type that this generator cannot map to TypeScript
+ */
 export function adminTypes(): string {
   const proto = readFileSync(PROTO, 'utf8')
   const { root } = protobuf.parse(proto, { alternateCommentMode: true })
@@ -83,7 +86,7 @@ function declarationOf(field: protobuf.Field, message: protobuf.Type): string {
   const type = typeOf(field)
   if (field.map) return `${name}: Readonly<Record<string, ${type}>>`
   if (field.repeated) return `${name}: readonly ${type.includes('|') ? `(${type})` : type}[]`
-  // An optional field is the only member of a `oneof`.
+  // protobufjs represents an optional field as the only member of a `oneof`, which `partOf` refers to.
   if (field.partOf) return `${name}?: ${type}`
   const isNullable = field.resolvedType instanceof protobuf.Type && message.name.endsWith('Request')
   return `${name}: ${type}${isNullable ? ' | null' : ''}`
@@ -99,7 +102,10 @@ function typeOf({ resolvedType, type, comment, fullName }: protobuf.Field): stri
   return known
 }
 
-/** Names of fields in backticks turn into camel case, as the fields do. */
+/**
+ * Turns a proto comment into a doc comment. Field names in backticks are converted to camel case, to match the
+ * generated fields.
+ */
 function docOf({ comment }: protobuf.ReflectionObject, indent = ''): string {
   if (!comment) return ''
   const lines = comment.replace(/`[a-z]+(_[a-z]+)+`/g, protobuf.util.camelCase).split('\n')

@@ -2,8 +2,8 @@
  * Generates docs/reference/api.md from the declarations and doc comments of the package's entry points.
  *
  * The exports are followed through the syntax alone. A type checker would have to load all of `src`, and
- * `isolatedDeclarations` ensures that every export states its type. Types that exports refer to are listed too, if they are
- * in the folders of the public API.
+ * `isolatedDeclarations` ensures that every export states its type. Types that exports refer to are listed too, if they
+ * are in the folders of the public API.
  */
 
 import { readFileSync } from 'node:fs'
@@ -33,10 +33,13 @@ const ENTRY_POINTS: Readonly<Record<string, string>> = {
   'ringcache/cassandra': 'src/integrations/cassandra.ts',
 }
 
-/** These come first. The others follow by name. */
+/** The declarations that are listed first. All other declarations follow in alphabetical order. */
 const LEADING = ['connect', 'ConnectOptions', 'PlaceOptions', 'Cache', 'CacheError', 'createTestCluster']
 
-/** Types from elsewhere are internals of a node, which the page only names. */
+/**
+ * The folders whose types are documented when an export refers to them. Types from other folders are internals of a
+ * node, and the page shows only their names.
+ */
 const PUBLIC_FOLDERS = /^src\/(client|integrations|admin)\//
 
 const INTRODUCTION = `# API
@@ -67,7 +70,10 @@ class Sources {
     return file
   }
 
-  /** @throws Error if the file exports something that this page cannot show */
+  /**
+   * Returns the declarations of everything that `file` exports.
+   * @throws Error if the file exports something that the API page cannot show
+   */
   exportsOf(file: ts.SourceFile): Declaration[] {
     const names = file.statements.flatMap((statement) => {
       if (ts.isExportDeclaration(statement)) return specifiersOf(statement).map(({ name }) => name.text)
@@ -81,7 +87,10 @@ class Sources {
     })
   }
 
-  /** Returns undefined for globals, type parameters and the types of other packages. */
+  /**
+   * Finds the declaration of `name`, following imports and re-exports. Returns undefined for globals, type parameters
+   * and the types of other packages.
+   */
   find(file: ts.SourceFile, name: string): Declaration | undefined {
     for (const statement of file.statements) {
       if (isDeclaration(statement) && nameOf(statement) === name) return statement
@@ -95,7 +104,7 @@ class Sources {
   }
 }
 
-/** Returns the whole document. */
+/** Returns the full text of docs/reference/api.md. */
 export function apiDoc(): string {
   const sources = new Sources()
   const modules = Object.entries(ENTRY_POINTS).map(([name, path]) => ({
@@ -174,7 +183,10 @@ function section(declaration: Declaration, isExported: boolean, linkable: Readon
     .join('\n\n')
 }
 
-/** The public members. Of an overloaded method, these are the overloads without the implementation. */
+/**
+ * Returns the public members of a declaration. The overload signatures of a method are included, but their
+ * implementation is not.
+ */
 function membersOf(declaration: Declaration): Member[] {
   if (!('members' in declaration)) return []
   const members: readonly Member[] = declaration.members
@@ -192,7 +204,10 @@ function membersOf(declaration: Declaration): Member[] {
   )
 }
 
-/** The client creates the instances of its classes itself, and the package exports only their types. */
+/**
+ * Returns whether the declaration belongs to the cache client or the admin client. Their constructors are not
+ * documented, because the clients create the instances themselves and the package exports only the types.
+ */
 function isOfClient(declaration: Declaration): boolean {
   return /^src\/(client|admin)\//.test(pathOf(declaration))
 }
@@ -205,7 +220,7 @@ function isCallable(member: Member): boolean {
   return ts.isFunctionLike(member) && !ts.isGetAccessor(member)
 }
 
-/** The source of a declaration up to its body or its members. */
+/** Returns the source text of a declaration up to the start of its body or its members. */
 function signatureOf(node: Declaration | Member): string {
   const body = 'body' in node ? (node.body as ts.Node | undefined) : undefined
   // The list of members begins after the opening brace.
@@ -218,10 +233,10 @@ function signatureOf(node: Declaration | Member): string {
     .trim()
 }
 
-/** The doc comment as Markdown, with its tags turned into sentences. */
+/** Returns the doc comment of `node` as Markdown, with the JSDoc tags turned into sentences. */
 function commentOf(node: ts.Node): string {
   const comment = ts.getJSDocCommentsAndTags(node).findLast(ts.isJSDoc)
-  // A comment that a blank line follows describes the module.
+  // A comment followed by a blank line is skipped, because it describes the module and not this declaration.
   if (comment === undefined || node.getSourceFile().text.startsWith('\n\n', comment.end)) return ''
   return comment
     .getText()

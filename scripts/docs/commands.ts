@@ -8,7 +8,7 @@ import { createProgram } from '../../src/cli/program.ts'
 const program = await createProgram()
 const help = program.createHelp()
 
-/** Returns the whole document. */
+/** Returns the full text of docs/reference/commands.md. */
 export function commandsDoc(): string {
   const commands = program.commands.flatMap(leavesOf)
   const common =
@@ -104,7 +104,10 @@ ${sections().join('\n\n')}
 `
 }
 
-/** Commands without subcommands share the first section, and each group has its own. */
+/**
+ * Returns the Markdown sections for all commands. Commands without subcommands share the first section, and each
+ * command group gets a section of its own.
+ */
 function sections(): string[] {
   const singles = program.commands.filter(({ commands }) => commands.length === 0)
   const groups = program.commands.filter(({ commands }) => commands.length > 0)

@@ -31,7 +31,7 @@ regions:
   memory of the machine or container.
 `
 
-/** The text above the table of a map, by the map's path. */
+/** The heading and introduction above each table of options, keyed by the path of the section in cluster.yaml. */
 const SECTIONS: Readonly<Record<string, string>> = {
   '': '## The cluster',
   tls: '## `tls`\n\nThis section encrypts all connections; see [security](../guide/security.md#securing-a-cluster).',
@@ -65,7 +65,7 @@ interface Row {
   readonly line: string
 }
 
-/** Returns the whole document. */
+/** Returns the full text of docs/reference/configuration.md. */
 export function configurationDoc(): string {
   const rows = rowsOf(clusterSchema, '', '')
   const parts = [...new Set(rows.map((row) => row.section))].map((section) => {

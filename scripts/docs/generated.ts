@@ -8,12 +8,15 @@ import { observabilityDoc } from './observability.ts'
 import { securityDoc } from './security.ts'
 
 export interface GeneratedDoc {
-  /** Relative to the root of the project. */
+  /** The path of the file, relative to the root of the project. */
   readonly path: string
   readonly text: string
 }
 
-/** One at a time, because api.md is made from the types that were written before it. */
+/**
+ * Yields the generated files one at a time, because src/wire/admin.ts must be written before api.md is generated from
+ * its types.
+ */
 export function* generatedDocs(): Generator<GeneratedDoc> {
   yield { path: 'src/wire/admin.ts', text: adminTypes() }
   yield { path: 'docs/reference/commands.md', text: commandsDoc() }

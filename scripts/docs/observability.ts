@@ -1,6 +1,6 @@
 /**
- * Generates the tables of docs/reference/observability.md from the catalogues of events and metrics. The other text of the
- * document is handwritten: only what is between a pair of markers is replaced.
+ * Generates the tables of docs/reference/observability.md from the catalogues of events and metrics. The other text of
+ * the document is handwritten: only what is between a pair of markers is replaced.
  */
 
 import { readFileSync } from 'node:fs'
@@ -10,13 +10,16 @@ import { METRICS } from '../../src/observability/metrics.ts'
 
 const DOCUMENT: string = join(resolve(import.meta.dirname, '../..'), 'docs/reference/observability.md')
 
-/** Returns the whole document. */
+/** Returns the full text of docs/reference/observability.md with updated tables. */
 export function observabilityDoc(): string {
   const text = readFileSync(DOCUMENT, 'utf8')
   return withTable(withTable(text, 'events', eventTable()), 'metrics', metricTable())
 }
 
-/** @throws Error when the document has no such markers */
+/**
+ * Returns `text` with `table` in place of the content between the two markers for `name`.
+ * @throws Error if the text lacks those markers
+ */
 export function withTable(text: string, name: string, table: string): string {
   const begin = `<!-- ${name}: written by \`npm run docs\` -->`
   const end = `<!-- end of ${name} -->`

@@ -7,7 +7,7 @@ import { withTable } from './observability.ts'
 
 const DOCUMENT: string = join(resolve(import.meta.dirname, '../..'), 'docs/reference/security.md')
 
-/** Returns the whole document. */
+/** Returns the full text of docs/reference/security.md with an updated table of audit actions. */
 export function securityDoc(): string {
   const rows = Object.entries(AUDIT_ACTIONS).map(([action, meaning]) => `| \`${action}\` | ${meaning} |`)
   const table = ['| action | meaning |', '| --- | --- |', ...rows].join('\n')

@@ -45,7 +45,9 @@ export class TestAuthority {
     return issueCertificate(this.pair, { ...validity(), ...request })
   }
 
-  /** For a node or a client that trusts this authority. */
+  /**
+   * Returns the TLS files for a node or a client that trusts this authority and, optionally, has the key pair `own`.
+   */
   async files(own?: KeyPair): Promise<CertificateFiles> {
     return CertificateFiles.open({ ca: this.ca, ...own })
   }

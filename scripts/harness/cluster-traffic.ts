@@ -1,6 +1,7 @@
 /**
- * Counts what the nodes of a simulated cluster send each other: when idle, and for a tag invalidation, a killed node, a
- * join and a hung node. The benchmark `scale` prints the counts, and a test bounds them.
+ * Counts the messages that the nodes of a simulated cluster send each other: when idle, and for a tag invalidation, a
+ * killed node, a join and a hung node. The benchmark `scale` prints the counts, and a test checks them against upper
+ * limits.
  */
 
 import { progressOf, stepsLeft } from '../../src/control/rebalance/progress.ts'
@@ -9,29 +10,32 @@ import { FrameType } from '../../src/wire/frames.ts'
 
 export type Occasion = 'idle' | 'tag' | 'kill' | 'join' | 'hang'
 
-/** Sent per node. When idle, per node and second. */
+/** The average traffic that one node sends. In an idle cluster, the figures are per second. */
 export interface Traffic {
   readonly messages: number
   readonly bytes: number
-  /** Messages of the node that sends most. */
+  /** The number of messages sent by the busiest node. */
   readonly busiest: number
-  /** Virtual time until the call returned, all partitions were served again, or all had moved. 0 when idle. */
+  /**
+   * The virtual time until the invalidation returned, all partitions were served again after a failure, or all
+   * partition moves finished after a join. The value is 0 for the idle measurement.
+   */
   readonly ms: number
-  /** Messages by the name of their frame. */
+  /** The number of messages of each frame type. */
   readonly frames: Readonly<Record<string, number>>
 }
 
 const PARTITIONS = 1024
-/** Until a node without work counts as idle. */
+/** How long to wait until a node without work counts as idle. */
 const SETTLE_MS = 6000
-/** One period of the comparisons of replicas. */
+/** How long idle traffic is measured, which is one interval of the periodic comparison of replicas. */
 const IDLE_MS = 5000
 const INVALIDATIONS = 5
-/** News and marks spread for about this long. */
+/** About how long gossip updates and watermarks take to spread through the cluster. */
 const RUMOUR_MS = 1000
 const LIMIT_MS = 120_000
 const POLL_MS = 10
-/** A REPLICATE without watermarks and records. */
+/** The size of a heartbeat, which is a REPLICATE frame without watermarks or records. */
 const HEARTBEAT_BYTES = 14
 const PERIODIC = new Set([
   'heartbeat',
@@ -47,10 +51,14 @@ const FRAME_NAMES = new Map<number | undefined, string>(
   Object.entries(FrameType).map(([name, type]) => [type, name]),
 )
 
-/** Runs the occasions one after the other on one cluster. Those of failures and joins leave out periodic frames. */
+/**
+ * Measures the traffic of each `Occasion` in sequence on one cluster. The counts for failures and joins exclude
+ * periodic frames.
+ */
 export async function* measureTraffic(nodes: number, seed = 1): AsyncGenerator<[Occasion, Traffic]> {
   const cluster = new TestCluster({ nodes, seed, node: { partitionCount: PARTITIONS } })
-  // Neither of them is a voter in a large cluster, nor the coordinator in a small one.
+  // The node with the highest id is killed and later paused, because it is neither a voter in a large cluster nor the
+  // coordinator in a small cluster.
   const victim = cluster.nodes.toSorted((a, b) => (a.nodeId < b.nodeId ? -1 : 1)).at(-1)
   if (victim === undefined) return
   const rebalanced = (): Promise<number> => until(cluster, () => isBalanced(cluster))
@@ -81,7 +89,7 @@ async function invalidations(cluster: TestCluster): Promise<Traffic> {
   const cache = await cluster.connect()
   const tags = Array.from({ length: INVALIDATIONS }, (_, at) => `tag-${at}`)
   for (const tag of tags) await cluster.run(cache.set(tag, 1, { tags: [tag] }))
-  // Opens the client's streams.
+  // This call opens the client's streams before the measurement starts.
   await cluster.run(cache.invalidateTags('another'))
   const traffic = await count(cluster, INVALIDATIONS, async () => {
     const startMs = cluster.time.monotonicMs()
@@ -92,7 +100,10 @@ async function invalidations(cluster: TestCluster): Promise<Traffic> {
   return traffic
 }
 
-/** Runs until the record has the node as failed and gossip is quiet. @returns when the others served all partitions */
+/**
+ * Advances time until the topology lists `victim` as failed and gossip has died down.
+ * @returns the virtual milliseconds until the other nodes served all partitions
+ */
 async function failover(cluster: TestCluster, victim: TestNode): Promise<number> {
   const others = cluster.nodes.filter((node) => node !== victim)
   const served = (): number =>
@@ -116,7 +127,7 @@ function isBalanced({ nodes }: TestCluster): boolean {
   )
 }
 
-/** @returns the virtual time that it took */
+/** Advances virtual time until `isTrue` returns true, and returns the elapsed milliseconds. */
 async function until({ time }: TestCluster, isTrue: () => boolean): Promise<number> {
   let ms = 0
   for (; !isTrue(); ms += POLL_MS) {
@@ -126,7 +137,10 @@ async function until({ time }: TestCluster, isTrue: () => boolean): Promise<numb
   return ms
 }
 
-/** @param times how often `work` does what is counted */
+/**
+ * Counts the traffic between the nodes while `work` runs.
+ * @param times how often `work` repeats the measured action; the counts are divided by this number
+ */
 async function count(
   { network, nodes }: TestCluster,
   times: number,

@@ -1,18 +1,21 @@
 /**
- * The arguments of a benchmark or a chaos run. The usage text declares the options, each at the start of a line: `--keys N`
- * takes a value and `--quick` takes none. Every command has `--help`.
+ * Parses the arguments of a benchmark or a chaos run. The usage text declares the options, each at the start of a line:
+ * `--keys N` takes a value and `--quick` takes no value. Every command has `--help`.
  */
 
 import { resolve } from 'node:path'
 import { parseArgs } from 'node:util'
 
-/** Invalid arguments. The message names them and what is allowed. The constructor and all methods below throw it. */
+/**
+ * Thrown by the constructor and the methods of `CommandLine` for an invalid argument. The message names the argument
+ * and the allowed values.
+ */
 export class UsageError extends Error {}
 
 const DECLARED_OPTION = /^ {2}--([a-z-]+)( \S)?/gm
 
 export class CommandLine {
-  /** For each declared option, what was given for it. An option may be repeated. */
+  /** The values given for each declared option. An option may be repeated. */
   readonly #given = new Map<string, readonly (string | boolean)[]>()
 
   constructor(args: readonly string[], usage: string) {
@@ -32,12 +35,12 @@ export class CommandLine {
     return this.#all(name).length > 0
   }
 
-  /** The last value, if the option is repeated. */
+  /** Returns the value of the option. If the option is repeated, the last value wins. */
   text(name: string): string | undefined {
     return this.#all(name).at(-1)
   }
 
-  /** An absolute path. */
+  /** Returns the value of the option, resolved to an absolute path. */
   path(name: string): string | undefined {
     const text = this.text(name)
     return text === undefined ? undefined : resolve(text)
@@ -51,7 +54,7 @@ export class CommandLine {
     return wholeNumberOf(this.text(name) ?? String(otherwise), name, min, max)
   }
 
-  /** The values of an option that is repeated, or has commas between them. */
+  /** Returns all values of the option, which may be repeated or have comma-separated values. */
   list(name: string): string[] | undefined {
     const parts = this.#all(name).flatMap((text) => text.split(','))
     return this.has(name) ? parts.filter((part) => part !== '') : undefined

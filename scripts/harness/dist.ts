@@ -1,22 +1,31 @@
-/** Code from the `dist` folder of a checkout: the build that is measured or tested, which may be of another release. */
+/**
+ * Loads code from the `dist` folder of a checkout. That folder holds the build to measure or test, which may belong to
+ * another release.
+ */
 
 import { existsSync } from 'node:fs'
 import { pathToFileURL } from 'node:url'
 import type { connect } from '../../src/client/connect.ts'
 import type { CacheError } from '../../src/kernel/errors.ts'
 
-/** `dist` does not exist when types are checked, so the caller names the exports that it uses. */
+/**
+ * Imports a module from the `dist` folder of `build`. The caller supplies the type of the exports, because `dist` does
+ * not exist when types are checked.
+ */
 export async function fromDist<T>(build: string, module: string): Promise<T> {
   return (await import(pathToFileURL(`${build}/dist/${module}`).href)) as T
 }
 
-/** The `connect` that applications get from a build. That is in dist/lib, except in the first release. */
+/**
+ * Returns the `connect` function that applications get from a build. The function is in dist/lib, except in the first
+ * release.
+ */
 export async function connectOf(build: string): Promise<typeof connect> {
   const module = existsSync(`${build}/dist/lib/index.js`) ? 'lib/index.js' : 'index.js'
   return (await fromDist<{ connect: typeof connect }>(build, module)).connect
 }
 
-/** The code of an error. `instanceof` would fail, because `dist` has a CacheError class of its own. */
+/** Returns the `code` of an error. An `instanceof` check would fail, because `dist` has its own CacheError class. */
 export function codeOf(error: unknown): string {
   const { code } = error as Partial<CacheError>
   return typeof code === 'string' ? code : String(error)

@@ -1,4 +1,6 @@
-/** One node of a `ProcessCluster`: a process of `dist/cli/main.js start` that can be killed, stopped, paused and wiped. */
+/**
+ * One node of a `ProcessCluster`: a process of `dist/cli/main.js start` that can be killed, stopped, paused and wiped.
+ */
 
 import { appendFileSync, closeSync, mkdirSync, openSync, readdirSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
@@ -9,7 +11,10 @@ import type { Network } from '../network/network.ts'
 import { accepts } from '../processes.ts'
 import type { FalseClock } from './false-clock.ts'
 
-/** Only ends a start that hangs: a slow and busy machine stays far below it. */
+/**
+ * The time limit for a node to start listening. The limit only catches hangs, because even a slow and busy machine
+ * needs far less time.
+ */
 const UP_TIMEOUT_MS = 120_000
 const STOP_TIMEOUT_MS = 15_000
 const POLL_MS = 10
@@ -17,7 +22,7 @@ const POLL_MS = 10
 export interface ClusterNodeOptions {
   readonly id: string
   readonly network: Pick<Network, 'kind' | 'addressOf' | 'launch' | 'nodeIsUp'>
-  /** `dist/cli/main.js` */
+  /** The path of `dist/cli/main.js` in the build under test. */
   readonly main: string
   readonly configFile: string
   readonly dataDir: string
@@ -31,7 +36,7 @@ export class ClusterNode {
   readonly clock: FalseClock | undefined
   readonly #options: ClusterNodeOptions
   #process: Launched | undefined
-  /** Ends that nobody asked for, in words. */
+  /** Descriptions of the unexpected exits of this node's process. */
   readonly surprises: string[] = []
   #endExpected = false
 
@@ -46,7 +51,7 @@ export class ClusterNode {
     return this.#process?.isRunning ?? false
   }
 
-  /** Null while the process runs, or if a signal has ended it. */
+  /** The exit code of the process, or null if the process is still running or was ended by a signal. */
   get exitCode(): number | null {
     return this.#process?.child.exitCode ?? null
   }
@@ -66,7 +71,7 @@ export class ClusterNode {
       main,
       env: clock?.env,
       stdio: ['ignore', log, log],
-      // As the launcher and the container image.
+      // Use the same V8 flag as the launcher and the container image.
       through: (command, args) => network.launch(id, command, ['--max-semi-space-size=16', ...args]),
     })
     closeSync(log)
@@ -79,14 +84,14 @@ export class ClusterNode {
     network.nodeIsUp(id, true)
   }
 
-  /** SIGKILL; resolves once the process is gone. */
+  /** Sends SIGKILL, and resolves once the process has exited. */
   async kill(): Promise<void> {
     if (!this.isRunning) return
     this.#endExpected = true
     await this.#process?.end('SIGKILL')
   }
 
-  /** SIGTERM: the process ends in order. */
+  /** Stops the process gracefully with SIGTERM. */
   async stop(timeoutMs: number = STOP_TIMEOUT_MS): Promise<void> {
     if (!this.isRunning) return
     this.#endExpected = true
@@ -103,7 +108,7 @@ export class ClusterNode {
     this.#process?.child.kill('SIGCONT')
   }
 
-  /** What the node kept on disk is gone. Only while it does not run. */
+  /** Deletes the contents of the node's data directory. The node must not be running. */
   wipe(): void {
     if (this.isRunning) throw new Error(`${this.id} still runs`)
     mkdirSync(this.dataDir, { recursive: true })
@@ -112,7 +117,8 @@ export class ClusterNode {
 
   async #listening(): Promise<void> {
     const { network, id } = this.#options
-    // What lives in a namespace can't be reached from here, and needs no proxies opened in front of it.
+    // Do not wait for a node in a network namespace. This process cannot reach such a node, and no proxies have to be
+    // opened in front of it.
     if (network.kind === 'namespaces') return
     const [host, port] = network.addressOf(id).split(':') as [string, string]
     const giveUpAt = nowMs() + UP_TIMEOUT_MS

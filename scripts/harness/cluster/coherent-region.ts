@@ -5,7 +5,7 @@ import { join } from 'node:path'
 
 export const COHERENT_REGION = 'coherent'
 
-/** Whether the build has near caches, and so coherent regions. */
+/** Returns whether the build supports near caches, and therefore coherent regions. */
 export function hasCoherent(build: string): boolean {
   return existsSync(join(build, 'dist', 'client', 'near'))
 }

@@ -1,4 +1,7 @@
-/** The command line of the cluster under test, run as an operator would, from where a client is. */
+/**
+ * Runs `ringcache` commands against the cluster under test as an operator would, from a client's place in the test
+ * network.
+ */
 
 import { launchCommand } from '../launch.ts'
 import type { End } from '../network/network.ts'
@@ -6,7 +9,7 @@ import type { ProcessCluster } from './process-cluster.ts'
 
 export interface CommandResult {
   readonly code: number
-  /** Both of its outputs. */
+  /** The command's standard output followed by its standard error. */
   readonly output: string
 }
 
@@ -19,7 +22,7 @@ export class CommandLine {
     this.#end = end
   }
 
-  /** A command that asks the nodes that run. */
+  /** Runs a command with `--address` set to the addresses of all running nodes. */
   ask(...words: readonly string[]): Promise<CommandResult> {
     const { running, network } = this.#cluster
     return this.run(...words, '--address', running.map(({ id }) => network.addressOf(id)).join())

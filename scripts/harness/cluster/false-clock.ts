@@ -1,18 +1,18 @@
 /**
- * The wall clock of one process, moved at will by libfaketime (scripts/install-faketime.sh). Its monotonic clock stays right,
- * as it does when an administrator or NTP sets a machine's time.
+ * Shifts the wall clock of one process with libfaketime (scripts/install-faketime.sh). The monotonic clock is
+ * unaffected, as when an administrator or NTP sets a machine's time.
  */
 
 import { readdirSync, renameSync, writeFileSync } from 'node:fs'
 
-/** How long a process may go on with the offset it read, in seconds. */
+/** How many seconds a process may cache the clock offset before reading the offset file again. */
 const CACHE_SECONDS = 1
 
 export class FalseClock {
   readonly #file: string
   readonly env: Readonly<Record<string, string>>
 
-  /** @param file where the offset is kept. */
+  /** @param file the file that stores the clock offset */
   constructor(library: string, file: string) {
     this.#file = file
     this.set(0)
@@ -25,22 +25,22 @@ export class FalseClock {
     }
   }
 
-  /** The library, or undefined where it is not installed. */
+  /** Returns the path of libfaketime, or undefined if the library is not installed. */
   static library(): string | undefined {
     for (const folder of ['/usr/lib/x86_64-linux-gnu', '/usr/lib/aarch64-linux-gnu', '/usr/lib']) {
       const place = `${folder}/faketime`
       try {
-        // The one for programs with threads, as Node.js is one.
+        // Node.js uses threads, so it needs the multi-threaded variant of the library.
         const file = readdirSync(place).find((name) => name === 'libfaketimeMT.so.1')
         if (file !== undefined) return `${place}/${file}`
       } catch {
-        // No such folder.
+        // The folder does not exist, so try the next folder.
       }
     }
     return undefined
   }
 
-  /** Takes effect within a second. */
+  /** Sets the offset of the wall clock. The change takes effect within a second. */
   set(offsetSeconds: number): void {
     const sign = offsetSeconds < 0 ? '-' : '+'
     writeFileSync(`${this.#file}.new`, `${sign}${Math.abs(offsetSeconds)}\n`)

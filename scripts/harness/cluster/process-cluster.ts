@@ -11,28 +11,28 @@ import { SmallDisk } from './small-disk.ts'
 
 export interface ProcessClusterOptions {
   readonly nodes: number
-  /** More nodes that exist in the network and can join later. */
+  /** The number of additional nodes that exist in the network and can join the cluster later. */
   readonly spares: number
   readonly network: Network
-  /** Holds dist. */
+  /** The folder that contains the `dist` folder of the build to run. */
   readonly build: string
   readonly folder: string
   readonly partitions: number
-  /** Further `regions` of cluster.yaml. */
+  /** Additional entries for the `regions` section of cluster.yaml. */
   readonly regions?: object
-  /** Gives the last node a file system of its own. */
+  /** Whether the last node gets a small file system of its own, which a test can fill. */
   readonly smallDisk: boolean
-  /** Gives the first node a clock of its own. */
+  /** Whether the first node gets a wall clock of its own, which a test can shift. */
   readonly falseClock: boolean
-  /** `memory.limit` of each node; by default 512mb. */
+  /** The `memory.limit` of each node. The default is 512mb. */
   readonly memoryLimit?: string
-  /** `snapshots` of each node; by default it makes none. */
+  /** The `snapshots` section of each node's configuration. By default, nodes take no snapshots. */
   readonly snapshots?: {
     readonly interval: string
     readonly keep?: number
     readonly bytesPerSecond?: string
   }
-  /** Where the cluster is backed up to, in a folder, and when. */
+  /** The schedule of the cluster's backups, the number of backups to keep, and their destination folder. */
   readonly backup?: { readonly schedule: string; readonly keep: number; readonly folder: string }
 }
 
@@ -59,7 +59,10 @@ export class ProcessCluster implements AsyncDisposable {
     this.#build = parts.build
   }
 
-  /** Adds the nodes to the network and starts those that are no spares. Clients must be in the network already. */
+  /**
+   * Adds all nodes to the network and starts them, except for the spares. Clients must have been added to the network
+   * already.
+   */
   static async start(options: ProcessClusterOptions): Promise<ProcessCluster> {
     const { network, folder, build } = options
     mkdirSync(folder, { recursive: true })
@@ -76,7 +79,7 @@ export class ProcessCluster implements AsyncDisposable {
     const members = ids.slice(0, options.nodes)
     const make = (id: string, at: number): ClusterNode => {
       const configFile = join(folder, `${id}.yaml`)
-      // A spare's own file lists it after the members that the cluster was begun with.
+      // The configuration file of a spare node lists the initial members, followed by the spare itself.
       const listed = members.includes(id) ? members : [...members, id]
       const config = clusterFile(listed, ids, dataDirs, options)
       writeFileSync(configFile, stringify(config))
@@ -111,7 +114,7 @@ export class ProcessCluster implements AsyncDisposable {
     return cluster
   }
 
-  /** Addresses of the nodes the cluster was begun with. */
+  /** The addresses of the cluster's initial nodes, without the spares. */
   get addresses(): readonly string[] {
     return this.nodes.map((node) => this.network.addressOf(node.id))
   }
@@ -120,12 +123,12 @@ export class ProcessCluster implements AsyncDisposable {
     return [...this.nodes, ...this.spares].filter((node) => node.isRunning)
   }
 
-  /** `dist/cli/main.js` */
+  /** The path of `dist/cli/main.js` in the build under test. */
   get main(): string {
     return join(this.#build, 'dist', 'cli', 'main.js')
   }
 
-  /** What nodes did that nobody had asked them to. */
+  /** Descriptions of the unexpected process exits of all nodes. */
   get surprises(): string[] {
     return [...this.nodes, ...this.spares].flatMap((node) => node.surprises)
   }

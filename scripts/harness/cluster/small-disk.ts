@@ -1,6 +1,7 @@
 /**
- * A file system of a few MiB for one node's data directory, so that it can be filled without filling the machine's. Needs root
- * (it is a tmpfs, mounted in the run's folder). What the node wrote stays while the node is down.
+ * A file system of a few MiB for one node's data directory, which a test can fill without filling the machine's disk.
+ * The file system is a tmpfs in the folder of the test run, and mounting it needs root. The node's files persist while
+ * the node is down.
  */
 
 import { execFile, spawnSync } from 'node:child_process'
@@ -13,7 +14,7 @@ const run = promisify(execFile)
 
 const FILL_CHUNK_BYTES = 64 * 1024
 
-/** Those of a run that is ended early are unmounted with it. */
+/** The current mount points. The exit handler unmounts them if a test run ends early. */
 const mounted = new Set<string>()
 process.on('exit', () => {
   for (const folder of mounted) spawnSync('umount', ['-l', folder])
@@ -21,7 +22,7 @@ process.on('exit', () => {
 
 export class SmallDisk implements AsyncDisposable {
   readonly folder: string
-  /** Where the node may write. */
+  /** The node's data directory on this file system. */
   readonly dataDir: string
 
   private constructor(folder: string) {
@@ -29,7 +30,7 @@ export class SmallDisk implements AsyncDisposable {
     this.dataDir = join(folder, 'data')
   }
 
-  /** @returns why there can't be one here, or undefined when there can. */
+  /** Returns the reason why a small disk cannot be mounted on this machine, or undefined if it can. */
   static problem(): string | undefined {
     if (process.platform !== 'linux') return 'a file system of its own for a node is made on Linux only'
     return process.getuid?.() === 0 ? undefined : 'mounting a small file system needs root'
@@ -44,11 +45,11 @@ export class SmallDisk implements AsyncDisposable {
     return disk
   }
 
-  /** Writes until nothing more fits: from now on writes end with ENOSPC. */
+  /** Fills the file system, so that further writes fail with ENOSPC. */
   async fill(): Promise<void> {
     const file = await open(join(this.folder, 'ballast'), 'w')
     try {
-      // The smaller pieces take what the larger ones left.
+      // Write smaller and smaller chunks, to fill the space that the larger chunks left.
       for (let bytes = FILL_CHUNK_BYTES; bytes >= 1; bytes = Math.floor(bytes / 16)) {
         const chunk = Buffer.alloc(bytes, 1)
         while (await fits(file.write(chunk, 0, chunk.length, null))) {}
@@ -63,7 +64,7 @@ export class SmallDisk implements AsyncDisposable {
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
-    // Lazily: a process that is just ending may still have a file open.
+    // Unmount lazily, because a process that is exiting may still have a file open.
     await run('umount', ['-l', this.folder])
     mounted.delete(this.folder)
   }

@@ -1,4 +1,7 @@
-/** An OpenTelemetry Collector on a loopback port, as `scripts/install-services.sh collector` builds it from main.go. */
+/**
+ * Runs an OpenTelemetry Collector on a loopback port. `scripts/install-services.sh collector` builds the collector from
+ * main.go.
+ */
 
 import { existsSync, mkdtempSync, readFileSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -19,7 +22,7 @@ export interface ReceivedSpan {
 
 export interface Collector extends AsyncDisposable {
   readonly endpoint: string
-  /** All that it has received, as it logs it. */
+  /** Returns the collector's log, which lists everything that the collector has received. */
   log(): string
   spans(): ReceivedSpan[]
 }

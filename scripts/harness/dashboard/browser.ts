@@ -1,4 +1,4 @@
-/** Starts the machine's Chromium without a window, and without its calls to other hosts. */
+/** Starts the installed Chromium in headless mode, with its background requests to other hosts disabled. */
 
 import { existsSync } from 'node:fs'
 import { delimiter, join } from 'node:path'
@@ -8,7 +8,7 @@ const FLAGS = ['gpu', 'quic', 'background-networking', 'component-update', 'sync
   (name) => `--disable-${name}`,
 )
 
-/** From the variable CHROMIUM, or from the PATH. */
+/** The path of the Chromium executable, taken from the environment variable CHROMIUM or found in the PATH. */
 export const CHROMIUM: string | undefined =
   process.env['CHROMIUM'] ??
   (process.env['PATH'] ?? '')

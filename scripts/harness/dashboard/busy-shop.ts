@@ -1,4 +1,4 @@
-/** The example shop on three node processes with HTTP ports, and customers who keep it busy. */
+/** Runs the example shop on three node processes with HTTP ports, and generates load with simulated customers. */
 
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { request } from 'node:http'
@@ -15,13 +15,16 @@ const PAUSE_MS = 80
 
 export interface BusyShop extends AsyncDisposable {
   readonly cluster: NodeProcesses
-  /** In the order of the nodes. */
+  /** The URL of each node's dashboard, in the order of the nodes. */
   readonly dashboards: readonly string[]
-  /** Makes all customers ask for this product without a pause. Undefined ends that. */
+  /** Makes all customers request this product without pausing. Pass undefined to return to normal traffic. */
   rush(product: number | undefined): void
 }
 
-/** Takes six ports. @param more options of cluster.yaml, given a folder that is removed at the end */
+/**
+ * Starts the cluster, the shop and the simulated customers. The nodes use six ports, starting at `firstPort`.
+ * @param more returns additional options for cluster.yaml, given a temporary folder that is removed on disposal
+ */
 export async function startBusyShop(
   firstPort: number,
   more: (folder: string) => object = () => ({}),
@@ -41,7 +44,7 @@ export async function startBusyShop(
     log: { level: 'error' },
     ...more(folder),
   })
-  // The shop prints each request that a staged failure breaks.
+  // Standard error is discarded, because the shop prints every request that fails through an injected fault.
   const shop = launchShop(join(folder, 'shop.db'), cluster.addresses, { stdio: ['ignore', 'pipe', 'ignore'] })
   let rushed: number | undefined
   let isOpen = true
@@ -76,7 +79,7 @@ export async function startBusyShop(
   }
 }
 
-/** Failures are ignored, because the callers stage them. */
+/** Sends one request to the shop. Errors are ignored, because the callers inject failures on purpose. */
 function visit(url: string, form?: string): Promise<void> {
   const headers = {
     'content-type': 'application/x-www-form-urlencoded',

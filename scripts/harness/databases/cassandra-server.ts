@@ -20,7 +20,10 @@ export interface CassandraAccess {
 export type CassandraServer = ServerProcess & { readonly access: CassandraAccess }
 
 const LIBRARIES = fileURLToPath(new URL('../../../.ringcache/services/cassandra/lib', import.meta.url))
-/** Cassandra 5.0 runs on Java 11 and 17 only, and the default may be later. */
+/**
+ * The Java executable. Java 17 or 11 is preferred to the default, which may be newer, because Cassandra 5.0 runs only
+ * on those two versions.
+ */
 const JAVA =
   ['17', '11']
     .flatMap((release) =>
@@ -41,7 +44,7 @@ const LOGGING = `<configuration>
 
 export const cassandraInstalled: boolean = JAVA !== undefined && existsSync(LIBRARIES)
 
-/** How to reach the server on this port, as its default superuser. */
+/** Returns the options for connecting to the server on `port` as the default superuser. */
 export function cassandraAccess(port: number): CassandraAccess {
   return {
     contactPoints: [`127.0.0.1:${port}`],
@@ -51,7 +54,9 @@ export function cassandraAccess(port: number): CassandraAccess {
   }
 }
 
-/** Starts a server with an empty keyspace. It also takes `port + 1`. Writes wait for the disk, so they survive `kill`. */
+/**
+ * Starts a server with an empty keyspace on `port` and `port + 1`. Writes are synced to disk, so they survive `kill`.
+ */
 export async function startCassandra(port: number): Promise<CassandraServer> {
   if (JAVA === undefined || !cassandraInstalled)
     throw new Error('Cassandra or Java is missing: run scripts/install-services.sh cassandra')
@@ -106,7 +111,7 @@ seed_provider:
 }
 
 async function createKeyspace(port: number): Promise<void> {
-  // A socket costs less than a client while the server starts.
+  // Probe with a plain socket first, which is cheaper than creating a client while the server is still starting.
   const socket = connect(port, '127.0.0.1')
   await once(socket, 'connect')
   socket.destroy()

@@ -23,7 +23,7 @@ import { findProgram, type ServerOptions, ServerProcess } from './server-process
 
 export type PostgresServer = ServerProcess & { readonly url: string }
 
-/** Debian keeps each release in a folder of its own, outside the PATH. */
+/** The folder in which Debian installs each PostgreSQL release, outside the PATH. */
 const RELEASES = '/usr/lib/postgresql'
 const INITDB = findProgram(
   'initdb',
@@ -41,7 +41,7 @@ const TEMPLATES = fileURLToPath(new URL('../../../.ringcache/postgres', import.m
 export const postgresInstalled: boolean = INITDB !== undefined
 export const pgBouncerInstalled: boolean = PGBOUNCER !== undefined
 
-/** The URL of the server on this port, for its superuser. */
+/** Returns the URL for connecting to the server on `port` as the superuser. */
 export function postgresUrl(port: number): string {
   return `postgres://${USER}:${PASSWORD}@127.0.0.1:${port}/postgres`
 }
@@ -56,17 +56,18 @@ export async function startPostgres(port: number): Promise<PostgresServer> {
   if (user.uid !== undefined) await run('chown', ['-R', `${user.uid}:${user.gid}`, folder])
   const program = join(dirname(realpathSync(INITDB)), 'postgres')
   const args = ['-D', 'data', '-h', '127.0.0.1', '-p', String(port), '-k', '']
-  // SIGQUIT ends all its processes without a checkpoint. SIGKILL would leave the sessions running.
+  // SIGQUIT ends all PostgreSQL processes without a checkpoint. SIGKILL would leave the session processes running.
   return start(port, { program, args, folder, user, killSignal: 'SIGQUIT' })
 }
 
 /**
- * Returns a folder with the `data` that `initdb` makes, which runs once for a checkout. Each server gets a copy, because tests
- * kill their server, change its roles and settings, and count its sessions. Several processes may make the folder at a time:
- * each has a draft of its own, and the first that is finished stays.
+ * Returns a template folder with the `data` directory that `initdb` creates, so that `initdb` runs only once per
+ * checkout. Each server gets a copy, because tests kill their server, change its roles and settings, and count its
+ * sessions. Several processes may create the template concurrently: each writes its own draft, and the first finished
+ * draft becomes the template.
  */
 async function templateOf(initdb: string): Promise<string> {
-  // `initdb` writes the time zone into the settings.
+  // The hash includes TZ, because `initdb` writes the time zone into the settings.
   const inputs = [realpathSync(initdb), statSync(initdb).mtimeMs, INITDB_ARGS, PASSWORD, process.env['TZ']]
   const template = join(
     TEMPLATES,
@@ -75,7 +76,7 @@ async function templateOf(initdb: string): Promise<string> {
   if (existsSync(template)) return template
   mkdirSync(TEMPLATES, { recursive: true })
   const draft = mkdtempSync(`${template}.`)
-  // The user `nobody` may have no access to the checkout.
+  // Run `initdb` in a temporary folder, because the user `nobody` may have no access to the checkout.
   const { folder, user } = createFolder('initdb', { password: PASSWORD })
   try {
     await run(initdb, INITDB_ARGS, { cwd: folder, ...user })
@@ -126,7 +127,10 @@ async function start(port: number, options: Omit<ServerOptions, 'probe'>): Promi
   return server
 }
 
-/** Neither server runs as root, so root runs them as `nobody`. */
+/**
+ * Creates a temporary folder with `files`, and returns it with the user that should run the server. PostgreSQL and
+ * PgBouncer refuse to run as root, so that user is `nobody` if this process runs as root.
+ */
 function createFolder(
   name: string,
   files: Readonly<Record<string, string>>,

@@ -1,4 +1,4 @@
-/** A server of another make, as a process with a temporary folder that outlasts its restarts. */
+/** Runs a third-party server as a child process, with a temporary folder that survives restarts of the server. */
 
 import type { SpawnOptions } from 'node:child_process'
 import { once } from 'node:events'
@@ -14,13 +14,13 @@ export interface ServerOptions {
   readonly folder: string
   readonly env?: NodeJS.ProcessEnv
   readonly user?: Pick<SpawnOptions, 'uid' | 'gid'>
-  /** Ends the server at once, as a crash does. */
+  /** The signal that ends the server immediately, to simulate a crash. */
   readonly killSignal: NodeJS.Signals
-  /** Rejects until the server is ready. */
+  /** Checks whether the server is ready, and rejects if it is not. */
   probe(): Promise<void>
 }
 
-/** Cassandra takes minutes on a busy machine. */
+/** The time limit for a server to start. Cassandra takes minutes on a busy machine. */
 const START_MS_MAX = 400_000
 
 export class ServerProcess {
@@ -59,7 +59,7 @@ export class ServerProcess {
     }
   }
 
-  /** Ends the server as a crash does, and keeps its data. */
+  /** Kills the server to simulate a crash, and keeps its data. */
   async kill(): Promise<void> {
     await this.#process?.end(this.#options.killSignal)
   }
@@ -71,7 +71,7 @@ export class ServerProcess {
   }
 }
 
-/** Looks in the PATH, then in `folders`. */
+/** Returns the path of the program `name`, searching the PATH first and then `folders`. */
 export function findProgram(name: string, folders: readonly string[] = []): string | undefined {
   return [...(process.env['PATH'] ?? '').split(delimiter), ...folders]
     .map((folder) => join(folder, name))
