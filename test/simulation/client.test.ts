@@ -54,7 +54,7 @@ describe('the real client on a simulated cluster', () => {
     expect(holders).toHaveLength(3)
   })
 
-  it('shows the large entry that a condition met', async () => {
+  it('returns the current large entry when the condition of a write fails', async () => {
     await connected(8)
     const cache = await cluster.connect({ compression: false }, 'other')
     const value = Uint8Array.from({ length: 300_000 }, (_, i) => (i * 7919) >>> 3)
@@ -68,7 +68,7 @@ describe('the real client on a simulated cluster', () => {
     expect(await cluster.run(cache.delete('large', { when: { version } }))).toBe(true)
   })
 
-  it('can give up large values again and again, and still write the next', async () => {
+  it('can still write a large value after many aborted writes of large values', async () => {
     await connected(10)
     const cache = await cluster.connect({ compression: false }, 'other')
     const value = new Uint8Array(2_000_000).fill(5)
@@ -85,11 +85,11 @@ describe('the real client on a simulated cluster', () => {
     for (const { core } of cluster.nodes) expect(core?.dataPlane?.uploadRoom.heldBytes).toBe(0)
   })
 
-  it('stops work on the nodes when a call is given up', async () => {
+  it('stops the work on the nodes when a call is aborted', async () => {
     await connected(11)
     const cache = await cluster.connect({ compression: false }, 'other')
     await cluster.run(cache.mset(keys.map((key) => [key, 1] as const)))
-    // The followers do not answer: large values wait to be held by a quorum.
+    // Cutting the links between the nodes silences the followers, so writes of large values keep waiting for a quorum.
     const names = cluster.nodes.map((node) => node.nodeId)
     const cut = (heal: boolean): void => {
       for (const from of names)
@@ -105,12 +105,12 @@ describe('the real client on a simulated cluster', () => {
     await cluster.time.advance(300)
     controller.abort()
     for (const ended of await Promise.all(writes)) expect(ended).toMatch(/ABORTED|OUTCOME_UNKNOWN/)
-    // A read waits for the write of its key.
+    // The first nine reads are aborted too, because a read waits for the earlier write of its key.
     expect(await Promise.all(reads)).toEqual(keys.map((_, i) => (i < 9 ? 'ABORTED' : 'ok')))
     await cluster.time.advance(200)
     cut(true)
     await cluster.time.advance(3000)
-    // Nothing of it was done, and nothing is kept.
+    // None of the aborted writes took effect, and no node still holds their values.
     expect(await cluster.run(cache.mget(keys))).toEqual(keys.map(() => 1))
     for (const { core } of cluster.nodes) {
       expect(core?.dataPlane?.uploadRoom.heldBytes).toBe(0)
@@ -118,7 +118,7 @@ describe('the real client on a simulated cluster', () => {
     }
   })
 
-  it('goes on writing at quorum when a node is dead', async () => {
+  it('keeps writing with a quorum when a node is dead', async () => {
     const cache = await connected(3)
     cluster.killNode(cluster.nodes[2] as TestNode)
     const outcomes = await Promise.all(keys.map((key) => outcome(cache.set(key, 1))))
@@ -126,7 +126,7 @@ describe('the real client on a simulated cluster', () => {
     expect(await cluster.run(cache.mget(keys, { read: 'linearizable' }))).toEqual(keys.map(() => 1))
   })
 
-  it('waits for the next primary when one dies, within the timeout of the call', async () => {
+  it("waits for the new primary within the call's timeout when a primary dies", async () => {
     const cache = await connected(4)
     await cluster.run(cache.mset(keys.map((key) => [key, 1] as const)))
     cluster.killNode(cluster.nodes[0] as TestNode)
@@ -189,7 +189,7 @@ describe('the real client on a simulated cluster', () => {
     }
   })
 
-  it('takes a write once, however often its connection breaks', async () => {
+  it('applies a write exactly once, however often its connection breaks', async () => {
     const cache = await connected(5)
     for (let round = 0; round < 30; round++) {
       const counted = cache.increment('counter', 1, { timeout: 5000 })
@@ -199,7 +199,7 @@ describe('the real client on a simulated cluster', () => {
     }
   })
 
-  it('goes on with the same cluster, empty, after all nodes were killed at once', async () => {
+  it('keeps working with the same, now empty, cluster after all nodes were killed at once', async () => {
     const cache = await connected(6)
     await cluster.run(cache.set('a', 1))
     for (const node of cluster.nodes) cluster.killNode(node)
@@ -210,7 +210,7 @@ describe('the real client on a simulated cluster', () => {
     expect(await outcome(cache.set('a', 2))).toBe('ok')
   })
 
-  it('goes on with the new cluster after all nodes lost their disks', async () => {
+  it('keeps working with the new cluster after all nodes lost their disks', async () => {
     const cache = await connected(6)
     await cluster.run(cache.set('a', 1))
     for (const node of cluster.nodes) cluster.killNode(node)
@@ -220,9 +220,9 @@ describe('the real client on a simulated cluster', () => {
     expect(await outcome(cache.set('a', 2))).toBe('ok')
   })
 
-  it('is refused a write by a replica set that has lost its majority, without doing it', async () => {
+  it('gets an error, and stores nothing, when it writes to a replica set that has lost its majority', async () => {
     cluster = await createTestCluster({ nodes: 3, seed: 7 })
-    // Not tried again: what the nodes say is what the application hears.
+    // Retries are disabled, so the application receives the errors of the nodes directly.
     const cache = await cluster.connect({ retry: () => false })
     cluster.killNode(cluster.nodes[1] as TestNode)
     cluster.killNode(cluster.nodes[2] as TestNode)
@@ -232,13 +232,13 @@ describe('the real client on a simulated cluster', () => {
     expect(cluster.nodes[0]?.core?.status().entries).toBe(0)
   })
 
-  it('gives up a write to a replica set that has lost its majority by the deadline, without doing it', async () => {
+  it('stops retrying a write at its deadline, and stores nothing, if the replica set has lost its majority', async () => {
     const cache = await connected(7)
     cluster.killNode(cluster.nodes[1] as TestNode)
     cluster.killNode(cluster.nodes[2] as TestNode)
     await cluster.time.advance(3000)
     const outcomes = await Promise.all(keys.map((key) => outcome(cache.set(key, 1))))
-    // Whose last try was under way when its time was up can't know.
+    // A call whose last attempt was still in flight at the deadline fails with OUTCOME_UNKNOWN.
     for (const one of outcomes)
       expect(one).toMatch(/^(NOT_ENOUGH_REPLICAS|UNAVAILABLE|TIMEOUT|OUTCOME_UNKNOWN)$/)
     expect(outcomes.filter((one) => one === 'OUTCOME_UNKNOWN').length).toBeLessThan(keys.length / 4)

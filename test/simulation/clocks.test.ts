@@ -1,4 +1,7 @@
-/** A time to live is a duration: entries end with theirs, however the wall clocks of the nodes differ and jump. */
+/**
+ * Tests that a time to live is a duration: entries expire on time, however the wall clocks of the nodes differ and
+ * jump.
+ */
 
 import { afterEach, describe, expect, it } from 'vitest'
 import type { Cache } from '../../src/client/cache.ts'
@@ -7,7 +10,7 @@ import { TestCluster, type TestClusterOptions, type TestNode } from '../../src/t
 import { isFull, sized } from '../support/test-size.ts'
 
 const HOUR_MS = 3_600_000
-/** What a write, a takeover and a removal take. */
+/** The tolerance for expiry times. It covers the duration of a write, a takeover and the removal of an entry. */
 const SLACK_MS = 1000
 const KEYS = 24
 
@@ -16,7 +19,7 @@ let cache: Cache
 
 afterEach(() => cluster.close())
 
-/** @param aheadMs of the wall clock of each node */
+/** @param aheadMs how far the wall clock of each node is ahead of the true time */
 async function start(aheadMs: readonly number[], options: TestClusterOptions = {}): Promise<void> {
   cluster = new TestCluster({ nodes: aheadMs.length, ...options })
   aheadMs.forEach((ms, i) => void node(i).host.jumpWallClock(ms))
@@ -26,7 +29,7 @@ async function start(aheadMs: readonly number[], options: TestClusterOptions = {
 
 const node = (i: number): TestNode => cluster.nodes[i] as TestNode
 
-/** Entries of all partitions, and when they end by a clock that goes right. */
+/** A set of entries spread over all partitions, together with their expiry time according to an accurate clock. */
 class Entries {
   readonly #name: string
   readonly #endMs: number
@@ -39,7 +42,7 @@ class Entries {
   static async write(name: string, ttlMs: number): Promise<Entries> {
     const entries = new Entries(name, ttlMs)
     await cluster.run(Promise.all(entries.#keys.map((key) => cache.set(key, name, { ttl: ttlMs }))))
-    // The slowest replica gets them, too.
+    // Wait until the slowest replica has the entries too.
     await cluster.time.advance(100)
     return entries
   }
@@ -52,7 +55,10 @@ class Entries {
     return this.#endMs - cluster.time.monotonicMs()
   }
 
-  /** Asks the primary, and some replica, for each; not while their time ends. */
+  /**
+   * Reads each entry from its primary and from some replica, and checks the result. Does nothing close to the expiry
+   * time.
+   */
   async check(): Promise<void> {
     if (Math.abs(this.leftMs) < SLACK_MS) return
     for (const key of this.#keys) {
@@ -66,7 +72,7 @@ class Entries {
     }
   }
 
-  /** Lets time pass until they end, and looks before and after. */
+  /** Advances time past the expiry of the entries, and checks them shortly before and after it. */
   async checkEnd(): Promise<void> {
     await cluster.time.advance(Math.max(0, this.leftMs - 2 * SLACK_MS))
     await this.check()
@@ -75,7 +81,7 @@ class Entries {
   }
 }
 
-/** Every partition has all its copies, on the processes that run. */
+/** Waits until every partition has all its copies in sync on running nodes. */
 async function whole(): Promise<void> {
   await cluster.waitFor(
     () =>
@@ -96,7 +102,7 @@ async function whole(): Promise<void> {
 const ledBy = ({ core }: TestNode): number => core?.dataPlane?.replicator.primaries.length ?? 0
 
 describe('a wall clock that jumps', () => {
-  it.each([-HOUR_MS, HOUR_MS])('by %i ms ends no entry late or early', async (jumpMs) => {
+  it.each([-HOUR_MS, HOUR_MS])('by %i ms makes no entry expire late or early', async (jumpMs) => {
     await start([-jumpMs, -jumpMs, -jumpMs])
     const before = await Entries.write('before', 10_000)
     for (const { host } of cluster.nodes) host.jumpWallClock(jumpMs)
@@ -106,7 +112,7 @@ describe('a wall clock that jumps', () => {
     await before.checkEnd()
   })
 
-  it.each([-HOUR_MS, HOUR_MS])('by %i ms changes no time that is shown', async (jumpMs) => {
+  it.each([-HOUR_MS, HOUR_MS])('by %i ms does not distort the timestamps or the remaining time to live of an entry', async (jumpMs) => {
     await start([-jumpMs, -jumpMs, -jumpMs])
     for (const { host } of cluster.nodes) host.jumpWallClock(jumpMs)
     await cluster.time.advance(1000)
@@ -121,7 +127,7 @@ describe('a wall clock that jumps', () => {
     expect((await cluster.run(cache.getEntry('forever')))?.expiresAt).toBeUndefined()
   })
 
-  it('moves no clock of a partition, whichever nodes jump', async () => {
+  it('does not affect expiry in any partition, whichever node the clock belongs to', async () => {
     await start([0, 0, 0])
     for (const [i, jumpMs] of [HOUR_MS, -HOUR_MS, 2 * HOUR_MS].entries()) {
       const entries = await Entries.write(`jump-${i}`, 6000)
@@ -133,7 +139,7 @@ describe('a wall clock that jumps', () => {
 
 describe('nodes whose wall clocks are hours apart', () => {
   it.each(sized([0], [0, 1, 2]))(
-    'take over from node %i without ending entries late or early',
+    'take over from node %i without expiring entries late or early',
     async (dead) => {
       await start([0, HOUR_MS, -HOUR_MS])
       const short = await Entries.write('short', 15_000)
@@ -149,7 +155,7 @@ describe('nodes whose wall clocks are hours apart', () => {
     },
   )
 
-  it('hand partitions on without ending entries late or early', async () => {
+  it('hand partitions over without expiring entries late or early', async () => {
     await start([0, 0, 0])
     const entries = await Entries.write('moved', 60_000)
     const joining = cluster.addNode()
@@ -164,7 +170,7 @@ describe('nodes whose wall clocks are hours apart', () => {
 })
 
 describe('a follower that takes over', () => {
-  it('just after it read delayed records ends no entry late', async () => {
+  it('just after receiving delayed log records expires no entry late', async () => {
     await start([0, 0, 0])
     const keys = Array.from({ length: KEYS }, (_, i) => `late-${i}`)
     const entries = await Entries.write('late', 60_000)
@@ -193,11 +199,11 @@ describe('snapshots', () => {
     await cluster.time.advance(awayMs)
     for (const one of cluster.nodes) cluster.startNode(one)
     await whole()
-    // The client may take that long until it tries to connect again.
+    // Wait for the client, which may take this long to try to reconnect.
     await cluster.time.advance(2000)
   }
 
-  it('count the time in which nothing ran', async () => {
+  it('count the downtime of the cluster towards the time to live of their entries', async () => {
     await start([0, 0, 0], { node: { snapshots: SNAPSHOTS } })
     const short = await Entries.write('short', 30_000)
     const long = await Entries.write('long', 120_000)
@@ -207,7 +213,7 @@ describe('snapshots', () => {
     await long.checkEnd()
   })
 
-  it.each([-HOUR_MS, HOUR_MS])('end no entry late or early after a jump by %i ms', async (jumpMs) => {
+  it.each([-HOUR_MS, HOUR_MS])('restore entries that expire on time after the wall clock jumps by %i ms', async (jumpMs) => {
     await start([-jumpMs, -jumpMs, -jumpMs], { node: { snapshots: SNAPSHOTS } })
     for (const { host } of cluster.nodes) host.jumpWallClock(jumpMs)
     const short = await Entries.write('short', 30_000)
@@ -219,9 +225,9 @@ describe('snapshots', () => {
   })
 })
 
-describe.runIf(isFull)('any run', () => {
+describe.runIf(isFull)('a random run', () => {
   it.each([1, 2, 3, 4])(
-    'with jumps, deaths and restarts keeps to each time to live (seed %i)',
+    'with clock jumps, crashes and restarts respects every time to live (seed %i)',
     async (seed) => {
       await start([0, 0, 0], { seed })
       const { random } = cluster

@@ -1,6 +1,6 @@
 /**
- * An open cluster gets a secret, and another one later, by restarts of one node at a time. Meanwhile it acknowledges and
- * keeps every write.
+ * Tests rolling restarts that give an unprotected cluster a secret and later replace that secret. Meanwhile the cluster
+ * must acknowledge and keep every write.
  */
 
 import { afterEach, describe, expect, it } from 'vitest'
@@ -11,7 +11,7 @@ import { unhealed } from './harness/healing.ts'
 const FIRST = 'the first secret of this very cluster'
 const SECOND = 'the second secret of this very cluster'
 
-/** What docs/guide/security.md tells operators to do. */
+/** The sequence of configurations that docs/guide/security.md tells operators to roll out. */
 const STEPS: readonly PeerAccessOptions[] = [
   { secrets: [FIRST], isOptional: true },
   { secrets: [FIRST] },
@@ -54,7 +54,7 @@ describe('a cluster', () => {
     expect(await cluster.run(cache.get(`key ${last % 50}`))).toBe(last)
   })
 
-  it('forms with a secret, and without a node that knows another one', async () => {
+  it('forms with a secret, and does not admit a node that has a different secret', async () => {
     const secretOf = (nodeId: string): string => (nodeId === 'node-4' ? SECOND : FIRST)
     const cluster = await createTestCluster({
       seed: 12,

@@ -1,9 +1,12 @@
-/** When the primary of a coherent region changes as planned, calls wait for a lease only if a near cache may still use it. */
+/**
+ * Tests planned changes of the primary of a coherent region. Calls wait for a lease to expire only if a near cache may
+ * still use that lease.
+ */
 
 import { expect, it, onTestFinished } from 'vitest'
 import { createTestCluster, type TestNode } from '../../src/testing/test-cluster.ts'
 
-/** This is far below the second of a lease. */
+/** The longest that a write may take if it does not wait for a lease. A lease lasts much longer, one second. */
 const PAUSE_MS_MAX = 250
 
 /** Starts a cluster with one partition, and a reader that holds the key `k` in its near cache. */
@@ -55,7 +58,7 @@ it('a write waits for a near cache that the stopping primary cannot reach', asyn
   expect(await write()).toBeGreaterThan(PAUSE_MS_MAX)
 })
 
-it('a write waits for the leases of a crashed primary, although its successor stops in order', async () => {
+it('a write waits for the leases of a crashed primary, even if the next primary stops gracefully', async () => {
   const { cluster, primary, beginStop, write, cutOffReader } = await open()
   cutOffReader()
   cluster.killNode(primary())
@@ -64,7 +67,7 @@ it('a write waits for the leases of a crashed primary, although its successor st
   expect(await write()).toBeGreaterThan(PAUSE_MS_MAX)
 })
 
-it('a write waits for the leases of a crashed primary, although its predecessor stopped in order', async () => {
+it('a write waits for the leases of a crashed primary, even if the previous primary stopped gracefully', async () => {
   const { cluster, primary, beginStop, read, write, cutOffReader } = await open()
   await beginStop()
   await cluster.time.advance(2000)

@@ -1,11 +1,14 @@
-/** The control plane of whole nodes on virtual time: how topologies come about when nodes die, return, join and are cut off. */
+/**
+ * Tests the control plane of complete nodes on virtual time: how the topology changes when nodes die, return, join and
+ * are cut off.
+ */
 
 import { describe, expect, it } from 'vitest'
 import { createTestCluster, TestCluster, type TestNode } from '../../src/testing/test-cluster.ts'
 
 const epochs = (cluster: TestCluster): number[] => cluster.nodes.map((node) => node.core?.control.epoch ?? 0)
 
-/** The topology all running nodes agree on; undefined while they don't. */
+/** Returns the topology on which all running nodes agree, or undefined while they disagree. */
 function agreed(cluster: TestCluster) {
   const planes = cluster.nodes.flatMap((node) => (node.core === undefined ? [] : [node.core.control]))
   const [first] = planes
@@ -18,18 +21,18 @@ const stateOf = (cluster: TestCluster, nodeId: string): string | undefined =>
   agreed(cluster)?.nodes.findLast((node) => node.nodeId === nodeId && node.state !== 'gone')?.state
 
 describe('the control plane', () => {
-  it('founds a cluster that all nodes agree on', async () => {
+  it('forms a cluster whose topology all nodes agree on', async () => {
     const cluster = await createTestCluster({ nodes: 3, seed: 1 })
     expect(agreed(cluster)?.voters.map((voter) => voter.nodeId)).toEqual(['node-1', 'node-2', 'node-3'])
     cluster.close()
   })
 
-  it.each([0, 1, 2])('founds a cluster as soon as its last node, node %i, is there', async (last) => {
+  it.each([0, 1, 2])('forms a cluster as soon as its last node, node %i, has started', async (last) => {
     const cluster = new TestCluster({ nodes: 3, seed: 40 + last })
     cluster.nodes.forEach((node, i) => {
       if (i !== last) cluster.startNode(node)
     })
-    // By now the others wait for a second between two attempts.
+    // After this time, the backoff of the other nodes has grown to one second between attempts.
     await cluster.time.advance(20_000)
     const startedMs = cluster.time.monotonicMs()
     cluster.startNode(cluster.nodes[last] as TestNode)
@@ -51,7 +54,7 @@ describe('the control plane', () => {
     cluster.close()
   })
 
-  it('takes a process back that was started again, under its new incarnation', async () => {
+  it('readmits a restarted node under its new incarnation', async () => {
     const cluster = await createTestCluster({ nodes: 3, seed: 20 })
     const node = cluster.nodes[1]
     if (node === undefined) throw new Error('no such node')
@@ -69,7 +72,7 @@ describe('the control plane', () => {
 })
 
 describe('a client', () => {
-  it.each([30, 31, 32, 33])('rides through the death of a primary (seed %i)', async (seed) => {
+  it.each([30, 31, 32, 33])('sees no failed call when a primary dies (seed %i)', async (seed) => {
     const cluster = await createTestCluster({ nodes: 3, seed })
     const cache = await cluster.connect()
     const keys = Array.from({ length: 32 }, (_, i) => `k${i}`)
@@ -118,7 +121,7 @@ describe('a change of the cluster', () => {
     cluster.close()
   })
 
-  it('goes on when the driver dies in the middle of it, and decides one thing only', async () => {
+  it('is committed exactly once when the coordinator dies during the proposal', async () => {
     for (let seed = 50; seed < 62; seed++) {
       const cluster = await createTestCluster({ nodes: 5, seed })
       const [driver, second] = cluster.nodes
@@ -126,7 +129,7 @@ describe('a change of the cluster', () => {
       const before = agreed(cluster)?.regions.length ?? 0
       const region = { ...(agreed(cluster)?.regions[0] as object), name: 'late' } as never
       second.core?.control.propose({ kind: 'RegionCreated', region })
-      // At any moment of the proposal.
+      // Each seed kills the coordinator at a different moment of the proposal.
       await cluster.time.advance((seed - 50) * 0.7)
       cluster.killNode(driver)
       await cluster.waitFor(
@@ -137,7 +140,7 @@ describe('a change of the cluster', () => {
     }
   })
 
-  it('is not made by a minority, and is by the others; the cut-off node learns of it afterwards', async () => {
+  it('is committed only by the majority, and the node that was cut off learns of it afterwards', async () => {
     const cluster = await createTestCluster({ nodes: 3, seed: 70 })
     const [first, second, third] = cluster.nodes
     if (first === undefined || second === undefined || third === undefined) throw new Error('three nodes')
@@ -157,7 +160,7 @@ describe('a change of the cluster', () => {
     cluster.close()
   })
 
-  it('lets all nodes restart at once: the cluster is the same, its epochs go on', async () => {
+  it('keeps the cluster id and raises the epoch when all nodes restart at once', async () => {
     const cluster = await createTestCluster({ nodes: 3, seed: 80 })
     const before = agreed(cluster)
     for (const node of cluster.nodes) cluster.killNode(node)
@@ -194,7 +197,7 @@ describe('a change of the cluster', () => {
     cluster.close()
   })
 
-  it('is kept on the disk before a voter answers for it', async () => {
+  it("is written to a voter's disk before that voter acknowledges it", async () => {
     const cluster = await createTestCluster({ nodes: 3, seed: 95 })
     const [first, second, third] = cluster.nodes
     if (first === undefined || second === undefined || third === undefined) throw new Error('three nodes')

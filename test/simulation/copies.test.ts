@@ -1,4 +1,7 @@
-/** A copy is complete, or it does not count. Each test holds or loses one frame of a copy, a stop or a start. */
+/**
+ * Tests that a copy of a partition counts as a replica only if it is complete. Each test delays or drops one frame
+ * while a partition is copied, or while a node stops or starts.
+ */
 
 import { describe, expect, it } from 'vitest'
 import { memoryStore } from '../../src/testing/memory-data-store.ts'
@@ -11,13 +14,13 @@ import { keysOf, ScriptedCluster } from './harness/scripted-cluster.ts'
 import { COLD_REGIONS } from './harness/whole-data.ts'
 
 const LARGE = 'v'.repeat(70_000)
-/** A range ends at an empty bucket. */
+/** Enough keys to put an entry in every hash bucket, because a copied range of entries ends at an empty bucket. */
 const IN_EVERY_BUCKET = keysOf(300, 's')
 const SNAPSHOTS = { intervalMs: 300_000, onStop: true, keepFulls: 2, bytesPerSecond: 0 }
 
 let cluster: ScriptedCluster
 
-/** One partition, whose last follower is stopped once `fill` is done. */
+/** Starts a cluster with one partition, runs `fill`, and then stops the last follower. */
 async function withoutFollower(fill: () => Promise<unknown>, node = {}) {
   cluster = await ScriptedCluster.start({
     regions: [{}, ...COLD_REGIONS],
@@ -29,8 +32,8 @@ async function withoutFollower(fill: () => Promise<unknown>, node = {}) {
   return { primary, follower, learner }
 }
 
-describe('a copy', () => {
-  it('skips nothing when a range is lost while the next one waits for its large values', async () => {
+describe('copying a partition to a learner', () => {
+  it('skips no entry when a range is lost while the next range waits for its large values', async () => {
     const { primary, learner } = await withoutFollower(async () => {
       await cluster.fill(keysOf(1500), 'v'.repeat(300))
       await cluster.fill(keysOf(40, 'large'), LARGE)
@@ -45,7 +48,7 @@ describe('a copy', () => {
     expect(cluster.content(learner)).toEqual(cluster.content(primary))
   })
 
-  it('brings the outcomes of operations although their frame was lost', async () => {
+  it('transfers the stored results of operations even if their frame is lost once', async () => {
     const { primary, follower, learner } = await withoutFollower(async () => {})
     await cluster.read(['count'])
     cluster.network.cut(primary.nodeId, 'app')
@@ -61,9 +64,10 @@ describe('a copy', () => {
     expect(await cluster.run(counted)).toBe(1)
   })
 
-  it('keeps the outcome of a write that the log brings before the first range', async () => {
+  it('keeps the result of a write that arrives through the log before the first range', async () => {
     const { primary, follower, learner } = await withoutFollower(() => cluster.fill(keysOf(40), LARGE))
-    // The primary has no outcomes left to send, and its first range waits for a large value.
+    // After this wait, the primary has no stored results left to send. Its first range is then delayed by holding back
+    // a large value.
     await cluster.time.advance(70_000)
     await cluster.read(['count'])
     cluster.startNode(learner)
@@ -80,13 +84,13 @@ describe('a copy', () => {
     expect(await cluster.run(counted)).toBe(1)
   })
 
-  it('leaves nothing staged by a node that was removed', async () => {
+  it('frees the staged large values that were sent by a node that is then removed', async () => {
     const { primary, follower, learner } = await withoutFollower(() => cluster.fill(keysOf(40), LARGE))
     cluster.startNode(learner)
     await cluster.holdNext(FrameType.syncRange)
     const { largeValuesIn } = cluster.plane(learner).replicator
     expect(largeValuesIn.stageCount).toBeGreaterThan(0)
-    // Its connections end only after it has lost its position.
+    // Cut the primary off first, so that its connections close only after it has been removed from the topology.
     for (const { nodeId } of [follower, learner]) cluster.network.cut(primary.nodeId, nodeId)
     const { self } = cluster.plane(primary).replicator
     const member = () => cluster.plane(learner).topology.nodes[self] as NodeRecord
@@ -99,7 +103,7 @@ describe('a copy', () => {
     expect(largeValuesIn.stageCount).toBe(0)
   })
 
-  it('gives no old value a new version after a range could not be applied', async () => {
+  it('does not give an old value a new version after a range could not be applied', async () => {
     const keys = keysOf(600)
     const { primary, learner } = await withoutFollower(() => cluster.fill(keys, 'old'), {
       snapshots: SNAPSHOTS,
@@ -112,7 +116,7 @@ describe('a copy', () => {
     staged.release()
     const range = await cluster.holdNext(FrameType.syncRange)
     await cluster.time.advance(100)
-    // The learner drops the staged values with their connection.
+    // Reset the bulk connection, which makes the learner drop the staged values that arrived on it.
     cluster.network.reset(primary.nodeId, learner.nodeId, 'bulk')
     await cluster.time.advance(10)
     range.release()
@@ -124,7 +128,7 @@ describe('a copy', () => {
     expect(cluster.content(learner)).toEqual(cluster.content(primary))
   })
 
-  it('ends for small entries with many long tags', async () => {
+  it('completes for small entries with many long tags', async () => {
     const tags = keysOf(64, 't'.repeat(200))
     const { learner } = await withoutFollower(() => cluster.fill(keysOf(200), 1, { tags }))
     cluster.startNode(learner)
@@ -132,7 +136,7 @@ describe('a copy', () => {
     expect(cluster.content(learner).size).toBe(200)
   })
 
-  it('sends a value once although it takes longer than an attempt may be stuck', async () => {
+  it('sends a value only once, even if that takes longer than the timeout for a stalled attempt', async () => {
     const { primary, learner } = await withoutFollower(() => cluster.fill(['film'], 'v'.repeat(4_000_000)))
     cluster.network.delay(primary.nodeId, learner.nodeId, 250)
     cluster.startNode(learner)
@@ -142,7 +146,7 @@ describe('a copy', () => {
     expect(cluster.delivered(FrameType.syncBegin)).toBe(1)
   })
 
-  it('ends if the room for staged values is small', async () => {
+  it('completes when there is little memory for staged values', async () => {
     const fill = async () => {
       await cluster.fill(IN_EVERY_BUCKET, 1)
       for (const key of keysOf(40)) await cluster.fill([key], LARGE)
@@ -153,14 +157,14 @@ describe('a copy', () => {
     expect(cluster.delivered(FrameType.syncBegin)).toBe(1)
   })
 
-  it('ends under writes on a link that breaks after every few ranges', async () => {
+  it('completes during writes on a link that breaks after every few ranges', async () => {
     const keys = keysOf(sized(4000, 60_000))
     const { primary, learner } = await withoutFollower(() => cluster.fill(keys, 'v'.repeat(200)))
     let ranges = 0
     cluster.network.hold(({ type, from, to }) => {
       if (type !== FrameType.syncRange || ++ranges % sized(5, 25) !== 0) return false
       cluster.network.reset(from, to)
-      // They reach every bucket.
+      // These writes change every hash bucket.
       for (const key of keys.slice(0, 300)) void cluster.cache.set(key, ranges)
       return false
     })
@@ -171,7 +175,7 @@ describe('a copy', () => {
   })
 
   it.each([undefined, 'bulk'] as const)(
-    'of large values ends on a link that breaks every 500 kB (%s)',
+    'completes for large values on a link that breaks every 500 kB (%s)',
     async (lane) => {
       const { learner } = await withoutFollower(() => cluster.fill(IN_EVERY_BUCKET, 1))
       await cluster.fill(keysOf(40), LARGE)
@@ -186,7 +190,7 @@ describe('a copy', () => {
     },
   )
 
-  it('leaves nothing staged of a value that an entry shares with its pending record', async () => {
+  it('frees a staged value that an entry shares with its pending record', async () => {
     const { primary, learner } = await withoutFollower(() => cluster.fill(IN_EVERY_BUCKET, 1))
     const rows = cluster.cache.region(COLD_ROWS, { store: memoryStore(), flushInterval: '1d' })
     for (const key of keysOf(8)) await cluster.run(rows.set(key, LARGE))
@@ -196,7 +200,7 @@ describe('a copy', () => {
     expect(cluster.plane(primary).replicator.stagedValues).toBe(0)
   })
 
-  it('leaves nothing staged of a write that the learner had missed', async () => {
+  it('frees the staged value of a write that the learner had missed', async () => {
     cluster = await ScriptedCluster.start({ node: { partitionCount: 1, mediumBytesMax: 0 } })
     const [primary, , stalled] = cluster.replicas()
     const release = cluster.network.hold(
@@ -216,7 +220,10 @@ describe('a copy', () => {
 describe('soon after all nodes have started from their snapshots', () => {
   const keys = keysOf(300)
 
-  /** Ends when the primaries serve, and none has reached a learner yet. */
+  /**
+   * Restarts all nodes from their snapshots. Returns when the primaries serve but have not yet begun to copy to any
+   * learner.
+   */
   async function restartAll(partitionCount: number) {
     cluster = await ScriptedCluster.start({ node: { partitionCount, snapshots: SNAPSHOTS } })
     await cluster.fill(keys, 'old', { durability: 'all' })
@@ -239,7 +246,7 @@ describe('soon after all nodes have started from their snapshots', () => {
     expect(await cluster.read(keys)).toEqual(before)
   })
 
-  it('a second learner keeps what it loaded while the attempts of the first one fail', async () => {
+  it('a second learner keeps its snapshot data while the attempts to copy to the first learner fail', async () => {
     const release = await restartAll(1)
     await cluster.fill(['added'], LARGE)
     cluster.network.hold(({ type }) => type === FrameType.staged)
@@ -252,7 +259,7 @@ describe('soon after all nodes have started from their snapshots', () => {
   it.each([
     ['equal', []],
     ['behind', ['added']],
-  ])('a crash of the primary keeps what the learners loaded, if they are %s', async (_, added) => {
+  ])("the learners' snapshot data survives a crash of the primary if their logs are %s", async (_, added) => {
     const release = await restartAll(1)
     await cluster.fill(added, 1)
     const [primary] = cluster.replicas()
@@ -266,7 +273,7 @@ describe('soon after all nodes have started from their snapshots', () => {
 })
 
 describe('after two of three nodes have crashed', () => {
-  it('a partition gets a primary if its set was settled only after that', async () => {
+  it('a partition gets a primary even if the Settled change of its in-sync set is committed after the crashes', async () => {
     cluster = await ScriptedCluster.start({ nodes: 5, node: { partitionCount: 1, onMajorityLoss: 'block' } })
     await cluster.fill(['key'], 1)
     const release = cluster.withhold('Settled')
@@ -281,7 +288,10 @@ describe('after two of three nodes have crashed', () => {
     expect(await cluster.read(['key'])).toEqual([2])
   })
 
-  /** The last follower stalls. Both others die before this frame of its copy arrives. */
+  /**
+   * Stalls the last follower until it needs a new copy. Then kills the other two replicas before a frame of the given
+   * type from that copy arrives.
+   */
   async function crashBefore(type: number) {
     const [primary, follower, stalled] = cluster.replicas()
     stalled.host.pause()
@@ -292,7 +302,7 @@ describe('after two of three nodes have crashed', () => {
     return { dead: [primary, follower], stalled }
   }
 
-  it('a stop of the third saves the copy that it had kept', async () => {
+  it('stopping the third node saves the data that it had retained', async () => {
     cluster = await ScriptedCluster.start({ node: { partitionCount: 1, snapshots: SNAPSHOTS } })
     await cluster.fill(['key'], 1, { durability: 'all' })
     const { stalled } = await crashBefore(FrameType.syncBegin)
@@ -301,7 +311,7 @@ describe('after two of three nodes have crashed', () => {
     expect(await cluster.read(['key'])).toEqual([1])
   })
 
-  it('a learner with all entries still knows the operations that wrote them', async () => {
+  it('a learner that has all entries still recognizes retries of the operations that wrote them', async () => {
     cluster = await ScriptedCluster.start({ node: { partitionCount: 1 } })
     await cluster.run(cluster.cache.increment('count'))
     for (const { nodeId } of cluster.nodes) cluster.network.cut(nodeId, 'app')
@@ -330,7 +340,7 @@ describe('after two of three nodes have crashed', () => {
   })
 })
 
-it('routine operation under aimed faults passes the whole-data check', async () => {
+it('routine operations with faults aimed at single frames pass the check of all data', async () => {
   for (let seed = 1; seed <= sized(1, 6); seed++) {
     const { violations, coverage } = await simulateCopies(seed)
     expect(violations, `seed ${seed}`).toEqual([])

@@ -1,4 +1,4 @@
-/** What endangers the next failover is reported before it happens (R163). */
+/** Tests that conditions which would endanger the next failover are reported in advance (R163). */
 
 import { expect, it, onTestFinished } from 'vitest'
 import type { Admin } from '../../src/admin/admin.ts'
@@ -10,12 +10,12 @@ interface Bench {
   readonly cluster: TestCluster
   readonly admin: Admin
   node(at: number): TestNode
-  /** The messages of `cluster check`, by code. */
+  /** Returns the messages of `cluster check`, keyed by the code of each finding. */
   check(): Promise<Record<string, string>>
   metric(at: number, name: string): number | undefined
 }
 
-/** @param cloneAddress that which a fourth machine with the id of the third advertises */
+/** @param cloneAddress the address advertised by a fourth machine that uses the node id of the third */
 async function start(nodes = 3, cloneAddress?: string): Promise<Bench> {
   const eachNode = (nodeId: string): object =>
     cloneAddress !== undefined && nodeId === 'node-4' ? { nodeId: 'node-3', address: cloneAddress } : {}
@@ -49,7 +49,7 @@ async function supervise(cluster: TestCluster, seconds: number): Promise<void> {
   }
 }
 
-it('a full disk of an idle voter makes the cluster unsafe until there is room', async () => {
+it('a full disk on an idle voter makes the cluster unsafe until space is freed', async () => {
   const { cluster, admin, node, check, metric } = await start()
   node(1).disk.full = true
   expect(await check()).toEqual({
@@ -73,7 +73,7 @@ it('one full disk among five voters is reported, but any node may stop', async (
   expect(await cluster.run(admin.checkSafe())).toMatchObject({ safe: true })
 })
 
-it('a change that full disks keep from being decided fails with that cause', async () => {
+it('a topology change that is blocked by full disks fails with an error that names the cause', async () => {
   const { cluster, admin, node, check } = await start()
   for (const at of [1, 2]) node(at).disk.full = true
   await expect(cluster.run(admin.pauseRebalance())).rejects.toMatchObject({
@@ -84,7 +84,7 @@ it('a change that full disks keep from being decided fails with that cause', asy
 })
 
 it.each(['10.0.0.4:7401', '10.0.0.3:7401'])(
-  'a clone that advertises %s is reported while it runs',
+  'a second process with the same node id that advertises %s is reported while it runs',
   async (address) => {
     const { cluster, check, metric } = await start(3, address)
     const clone = cluster.addNode()
@@ -101,7 +101,7 @@ it.each(['10.0.0.4:7401', '10.0.0.3:7401'])(
   },
 )
 
-it('a node that restarts again and again is not taken for two', async () => {
+it('a node that restarts repeatedly is not reported as a duplicate', async () => {
   const { cluster, node, check } = await start()
   for (let round = 0; round < 10; round++) {
     cluster.killNode(node(2))
@@ -133,7 +133,7 @@ it('the status counts the copies that are left', async () => {
 })
 
 it('a cut link between two nodes that do not vote makes the cluster unsafe', async () => {
-  // With so few partitions, the two nodes share none.
+  // The cluster has so few partitions that the two non-voting nodes have no partition in common.
   const cluster = await createTestCluster({ nodes: 7, node: { partitionCount: 2 } })
   onTestFinished(() => cluster.close())
   const admin = adminOf(cluster, cluster.nodes.slice(0, 1), true)
@@ -150,7 +150,7 @@ it('a cut link between two nodes that do not vote makes the cluster unsafe', asy
   })
 })
 
-it('nodes that have died count as no cut links, although no majority can record that', async () => {
+it('links to dead nodes do not count as cut, even if no majority is left to record the deaths', async () => {
   const { cluster, node, metric } = await start()
   cluster.killNode(node(1))
   cluster.killNode(node(2))

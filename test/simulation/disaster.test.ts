@@ -5,7 +5,7 @@ import { disaster } from './harness/disaster.ts'
 const SEEDS = 4
 
 it.runIf(isFull)(
-  'a cluster that ends as a whole, again and again, comes back with what its snapshots held and nothing else',
+  'a cluster whose nodes all go down repeatedly recovers exactly the data of its snapshots',
   async () => {
     let found = 0
     let rolledBack = 0

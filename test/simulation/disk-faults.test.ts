@@ -1,6 +1,7 @@
 /**
- * What becomes of the register when the databases below it fail as LevelDB does: no promise is forgotten, and voters vote again without a
- * restart. Each test also shows the harm that databases do which are not opened anew.
+ * Tests consensus on the topology when the voters' databases fail as LevelDB does. No Paxos promise may be forgotten,
+ * and voters must vote again without a restart. Each test also shows what goes wrong if a database is not reopened
+ * after a failure.
  */
 
 import { describe, expect, it } from 'vitest'
@@ -22,7 +23,7 @@ type OpenStore = (disk: SimulatedDisk) => DurableStore
 const bare: OpenStore = (disk) => disk.open()
 const SEEDS_MAX = 30
 
-/** What a voter says to a proposal that is older than its promise, after a failed write and a restart. */
+/** Returns a voter's answer to a proposal that is older than its promise, after a failed write and a restart. */
 async function voteAfterRestart(open: OpenStore): Promise<string> {
   const time = new VirtualTime()
   const host = new SimulatedHost('a', time)
@@ -39,7 +40,7 @@ async function voteAfterRestart(open: OpenStore): Promise<string> {
   acceptor.prepare(1, { round: 2, proposer: 'p' })
   await expect(save()).rejects.toThrow()
   for (let round = 3; round <= 500; round++) acceptor.prepare(1, { round, proposer: 'p' })
-  // The first few writes behind a hole may be found all the same.
+  // Write several more times, because the first few writes after a hole in the database's log may still be recovered.
   for (let writes = 0; writes < 5; writes++) await save()
   acceptor.prepare(1, { round: 501, proposer: 'q' })
   await save()
@@ -49,7 +50,7 @@ async function voteAfterRestart(open: OpenStore): Promise<string> {
   return next.acceptor.accept(1, { round: 500, proposer: 'p' }, new Uint8Array(1)).vote.kind
 }
 
-/** Whether a cluster notes the death of a node after a sync failed on each of the others. */
+/** Returns whether a cluster records the death of a node after a disk sync has failed on each of the other nodes. */
 async function decidesAfterFailedSyncs(openStore: OpenStore): Promise<boolean> {
   const cluster = await createTestCluster({ nodes: 3, seed: 3, openStore })
   const [first, second, third] = cluster.nodes
@@ -64,7 +65,7 @@ async function decidesAfterFailedSyncs(openStore: OpenStore): Promise<boolean> {
 }
 
 describe('a voter whose disk failed', () => {
-  it('keeps the promises it confirmed later', async () => {
+  it('remembers across a restart the promises that it made after the failure', async () => {
     expect(await voteAfterRestart(simulatedStore)).toBe('refused')
     expect(await voteAfterRestart(bare)).toBe('accepted')
   })
@@ -76,9 +77,9 @@ describe('a voter whose disk failed', () => {
 })
 
 it.runIf(isFull)(
-  'a simulation notices databases that are not opened anew, and nothing when they are',
+  'a simulation detects lost writes if failed databases are not reopened, and passes if they are',
   async () => {
-    // A failed write does harm only if its node restarts afterwards, so faults come fast.
+    // Inject faults frequently, because a failed write does harm only if its node restarts afterwards.
     const scenario = { ...PLAIN, faultEveryMs: 120 }
     for (let seed = 1; seed <= SEEDS_MAX; seed++) {
       const { violations } = await simulate(seed, { scenario, trustsDisks: true })

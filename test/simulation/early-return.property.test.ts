@@ -1,9 +1,10 @@
 /**
- * Clients that load with `returnEarly`, change entries and read them, while streams break and nodes fail.
+ * Runs clients that load with `returnEarly`, change entries and read them, while streams break and nodes fail. Three
+ * properties must hold:
  *
- * - Nobody reads a value from before a change that was acknowledged before the read began.
- * - A client reads what it has just loaded, unless it is told that the value was not stored, or somebody changes the entry.
- * - What a caller does to its value reaches nobody else.
+ * - No read returns a value older than a change that was acknowledged before the read began.
+ * - A client reads the value that it has just loaded, unless it gets a `notStored` event or the entry is changed.
+ * - If a caller modifies its returned value, no other caller sees the modification.
  */
 
 import { expect, it } from 'vitest'
@@ -27,12 +28,12 @@ interface Value {
 
 class Run {
   readonly complaints: string[] = []
-  /** Reads that had to return the value which their client had just loaded. */
+  /** The number of reads that were required to return the value which their client had just loaded. */
   ownReads = 0
   readonly #cluster: TestCluster
   readonly #random: SeededRandom
   readonly #witness: ChangeWitness
-  /** By key: changes that have begun, and those of them that have not been acknowledged. */
+  /** Counts for each key how many changes have begun (`begun`), and how many are not yet acknowledged (`open`). */
   readonly #changes = new Map(KEYS.map((key) => [key, { begun: 0, open: 0 }]))
 
   constructor(cluster: TestCluster, seed: number) {
@@ -89,7 +90,8 @@ class Run {
       await this.#pause(10)
       return { id: ownId, padding: this.#pick(PADDINGS) }
     }
-    // A near cache may lag behind the changes of others.
+    // A client with a near cache may read old values, because the near cache can lag behind the changes of other
+    // clients.
     const oldestMs = (): number => (isNear ? Number.NEGATIVE_INFINITY : this.#witness.oldestMs(key, false))
     unstored.delete(key)
     const value = await this.#checked(key, oldestMs(), cache.getOrSet(key, load, this.#optionsOf(key)))
@@ -101,7 +103,7 @@ class Run {
       async () => (await cache.mget(KEYS))[KEYS.indexOf(key)],
     ])
     const found = await this.#checked(key, oldestMs(), read())
-    // Listeners are told at the end of the turn.
+    // Wait for `notStored` events, which reach listeners at the end of the event-loop turn.
     await sleep(this.#cluster.time, 1)
     if (ownId === undefined || unstored.has(key) || changes.begun !== quietAt) return
     this.ownReads++
@@ -155,7 +157,7 @@ class Run {
 }
 
 it.each(Array.from({ length: sized(1, 12) }, (_, i) => i + 1))(
-  'clients read their own loads, and nothing outdated (seed %i)',
+  'clients read the values that they loaded, and never an outdated value (seed %i)',
   async (seed) => {
     const cluster = await createTestCluster({ seed })
     try {

@@ -1,4 +1,7 @@
-/** `getOrSet` with `returnEarly`: what the caller saves, and what holds while its store is under way. */
+/**
+ * Tests `getOrSet` with `returnEarly`: the round trips that the caller saves, and the guarantees that hold while the
+ * value is stored in the background.
+ */
 
 import { afterEach, describe, expect, it, vi } from 'vitest'
 import type { Cache } from '../../src/client/cache.ts'
@@ -16,7 +19,10 @@ import { openEmbedded } from '../support/embedded-client.ts'
 
 const ONE_WAY_MS = 10
 const EARLY = { returnEarly: true } as const
-/** The nodes take no medium values, so it travels on the bulk stream, where other calls pass it. */
+/**
+ * A value that travels on the bulk stream, where other calls can overtake it. It uses that stream because these nodes
+ * have `mediumBytesMax: 0`.
+ */
 const LARGE = 'v'.repeat(40_000)
 
 let cluster: TestCluster
@@ -49,12 +55,15 @@ async function roundTrips(call: () => Promise<unknown>): Promise<number> {
   return Math.round((cluster.time.monotonicMs() - startMs) / ONE_WAY_MS) / 2
 }
 
-/** No large value reaches a node. @returns what lets them pass */
+/**
+ * Holds back the client's large values, so that they reach no node.
+ * @returns a function that releases the values
+ */
 function holdLarge(): () => void {
   return cluster.network.hold(({ from, lane }) => from === 'app' && lane === 'bulk')
 }
 
-/** Makes the call while the store of `k` is held up for a while. */
+/** Makes `call` while the background write of the key `k` is delayed. */
 async function duringStore<T>(call: () => Promise<T>): Promise<T> {
   const release = holdLarge()
   await run(cache.getOrSet('k', () => LARGE, { ...EARLY, fresh: true, ttl: '1m', tags: 't' }))
@@ -86,7 +95,7 @@ describe('a miss', () => {
     expect((await run(other.keys())).sort()).toEqual(['a', 'b', 'large', 'row', 'small', 'wrapped'])
   })
 
-  it('is loaded once, whoever asks while it is stored', async () => {
+  it('is loaded only once, even if other callers ask for the key while the value is being stored', async () => {
     await start()
     const load = vi.fn(() => 'second')
     const ask = () => Promise.all([cache, other, cache].map((client) => client.getOrSet('k', load, EARLY)))
@@ -97,7 +106,8 @@ describe('a miss', () => {
   it('in a coherent region is read by its client only once other near caches have dropped the old value', async () => {
     await start({}, { regions: [{ coherent: true }] })
     const near = await cluster.connect({ nearCache: true }, 'near')
-    // A new primary of a coherent region waits for the leases of earlier ones.
+    // Let time pass, because a new primary of a coherent region first waits for the leases of earlier primaries to
+    // expire.
     await cluster.time.advance(2000)
     await run(other.set('k', 'old').then(() => near.get('k')))
     cluster.time.after(
@@ -110,7 +120,7 @@ describe('a miss', () => {
     expect(near.peek('k')).toBeUndefined()
   })
 
-  it.each([10, 40_000])('stores %i bytes as they were, though the caller changes them', async (size) => {
+  it.each([10, 40_000])('stores the original %i bytes even if the caller modifies the returned buffer', async (size) => {
     await start()
     const value = await run(cache.getOrSet('k', () => Buffer.alloc(size, 1), EARLY))
     value.fill(2)
@@ -128,7 +138,7 @@ describe('a miss', () => {
   })
 })
 
-describe('while the store is under way', () => {
+describe('while the loaded value is being stored in the background', () => {
   const SEES: Readonly<Record<string, () => Promise<boolean>>> = {
     get: async () => (await cache.get('k')) === LARGE,
     'get from a replica': async () => (await cache.get('k', { read: 'replica' })) === LARGE,
@@ -179,7 +189,7 @@ describe('while the store is under way', () => {
     expect([found, Number(wasDeleted) + Number(cleared), await run(cache.keys())]).toEqual([1, 1, []])
   })
 
-  it('a read that waited for one store hides no later one in the near cache', async () => {
+  it('a read that waited for one background write leaves no cached miss that hides a later write', async () => {
     await start({ nearCache: true })
     const loaded = cache.getOrSet('k', () => slowly(100, LARGE), EARLY)
     await run(cache.getOrSet('j', () => 1, EARLY))
@@ -190,7 +200,7 @@ describe('while the store is under way', () => {
     expect(await run(cache.get('k'))).toBe(LARGE)
   })
 
-  it('a call that waits keeps its timeout and its signal, and then has no effect', async () => {
+  it('a waiting call still obeys its timeout and abort signal, and has no effect if either fires', async () => {
     await start()
     const abort = new AbortController()
     const ends = await duringStore(() => {
@@ -202,7 +212,7 @@ describe('while the store is under way', () => {
     expect(await run(cache.get('k'))).toBe(LARGE)
   })
 
-  it('a call that waits and has an invalid key fails alone', async () => {
+  it('a waiting call with an invalid key fails without affecting other calls', async () => {
     await start({ nearCache: true })
     const ends = await duringStore(() =>
       Promise.allSettled([cache.mget(['k', undefined as never]), cache.has('k')]),
@@ -238,7 +248,7 @@ describe('while the store is under way', () => {
     if (who === 'another') expect(notStored.map(({ reason }) => reason)).toEqual(Array(5).fill('superseded'))
   })
 
-  it('a later call does not share that the load found nothing', async () => {
+  it('a later call does not reuse the result of a load that found nothing', async () => {
     await start()
     let release = (): void => {}
     const nothing = () => {
@@ -253,7 +263,7 @@ describe('while the store is under way', () => {
     expect(await run(later)).toBe('new')
   })
 
-  it('the value outlives its primary once a follower has it', async () => {
+  it('the value survives a crash of the primary once a follower has received it', async () => {
     await start({ timeout: '10s' }, { node: { partitionCount: 1 } })
     await run(cache.getOrSet('k', () => 1, { ...EARLY, cacheTimeout: '10s' }))
     await cluster.time.advance(2.5 * ONE_WAY_MS)
@@ -264,8 +274,8 @@ describe('while the store is under way', () => {
   })
 })
 
-describe('a store that fails', () => {
-  it('is reported, and calls go on after cacheTimeout', async () => {
+describe('a background write that fails', () => {
+  it('is reported, and waiting calls continue after cacheTimeout', async () => {
     await start()
     holdLarge()
     await run(cache.getOrSet('k', () => LARGE, EARLY))
@@ -275,9 +285,9 @@ describe('a store that fails', () => {
 
   it.each([
     ['SERIALIZATION', () => ({ method: () => 1, seenBy: [] as number[] })],
-    // The node refuses it, after the caller has returned.
+    // The node rejects this value, after `getOrSet` has already returned.
     ['VALUE_TOO_LARGE', () => ({ text: LARGE.repeat(10), seenBy: [] as number[] })],
-  ])('with %s is reported, and those who waited get copies of one load', async (code, make) => {
+  ])('with %s is reported, and each waiting caller gets its own copy of the value loaded once', async (code, make) => {
     await start({}, { regions: [{ sizeBytes: 100_000 }] })
     const errors: unknown[] = []
     cache.on('loaderError', ({ error }) => errors.push(error))
@@ -294,12 +304,12 @@ describe('a store that fails', () => {
   })
 })
 
-describe('the stores under way', () => {
+describe('background writes in progress', () => {
   it.each([
     ['number', {}, 8, BACKGROUND_STORES_MAX],
     ['bytes', {}, BACKGROUND_BYTES_MAX / 4, 4],
     ['share of maxPending', { maxPending: 10 }, 8, 5],
-  ])('are bounded in their %s, beyond which callers wait', async (_, options, size, room) => {
+  ])('are limited in their %s, and callers beyond the limit wait', async (_, options, size, room) => {
     await start({ ...options, timeout: '30s' }, { nodes: 1 })
     const value = Buffer.alloc(size)
     for (const round of ['a', 'b']) {

@@ -1,4 +1,7 @@
-/** A node accepts streams before it has a topology, so an upload can begin before the node has a place for it. */
+/**
+ * Tests uploads that begin before the node is ready to store them. This can happen because a node accepts streams
+ * before it has a topology.
+ */
 
 import { expect, it } from 'vitest'
 import { Opcode, writeOperationId, writeOperationStart } from '../../src/wire/operations.ts'
@@ -7,7 +10,7 @@ import { ScriptedCluster } from './harness/scripted-cluster.ts'
 
 const VALUE = new Uint8Array(100_000)
 
-/** A bulk stream to a node that has restarted, and hears nothing of its peers until `release` is called. */
+/** Opens a bulk stream to a restarted node, which receives no frames from its peers until `release` is called. */
 async function startingNode() {
   const cluster = await ScriptedCluster.start()
   const node = cluster.node(2)
@@ -20,7 +23,7 @@ async function startingNode() {
   return { cluster, node, raw, release }
 }
 
-it('an upload that began before the node had a topology is refused for a retry, and its stream stays open', async () => {
+it('an upload that began before the node had a topology fails with NOT_READY, and its stream stays open', async () => {
   const { cluster, node, raw, release } = await startingNode()
   const [first, second] = uploadFrames(7, VALUE, 60_000) as [Uint8Array, Uint8Array]
   raw.send(first)

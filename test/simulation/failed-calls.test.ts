@@ -1,4 +1,6 @@
-/** Calls that are refused, aborted or cut off leave nothing in the memory of a node, whatever the size of their values. */
+/**
+ * Tests that calls which are refused, aborted or cut off leak no memory on a node, whatever the size of their values.
+ */
 
 import { describe, expect, it } from 'vitest'
 import type { Cache } from '../../src/client/cache.ts'
@@ -18,7 +20,10 @@ import { pick } from './steady/draw.ts'
 const KIB = 1024
 const MIB = 1024 * KIB
 const SEEDS = Array.from({ length: sized(1, 10) }, (_, i) => i + 1)
-/** In a record, uploaded and then in a record, medium, and large. */
+/**
+ * Sizes for each way of handling a value: stored in a record, uploaded in chunks and then stored in a record, medium
+ * (over 64 KiB), and large (over 1 MiB).
+ */
 const SIZES = [10, 40 * KIB, 64 * KIB - 16, 200 * KIB, MIB + 1, 2 * MIB]
 const KEYS = ['a', 'b', 'c']
 const ROUNDS = sized(8, 30)
@@ -38,14 +43,14 @@ interface Limits {
 
 interface Context {
   readonly cache: Cache
-  /** Clients of two further processes. */
+  /** Two more clients, each in a process of its own. */
   readonly others: readonly Cache[]
   readonly key: string
   readonly value: Uint8Array
   readonly limits: Limits
   /** Returns the value after some time. */
   load(): Promise<Uint8Array>
-  /** Takes several round trips. */
+  /** Waits for the duration of several round trips. */
   pause(): Promise<void>
 }
 
@@ -53,7 +58,10 @@ type Call = (context: Context) => Promise<unknown>
 
 const store = memoryStore<unknown>()
 
-/** Two callers wait for a load that a delete ends. One of them loads next, and the node passes its value to the other. */
+/**
+ * Makes two callers wait for a load that is then invalidated by a delete. One caller loads next, and the node forwards
+ * the loaded value to the other caller.
+ */
 async function passValue({ cache, others, value, limits, pause }: Context): Promise<unknown> {
   const key = `passed:${value.length}`
   const slowly = (): Promise<Uint8Array> =>
@@ -90,11 +98,12 @@ const CALLS: readonly Call[] = [
   (c) => c.cache.mget(KEYS, c.limits),
   (c) => c.cache.getAndTouch(c.key, { ...c.limits, ttl: '1h' }),
   (c) => c.cache.getAndDelete(c.key, c.limits),
-  // The answer of the read is recorded.
+  // A read that is directly followed by a write of its key, which makes the node record the result of the read.
   (c) => Promise.all([c.cache.get(c.key, c.limits), c.cache.set(c.key, c.value, c.limits)]),
   async (c) => c.cache.atomic().set(c.key, c.value).increment(`{${c.key}}:count`).execute(c.limits),
   passValue,
-  // Only a medium value is passed in the blocks of the engine.
+  // This call uses a medium-sized value, because only such values are held in the engine's blocks while they are
+  // forwarded.
   (c) => passValue({ ...c, value: new Uint8Array(200 * KIB) }),
   (c) => c.cache.getOrSet('loaded', c.load, { ...c.limits, tags: 'tag' }),
   (c) => Promise.all([c.cache.delete('loaded'), c.cache.getOrSet('loaded', c.load, c.limits)]),
@@ -114,14 +123,14 @@ interface Round {
   readonly node: TestNode
   readonly peer: TestNode
   readonly abort: AbortController
-  /** Waits for a random part of the time that the calls take. */
+  /** Waits for a random fraction of the time that the calls of a round take. */
   soon(): Promise<void>
-  /** Makes a further call. */
+  /** Makes one more call in addition to the calls of the round. */
   make(call: Call): Promise<void>
 }
 
 interface Failure {
-  /** Errors that calls must have ended with. Otherwise the case was not reached. */
+  /** The error codes that must each occur at least once, to prove that the test provoked the intended failure. */
   readonly codes: readonly string[]
   readonly node?: {
     readonly memoryLimitBytes?: number
@@ -131,7 +140,7 @@ interface Failure {
   readonly sizes?: readonly number[]
   readonly hasDeadlines?: true
   prepare?(cluster: TestCluster, cache: Cache): Promise<void>
-  /** Runs beside the calls of each round. */
+  /** Injects the fault while the calls of each round are running. */
   strike?(round: Round): Promise<void>
 }
 
@@ -212,7 +221,7 @@ const FAILURES: Readonly<Record<string, Failure>> = {
   },
 }
 
-/** @returns the codes of the errors, and what is wrong with the memory afterwards */
+/** @returns the error codes of the failed calls, and the problems found in the nodes' memory afterwards */
 async function provoke(failure: Failure, seed: number): Promise<{ codes: string[]; problems: string[] }> {
   const random = new SeededRandom(seed)
   const guarded = await GuardedCluster.open({ seed, regions: REGIONS, node: failure.node ?? {} })
@@ -227,7 +236,7 @@ async function provoke(failure: Failure, seed: number): Promise<{ codes: string[
   for (const one of caches) one.on('loaderError', () => {})
   await failure.prepare?.(cluster, cache)
   const host = cluster.clientHost(APP)
-  // From a fraction of a round trip to the time of several large values.
+  // Returns a random duration between a fraction of a round trip and the time to transfer several large values.
   const someMs = (): number => 0.2 * 1000 ** uniform(random)
   const codes = new Set<string>()
   const note = (error: unknown): void => {
@@ -263,7 +272,7 @@ async function provoke(failure: Failure, seed: number): Promise<{ codes: string[
 }
 
 describe.each(Object.entries(FAILURES))('after %s', (_, failure) => {
-  it.each(SEEDS)('a node holds only what it stores (seed %i)', async (seed) => {
+  it.each(SEEDS)('a node holds memory only for its stored data (seed %i)', async (seed) => {
     const { codes, problems } = await provoke(failure, seed)
     expect(problems).toEqual([])
     expect(codes).toEqual(expect.arrayContaining([...failure.codes]))

@@ -1,4 +1,7 @@
-/** Each integration and feature behaves in every kind of outage as it does when all nodes are dead, and then recovers. */
+/**
+ * Tests that each integration and feature behaves in every kind of outage as it does when all nodes are dead, and
+ * recovers afterwards.
+ */
 
 import { createHmac } from 'node:crypto'
 import { IncomingMessage, ServerResponse } from 'node:http'
@@ -21,7 +24,7 @@ import { sleep } from '../../src/kernel/sleep.ts'
 import { createTestCluster, type TestCluster } from '../../src/testing/index.ts'
 import { OUTAGES, timed } from '../support/outages.ts'
 
-/** Uses the feature with a key that is new. */
+/** Exercises the feature once, with a key that has not been used before. */
 type Use = (key: string) => Promise<unknown>
 
 interface Feature {
@@ -32,20 +35,23 @@ interface Feature {
 
 const FAILS = expect.objectContaining({ code: expect.stringMatching(/^(UNAVAILABLE|NOT_READY)$/) })
 
-/** Asks twice for a value that is loaded. @returns the number of loads */
+/**
+ * Calls `ask` twice with a loader.
+ * @returns how often the loader ran
+ */
 async function loads(ask: (load: () => string) => Promise<unknown>): Promise<number> {
   let count = 0
   for (let i = 0; i < 2; i++) expect(await ask(() => `value ${++count}`)).toBe(`value ${count}`)
   return count
 }
 
-/** Passes a request with an unknown session through the middleware. */
+/** Returns a function that passes a request with an unknown session id through the express-session middleware. */
 function sessions(store: RingcacheStore): Use {
   const middleware = session({ store, secret: 's', resave: false, saveUninitialized: false })
   return (key) =>
     new Promise((resolve, reject) => {
       const signature = createHmac('sha256', 's').update(key).digest('base64').replace(/=+$/, '')
-      // The middleware needs only what Node.js provides.
+      // A plain Node.js request is enough here, because the middleware uses nothing that Express adds.
       const request = new IncomingMessage(new Socket()) as Request
       request.headers.cookie = `connect.sid=${encodeURIComponent(`s:${key}.${signature}`)}`
       middleware(request, new ServerResponse(request) as Response, (error?: unknown) =>
@@ -180,13 +186,13 @@ const FEATURES: Readonly<Record<string, Feature>> = {
       }
     },
     served: expect.objectContaining({ cacheControl: expect.objectContaining({ revalidate: 60 }) }),
-    // The instance's own copy, as a stale page.
+    // During an outage, the Next.js instance serves its local copy of the page, marked as stale.
     away: expect.objectContaining({ cacheControl: expect.objectContaining({ revalidate: 1 }) }),
   },
 }
 
 it.each(Object.entries(OUTAGES))(
-  'the fallbacks apply at once when %s, and end with that',
+  'fallbacks apply immediately when %s, and stop applying after the outage',
   async (_, outage) => {
     const cluster = await createTestCluster({ network: { slowShare: 0 } })
     onTestFinished(() => cluster.close())
@@ -202,7 +208,7 @@ it.each(Object.entries(OUTAGES))(
     }
     let keys = 0
     async function check(state: 'served' | 'away'): Promise<void> {
-      // Enough keys to meet every node.
+      // Each feature is used with enough keys to reach every node.
       for (const { name, feature, use } of opened)
         for (let i = 0; i < 5; i++) {
           const { result, ms } = await timed(cluster, () => use(`key${keys++}`))
@@ -213,7 +219,8 @@ it.each(Object.entries(OUTAGES))(
 
     await check('served')
     outage.begin(cluster)
-    // The simulated network has no pings, so only a call shows that every node hangs.
+    // Make a call on each client. The simulated network has no pings, so only a call lets a client notice that every
+    // node hangs.
     for (const { cache } of opened) void cache.get('key').catch(() => {})
     await cluster.time.advance(7000)
     await check('away')
