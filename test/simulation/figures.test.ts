@@ -1,4 +1,4 @@
-/** The metrics of real nodes, compared with traffic whose counts are known. */
+/** Tests the metrics of real nodes by comparing them with traffic whose counts are known. */
 
 import { randomBytes } from 'node:crypto'
 import { describe, expect, it } from 'vitest'
@@ -19,7 +19,7 @@ function samplesOf({ nodes }: TestCluster, name: MetricName): MetricSample[] {
     .flatMap((family) => (family.name === name ? family.samples : []))
 }
 
-/** The sum over all nodes of the series with these labels. */
+/** Returns the sum, over all nodes, of the metric's series that have the `wanted` labels. */
 function total(cluster: TestCluster, name: MetricName, wanted: Record<string, string> = {}): number {
   return samplesOf(cluster, name)
     .filter(({ labels }) => Object.entries(wanted).every(([label, value]) => labels[label] === value))
@@ -38,8 +38,8 @@ function timedCalls(cluster: TestCluster, kind: string): number {
   return total(cluster, 'ringcache_request_duration_seconds', { kind, le: '+Inf' })
 }
 
-describe('the counts of a region', () => {
-  it('are those of the calls, and its entries count once', async () => {
+describe('the counters of a region', () => {
+  it('match the calls that were made, and count each entry once despite its replicas', async () => {
     const regions = [{}, { name: 'small', maxEntries: 30 }]
     const { cluster, cache, run, time } = await openOwnCluster({}, { regions })
     await run(cache.mset(times(40, (i) => [`k${i}`, i] as const)))
@@ -64,7 +64,7 @@ describe('the counts of a region', () => {
     expect(total(cluster, 'ringcache_region_entries', { region: 'small' })).toBe(kept)
   })
 
-  it('have one error and no set for a write that is refused again and again', async () => {
+  it('record one error and no set for a write whose retries are all refused', async () => {
     const { cluster, cache, run, time } = await openOwnCluster({}, { regions: [{ minInSync: 3 }] })
     cluster.killNode(cluster.nodes[2] as TestNode)
     await time.advance(5000)
@@ -76,7 +76,7 @@ describe('the counts of a region', () => {
     expect(timedCalls(cluster, 'write')).toBe(0)
   })
 
-  it('have no error for a refused write whose retry succeeds', async () => {
+  it('record no error for a refused write whose retry succeeds', async () => {
     const { cluster, cache, run, time } = await openOwnCluster(
       { timeout: '30s' },
       { regions: [{ minInSync: 3 }] },
@@ -93,7 +93,7 @@ describe('the counts of a region', () => {
     expect(countsOf(cluster)).toEqual({ sets: 30 })
   })
 
-  it('have the error of a client that gives up and closes at once', async () => {
+  it('record the error of a client that stops retrying and closes immediately', async () => {
     const { cluster, cache, run, time, failure } = await openOwnCluster({}, { regions: [{ minInSync: 3 }] })
     cluster.killNode(cluster.nodes[2] as TestNode)
     await time.advance(5000)
@@ -103,7 +103,7 @@ describe('the counts of a region', () => {
     expect(countsOf(cluster)).toEqual({ errors: 1 })
   })
 
-  it("give the application's hit ratio, in which a remembered absence is a miss", async () => {
+  it("give the application's hit ratio, which counts an absence answered by the near cache as a miss", async () => {
     const { cluster, cache, run } = await openOwnCluster({ nearCache: true })
     await run(cache.set('k', 1))
     for (const key of [...times(15, () => 'k'), ...times(5, () => 'absent')]) await run(cache.get(key))
@@ -116,7 +116,7 @@ describe('the counts of a region', () => {
     expect(total(cluster, 'ringcache_region_near_hits_total')).toBe(18)
   })
 
-  it('include the near hits of other clients, on more keys than a report names', async () => {
+  it("include the near cache hits of other clients, even on more keys than a client's report lists", async () => {
     const { cache, run, time, connect } = await openOwnCluster({ nearCache: true }, { nodes: 1 })
     const keys = times(1000, (i) => `k${i}`)
     for (let round = 0; round < 20; round++) {
@@ -129,14 +129,14 @@ describe('the counts of a region', () => {
     expect(applicationHitRate).toBeCloseTo(0.95, 2)
   })
 
-  it('have no error for calls that a failover sends to another node', async () => {
+  it('record no error for calls that a failover sends to another node', async () => {
     const { cluster, cache, run } = await openOwnCluster({ timeout: '20s' })
     cluster.killNode(cluster.nodes[2] as TestNode)
     await run(cache.mget(times(100, (i) => `k${i}`)))
     expect(countsOf(cluster)).toEqual({ misses: 100 })
   })
 
-  it('have one set for a write that is repeated because its answer was lost', async () => {
+  it('record one set for a write that is retried because its response was lost', async () => {
     const { cluster, cache, run, time } = await openOwnCluster({ timeout: '30s' }, { nodes: 1 })
     const { nodeId, core } = cluster.nodes[0] as TestNode
     cluster.network.cut(nodeId, 'app')
@@ -148,7 +148,7 @@ describe('the counts of a region', () => {
     expect(countsOf(cluster)).toEqual({ sets: 1 })
   })
 
-  it('have one set for a write-through that waits for another', async () => {
+  it('record one set for a write-through that has to wait for another write-through', async () => {
     const regions = [{}, { name: 'users', write: 'through' as const }]
     const { cluster, cache, run, connect } = await openOwnCluster({}, { nodes: 1, regions })
     const store = new WatchedStore()
@@ -158,7 +158,7 @@ describe('the counts of a region', () => {
   })
 
   it.each(['primary', 'linearizable'] as const)(
-    'have one hit for a %s read of a large value',
+    'record one hit for a %s read of a large value',
     async (read) => {
       const { cluster, cache, run } = await openOwnCluster({}, { regions: [{ read }] })
       await run(cache.set('large', randomBytes(3 * 2 ** 20)))
@@ -168,7 +168,7 @@ describe('the counts of a region', () => {
     },
   )
 
-  it("have one read for a call that waits for another client's load", async () => {
+  it("record one read for a call that waits for another client's load", async () => {
     const { cluster, cache, run, connect } = await openOwnCluster()
     const load = () => sleep(cluster.time, 300).then(() => 'loaded')
     await run(Promise.all([cache, await connect()].map((client) => client.getOrSet('k', load))))
@@ -176,7 +176,7 @@ describe('the counts of a region', () => {
   })
 })
 
-it('a busy new node gives no key a rate that it does not have', async () => {
+it('a busy node that has just started does not overestimate the access rate of any key', async () => {
   const { cluster, cache, run, time } = await openOwnCluster({}, { nodes: 1 })
   await run(cache.get('first'))
   for (let round = 0; round < 20; round++) {
@@ -189,7 +189,7 @@ it('a busy new node gives no key a rate that it does not have', async () => {
   expect(Math.abs((hot?.perMinute ?? 0) / 5000 - 1)).toBeLessThan(0.2)
 })
 
-it('a few large unflushed writes reach the limit that the metrics show, at which writes are refused', async () => {
+it('writes are refused once a few large unflushed writes reach the byte limit shown in the metrics', async () => {
   const regions = [{}, { name: 'users', write: 'behind' as const, maxPendingBytes: 2 ** 20 }]
   const { cluster, cache, run, failure } = await openOwnCluster({}, { nodes: 1, regions })
   const store = new WatchedStore()
@@ -204,7 +204,7 @@ it('a few large unflushed writes reach the limit that the metrics show, at which
   store.isDown = false
 })
 
-it('the counters of jobs have their series before the first run, so that its failure is an increase', async () => {
+it('job counters are exported as 0 before the first run, so that a first failure shows as an increase', async () => {
   const { cluster } = await openOwnCluster({}, { nodes: 1 })
   expect(samplesOf(cluster, 'ringcache_job_runs_total')).toContainEqual({
     labels: { kind: 'cleanup', result: 'failed' },

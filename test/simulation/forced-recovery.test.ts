@@ -1,4 +1,6 @@
-/** A cluster that has lost the majority of its voters: what it reports, and how an operator gets it back. */
+/**
+ * Tests a cluster that has lost the majority of its voters: what the cluster reports, and how an operator recovers it.
+ */
 
 import { afterEach, describe, expect, it, onTestFinished, vi } from 'vitest'
 import type { Cache } from '../../src/client/cache.ts'
@@ -71,7 +73,7 @@ describe('a node without a majority', () => {
     await expect(admin(1).recover()).rejects.toMatchObject({ code: 'UNAVAILABLE', message: problem })
   })
 
-  it('does not take nodes with new disks for the voters', async () => {
+  it('does not count restarted nodes with empty disks as the missing voters', async () => {
     await start()
     await lose(2, 3)
     for (const number of [2, 3]) cluster.startNode(node(number), { disk: 'empty' })
@@ -82,7 +84,7 @@ describe('a node without a majority', () => {
     expect(nodes.map(({ liveness }) => liveness)).toEqual(['alive', 'restarted', 'restarted'])
   })
 
-  it('says so while it is cut off, and stops saying so once it is back', async () => {
+  it('reports the lost majority while it is cut off, and no longer once it has reconnected', async () => {
     await start()
     cut([1], [2, 3])
     await cluster.time.advance(10_000)
@@ -97,7 +99,7 @@ describe('a node without a majority', () => {
 describe('a forced recovery', () => {
   afterEach(() => cluster.close())
 
-  it('keeps the entries, regions and rules of the survivor, across its restart too', async () => {
+  it("keeps the survivor's entries, regions and security rules, even after the survivor restarts", async () => {
     await start({ regions: [{}, { name: 'sessions', ttlMs: 60_000 }] })
     const revoked = { kind: 'CredentialRevoked', revocation: { id: 'old', untilMs: 0 }, nowMs: 0 } as const
     await cluster.run(core(1).admin.propose([revoked]))
@@ -124,7 +126,7 @@ describe('a forced recovery', () => {
     expect(await values()).toEqual(KEYS.map(() => 'a'))
   })
 
-  it('keeps an acknowledged revocation of which the survivor has only its vote on the disk', async () => {
+  it("keeps an acknowledged revocation that the survivor's disk holds only as a vote, not as committed", async () => {
     await start()
     const revoked = { kind: 'CredentialRevoked', revocation: { id: 'old', untilMs: 0 }, nowMs: 0 } as const
     await cluster.run(core(1).admin.propose([revoked]))
@@ -137,7 +139,7 @@ describe('a forced recovery', () => {
     expect(core(1).control.topology?.security?.revoked).toHaveLength(1)
   })
 
-  it('keeps a region and a revocation at a survivor that has no vote and has lost power', async () => {
+  it('keeps a region and a revocation on a non-voting survivor that has lost power', async () => {
     await start({ nodes: 4 })
     const voters = core(1).control.topology?.voters.map(({ nodeId }) => nodeId)
     expect(voters).not.toContain('node-4')
@@ -157,7 +159,7 @@ describe('a forced recovery', () => {
     expect(core(4).control.topology?.security?.revoked).toHaveLength(1)
   })
 
-  it('works in the middle of an upgrade, but only on survivors of this release', async () => {
+  it('works in the middle of an upgrade, but only if all survivors run a release that supports it', async () => {
     await start({
       nodes: 5,
       eachNode: (id) => (id === 'node-1' ? {} : { featureLevels: { min: 1, max: 6 } }),
@@ -170,7 +172,7 @@ describe('a forced recovery', () => {
     expect(await values()).toContain('a')
   })
 
-  it('is not found by replacements of all founders that list only each other, as the command warns', async () => {
+  it('is missed by replacements of all founding nodes that list only each other, which form a new cluster', async () => {
     await start()
     cluster.startNode(cluster.addNode())
     await healed()
@@ -181,7 +183,7 @@ describe('a forced recovery', () => {
     expect(core(1).control.topology?.clusterId).not.toBe(core(4).control.topology?.clusterId)
   })
 
-  it('is refused while a majority answers, or answers another survivor', async () => {
+  it('is refused while this node or another survivor can reach a majority of the voters', async () => {
     await start({ nodes: 5 })
     await expect(force(1)).rejects.toThrow('a majority of the voters answers')
     cut([1], [3, 4, 5])
@@ -217,7 +219,7 @@ describe('a forced recovery', () => {
     expect(after.fencingToken).toBeGreaterThan(before.fencingToken)
   })
 
-  it('takes each partition from whichever survivor has it, and counts those that none has', async () => {
+  it('takes each partition from any survivor that has it, and counts the partitions that no survivor has', async () => {
     await start({ nodes: 5, node: { replicationFactor: 2, partitionCount: 16 } })
     const held = core(1).control.topology?.partitions.filter(({ inSync }) =>
       inSync.some((index) => index < 2),
@@ -245,7 +247,7 @@ describe('a forced recovery', () => {
     expect(await values()).toEqual(KEYS.map(() => 'a'))
   })
 
-  it('succeeds once if two survivors are asked at the same time', async () => {
+  it('succeeds only once if it is requested on two survivors at the same time', async () => {
     await start({ nodes: 5 })
     await lose(3, 4, 5)
     const both = [1, 2].map((number) => core(number).recovery.forceRecovery({ dryRun: false }))
@@ -276,7 +278,7 @@ describe('a forced recovery', () => {
     },
   )
 
-  it('changes nothing at the other survivors if its record cannot be written', async () => {
+  it('changes nothing on the other survivors if the new topology cannot be written to disk', async () => {
     await start({ nodes: 5 })
     await lose(3, 4, 5)
     const { lineage } = core(1).control
@@ -294,7 +296,7 @@ describe('a forced recovery', () => {
   })
 })
 
-it('a replacement that has not joined does not hold a forced recovery up', async () => {
+it('a replacement node that has not joined does not block a forced recovery', async () => {
   const cluster = await createTestCluster({ nodes: 3 })
   onTestFinished(() => cluster.close())
   const founders = [...cluster.nodes]
@@ -302,7 +304,7 @@ it('a replacement that has not joined does not hold a forced recovery up', async
   cluster.startNode(survivor)
   await cluster.time.advance(5000)
   for (const node of [...founders, survivor]) cluster.killNode(node)
-  // Its configuration does not name the survivor, so it never gets the record.
+  // Start a replacement node. Its configuration does not list the survivor, so it never receives the topology.
   cluster.startNode(founders[1] as TestNode, { disk: 'empty' })
   cluster.startNode(survivor)
   await cluster.time.advance(5000)

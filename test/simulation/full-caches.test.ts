@@ -1,4 +1,7 @@
-/** Every call that works on an empty cache works on a full one, at the smallest memory limits, and what it stores is there. */
+/**
+ * Tests that every call that works on an empty cache also works on a full cache, even at the smallest memory limits,
+ * and that the written values are really stored.
+ */
 
 import { describe, expect, it } from 'vitest'
 import type { StoredCache } from '../../src/client/cache.ts'
@@ -22,13 +25,16 @@ const VALUE_BYTES_MAX = 16 * MIB
 interface Case {
   readonly nodes: number
   readonly limitMib: number
-  /** Of the entries that fill the nodes. */
+  /** The size of each value that is written to fill the nodes. */
   readonly fillerBytes: number
 }
 
 const FILLER_SIZES = [50_000, 1000, 300_000]
 
-/** The smallest limit is 16 MiB for an embedded cache, and 128 MiB for a node with peers. Smaller ones take less time to fill. */
+/**
+ * The cluster sizes and memory limits to test. The smallest supported limit is 16 MiB for an embedded cache, and 128
+ * MiB for a node with peers. Most clusters here use less than 128 MiB, because smaller nodes fill faster.
+ */
 const CASES: readonly Case[] = sized(
   [
     { nodes: 1, limitMib: 16, fillerBytes: 50_000 },
@@ -45,7 +51,7 @@ const CASES: readonly Case[] = sized(
   ],
 )
 
-/** One value for each way in which values travel and are stored. */
+/** One value size for each way in which values are transferred and stored. */
 const VALUE_SIZES = [10, 60 * KIB, 200 * KIB, MIB + 1]
 
 async function start({ nodes, limitMib, fillerBytes }: Case) {
@@ -63,7 +69,7 @@ async function start({ nodes, limitMib, fillerBytes }: Case) {
   return { cluster, cache, fill }
 }
 
-/** @returns the error, if there is one */
+/** @returns a list with the error message if `work` fails, and otherwise an empty list */
 function failureOf(cluster: TestCluster, name: string, work: Promise<unknown>): Promise<string[]> {
   return cluster.run(
     work.then(
@@ -87,7 +93,7 @@ function contextOf(cache: StoredCache, nextVersion: StoredCache, call: ClientCal
 }
 
 describe.each(CASES)('$nodes nodes of $limitMib MiB, full of values of $fillerBytes bytes', (given) => {
-  it('take every call', async () => {
+  it('accept every kind of call', async () => {
     const { cluster, cache, fill } = await start(given)
     const store = memoryStore<unknown>()
     const plain = cache.region('default', { version: 'v1' }) as StoredCache
@@ -113,7 +119,7 @@ describe.each(CASES)('$nodes nodes of $limitMib MiB, full of values of $fillerBy
     expect(failures).toEqual([])
   })
 
-  it('take the largest atomic group', async () => {
+  it('accept the largest possible atomic group', async () => {
     const { cluster, cache } = await start(given)
     const group = cache.atomic()
     for (let i = 0; i < 8; i++) group.set(`{group}:${i}`, new Uint8Array(63 * KIB))
@@ -121,11 +127,12 @@ describe.each(CASES)('$nodes nodes of $limitMib MiB, full of values of $fillerBy
     cluster.close()
   })
 
-  it('evict for a value that is larger than their free memory', async () => {
+  it('evict entries to make room for a value that is larger than their free memory', async () => {
     const { cluster, cache } = await start(given)
     const value = new Uint8Array(Math.min(VALUE_BYTES_MAX - KIB, 0.4 * given.limitMib * MIB))
     await cluster.run(cache.set('large', value, { durability: 'all', timeout: 10_000 }))
-    // With several primaries it may exceed the share of its own, which then evicts it (R103).
+    // Only a single node must keep the value. With several primaries, the value may exceed the memory share of its
+    // primary, which then evicts it (R103).
     if (given.nodes === 1) expect(await cluster.run(cache.has('large'))).toBe(true)
     cluster.close()
   })
@@ -175,7 +182,7 @@ describe('a full node of 16 MiB', () => {
     cluster.close()
   })
 
-  it('gives the room of a refused value back to entries if the value does not come again', async () => {
+  it('lets entries reuse the memory freed for a refused value if that write is not retried', async () => {
     const { cluster, cache, fill } = await start(SMALL)
     const heldBytes = (): number => cluster.nodes[0]?.core?.dataPlane?.engine.entriesBytes ?? 0
     const before = heldBytes()
@@ -191,7 +198,7 @@ describe('a full node of 16 MiB', () => {
     cluster.close()
   })
 
-  it('is not filled by loaded values that it passes on to waiting callers', async () => {
+  it('limits the memory of loaded values that it forwards to waiting callers', async () => {
     const { cluster, cache } = await start(SMALL)
     const others = [
       await cluster.connect({ compression: false }, 'second'),
@@ -215,7 +222,7 @@ describe('a full node of 16 MiB', () => {
     expect(mostBytes).toBe(2 * MIB)
   })
 
-  it('takes writes while they are watched, if it is embedded', async () => {
+  it('accepts writes as an embedded cache while a watch is open', async () => {
     const cache = await connect({ embedded: { memory: '16mb' }, compression: false })
     const watch = await cache.watch({ pattern: 'watched:*' })
     const value = new Uint8Array(50 * KIB)
@@ -227,7 +234,7 @@ describe('a full node of 16 MiB', () => {
   })
 })
 
-it('a small follower has its primaries evict for a large value', async () => {
+it('a follower with little memory makes its primaries evict entries to fit a large value', async () => {
   const cluster = await createTestCluster({
     nodes: 2,
     node: { backlogBytes: 2 * MIB, partitionCount: 1 },

@@ -1,4 +1,7 @@
-/** A cluster whose memory is full: through a join, a death and an upgrade, and what `cluster check` says of it. */
+/**
+ * Tests a cluster whose memory is full while a node joins, dies or is upgraded, and the findings of `cluster check` for
+ * such a cluster.
+ */
 
 import { afterEach, describe, expect, it, vi } from 'vitest'
 import type { Cache } from '../../src/client/cache.ts'
@@ -20,7 +23,7 @@ import { FrameType } from '../../src/wire/frames.ts'
 const MIB = 1024 * 1024
 const PAGE = new Uint8Array(16_000)
 const SESSIONS = Array.from({ length: 50 }, (_, i) => `session-${i}`)
-/** A node has room for about 500 pages. */
+/** Node options that leave room for about 500 `PAGE` values on each node. */
 const SMALL = { partitionCount: 24, memoryLimitBytes: 16 * MIB, backlogBytes: MIB }
 
 let cluster: TestCluster
@@ -55,7 +58,10 @@ function planes(): DataPlane[] {
   return cluster.nodes.flatMap(({ core }) => core?.dataPlane ?? [])
 }
 
-/** Writes on until each running node has its share of the primaries, and each partition three copies on them. */
+/**
+ * Keeps writing until each running node has its share of the primaries, and each partition has three copies on running
+ * nodes.
+ */
 async function writeUntilBalanced(): Promise<void> {
   const isBalanced = (): boolean =>
     planes().length === cluster.nodes.filter(({ core }) => core !== undefined).length &&
@@ -116,7 +122,7 @@ describe('a full cluster keeps its sessions and its newest pages', () => {
     await expectKept(300)
   })
 
-  it('while its nodes do not all know memory quotas', async () => {
+  it('while one of its nodes does not support memory quotas', async () => {
     await start({ eachNode: (nodeId) => (nodeId === 'node-2' ? { featureLevels: { min: 1, max: 6 } } : {}) })
     const types = new Set<number | undefined>()
     cluster.network.onDelivery = (_from, _to, body) => types.add(body[0])
@@ -126,8 +132,8 @@ describe('a full cluster keeps its sessions and its newest pages', () => {
   })
 })
 
-describe('a cluster whose budgets do not fit', () => {
-  it('is reported, and evicts from those regions evenly once the others are empty', async () => {
+describe('a cluster whose region budgets exceed its memory', () => {
+  it('is reported, and evicts evenly from regions with a budget once the other regions are empty', async () => {
     await start({
       regions: [{ sizeBytes: 12 * MIB }, { name: 'sessions', sizeBytes: MIB }, { name: 'spare' }],
     })
@@ -141,13 +147,14 @@ describe('a cluster whose budgets do not fit', () => {
   })
 })
 
-describe('a region that is nearly at its size', () => {
-  it('loses nothing to a write in the very turn of a takeover', async () => {
+describe('a region that is close to its size limit', () => {
+  it('evicts nothing for a write that arrives in the same event-loop turn as a takeover', async () => {
     await start({ regions: [{ maxEntries: 1500 }, { name: 'sessions' }] })
     await cluster.run(cache.mset(Array.from({ length: 1250 }, (_, i) => [`key-${i}`, i] as const)))
     for (const { replicator } of planes()) {
       const answered = replicator.peerAnswered.bind(replicator)
-      // A real event loop reads several sockets in one turn, the simulated one a single frame.
+      // Evict as a write would, directly after the peer's answer. A real event loop reads several sockets in one turn,
+      // but the simulated loop delivers only one frame.
       vi.spyOn(replicator, 'peerAnswered').mockImplementation((node, body) => {
         answered(node, body)
         replicator.expiryAndEviction.evict(EVICTIONS_PER_WRITE)
@@ -168,7 +175,7 @@ describe('keys with one hash tag', () => {
   })
 })
 
-it('the holes that evicted large values leave cost a region within its size nothing', async () => {
+it('fragmentation left by evicted large values causes no evictions in a region within its budget', async () => {
   const regions = [{}, { name: 'kept', sizeBytes: 8 * MIB }, { name: 'sessions', sizeBytes: 8 * MIB }]
   await start({ nodes: 1, node: { ...SMALL, memoryLimitBytes: 32 * MIB }, regions })
   const large = Buffer.alloc(100_000, 'abcdefg')
@@ -182,7 +189,7 @@ it('the holes that evicted large values leave cost a region within its size noth
   expect(await cluster.run(cache.region('kept').mget(kept))).toEqual(kept.map(() => large))
 })
 
-it('a backlog that grows at the memory limit takes its room from dead records', async () => {
+it('a replication backlog that grows at the memory limit gets its memory by compacting dead records', async () => {
   await start({ node: { ...SMALL, memoryLimitBytes: 64 * MIB, backlogBytes: 16 * MIB } })
   await write(220)
   await cluster.run(
@@ -192,7 +199,7 @@ it('a backlog that grows at the memory limit takes its room from dead records', 
   const backlogBytes = memory.held('backlog')
   expect(engine.deadBytes).toBeGreaterThan(1.5 * MIB)
   expect(engine.stats.compactedBytes).toBe(0)
-  // Room for the next segment of the record log, but not for the next chunk of the backlog too.
+  // Leave enough memory for the next segment of the record log, but not for the next chunk of the backlog as well.
   memory.add('rest', memory.limitBytes - memory.totalBytes - 1.5 * MIB)
 
   while (memory.held('backlog') === backlogBytes) await cluster.run(cache.set(`page-${written++}`, PAGE))

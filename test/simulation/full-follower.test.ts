@@ -1,4 +1,7 @@
-/** A replica without memory: it holds no half of a batch, is not flooded, and catches up once it has room. */
+/**
+ * Tests a replica that runs out of memory. The replica must never hold only part of a batch, must not be flooded with
+ * data, and must catch up once it has memory again.
+ */
 
 import { describe, expect, it } from 'vitest'
 import type { Cache } from '../../src/client/cache.ts'
@@ -22,7 +25,10 @@ const PAGE = new Uint8Array(20_000)
 
 const memoryOf = (node: TestNode) => (node.core as NodeCore).memory
 
-/** Its heap grows until 200 KB are left. @returns frees that memory */
+/**
+ * Simulates heap growth on the node until only 200 KB of its memory are free.
+ * @returns a function that frees the memory again
+ */
 function squeeze(node: TestNode): () => void {
   const memory = memoryOf(node)
   const bytes = memory.limitBytes - memory.totalBytes - 200_000
@@ -40,7 +46,11 @@ function withRole({ nodes }: TestCluster, role: string): TestNode {
   return nodes.find(({ core }) => core?.dataPlane?.replicator.replica(0)?.role === role) ?? expect.fail()
 }
 
-/** Writes until the backup takes no more. @returns the newest sequence that it holds a part of, and the last that it has applied */
+/**
+ * Writes until the follower is out of memory and stops applying records.
+ * @returns the highest sequence number among the follower's entries, and the last sequence number that it has fully
+ * applied
+ */
 async function exhaust(cluster: TestCluster, write: (i: number) => Promise<unknown>): Promise<number[]> {
   const backup = withRole(cluster, 'backup')
   const { engine, replicator } = backup.core?.dataPlane ?? expect.fail()
@@ -61,7 +71,7 @@ async function exhaust(cluster: TestCluster, write: (i: number) => Promise<unkno
   ]
 }
 
-describe('a backup whose memory runs out within a batch', () => {
+describe('a follower that runs out of memory in the middle of a batch', () => {
   const order = (cache: Cache, i: number) =>
     cache.atomic().set(`{o}:${i}:state`, 'paid').set(`{o}:${i}:items`, PAGE).execute({ timeout: 500 })
 
@@ -80,19 +90,19 @@ describe('a backup whose memory runs out within a batch', () => {
     expect(cluster.content(backup).size % 2).toBe(0)
   })
 
-  it('holds no pending write without the change of its entry', async () => {
+  it('never holds a pending write-behind record without the matching change of the entry', async () => {
     const cluster = await ScriptedCluster.start({
       node: PAIR,
       regions: [{}, { name: 'users', write: 'behind' }],
     })
     const users = cluster.cache.region('users', { store: memoryStore(), flushInterval: '1h' })
-    // The first value shifts the others, so that the end of a segment falls between a record and its entry.
+    // This value shifts the later values in memory, so that a segment ends between a pending record and its entry.
     await cluster.run(cluster.cache.set('shift', new Uint8Array(10_000)))
     const [held, applied] = await exhaust(cluster, (i) => users.set(`user:${i}`, PAGE, { timeout: 500 }))
     expect(held).toBe(applied)
   })
 
-  it('holds no cursor of another site without the changes at that position', async () => {
+  it("never holds the cursor of another site without the changes at the cursor's position", async () => {
     const { eu, us } = await linkedSites(['eu', 'us'], {
       cluster: { nodes: 3, node: PAIR },
       client: { compression: false },
@@ -102,13 +112,13 @@ describe('a backup whose memory runs out within a batch', () => {
   })
 })
 
-describe('a node without room', () => {
-  /** @returns the bytes that have arrived at the node since */
+describe('a node without free memory', () => {
+  /** @returns a function that gives the number of bytes that the node has received since this call */
   function meter(cluster: TestCluster, node: TestNode): () => number {
     let bytes = 0
     cluster.network.onDelivery = (_, to, body) => {
       if (to === node.nodeId) bytes += body.length
-      // Ends a flood early.
+      // Fail the test early if the node is being flooded.
       expect(bytes).toBeLessThan(100 * MIB)
     }
     return () => bytes
@@ -118,7 +128,7 @@ describe('a node without room', () => {
     ['small', 50_000, 60, 2],
     ['medium', 300_000, 12, 3],
     ['large', 3 * MIB, 4, 3],
-  ])('is offered few %s values until it has some again', async (_, bytes, count, replicationFactor) => {
+  ])('is sent only a few %s values until it has memory again', async (_, bytes, count, replicationFactor) => {
     const cluster = await ScriptedCluster.start({
       network: NETWORK,
       node: { partitionCount: 1, replicationFactor },
@@ -139,7 +149,7 @@ describe('a node without room', () => {
     expect(cluster.plane(primary).replicator.counters.lagging).toBe(0)
   })
 
-  it('is sent the record of a large value that it took, though it has refused another', async () => {
+  it('is sent the log record of a large value that it accepted, although it refused another large value', async () => {
     const cluster = await ScriptedCluster.start({ node: { partitionCount: 6 } })
     const [primary, full] = cluster.replicas()
     const [refused, taken] = cluster.plane(primary).replicator.primaries
@@ -173,7 +183,7 @@ describe('a node without room', () => {
     expect([...seen].filter((both) => both.endsWith('refused'))).toEqual([])
   })
 
-  it('is not copied to again and again', async () => {
+  it('is not flooded with repeated attempts to copy partitions to it', async () => {
     const cluster = await ScriptedCluster.start({ network: NETWORK, node: { partitionCount: 48 } })
     const full = cluster.node(2)
     await cluster.fill(keysOf(1000), PAGE)
@@ -183,7 +193,7 @@ describe('a node without room', () => {
     await cluster.time.advance(1000)
     const sent = meter(cluster, full)
     await cluster.time.advance(6000)
-    // Two primaries send 4 MiB a second, and have one round under way.
+    // The upper bound allows for two primaries that send 4 MiB per second and have one round of copying in flight.
     expect(sent()).toBeGreaterThan(0)
     expect(sent()).toBeLessThan(70 * MIB)
     relieve()
@@ -192,7 +202,7 @@ describe('a node without room', () => {
   })
 
   it.each([1, 300_000])(
-    'for the %i bytes that end the log hands the partition to their holder',
+    'for the last logged value of %i bytes hands the partition to the replica that has the value',
     async (bytes) => {
       const cluster = await ScriptedCluster.start({ node: { partitionCount: 1 } })
       const [primary, full, holder] = cluster.replicas()
@@ -209,7 +219,7 @@ describe('a node without room', () => {
     },
   )
 
-  it('leaves no large value behind at the primary of a write that it refuses', async () => {
+  it('leaves no staged large value on the primary when it refuses a write', async () => {
     const cluster = await ScriptedCluster.start({ node: PAIR })
     const [primary, full] = cluster.replicas()
     squeeze(full)

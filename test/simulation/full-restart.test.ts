@@ -1,7 +1,7 @@
 import { expect, it, onTestFinished } from 'vitest'
 import { createTestCluster } from '../../src/testing/test-cluster.ts'
 
-it('replicated partitions return from snapshots although the heap of each node reaches the watermark', async () => {
+it("replicated partitions are restored from snapshots even if each node's heap reaches the high watermark", async () => {
   const snapshots = { intervalMs: 60_000, onStop: true, keepFulls: 2, bytesPerSecond: 0 }
   const node = { snapshots, partitionCount: 16, memoryLimitBytes: 128 * 1024 * 1024, memoryHighShare: 0.5 }
   const cluster = await createTestCluster({ nodes: 3, seed: 1, node })
@@ -13,7 +13,8 @@ it('replicated partitions return from snapshots although the heap of each node r
 
   for (const one of cluster.nodes) {
     cluster.startNode(one)
-    // A process with the smallest limit is close to this. It still has an eighth of its limit for entries.
+    // Simulate a heap as large as the high watermark, which a process with the smallest memory limit nearly reaches.
+    // Such a process can still use an eighth of its limit for entries.
     one.core?.memory.add('rest', one.core.memory.highBytes)
   }
   expect(await cluster.run(cache.mget(keys))).toEqual(keys)

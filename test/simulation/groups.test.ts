@@ -1,4 +1,4 @@
-/** Placement groups, the partitioner and `replication: n`, on real nodes with virtual time. */
+/** Tests placement groups, the partitioner and the option `replication: n`, on real nodes with virtual time. */
 
 import { describe, expect, it } from 'vitest'
 import { DEFAULT_REGION } from '../../src/control/node-options.ts'
@@ -24,7 +24,7 @@ function coreOf({ nodes }: TestCluster): NodeCore {
   return nodes.find(({ core }) => core !== undefined)?.core as NodeCore
 }
 
-/** The distinct in-sync sets of a group. */
+/** Returns the distinct in-sync sets among the partitions of a placement group. */
 function setsOf(cluster: TestCluster, name: string): string[] {
   const { groups, partitions, nodes } = coreOf(cluster).control.topology as Topology
   const { firstPartition = 0, partitionCount = 0 } = groups.find((group) => group.name === name) ?? {}
@@ -37,7 +37,7 @@ function setsOf(cluster: TestCluster, name: string): string[] {
   return [...new Set(sets)]
 }
 
-/** Four or five nodes, with entries in the region `users`, which is on two of them. */
+/** Starts four or five nodes, and writes entries to the region `users`, which is placed on two of the nodes. */
 async function withUsers(nodes = 4) {
   const users = {
     name: 'users',
@@ -53,12 +53,12 @@ async function withUsers(nodes = 4) {
 }
 
 describe('a placement group', () => {
-  it('is on its nodes, and moves to others without ever having fewer copies', async () => {
+  it('is placed on its configured nodes, and moves to other nodes without ever having fewer copies', async () => {
     const { cluster, cache, admin, run, time } = await withUsers()
     expect(setsOf(cluster, 'users')).toEqual(['node-3,node-4'])
     const added = cluster.addNode()
     cluster.startNode(added)
-    // It is a member, but not on the ring yet.
+    // Wait until the added node is a member of the cluster. It is not on the hash ring yet.
     await cluster.waitFor(() => coreOf(cluster).control.topology?.nodes.length === 5)
     const sizes = new Set<number>()
     time.afterEvent = () => {
@@ -81,7 +81,7 @@ describe('a placement group', () => {
     )
   })
 
-  it('keeps its nodes from being drained, and is held by others if they all are by force', async () => {
+  it('prevents draining its nodes, and moves to other nodes if all of its nodes are drained by force', async () => {
     const { cluster, cache, admin, run } = await withUsers(5)
     await expect(run(admin.drainNode('node-4'))).rejects.toThrow('of the group users')
     for (const nodeId of ['node-3', 'node-4']) await run(admin.drainNode(nodeId, { force: true, wait: true }))
@@ -101,7 +101,7 @@ describe('a placement group', () => {
     await run(cache.mset(ENTRIES))
   })
 
-  it('refuses what it could not keep, and says why a wait cannot end', async () => {
+  it('rejects invalid or unsatisfiable settings, and reports why waiting for a move cannot finish', async () => {
     const { admin, run } = await withUsers()
     await run(admin.regions.alter('users', { minInSync: 2 }))
     const refusals: [() => Promise<unknown>, string][] = [
@@ -138,10 +138,11 @@ describe('a placement group', () => {
 
   const deaths = [1, 2, 3, 4].flatMap((node) => [2, 5].map((commits) => [node, commits] as const))
   it.each(sized([[3, 2] as const], deaths))(
-    'loses no acknowledged write if node-%i dies %i commits into a move and a lowering of the factor',
+    'loses no acknowledged write if node-%i dies %i commits into a move and a reduction of its copies',
     async (node, commits) => {
       const { cluster, cache, run, time } = await withUsers()
-      // Its copies lack the latest writes, which a majority acknowledges without it.
+      // Delay the links to node-2, so that its copies lack the latest writes. A majority acknowledges these writes
+      // without node-2.
       for (const from of ['node-1', 'node-3', 'node-4']) cluster.network.delay(from, 'node-2', 30)
       const epochOf = (): number => coreOf(cluster).control.topology?.epoch ?? 0
       const lastEpoch = epochOf() + commits
@@ -181,7 +182,7 @@ describe('a placement group', () => {
   })
 })
 
-it('the replication factor rises in a cluster that grew from one node, and a cancel does not take the copies away', async () => {
+it('a cluster that grew from one node can raise its replication factor, and cancelRebalance cannot undo that', async () => {
   const { cluster, cache, run } = await openOwnCluster({}, { nodes: 1 })
   const admin = adminOf(cluster)
   await run(cache.mset(ENTRIES))
@@ -194,7 +195,7 @@ it('the replication factor rises in a cluster that grew from one node, and a can
   expect(await run(cache.mget(KEYS))).toEqual(VALUES)
 })
 
-it('a call to a dropped region fails as soon as the client hears of the drop', async () => {
+it('a call to a dropped region fails as soon as the client learns that the region was dropped', async () => {
   const { cluster, cache, run, time } = await openOwnCluster({ region: 'sessions' })
   for (const { nodeId } of cluster.nodes) cluster.network.delay(nodeId, 'app', 50)
   await run(adminOf(cluster).regions.drop('sessions'))
@@ -205,7 +206,7 @@ it('a call to a dropped region fails as soon as the client hears of the drop', a
   expect(time.monotonicMs() - startMs).toBeLessThan(100)
 })
 
-it('a call to a node that has not heard of a new region fails with UNAVAILABLE, and succeeds once it has', async () => {
+it('a call to a new region fails with UNAVAILABLE until the primary has learned of the region', async () => {
   const { cluster, cache, run, failure, time } = await openOwnCluster({}, { node: { partitionCount: 1 } })
   const { nodes, partitions } = coreOf(cluster).control.topology as Topology
   const primary = nodeOf(cluster, nodes[partitions[0]?.primary ?? -1]?.nodeId ?? '')
@@ -227,7 +228,7 @@ describe('a partitioner', () => {
   const open = shareCluster()
   const partitionKey = (key: string): string => (key.startsWith('s:') ? 'sessions' : 'default')
 
-  it('sends each key to its region, alone or among many', async () => {
+  it('routes each key to its region, in both single-key and multi-key calls', async () => {
     const { cache, run } = await open()
     const routed = partitioner(cache, { partitionKey })
     expect([...(await run(routed.mset({ 's:1': 1, a: 2, 's:2': 3 }))).keys()].sort()).toEqual([
@@ -242,7 +243,7 @@ describe('a partitioner', () => {
     expect(await run(routed.mdelete(['s:1', 'a', 'b']))).toBe(2)
   })
 
-  it('refuses a function that names no region, and half of the options that create groups', async () => {
+  it('rejects a partitionKey that returns no region, and the partitions option without the admin option', async () => {
     const { cache, failure } = await open()
     const routed = partitioner(cache, { partitionKey: () => undefined as never })
     expect(await failure(routed.get('a'))).toMatchObject({ code: 'INVALID_ARGUMENT' })
@@ -272,7 +273,7 @@ describe('replication: n', () => {
     clear: (cache, options) => cache.clear(options),
   }
 
-  it('waits for that many copies, and never for fewer than the region does', async () => {
+  it("waits for n copies, and never for fewer than the region's durability requires", async () => {
     const regions = [{ durability: 'one' }, { name: 'strict', durability: 'all' }] as const
     const node = { partitionCount: 1 }
     const { cluster, cache, run, time } = await openOwnCluster({}, { regions, node })
@@ -292,7 +293,7 @@ describe('replication: n', () => {
     expect(await copiesAfter('strict', 1)).toBe(3)
   })
 
-  it('is refused above the factor and while too few are in sync, and waits for a node that returns', async () => {
+  it('is refused if n exceeds the replication factor or the in-sync replicas, but waits for a returning node', async () => {
     const { cluster, cache, run, failure, time } = await openOwnCluster({ timeout: 500 })
     const third = nodeOf(cluster, 'node-3')
     cluster.killNode(third)

@@ -1,4 +1,7 @@
-/** Promises of docs/guide/guarantees.md as an application sees them. docs/internals/testing.md names the tests of the others. */
+/**
+ * Tests guarantees from docs/guide/guarantees.md as an application sees them. docs/internals/testing.md lists the tests
+ * of the remaining guarantees.
+ */
 
 import { describe, expect, it } from 'vitest'
 import { AdminService } from '../../src/node/admin/admin-service.ts'
@@ -7,7 +10,10 @@ import type { TestNode } from '../../src/testing/test-cluster.ts'
 import { keysOf, ScriptedCluster } from './harness/scripted-cluster.ts'
 
 const BRIEF = { timeout: '2s' } as const
-/** Three nodes hold the only partition, and the voters keep their majority without two of them. */
+/**
+ * Starts five nodes, of which three hold the only partition. The voters keep their majority even if two of these
+ * replicas fail.
+ */
 const fiveNodes = (onMajorityLoss: 'serve' | 'block' = 'serve') =>
   ScriptedCluster.start({
     nodes: 5,
@@ -21,7 +27,7 @@ function adminOf(node: TestNode): AdminService {
 }
 
 describe('a write', () => {
-  it('with the durability all waits until a hung follower has left the set, and a quorum write does not', async () => {
+  it('with durability all waits until a hung follower has left the in-sync set, unlike a quorum write', async () => {
     const cluster = await fiveNodes()
     const [, , hung] = cluster.replicas()
     hung.host.pause()
@@ -54,7 +60,7 @@ describe('a write', () => {
   })
 })
 
-it('a region that is altered to linearizable reads confirms each with a follower', async () => {
+it('a region that is switched to linearizable reads confirms each read with a follower', async () => {
   const cluster = await ScriptedCluster.start({ node: { partitionCount: 1 } })
   const [primary, ...followers] = cluster.replicas()
   await cluster.run(adminOf(primary).alterRegion({ name: 'default', settings: { read: 'linearizable' } }))
@@ -69,7 +75,7 @@ it.for([
   [3, 1000],
   [1, 3000],
 ] as const)(
-  'a primary that is cut off refuses reads that may not be stale, with %i copies after %i ms',
+  'an isolated primary of a partition with %i copies refuses reads without allowStale after %i ms',
   async ([replicationFactor, boundMs]) => {
     const cluster = await ScriptedCluster.start({ node: { partitionCount: 1, replicationFactor } })
     const reader = await cluster.connect({ retry: () => false })
@@ -91,7 +97,7 @@ it.for([
   [2, [0]],
   [2, [1]],
 ] as const)(
-  'a cluster of %i without the nodes %j serves nothing until one returns',
+  'a cluster of %i nodes that loses the nodes %j serves nothing until a lost node returns',
   async ([nodes, lost]) => {
     const cluster = await ScriptedCluster.start({ nodes })
     const keys = keysOf(40)
@@ -116,12 +122,12 @@ describe('a partition that loses its primary and a follower at once', () => {
     return { cluster, survivor }
   }
 
-  it('continues from its survivor with serve', async () => {
+  it('continues from the surviving replica if onMajorityLoss is serve', async () => {
     const { cluster } = await crashed('serve')
     expect(await cluster.read(['key'])).toEqual([1])
   })
 
-  it('waits for an operator with block', async () => {
+  it('waits for an operator if onMajorityLoss is block', async () => {
     const { cluster, survivor } = await crashed('block')
     await cluster.time.advance(15_000)
     await expect(cluster.run(cluster.cache.get('key', BRIEF))).rejects.toMatchObject({ outcome: 'none' })
@@ -129,7 +135,7 @@ describe('a partition that loses its primary and a follower at once', () => {
     expect(await cluster.read(['key'])).toEqual([1])
   })
 
-  it('serves again with block once they return with their memory', async () => {
+  it('serves again once both nodes return with their data in memory, if onMajorityLoss is block', async () => {
     const cluster = await fiveNodes('block')
     await cluster.fill(['key'], 1)
     const hung = cluster.replicas().slice(0, 2)

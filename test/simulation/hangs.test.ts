@@ -1,4 +1,4 @@
-/** Processes that stand still, and then go on: what the cluster commits about them. */
+/** Tests which topology changes the cluster commits when a process hangs and later resumes. */
 
 import { afterEach, describe, expect, it } from 'vitest'
 import type { Log } from '../../src/kernel/log.ts'
@@ -7,12 +7,12 @@ import { TestCluster, type TestNode } from '../../src/testing/test-cluster.ts'
 const SEEDS = Array.from({ length: 8 }, (_, i) => i + 1)
 const NOWHERE = 'nowhere'
 
-/** A cluster whose gossip streams can be kept from opening, with the changes of nodes that were committed. */
+/** A test cluster that can prevent gossip streams from opening, and records the committed changes of node states. */
 class HangBench {
   readonly cluster: TestCluster
-  /** By epoch. */
+  /** The kinds of the committed topology changes, keyed by epoch. */
   readonly #changes = new Map<number, string[]>()
-  /** Nobody opens a gossip stream, as if each attempt met a slow network. */
+  /** While this is true, no gossip stream opens, as if the network were too slow for every attempt. */
   isGossipLate = false
 
   constructor(nodes: number, seed: number) {
@@ -37,7 +37,7 @@ class HangBench {
     }
   }
 
-  /** What was committed about nodes since the last call. */
+  /** Returns the kinds of node changes that were committed since the last call. */
   takeChanges(): string[] {
     const changes = [...this.#changes]
       .sort(([a], [b]) => a - b)
@@ -52,7 +52,10 @@ class HangBench {
     return newest.topology?.nodes.find((node) => node.nodeId === nodeId && node.state !== 'gone')?.state
   }
 
-  /** Stands still until it is held dead, and for `moreMs` on; its streams break meanwhile, and gossip's are back `lateMs` later. */
+  /**
+   * Pauses the node until it is declared dead, and for another `moreMs`. The node's streams break meanwhile, and gossip
+   * streams can open again `lateMs` after it resumes.
+   */
   async hang(node: TestNode, moreMs: number, lateMs: number): Promise<void> {
     const { cluster } = this
     node.host.pause()
@@ -66,11 +69,11 @@ class HangBench {
   }
 }
 
-describe('a process that stood still until it was held dead', () => {
+describe('a process that hung until it was declared dead', () => {
   let bench: HangBench
   afterEach(() => bench.cluster.close())
 
-  it.each(SEEDS)('fails once and returns once (seed %i)', async (seed) => {
+  it.each(SEEDS)('is marked as failed exactly once and rejoins exactly once (seed %i)', async (seed) => {
     bench = new HangBench(seed % 2 === 0 ? 3 : 5, seed)
     const { cluster } = bench
     await cluster.start()
@@ -84,7 +87,7 @@ describe('a process that stood still until it was held dead', () => {
     }
   })
 
-  it('and that is killed right after its return is failed at once', async () => {
+  it('is marked as failed immediately if it is killed right after rejoining', async () => {
     bench = new HangBench(3, 100)
     const { cluster } = bench
     await cluster.start()
@@ -98,7 +101,7 @@ describe('a process that stood still until it was held dead', () => {
     expect(cluster.time.monotonicMs() - killedMs).toBeLessThan(300)
   })
 
-  it('and whose machine loses its power before anybody heard of it is failed after a new suspicion', async () => {
+  it('is marked as failed only after a new suspicion if it rejoins and loses power before gossip resumes', async () => {
     bench = new HangBench(3, 101)
     const { cluster } = bench
     await cluster.start()
@@ -119,8 +122,8 @@ describe('a process that stood still until it was held dead', () => {
   })
 })
 
-describe('a process that stands still for 0.8 s', () => {
-  it.each(SEEDS)('costs no verdict and no copying (seed %i)', async (seed) => {
+describe('a process that hangs for 0.8 s', () => {
+  it.each(SEEDS)('is not declared dead and causes no copying of partitions (seed %i)', async (seed) => {
     const cluster = new TestCluster({ nodes: 3, seed })
     try {
       await cluster.start()
@@ -129,7 +132,7 @@ describe('a process that stands still for 0.8 s', () => {
       const before = cluster.nodes[0]?.core?.control.epoch
       for (let i = 0; i < 24; i++) {
         const [node, other] = [cluster.nodes[i % 3], cluster.nodes[(i + 1) % 3]] as [TestNode, TestNode]
-        // Every fourth time two at once.
+        // In every fourth round, two nodes hang at once.
         const hung = i % 4 === 0 ? [node, other] : [node]
         for (const { host } of hung) host.pause()
         await cluster.time.advance(800)

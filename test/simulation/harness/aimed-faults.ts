@@ -1,6 +1,6 @@
 /**
- * Faults that wait for a frame of a copy, a handover, a stop or a start. These last milliseconds, so faults at random times
- * rarely meet them.
+ * Injects faults that are triggered by a specific frame of a partition copy, a handover, or a node's stop or start.
+ * These phases last only milliseconds, so faults at random times rarely hit them.
  */
 
 import { integerBetween, type SeededRandom } from '../../../src/kernel/random.ts'
@@ -9,7 +9,7 @@ import type { TestCluster, TestNode } from '../../../src/testing/test-cluster.ts
 import { FrameType } from '../../../src/wire/frames.ts'
 import type { Coverage } from './coverage.ts'
 
-/** With the most frames of the type that may pass first. */
+/** The frame types that can trigger a fault, each with the maximum number of such frames that pass unharmed first. */
 const TARGETS: readonly (readonly [type: keyof typeof FrameType, passesMax: number])[] = [
   ['syncBegin', 6],
   ['syncHeld', 4],
@@ -36,14 +36,14 @@ export interface AimedFaultPorts {
   readonly cluster: TestCluster
   readonly random: SeededRandom
   readonly coverage: Coverage
-  /** Kills the process and has it started again, if the run can afford that. */
+  /** Kills the node's process and schedules its restart, if the run can tolerate the loss of the node. */
   kill(node: TestNode): void
   say(line: string): void
 }
 
 export class AimedFaults {
   readonly #ports: AimedFaultPorts
-  /** By type of frame. */
+  /** The pending faults, keyed by the frame type that triggers them. */
   readonly #aims = new Map<number, { readonly name: string; passes: number }>()
   readonly #held = new Set<Uint8Array>()
 
@@ -55,13 +55,13 @@ export class AimedFaults {
     })
   }
 
-  /** Prepares one more fault. */
+  /** Prepares one more fault, to be triggered by a random frame type. */
   aim(): void {
     const [name, passesMax] = this.#pick(TARGETS)
     this.#aims.set(FrameType[name], { name, passes: this.#between(0, passesMax) })
   }
 
-  /** Drops the faults that have not struck. */
+  /** Discards the faults that have not been triggered yet. */
   end(): void {
     this.#aims.clear()
   }

@@ -1,6 +1,6 @@
 /**
- * One application of a simulation: the real client on a machine of its own, which reads and writes a few keys that others
- * write too, and notes what it was told.
+ * Simulates one application: a real client on its own machine. The client reads and writes a few keys that other
+ * applications also write, and records the results in the history.
  */
 
 import type { Cache } from '../../../src/client/cache.ts'
@@ -25,16 +25,16 @@ export interface ApplicationPorts {
   readonly host: SimulatedHost
   readonly random: SeededRandom
   readonly recorder: HistoryRecorder
-  /** Shared by all applications. */
+  /** The keys of the run, which all applications share. */
   readonly keys: KeySpace
   readonly thinkMaxMs: number
   readonly timeoutMs: number
   violation(what: string): void
-  /** Undefined when nobody reads what is said. */
+  /** Writes a line to the trace. It is undefined when tracing is off. */
   readonly say: ((line: string) => void) | undefined
 }
 
-/** What may happen to a call while nodes die. All else is a bug of the cluster or of the client. */
+/** The error codes that a call may fail with while nodes die. Any other error is a bug in the cluster or the client. */
 export const EXPECTED: ReadonlySet<ErrorCode> = new Set([
   'NOT_PRIMARY',
   'NO_ROLE',
@@ -46,13 +46,13 @@ export const EXPECTED: ReadonlySet<ErrorCode> = new Set([
   'TIMEOUT',
   'OUTCOME_UNKNOWN',
 ])
-/** A call may end this much after its timeout, in milliseconds. */
+/** How long after its timeout a call may still end, in milliseconds. */
 const LATE_MS = 100
 
-/** Whether nodes answer linearizable reads. Without, only reads of a quiet cluster are noted. */
+/** Whether nodes support linearizable reads. If false, only reads of an idle cluster are recorded in the history. */
 const LINEARIZABLE_READS: boolean = true
 
-/** The keys of a run, and every value that anybody may have written to them. */
+/** The keys of a run, and every value that any application may have written to them. */
 export class KeySpace {
   readonly registers: readonly string[]
   readonly counters: readonly string[]
@@ -68,7 +68,7 @@ export class KeySpace {
     return [...this.registers, ...this.counters, ...PAIRS]
   }
 
-  /** A value that nobody has written before. */
+  /** Returns a value that has never been written before, and records that `key` may hold it. */
   fresh(key: string): number {
     const value = ++this.#lastValue
     const known = this.#written.get(key)
@@ -85,7 +85,7 @@ export class KeySpace {
 export class Application {
   readonly #ports: ApplicationPorts
   readonly #pairs: AtomicPairs
-  /** By key, the version this application heard of last. */
+  /** The latest version of each key that this application has seen. */
   readonly #versions = new Map<string, Version>()
   readonly errors: Map<string, number> = new Map()
   operations = 0
@@ -104,7 +104,7 @@ export class Application {
     })
   }
 
-  /** Operates until `enough` says so. */
+  /** Makes random calls until `enough` returns true. */
   async run(enough: () => boolean): Promise<void> {
     while (!enough() && !this.stop) {
       await this.#think()
@@ -112,7 +112,7 @@ export class Application {
     }
   }
 
-  /** Reads every key, as its last word on it. False while one can't be read. */
+  /** Performs a final read of every key. Returns false if any key could not be read. */
   async readAll(): Promise<boolean> {
     let all = true
     for (const key of this.#ports.keys.all) {
@@ -205,7 +205,7 @@ export class Application {
     return this.#call(key, 'get', {}, perform, true)
   }
 
-  /** Promises little, but never what nobody wrote. */
+  /** Reads a key with weak consistency. The only check is that some application has written the returned value. */
   async #weakRead(key: string): Promise<void> {
     const { cache, keys, random } = this.#ports
     const read = (['primary', 'replica', 'nearest', 'majority'] as const)[
@@ -289,7 +289,7 @@ export class Application {
     else open?.unknown()
   }
 
-  /** @returns whether it was answered. */
+  /** @returns whether the call succeeded */
   async #call(
     key: string,
     op: HistoryOp,

@@ -1,6 +1,7 @@
 /**
- * Pairs of keys that are written together or not at all. To whoever looks at either half a pair is one register, or one counter: so
- * its history is that of one key, and an atomic group that happened by half shows as an answer that can't be explained.
+ * Exercises pairs of keys that are written together or not at all. A reader of either key sees the pair as one register
+ * or one counter, so the pair's history is checked like the history of a single key. A partly applied atomic group then
+ * shows up as a result that is not linearizable.
  */
 
 import type { Cache } from '../../../src/client/cache.ts'
@@ -12,9 +13,9 @@ import type { HistoryInput, HistoryOp, HistoryOutput, HistoryValue } from '../..
 export interface PairPorts {
   readonly cache: Cache
   readonly random: SeededRandom
-  /** A value that nobody has written before. */
+  /** Returns a value that has never been written before. */
   fresh(pair: string): number
-  /** Performs an operation and notes it. */
+  /** Performs an operation and records it in the history. */
   call(
     pair: string,
     op: HistoryOp,
@@ -25,16 +26,19 @@ export interface PairPorts {
   violation(what: string): void
 }
 
-/** The name of a pair is its hash tag, so that both halves lie in one partition. */
+/** The names of the pairs. Each name is a hash tag, so that both keys of a pair are in the same partition. */
 export const PAIRS: readonly string[] = ['{pair}', '{sum}']
 
 type Half = Version | boolean | number
 
 export class AtomicPairs {
   readonly #ports: PairPorts
-  /** What this application was told last of the register. */
+  /** The latest value of the register `{pair}` that this application has seen. */
   #value: HistoryValue = null
-  /** A version of its first half, and the value that stood there: nobody writes a value twice. */
+  /**
+   * A version of the register's first key, and its value at that version. The value identifies the version, because no
+   * value is written twice.
+   */
   #seen: { readonly version: Version; readonly value: HistoryValue } | undefined
 
   constructor(ports: PairPorts) {
@@ -51,7 +55,7 @@ export class AtomicPairs {
     else await this.#delete('{pair}')
   }
 
-  /** Reads a half: either will do. */
+  /** Reads one of the pair's two keys at random, since both must hold the same value. */
   read(pair: string): Promise<boolean> {
     const { cache, random, call } = this.#ports
     const isFirst = uniform(random) < 0.5
@@ -134,7 +138,7 @@ export class AtomicPairs {
     return { applied: true }
   }
 
-  /** What both halves came to. */
+  /** Returns the result that the group produced for both keys, and reports a violation if the two results differ. */
   #agreed(pair: string, result: AtomicResult): Half {
     if (!result.ok) throw new Error(`a group without checks failed at ${result.failedCheck}`)
     const [one, two] = result.results
