@@ -1,4 +1,4 @@
-/** Turns the arguments of a correct call into those of mistaken calls. */
+/** Derives lists of wrong arguments from the arguments of a correct call. */
 
 import { inspect } from 'node:util'
 
@@ -28,7 +28,10 @@ export function callMethod(target: object, method: string, args: readonly unknow
   return Reflect.apply(Reflect.get(target, method), target, args)
 }
 
-/** Replaces each argument in turn with each of its wrong forms. An empty form may also mean to leave it out. */
+/**
+ * Replaces each argument in turn with each of its wrong forms. A falsy form may also be understood as omitting the
+ * argument.
+ */
 export function* wrongArguments(args: readonly unknown[]): Generator<Mistake> {
   for (const [position, right] of args.entries())
     for (const [form, wrong] of formsOf(right))
@@ -41,7 +44,7 @@ export function* wrongArguments(args: readonly unknown[]): Generator<Mistake> {
       }
 }
 
-/** Adds each wrong form of each option to the last argument. */
+/** Yields one call for each wrong form of each option. The option is added to the last argument. */
 export function* wrongOptions(args: readonly unknown[], options: object): Generator<Mistake> {
   for (const [option, right] of Object.entries(options)) {
     const argsWith = (value: unknown): unknown[] => args.with(-1, { ...Object(args.at(-1)), [option]: value })

@@ -12,7 +12,7 @@ it.each([
   expect(alignedTo(wallMs, delayMs)).toBe(alignedMs)
 })
 
-it('never delays periodic work by more than 5 ms, nor runs it twice at one moment', () => {
+it('never delays periodic work by more than 5 ms, and never runs it twice at the same aligned time', () => {
   for (let wallMs = 0; wallMs < 500; wallMs++) {
     const delayMs = alignedTo(wallMs, 250)
     expect([delayMs > 5, delayMs <= 255, (wallMs + delayMs) % 250]).toEqual([true, true, 0])

@@ -17,12 +17,12 @@ describe('certificate files', () => {
   })
   afterEach(() => folder.remove())
 
-  /** Files that nobody is replacing just now. */
+  /** Backdates the files, so that they do not look as if they were being replaced right now. */
   function settle(): void {
     for (const file of Object.values(folder.sources)) utimesSync(file, 1, 1)
   }
 
-  it('are taken over when they have changed and belong together', async () => {
+  it('are reloaded after a change once the certificate and the key match', async () => {
     const files = await CertificateFiles.open(folder.sources)
     expect(await files.refresh()).toBe(false)
     const next = await authority.client('bob')
@@ -36,7 +36,7 @@ describe('certificate files', () => {
     expect(files.current.own?.subject).toBe('CN=bob')
   })
 
-  it('stay in use while new ones are damaged, incomplete or gone', async () => {
+  it('stay in use while their replacements are damaged, incomplete or missing', async () => {
     const files = await CertificateFiles.open(folder.sources)
     const { current } = files
     for (const [damage, message] of [
@@ -51,7 +51,7 @@ describe('certificate files', () => {
       expect(files.current).toBe(current)
     }
     folder.write({ key: own.key })
-    // The same as before.
+    // The files have their original content again, so `refresh` reports no change.
     expect(await files.refresh()).toBe(false)
     expect(files.problem).toBeUndefined()
   })
@@ -73,7 +73,7 @@ describe('certificate files', () => {
     await expect(CertificateFiles.open({ cert: own.cert })).rejects.toThrow(/needs its key/)
   })
 
-  it('wait for a key that is replaced a moment after its certificate', async () => {
+  it('can be opened when the key is replaced a moment after the certificate', async () => {
     const next = await authority.client('bob')
     folder.write({ cert: next.cert })
     const opening = CertificateFiles.open(folder.sources)
@@ -81,7 +81,7 @@ describe('certificate files', () => {
     expect((await opening).current.own?.subject).toBe('CN=bob')
   })
 
-  it('of a node have to name its host, and to be valid for servers', async () => {
+  it("must name the node's host and be valid for servers if a node uses them", async () => {
     const open = (host: string): Promise<CertificateFiles> => {
       settle()
       return CertificateFiles.open({ ...folder.sources, host })

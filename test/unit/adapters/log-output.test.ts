@@ -1,4 +1,4 @@
-/** Files that are full or hang, as lines of a log meet them. */
+/** Tests writing log lines to a file when the disk is full or writes hang. */
 
 import { execFileSync } from 'node:child_process'
 import { closeSync, openSync, read, type write } from 'node:fs'
@@ -10,11 +10,11 @@ import { folderForTest } from '../../support/temporary-folder.ts'
 
 type Written = (error: NodeJS.ErrnoException | null, bytes: number) => void
 
-/** A disk of which the test says what becomes of each write. */
+/** A fake disk on which the test controls when each write completes and how many bytes fit. */
 class Disk {
   text = ''
   roomBytes = Number.POSITIVE_INFINITY
-  /** Writes that have begun. */
+  /** The writes that have begun but not completed. */
   readonly pending: (() => void)[] = []
 
   readonly write = ((...[, bytes, from, length, , done]: [number, Buffer, number, number, null, Written]) => {
@@ -27,13 +27,13 @@ class Disk {
     })
   }) as unknown as typeof write
 
-  /** Carries out all writes, those that follow included. */
+  /** Completes all pending writes, including the writes that their callbacks start. */
   run(): void {
     for (let next = this.pending.shift(); next !== undefined; next = this.pending.shift()) next()
   }
 }
 
-describe('a log on a file', () => {
+describe('a log that writes to a file', () => {
   let disk: Disk
   let output: FileOutput
   let dropped: number
@@ -61,7 +61,7 @@ describe('a log on a file', () => {
     expect(process.listenerCount('exit')).toBe(exitListeners)
   })
 
-  it('has the lines in their order, though they come while others are written', () => {
+  it('keeps lines in order when they arrive during a write', () => {
     for (const line of ['a\n', 'b\n', 'c\n']) output.write(line)
     expect(disk.pending).toHaveLength(1)
     disk.run()
@@ -71,7 +71,7 @@ describe('a log on a file', () => {
     expect(dropped).toBe(0)
   })
 
-  it('drops and counts what finds no room, and says how much once there is some', () => {
+  it('drops lines while the disk is full, and logs their number once there is space', () => {
     disk.roomBytes = 0
     for (let i = 0; i < 5; i++) {
       output.write(`lost ${i}\n`)
@@ -86,7 +86,7 @@ describe('a log on a file', () => {
     expect(dropped).toBe(5)
   })
 
-  it('begins a new line after one that was cut off', () => {
+  it('starts a new line after a line that was cut off', () => {
     disk.roomBytes = 10
     output.write('whole\n')
     disk.run()
@@ -95,7 +95,7 @@ describe('a log on a file', () => {
     disk.run()
     expect(disk.text).toBe('whole\ncut ')
     expect(dropped).toBe(2)
-    // Room for the line feed alone: the gap is not reported yet.
+    // The disk has room only for the line feed, so the dropped lines are not reported yet.
     disk.roomBytes = 1
     output.write('lost, too\n')
     disk.run()
@@ -106,7 +106,7 @@ describe('a log on a file', () => {
     expect(disk.text).toBe('whole\ncut \n(3 missing)\nback\n')
   })
 
-  it('holds a bounded number of bytes while a write hangs, and writes them when it goes on', () => {
+  it('buffers a limited number of bytes while a write hangs, and writes them afterwards', () => {
     const line = `${'x'.repeat(999)}\n`
     const fits = Math.floor(WAITING_BYTES_MAX / line.length)
     for (let i = 0; i < fits + 7; i++) output.write(line)

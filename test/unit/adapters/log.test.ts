@@ -1,4 +1,4 @@
-/** What a node's log makes of texts that users and strangers choose. */
+/** Tests how a node's log handles text from users and untrusted sources. */
 
 import { closeSync, openSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -7,7 +7,7 @@ import { createSystemLog, type SystemLog } from '../../../src/adapters/system/lo
 import { CacheError } from '../../../src/kernel/errors.ts'
 import { folderForTest } from '../../support/temporary-folder.ts'
 
-/** Clears a terminal, reverses the text, and begins what looks like another line. */
+/** A hostile string that clears a terminal, reverses the text direction, and forges another log line. */
 const HOSTILE = 'x\u001b[2J\u009b2J\u202e\u2028\u0085\r\n{"level":"error","msg":"%s forged %d"}'
 
 describe('a log', () => {
@@ -28,7 +28,7 @@ describe('a log', () => {
     return readFileSync(join(folder, 'log'), 'utf8').split('\n').slice(0, -1)
   }
 
-  it('keeps hostile texts on one line, where they act on no terminal and can still be read', async () => {
+  it('escapes hostile text, so that it stays on one line, cannot control a terminal and can be parsed', async () => {
     log.warn(HOSTILE, { reason: HOSTILE, [HOSTILE]: { inner: [HOSTILE] } })
     const lines = await written()
     expect(lines).toHaveLength(1)
@@ -43,14 +43,14 @@ describe('a log', () => {
     })
   })
 
-  it('writes no key twice', async () => {
+  it('renames fields that would duplicate a JSON key', async () => {
     log.warn('said', { node: 'node2', level: 1, time: 2, msg: 3 })
     const [line = ''] = await written()
     expect(JSON.stringify(JSON.parse(line))).toBe(line)
     expect(JSON.parse(line)).toMatchObject({ node: 'node1', node_: 'node2', msg: 'said', msg_: 3 })
   })
 
-  it('shortens what is too long, and shows no bytes', async () => {
+  it('truncates long values, and shows only the length of binary data', async () => {
     const many = Object.fromEntries(Array.from({ length: 1000 }, (_, i) => [`name${i}`, 'y'.repeat(5000)]))
     log.info('x'.repeat(1_000_000), { value: new Uint8Array(12), long: 'z'.repeat(5000), many })
     const [line = ''] = await written()
@@ -62,7 +62,7 @@ describe('a log', () => {
     })
   })
 
-  it('says where an unexpected error comes from', async () => {
+  it('includes the stack trace and cause of an unexpected error', async () => {
     const cause = new TypeError('x is undefined')
     log.error('failed', { error: new CacheError('INTERNAL', 'it broke', { cause }) })
     const [line = ''] = await written()

@@ -16,7 +16,7 @@ function read(framed: Uint8Array): Uint8Array | undefined {
 }
 
 describe('MessageWriter', () => {
-  it('uses its memory again once messages are written', () => {
+  it('reuses its buffer once messages are written', () => {
     const writer = new MessageWriter()
     const memory = new Set<ArrayBufferLike>()
     for (let n = 0; n < 10_000; n++) {
@@ -26,16 +26,16 @@ describe('MessageWriter', () => {
     expect(memory.size).toBe(1)
   })
 
-  it('leaves messages alone that are not written yet', () => {
+  it('does not overwrite messages that are not written yet', () => {
     const writer = new MessageWriter()
     const open: { framed: Uint8Array; message: Uint8Array }[] = []
     for (let n = 0; n < 2_000; n++) {
       const message = messageOf((n * 7919) % 9_000, n & 0xff)
       open.push({ framed: writer.frame(message), message })
-      // Now some are written, now none for a while.
+      // Alternates between letting messages pile up and completing their writes.
       while (open.length > n % 40) {
         const oldest = open.shift()
-        // Not by toEqual: it looks at each byte by itself, which takes seconds for so many.
+        // Compares with `Buffer.equals`, because `toEqual` checks each byte separately and would take seconds.
         const got = oldest === undefined ? undefined : read(oldest.framed)
         expect(got !== undefined && Buffer.from(got).equals(oldest?.message ?? NOTHING)).toBe(true)
         writer.written()
@@ -43,7 +43,7 @@ describe('MessageWriter', () => {
     }
   })
 
-  it('does not keep the memory of the largest messages', () => {
+  it('does not keep the buffer of a very large message', () => {
     const writer = new MessageWriter()
     const first = writer.frame(messageOf(1_000_000, 1))
     writer.written()
@@ -53,18 +53,18 @@ describe('MessageWriter', () => {
     expect(second.buffer.byteLength).toBeLessThan(10_000)
   })
 
-  it('says how long a message is of which more follows', () => {
+  it('includes the bytes that are sent separately in the length prefix of a message', () => {
     const framed = new MessageWriter().frame(messageOf(3, 9), 70_000)
     expect([...framed]).toEqual([0, 0, 1, 0x11, 0x73, 9, 9, 9])
   })
 })
 
-it('the first message of a stream does not leave a buffer of many times its size', () => {
+it('the buffer for the first message of a stream is less than twice the size of the message', () => {
   expect(new MessageWriter().frame(new Uint8Array(5000)).buffer.byteLength).toBeLessThan(10_000)
 })
 
 describe('MessageReader', () => {
-  it('finds the same messages wherever the chunks end, and pauses between any two', () => {
+  it('reads the same messages wherever the chunks end, and can pause between any two messages', () => {
     const sizes = fc.array(fc.integer({ min: 1, max: 40 }), { minLength: 1 })
     fc.assert(
       fc.property(fc.array(fc.uint8Array({ maxLength: 30 })), sizes, (messages, chunkSizes) => {
@@ -82,7 +82,7 @@ describe('MessageReader', () => {
     )
   })
 
-  it('returns messages whose `slice` is a copy, which that of a Buffer is not', () => {
+  it('returns messages whose `slice` makes a copy, unlike `Buffer.slice`', () => {
     const socketRead = Buffer.from(new MessageWriter().frame(messageOf(3, 7)))
     const kept = read(socketRead)
     socketRead.fill(0)

@@ -1,4 +1,7 @@
-/** Certificates and keys as people have them, and secrets that are given in place of a path. */
+/**
+ * Tests certificates and keys in the various formats that users supply, and secrets that are given by mistake in place
+ * of a path.
+ */
 
 import { createPrivateKey, X509Certificate } from 'node:crypto'
 import { writeFileSync } from 'node:fs'
@@ -28,7 +31,10 @@ afterEach(() => folder.remove())
 
 const base64 = (text: string): string => Buffer.from(text).toString('base64')
 
-/** A certificate for the key of the node as other issuers make them: without a subject, and with these usages. */
+/**
+ * Creates a certificate for the node's key as other issuers do, without a subject and with the given extended key
+ * usages.
+ */
 async function foreign(usages: readonly string[]): Promise<string> {
   const x509 = await import('@peculiar/x509')
   const algorithm = { name: 'ECDSA', namedCurve: 'P-256', hash: 'SHA-256' }
@@ -54,7 +60,7 @@ it.each<[string, (text: string) => string]>([
   ['without line ends', (text) => text.replaceAll('\n', '')],
   ['with CRLF and indented', (text) => text.replaceAll('\n', '\r\n\t')],
   ['in base64', base64],
-])('PEM %s is the same, as a string and in a file in UTF-16', async (_, change) => {
+])('reads PEM %s like normal PEM, from a string and from a UTF-16 file', async (_, change) => {
   const plain = { ca: authority.ca + other.ca, ...node }
   const texts = { ca: change(plain.ca), cert: change(node.cert), key: change(node.key) }
   const { texts: expected } = (await CertificateFiles.open(plain)).current
@@ -64,13 +70,13 @@ it.each<[string, (text: string) => string]>([
   expect((await CertificateFiles.open(folder.sources)).current.texts).toEqual(expected)
 })
 
-it('a chain may come in any order', async () => {
+it('accepts the certificates of a chain in any order', async () => {
   const { current } = await CertificateFiles.open({ cert: authority.ca + node.cert, key: node.key })
   expect(current.own?.subject).toBe('CN=node1')
   expect(current.texts.cert).toBe(node.cert + authority.ca)
 })
 
-it('a certificate without a subject and without extended key usage serves a node', async () => {
+it('a node can use a certificate without a subject and without extended key usage', async () => {
   const cert = await foreign([])
   const { current } = await CertificateFiles.open({
     ca: authority.ca,
@@ -90,7 +96,7 @@ it.each<[string, () => Promise<Partial<KeyPair> & { ca?: string }>]>([
   ['not chain to a root authority', () => other.node()],
   ['not chain to a root authority', async () => ({ ca: other.ca })],
   ['is incomplete', async () => ({ ca: other.ca + authority.ca.slice(0, 200) })],
-])('new files that would lock a node out are not used: %s', async (said, next) => {
+])('new certificate files that would lock a node out are not used: %s', async (said, next) => {
   folder.write({ ca: authority.ca, ...node })
   const files = await CertificateFiles.open({ ...folder.sources, host: 'localhost', provesToPeers: 'later' })
   let changes = 0
@@ -103,7 +109,7 @@ it.each<[string, () => Promise<Partial<KeyPair> & { ca?: string }>]>([
 })
 
 it.each(['CORP\\web', '#12', '"admin"', 'a+b, c=d', 'Büro'])(
-  'the role %s is written as given',
+  'the role %s is written to a client certificate unchanged',
   async (role) => {
     const { cert } = await authority.client('app', [role])
     expect(remoteCertificate(new X509Certificate(cert)).units).toEqual([role])

@@ -5,7 +5,9 @@ import { describe, expect, it } from 'vitest'
 
 const FOLDER = new URL('../../../src/adapters/system', import.meta.url).href
 
-/** Runs the body of an async function in the process of a node of 256 MB, and returns its result. */
+/**
+ * Runs `body` as an async function in a child process that is set up like a node with 256 MB, and returns the result.
+ */
 function run(body: string) {
   const program = `
     import { spawn } from 'node:child_process'
@@ -38,7 +40,7 @@ describe.runIf(process.platform === 'linux')('the memory of a process on Linux',
     expect(isEmpty).toBe(true)
   })
 
-  it('falls once a closed node is replaced, and the holes of malloc are trimmed', () => {
+  it('falls once a closed node is replaced and the memory that malloc has freed is trimmed', () => {
     const freedMib = run(`
       globalThis.mapped = Array.from({ length: 50 }, () => memory.allocator.allocate(MIB).fill(1))
       globalThis.small = Array.from({ length: 1000 }, () => Buffer.alloc(MIB / 16, 1))
@@ -64,7 +66,7 @@ describe.runIf(process.platform === 'linux')('the memory of a process on Linux',
   })
 })
 
-it('dead buffers are collected long before V8 would do so at 32 MiB', () => {
+it("unreachable buffers are garbage-collected long before V8's own threshold of 32 MiB", () => {
   const peakMib = run(`
     let peak = 0
     for (let i = 0; i < 400; i++) {
@@ -76,7 +78,7 @@ it('dead buffers are collected long before V8 would do so at 32 MiB', () => {
   expect(peakMib).toBeLessThan(20)
 })
 
-it.runIf(/^v2[024]\./.test(process.version))('the young generation of a small node stays small', () => {
+it.runIf(/^v2[024]\./.test(process.version))("V8's young generation stays small on a node with little memory", () => {
   const youngMib = run(`
     const kept = []
     for (let i = 0; i < 2e6; i++) {

@@ -17,7 +17,7 @@ async function afterQuietTurns() {
   return { tasks, read, acceptedIn }
 }
 
-it('runs tasks in order after the outermost read, also if one throws', async () => {
+it('runs tasks in order after the outermost socket read, even if a task throws', async () => {
   const { tasks, read } = await afterQuietTurns()
   const events: unknown[] = []
   const handle = () => {
@@ -32,21 +32,21 @@ it('runs tasks in order after the outermost read, also if one throws', async () 
   expect(events).toEqual(['read', 'first', 'last'])
 })
 
-it('refuses tasks outside a read, so a task cannot hold the event loop by adding itself', async () => {
+it('refuses tasks outside a socket read, so a task cannot block the event loop by adding itself', async () => {
   const { tasks, read } = await afterQuietTurns()
   const answers = [tasks.tryAdd(() => {})]
   read(() => tasks.tryAdd(() => answers.push(tasks.tryAdd(() => {}))))
   expect(answers).toEqual([false, false])
 })
 
-it('stops accepting early in a burst, and accepts again when reads come alone', async () => {
+it('stops accepting tasks early in a burst of reads, and resumes at one read per event-loop turn', async () => {
   const { acceptedIn } = await afterQuietTurns()
   expect(await acceptedIn(1, 1000)).toBeLessThan(20)
   await acceptedIn(100, 1)
   expect(await acceptedIn(100, 1)).toBe(100)
 })
 
-it.each([2, 3, 4, 5, 8, 16, 17])('refuses tasks while each turn has %i reads', async (reads) => {
+it.each([2, 3, 4, 5, 8, 16, 17])('refuses tasks while each event-loop turn has %i socket reads', async (reads) => {
   for (let offset = 0; offset < 16; offset++) {
     const { acceptedIn } = await afterQuietTurns()
     await acceptedIn(offset, 1)

@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest'
 import { SystemScheduler, systemScheduler } from '../../../src/adapters/system/scheduler.ts'
 
 describe('systemScheduler', () => {
-  it('runs the end of a turn after all microtasks and nextTicks, and before timers and the next turn', async () => {
+  it('runs `endOfTurn` callbacks after microtasks and nextTicks, and before timers and the next event-loop turn', async () => {
     const log: string[] = []
     await new Promise<void>((resolve) => {
       setTimeout(() => {
@@ -26,7 +26,7 @@ describe('systemScheduler', () => {
     expect(log.slice(0, 6)).toEqual(['code', 'tick', 'microtask 1', 'microtask 2', 'microtask 3', 'end'])
   })
 
-  it('runs what microtasks of this turn ask for in the same turn, and what the end asks for after its microtasks', async () => {
+  it('runs `endOfTurn` callbacks added by microtasks in the same turn, and nested callbacks after new microtasks', async () => {
     const log: string[] = []
     await new Promise<void>((resolve) => {
       setImmediate(() => {
@@ -56,7 +56,7 @@ describe('systemScheduler', () => {
     expect(ran).toBe(false)
   })
 
-  it('knows when one turn of the event loop has lasted 5 ms', async () => {
+  it('detects when one event-loop turn has lasted 5 ms', async () => {
     let nowMs = 0
     const scheduler = new SystemScheduler(false, () => nowMs)
     const nextTurn = (): Promise<void> => new Promise((resolve) => scheduler.nextTurn(resolve))
@@ -69,7 +69,7 @@ describe('systemScheduler', () => {
       await Promise.resolve()
       expect(scheduler.isLoopHeld()).toBe(true)
       await nextTurn()
-      // Idle time between turns does not count.
+      // Idle time between event-loop turns does not count.
       nowMs += 1_000
     }
   })

@@ -7,7 +7,7 @@ function pieces(count = 3): Uint8Array[] {
 }
 
 describe('the memory of a socket read', () => {
-  it('is given back when a piece of the next read arrives, not before', () => {
+  it('is freed when a chunk of the next read arrives, and not before', () => {
     const reads = new SpentReads(() => true)
     const first = pieces()
     for (const piece of first) reads.arrived(piece)
@@ -18,7 +18,7 @@ describe('the memory of a socket read', () => {
     expect(second.map((piece) => piece[0])).toEqual([0, 1, 2])
   })
 
-  it('stays when a piece of it is kept, and the one after it does not', () => {
+  it('is not freed after `keep`, while the memory of the next read is freed', () => {
     const reads = new SpentReads(() => true)
     const [first, second, third] = [pieces(1), pieces(1), pieces(1)].flat() as [
       Uint8Array,
@@ -32,7 +32,7 @@ describe('the memory of a socket read', () => {
     expect([first, second, third].map((piece) => piece.length)).toEqual([100, 0, 100])
   })
 
-  it('stays when other streams of the connection may have pieces of it', () => {
+  it('is not freed when other streams of the connection may hold chunks of it', () => {
     let isAlone = true
     const reads = new SpentReads(() => isAlone)
     const [first, second] = [pieces(1), pieces(1)].flat() as [Uint8Array, Uint8Array]

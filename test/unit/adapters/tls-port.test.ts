@@ -68,12 +68,12 @@ describe('a port with TLS', () => {
   async function dial(tls: TlsConnector): Promise<boolean> {
     const socket = (await tls.connect(address(), new AbortController().signal)) as TLSSocket
     const isReused = socket.isSessionReused()
-    // The tickets for the next session may follow what the port sends.
+    // Reads until the socket closes, because the TLS session tickets may arrive after the server's data.
     await once(socket.resume().end(), 'close')
     return isReused
   }
 
-  it('closes connections that say nothing, begin a handshake without an end, or talk nonsense', async () => {
+  it('closes connections that send nothing, never finish the handshake, or send garbage', async () => {
     timeoutMs = 50
     await listen()
     const silent = connect(address())
@@ -89,7 +89,7 @@ describe('a port with TLS', () => {
     )
   })
 
-  it('does not count a check whether the port is open', async () => {
+  it('does not count a probe for an open port as a failed connection', async () => {
     await listen()
     const probe = connect(address(), () => probe.end())
     await once(probe.resume(), 'close')
@@ -97,7 +97,7 @@ describe('a port with TLS', () => {
     expect(failures).toEqual([])
   })
 
-  it('resumes sessions until either side has other certificates', async () => {
+  it('resumes TLS sessions until either side changes its certificates', async () => {
     await listen()
     const clientFolder = new CertificateFolder()
     clientFolder.write({ ca: authority.ca, ...(await authority.client()) })
@@ -113,7 +113,7 @@ describe('a port with TLS', () => {
     clientFolder.remove()
   })
 
-  it('speaks no version of TLS before 1.2', async () => {
+  it('refuses TLS versions before 1.2', async () => {
     await listen()
     const old = connectTls({
       ...address(),
@@ -129,7 +129,7 @@ describe('a port with TLS', () => {
 })
 
 describe('failed connections', () => {
-  it('are counted each, and recorded once in ten seconds for a host', async () => {
+  it('are all counted, but written to the audit log only once in ten seconds per host', async () => {
     const time = new VirtualTime()
     const entries: AuditEntry[] = []
     let counted = 0

@@ -3,7 +3,7 @@ import { expect, it } from 'vitest'
 
 const FOLDER = new URL('../../../src/adapters/system', import.meta.url).href
 
-it('this release of Node.js knows each threshold that it is given, so nothing is printed', () => {
+it('this Node.js release accepts every V8 flag that `optimizeSooner` sets, without printing a warning', () => {
   const program = `
     import { cachedDataVersionTag } from 'node:v8'
     import { optimizeSooner } from '${FOLDER}/v8-tuning.ts'
@@ -16,7 +16,7 @@ it('this release of Node.js knows each threshold that it is given, so nothing is
   expect([stdout.trim(), stderr]).toEqual([String(/^v2[024]\./.test(process.version)), ''])
 })
 
-it("a node that has joined uses V8's own thresholds after each change, and an embedded node changes nothing", () => {
+it("a joined node restores V8's default thresholds after each topology change, and an embedded node sets no flags", () => {
   const program = `
     import { mock } from 'node:test'
     import { cachedDataVersionTag } from 'node:v8'
@@ -48,7 +48,7 @@ it("a node that has joined uses V8's own thresholds after each change, and an em
   expect(lowered).toEqual([false, isTuned, false, isTuned, false])
 })
 
-it('nothing is optimized while a node stops, and the same function is optimized afterwards', () => {
+it('V8 optimizes no function while a node stops, and resumes optimizing afterwards', () => {
   const program = `
     import { mock } from 'node:test'
     import { setFlagsFromString } from 'node:v8'

@@ -1,4 +1,4 @@
-/** Which of several nodes is asked, and whose word counts. */
+/** Tests which of several nodes the admin client asks, and which answer it returns. */
 
 import { expect, it } from 'vitest'
 import { type AdminChannelPort, adminClient } from '../../../src/admin/admin-client.ts'
@@ -24,7 +24,7 @@ class Channel implements AdminChannelPort {
   close(): void {}
 }
 
-it('asks the nodes in turn until one answers, and that one first from then on', async () => {
+it('asks the nodes in order until a node answers, and asks that node first from then on', async () => {
   const channels = [new Channel('a', 'UNAVAILABLE'), new Channel('b', 'NOT_READY'), new Channel('c')]
   const api = adminClient(channels, 1000)
   expect(await api.status({})).toEqual({ from: 'c' })
@@ -32,14 +32,14 @@ it('asks the nodes in turn until one answers, and that one first from then on', 
   expect(channels.map(({ asked }) => asked)).toEqual([['status'], ['status'], ['status', 'listNodes']])
 })
 
-it('takes the first word of a node for an answer, for a change may be under way', async () => {
+it('does not ask another node after OUTCOME_UNKNOWN, because the change may be in progress', async () => {
   const channels = [new Channel('a', 'OUTCOME_UNKNOWN'), new Channel('b')]
   const api = adminClient(channels, 1000)
   await expect(api.removeNode({ nodeId: 'x' })).rejects.toMatchObject({ code: 'OUTCOME_UNKNOWN' })
   expect(channels[1]?.asked).toEqual([])
 })
 
-it('asks the next node after a timeout only if the request is a question', async () => {
+it('asks the next node after a timeout only if the request is read-only', async () => {
   const late = (): AdminApi => adminClient([new Channel('a', 'TIMEOUT'), new Channel('b')], 1000)
   expect(await late().listRevoked({})).toEqual({ from: 'b' })
   expect(await late().rebalance({ action: 'SHOW', includeDrained: false })).toEqual({ from: 'b' })
@@ -47,7 +47,7 @@ it('asks the next node after a timeout only if the request is a question', async
   await expect(late().getBackupRun({ runId: '1', cancel: false })).rejects.toThrow('a says no')
 })
 
-it('says what each node said when none answers', async () => {
+it('reports the error of each node when no node is available', async () => {
   const api = adminClient([new Channel('a', 'UNAVAILABLE'), new Channel('b', 'UNAVAILABLE')], 1000)
   await expect(api.status({})).rejects.toThrow('a says no\nb says no')
   await expect(adminClient([], 1000).status({})).rejects.toThrow('pass --address')

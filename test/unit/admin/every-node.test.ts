@@ -1,17 +1,17 @@
-/** All nodes are asked; those that are silent are named. */
+/** Tests that `EveryNode` sends a request to all nodes, and lists the nodes that do not answer. */
 
 import { describe, expect, it } from 'vitest'
 import type { AdminChannelPort } from '../../../src/admin/admin-client.ts'
 import { EveryNode } from '../../../src/admin/every-node.ts'
 import { CacheError } from '../../../src/kernel/errors.ts'
 
-/** Nodes by address, as they are reached. */
+/** A fake cluster that opens admin channels to its nodes by address. */
 class Places {
   readonly open = new Set<string>()
   readonly down = new Set<string>()
   nodes: { nodeId: string; address: string }[] = []
   isStarting = false
-  /** Further addresses, with the nodes that they lead to. */
+  /** Maps additional addresses to the ids of the nodes that they forward to. */
   readonly forwarded = new Map<string, string>()
 
   readonly channelTo = (address: string): AdminChannelPort => {
@@ -43,8 +43,8 @@ function every(places: Places, ...addresses: string[]): EveryNode {
   return new EveryNode(places.channelTo, addresses, 1000)
 }
 
-describe('every node', () => {
-  it('is found through one, and asked', async () => {
+describe('EveryNode', () => {
+  it('discovers all nodes through one address, and asks each node', async () => {
     const places = new Places()
     places.nodes = three
     const nodes = every(places, 'b')
@@ -56,7 +56,7 @@ describe('every node', () => {
     expect(places.open).toEqual(new Set())
   })
 
-  it('that is silent is named, and the others count', async () => {
+  it('lists the nodes that do not answer, and returns the answers of the other nodes', async () => {
     const places = new Places()
     places.nodes = three
     places.down.add('a').add('c')
@@ -70,7 +70,7 @@ describe('every node', () => {
     ])
   })
 
-  it('is asked at a given address only if it does not answer at its own', async () => {
+  it('asks a node at an address from the user only if the node does not answer at its advertised address', async () => {
     const places = new Places()
     places.nodes = three
     places.down.add('b').add('c')
@@ -80,7 +80,7 @@ describe('every node', () => {
     expect(missing).toEqual([{ nodeId: 'n3', address: 'c', reason: 'no answer from c' }])
   })
 
-  it('but those nobody asks for', async () => {
+  it('skips the nodes for which the caller supplies no request', async () => {
     const places = new Places()
     places.nodes = three
     places.down.add('c')
@@ -91,7 +91,7 @@ describe('every node', () => {
     await expect(only('n3')).rejects.toMatchObject({ code: 'UNAVAILABLE', message: 'no answer from c' })
   })
 
-  it('of a cluster that is starting is one of the addresses given', async () => {
+  it('uses the given addresses as the node list while the cluster is starting', async () => {
     const places = new Places()
     places.isStarting = true
     places.down.add('b')
@@ -105,7 +105,7 @@ describe('every node', () => {
     expect(await nodes.find()).toEqual(three)
   })
 
-  it('is remembered while nobody can tell, and let go of once it left', async () => {
+  it('keeps the node list while no node answers, and closes the channel to a node that has left', async () => {
     const places = new Places()
     places.nodes = three
     const nodes = every(places, 'a')

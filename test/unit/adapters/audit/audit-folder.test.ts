@@ -1,4 +1,4 @@
-/** The files of an audit log, on a real disk. */
+/** Tests the files of an audit log on a real disk. */
 
 import {
   appendFileSync,
@@ -52,7 +52,7 @@ describe('the folder of an audit log', () => {
     rmSync(join(path, '..'), { recursive: true, force: true })
   })
 
-  it('begins another file when one is full, and removes the oldest', async () => {
+  it('starts a new file when the current file is full, and removes the oldest file', async () => {
     let end = (await open().open()).end
     expect(end).toEqual(CHAIN_START)
     for (let i = 0; i < 20; i++) end = await append(end)
@@ -61,14 +61,14 @@ describe('the folder of an audit log', () => {
     for (const file of files()) expect(statSync(join(path, file)).size).toBeLessThanOrEqual(1000)
   })
 
-  it.runIf(isPosix)('lets only its user read', async () => {
+  it.runIf(isPosix)('makes the folder and its files accessible only to their owner', async () => {
     const { end } = await open().open()
     await append(end)
     expect(statSync(path).mode & 0o777).toBe(0o700)
     expect(statSync(join(path, files()[0] ?? '')).mode & 0o777).toBe(0o600)
   })
 
-  it('continues where the process before ended', async () => {
+  it('continues after the last entry of the previous process', async () => {
     const end = await append((await open().open()).end)
     await folder.close()
     const opened = await open().open()
@@ -81,7 +81,7 @@ describe('the folder of an audit log', () => {
     expect(files()).toHaveLength(1)
   })
 
-  it('removes an incomplete last line, also if the file has no other', async () => {
+  it('removes an incomplete last line, even if it is the only line of the file', async () => {
     let end = (await open().open()).end
     for (let i = 0; i < 4; i++) end = await append(end)
     await folder.close()
@@ -97,7 +97,7 @@ describe('the folder of an audit log', () => {
     }
   })
 
-  it('leaves a damaged file alone, and continues the chain in another one', async () => {
+  it('leaves a damaged file unchanged, and continues the hash chain in a new file', async () => {
     await append((await open().open()).end)
     await folder.close()
     const [file = ''] = files()
@@ -109,7 +109,7 @@ describe('the folder of an audit log', () => {
   })
 
   it.runIf(isPosix)(
-    'begins another file when somebody changed, moved or removed the present one',
+    'starts a new file when the current file was changed, moved or removed from outside',
     async () => {
       let end = await append((await open(9).open()).end)
       const current = (): string => join(path, files().at(-1) ?? '')

@@ -1,6 +1,7 @@
 /**
- * What a crash leaves of a backup folder, after POSIX: content that was synced, and entries that were in a folder when that was synced. File
- * systems that keep more hide what is missing, so this is a model of one that does not.
+ * Tests which parts of a backup folder survive a crash. POSIX guarantees only synced file content, and the directory
+ * entries that existed when their folder was synced. Real file systems often keep more, which would hide a missing
+ * sync, so these tests model a file system that keeps only the minimum.
  */
 
 import { fstatSync, mkdirSync, readdirSync, statSync } from 'node:fs'
@@ -10,7 +11,7 @@ import { afterEach, beforeEach, expect, it, vi } from 'vitest'
 import { FolderFiles } from '../../../../src/adapters/backup/folder-files.ts'
 import { folderForTest } from '../../../support/temporary-folder.ts'
 
-/** By folder: the entries that it had when it was last synced. */
+/** Maps each folder to the entries that it had when it was last synced. */
 const synced = new Map<string, readonly string[]>()
 let top: string
 
@@ -48,7 +49,7 @@ async function put(files: FolderFiles, name: string): Promise<void> {
   await files.finish(1, name)
 }
 
-it('keeps an object, and every folder that was made for it', async () => {
+it('a stored object and every folder created for it survive a crash', async () => {
   const root = join(top, 'a', 'b')
   const files = new FolderFiles(root)
   await files.prepare()
@@ -57,7 +58,7 @@ it('keeps an object, and every folder that was made for it', async () => {
   expect(outlivesCrash(join(root, 'day', 'parts', 'x'))).toBe(true)
 })
 
-it('keeps an object in folders that another process has made and not synced yet', async () => {
+it('a stored object survives a crash even if another process created its folders without syncing them', async () => {
   const files = new FolderFiles(top)
   await files.prepare()
   mkdirSync(join(top, 'day', 'parts'), { recursive: true })

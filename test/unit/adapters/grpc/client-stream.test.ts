@@ -1,4 +1,7 @@
-/** When a node expects data on its stream to another node, so that silence there is checked by a ping. */
+/**
+ * Tests when a node expects data on its stream to another node. While data is expected, a silent stream is checked with
+ * a ping.
+ */
 
 import { once } from 'node:events'
 import { createServer, type ServerHttp2Stream } from 'node:http2'
@@ -9,7 +12,10 @@ import { GrpcClientStream } from '../../../../src/adapters/grpc/client-stream.ts
 /** A gRPC message with a frame of one byte. */
 const ANSWER = Uint8Array.of(0, 0, 0, 0, 3, 0x0a, 1, 0xb2)
 
-/** A stream to a peer that reads nothing. `answer` resolves once a frame of that peer has arrived. */
+/**
+ * Opens a stream to a peer that reads nothing. `answer` makes the peer send a frame, and resolves once the frame has
+ * arrived.
+ */
 async function streamToPeer() {
   const server = createServer()
   await once(server.listen(0, '127.0.0.1'), 'listening')
@@ -39,7 +45,7 @@ async function streamToPeer() {
   return { stream, answer }
 }
 
-it('expects data from when a frame is sent until one arrives', async () => {
+it('a stream expects data from when it sends a frame until it receives a frame', async () => {
   const { stream, answer } = await streamToPeer()
   expect(stream.expectsData).toBe(false)
   stream.send(Uint8Array.of(1))
@@ -49,7 +55,7 @@ it('expects data from when a frame is sent until one arrives', async () => {
   expect(stream.expectsData).toBe(false)
 })
 
-it('still expects data after an answer while frames wait to be sent', async () => {
+it('a stream still expects data after an answer while frames wait to be sent', async () => {
   const { stream, answer } = await streamToPeer()
   expect(stream.send(new Uint8Array(1024 * 1024))).toBe(false)
   await answer()

@@ -1,6 +1,7 @@
 /**
- * Two ends of the direct path, on sockets whose bytes the test moves. Whatever is sent, paused and cut: frames arrive whole and in
- * order, kept frames stay as they are, no end is refused, and a paused end takes no more than its window.
+ * Tests both ends of the direct path (gRPC without node:http2) on fake sockets whose bytes the test moves. However data
+ * is sent, paused and split, frames must arrive complete and in order, and retained frames must not change. Neither end
+ * may reject the other, and a paused end must receive no more than its flow-control window.
  */
 
 import assert from 'node:assert/strict'
@@ -18,7 +19,10 @@ import { ByteWriter } from '../../../../src/kernel/bytes.ts'
 import { beginFrame, FRAME_HEADROOM, FrameType, finishFrame } from '../../../../src/wire/frames.ts'
 import { sized } from '../../../support/test-size.ts'
 
-/** Like a socket, it reads a written buffer only when it sends it, and delivers all reads in the same memory. */
+/**
+ * A fake socket. Like a real socket, it reads a written buffer only at the time of sending, and overwrites the memory
+ * of each read after delivering it.
+ */
 class Wire extends Duplex {
   readonly #writes: { bytes: Buffer; done?: () => void }[] = []
   movedBytes = 0
@@ -81,7 +85,7 @@ function endOn(carrier: Carrier, wire: Wire) {
 function connectedPair() {
   const [near, far] = [new Wire(), new Wire()]
   const dialled = new DialledDirect(near as unknown as Socket, 'node:1', 'cache')
-  // The opening has consumed these bytes.
+  // Discards the opening request, which a real node has consumed before it creates `AcceptedDirect`.
   near.moveTo(undefined, frames.request('cache').length)
   const accepted = new AcceptedDirect(far as unknown as Socket)
   const ends = [endOn(dialled, near), endOn(accepted, far)] as const
@@ -103,7 +107,7 @@ const step = fc.record({
   size,
 })
 
-it('delivers every frame whole and in order, and then ends in order', async () => {
+it('delivers every frame complete and in order, and then closes cleanly', async () => {
   const property = fc.asyncProperty(fc.array(step, { maxLength: 60, size: 'max' }), async (steps) => {
     const { ends, accepted, settle } = connectedPair()
     for (const { side, kind, size } of steps) {
@@ -135,7 +139,7 @@ it.each([
   ['the node', 1, frames.INITIAL_WINDOW_BYTES],
   ['the dialler', 0, WINDOW_BYTES],
 ] as const)(
-  '%s takes only its window while it is paused, and still answers pings',
+  '%s receives only its flow-control window while it is paused, and still answers pings',
   async (_, side, window) => {
     const { ends, dialled, accepted, settle } = connectedPair()
     const sender = ends[side === 0 ? 1 : 0]
@@ -155,7 +159,7 @@ it.each([
   },
 )
 
-it('ends a connection whose peer pings slowly and reads no answer', async () => {
+it('closes a connection whose peer keeps sending single pings and never reads the answers', async () => {
   const { ends, accepted } = connectedPair()
   let count = 0
   for (; count < 1000 && !accepted.destroyed; count++) {

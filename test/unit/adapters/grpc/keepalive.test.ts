@@ -1,7 +1,7 @@
 import { expect, it, onTestFinished, vi } from 'vitest'
 import { Keepalive } from '../../../../src/adapters/grpc/keepalive.ts'
 
-/** A connection on which nothing arrives. */
+/** Returns a fake connection that never receives data, and that a `Keepalive` watches. */
 function silentConnection(expectsData: boolean) {
   vi.useFakeTimers()
   const connection = { expectsData, takeActivity: () => false, ping: vi.fn(), thawed: vi.fn() }
@@ -14,7 +14,7 @@ function silentConnection(expectsData: boolean) {
   return connection
 }
 
-it('pings a connection on which nothing is expected only after 30 s', () => {
+it('waits 30 s before pinging a connection on which no data is expected', () => {
   const { ping } = silentConnection(false)
   vi.advanceTimersByTime(29_900)
   expect(ping).not.toHaveBeenCalled()
@@ -22,7 +22,7 @@ it('pings a connection on which nothing is expected only after 30 s', () => {
   expect(ping).toHaveBeenCalledOnce()
 })
 
-it('pings the connection of a client that rests within 6 s', () => {
+it('pings the connection of an idle client within 6 s', () => {
   const { ping } = Object.assign(silentConnection(false), { isResting: true })
   vi.advanceTimersByTime(5000)
   expect(ping).not.toHaveBeenCalled()

@@ -1,4 +1,4 @@
-/** Errors of connections name the reason once, without the empty notes of grpc-js. */
+/** Tests that a connection error states its reason once, without the empty resolution notes that grpc-js appends. */
 
 import { expect, it } from 'vitest'
 import { statusText } from '../../../../src/adapters/grpc/status-text.ts'
@@ -21,6 +21,6 @@ it.each([
   ],
   ['a note. Resolution note: ', 'a note'],
   ['', ''],
-])('%j becomes %j', (details, text) => {
+])('converts the status details %j to the text %j', (details, text) => {
   expect(statusText(details)).toBe(text)
 })

@@ -1,4 +1,4 @@
-/** Which signed tokens a node accepts, and where it gets the keys from. */
+/** Tests which signed tokens a node accepts, and how the node loads the keys that verify them. */
 
 import { createHmac, generateKeyPairSync, type KeyObject } from 'node:crypto'
 import { writeFileSync } from 'node:fs'
@@ -84,7 +84,7 @@ async function serve(answer: RequestListener): Promise<string> {
 }
 
 describe('a token', () => {
-  it('says who the caller is, with which roles, and until when', async () => {
+  it("provides the caller's name, roles and expiry time", async () => {
     const verifier = await open({ type: 'secret', secret: SECRET })
     expect(await verifier.verify(await sign(shared(), 'HS256'))).toEqual({
       name: 'shop',
@@ -111,7 +111,7 @@ describe('a token', () => {
     expect((await verifier.verify(await sign(privateKey, alg))).name).toBe('shop')
   })
 
-  it('of another key, issuer, audience or algorithm is refused, and the reason given', async () => {
+  it('is refused with a reason if its key, issuer, audience or algorithm is wrong', async () => {
     const path = file('rsa.pem', pem(rsa.publicKey))
     const verifier = await open({ type: 'publicKey', path }, { issuer: 'https://me', audience: 'ringcache' })
     const right = { iss: 'https://me', aud: ['other', 'ringcache'] }
@@ -152,7 +152,7 @@ describe('a token', () => {
     }
   })
 
-  it('holds from its beginning to its end, with clocks 30 s apart', async () => {
+  it('is valid from `nbf` to `exp`, with 30 s of leeway for clock skew', async () => {
     const verifier = await open({ type: 'secret', secret: SECRET })
     const token = await sign(shared(), 'HS256', { nbf: NOW_S, exp: NOW_S + 60 })
     const at = async (ms: number): Promise<string> => {
@@ -167,7 +167,7 @@ describe('a token', () => {
     expect(await refusal(verifier, endless)).toContain('no claim exp')
   })
 
-  it('that is malformed is refused, whatever it is', async () => {
+  it('is refused as UNAUTHENTICATED if it is malformed in any way', async () => {
     const verifier = await open({ type: 'jwksFile', path: file('any.json', keySet(jwk(rsa.publicKey, 'a'))) })
     const part = fc.oneof(
       fc.string(),
@@ -190,7 +190,7 @@ describe('a token', () => {
 })
 
 describe('a set of keys', () => {
-  it('is read again when a token names another key, and the former key no longer counts', async () => {
+  it('is read again when a token names an unknown key, after which a removed key is refused', async () => {
     let keys = keySet(jwk(rsa.publicKey, 'one'))
     let reads = 0
     const url = await serve((_, response) => {
@@ -208,7 +208,7 @@ describe('a set of keys', () => {
     await Promise.all([verifier.verify(second), verifier.verify(second)])
     expect(reads).toBe(2)
     expect(await refusal(verifier, first)).toContain('not signed with a key')
-    // Whoever invents key ids causes one request in 10 s.
+    // Tokens with invented key ids cause at most one request to the key server in 10 s.
     for (let i = 0; i < 20; i++) await refusal(verifier, await sign(rsa.privateKey, 'RS256', {}, `no-${i}`))
     expect(reads).toBe(2)
   })
@@ -233,7 +233,7 @@ describe('a set of keys', () => {
     const url = await serve((request, response) => answer(request, response))
     const verifier = await open({ type: 'jwksUrl', url })
     answer = fault
-    // The verifier gives up on the server sooner.
+    // Shortens the verifier's timeout for the key server, to speed up the test.
     const timeout = AbortSignal.timeout.bind(AbortSignal)
     const spy = vi.spyOn(AbortSignal, 'timeout').mockImplementation((ms) => timeout(sized(ms / 10, ms)))
     onTestFinished(() => spy.mockRestore())
@@ -247,7 +247,7 @@ describe('a set of keys', () => {
     expect((await verifier.verify(token)).name).toBe('shop')
   })
 
-  it('whose server is down at the start makes callers try again', async () => {
+  it('causes UNAVAILABLE if its server is down at startup, and is loaded once the server is up', async () => {
     let isUp = false
     const url = await serve((request, response) =>
       isUp ? response.end(keySet(jwk(rsa.publicKey))) : request.socket.destroy(),
@@ -260,7 +260,7 @@ describe('a set of keys', () => {
     expect((await verifier.verify(token)).name).toBe('shop')
   })
 
-  it('whose server takes 5 s gets more time after each attempt', async () => {
+  it('is loaded from a server that takes 5 s, because the timeout grows with each attempt', async () => {
     const url = await serve((_, response) => response.end(keySet(jwk(rsa.publicKey))))
     const spy = vi
       .spyOn(AbortSignal, 'timeout')
@@ -278,7 +278,7 @@ describe('a set of keys', () => {
     expect((await verifier.verify(token)).name).toBe('shop')
   })
 
-  it('has shared secrets only in a file', async () => {
+  it('may contain shared secrets only if it comes from a file, not from a URL', async () => {
     const keys = keySet(
       { kty: 'oct', k: Buffer.from(SECRET).toString('base64url'), kid: 's' },
       jwk(rsa.publicKey),
@@ -303,7 +303,7 @@ it.each<[string, TokenKeys]>([
   ['is not a public key', { type: 'publicKey', path: file('text', 'hello') }],
   ['needs 32 at least', { type: 'secretFile', path: file('short', 'short\n') }],
   ['is not a JSON Web Key Set', { type: 'jwksFile', path: file('empty.json', '{}') }],
-])('a file that %s is reported at the start', async (said, keys) => {
+])('a bad key file is reported at startup with a message that contains "%s"', async (said, keys) => {
   await expect(open(keys)).rejects.toMatchObject({
     code: 'CONFIGURATION',
     message: expect.stringContaining(said),
@@ -313,7 +313,7 @@ it.each<[string, TokenKeys]>([
 describe('a withdrawn key', () => {
   const claims = { exp: NOW_S + 7200 }
 
-  it('of a URL counts for 10 minutes, also for those who are connected', async () => {
+  it('from a URL stops being valid after 10 minutes, also for callers that are already connected', async () => {
     let keys = keySet(jwk(rsa.publicKey, 'one'))
     const verifier = await open({ type: 'jwksUrl', url: await serve((_, response) => response.end(keys)) })
     const token = await sign(rsa.privateKey, 'RS256', claims, 'one')
@@ -337,7 +337,7 @@ describe('a withdrawn key', () => {
       'RS512',
     ],
   ] as const)(
-    'of a %s, which is read whole, counts for 10 seconds',
+    'is found anywhere in a %s, and stops being valid 10 seconds after its removal',
     async (type, before, after, key, alg) => {
       const verifier = await open({ type, path: file(type, before) })
       const token = await sign(key, alg, claims)
@@ -358,7 +358,7 @@ it.each<[string, string, JWTPayload]>([
     { aud: undefined as never, client_id: 'cache', token_use: 'access', 'cognito:groups': ['web'] },
   ],
   ['Entra', 'groups', { groups: [...Array.from({ length: 199 }, (_, i) => `group ${i}`), 'web'] }],
-])('tokens of %s have their roles, and only for this audience', async (_, roles, claims) => {
+])('reads the roles from %s tokens, and accepts the tokens only for the configured audience', async (_, roles, claims) => {
   const keys = { type: 'jwksFile', path: file('provider.json', keySet(jwk(rsa.publicKey, 'a'))) } as const
   const token = await sign(rsa.privateKey, 'RS256', { aud: 'cache', ...claims }, 'a')
   const verifier = (audience: string) => open(keys, { audience, roles: roles.split('.') })

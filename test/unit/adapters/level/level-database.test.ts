@@ -3,7 +3,7 @@ import { expect, it } from 'vitest'
 import { LevelStore } from '../../../../src/adapters/level/level-store.ts'
 import { folderForTest } from '../../../support/temporary-folder.ts'
 
-it('a new log of the register is begun only when all that is in the one before is in tables', async () => {
+it('the store starts a new LevelDB log file only after the previous log was flushed to table files', async () => {
   const folder = folderForTest()
   const logs = new Set<string>()
   const store = await LevelStore.open(folder)

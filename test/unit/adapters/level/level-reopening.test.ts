@@ -1,4 +1,7 @@
-/** Snapshots on a file system that is full for a while: what was reported as written is there for the next process. */
+/**
+ * Tests the snapshot store on a file system that is temporarily full. The next process must find every write that was
+ * reported as successful.
+ */
 
 import { cpSync } from 'node:fs'
 import { join } from 'node:path'
@@ -29,7 +32,9 @@ describe('on a disk that was full', () => {
     }
   }
 
-  /** The keys that LevelDB finds where a process was killed. */
+  /**
+   * Returns the keys that LevelDB would find if the process were killed now, by opening a copy of the data directory.
+   */
   async function keysAfterKill(dataDir: string): Promise<Set<string>> {
     const copy = join(folder, 'copy')
     cpSync(dataDir, copy, { recursive: true })
@@ -39,7 +44,7 @@ describe('on a disk that was full', () => {
     return new Set(keys)
   }
 
-  it('snapshots that are written side by side are there, or failed', (context) =>
+  it('each of many concurrent snapshot writes either fails or survives a kill', (context) =>
     withDisk(context, async (disk) => {
       const store = await LevelSnapshotStore.open(disk.dataDir)
       const written: string[] = []
@@ -61,7 +66,7 @@ describe('on a disk that was full', () => {
       await store.close()
     }))
 
-  it('a reader of snapshots goes on where it was when the database was opened anew', (context) =>
+  it('a snapshot reader continues at its position after the database was reopened', (context) =>
     withDisk(context, async (disk) => {
       const store = await LevelSnapshotStore.open(disk.dataDir)
       const keys = Array.from({ length: 1000 }, (_, i) => keyOf(i))

@@ -1,4 +1,4 @@
-/** What a snapshot store in a folder says when the folder, or the disk below it, is not as it should be. */
+/** Tests the errors that `LevelSnapshotStore` reports for problems with its folder or disk. */
 
 import { spawnSync } from 'node:child_process'
 import { chmodSync, readdirSync, rmSync, truncateSync, writeFileSync } from 'node:fs'
@@ -17,7 +17,7 @@ describe('LevelSnapshotStore', () => {
     folder = folderForTest()
   })
 
-  it('says so when another store has the folder open', async () => {
+  it('reports that another store has the folder open', async () => {
     const store = await LevelSnapshotStore.open(folder)
     await expect(LevelSnapshotStore.open(folder)).rejects.toMatchObject({
       code: 'CONFIGURATION',
@@ -27,7 +27,7 @@ describe('LevelSnapshotStore', () => {
   })
 
   it.runIf(isFull)(
-    'writes nothing of a batch that took too long once what came before it was cleared',
+    'does not write a timed-out batch after the writes before it were cleared',
     async () => {
       const hanging = vi.spyOn(Level.prototype, 'compactRange')
       let goOn = (): void => {}
@@ -48,7 +48,7 @@ describe('LevelSnapshotStore', () => {
     },
   )
 
-  it('says so when the folder is a file', async () => {
+  it('reports that the path is a file instead of a folder', async () => {
     writeFileSync(join(folder, 'file'), '')
     await expect(LevelSnapshotStore.open(join(folder, 'file'))).rejects.toMatchObject({
       code: 'CONFIGURATION',
@@ -56,7 +56,7 @@ describe('LevelSnapshotStore', () => {
     })
   })
 
-  it.skipIf(process.getuid?.() === 0)('says so when the folder is read-only', async () => {
+  it.skipIf(process.getuid?.() === 0)('reports that the folder is read-only', async () => {
     chmodSync(folder, 0o500)
     await expect(LevelSnapshotStore.open(folder)).rejects.toMatchObject({
       code: 'CONFIGURATION',
@@ -65,7 +65,7 @@ describe('LevelSnapshotStore', () => {
     chmodSync(folder, 0o700)
   })
 
-  it('says so when what is there is damaged, and what to do', async () => {
+  it('reports a damaged database, and advises moving it away', async () => {
     const store = await LevelSnapshotStore.open(folder)
     await store.write([{ key: 'a', value }], { sync: true })
     await store.close()
@@ -79,7 +79,7 @@ describe('LevelSnapshotStore', () => {
     await expect(LevelSnapshotStore.open(folder).then((empty) => empty.close())).resolves.toBeUndefined()
   })
 
-  it('says so when a file with records is damaged, whichever way that is met', async () => {
+  it('reports a damaged table file, whether opening or reading finds the damage', async () => {
     const store = await LevelSnapshotStore.open(folder)
     for (let i = 0; i < 50; i++) await store.write([{ key: `k${i}`, value }], { sync: i === 49 })
     await store.compact('', '~')
@@ -100,7 +100,7 @@ describe('LevelSnapshotStore', () => {
   })
 
   it.runIf(isFull)(
-    'says so when there is hardly any room left, before the disk is full',
+    'reports low disk space before the disk is full',
     async ({ skip }) => {
       const mount = spawnSync('mount', ['-t', 'tmpfs', '-o', 'size=20m', 'tmpfs', folder])
       if (mount.status !== 0) skip('only root may mount a small disk')
@@ -121,7 +121,7 @@ describe('LevelSnapshotStore', () => {
     },
   )
 
-  it('brings what was written before a synced batch into files that are on the medium', async () => {
+  it('flushes earlier unsynced writes to a table file when a synced batch is written', async () => {
     const store = await LevelSnapshotStore.open(folder)
     await store.write([{ key: 'early', value }], { sync: false })
     expect(readdirSync(folder).filter((name) => name.endsWith('.ldb'))).toEqual([])

@@ -12,7 +12,7 @@ describe('LevelStore', () => {
     folder = folderForTest()
   })
 
-  it('keeps what was written, in the order of the keys, and forgets what was removed', async () => {
+  it('keeps writes and removals after reopening, and lists entries in key order', async () => {
     const store = await LevelStore.open(join(folder, 'deep/er'))
     await store.write(
       [
@@ -31,7 +31,7 @@ describe('LevelStore', () => {
     await again.close()
   })
 
-  it('says so when another store has the folder open', async () => {
+  it('reports that another store has the folder open', async () => {
     const store = await LevelStore.open(folder)
     await expect(LevelStore.open(folder)).rejects.toMatchObject({
       code: 'CONFIGURATION',
@@ -40,7 +40,7 @@ describe('LevelStore', () => {
     await store.close()
   })
 
-  it('says so when the folder is a file', async () => {
+  it('reports that the path is a file instead of a folder', async () => {
     writeFileSync(join(folder, 'file'), '')
     await expect(LevelStore.open(join(folder, 'file'))).rejects.toMatchObject({
       code: 'CONFIGURATION',
@@ -48,7 +48,7 @@ describe('LevelStore', () => {
     })
   })
 
-  it.skipIf(process.getuid?.() === 0)('says so when the folder is read-only', async () => {
+  it.skipIf(process.getuid?.() === 0)('reports that the folder is read-only', async () => {
     chmodSync(folder, 0o500)
     await expect(LevelStore.open(folder)).rejects.toMatchObject({
       code: 'CONFIGURATION',
@@ -57,7 +57,7 @@ describe('LevelStore', () => {
     chmodSync(folder, 0o700)
   })
 
-  it('says so when what is there is damaged', async () => {
+  it('reports a damaged database', async () => {
     const store = await LevelStore.open(folder)
     await store.write([{ key: 'a', value: bytes('one') }], { sync: true })
     await store.close()

@@ -9,12 +9,12 @@ import { folderForSuite } from '../../../support/temporary-folder.ts'
 const BATCHES = 60
 const text = (value: Uint8Array | undefined): string | undefined => value && new TextDecoder().decode(value)
 
-/** Longer than a block of the log now and then. */
+/** Returns the value of batch `i`. Every tenth value is longer than a block of the LevelDB log. */
 function textOf(i: number): string {
   return `${i}:`.padEnd(i % 10 === 0 ? 70_000 : 900, 'x')
 }
 
-describe('a log with a hole', () => {
+describe('a LevelDB log with a hole (missing bytes in the middle)', () => {
   const folder = folderForSuite()
   let logName: string
   let log: Buffer
@@ -26,14 +26,16 @@ describe('a log with a hole', () => {
         { type: 'put', key: 'k', value: textOf(i) },
         i % 2 === 0 ? { type: 'put', key: 'even', value: `${i}` } : { type: 'del', key: 'even' },
       ])
-    // As a process leaves it that is killed.
+    // Copies the database while it is open, to get the files that a killed process would leave.
     cpSync(join(folder, 'live'), join(folder, 'killed'), { recursive: true })
     await db.close()
     logName = readdirSync(join(folder, 'killed')).find((name) => name.endsWith('.log')) as string
     log = readFileSync(join(folder, 'killed', logName))
   })
 
-  /** The database as it is when a write put only a part of its bytes into the log. */
+  /**
+   * Returns the path of a copy of the database whose log lacks `bytes` bytes at offset `at`, as after a partial write.
+   */
   function withHole(name: string, at: number, bytes: number): string {
     const copy = join(folder, name)
     cpSync(join(folder, 'killed'), copy, { recursive: true })
@@ -41,7 +43,7 @@ describe('a log with a hole', () => {
     return copy
   }
 
-  it('gives the last value of each key, wherever the hole is', async () => {
+  it('is recovered with the last value of each key, wherever the hole is', async () => {
     for (let i = 1; i <= 8; i++) {
       const copy = withHole(`hole-${i}`, Math.floor((log.length * i) / 10) + i, 100 + 211 * i)
       const alone = `${copy}-alone`
@@ -59,9 +61,10 @@ describe('a log with a hole', () => {
     }
   })
 
-  it('is not opened half: a process that dies meanwhile leaves it to the next', async () => {
+  it('is recovered by the next process if a process dies during the recovery', async () => {
     const copy = withHole('interrupted', Math.floor(log.length / 2), 500)
-    // The log has its second name, LevelDB opened the database, and what it dropped was not written again.
+    // Simulates an interrupted recovery. The log was saved as a `.holed` file and LevelDB has opened the database, but
+    // the records that LevelDB dropped have not been written again.
     cpSync(join(copy, logName), join(copy, logName.replace('.log', '.holed')))
     const level = new Level(copy)
     await level.open()
@@ -71,7 +74,7 @@ describe('a log with a hole', () => {
     await store.close()
   })
 
-  it('is told from a whole one, and from one that only ends too early', () => {
+  it('is distinguished from an intact log and from a log that is only truncated', () => {
     expect(changesBehindHole(log)).toBeUndefined()
     for (const cut of [1, 5, 900, 40_000, 100_001])
       expect(changesBehindHole(log.subarray(0, -cut))).toBeUndefined()

@@ -5,7 +5,7 @@ import { lz4Compression } from '../../../../src/adapters/lz4/lz4-compression.ts'
 const text = (bytes: number, seed: number): Uint8Array =>
   Uint8Array.from({ length: bytes }, (_, i) => 65 + (((i >> 5) * seed) % 26))
 
-it('restores each of many records, while the buffers of the others are released', async () => {
+it('decompresses each of many records correctly while the buffers of other records are released', async () => {
   const raws = Array.from({ length: 40 }, (_, i) => text(i % 10 === 0 ? 700_000 + i : 1000 * (i + 1), i + 1))
   const packed = await Promise.all(raws.map((raw) => lz4Compression.pack(raw)))
   for (const [i, raw] of raws.entries()) {

@@ -32,7 +32,7 @@ async function read(file: string, ...ids: readonly string[]): Promise<string> {
 }
 
 describe('an encrypted export', () => {
-  it('comes back with its key, old ones too, and shows nothing of its text', async () => {
+  it('contains no plaintext, and can be decrypted with its key even after a key rotation', async () => {
     const file = await encrypted()
     expect(file).not.toContain('known')
     expect(await read(file, 'k2', 'k1')).toBe(TEXTS.join(''))
@@ -53,12 +53,12 @@ describe('an encrypted export', () => {
       })
   })
 
-  it('may as well be a plain one, however short its lines are', async () => {
+  it('has a reader that passes an unencrypted export through, however short its lines are', async () => {
     for (const text of ['', 'x', '{}\n', '{"key":"a","value":1}\n', '{"ringcache"', TEXTS.join('')])
       expect(await read(text)).toBe(text)
   })
 
-  it('hands on each line of a plain one as it comes', async () => {
+  it('has a reader that yields each line of an unencrypted export as soon as it arrives', async () => {
     let taken = 0
     async function* typed(): AsyncGenerator<Uint8Array> {
       for (const line of ['{"key":1}\n', '{"key":2}\n']) {
