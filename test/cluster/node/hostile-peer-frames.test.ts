@@ -1,6 +1,6 @@
 /**
- * A node whose peers send frames no node would send. Such a peer can lie about the log it orders, but it must not break the
- * node: each bad frame ends its stream, and what came before it stays.
+ * Tests a node whose peers send frames that no correct node would send. Such a peer can falsify the logs of its own
+ * partitions, but must not break the node. Each bad frame ends its stream, and the frames before it stay applied.
  */
 
 import { describe, expect, it } from 'vitest'
@@ -34,12 +34,12 @@ import { helloBody, RequestMaker } from '../../support/valid-requests.ts'
 const FRAMES = Number(process.env['HOSTILE_FRAMES'] ?? sized(3000, 650_000))
 const SEED = Number(process.env['HOSTILE_SEED'] ?? 7)
 
-/** How a stream may be ended; none: a newer one took its place. */
+/** The error codes with which the node may end a stream. The value 'none' means that a newer stream replaced it. */
 const REFUSALS = new Set(['PROTOCOL_ERROR', 'WRONG_CLUSTER', 'CONFIGURATION', 'VERSION_MISMATCH', 'none'])
 const encoder = new TextEncoder()
 
 describe('a node whose peers send hostile frames', () => {
-  it(`holds out against ${FRAMES} of them`, async () => {
+  it(`survives ${FRAMES} hostile frames`, async () => {
     const random = new SeededRandom(SEED)
     const witness = new LogWitness()
     const node = await LoneNode.serving({ memoryLimitBytes: 256 * 1024 * 1024 }, witness.log)
@@ -58,7 +58,7 @@ describe('a node whose peers send hostile frames', () => {
     const reader = clientOf(node)
     const { stackTraceLimit } = Error
     for (let sent = 0; sent < FRAMES; ) {
-      // An error per frame: their stacks would cost more than everything else.
+      // Turn stack traces off. Each bad frame creates an error, and capturing their stacks would dominate the run time.
       Error.stackTraceLimit = 0
       for (let i = 0; i < 2500; i++, sent++) {
         operations = inward(operations, 'operations')
@@ -105,7 +105,7 @@ describe('a node whose peers send hostile frames', () => {
     node.core.close()
   })
 
-  it('takes no log that is meant for another process of its node', async () => {
+  it('refuses a replication stream that is addressed to another incarnation of the node', async () => {
     const node = await LoneNode.serving()
     const greeted = (incarnation: string): DirectStream => {
       const stream = new DirectStream()
@@ -119,7 +119,7 @@ describe('a node whose peers send hostile frames', () => {
     node.core.close()
   })
 
-  it('takes no topology up that it could not serve', async () => {
+  it('adopts a corrupted topology only if it can serve clients with that topology', async () => {
     const random = new SeededRandom(SEED)
     const witness = new LogWitness()
     let adopted = 0
@@ -130,12 +130,12 @@ describe('a node whose peers send hostile frames', () => {
       const { state } = node.core.status()
       if (state !== 'starting') {
         adopted++
-        // It serves: a client gets answers, not failures.
+        // The node has adopted the topology, so it must handle a client's request without internal errors.
         const client = clientOf(node)
         client.handler?.frame(new RequestMaker(random, { keys: 5, partitions: 6, regions: 1 }).request())
         expect(witness.bugs).toEqual([])
       } else {
-        // It was not spoilt: the right one is taken up.
+        // The rejected topology must have done no damage, so the node still adopts the correct topology.
         await node.learn(node.encoded)
         expect(node.core.status().state).toBe('serving')
       }
@@ -144,7 +144,7 @@ describe('a node whose peers send hostile frames', () => {
     expect(adopted).toBeGreaterThan(0)
   })
 
-  it('takes no topology up that lacks the hash key or names another cluster', async () => {
+  it('rejects a topology that lacks the hash key or names another cluster', async () => {
     const node = await LoneNode.open()
     expect((await node.learn(encodeTopology(node.topology, 'client'))).error?.code).toBe('PROTOCOL_ERROR')
     const other = encodeTopology({ ...node.topology, clusterName: 'another' }, 'node')
@@ -163,7 +163,7 @@ function clientOf(node: LoneNode): DirectStream {
   return reader
 }
 
-/** What a peer sends, right or wrong. */
+/** Generates random frames of a peer, either valid or corrupted. */
 class PeerFrames {
   readonly #node: LoneNode
   readonly #random: SeededRandom
@@ -177,7 +177,10 @@ class PeerFrames {
     this.#random = random
   }
 
-  /** A log of one to four records, that follows on what the node holds; `wrong`: with changed bytes past its header. */
+  /**
+   * Returns a frame with one to four log records that continue the node's log. If `wrong` is true, some bytes after the
+   * header are changed.
+   */
   replicate(wrong: boolean): Uint8Array {
     const random = this.#random
     const w = this.#w
@@ -219,7 +222,7 @@ class PeerFrames {
     return wrong ? mutated(random, body.subarray(0, 2000), 1) : body
   }
 
-  /** A question on the control lane, or a made-up part of one. */
+  /** Returns a random message for the control lane. The message is corrupted if `wrong` is true. */
   control(wrong: boolean): Uint8Array {
     const random = this.#random
     const slot = integerBetween(random, 1, 3)
@@ -227,7 +230,8 @@ class PeerFrames {
     const value = new Uint8Array(integerBetween(random, 0, 20))
     const messages: ControlMessage[] = [
       { kind: 'prepare', slot, ballot },
-      // No majority would have accepted such a value: that it is decided is not for one peer to say.
+      // `value` is made up, and no majority would have accepted it. A single peer must not be able to declare it
+      // decided.
       { kind: 'contact', round: slot, epoch: 1 },
       { kind: 'propose', change: value },
       { kind: 'fetch', epoch: integerBetween(random, 0, 2) },
@@ -241,7 +245,7 @@ class PeerFrames {
     return wrong ? mutated(random, body, 1) : body
   }
 
-  /** An answer of a peer to what the node sent it. */
+  /** Sends a random reply to the node, on one of the streams that the node has opened to its peers. */
   answer(wrong: boolean): void {
     const random = this.#random
     const open = this.#node.dialed.filter(({ stream }) => !stream.closed)

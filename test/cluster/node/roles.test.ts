@@ -1,4 +1,4 @@
-/** Who answers what: primaries, followers, nodes that restarted, clusters that did. */
+/** Tests which requests primaries and followers answer, including after a restart of a node or of the whole cluster. */
 
 import { afterEach, describe, expect, it } from 'vitest'
 import { encodeHello } from '../../../src/wire/handshake.ts'
@@ -12,7 +12,7 @@ describe('roles', () => {
   let bench: ClusterBench
   afterEach(() => bench.cluster.close())
 
-  it('only the primary takes writes and default reads; every copy answers reads of kind replica', async () => {
+  it('only the primary accepts writes and default reads, while every copy answers replica reads', async () => {
     bench = await ClusterBench.start()
     const key = bench.keyOf(1)
     const clients = [await bench.client(0), await bench.client(1), await bench.client(2)] as const
@@ -30,7 +30,7 @@ describe('roles', () => {
     }
   })
 
-  it('a restarted node is taken back as another process, and has none before', async () => {
+  it('a restarted node has no role until the cluster readmits it as a new incarnation', async () => {
     bench = await ClusterBench.start()
     const key = bench.keyOf(0)
     const client = await bench.client(0)
@@ -38,10 +38,10 @@ describe('roles', () => {
     bench.cluster.killNode(bench.node(0))
     await bench.cluster.time.advance(500)
     expect(client.ended).toBe(true)
-    // Others have taken over.
+    // The other nodes have taken over the partitions of the killed node.
     const next = await bench.client(bench.primaryOf(partitionOfKey(key)))
     expect(shown(await bench.run(next.get(key)))).toBe('v')
-    // It can reach nobody: what it kept names an earlier process of it.
+    // Restart the node while it cannot reach its peers. Its stored topology names only its previous incarnation.
     bench.cut(0, 1)
     bench.cut(0, 2)
     bench.cluster.startNode(bench.node(0))
@@ -58,7 +58,7 @@ describe('roles', () => {
     for (const at of [0, 1, 2]) expect(bench.node(at).core?.diverged).toBe(0)
   })
 
-  it('a client that arrived early is told the topology once there is one', async () => {
+  it('a client that connects before the cluster has formed gets NOT_READY, and is served afterwards', async () => {
     bench = await ClusterBench.start()
     const [first, second, late] = [bench.node(0), bench.node(1), bench.node(2)]
     for (const node of [first, second, late]) bench.cluster.killNode(node)
@@ -74,7 +74,7 @@ describe('roles', () => {
     expect(written(await bench.run(early.set(key, text('v'))))).toBe(1)
   })
 
-  it('a cluster whose disks were all lost is another one, and refuses clients of the old', async () => {
+  it('a cluster that has lost all disks gets a new id, and refuses clients of the old cluster', async () => {
     bench = await ClusterBench.start()
     const before = (await bench.client(0)).welcome?.clusterId ?? ''
     for (const node of bench.cluster.nodes) bench.cluster.killNode(node)
@@ -90,14 +90,14 @@ describe('roles', () => {
     expect(fresh.ended).toBe(false)
   })
 
-  it('expired entries are hidden at once on every copy, and removed by the primary for all', async () => {
+  it('every copy hides an expired entry at once, and the primary then removes it from all copies', async () => {
     bench = await ClusterBench.start()
     const key = bench.keyOf(0)
     const client = await bench.client(0)
     await bench.run(client.set(key, text('v'), { ttlMs: 300, durability: 3 }))
     expect((await bench.run(ttlOf(client, key))).reader.float64()).toBeLessThanOrEqual(300)
     expect(await bench.copies(key)).toEqual(['v', 'v', 'v'])
-    // The primary can't tell the followers; they hide it by themselves.
+    // Cut the primary off, so that the followers have to hide the expired entry without being notified.
     bench.cut(0, 1)
     bench.cut(0, 2)
     await bench.cluster.time.advance(400)
@@ -111,7 +111,7 @@ describe('roles', () => {
     }
   })
 
-  it("a region's time to live holds for what is written without one", async () => {
+  it("a region's time to live applies to entries that are written without their own", async () => {
     bench = await ClusterBench.start({ regions: [{ ttlMs: 500 }] })
     const [key, lasting, short] = [bench.keyOf(0), bench.keyOf(0, 1), bench.keyOf(0, 2)]
     const client = await bench.client(0)
@@ -126,12 +126,12 @@ describe('roles', () => {
     expect(await bench.copies(lasting)).toEqual(['v', 'v', 'v'])
   })
 
-  it('what a primary evicts over its budget of entries goes from the followers too', async () => {
+  it('entries that a primary evicts to stay within maxEntries are removed from the followers too', async () => {
     bench = await ClusterBench.start({ regions: [{ maxEntries: 30 }] })
     await expectBudget(bench, 300, 20)
   })
 
-  it('what a primary evicts over its budget of bytes goes from the followers too', async () => {
+  it('entries that a primary evicts to stay within sizeBytes are removed from the followers too', async () => {
     bench = await ClusterBench.start({ regions: [{ sizeBytes: 30_000 }] })
     await expectBudget(bench, 300, 500)
   })
@@ -158,7 +158,7 @@ async function expectBudget(bench: ClusterBench, writes: number, valueBytes: num
   }
 }
 
-/** A client that expects the cluster it knew. */
+/** Returns a client whose HELLO frame names `clusterId`, as if the client had been connected to that cluster before. */
 function oldClient(bench: ClusterBench, clusterId: string): RawClient {
   const dialer = bench.cluster.network.dialer(bench.cluster.clientHost('old'))
   return new RawClient(

@@ -16,7 +16,7 @@ async function open() {
   return { cluster, first, second, third, core, kinds }
 }
 
-it('measures the lag of a slow replica and of the event loop, and forgets both', async () => {
+it('measures replication lag and event-loop lag, and reports 0 for both after the delays have passed', async () => {
   const { cluster, first, second, core } = await open()
   const vitals = new VitalSigns(core)
   every(first.host, VITALS_MS, () => vitals.check())

@@ -1,4 +1,7 @@
-/** Commands that wait because those of other connections have many arguments, on virtual time. */
+/**
+ * Tests, on virtual time, commands that wait because other connections have used up the proxy's budget for command
+ * arguments.
+ */
 
 import { expect, it, onTestFinished, vi } from 'vitest'
 import { integerBetween, SeededRandom } from '../../../src/kernel/random.ts'
@@ -47,7 +50,7 @@ it.each([1, 2, 3])(
   },
 )
 
-it('a pipeline does not pass through the queue once for each command', async () => {
+it('a pipeline does not queue for the argument budget again for each of its commands', async () => {
   const { cluster, proxy } = await start()
   const redis = proxy.connect()
   const mget = `MGET${' k'.repeat(20)}`
@@ -63,7 +66,8 @@ it('a pipeline does not pass through the queue once for each command', async () 
 
 it('a command that waits too long is refused and logged, and its connection stays usable', async () => {
   const { cluster, proxy } = await start()
-  // In an outage, commands soon fail at once. Only a command that is slow for another reason holds the budget for long.
+  // Make one command slow, so that it holds the budget for a long time. An outage would not work here, because commands
+  // soon begin to fail immediately.
   const run = vi.spyOn(Database.prototype, 'run')
   onTestFinished(() => run.mockRestore())
   run.mockReturnValueOnce(new Promise((resolve) => cluster.time.after(2 * BUDGET_WAIT_MS, () => resolve(1))))
@@ -81,20 +85,20 @@ it('a command that waits too long is refused and logged, and its connection stay
   expect(await cluster.run(proxy.connect().all(hset('late', LONG_FIELDS)))).toEqual([':1'])
 })
 
-it('a dropped connection leaves the queue at once', async () => {
+it('the command of a dropped connection stops waiting for the argument budget at once', async () => {
   const { cluster, proxy } = await start()
   const check = vi.spyOn(Connection.prototype, 'check')
   onTestFinished(() => check.mockRestore())
   for (const node of cluster.nodes) cluster.killNode(node)
   for (const key of ['running', 'waiting']) void proxy.connect().all(hset(key, LONG_FIELDS))
-  // This one fits beside the running command, and needs no node.
+  // This command fits into the budget together with the running command. It is invalid, so its reply needs no node.
   const reply = proxy.connect().all(`${hset('behind', 1000)} odd`)
   await cluster.time.advance(1500)
   ;(check.mock.contexts[1] as Connection).drop('memory')
   expect(await cluster.run(reply, 100)).toEqual([expect.stringMatching(/wrong number/)])
 })
 
-it('scripts that scan are refused when too many bytes of them wait', async () => {
+it('a script that scans keys is refused when the waiting scripts of that kind hold too many bytes', async () => {
   const { cluster, proxy } = await start()
   const argument = 'x'.repeat(8 * 1024 * 1024)
   const scan = () => proxy.connect().send('EVAL', "return #redis.call('KEYS', '*')", 0, argument)
@@ -105,7 +109,7 @@ it('scripts that scan are refused when too many bytes of them wait', async () =>
   expect(await cluster.run(scan())).toBe(':0')
 })
 
-it('WATCH does not wait for the budget, whose refusal would leave a transaction unguarded', async () => {
+it('WATCH bypasses the argument budget, because a refused WATCH would leave its transaction unguarded', async () => {
   const { cluster, proxy } = await start()
   const run = vi.spyOn(Database.prototype, 'run').mockReturnValue(new Promise(() => {}))
   onTestFinished(() => run.mockRestore())

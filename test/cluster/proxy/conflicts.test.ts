@@ -10,7 +10,7 @@ it.each([
   'EXPIRE {k}a 60',
   'GETEX {k}a EX 60',
   'SET {k}a 1 NX',
-])('a batch of MSET and %s does not conflict with that of another proxy', async (line) => {
+])('two proxies that pipeline MSET and %s on the same keys cause no conflicts', async (line) => {
   const cluster = await createTestCluster()
   onTestFinished(() => cluster.close())
   const proxies = [await simulatedProxy(cluster), await simulatedProxy(cluster, 'other')]

@@ -1,4 +1,7 @@
-/** What the proxy refuses, and the sandbox of its scripts. services/redis-proxy compares everything else with Redis. */
+/**
+ * Tests the input that the proxy refuses, and the sandbox for scripts. The tests in services/redis-proxy compare all
+ * other behaviour with Redis.
+ */
 
 import { randomBytes } from 'node:crypto'
 import { readFileSync } from 'node:fs'
@@ -22,7 +25,7 @@ beforeEach(async () => {
 })
 afterAll(() => proxy.close())
 
-it('the reference names every command', () => {
+it("the proxy's reference page lists every command", () => {
   const page = readFileSync(new URL('../../../docs/reference/redis-proxy.md', import.meta.url), 'utf8')
   expect([...ARITIES.keys()].filter((name) => !page.includes(`\`${name.toUpperCase()}\``))).toEqual([])
 })
@@ -35,21 +38,21 @@ it.each([
   '*1\r\n*1\r\n',
   '*1\r\n$999999999\r\n',
   '*99999999\r\n',
-])('HTTP, nesting and excessive sizes end the connection before any command runs (%#)', async (bytes) => {
+])('HTTP requests, nested arrays and excessive lengths end the connection before any command runs (%#)', async (bytes) => {
   const stranger = open()
   expect(await stranger.raw(`${bytes}SET k v\r\n`)).toMatch(/^-ERR Protocol error/)
   await stranger.closed
   expect(await redis.send('GET', 'k')).toBe('nil')
 })
 
-it('a client that has closed its side gets its replies', async () => {
+it('a client that has half-closed its socket still gets its replies', async () => {
   const answers = redis.all('SET k v', 'KEYS *')
   redis.socket.end()
   expect(await answers).toEqual(['+OK', ['*', '$k']])
   await redis.closed
 })
 
-it('FLUSHDB clears one database', async () => {
+it('FLUSHDB clears only the selected database', async () => {
   expect((await redis.all('SET k 0', 'SELECT 1', 'FLUSHDB', 'SELECT 0', 'GET k')).at(-1)).toBe('$0')
 })
 
@@ -68,7 +71,7 @@ it.each([
   expect(await redis.send('GET', 'k')).toBe('nil')
 })
 
-it('what does not fit an atomic group is applied key by key, unless it has to be atomic', async () => {
+it('a command too large for an atomic group is applied key by key, or refused if it must be atomic', async () => {
   const large = randomBytes(100_000).toString('latin1')
   const keys = Array.from({ length: 2000 }, (_, i) => `{t}${i}`)
   expect(await redis.send('MSETNX', '{t}a', large, '{t}b', 1)).toMatch(/nothing was changed/)
@@ -81,11 +84,11 @@ it('what does not fit an atomic group is applied key by key, unless it has to be
   expect(await redis.all(`MSET ${keys.join(' 1 ')} 1`, `DEL ${keys.join(' ')}`)).toEqual(['+OK', ':2000'])
 })
 
-it('an address beyond this machine needs TLS and tokens', async () => {
+it('listening on a non-loopback address requires TLS and tokens', async () => {
   await expect(startProxy({ embedded: true, listen: '0.0.0.0:0' })).rejects.toThrow(/needs TLS/)
 })
 
-it('the smallest cache has room for atomic changes when it is full', async () => {
+it('a full embedded cache of the minimum size still has room for atomic changes', async () => {
   await expect(startProxy({ embedded: { memory: '32mb' } })).rejects.toThrow(/at least 64mb/)
   await using small = await startProxy({
     embedded: { memory: '64mb' },
@@ -98,7 +101,7 @@ it('the smallest cache has room for atomic changes when it is full', async () =>
   expect(await client.all('APPEND a x', 'EXISTS 0')).toEqual([':1', ':0'])
 })
 
-it('a port that is in use is named', async () => {
+it('the proxy fails to start with a clear error if its port is in use', async () => {
   await expect(startProxy({ embedded: true, listen: `127.0.0.1:${proxy.port}` })).rejects.toThrow(
     /another program uses/,
   )
@@ -115,12 +118,12 @@ describe('a script', () => {
     ["redis.pcall('get', 'other')", /undeclared keys/],
     ["redis.pcall('sadd', KEYS[1], 'a')", /'sadd' in scripts/],
     ['pcall(function() return loadstring end)', /loadstring in scripts/],
-  ])('that goes on with %s changes nothing, and the next one runs', async (script, error) => {
+  ])('that sets a key and then runs %s fails without effect, and the next script runs normally', async (script, error) => {
     expect(await redis.send('EVAL', `redis.call('set', KEYS[1], 1) ${script}`, 1, 'k')).toMatch(error)
     expect(await redis.send('EVAL', "return redis.call('exists', KEYS[1])", 1, 'k')).toBe(':0')
   })
 
-  it('that a pause of the process interrupts runs again, and takes effect once', async () => {
+  it('runs again after being interrupted by a process pause, and takes effect only once', async () => {
     const { run } = Interpreter.prototype
     using paused = vi.spyOn(Interpreter.prototype, 'run')
     paused.mockImplementationOnce(function (this: Interpreter, args, host) {
@@ -132,17 +135,17 @@ describe('a script', () => {
   })
 
   it.each(['io', 'os', 'package', 'require', 'dofile', 'loadfile', 'debug', 'print', 'newproxy'])(
-    'has no %s',
+    'has no access to the global %s',
     async (name) => {
       expect(await redis.send('EVAL', `return type(${name})`, 0)).toMatch(/nonexistent global/)
     },
   )
 
-  it('cannot be compiled code', async () => {
+  it('is refused if it is Lua bytecode', async () => {
     expect(await redis.send('EVAL', '\x1bLuaQ', 0)).toMatch(/compiled scripts/)
   })
 
-  it('leaves nothing behind for the next one', async () => {
+  it('cannot change the globals or libraries that the next script sees', async () => {
     expect(
       await redis.send(
         'EVAL',

@@ -1,4 +1,6 @@
-/** Concurrent reads of a hash share their work, and each still sees every change that came before it. */
+/**
+ * Tests that concurrent reads of a hash share fetches and decoding, and that each read still sees all earlier changes.
+ */
 
 import { expect, it, onTestFinished, vi } from 'vitest'
 import { Hash } from '../../../src/proxy/data/hash.ts'
@@ -29,10 +31,11 @@ it('many reads of a large hash take few fetches, and decode each version once', 
 it('a read that waits for a fetch is not overtaken by a later change', async () => {
   const { ask } = await start()
   const changes = [['SET h a'], ['INCR h'], ['MULTI', 'SET h a', 'SET h b', 'EXEC'], ['RENAME other h']]
-  // The second pipeline queues up behind a transaction.
+  // With HDEL as its first command, the pipeline queues up behind a transaction.
   for (const first of ['PING', 'HDEL h n'])
     for (const change of changes) {
-      // Each reply lets the connection run one more command at a time.
+      // Send many commands first, because each reply raises the number of commands that the connection may run
+      // concurrently.
       await ask('DEL h', ...Array(20).fill('SET other a'))
       const replies = await ask(first, ...Array(10).fill('TYPE h'), ...change, 'TYPE h')
       expect([...replies.slice(1, 11), replies.at(-1)]).toEqual([...Array(10).fill('+none'), '+string'])

@@ -1,4 +1,4 @@
-/** A rename across partitions, with the command of another proxy before each of its steps. */
+/** Tests a rename across partitions while another proxy runs commands between the steps of the rename. */
 
 import { afterAll, beforeAll, beforeEach, expect, it, vi } from 'vitest'
 import type { Cache } from '../../../src/client/cache.ts'
@@ -33,7 +33,7 @@ beforeEach(async () => {
 })
 afterAll(() => cluster.close())
 
-/** Another proxy runs one pipeline before each attempt to delete the source. */
+/** Makes the other proxy run the next of `pipelines` before each attempt to delete the source key. */
 function beforeDeletes(...pipelines: string[][]): void {
   const remove = cache.delete.bind(cache)
   vi.spyOn(cache, 'delete').mockImplementation(async (...args) => {
@@ -42,14 +42,14 @@ function beforeDeletes(...pipelines: string[][]): void {
   })
 }
 
-// An outcome has the two replies, and then the values of `new` and `third`.
+// Each allowed outcome lists the replies to the two commands, followed by the values of the keys `new` and `third`.
 it.each([
   ['RENAME old new', 'DEL old', ['+OK,:0,$v,nil', `${LOST},:1,nil,nil`]],
   ['RENAMENX old new', 'DEL old', [':1,:0,$v,nil', `${LOST},:1,nil,nil`]],
   ['RENAME old new', 'RENAME old third', [`+OK,${LOST},$v,nil`, `${LOST},+OK,nil,$v`]],
   ['RENAME old new', 'RENAME old new', [`+OK,${LOST},$v,nil`, `${LOST},+OK,$v,nil`, '+OK,+OK,$v,nil']],
 ])(
-  '%s beside %s leaves the value only where a successful command put it',
+  'a race between %s and %s leaves the value only where a successful command put it',
   async (first, second, outcomes) => {
     for (let i = 0; i < 12; i++) {
       await reset()
@@ -68,13 +68,13 @@ it.each([
   ['removes a copy that it has repeated', [['SET old w'], ['DEL old']], 'nil'],
   ['leaves the copy of a winner with the same new key', [['RENAME old new']], '$v'],
   ['leaves a later write to the new key', [['DEL old', 'SET new w']], '$w'],
-])('a rename that loses its source %s', async (_, pipelines, left) => {
+])('a rename whose source key is removed concurrently fails, and %s', async (_, pipelines, left) => {
   beforeDeletes(...pipelines)
   await expect(rename()).rejects.toThrow('ERR no such key')
   expect(await ask('GET old', 'GET new')).toEqual(['nil', left])
 })
 
-it('a rename that has replaced a key succeeds although its source was deleted', async () => {
+it('a rename that has overwritten its target succeeds even if its source is deleted concurrently', async () => {
   await ask('SET new w')
   beforeDeletes(['DEL old'])
   expect(await rename()).toBe(true)

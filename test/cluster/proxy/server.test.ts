@@ -1,4 +1,7 @@
-/** What the proxy tells its operator and its subscribers, on virtual time. */
+/**
+ * Tests, on virtual time, the logs, metrics and status that the proxy gives its operator, and how it serves
+ * subscribers.
+ */
 
 import { randomBytes } from 'node:crypto'
 import { Duplex } from 'node:stream'
@@ -60,8 +63,8 @@ function speakProtocol9({ network }: TestCluster, addresses: string[]): void {
   }
 }
 
-describe('refusals', () => {
-  it('are logged once with their client, and counted each time', async () => {
+describe('refused commands', () => {
+  it("are logged once with the client's name, and counted each time", async () => {
     const { proxy, ask } = await start()
     await ask('CLIENT SETNAME shop', 'ZADD a 1 b', 'zadd c 1 d', 'GET', 'MULTI', 'CONFIG SET a b', 'EXEC')
     expect(proxy.warnings).toEqual([
@@ -74,19 +77,19 @@ describe('refusals', () => {
     ])
   })
 
-  it('do not include the probe with which current clients connect, since Redis 7.0 rejects it too', async () => {
+  it('do not include CLIENT MAINT_NOTIFICATIONS, which clients send on connecting and Redis 7.0 rejects too', async () => {
     const { proxy, ask } = await start()
     expect(await ask('CLIENT MAINT_NOTIFICATIONS ON')).toEqual([matching(/^-ERR unknown subcommand/)])
     expect(proxy.warnings).toEqual([])
   })
 
-  it('of one script do not hide those of another', async () => {
+  it('are logged separately for different scripts', async () => {
     const { proxy, ask } = await start()
     await ask(...['zadd', 'sadd', 'zadd'].map((name) => `EVAL redis.call('${name}') 0`))
     expect(proxy.warnings).toEqual([matching(/zadd/), matching(/sadd/)])
   })
 
-  it('take bounded room, and reach the log as printable text', async () => {
+  it('create a bounded number of metrics and warnings, and are logged as printable text', async () => {
     const { proxy, ask } = await start()
     await ask('a\n\x1b"\x9b', ...Array.from({ length: 500 }, (_, i) => `unknown${i}`), 'CONFIG SET a b')
     expect(refusals(proxy)).toHaveLength(REFUSED_NAMES_MAX + 1)
@@ -99,7 +102,7 @@ describe('subscribers', () => {
   const burst = (count: number) =>
     Array<string>(count).fill(`PUBLISH news ${randomBytes(3000).toString('base64')}`)
 
-  it.each(['SUBSCRIBE', 'PSUBSCRIBE'])('lose their connection if %s meets an outage', async (command) => {
+  it.each(['SUBSCRIBE', 'PSUBSCRIBE'])('are disconnected if they send %s during an outage', async (command) => {
     const { cluster, proxy, ask } = await start()
     await ask(`${command} news`)
     for (const node of cluster.nodes.slice(1)) cluster.killNode(node)
@@ -108,7 +111,7 @@ describe('subscribers', () => {
       expect(await cluster.run(proxy.connect().send(command, 'news'))).toBe('closed')
   })
 
-  it('all get a burst, and cause no warning of a leak', async () => {
+  it('each receive a whole burst of messages, without causing a listener leak warning', async () => {
     using warning = vi.spyOn(process, 'emitWarning')
     const { cluster, subscribers, ask } = await start()
     const all = await subscribers(120, 'SUBSCRIBE news')
@@ -118,7 +121,7 @@ describe('subscribers', () => {
     expect(warning).not.toHaveBeenCalled()
   })
 
-  it('are counted on all proxies as they come and go', async () => {
+  it('are counted across all proxies as they subscribe, unsubscribe and disconnect', async () => {
     const { cluster, proxy, subscribers, ask } = await start()
     const [first, second] = await subscribers(3, 'SUBSCRIBE news')
     await subscribers(1, 'SUBSCRIBE news')
@@ -136,7 +139,7 @@ describe('subscribers', () => {
     expect(first?.messages).toEqual([])
   })
 
-  it.each([1, 3])('are counted and served once with %i nodes that know no weights', async (olderNodes) => {
+  it.each([1, 3])('are counted once and get each message once when %i nodes are too old for weighted subscriptions', async (olderNodes) => {
     const { cluster, subscribers, ask } = await start(olderNodes)
     const [first, ...rest] = await subscribers(4, 'PSUBSCRIBE c*')
     await cluster.run(Promise.resolve(first?.send('PUNSUBSCRIBE')))
@@ -209,11 +212,11 @@ it.each([
   ['a "b', undefined],
   ['a "b"c', undefined],
   [String.raw`'b\'`, undefined],
-])('the inline command %j has the words %j', (line, words) => {
+])('the inline command %j is split into %j', (line, words) => {
   expect(inlineWords(line)).toEqual(words)
 })
 
-it('short replies wait for a full socket in few buffers, and keep their order', () => {
+it('short replies that wait for a full socket are merged into a few buffers, and keep their order', () => {
   const writes: string[] = []
   const waiting: (() => void)[] = []
   const socket = new Duplex({
@@ -235,7 +238,7 @@ it('short replies wait for a full socket in few buffers, and keep their order', 
   expect(writes.length).toBeLessThan(20)
 })
 
-it('watched keys, subscriptions and unfinished replies count as memory until they end', async () => {
+it('watched keys, subscriptions and unfinished replies count as buffered bytes until they are released', async () => {
   const { cluster, proxy, redis, ask } = await start()
   const held = () =>
     proxy.core.metrics().find(({ name }) => name.endsWith('buffered_bytes'))?.samples[0]?.value
@@ -259,7 +262,7 @@ it('watched keys, subscriptions and unfinished replies count as memory until the
 it.each([
   ['SELECT 1', ['SET k v'], /database 1/],
   ['WATCH k', ['MULTI', 'SET k v', 'EXEC'], /WATCH has failed/],
-])('%s guards later writes, although it failed before the first contact', async (guard, writes, refusal) => {
+])('writes are refused after %s has failed because the proxy had not yet reached the cluster', async (guard, writes, refusal) => {
   const { cluster, proxy, ask } = await start()
   const connect = vi
     .fn(proxy.openClient)

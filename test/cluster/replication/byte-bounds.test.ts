@@ -1,4 +1,4 @@
-/** What a node keeps for clients has a bound in bytes, however large each item is. */
+/** Tests that the state which a node holds for clients is bounded in bytes, however large each item is. */
 
 import { expect, it, onTestFinished } from 'vitest'
 import { Engine } from '../../../src/engine/engine.ts'
@@ -27,13 +27,13 @@ function joined(tags: readonly Uint8Array[]): Uint8Array {
   return w.toBytes()
 }
 
-it('of a removed entry only the roles are kept', () => {
+it('keeps only the role tags of a removed entry', () => {
   const removals = new ReservedRemovals()
   removals.recordRemoval(0, 1, 7, joined([roleTag('admin'), new Uint8Array(200)]))
   expect(removals.tagsOf(0, 1, 7)).toEqual(joined([roleTag('admin')]))
 })
 
-it('a removal whose roles had to be forgotten is shown to no role', () => {
+it('hides a removal from all roles once its role tags have been dropped to save memory', () => {
   const removals = new ReservedRemovals()
   const role = roleTag('r'.repeat(250))
   const tags = joined(Array.from({ length: 16 }, () => role))
@@ -45,7 +45,7 @@ it('a removal whose roles had to be forgotten is shown to no role', () => {
   expect([isShown(1), isShown(5000)]).toEqual([false, true])
 })
 
-it('loads end when the tags that were invalidated meanwhile take too much, and free that room', () => {
+it('ends fill leases and frees their memory when the tags invalidated during the loads take too many bytes', () => {
   const engine = new Engine({ hashKey: { low: 1, high: 2 }, memory: new MemoryAccount(64 * MIB) })
   const leases = new FillLeases(engine, new VirtualTime(), undefined, () => {}, new PassedValues(64 * MIB))
   const lasting = (loads: number): number => {
@@ -59,8 +59,8 @@ it('loads end when the tags that were invalidated meanwhile take too much, and f
   expect(lasting(100)).toBe(100)
 })
 
-it('the tags of conflicts count towards their bound', () => {
-  // Conflicts need nothing of the region.
+it("counts the tags of queued conflicts towards the queue's byte limit", () => {
+  // The link is built without arguments, because queueing conflicts does not use the region.
   const link = new Link(...([] as unknown as ConstructorParameters<typeof Link>))
   const value = { site: 'eu', timeMs: 0, codec: 0, bytes: new Uint8Array(1) }
   const tags = [new Uint8Array(16_000), new Uint8Array(16_000)]

@@ -1,4 +1,7 @@
-/** Learners, told step by step: what they are sent, what they keep, when they count. */
+/**
+ * Step-by-step tests of learners, the replicas that are still being copied. The tests cover which data a learner
+ * receives and keeps, and when it counts towards a quorum.
+ */
 
 import { afterEach, describe, expect, it, vi } from 'vitest'
 import { ByteReader } from '../../../src/kernel/bytes.ts'
@@ -59,7 +62,7 @@ describe('a learner', () => {
       )
   }
 
-  it('is brought up from nothing and promoted, while writes go on', async () => {
+  it('that starts empty is filled and promoted while writes continue', async () => {
     const client = await start()
     for (let i = 0; i < 500; i++) await cluster.run(client.set(`k${i}`, text(`v${i}`.repeat(50))))
     expect(addLearner(3)).toBe(true)
@@ -74,7 +77,7 @@ describe('a learner', () => {
     expect(cluster.replica(3)?.lastSequence).toBe(cluster.replica(0)?.lastSequence)
   })
 
-  it('is not counted before it is promoted', async () => {
+  it('does not count towards the quorum before it is promoted', async () => {
     const client = await start({ nodes: 3, replicas: 2 })
     for (let i = 0; i < 50; i++) await cluster.run(client.set(`k${i}`, text('v')))
     cluster.register.refuses = (transform) => transform.kind === 'LearnerPromoted'
@@ -87,16 +90,16 @@ describe('a learner', () => {
     expect(cluster.replica(2)?.lastSequence).toBe(51)
     expect(cluster.replica(0)?.commitSequence).toBe(50)
     cluster.register.refuses = undefined
-    // Promoted, it makes a quorum of three with the primary.
+    // After the promotion, the learner and the primary form a majority of the three in-sync replicas.
     expect(written(await cluster.run(waiting))).toBe(51)
     expect(inSync()).toContain(2)
   })
 
-  it('keeps the buckets that are equal, and only gets the others', async () => {
+  it("keeps the buckets that match the primary's, and receives only the buckets that differ", async () => {
     const client = await start()
     await fill(client, 600, 'v'.repeat(500))
     await cluster.time.advance(50)
-    // A false suspicion: it returns with all that it had, a little behind.
+    // The node is wrongly declared failed. It rejoins with all its data, and lacks only a few writes.
     const node = cluster.node(2)
     cluster.fail(node)
     await cluster.time.advance(20)
@@ -112,7 +115,7 @@ describe('a learner', () => {
     expect(sent).toBeLessThan(60 * KIB)
   })
 
-  it('is sent of the buckets that differ what it lacks', async () => {
+  it('receives only the entries that it lacks from the buckets that differ', async () => {
     const client = await start()
     const count = 3000
     await fill(client, count, 'v'.repeat(500))
@@ -133,12 +136,12 @@ describe('a learner', () => {
     const sent = (cluster.node(0).plane?.replicator.syncs.sentBytes ?? 0) - before
     expect(contentsOf(2)).toEqual(contentsOf(0))
     expect(digestOf(2)).toEqual(digestOf(0))
-    // 1 % changed, in more than a third of the buckets.
+    // The changes affect 1 % of the entries, but are spread over more than a third of the buckets.
     expect(sent).toBeGreaterThan(10 * 300)
     expect(sent).toBeLessThan((count * 500) / 30)
   })
 
-  it('keeps large values that it has, and gets those that are changed while others are sent', async () => {
+  it('keeps its unchanged large values, and receives the large values that change during the copy', async () => {
     const client = await start({ network: { slowShare: 0, latencyMaxMs: 8 } })
     const bulk = await cluster.client(0, undefined, 'bulk')
     const large = (i: number, fill: number): Promise<unknown> =>
@@ -148,7 +151,7 @@ describe('a learner', () => {
     await cluster.time.advance(50)
     cluster.fail(cluster.node(2))
     await cluster.time.advance(20)
-    // Every bucket differs.
+    // Overwrite all small entries, so that every bucket differs from the failed node's copy.
     await fill(client, 300, 'w')
     await large(0, 50)
     cluster.commit({ kind: 'NodeJoined', node: cluster.register.topology.nodes[2] as never })
@@ -163,18 +166,18 @@ describe('a learner', () => {
     await cluster.time.advance(1000)
     expect(contentsOf(2)).toEqual(contentsOf(0))
     expect(digestOf(2)).toEqual(digestOf(0))
-    // Those three that were neither written nor touched since are not sent.
+    // The three large values that were neither written nor touched since the node failed are not sent.
     expect(new Set(staging.mock.calls.map(([value]) => value)).size).toBeLessThan(8)
     expect(staging).toHaveBeenCalled()
   })
 
-  it('holds what its former log had and the cluster did not: it is replaced, and counted', async () => {
+  it("that was a primary has its unreplicated writes replaced by the new primary's data", async () => {
     const client = await start({ nodes: 3 })
     for (let i = 0; i < 20; i++) await cluster.run(client.set(`k${i}`, text('v')))
     await cluster.time.advance(10)
     cluster.cut(0, 1)
     cluster.cut(0, 2)
-    // Nobody else gets these; they are the newest versions of their keys.
+    // These writes reach no follower, so only node 0 has the newest versions of these keys.
     for (let i = 0; i < 5; i++) await cluster.run(client.set(`k${i}`, text('lost'), { durability: 1 }))
     const old = cluster.node(0)
     cluster.fail(old)
@@ -193,7 +196,7 @@ describe('a learner', () => {
     expect(shown(await cluster.run(reader.get('k0', 2 << 2)))).toBe('kept')
   })
 
-  it('gets large values, also when they change while they are sent', async () => {
+  it('receives large values, even if they change while they are being sent', async () => {
     const client = await start({ network: { slowShare: 0, latencyMaxMs: 8 } })
     const bulk = await cluster.client(0, undefined, 'bulk')
     for (let i = 0; i < 6; i++)
@@ -212,7 +215,7 @@ describe('a learner', () => {
     expect(cluster.node(3).plane?.replicator.largeValuesIn.heldBytes).toBe(0)
   })
 
-  it('answers retries: it has the outcomes of operations from before its time', async () => {
+  it('receives the outcomes of earlier operations, and uses them to answer retries once it is primary', async () => {
     const client = await start({ nodes: 4 })
     const session = '00000000000000aa'
     const first = await cluster.client(0, session)
@@ -233,7 +236,7 @@ describe('a learner', () => {
     expect((await cluster.run(again.increment('n', 5, { counter: 2 }))).reader.float64()).toBe(10)
   })
 
-  it('goes on where it was after its stream broke', async () => {
+  it('resumes the copy after its stream breaks', async () => {
     const client = await start({ node: {} })
     await fill(client, 3000, 'v'.repeat(400))
     addLearner(3)
@@ -245,7 +248,7 @@ describe('a learner', () => {
     expect(digestOf(3)).toEqual(digestOf(0))
   })
 
-  it('is brought up by the next primary when the first one dies on the way', async () => {
+  it('is filled by the new primary if the old primary dies during the copy', async () => {
     const client = await start({ nodes: 4 })
     await fill(client, 2000, 'v'.repeat(300))
     addLearner(3)
@@ -259,7 +262,7 @@ describe('a learner', () => {
     expect(cluster.replica(3)?.lastSequence).toBe(2001)
   })
 
-  it('that is caught up needs no other copy when the set changes before its promotion', async () => {
+  it('that has caught up is not copied again if the in-sync set changes before its promotion', async () => {
     const client = await start()
     await cluster.run(client.set('k', text('v')))
     cluster.register.refuses = ({ kind }) => kind === 'LearnerPromoted'
@@ -275,7 +278,7 @@ describe('a learner', () => {
     await promoted(3)
   })
 
-  it('ends its attempt when its primary asks on a new stream, since frames may be lost', async () => {
+  it('abandons the running copy when its primary queries it on a new stream, since frames may have been lost', async () => {
     const client = await start()
     await cluster.run(client.set('k', text('v')))
     const phase = () => {
@@ -318,7 +321,7 @@ describe('a learner', () => {
     expect(cluster.node(behind).plane?.replicator.counters.rolledBackWrites).toBe(0)
   })
 
-  it('gets a large value once, and its bytes count as sent', async () => {
+  it('receives a large value only once, and the value is counted in sentBytes', async () => {
     await start()
     const bulk = await cluster.client(0, undefined, 'bulk')
     await cluster.run(bulk.setLarge('large', new Uint8Array(200 * KIB)))
@@ -329,7 +332,7 @@ describe('a learner', () => {
     expect(sent).toBeLessThan(210 * KIB)
   })
 
-  it('that is busy is not asked for the other partitions that wait', async () => {
+  it('that answers "busy" is not asked to start copying the other waiting partitions', async () => {
     await start({ nodes: 2, replicas: 1, partitions: 64 })
     const own = cluster.register.topology.partitions.flatMap(({ primary, partitionEpoch }, partition) =>
       primary === 0 ? [{ partition, partitionEpoch, node: 1 }] : [],

@@ -1,4 +1,7 @@
-/** The follower's end of replication: what it applies, what it refuses, and what it says of both. */
+/**
+ * Tests the follower's side of replication: which log records the follower applies or rejects, and how it reports them
+ * to the primary.
+ */
 
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { ByteReader, ByteWriter } from '../../../src/kernel/bytes.ts'
@@ -65,7 +68,7 @@ describe('a follower', () => {
     to.handler?.frame(w.bytes.slice(FRAME_HEADROOM, w.length))
   }
 
-  /** What the ACK of this turn says. */
+  /** Ends the event-loop turn, and returns the contents of the single ACK frame that the follower sends for it. */
   async function acked(): Promise<{ frame: number; rejected: string[] }> {
     stream.take()
     await node.time.advance(0)
@@ -86,7 +89,7 @@ describe('a follower', () => {
     node.core.dataPlane?.replicator.replica(partition)?.lastSequence
   const entries = (partition = 0): number | undefined => node.core.dataPlane?.engine.entries(partition)
 
-  it('says what it holds of the partitions that the sender is primary of, and of no others', () => {
+  it('reports its log positions only for the partitions whose primary opened the stream', () => {
     replicate([{ sequence: 1 }, { sequence: 2 }])
     const again = node.fromA()
     const resume = again.take().find((body) => body[0] === FrameType.resume)
@@ -94,11 +97,11 @@ describe('a follower', () => {
       { partition: 0, partitionEpoch: 1, lastSequence: 2 },
       { partition: 3, partitionEpoch: 1, lastSequence: 0 },
     ])
-    // A newer stream takes the place of the older.
+    // The new stream replaces the older stream from the same peer.
     expect(stream.closed).toBe(true)
   })
 
-  it('applies records in order, and acknowledges all frames of a turn at once', async () => {
+  it('applies records in order, and acknowledges all frames of an event-loop turn with one ACK', async () => {
     replicate([{ sequence: 1 }, { sequence: 2 }])
     replicate([{ sequence: 3 }, { partition: 3, sequence: 1 }])
     expect([last(), last(3), entries()]).toEqual([3, 1, 3])
@@ -116,7 +119,7 @@ describe('a follower', () => {
     expect(await acked()).toEqual({ frame: frames, rejected: [] })
   })
 
-  it('takes the time from a frame without records only right after it began to be brought up', () => {
+  it('sets its clock from a frame without records only right after it has begun to receive a copy', () => {
     const replica = node.core.dataPlane?.replicator.replica(0)
     const timeMs = (): number => Math.round(replica?.clock.nowMs(node.time.monotonicMs()) ?? 0)
     const nowMs = node.time.wallMs()
@@ -136,7 +139,7 @@ describe('a follower', () => {
       return Math.round(node.time.wallMs() - (clock?.nowMs(node.time.monotonicMs()) ?? 0))
     }
 
-    /** Sends heartbeats for two seconds, whose times lie `ms` in the past. */
+    /** Sends heartbeats for two seconds, each with a timestamp that is `ms` milliseconds in the past. */
     async function heartbeats(ms: number): Promise<void> {
       for (let i = 0; i < 8; i++) {
         await node.time.advance(250)
@@ -149,7 +152,7 @@ describe('a follower', () => {
       await node.time.advance(2000)
     })
 
-    it('keeps the time if the record was only delayed', async () => {
+    it('leaves its clock unchanged if the record was merely delayed', async () => {
       replicate([{ sequence: 1 }], stream, node.time.wallMs() - 1900)
       expect([last(), behindMs()]).toEqual([1, 0])
       await heartbeats(0)
@@ -164,28 +167,28 @@ describe('a follower', () => {
       expect([last(), behindMs()]).toEqual([2, 1900])
     })
 
-    it('keeps the correction of a long delay if a short one remains', async () => {
+    it('sets its clock back only by the short delay that remains after a long delay has ended', async () => {
       replicate([{ sequence: 1 }], stream, node.time.wallMs() - 1900)
       await heartbeats(60)
       expect(behindMs()).toBe(60)
     })
 
-    it('sets its clock back at once if no delay explains the time', () => {
+    it('sets its clock back at once if the difference is too large to be a delay', () => {
       replicate([{ sequence: 1 }], stream, node.time.wallMs() - 60_000)
       expect(behindMs()).toBe(60_000)
     })
   })
 
-  it('refuses records behind a gap, and says from where to go on', async () => {
+  it('rejects records after a gap, and reports the last sequence number that it has', async () => {
     replicate([{ sequence: 1 }, { sequence: 3 }, { sequence: 4 }, { partition: 3, sequence: 1 }])
     expect([last(), entries(), last(3)]).toEqual([1, 1, 1])
     expect(await acked()).toEqual({ frame: frames, rejected: ['0 gap 1 1'] })
-    // What was refused does not hold up what comes right.
+    // The earlier rejection does not block records that arrive in the right order.
     replicate([{ sequence: 2 }, { sequence: 3 }])
     expect(last()).toBe(3)
   })
 
-  it('refuses the rest of a turn after a gap, even what would fit', async () => {
+  it('rejects even the next expected record if it arrives in the same event-loop turn as a gap', async () => {
     replicate([{ sequence: 2 }])
     replicate([{ sequence: 1 }])
     expect(last()).toBe(0)
@@ -194,7 +197,7 @@ describe('a follower', () => {
     expect(last()).toBe(1)
   })
 
-  it('refuses records of another epoch, naming its own', async () => {
+  it('rejects records of another epoch, and reports its own epoch', async () => {
     replicate([{ sequence: 1 }])
     replicate([
       { sequence: 2, epoch: 2 },
@@ -205,7 +208,7 @@ describe('a follower', () => {
   })
 
   it('refuses records of partitions that the sender is not primary of', async () => {
-    // 1 is this node's own, 2 another's.
+    // This node is the primary of partition 1, and a third node is the primary of partition 2.
     replicate([
       { partition: 1, sequence: 1 },
       { partition: 2, sequence: 1 },
@@ -215,7 +218,7 @@ describe('a follower', () => {
     expect((await acked()).rejected).toEqual(['1 noRole 1 0', '2 epoch 1 0', '77 noRole 0 0'])
   })
 
-  it('has no place in the log as a learner whose session has not begun, and says of none when it is dropped', async () => {
+  it('reports no log position as a learner whose copy has not begun, nor when it loses that role', async () => {
     replicate([{ sequence: 1 }, { sequence: 2 }])
     const { topology } = node
     const learn = (epoch: number, learners: PartitionRecord['learners']): Promise<DirectStream> => {
@@ -227,7 +230,8 @@ describe('a follower', () => {
       )
     }
     await learn(topology.epoch + 1, [{ node: 1, session: (topology.epoch + 1) as Epoch }])
-    // Its last sequence is that of the log it had as a follower, of which the primary may know nothing.
+    // The node must not report its last sequence number. That number belongs to its old log as a follower, which the
+    // primary may not know.
     replicate([
       { sequence: 2, epoch: 2 },
       { sequence: 3, epoch: 2 },
@@ -242,7 +246,7 @@ describe('a follower', () => {
     ])
   })
 
-  it('keeps the version that an operation was ordered with', () => {
+  it('stores an entry with the version that the primary assigned to the write', () => {
     replicate([{ sequence: 1, versionEpoch: 9, key: 'k' }])
     const engine = node.core.dataPlane?.engine
     const key = encoder.encode('k')
@@ -252,7 +256,7 @@ describe('a follower', () => {
     expect(stream.error?.code).toBe('PROTOCOL_ERROR')
   })
 
-  it('waits for a large value that has not arrived, then takes it', async () => {
+  it('rejects a record until its large value has fully arrived, and then applies it', async () => {
     replicate([{ sequence: 1, stage: 5 }, { sequence: 2 }])
     expect(last()).toBe(0)
     expect((await acked()).rejected).toEqual(['0 notStaged 1 0'])
@@ -269,7 +273,7 @@ describe('a follower', () => {
     expect(engine?.stats.largeBytes).toBeGreaterThan(0)
   })
 
-  it('forgets with its bulk stream what had arrived of large values', () => {
+  it('discards staged large values when the bulk stream closes', () => {
     const bulk = node.fromA('bulk')
     bulk.handler?.frame(stageBody(5, 70_000, 0, new Uint8Array(60_000)))
     bulk.handler?.frame(stageBody(6, 70_000, 0, new Uint8Array(70_000)))
@@ -279,7 +283,7 @@ describe('a follower', () => {
     expect(node.core.dataPlane?.engine.stats.largeBytes).toBe(0)
   })
 
-  it('says that its memory is full, and holds on to what it has', async () => {
+  it('reports that its memory is full, and keeps its existing entries', async () => {
     node.core.close()
     node = await LoneNode.serving({ memoryLimitBytes: 3 * 1024 * 1024 })
     stream = node.fromA()
@@ -326,16 +330,16 @@ describe('a follower', () => {
       writeEffectStart(w, EffectKind.deleted, undefined, Number.NaN)
       writeKey(w, 7, encoder.encode('x'), 0, 1)
     }
-    // It may be one that was created a moment ago, of which this node has yet to learn.
+    // The follower answers 'later' for an unknown region, because the region may have been created a moment ago.
     replicate([{ sequence: 2, effect: batch((w) => set(w, 'c'), unknownRegion) }])
     expect((await acked()).rejected).toEqual(['0 later 1 1'])
     expect([last(), entries()]).toEqual([1, 2])
   })
 
-  it('takes no log from a process that the topology does not name', () => {
+  it('refuses log records from a process that the topology does not name', () => {
     const other = new DirectStream()
     const hello = node.helloOfA('operations')
-    // Another incarnation of the same node.
+    // Change the greeting so that it comes from another incarnation of the same node.
     const text = Buffer.from(hello).toString('latin1').replaceAll('aaaaaaaaaaaaaaaa', 'bbbbbbbbbbbbbbbb')
     other.handler = node.core.accept('cluster', other, { address: 'x' })
     other.handler.frame(Buffer.from(text, 'latin1'))

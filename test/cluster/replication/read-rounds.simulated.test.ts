@@ -1,4 +1,7 @@
-/** Linearizable answers take a round of acknowledgements, whatever the clocks say; all of one turn share it. */
+/**
+ * Tests that linearizable answers need a round of acknowledgements, regardless of clocks and leases. All requests of
+ * one event-loop turn share a round.
+ */
 
 import { afterEach, describe, expect, it } from 'vitest'
 import { SINGLE_NODE } from '../../../src/control/node-options.ts'
@@ -21,7 +24,7 @@ describe('a linearizable read', () => {
     await cluster.time.advance(600)
   }
 
-  it('takes a round though the primary holds a lease, and so does a failed condition', async () => {
+  it('waits for a round of acknowledgements even under a lease, as does a write whose condition fails', async () => {
     await start()
     const client = await cluster.client(0)
     cluster.cut(0, 1)
@@ -44,11 +47,12 @@ describe('a linearizable read', () => {
     expect(reads.waiting).toBe(0)
   })
 
-  it('shares its round with all that came in the same turn', async () => {
+  it('shares its round of acknowledgements with all reads of the same event-loop turn', async () => {
     await start()
     const client = await cluster.client(0)
     const [host] = cluster.hosts
-    // What comes while a process stands still is read in one turn. (The raw client reads one value per frame, but many misses.)
+    // Pause the node, so that it receives all reads in one event-loop turn. The reads ask for a missing key, because
+    // the raw client can parse many misses but only one value per frame.
     host?.pause()
     const reads = Promise.all(Array.from({ length: 100 }, () => client.get('none', LINEARIZABLE)))
     await cluster.time.advance(20)
@@ -58,7 +62,7 @@ describe('a linearizable read', () => {
     }
     host?.resume()
     await cluster.run(reads)
-    // One to each member, and what the pause held up.
+    // The primary sends one frame to each follower, plus the frames that the pause delayed.
     expect(frames).toBeGreaterThanOrEqual(2)
     expect(frames).toBeLessThan(8)
   })
@@ -68,7 +72,7 @@ describe('a primary without followers', () => {
   let bench: ClusterBench
   afterEach(() => bench.cluster.close())
 
-  it('answers linearizable reads once a majority of the voters has answered since', async () => {
+  it('answers a linearizable read only after a majority of the voters has responded since the read arrived', async () => {
     bench = await ClusterBench.start({ nodes: 3, node: { replicationFactor: 1 } })
     const key = bench.keyOf(0)
     const client = await bench.client(0)
@@ -89,7 +93,7 @@ describe('a primary without followers', () => {
     expect(answer).toBe('v')
   })
 
-  it('needs no more than a round trip for that', async () => {
+  it('needs only one round trip to the voters for a linearizable read', async () => {
     bench = await ClusterBench.start({ nodes: 3, node: { replicationFactor: 1 } })
     const key = bench.keyOf(0)
     const client = await bench.client(0)
@@ -101,11 +105,11 @@ describe('a primary without followers', () => {
   })
 })
 
-describe('on a node that is alone', () => {
+describe('in a single-node cluster', () => {
   let cluster: TestCluster
   afterEach(() => cluster.close())
 
-  it('linearizable reads and failed conditions are answered', async () => {
+  it('linearizable reads of present and missing keys are answered', async () => {
     cluster = await createTestCluster({ nodes: 1, node: { ...SINGLE_NODE, partitionCount: 8 } })
     const cache = await cluster.connect()
     await cluster.run(cache.set('k', 1))

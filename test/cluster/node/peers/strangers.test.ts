@@ -1,6 +1,7 @@
 /**
- * Strangers who reach the port of a node and send what only nodes may send. Each of them is refused before anything of it
- * takes effect, learns nothing but that, and is counted and recorded.
+ * Tests strangers (unauthenticated peers) that reach a node's port and send frames that only nodes may send. The node
+ * refuses each stranger before any frame takes effect, and reveals nothing but the refusal. Each refusal is counted and
+ * audited.
  */
 
 import { describe, expect, it } from 'vitest'
@@ -37,7 +38,7 @@ function certificate(more: Partial<RemoteCertificate>, hosts: readonly string[])
   return { ...PLAIN, tls: { certificate: { ...facts, ...more, covers: (host) => hosts.includes(host) } } }
 }
 
-/** What a stranger may try, by lane. */
+/** Returns the harmful frames that an attacker might send, grouped by lane. */
 function abuses(topology: Topology): Readonly<Record<Lane, readonly Uint8Array[]>> {
   const ballot = { round: Number.MAX_SAFE_INTEGER, proposer: '~' }
   const far = encodeTopology({ ...topology, epoch: FAR as Topology['epoch'], regions: [] }, 'node')
@@ -82,14 +83,14 @@ class Fortress {
   readonly audited: AuditEntry[] = []
   readonly access: PeerAccess
   node!: LoneNode
-  /** Streams of the true node a. */
+  /** The streams of the genuine node `a`. */
   own: DirectStream[] = []
 
   private constructor(secrets: readonly string[]) {
     this.access = new PeerAccess({ secrets })
   }
 
-  /** @param remote how the true node a connects */
+  /** @param remote the address and TLS details with which the genuine node `a` connects */
   static async build(secrets: readonly string[], remote: Remote): Promise<Fortress> {
     const it = new Fortress(secrets)
     const audit = { record: (entry: AuditEntry) => void it.audited.push(entry) }
@@ -109,7 +110,7 @@ class Fortress {
     return family?.samples.reduce((sum, { value }) => sum + value, 0) ?? 0
   }
 
-  /** What a stranger could change. */
+  /** A snapshot of the node's state that a successful attack could change. */
   get state(): object {
     const { core } = this.node
     const { topology } = core.control
@@ -123,7 +124,7 @@ class Fortress {
     }
   }
 
-  /** Tries everything on streams that `open` returns. */
+  /** Sends each frame of `abuses` on a new stream from `open`, and asserts that the node refuses them all. */
   async attack(open: (lane: Lane) => DirectStream): Promise<void> {
     const { node } = this
     const before = this.state
@@ -137,7 +138,7 @@ class Fortress {
         expect([answer?.[0], more, stream.closed]).toEqual([FrameType.error, [], true])
         expect(stream.error?.code).toBe('UNAUTHENTICATED')
         expect(stream.error?.message).not.toMatch(/ringcache|c0ffee|10\.0|[a-z0-9]{16}|\b[bc]\b/)
-        // It does not stop sending because it was refused.
+        // The attacker sends its frame even though the stream was refused.
         stream.handler?.frame(frame)
         expect(stream.take()).toEqual([])
         tried++
@@ -153,19 +154,19 @@ class Fortress {
   }
 }
 
-describe('a stranger at the port of a node', () => {
-  it('with a secret is refused without one, and with a wrong one', async () => {
+describe('an unauthenticated peer that connects to a node', () => {
+  it("is refused if the node requires a secret and the peer's secret is missing or wrong", async () => {
     const it = await Fortress.build([SECRET], PLAIN)
     const { node } = it
     await it.attack((lane) => node.claiming(lane, new PeerAccess(), PLAIN))
     const wrong = new PeerAccess({ secrets: ['another secret, of another cluster'], isOptional: true })
     await it.attack((lane) => node.claiming(lane, wrong, PLAIN))
-    // The certificate of a client proves no node, whatever else it knows.
+    // A peer with a client certificate is not accepted as a node, even if it knows the secret.
     await it.attack((lane) => node.claiming(lane, it.access, certificate({ isServer: false }, ['10.0.0.1'])))
     node.core.close()
   })
 
-  it('is refused when it sends something else than its proof', async () => {
+  it('is refused if it sends any other frame before authenticating', async () => {
     const it = await Fortress.build([SECRET], PLAIN)
     const before = it.state
     for (const lane of LANES) {
@@ -180,18 +181,18 @@ describe('a stranger at the port of a node', () => {
     it.node.core.close()
   })
 
-  it('with TLS is refused without the certificate of that node', async () => {
+  it('is refused over TLS unless it has the certificate of the node that it claims to be', async () => {
     const own = certificate({}, ['10.0.0.1'])
     const it = await Fortress.build([], own)
     const open = (remote: Remote) => (lane: Lane) => it.node.claiming(lane, new PeerAccess(), remote)
     await it.attack(open({ ...PLAIN, tls: {} }))
     await it.attack(open(certificate({ isServer: false }, ['10.0.0.1'])))
-    // Another node of the cluster, which says that it is node a.
+    // This certificate belongs to another node of the cluster, which claims to be node `a`.
     await it.attack(open(certificate({}, ['10.0.0.3'])))
     it.node.core.close()
   })
 
-  it('gets nothing through by sending back what the node sends', async () => {
+  it("cannot authenticate by reflecting the node's own handshake frames", async () => {
     const it = await Fortress.build([SECRET], PLAIN)
     const { node } = it
     const before = it.state
