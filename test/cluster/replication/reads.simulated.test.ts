@@ -1,4 +1,4 @@
-/** Answers that must be true of the present: when they go out at once, when they wait, when they don't come. */
+/** Tests reads that must not return stale data: when the primary answers them at once, delays them or refuses them. */
 
 import { afterEach, describe, expect, it } from 'vitest'
 import type { Epoch } from '../../../src/kernel/ids.ts'
@@ -24,7 +24,7 @@ describe('a read', () => {
     await cluster.start()
   }
 
-  /** What the call came to within so many milliseconds; undefined: nothing. */
+  /** Advances the time by `ms`, and returns the call's result as text, or undefined if the call is still pending. */
   async function within(call: Promise<RawResult>, ms: number): Promise<string | undefined> {
     let result: RawResult | undefined
     void call.then((answer) => {
@@ -55,7 +55,7 @@ describe('a read', () => {
     expect(reads().waiting).toBe(0)
   })
 
-  it('waits until what it shows is at a quorum: also that there is nothing', async () => {
+  it('waits until a quorum has the state that it returns, even if the key was deleted', async () => {
     await start()
     const client = await cluster.client(0)
     await cluster.run(client.set('k', text('v'), { durability: 3 }))
@@ -70,7 +70,7 @@ describe('a read', () => {
     expect(shown(await cluster.run(read))).toBe('absent')
   })
 
-  it('without a lease needs a quorum that answers after it came', async () => {
+  it('at a primary without a lease waits until a quorum has responded after the read arrived', async () => {
     await start()
     const client = await cluster.client(0)
     await cluster.run(client.set('k', text('v'), { durability: 3 }))
@@ -89,7 +89,7 @@ describe('a read', () => {
     expect(written(await cluster.run(failed))).toBe('condition failed')
   })
 
-  it('that can not be confirmed ends in time, and nothing happened', async () => {
+  it('fails with TIMEOUT if no quorum confirms it', async () => {
     await start()
     const client = await cluster.client(0)
     cluster.cut(0, 1)
@@ -98,7 +98,7 @@ describe('a read', () => {
     expect(await within(client.get('k', LINEARIZABLE), 2100)).toBe('TIMEOUT')
   })
 
-  it('is refused by a node isolated from the voters, unless it may be stale', async () => {
+  it('is refused by a node that is isolated from the voters, unless it sets allowStale', async () => {
     await start()
     const client = await cluster.client(0)
     await cluster.run(client.set('k', text('v'), { durability: 3 }))
@@ -113,7 +113,7 @@ describe('a read', () => {
     expect(shown(await cluster.run(client.get('k')))).toBe('v')
   })
 
-  it('of a majority that may be stale takes no value from a node that still takes over', async () => {
+  it('in majority mode with allowStale gets no value from a node that is still taking over', async () => {
     await start()
     cluster.register.refuses = () => true
     const client = await cluster.client(0)
@@ -145,11 +145,11 @@ describe('a read', () => {
     expect(shown(await cluster.run(reader.get('k', MAJORITY | Flag.allowStale)))).toBe('new')
   })
 
-  it('has no lease at a first primary that learns of its group after the members have moved on', async () => {
+  it('is not covered by a lease at an initial primary that was replaced before it learned of its partition', async () => {
     await start()
     const { register } = cluster
     register.refuses = () => true
-    // This cluster has no ring that could place the group.
+    // Place the group's partition by hand, because this cluster has no hash ring.
     const { epoch, groups, partitions } = register.topology
     const group = { name: 'late', replicationFactor: 3, firstPartition: 1, partitionCount: 1 }
     const created = {
@@ -170,7 +170,8 @@ describe('a read', () => {
     await cluster.waitFor(() => cluster.replica(next, 1)?.partitionEpoch === 2)
     await cluster.time.advance(300)
     expect(cluster.replica(late, 1)).toBeUndefined()
-    // Its streams to the members are older than the group, and their acknowledgements go on.
+    // The late node now learns the outdated topology. Its streams to the other replicas predate the group, and still
+    // deliver acknowledgements.
     cluster.node(late).learned(created, cluster.time.monotonicMs())
     const replica = cluster.replica(late, 1) as Replica
     expect(replica).toMatchObject({ role: 'primary', partitionEpoch: 1 })
@@ -182,7 +183,7 @@ describe('a read', () => {
     expect(hadLease).toBe(false)
   })
 
-  it('at a primary alone in its set counts on the voters', async () => {
+  it('at a primary without followers is confirmed by the voters', async () => {
     await start({ replicas: 1 })
     const at = cluster.primaryOf()
     const client = await cluster.client(at)
@@ -200,7 +201,7 @@ describe('a read', () => {
   it.each<[Rule | undefined, boolean]>([
     [undefined, true],
     ['takeover-waits-for-leases', false],
-  ])('a new primary waits for the lease of one it can not ask (rule broken: %s)', async (rule, waits) => {
+  ])("is not served by a new primary until the unreachable old primary's lease expires (rule broken: %s)", async (rule, waits) => {
     await start({ ...(rule === undefined ? {} : { brokenRules: new Set([rule]) }) })
     const client = await cluster.client(0)
     await cluster.run(client.set('k', text('v'), { durability: 3 }))
@@ -221,7 +222,7 @@ describe('a read', () => {
     expect(overlap).toBe(!waits)
   })
 
-  it('a new primary waits for nobody when the old one is proven dead', async () => {
+  it('can be served by a new primary without delay if the old primary is proven dead', async () => {
     await start()
     await cluster.time.advance(600)
     const dead = cluster.crash(0)
@@ -232,7 +233,7 @@ describe('a read', () => {
     expect(cluster.time.monotonicMs() - fromMs).toBeLessThan(60)
   })
 
-  it('after a jump of the wall clock no grant from before counts', async () => {
+  it('cannot rely on a lease that was granted before a jump of the wall clock', async () => {
     await start()
     await cluster.time.advance(600)
     expect(hasLease()).toBe(true)

@@ -1,4 +1,7 @@
-/** Searches share what they know of the partitions, and only for as long as it holds. */
+/**
+ * Tests that searches (requests that visit many partitions) share cached facts about the partitions, but only while
+ * those facts are valid.
+ */
 
 import { afterEach, describe, expect, it, vi } from 'vitest'
 import { ByteWriter } from '../../../src/kernel/bytes.ts'
@@ -18,7 +21,7 @@ import { ReplicaCluster } from '../../support/replicas/replica-cluster.ts'
 
 afterEach(() => vi.restoreAllMocks())
 
-it('an invalidation does not check, confirm or encode each of its partitions', async () => {
+it('an invalidation does not check, confirm or encode its partitions one by one', async () => {
   const cluster = await createTestCluster({ node: { partitionCount: 1024 }, network: { slowShare: 0 } })
   try {
     const cache = await cluster.connect()
@@ -39,15 +42,18 @@ it('an invalidation does not check, confirm or encode each of its partitions', a
   }
 })
 
-describe('a search that names the same partitions as the one before', () => {
+describe('a search that names the same partitions as the previous search', () => {
   const PARTITIONS = 12
-  /** Those of the first node. */
+  /** The partitions whose primary is the first node. */
   const LED = [0, 3, 6, 9]
   let cluster: ReplicaCluster
   let client: RawClient
   afterEach(() => cluster.close())
 
-  /** @returns a replica that is neither the first nor the last of the list */
+  /**
+   * Starts the cluster and runs a first search.
+   * @returns the replica of a partition that is neither the first nor the last in `LED`
+   */
   async function start(): Promise<Replica> {
     const featureLevel = SUPPORTED_LEVELS.max
     cluster = new ReplicaCluster({ partitions: PARTITIONS, featureLevel, network: { slowShare: 0 } })
@@ -77,7 +83,7 @@ describe('a search that names the same partitions as the one before', () => {
     cluster.commit({ kind: 'PrimaryMoved', moves: [{ partition, partitionEpoch, node: 1 }] })
   }
 
-  it('finds an entry that was stored since', async () => {
+  it('finds an entry that was stored between the two searches', async () => {
     await start()
     await cluster.run(fill(client, keyIn(6), 'v', 0, ['t']))
     expect(await cluster.run(invalidate())).toEqual({ found: [6], left: [] })
@@ -91,7 +97,7 @@ describe('a search that names the same partitions as the one before', () => {
     expect(await cluster.run(invalidate())).toEqual({ found: [], left: [] })
   })
 
-  it('leaves out a partition whose members need a copy', async () => {
+  it('leaves out a partition whose followers need to be resynchronized', async () => {
     for (const member of (await start()).members) member.state = 'needs-sync'
     expect(await cluster.run(invalidate())).toEqual({ found: [], left: [3] })
   })
@@ -103,7 +109,7 @@ describe('a search that names the same partitions as the one before', () => {
     expect(await cluster.run(invalidate())).toEqual({ found: [], left: [3] })
   })
 
-  it('leaves out a partition that moves during its round', async () => {
+  it('leaves out a partition that moves while the search waits for acknowledgements', async () => {
     const replica = await start()
     for (const peer of ['n1', 'n2']) cluster.network.delay('n0', peer, 100)
     const answer = invalidate()
@@ -112,7 +118,7 @@ describe('a search that names the same partitions as the one before', () => {
     expect(await cluster.run(answer)).toEqual({ found: [], left: [3] })
   })
 
-  it('is not confirmed by members that leave the epoch of one partition during its round', async () => {
+  it("is not confirmed by followers that leave a partition's epoch while it waits for their acknowledgements", async () => {
     const replica = await start()
     for (const peer of ['n1', 'n2']) cluster.network.delay('n0', peer, 20)
     const answer = invalidate()
@@ -125,7 +131,7 @@ describe('a search that names the same partitions as the one before', () => {
     expect(await cluster.run(answer)).toBe('OUTCOME_UNKNOWN')
   })
 
-  it('waits with the durability `all` for a record that only a quorum holds', async () => {
+  it('waits for a record that only a quorum holds if its durability is `all`', async () => {
     await start()
     cluster.cut(0, 2)
     await cluster.run(client.set(keyIn(3), text('v')))
@@ -133,7 +139,7 @@ describe('a search that names the same partitions as the one before', () => {
     expect(await cluster.run(invalidate('t', DurabilityCode.all))).toBe('OUTCOME_UNKNOWN')
   })
 
-  it('shares its turn with the others that waited behind a long one', async () => {
+  it('shares an event-loop turn with other searches that were queued behind a long search', async () => {
     await start()
     const { keySearches } = cluster.node(0).plane?.replicator ?? expect.unreachable()
     const region = cluster.register.topology.regions[0] ?? expect.unreachable()

@@ -1,4 +1,7 @@
-/** How in-sync sets change while a primary serves: members that don't follow, moves, losses, differences. */
+/**
+ * Tests how the in-sync set of a serving primary changes when followers lag, the primary moves, replicas are lost, or
+ * copies differ.
+ */
 
 import { afterEach, describe, expect, it } from 'vitest'
 import type { PartitionEpoch } from '../../../src/kernel/ids.ts'
@@ -35,7 +38,7 @@ describe('an in-sync set', () => {
     return plane.replicator
   }
 
-  it('goes on without a member that is silent, which counts until that is committed', async () => {
+  it('drops a silent follower, which counts towards the quorum size until the change is committed', async () => {
     await start()
     const client = await cluster.client(0)
     cluster.register.refuses = () => true
@@ -50,7 +53,7 @@ describe('an in-sync set', () => {
     expect(cluster.replica(0)).toMatchObject({ role: 'primary', partitionEpoch: 2 })
   })
 
-  it('refuses a write at all while a member is silent, and changes nothing', async () => {
+  it('refuses a write with durability `all` while a follower is silent, and changes nothing', async () => {
     await start()
     const client = await cluster.client(0)
     cluster.register.refuses = () => true
@@ -61,7 +64,7 @@ describe('an in-sync set', () => {
     expect(cluster.replica(0)?.lastSequence).toBe(0)
   })
 
-  it('of two stays, for slowness alone', async () => {
+  it('of two replicas does not drop a follower that is merely slow', async () => {
     await start({ replicas: 2 })
     cluster.cut(0, 1)
     await cluster.time.advance(4000)
@@ -72,7 +75,7 @@ describe('an in-sync set', () => {
     expect(written(await cluster.run(client.set('k', text('v'))))).toBe(1)
   })
 
-  it('lets one go whose missing records are overwritten, and takes it back', async () => {
+  it('drops a follower whose missing records have left the backlog, and readmits it after a copy', async () => {
     await start({ node: { backlogBytes: 2000 } })
     const client = await cluster.client(0)
     cluster.network.cut('n0', 'n2')
@@ -88,7 +91,7 @@ describe('an in-sync set', () => {
     await cluster.waitFor(() => cluster.replica(2)?.lastSequence === 60)
   })
 
-  it('moves its primary within milliseconds, and loses nothing that was asked meanwhile', async () => {
+  it('moves its primary within milliseconds, and loses no write', async () => {
     await start()
     const client = await cluster.client(0)
     for (let i = 0; i < 20; i++) await cluster.run(client.set(`k${i}`, text('v')))
@@ -106,7 +109,7 @@ describe('an in-sync set', () => {
     expect(cluster.replica(0)?.lastSequence).toBe(22)
   })
 
-  it('whose move is not decided goes on as before', async () => {
+  it('resumes writes at the old primary if a move of the primary is not committed', async () => {
     await start()
     const client = await cluster.client(0)
     await cluster.run(client.set('k', text('v')))
@@ -119,12 +122,12 @@ describe('an in-sync set', () => {
     expect(written(await cluster.run(client.set('k', text('w'))))).toBe(2)
   })
 
-  it('that is lost starts over with the best survivor, after the lost primary can not serve any more', async () => {
+  it('that has lost its majority starts over with the best survivor once the old primary can no longer serve', async () => {
     await start({ nodes: 4, replicas: 3 })
     const client = await cluster.client(0)
     await cluster.run(client.set('k', text('v'), { durability: 3 }))
     await cluster.time.advance(600)
-    // Two of three are out of reach, not proven dead.
+    // Two of the three replicas become unreachable, but are not proven dead.
     for (const at of [0, 1]) for (const to of [2, 3]) cluster.cut(at, to)
     cluster.cut(0, 1)
     cluster.fail(cluster.node(1))
@@ -142,7 +145,7 @@ describe('an in-sync set', () => {
     expect(shown(await cluster.run(again.get('k')))).toBe('v')
   })
 
-  it('counts the writes it gives up', async () => {
+  it('counts the unreplicated writes of a former primary as rolled back', async () => {
     await start()
     const client = await cluster.client(0)
     await cluster.run(client.set('k', text('v'), { durability: 3 }))
@@ -163,7 +166,7 @@ describe('an in-sync set', () => {
     expect(replicator(0).counters.rolledBackWrites).toBe(7)
   })
 
-  it('finds a replica that holds something else, says so, and brings it up again', async () => {
+  it('detects and logs a replica whose data differs, and copies the partition to it again', async () => {
     await start()
     const client = await cluster.client(0)
     for (let i = 0; i < 50; i++) await cluster.run(client.set(`k${i}`, text('v'), { durability: 3 }))
@@ -185,12 +188,12 @@ describe('an in-sync set', () => {
     expect([...replicator(1).replicas()].length).toBe(1)
   })
 
-  it('removes what a dropped region held, also where the region was never known', async () => {
+  it('removes the entries of a dropped region, even on a node that never knew the region', async () => {
     await start({ nodes: 4, replicas: 3 })
     const client = await cluster.client(0)
     const { regionId: _, ...other } = cluster.register.topology.regions[0] as RegionRecord
     cluster.commit({ kind: 'RegionCreated', region: { ...other, name: 'other' } })
-    // Written at once: followers learn of the region a little later than the primary.
+    // Write as soon as the primary knows the region, which the followers learn of a little later.
     await cluster.waitFor(() => replicator(0).region(1) !== undefined)
     for (let i = 0; i < 30; i++)
       await cluster.run(client.set(`k${i}`, text('v'), { regionId: 1, durability: 3, timeoutMs: 3000 }))
@@ -214,7 +217,7 @@ describe('an in-sync set', () => {
     expect([0, 1, 2, 3].map((at) => cluster.node(at).plane?.engine.entries(0))).toEqual([1, 1, 1, 1])
   })
 
-  it('gives memory back when its role is over, in slices', async () => {
+  it('frees the memory of a removed replica incrementally', async () => {
     await start({ nodes: 4, replicas: 3 })
     const client = await cluster.client(0)
     await cluster.run(Promise.all(Array.from({ length: 1200 }, (_, i) => client.set(`k${i}`, text('v')))))
@@ -235,7 +238,7 @@ describe('an in-sync set', () => {
     expect(cluster.node(1).plane?.engine.stats.entries).toBe(0)
   })
 
-  it('does not begin to move its primary before it is settled', async () => {
+  it('does not begin to move its primary until the previous change of the set is settled', async () => {
     await start({ nodes: 4, replicas: 4 })
     const client = await cluster.client(0)
     cluster.register.refuses = ({ kind }) => kind === 'Settled'

@@ -1,4 +1,4 @@
-/** Takeovers, told step by step: who serves after what, and with what. */
+/** Step-by-step tests of takeovers: which node becomes the serving primary after each fault, and with which data. */
 
 import { afterEach, describe, expect, it } from 'vitest'
 import type { LinearizableReads } from '../../../src/replication/primary/linearizable-reads.ts'
@@ -9,7 +9,7 @@ import { ReplicaCluster, type ReplicaClusterOptions } from '../../support/replic
 
 const ONE = 1
 
-describe('a takeover', () => {
+describe('takeovers', () => {
   let cluster: ReplicaCluster
   afterEach(() => cluster.close())
 
@@ -22,14 +22,14 @@ describe('a takeover', () => {
     await cluster.waitFor(() => cluster.replica(at)?.role === 'primary', limitMs)
   }
 
-  it('a cluster of replicas replicates', async () => {
+  it('the test cluster replicates a write to all replicas when nothing fails', async () => {
     await start()
     const client = await cluster.client(0)
     expect(written(await cluster.run(client.set('k', text('v'), { durability: 3 })))).toBe(1)
     expect([0, 1, 2].map((at) => cluster.replica(at)?.lastSequence)).toEqual([1, 1, 1])
   })
 
-  it('a follower serves what its primary acknowledged, under the next epoch, and goes on with its sequence', async () => {
+  it('a promoted follower serves the acknowledged writes under the next epoch, and continues the sequence', async () => {
     await start()
     const client = await cluster.client(0)
     for (let i = 1; i <= 5; i++)
@@ -40,7 +40,7 @@ describe('a takeover', () => {
     await serving(next)
     const again = await cluster.client(next)
     expect(shown(await cluster.run(again.get('k5')))).toBe('v5')
-    // Its term began with an entry of its own.
+    // The write gets sequence number 7, because the new primary began its epoch with a log record of its own.
     expect(written(await cluster.run(again.set('k6', text('v6'))))).toBe(7)
     const other = next === 1 ? 2 : 1
     expect(cluster.replica(next)).toMatchObject({ partitionEpoch: 2, lastSequence: 7, commitSequence: 7 })
@@ -48,9 +48,9 @@ describe('a takeover', () => {
     await cluster.waitFor(() => cluster.register.topology.partitions[0]?.unsettled.length === 0)
   })
 
-  it('fetches what only another member holds, and brings the rest up', async () => {
+  it('the new primary fetches records that only one follower has, and sends them to the other followers', async () => {
     await start({ nodes: 4, replicas: 4 })
-    // Node 3 alone gets what node 0 orders last.
+    // Cut two followers off, so that only node 3 receives the last writes of node 0.
     cluster.cut(0, 1)
     cluster.cut(0, 2)
     const client = await cluster.client(0)
@@ -70,7 +70,7 @@ describe('a takeover', () => {
     expect(cluster.nodes.map((node) => node?.plane?.replicator.counters.diverged ?? 0)).toEqual([0, 0, 0, 0])
   })
 
-  it('a primary that was moved away answers what it applied with OUTCOME_UNKNOWN, and follows', async () => {
+  it('a replaced primary answers an unreplicated write with OUTCOME_UNKNOWN, and becomes a follower', async () => {
     await start()
     const client = await cluster.client(0)
     await cluster.run(client.set('k', text('v'), { durability: 3 }))
@@ -80,18 +80,19 @@ describe('a takeover', () => {
     await cluster.time.advance(20)
     cluster.commit({ kind: 'PrimaryMoved', moves: [{ partition: 0, partitionEpoch: 1 as never, node: 1 }] })
     await cluster.time.advance(300)
-    // It can't be asked, so its lease has to run out first; it hears of nothing.
+    // The old primary is cut off and has not learned of the move. The new primary cannot query it, and must wait for
+    // its lease to expire.
     expect(cluster.replica(0)?.role).toBe('primary')
     cluster.network.healAll()
     expect((await cluster.run(waiting)).error?.code).toBe('OUTCOME_UNKNOWN')
     await serving(1)
-    // Its write was the longest log.
+    // The unacknowledged write survives, because the old primary had the longest log.
     const again = await cluster.client(1)
     expect(shown(await cluster.run(again.get('k')))).toBe('w')
     expect(cluster.replica(0)).toMatchObject({ role: 'backup', partitionEpoch: 2 })
   })
 
-  it('does not end with the answers of members that have left its epoch since', async () => {
+  it('a takeover does not complete with answers from replicas that have since moved to a newer epoch', async () => {
     await start({ nodes: 4, replicas: 4 })
     cluster.register.refuses = () => true
     // Nodes 0 and 2 answer at once. The answer of node 3 is held up.
@@ -109,7 +110,7 @@ describe('a takeover', () => {
     expect([...roles]).toEqual(['taking-over'])
   })
 
-  it('asks a member again whose stream was replaced, and ends with its new answer', async () => {
+  it('the new primary queries a replica again after its stream is replaced, and uses the new answer', async () => {
     await start({ nodes: 4, replicas: 4 })
     cluster.register.refuses = () => true
     // Nodes 0 and 2 answer at once. The answer of node 3 is held up.
@@ -130,11 +131,11 @@ describe('a takeover', () => {
     expect(written(await cluster.run(client.set('k', text('v'), { durability: 3 })))).toBeGreaterThan(0)
   })
 
-  it('waits for what a member granted that was set aside and came back', async () => {
+  it('the new primary waits out a lease granted by a follower that left the in-sync set and returned', async () => {
     await start()
     const old = await cluster.client(0)
     await cluster.run(old.set('k', text('v'), { durability: 3 }))
-    // Node 0 has its lease from node 2 alone, and hears of none of the commits to come.
+    // Node 0 gets its lease from node 2 alone, and learns of none of the following topology changes.
     cluster.register.refuses = () => true
     cluster.cut(0, 1)
     await cluster.time.advance(1200)
@@ -157,7 +158,7 @@ describe('a takeover', () => {
     expect(shown(read)).toBe('TIMEOUT')
   })
 
-  it('a primary that stays primary serves through a change of its set', async () => {
+  it('a primary that keeps its role serves without interruption while its in-sync set changes', async () => {
     await start()
     const client = await cluster.client(0)
     await cluster.run(client.set('k', text('v')))
@@ -175,7 +176,7 @@ describe('a takeover', () => {
     await cluster.waitFor(() => cluster.register.topology.partitions[0]?.unsettled.length === 0)
   })
 
-  it('with nobody to ask and no lease to wait for ends as soon as the record is learned', async () => {
+  it('a takeover with no replica to query and no lease to wait for completes as soon as the topology arrives', async () => {
     await start()
     for (const dead of [cluster.crash(1), cluster.crash(0)]) cluster.fail(dead ?? expect.fail())
     const learn = () => cluster.node(2).learned(cluster.register.topology, cluster.time.monotonicMs())

@@ -1,4 +1,4 @@
-/** Who may open a stream to a node, and for how long. */
+/** Tests which credentials let a client open a stream to a node, and how long the stream may stay open. */
 
 import { afterEach, describe, expect, it } from 'vitest'
 import { silentLog } from '../../../src/kernel/log.ts'
@@ -21,7 +21,10 @@ const TOKEN = newToken(new SeededRandom(7))
 const OTHER = newToken(new SeededRandom(8))
 const SHOP = { name: 'shop', roles: ['reader'] }
 
-/** Signed tokens of these tests: `name.until.` with a time in milliseconds, checked after 10 ms. */
+/**
+ * A fake verifier of signed tokens, which answers after 10 ms. A token has the form `name.until.`, where `until` is the
+ * expiry time in milliseconds.
+ */
 const verifier = {
   verify: (token: string): Promise<Identity> =>
     new Promise((resolve) => {
@@ -74,7 +77,7 @@ const inMs = (ms: number): string => String(node.time.wallMs() + ms)
 afterEach(() => node.core.close())
 
 describe('a stream', () => {
-  it('opens with a token that the configuration has the hash of, and with no other', async () => {
+  it('opens only with a token whose hash is in the configuration', async () => {
     await serving()
     expect(isWelcome(stream(TOKEN))).toBe(true)
     for (const wrong of ['', OTHER, TOKEN.slice(0, -1), `${TOKEN}0`, hashOfToken(TOKEN), 'rcn_e30.AAAA']) {
@@ -87,13 +90,13 @@ describe('a stream', () => {
     expect(JSON.stringify(audited)).not.toContain(OTHER)
   })
 
-  it('opens without credentials while they are optional, but not with wrong ones', async () => {
+  it('opens without credentials if authentication is optional, but not with wrong credentials', async () => {
     await serving('optional')
     expect(isWelcome(stream(''))).toBe(true)
     expect(stream(OTHER).error?.code).toBe('UNAUTHENTICATED')
   })
 
-  it('opens with a certificate, whose revocation ends it', async () => {
+  it('opens with a certificate, and ends when the certificate is revoked', async () => {
     await serving()
     const certificate = {
       name: 'billing',
@@ -112,7 +115,7 @@ describe('a stream', () => {
     expect(isWelcome(stream(TOKEN, { certificate }))).toBe(true)
   })
 
-  it('waits for a promise, and answers then what arrived meanwhile', async () => {
+  it('waits for an asynchronous token check, and buffers a limited amount of input meanwhile', async () => {
     await serving()
     const one = stream(`alice.${inMs(60_000)}.`)
     one.handler?.frame(Uint8Array.of(FrameType.cancel))
@@ -124,7 +127,7 @@ describe('a stream', () => {
     expect(flood.error?.code).toBe('PROTOCOL_ERROR')
   })
 
-  it('ends when its credentials expire, unless newer ones came in time', async () => {
+  it('ends when its credentials expire, unless they are renewed in time', async () => {
     await serving()
     const [left, renewed] = [stream(`alice.${inMs(5000)}.`), stream(`alice.${inMs(5000)}.`)]
     await node.time.advance(3000)
@@ -134,7 +137,7 @@ describe('a stream', () => {
     expect([renewed.error, renewed.closed]).toEqual([undefined, false])
   })
 
-  it('keeps its credentials when the new ones are wrong, and ends with those of somebody else', async () => {
+  it("ignores a renewal with a wrong token, and ends after a renewal with another caller's token", async () => {
     await serving()
     const one = stream(TOKEN)
     renew(one, OTHER)
@@ -157,7 +160,7 @@ describe('a revocation', () => {
     expect(other.closed).toBe(false)
   })
 
-  it('holds until its time', async () => {
+  it('applies only until its expiry time', async () => {
     await serving()
     await revoke({ id: 'shop', untilMs: node.time.wallMs() + 5000 })
     expect(stream(TOKEN).error?.code).toBe('UNAUTHENTICATED')
@@ -166,7 +169,7 @@ describe('a revocation', () => {
   })
 })
 
-it('each further wrong token of an address is answered later, a right one at once', async () => {
+it('delays the answer to repeated wrong tokens from one address more each time, but not to a valid token', async () => {
   await serving()
   const delays: number[] = []
   for (let i = 0; i < 8; i++) {
@@ -180,7 +183,7 @@ it('each further wrong token of an address is answered later, a right one at onc
   expect(stream(OTHER, undefined, '10.0.0.10').error?.code).toBe('UNAUTHENTICATED')
 })
 
-it('a node vouches for a caller to the others, for two minutes', async () => {
+it('a token that a node issues on behalf of a caller cannot be altered, and is valid for two minutes', async () => {
   await serving()
   const token = node.core.callers.tokensOf({ ...SHOP, proof: 'certificate' })().token
   expect(isWelcome(stream(token))).toBe(true)

@@ -1,4 +1,6 @@
-/** Atomic groups at their primary: every check holds and all is done, or nothing is. */
+/**
+ * Tests atomic groups at their primary. All mutations are applied if every check passes, and otherwise none is applied.
+ */
 
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import type { ByteWriter } from '../../../src/kernel/bytes.ts'
@@ -35,7 +37,7 @@ describe('an atomic group', () => {
     )
   }
 
-  /** The index of the check that failed; −1 when the group was applied. */
+  /** Returns the index of the check that failed, or −1 if the group was applied. */
   function failed(result: RawResult): number {
     if (result.status === Status.ok) return -1
     expect(result.status).toBe(Status.conditionFailed)
@@ -74,7 +76,7 @@ describe('an atomic group', () => {
       w.float64(0)
     }
 
-  it('is applied when all its checks hold, under one sequence, on every copy', async () => {
+  it('is applied on every copy under one sequence number when all its checks pass', async () => {
     const version = written(await bench.run(client.set(a, text('one'))))
     const result = await group(
       check(a, { kind: 'present' }),
@@ -100,7 +102,7 @@ describe('an atomic group', () => {
     ['value', { kind: 'value', codec: 0, value: new Uint8Array(3) }, a],
     ['codec', { kind: 'value', codec: 1, value: text('one') }, a],
     ['value of nothing', { kind: 'value', codec: 0, value: text('one') }, b],
-  ] as const)('does nothing when a check of kind %s does not hold, and says which', async (_, what, key) => {
+  ] as const)('changes nothing if the check "%s" fails, and reports the index of that check', async (_, what, key) => {
     await bench.run(client.set(a, text('one')))
     const result = await group(check(a, { kind: 'present' }), check(key, what), set(a, 'two'), remove(b))
     expect(failed(result)).toBe(1)
@@ -109,7 +111,7 @@ describe('an atomic group', () => {
     expect(bench.replica(at, a).lastSequence).toBe(1)
   })
 
-  it('has each mutation see those before it, and reports each', async () => {
+  it('lets each mutation see the earlier mutations, and returns a result for each', async () => {
     const result = await group(
       increment(a, 5),
       increment(a, 2),
@@ -128,7 +130,7 @@ describe('an atomic group', () => {
     expect((await bench.run(client.increment(a, 0))).reader.float64()).toBe(1)
   })
 
-  it('tells the client what each of several counters came to', async () => {
+  it('returns the new value of each of several counters to the client', async () => {
     const cache = await bench.cluster.connect()
     const counted = cache.atomic().increment('{g}a', 2).increment('{g}b', 3).set('{g}c', 'x').delete('{g}a')
     expect(await bench.run(counted.execute())).toEqual({
@@ -137,7 +139,7 @@ describe('an atomic group', () => {
     })
   })
 
-  it('is refused as a whole when one of its mutations can not be done', async () => {
+  it('is refused as a whole if one of its mutations cannot be applied', async () => {
     await bench.run(client.set(b, text('no counter')))
     const result = await group(set(a, 'x'), increment(b, 1))
     expect(result.error?.code).toBe('WRONG_TYPE')
@@ -145,19 +147,19 @@ describe('an atomic group', () => {
     expect(bench.replica(at, a).lastSequence).toBe(1)
   })
 
-  it('refuses a check behind a mutation', async () => {
+  it('is refused if a check follows a mutation', async () => {
     expect((await group(set(a, 'x'), check(a, { kind: 'present' }))).error?.code).toBe('PROTOCOL_ERROR')
     expect(shown(await bench.run(client.get(a)))).toBe('absent')
   })
 
-  it('of checks alone, or of nothing, logs nothing', async () => {
+  it('writes no log record if it is empty or contains only checks', async () => {
     expect(failed(await group(check(a, { kind: 'absent' })))).toBe(-1)
     expect(failed(await group())).toBe(-1)
     expect(failed(await group(check(a, { kind: 'present' })))).toBe(0)
     expect(bench.replica(at, a).lastSequence).toBe(0)
   })
 
-  it('takes an expired entry for absent', async () => {
+  it('treats an expired entry as absent', async () => {
     await bench.run(client.set(a, text('v'), { ttlMs: 50 }))
     await bench.cluster.time.advance(60)
     expect(failed(await group(check(a, { kind: 'absent' }), set(a, 'new')))).toBe(-1)

@@ -2,7 +2,7 @@ import { expect, it, onTestFinished } from 'vitest'
 import { createTestCluster } from '../../../src/testing/test-cluster.ts'
 import { runTasksAfterReads } from '../../support/after-read.ts'
 
-it('a client has its own message when a publication that waited for a lease is answered', async () => {
+it('a client receives its own message before publish resolves, even if the primary had to wait for a lease', async () => {
   const cluster = await createTestCluster()
   onTestFinished(() => cluster.close())
   for (const { host } of cluster.nodes) runTasksAfterReads(host)

@@ -1,4 +1,4 @@
-/** When writes are acknowledged, refused, or left unknown, as replicas come and go. */
+/** Tests whether writes are acknowledged, are refused or have an unknown outcome while replicas fail and return. */
 
 import { afterEach, describe, expect, it } from 'vitest'
 import { DurabilityCode } from '../../../src/wire/operations.ts'
@@ -11,7 +11,7 @@ describe('a write', () => {
 
   afterEach(() => bench.cluster.close())
 
-  it('is on all copies once it was acknowledged by all', async () => {
+  it('with durability `all` is on every copy when it is acknowledged', async () => {
     bench = await ClusterBench.start()
     const key = bench.keyOf(0)
     const client = await bench.client(0)
@@ -20,19 +20,19 @@ describe('a write', () => {
     expect(await bench.copies(key)).toEqual(['v', 'v', 'v'])
   })
 
-  it('at quorum goes on while one follower is dead', async () => {
+  it('with durability `quorum` succeeds while one follower is dead', async () => {
     bench = await ClusterBench.start()
     const key = bench.keyOf(0)
     const client = await bench.client(0)
     bench.cluster.killNode(bench.node(1))
     const startMs = bench.cluster.time.monotonicMs()
     for (let i = 1; i <= 20; i++) expect(written(await bench.run(client.set(key, text(`${i}`))))).toBe(i)
-    // Not held up either: round trips, no timeouts.
+    // The writes are not delayed either. They take only their round trips, and wait for no timeout.
     expect(bench.cluster.time.monotonicMs() - startMs).toBeLessThan(400)
     expect(bench.replica(2, key).lastSequence).toBe(20)
   })
 
-  it('at quorum is refused before anything is applied once both followers are known to be gone', async () => {
+  it('with durability `quorum` is refused without effect once both followers are known to be down', async () => {
     bench = await ClusterBench.start()
     const key = bench.keyOf(0)
     const client = await bench.client(0)
@@ -41,11 +41,11 @@ describe('a write', () => {
     await bench.cluster.time.advance(500)
     expect(written(await bench.run(client.set(key, text('x'))))).toBe('NOT_ENOUGH_REPLICAS')
     expect(bench.replica(0, key).lastSequence).toBe(0)
-    // One copy is enough for who asks for no more.
+    // A write with durability `one` still succeeds, because it needs only the primary.
     expect(written(await bench.run(client.set(key, text('x'), { durability: one })))).toBe(1)
   })
 
-  it('is of unknown outcome when its followers fall silent while it waits, and refused after that', async () => {
+  it('has an unknown outcome if the followers fall silent while it waits, and later writes are refused', async () => {
     bench = await ClusterBench.start({ node: { replicaTimeoutMs: 400 } })
     const key = bench.keyOf(0)
     const client = await bench.client(0)
@@ -63,7 +63,7 @@ describe('a write', () => {
     expect(await bench.copies(key)).toEqual(['x', 'x', 'x'])
   })
 
-  it('is refused below the replicas in sync that its region asks for, whatever a quorum would need', async () => {
+  it("is refused when fewer replicas than the region's minInSync are in sync, even if they form a quorum", async () => {
     bench = await ClusterBench.start({ regions: [{ minInSync: 3 }] })
     const key = bench.keyOf(0)
     const client = await bench.client(0)
@@ -76,7 +76,7 @@ describe('a write', () => {
     expect(written(await bench.run(client.set(key, text('c'), { durability: one })))).toBe(2)
   })
 
-  it('follows its region when it says nothing of durability', async () => {
+  it("uses the region's durability by default", async () => {
     bench = await ClusterBench.start({ regions: [{ durability: 'one' }] })
     const key = bench.keyOf(0)
     const client = await bench.client(0)
@@ -89,7 +89,7 @@ describe('a write', () => {
     )
   })
 
-  it('that fails its condition says so only once what it saw is committed', async () => {
+  it('reports a failed condition only after the entry that it checked is committed', async () => {
     bench = await ClusterBench.start({ node: { replicaTimeoutMs: 5000 } })
     const key = bench.keyOf(0)
     const client = await bench.client(0)
@@ -108,7 +108,7 @@ describe('a write', () => {
     expect(written(await bench.run(second))).toBe('condition failed')
   })
 
-  it('that was cut off from one follower reaches it after the cut heals', async () => {
+  it('reaches a follower that was cut off once the link is restored', async () => {
     bench = await ClusterBench.start()
     const key = bench.keyOf(0)
     const client = await bench.client(0)
@@ -124,7 +124,7 @@ describe('a write', () => {
     ])
   })
 
-  it('goes on without a follower that the backlog overran, and takes it back', async () => {
+  it('succeeds without a follower that lags beyond the backlog, and reaches that follower after it rejoins', async () => {
     bench = await ClusterBench.start({ node: { backlogBytes: 4096 } })
     const key = bench.keyOf(0)
     const client = await bench.client(0)

@@ -1,4 +1,4 @@
-/** A node with many clients. */
+/** Tests a node that has a large number of clients. */
 
 import { afterEach, expect, it } from 'vitest'
 import { SendScheduler, STREAMS_PER_TURN } from '../../../src/server/time-slice.ts'
@@ -12,7 +12,7 @@ const FLEET = 2 * STREAMS_PER_TURN + 100
 let bench: ClusterBench | undefined
 afterEach(() => bench?.cluster.close())
 
-/** Counts calls, and keeps the most that happened without a turn in between. */
+/** Counts calls of `add`, and records in `most` the highest count within one event-loop turn. */
 class TurnCount {
   most = 0
   #count = 0
@@ -28,7 +28,7 @@ class TurnCount {
   }
 }
 
-it('a new topology reaches a whole fleet, a part of it in each turn', async () => {
+it('a new topology is pushed to all clients, at most STREAMS_PER_TURN per event-loop turn', async () => {
   bench = await ClusterBench.start({ node: { sessionsMax: FLEET } })
   const { cluster } = bench
   const { core } = bench.node(0)
@@ -51,7 +51,7 @@ it('a new topology reaches a whole fleet, a part of it in each turn', async () =
 })
 
 it.each(['nextTurn', 'endOfTurn'] as const)(
-  'what a fleet sends with %s is spread over turns, in order',
+  'sends to many clients that are scheduled with %s are spread over event-loop turns, in order',
   (when) => {
     let due: (() => void)[] = []
     const add = (task: () => void): void => void due.push(task)
@@ -70,12 +70,12 @@ it.each(['nextTurn', 'endOfTurn'] as const)(
   },
 )
 
-it('the sessions of 20,000 clients that are gone neither keep out a new one nor displace an outcome', async () => {
+it('the sessions of 20,000 departed clients neither block a new client nor evict a stored outcome', async () => {
   bench = await ClusterBench.start({ node: { memoryLimitBytes: 1024 ** 3 } })
   const key = bench.keyOf(0)
   const early = await bench.client(0)
   const first = written(await bench.run(early.set(key, text('a'), { counter: 1 })))
-  // Each has written to three primaries.
+  // Create three sessions for each of the 20,000 clients, as if each client had written to three primaries.
   const operations = bench.node(0).core?.dataPlane?.replicator.operations
   for (let i = 0; i < 60_000; i++) operations?.session(i, 7).record(1, 0, 1, i, 0, undefined)
   const late = await bench.client(0)

@@ -1,6 +1,6 @@
 /**
- * A cluster on virtual time, whose nodes are fed many frames that no honest client would send: most are valid up to and
- * including their header. Nobody but the sender may notice.
+ * Feeds the nodes of a cluster on virtual time many frames that no honest client would send. Most of the frames have a
+ * valid header. No client other than the sender may be affected.
  */
 
 import { describe, expect, it } from 'vitest'
@@ -20,7 +20,7 @@ const FRAMES = Number(process.env['HOSTILE_FRAMES'] ?? sized(1000, 350_000))
 const SEED = Number(process.env['HOSTILE_SEED'] ?? 20_240_101)
 const BATCH = 2500
 const PARTITIONS = 8
-/** How a stream may be ended for what was sent on it. */
+/** The error codes with which a node may end a stream that carried bad frames. */
 const REFUSALS = new Set(['PROTOCOL_ERROR', 'VERSION_MISMATCH', 'WRONG_CLUSTER', 'OVERLOADED', 'CLOSED'])
 
 interface Hostile {
@@ -29,7 +29,7 @@ interface Hostile {
 }
 
 describe('a node that is sent hostile frames', () => {
-  it(`goes on as if nothing were, after ${FRAMES} of them`, async () => {
+  it(`works normally after ${FRAMES} hostile frames`, async () => {
     const random = new SeededRandom(SEED)
     const witness = new LogWitness()
     const cluster = new TestCluster({
@@ -58,7 +58,7 @@ describe('a node that is sent hostile frames', () => {
       stream.handler = core.accept('cache', stream, { address: 'hostile' })
       return { core, stream }
     }
-    // A few sessions that alternate.
+    // The HELLO frames of a fixed set of sessions, from which each new stream picks at random.
     const hellos = Array.from({ length: 64 }, (_, i) =>
       helloBody(`0000000000000${(i + 0x100).toString(16)}`, i % 5 < 2 ? 'bulk' : 'operations'),
     )
@@ -78,7 +78,7 @@ describe('a node that is sent hostile frames', () => {
 
     const { stackTraceLimit } = Error
     for (let sent = 0; sent < FRAMES; ) {
-      // An error per frame: their stacks would cost more than everything else.
+      // Turn stack traces off. Each bad frame creates an error, and capturing their stacks would dominate the run time.
       Error.stackTraceLimit = 0
       for (let i = 0; i < BATCH; i++) {
         const at = integerBetween(random, 0, hostile.length - 1)
@@ -92,7 +92,7 @@ describe('a node that is sent hostile frames', () => {
           one = open(one.core)
           hostile[at] = one
           if (uniform(random) < 0.2) {
-            // Some never get past their greeting.
+            // Corrupt the HELLO frame of some streams, so that they fail in the handshake.
             one.stream.handler?.frame(
               mutated(random, helloBody('00000000000000ff'), uniform(random) < 0.8 ? 7 : 0),
             )
@@ -132,7 +132,7 @@ describe('a node that is sent hostile frames', () => {
     expect(refused).toBeGreaterThan(FRAMES / 20)
     expect(pastHeader).toBeGreaterThan(FRAMES / 2)
 
-    // The honest client's stream stood all the while, and its node works.
+    // The honest client's stream has stayed open throughout, and its node still serves it.
     expect(honest.ended).toBe(false)
     let served = 0
     for (let i = 0; i < 30; i++) {
@@ -155,9 +155,9 @@ describe('a node that is sent hostile frames', () => {
     expectEqualCopies(cluster)
     honest.close()
     for (let i = 0; i < PARTITIONS; i++) clear(cluster, i)
-    // Pending records end only with their region.
+    // Recreate the write-behind region, because its pending records are removed only together with the region.
     await recreateRegion(cluster, 'rows')
-    // Sessions are forgotten once no client can retry any more.
+    // Wait until no client can retry any more, so that the nodes forget the sessions.
     await cluster.time.advance(100_000)
     for (const core of cores) {
       const { replicator, engine } = core.dataPlane ?? {}
@@ -172,7 +172,7 @@ describe('a node that is sent hostile frames', () => {
   })
 })
 
-/** Copies of a partition at the same sequence hold the same. */
+/** Asserts that all copies of each partition have the same sequence number and the same data. */
 function expectEqualCopies(cluster: TestCluster): void {
   for (let partition = 0; partition < PARTITIONS; partition++) {
     const copies = cluster.nodes.map(({ core }) => {

@@ -1,4 +1,7 @@
-/** Clients that keep to the frames and break everything else. Each gets a clear answer; nobody else notices. */
+/**
+ * Tests clients that respect the framing but break every other rule of the protocol. Each such client gets a clear
+ * answer, and other clients are unaffected.
+ */
 
 import { afterEach, describe, expect, it } from 'vitest'
 import { ByteReader, ByteWriter } from '../../../src/kernel/bytes.ts'
@@ -28,7 +31,7 @@ describe('a hostile client', () => {
     return one
   }
 
-  /** What one operation is answered: an error's code, or a status. */
+  /** Sends one operation, and returns the node's answer as text: an error code or a status. */
   async function answer(one: DirectStream, write: Write): Promise<string> {
     one.take()
     one.handler?.frame(request(write))
@@ -66,7 +69,7 @@ describe('a hostile client', () => {
     client.close()
   }
 
-  it('is told what is wrong with its keys, values and times', async () => {
+  it('gets specific errors for invalid keys, values and times to live', async () => {
     bench = await ClusterBench.start()
     const one = stream()
     const key = text(bench.keyOf(0))
@@ -74,7 +77,8 @@ describe('a hostile client', () => {
     expect(await answer(one, set(new Uint8Array(1025).fill(65)))).toBe('KEY_TOO_LARGE')
     expect(await answer(one, set(key, { region: 2 ** 40 }))).toBe('UNKNOWN_REGION')
     expect(await answer(one, set(key, { value: new Uint8Array(70_000) }))).toBe('INVALID_ARGUMENT')
-    // 10^18 and 2^64 − 1 (a negative number, to some) have more bits than any number here; 2^53 − 1 and 2^48 − 1 are too long.
+    // Times to live of 2^48 − 1 and 2^53 − 1 ms can be decoded, but are too long. The values 10^18 and 2^64 − 1
+    // (negative as a signed integer) have more bits than the protocol allows.
     const days = 36_525 * 86_400_000
     expect(await answer(one, set(key, { ttl: varint(days) }))).toBe('status 0')
     for (const ms of [days + 1, 2 ** 48 - 1, 2 ** 53 - 1]) {
@@ -92,7 +96,7 @@ describe('a hostile client', () => {
     for (const at of [0, 1, 2]) expect(bench.node(at).core?.dataPlane?.engine.stats.entries).toBe(2)
   })
 
-  it('is told what is wrong with its partitions, buckets, regions and opcodes', async () => {
+  it('gets specific errors for invalid partitions, buckets, regions and opcodes', async () => {
     bench = await ClusterBench.start()
     const one = stream()
     const scan =
@@ -123,7 +127,7 @@ describe('a hostile client', () => {
     await expectOthersServed()
   })
 
-  it('gets nowhere with atomic groups that lie about themselves', async () => {
+  it('changes nothing with atomic groups that have a false member count or invalid members', async () => {
     bench = await ClusterBench.start()
     const key = text(bench.keyOf(0))
     const group =
@@ -142,7 +146,7 @@ describe('a hostile client', () => {
     expect(await answer(stream(), group(2 ** 53 - 1, many))).toBe('stream: PROTOCOL_ERROR')
     expect(await answer(stream(), group(300, many))).toBe('INVALID_ARGUMENT')
     const one = stream()
-    // The first members are fine: none of them may stay.
+    // The first member of each group is valid, but must not be applied either.
     const good = set(key, { value: text('half') })
     const bad: readonly (readonly [Write, string])[] = [
       [set(new Uint8Array(0)), 'INVALID_ARGUMENT'],
@@ -160,7 +164,7 @@ describe('a hostile client', () => {
     }
     expect(bench.replica(0, bench.keyOf(0)).lastSequence).toBe(0)
     expect(await bench.copies(bench.keyOf(0))).toEqual(['absent', 'absent', 'absent'])
-    // A value that only calls itself a counter spoils no group.
+    // A stored value that has the counter codec but is not a valid counter must not make a group fail.
     await bench.run(
       (await bench.client(0)).request((w) => {
         writeOperationStart(w, Opcode.set, 0, 0)
@@ -173,7 +177,7 @@ describe('a hostile client', () => {
     expect(await answer(one, group(1, good))).toBe('status 0')
   })
 
-  it('that never reads is stopped being read, and what waits for it stays bounded', async () => {
+  it('that never reads its responses has its stream paused, and the queued responses stay bounded', async () => {
     bench = await ClusterBench.start({ node: { creditBytes: 1024 * 1024 } })
     const key = bench.keyOf(0)
     const client = await bench.client(0)
@@ -194,14 +198,14 @@ describe('a hostile client', () => {
     expect(one.paused).toBe(true)
     expect(one.queuedBytes).toBeLessThan(1024 * 1024 + FRAME_BYTES_MAX)
     await expectOthersServed()
-    // It reads after all: what is due comes.
+    // Once the client starts reading, the queued responses are sent and the stream resumes.
     one.stuck = false
     one.drain()
     await bench.cluster.time.advance(100)
     expect(one.paused).toBe(false)
   })
 
-  it('that has conditions fail while nothing can be committed pins no more than its credit', async () => {
+  it('that sends failing conditions while nothing can be committed pins no more memory than its stream credit', async () => {
     bench = await ClusterBench.start({ node: { creditBytes: 1024 * 1024, replicaTimeoutMs: 60_000 } })
     const key = bench.keyOf(0)
     const client = await bench.client(0)
@@ -227,12 +231,12 @@ describe('a hostile client', () => {
     expect(sent * 10 * 60_000).toBeLessThan(3 * 1024 * 1024)
     bench.heal()
     await bench.cluster.time.advance(4000)
-    // All are answered, in frames that a client accepts, and it is read again.
+    // All writes are answered in frames within the size limit, and the node resumes reading the stream.
     expect(one.paused).toBe(false)
     for (const body of one.take()) expect(body.length).toBeLessThanOrEqual(FRAME_BYTES_MAX)
   })
 
-  it('that uploads and never stores takes the room of uploads, not of the cache, and not for ever', async () => {
+  it('that never finishes its uploads uses only the memory reserved for uploads, and only until a timeout', async () => {
     bench = await ClusterBench.start({
       node: { valueBytesMax: 1024 * 1024, memoryLimitBytes: 256 * 1024 * 1024, timeoutMaxMs: 5000 },
     })
@@ -246,7 +250,7 @@ describe('a hostile client', () => {
       for (const first of firsts) {
         if (first !== undefined) one.handler?.frame(first.slice(FRAME_HEADROOM))
       }
-      // Declared beyond all bounds: nothing is kept for it.
+      // This upload declares a size far above the limit, so the node must reserve no memory for it.
       const w = new ByteWriter(64)
       beginFrame(w, FrameType.upload)
       w.uint32(1000)
@@ -264,7 +268,7 @@ describe('a hostile client', () => {
     for (const one of streams) one.hangUp()
   })
 
-  it('that opens streams without end is refused beyond so many, others go on', async () => {
+  it('that keeps opening streams is refused at the stream limit, while connected clients are still served', async () => {
     bench = await ClusterBench.start({ node: { sessionsMax: 100 } })
     const early = await bench.client(0)
     const streams = Array.from({ length: 1000 }, () => stream())
@@ -279,7 +283,7 @@ describe('a hostile client', () => {
     await expectOthersServed()
   })
 
-  it('that says no HELLO is hung up on', async () => {
+  it('that sends no HELLO is disconnected', async () => {
     bench = await ClusterBench.start()
     const streams = Array.from({ length: 50 }, () => {
       const one = new DirectStream()
@@ -294,7 +298,7 @@ describe('a hostile client', () => {
     expect(bench.node(0).core?.status().sessions).toBe(0)
   })
 
-  it('that drops uploads it never began, or half an upload number, harms nobody', async () => {
+  it('that drops unknown uploads or sends a truncated upload id does not affect other clients', async () => {
     bench = await ClusterBench.start()
     const one = stream()
     one.handler?.frame(Uint8Array.from([FrameType.uploadDrop, 1, 0, 0, 0, 2, 0, 0, 0]))
@@ -304,7 +308,7 @@ describe('a hostile client', () => {
     await expectOthersServed()
   })
 
-  it('that floods CANCEL changes nothing', async () => {
+  it('that floods the node with CANCEL frames causes no harm', async () => {
     bench = await ClusterBench.start()
     const one = stream()
     const w = new ByteWriter(64)
@@ -316,7 +320,7 @@ describe('a hostile client', () => {
     await expectOthersServed()
   })
 
-  it('that uses a session per operation fills the table of sessions, and is told so; others go on', async () => {
+  it('that fills the session table with one session per operation gets OVERLOADED, while others are served', async () => {
     bench = await ClusterBench.start({ node: { memoryLimitBytes: 64 * 1024 ** 2 } })
     const key = text(bench.keyOf(0))
     const named = stream()
@@ -354,9 +358,9 @@ describe('a hostile client', () => {
       w.varint(0)
     })
     expect(another).toBe('OVERLOADED')
-    // Other addresses have a reserve.
+    // Part of the session table is reserved for clients at other addresses.
     expect(written(await bench.run(reader.set(bench.keyOf(0), text('v'), { counter: 1 })))).toBeGreaterThan(0)
-    // One stream alone can't do that.
+    // A single stream cannot fill the table, because it may name only a limited number of sessions.
     const ids = new Set<string>()
     for (let j = 0; j < 70; j++) {
       ids.add(
@@ -372,9 +376,9 @@ describe('a hostile client', () => {
       )
     }
     expect([...ids]).toEqual(['status 0', 'INVALID_ARGUMENT'])
-    // Without an id there is nothing to remember.
+    // A write without an operation id succeeds, because the node need not store its outcome.
     expect(written(await bench.run(reader.set(bench.keyOf(0), text('v'))))).toBeGreaterThan(1)
-    // The followers took all of it, from this node and from others.
+    // The followers have accepted all writes, from this primary and from other primaries.
     const other = await bench.client(1)
     expect(written(await bench.run(other.set(bench.keyOf(1), text('v'), { counter: 1 })))).toBeGreaterThan(0)
     expect(bench.node(0).core?.status().laggingReplicas).toBe(0)
@@ -382,7 +386,7 @@ describe('a hostile client', () => {
     expect(written(await bench.run(reader.set(bench.keyOf(0), text('v'), { counter: 2 })))).toBeGreaterThan(1)
   })
 
-  it('that sends a frame of thousands of writes has each carried out once', async () => {
+  it('that sends thousands of writes in one frame has each write applied exactly once', async () => {
     bench = await ClusterBench.start({ nodes: 1 })
     const one = stream()
     const key = text('counter')
@@ -414,7 +418,7 @@ describe('a hostile client', () => {
     expect(answers.length).toBe(2)
   })
 
-  it('that numbers two large writes alike loses neither, and nothing stays behind', async () => {
+  it('that gives two large writes the same number gets an answer to both, and leaks no memory', async () => {
     bench = await ClusterBench.start()
     const key = text(bench.keyOf(0))
     bench.cut(0, 1)

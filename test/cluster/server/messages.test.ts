@@ -1,4 +1,4 @@
-/** What nodes answer to clients that publish and subscribe, frame by frame. */
+/** Tests, at the level of frames, how nodes answer clients that publish and subscribe. */
 
 import { afterEach, beforeEach, expect, it } from 'vitest'
 import { STREAM_PATTERNS_MAX, STREAM_SUBSCRIPTIONS_MAX } from '../../../src/server/messages/message-hub.ts'
@@ -14,12 +14,12 @@ beforeEach(async () => {
 })
 afterEach(() => bench.cluster.close())
 
-/** To how many subscriptions it was passed on, or why not. */
+/** Returns the number of subscriptions that a published message was forwarded to, or the error code. */
 function receivers({ status, error, reader }: RawResult): number | string | undefined {
   return status === Status.ok ? reader.varint() : error?.code
 }
 
-it('a subscription is counted once, however often it is asked for, and its number can get another name', async () => {
+it('a repeated subscription is counted once, and its id can be reused for another channel', async () => {
   const [client, other] = [await bench.client(0), await bench.client(0)]
   const count = async (channel: string): Promise<unknown> =>
     receivers(await bench.run(publish(other, channel, [text('m')])))
@@ -38,7 +38,7 @@ it('a subscription is counted once, however often it is asked for, and its numbe
   expect(await count('b')).toBe(0)
 })
 
-it('a node answers a pattern with all partitions that it serves', async () => {
+it('a node answers a pattern subscription with the list of all partitions that it serves', async () => {
   const client = await bench.client(0)
   const { reader } = await bench.run(subscribe(client, 1, '*', NameKind.pattern))
   const count = reader.varint()
@@ -46,7 +46,7 @@ it('a node answers a pattern with all partitions that it serves', async () => {
   expect(partitions.sort()).toEqual([0, 1, 2, 3, 4, 5, 6, 7])
 })
 
-it('what is too large, unknown or too much is refused', async () => {
+it('refuses oversized messages, empty channel names, unknown subscription kinds and too many subscriptions', async () => {
   const client = await bench.client(0)
   const large = await bench.run(publish(client, 'a', [new Uint8Array(66_000)]))
   expect(receivers(large)).toBe('VALUE_TOO_LARGE')

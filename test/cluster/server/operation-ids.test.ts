@@ -1,4 +1,4 @@
-/** A write is done once, however often it is sent, and its outcome stays what it was. */
+/** Tests that a write is applied only once however often it is sent, and that every retry gets the original outcome. */
 
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { ByteWriter } from '../../../src/kernel/bytes.ts'
@@ -28,7 +28,7 @@ describe('a write that is sent again under its operation id', () => {
   })
   afterEach(() => bench.cluster.close())
 
-  /** Sends it, hangs up, sends it again on a new stream. */
+  /** Sends a request, closes the stream, and sends the request again on a new stream. Returns both results. */
   async function twice(
     send: (client: RawClient) => Promise<RawResult>,
     between?: (client: RawClient) => Promise<unknown>,
@@ -44,7 +44,7 @@ describe('a write that is sent again under its operation id', () => {
     return [one, await bench.run(send(second))]
   }
 
-  it('set: has the version it got first, and does not overwrite what came since', async () => {
+  it('returns the original version of a set, and does not overwrite a later write', async () => {
     const other = await bench.client(0)
     const [one, two] = await twice(
       (client) => client.set(key, text('first'), { counter: 1 }),
@@ -54,13 +54,13 @@ describe('a write that is sent again under its operation id', () => {
     expect(await bench.copies(key)).toEqual(['later', 'later', 'later'])
   })
 
-  it('increment: counts once', async () => {
+  it('increments a counter only once', async () => {
     const [one, two] = await twice((client) => client.increment(key, 5, { counter: 1 }))
     expect([one.reader.float64(), two.reader.float64()]).toEqual([5, 5])
     expect(bench.replica(0, key).lastSequence).toBe(1)
   })
 
-  it('delete: says that it deleted, though nothing is left to delete', async () => {
+  it('reports a delete as successful, although the first attempt already removed the entry', async () => {
     const other = await bench.client(0)
     await bench.run(other.set(key, text('v')))
     const [one, two] = await twice((client) => client.delete(key, { counter: 1 }))
@@ -71,7 +71,7 @@ describe('a write that is sent again under its operation id', () => {
   it.each([
     ['getAndDelete', Opcode.getAndDelete, ['later', 'later', 'later']],
     ['getAndTouch', Opcode.getAndTouch, ['later', 'later', 'later']],
-  ] as const)('%s: returns the value that it found the first time', async (_, opcode, left) => {
+  ] as const)('returns the value that %s found in the first attempt', async (_, opcode, left) => {
     const other = await bench.client(0)
     await bench.run(other.set(key, text('v')))
     const [one, two] = await twice(
@@ -83,14 +83,14 @@ describe('a write that is sent again under its operation id', () => {
     expect(bench.replica(0, key).lastSequence).toBe(3)
   })
 
-  it('conditional set: holds, though its own first attempt made the condition false', async () => {
+  it('reports a conditional set as successful, although the first attempt made the condition false', async () => {
     const [one, two] = await twice((client) =>
       client.set(key, text('v'), { counter: 1, condition: 'absent' }),
     )
     expect([written(one), written(two)]).toEqual([1, 1])
   })
 
-  it('clear: counts what it removed the first time', async () => {
+  it('returns the number of entries that a clear removed in the first attempt', async () => {
     const other = await bench.client(0)
     for (let i = 0; i < 20; i++) await bench.run(other.set(bench.keyOf(0, i), text('v')))
     const partition = partitionOfKey(key)
@@ -104,7 +104,7 @@ describe('a write that is sent again under its operation id', () => {
     expect(await bench.copies(key)).toEqual(['later', 'later', 'later'])
   })
 
-  it('atomic group: is applied once and returns the same results', async () => {
+  it('applies an atomic group only once, and returns the same results', async () => {
     const send = (client: RawClient): Promise<RawResult> =>
       client.request((w) => writeIncrements(w, key, 1, 3))
     const [one, two] = await twice(send)
@@ -115,20 +115,20 @@ describe('a write that is sent again under its operation id', () => {
     expect((await bench.run(other.increment(key, 0))).reader.float64()).toBe(3)
   })
 
-  it('large set, staged: is stored once, and nothing of the second upload stays', async () => {
+  it('stores a large value only once, and frees the second upload', async () => {
     const value = new Uint8Array(200_000).fill(65)
     const [one, two] = await twice((client) => client.setLarge(key, value, { counter: 1 }), undefined, 'bulk')
     expect([written(one), written(two)]).toEqual([1, 1])
     await bench.cluster.time.advance(500)
     for (const at of [0, 1, 2]) {
       const { engine, replicator } = bench.node(at).core?.dataPlane ?? {}
-      // One value of 200,000 bytes: three blocks and a short tail.
+      // Each node holds only one value of 200,000 bytes, stored as three blocks and a short tail.
       expect(engine?.stats.largeBytes).toBeLessThan(210_000)
       expect(replicator?.largeValuesIn.heldBytes).toBe(0)
     }
   })
 
-  it('twice in one frame is done once', async () => {
+  it('is applied once if both attempts are in the same frame', async () => {
     const client = await bench.client(0, SESSION)
     const w = new ByteWriter(256)
     beginRequest(w, 77, 1000, 1)
@@ -143,7 +143,7 @@ describe('a write that is sent again under its operation id', () => {
     expect(bench.replica(0, key).lastSequence).toBe(2)
   })
 
-  it('while the first still waits, waits as well and then says the same', async () => {
+  it('waits for a first attempt that is still pending, and returns the same result', async () => {
     bench.cut(0, 1)
     bench.cut(0, 2)
     const client = await bench.client(0, SESSION)
@@ -158,7 +158,7 @@ describe('a write that is sent again under its operation id', () => {
     expect([written(await bench.run(one)), written(await bench.run(two))]).toEqual([1, 1])
   })
 
-  it('for another key is refused', async () => {
+  it('is refused if it names a key of another partition', async () => {
     const client = await bench.client(0, SESSION)
     await bench.run(client.set(key, text('v'), { counter: 1 }))
     const keys = Array.from({ length: 30 }, (_, n) => bench.keyOf(0, n))
@@ -168,7 +168,7 @@ describe('a write that is sent again under its operation id', () => {
     expect(shown(await bench.run(client.get(far ?? '')))).toBe('absent')
   })
 
-  it('below the watermark is refused as stale', async () => {
+  it("is refused as stale if its id is below the session's watermark", async () => {
     const client = await bench.client(0, SESSION)
     await bench.run(client.set(key, text('v'), { counter: 5 }))
     client.firstIncomplete = 6
@@ -176,7 +176,7 @@ describe('a write that is sent again under its operation id', () => {
     expect(await bench.copies(key)).toEqual(['v', 'v', 'v'])
   })
 
-  it('is known to the followers, up to the watermark they are told', async () => {
+  it("can be recognized by the followers, which keep the outcomes from the session's watermark on", async () => {
     const client = await bench.client(0, SESSION)
     client.firstIncomplete = 1
     for (let counter = 1; counter <= 10; counter++) {
@@ -193,7 +193,7 @@ describe('a write that is sent again under its operation id', () => {
     }
   })
 
-  it('is forgotten with its session, once no client retries any more, and not before', async () => {
+  it('can be recognized until no client retries any more, after which the nodes forget its session', async () => {
     const client = await bench.client(0, SESSION)
     await bench.run(client.set(key, text('v'), { counter: 1 }))
     const counts = (): (number | undefined)[] =>
@@ -201,17 +201,17 @@ describe('a write that is sent again under its operation id', () => {
     await bench.cluster.time.advance(55_000)
     expect(counts()).toEqual([1, 1, 1])
     await bench.cluster.time.advance(15_000)
-    // Followers keep it a little longer than the primary, which admits.
+    // The followers keep the session a little longer than the primary, which is the node that admits retries.
     expect(counts()).toEqual([0, 1, 1])
     await bench.cluster.time.advance(30_000)
     expect(counts()).toEqual([0, 0, 0])
   })
 
-  it('holds the values that were returned, also on a node that is brought up and then takes over', async () => {
+  it('returns the original value, even from a node that has since copied the partition and taken over', async () => {
     const client = await bench.client(0, SESSION)
     const value = 'x'.repeat(60_000)
     client.firstIncomplete = 1
-    // Together they take more than a frame between nodes.
+    // This many returned values do not fit into one frame between nodes.
     const count = 30
     for (let i = 0; i < count; i++) {
       await bench.run(client.set(key, text(`${i}${value}`)))
@@ -238,7 +238,7 @@ describe('a write that is sent again under its operation id', () => {
     for (const i of [0, 17, count - 1]) expect(shown(await late(i))).toBe(`${i}${value}`)
   })
 
-  it('that moved on while a follower was away: the follower learns the watermark when it is back', async () => {
+  it('can be recognized as stale by a follower that was cut off, which learns the watermark on its return', async () => {
     const client = await bench.client(0, SESSION)
     bench.cut(0, 2)
     for (let counter = 1; counter <= 10; counter++) {
@@ -269,7 +269,7 @@ function writeClear(w: ByteWriter, partition: number, counter: number): void {
   w.varint(0)
 }
 
-/** A group that increments the key `count` times. */
+/** Writes an atomic group that increments the key `count` times. */
 function writeIncrements(w: ByteWriter, key: string, counter: number, count: number): void {
   start(w, Opcode.atomic, key, counter)
   w.varint(count)

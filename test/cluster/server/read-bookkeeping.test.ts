@@ -5,7 +5,7 @@ it.each([
   ['alone in its frame', ['a']],
   ['the first of its frame', ['a', 'absent']],
   ['the last of its frame', ['absent', 'a']],
-])('a read that is %s saves its entry from the next eviction, and only once', async (_, keys) => {
+])('a read that is %s protects its entry from the next eviction, but not from later evictions', async (_, keys) => {
   const { cache, run } = await openOwnCluster({}, { nodes: 1, regions: [{ name: 'default', maxEntries: 3 }] })
   const store = async (names: string) => {
     for (const key of names) await run(cache.set(key, key))

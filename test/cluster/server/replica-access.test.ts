@@ -3,7 +3,7 @@ import { ReplicaAccess } from '../../../src/server/replica-access.ts'
 import { Operation } from '../../../src/wire/operations.ts'
 import { ClusterBench } from '../../support/cluster-bench.ts'
 
-it('a primary serves a request that names its epoch or none, and refuses any other', async () => {
+it('a primary serves requests with its own partition epoch or without an epoch, and refuses other epochs', async () => {
   const bench = await ClusterBench.start()
   onTestFinished(() => bench.cluster.close())
   const replicator = bench.node(bench.primaryOf(0)).core?.dataPlane?.replicator
