@@ -10,7 +10,7 @@ import { createTestCluster, type TestCluster } from '../../src/testing/test-clus
 
 const NETWORK = { latencyMinMs: 0.25, latencyMaxMs: 0.75 }
 
-/** The hot keys of all nodes, the hottest first. */
+/** Returns the merged hot keys of all nodes, the hottest first. */
 export async function hotKeysOf(
   cluster: TestCluster,
   windowMs: number,
@@ -21,7 +21,10 @@ export async function hotKeysOf(
   return mergedHotKeys(await Promise.all(admins.map((admin) => admin.listHotKeys(request, caller))))
 }
 
-/** Reads keys by Zipf's law with the exponent 0.99 for a minute. @returns how many of the top 20 the nodes name */
+/**
+ * Reads keys for a minute, following a Zipf distribution with the exponent 0.99.
+ * @returns how many of the 20 most popular keys are among the top 20 hot keys that the nodes report
+ */
 export async function topKeysFound(keys: number, perSecond: number, seed: number): Promise<number> {
   const random = new SeededRandom(seed)
   const sums = new Float64Array(keys)
@@ -62,13 +65,16 @@ export interface Mitigation {
 
 export interface Mitigated {
   readonly reads: number
-  /** The share of these that its primary did not see, from the first read on. */
+  /** The fraction of the hot key's reads that did not reach the key's primary, counted from the first read. */
   readonly removed: number
-  /** The most changes that a read was behind the last acknowledged one. */
+  /** The largest number of acknowledged writes by which any read was out of date. */
   readonly behindMax: number
 }
 
-/** Four clients with `nearCache: 'hot'` give half of their reads to one key, which changes ten times a second. */
+/**
+ * Measures how well near caches absorb the reads of a hot key. Four clients with `nearCache: 'hot'` send half of their
+ * reads to one key, which changes ten times a second.
+ */
 export async function mitigate({ seconds, coherent, method }: Mitigation): Promise<Mitigated> {
   const cluster = await createTestCluster({ regions: [{ coherent }], network: NETWORK })
   try {
@@ -85,7 +91,7 @@ export async function mitigate({ seconds, coherent, method }: Mitigation): Promi
         await Promise.all([sleep(host, 100), writer.set('hot', written + 1).then(() => written++)])
     }
     const readOnce = async (cache: Cache<number>): Promise<unknown> => {
-      // The other keys have no entries, so the hits of the nodes are those of the hot key.
+      // The cold keys have no entries, so every hit that the nodes count is a read of the hot key.
       if (uniform(random) < 0.5) return cache.get(`cold:${random.uint32()}`)
       const known = written
       reads++

@@ -1,4 +1,7 @@
-/** Starts the built `ringcache` command as a process. Tests, scripts and benchmarks start all their nodes with it. */
+/**
+ * Starts the built `ringcache` command as a process. Tests, scripts and benchmarks start all their nodes through this
+ * module.
+ */
 
 import type { ChildProcess } from 'node:child_process'
 import { join } from 'node:path'
@@ -6,24 +9,27 @@ import { Launched, type ProcessOptions, THIS_BUILD } from './processes.ts'
 
 export { Launched, THIS_BUILD }
 
-/** @param build the folder of a built checkout */
+/**
+ * Returns the path of the `ringcache` command in a build.
+ * @param build the folder of a built checkout
+ */
 export function mainOf(build: string): string {
   return join(build, 'dist', 'cli', 'main.js')
 }
 
 export const MAIN: string = mainOf(THIS_BUILD)
-/** Only ends a command that hangs. */
+/** The time after which a command is considered hung and is killed. */
 const COMMAND_MS_MAX = 240_000
 
 export interface LaunchOptions extends ProcessOptions {
-  /** Default: MAIN. */
+  /** The path of the `ringcache` command to run. The default is `MAIN`. */
   readonly main?: string
-  /** A command that runs the command behind it, such as `unshare`. */
+  /** A wrapper command with its arguments, such as `unshare`, which is put in front of the command line. */
   readonly wrapper?: readonly string[]
 }
 
 export interface Printed {
-  /** −1 if a signal ended it. */
+  /** The exit code, or −1 if a signal ended the process. */
   readonly code: number
   readonly stdout: string
   readonly stderr: string

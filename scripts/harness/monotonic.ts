@@ -1,4 +1,7 @@
-/** The one clock of a run: CLOCK_MONOTONIC, the same in every process of this machine. */
+/**
+ * Reads CLOCK_MONOTONIC, which is the same in every process of this machine. All processes of a test run can therefore
+ * compare their times.
+ */
 
 import { setTimeout as sleep } from 'node:timers/promises'
 
@@ -10,7 +13,10 @@ export function nowMs(): number {
   return nowNs() / 1e6
 }
 
-/** Asks every `intervalMs` until the answer is true. @throws Error that names `what`, once the time is up */
+/**
+ * Calls `isTrue` every `intervalMs` until it returns true.
+ * @throws Error with `what` in its message, once `timeoutMs` has passed
+ */
 export async function pollUntil(
   what: string,
   timeoutMs: number,

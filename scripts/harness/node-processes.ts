@@ -1,6 +1,6 @@
 /**
- * Node processes of this checkout on loopback ports, with any options of cluster.yaml. For faults of the network,
- * disk or clock, use `ProcessCluster`.
+ * Runs node processes of this checkout on loopback ports, with arbitrary options of cluster.yaml. Use `ProcessCluster`
+ * to inject network, disk or clock faults.
  */
 
 import type { ChildProcess, StdioOptions } from 'node:child_process'
@@ -13,7 +13,7 @@ import { connect } from '../../src/client/connect.ts'
 import type { ConnectOptions } from '../../src/client/options/client-options.ts'
 import { type Launched, launchNode, mainOf, THIS_BUILD } from './launch.ts'
 
-/** These limits only end a start that hangs: a slow and busy machine stays far below them. */
+/** These time limits only catch a startup that hangs. Even a slow and busy machine stays far below them. */
 const START_MS_MAX = 120_000
 const PROBE_TIMEOUTS = { timeout: 30_000, connectTimeout: 60_000 } as const
 
@@ -26,13 +26,16 @@ export interface NodeProcess {
 export class NodeProcesses implements AsyncDisposable {
   readonly nodes: readonly NodeProcess[]
   readonly addresses: readonly string[]
-  /** Has cluster.yaml and the data directories. */
+  /** The temporary folder that contains cluster.yaml and the data directories. */
   readonly folder: string = mkdtempSync(join(tmpdir(), 'ringcache-nodes-'))
   protected readonly configFile: string = join(this.folder, 'cluster.yaml')
   protected readonly stdio: StdioOptions = ['ignore', 'ignore', 'inherit']
   readonly #launched = new Map<string, Launched>()
 
-  /** Starts no node yet. @param more options of cluster.yaml besides name and nodes */
+  /**
+   * Writes the configuration, but starts no node yet.
+   * @param more options of cluster.yaml besides `name` and `nodes`
+   */
   constructor(firstPort: number, count: number, more: object) {
     this.addresses = Array.from({ length: count }, (_, i) => `127.0.0.1:${firstPort + i}`)
     const childOf = (id: string): ChildProcess => this.#process(id).child
@@ -46,25 +49,31 @@ export class NodeProcesses implements AsyncDisposable {
     this.configure(more)
   }
 
-  /** For processes that start from now on, and for commands. */
+  /**
+   * Rewrites cluster.yaml with the options in `more`. The change applies to commands and to nodes that start from now
+   * on.
+   */
   configure(more: object): void {
     const nodes = this.nodes.map(({ id, address }) => ({ id, address }))
     writeFileSync(this.configFile, stringify({ name: 'test', nodes, log: { level: 'warn' }, ...more }))
   }
 
-  /** Starts a node, on the data directory it had. @param build the folder of a built checkout */
+  /**
+   * Starts a node, reusing its previous data directory.
+   * @param build the folder of a built checkout
+   */
   start(id: string, build: string = THIS_BUILD): ChildProcess {
     const node = launchNode(this.configFile, id, { main: mainOf(build), stdio: this.stdio })
     this.#launched.set(id, node)
     return node.child
   }
 
-  /** SIGKILL; resolves once the process is gone. */
+  /** Sends SIGKILL to a node, and resolves once the process has exited. */
   async kill(id: string): Promise<void> {
     await this.#process(id).end('SIGKILL')
   }
 
-  /** SIGTERM; resolves with the exit code once the process is gone. */
+  /** Sends SIGTERM to a node, and resolves to the exit code once the process has exited. */
   async stop(id: string): Promise<number | null> {
     return (await this.#process(id).end('SIGTERM')).code
   }
@@ -82,8 +91,10 @@ export class NodeProcesses implements AsyncDisposable {
 }
 
 /**
- * @param more options of cluster.yaml besides name and nodes.
- * @param options `client`: what a client needs besides the addresses. `build`: another checkout, whose nodes are started.
+ * Starts `count` nodes and waits until they serve.
+ * @param more options of cluster.yaml besides `name` and `nodes`
+ * @param options `client` holds the options that a client needs besides the addresses. `build` selects another checkout
+ * to start the nodes from.
  */
 export async function startNodeProcesses(
   firstPort: number,
@@ -102,7 +113,7 @@ export async function startNodeProcesses(
   return processes
 }
 
-/** Waits until a write that every replica has to acknowledge goes through on each node's partitions. */
+/** Waits until writes with `durability: 'all'` succeed on keys that are spread over the partitions of all nodes. */
 async function serving(addresses: readonly string[], client: ConnectOptions): Promise<void> {
   const giveUpMs = performance.now() + START_MS_MAX
   for (;;) {

@@ -1,20 +1,22 @@
 /**
- * Calls at a fixed rate, each due at a moment that does not depend on the answers to those before: what a stall costs is then
- * seen by every call that was due while it lasted. Latencies count from the moment a call was due.
+ * An open-loop load generator. Calls are scheduled at a fixed rate, regardless of the answers to earlier calls, so a
+ * stall affects every call that was due while it lasted. Latencies are measured from the moment a call was due.
  */
 
 import { nowMs } from './monotonic.ts'
 
-/** Calls at a fixed rate, as columns. Times are milliseconds of the run's clock. */
+/**
+ * The recorded calls, as parallel arrays with one element per call. Times are in milliseconds on the monotonic clock.
+ */
 export interface Samples {
   /** When the call was due. */
   readonly dueMs: Float64Array
   readonly endMs: Float64Array
-  /** 0: answered, 1: failed, 2: unknown outcome. */
+  /** The outcome of each call: 0 if it was answered, 1 if it failed, and 2 if the outcome is unknown. */
   readonly outcome: Uint8Array
-  /** Which group the call belongs to, say by the node that its key lay on; 255: none. */
+  /** The group of each call, for example the node that held the call's key. The value 255 means no group. */
   readonly group: Uint8Array
-  /** Code or message of the failures, most frequent first. */
+  /** The number of failures for each error code or message, most frequent first. */
   readonly errors: Readonly<Record<string, number>>
 }
 
@@ -22,7 +24,7 @@ export interface Samples {
 export type CallOutcome = 'ok' | 'failed' | 'unknown'
 
 export interface OpenLoopCall {
-  /** Resolves with the outcome, and does not reject. `note` keeps what was said of a failure. */
+  /** Makes the call and resolves to its outcome, without ever rejecting. `note` records the error text of a failure. */
   run(note: (error: string) => void): Promise<CallOutcome>
   readonly group: number
 }
@@ -30,7 +32,7 @@ export interface OpenLoopCall {
 const OUTCOMES: readonly CallOutcome[] = ['ok', 'failed', 'unknown']
 const TICK_MS = 2
 const ERRORS_KEPT = 20
-/** More calls than this are not kept under way: what is due then counts as failed at once. */
+/** The maximum number of calls in flight. A call that becomes due at this limit immediately counts as failed. */
 const PENDING_MAX = 50_000
 const GROW = 65_536
 
@@ -54,7 +56,7 @@ export class OpenLoop {
     this.#timer = setInterval(() => this.#tick(), TICK_MS)
   }
 
-  /** Issues nothing more, and waits for what is under way. */
+  /** Stops issuing calls, waits for the calls in flight, and returns the samples. */
   async stop(): Promise<Samples> {
     clearInterval(this.#timer)
     if (this.#pending > 0)

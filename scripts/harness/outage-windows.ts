@@ -1,7 +1,8 @@
 /**
- * What clients saw of a fault, from calls at a fixed rate: a call is *bad* from its due time to its end when it failed, had an
- * unknown outcome, or took longer than a threshold. Bad calls that overlap, or lie less than `APART_MS` apart, make one *episode*.
- * The *window* of a fault is its longest episode. That is a strict reading: a stall that ends well counts as much as an error.
+ * Computes the outage that clients saw during a fault, from calls made at a fixed rate. A call is *bad* from its due
+ * time to its end if it failed, had an unknown outcome, or took longer than a threshold. Bad calls that overlap, or are
+ * less than `APART_MS` apart, form one *episode*. The *window* of a fault is its longest episode. This definition is
+ * strict, because a stalled call that finally succeeds counts as much as an error.
  */
 
 import type { Samples } from './open-loop.ts'
@@ -12,7 +13,7 @@ export interface Span {
   readonly toMs: number
 }
 
-/** Times count from the beginning of the span. */
+/** A continuous period of failed, uncertain or slow calls. Its times are relative to the start of the examined span. */
 export interface Episode extends Span {
   readonly errors: number
   readonly unknown: number
@@ -20,15 +21,15 @@ export interface Episode extends Span {
 }
 
 export interface WindowSummary {
-  /** The longest episode. */
+  /** The duration of the longest episode. */
   readonly windowMs: number
-  /** All episodes together. */
+  /** The total duration of all episodes. */
   readonly badMs: number
   readonly errors: number
   readonly unknown: number
-  /** Calls that were answered, but late. */
+  /** The number of calls that succeeded, but took longer than the stall threshold. */
   readonly stalled: number
-  /** The longest a call took, errors included. */
+  /** The duration of the slowest call, including failed calls. */
   readonly longestMs: number
   readonly episodes: readonly Episode[]
 }
@@ -39,7 +40,10 @@ interface BadCall extends Span {
   readonly outcome: number
 }
 
-/** @param counts of which samples, by column; all when left out. */
+/**
+ * Summarizes the outage episodes within `span`.
+ * @param counts selects the calls to include, by their index in the samples. By default, all calls are included.
+ */
 export function windowIn(
   all: readonly Samples[],
   span: Span,
@@ -92,7 +96,7 @@ export interface OutsideSummary {
   readonly unknown: number
 }
 
-/** Calls that were due and ended outside all spans. */
+/** Counts the calls that overlap none of the spans, and the failures among those calls. */
 export function outside(all: readonly Samples[], spans: readonly Span[]): OutsideSummary {
   let [calls, errors, unknown] = [0, 0, 0]
   for (const { dueMs, endMs, outcome } of all) {

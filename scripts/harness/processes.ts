@@ -1,4 +1,7 @@
-/** Child processes of tests, scripts and benchmarks. They end with this process, so an interrupted run leaves none behind. */
+/**
+ * Starts the child processes of tests, scripts and benchmarks. The children are killed when this process exits, so an
+ * interrupted run leaves no process behind.
+ */
 
 import { type ChildProcess, type SpawnOptions, spawn } from 'node:child_process'
 import { createConnection } from 'node:net'
@@ -10,9 +13,9 @@ export const THIS_BUILD: string = fileURLToPath(new URL('../..', import.meta.url
 
 export interface ProcessOptions
   extends Pick<SpawnOptions, 'stdio' | 'cwd' | 'uid' | 'gid' | 'serialization'> {
-  /** Variables besides those of this process. */
+  /** Environment variables to add to the environment inherited from this process. */
   readonly env?: NodeJS.ProcessEnv | undefined
-  /** Ends it when this process ends. Default: SIGKILL. */
+  /** The signal that is sent to the child when this process exits. The default is SIGKILL. */
   readonly killSignal?: NodeJS.Signals
   /** Changes the command line, for example to run it in a network namespace. */
   through?(command: string, args: readonly string[]): Launch
@@ -40,7 +43,7 @@ export class Launched {
     this.child = child
     running.set(child, killSignal)
     this.ended = new Promise((resolve) => {
-      // A program that could not be started has no 'exit'.
+      // Wait for 'close' if the program could not be started, because no 'exit' event is emitted in that case.
       child.once(child.pid === undefined ? 'close' : 'exit', (code, signal) => {
         running.delete(child)
         resolve({ code, signal })
@@ -52,13 +55,13 @@ export class Launched {
     return running.has(this.child)
   }
 
-  /** Sends the signal if the process still runs. Resolves when it is gone. */
+  /** Sends the signal if the process is still running, and resolves once the process has exited. */
   end(signal: NodeJS.Signals): Promise<Exit> {
     if (this.child.pid !== undefined) this.child.kill(signal)
     return this.ended
   }
 
-  /** SIGTERM, and SIGKILL if it has not ended in time. */
+  /** Sends SIGTERM, and then SIGKILL if the process has not exited within `timeoutMs`. */
   stop(timeoutMs: number): Promise<Exit> {
     const late = setTimeout(() => this.child.kill('SIGKILL'), timeoutMs)
     return this.end('SIGTERM').finally(() => clearTimeout(late))
@@ -67,9 +70,9 @@ export class Launched {
 
 /** A process whose output is collected. */
 export class Recorded extends Launched {
-  /** Both of its outputs so far, as far as they are pipes. */
+  /** The combined standard output and standard error so far. A stream is included only if it is piped. */
   output = ''
-  /** Resolves when it is gone and all its output is read. */
+  /** Resolves when the process has exited and all its output has been read. */
   readonly finished: Promise<{ readonly code: number | null; readonly output: string }>
 
   constructor(program: string, words: readonly string[], options: ProcessOptions = {}) {
@@ -83,7 +86,10 @@ export class Recorded extends Launched {
     })
   }
 
-  /** Waits until the output matches. @throws with the output if the process ends before */
+  /**
+   * Waits until the output matches `pattern`.
+   * @throws Error that includes the output, if the process exits without a match
+   */
   async printed(pattern: RegExp): Promise<RegExpExecArray> {
     while (this.isRunning && !pattern.test(this.output)) await sleep(20)
     const match = pattern.exec(this.output) ?? pattern.exec((await this.finished).output)
@@ -98,7 +104,7 @@ export function launchScript(args: readonly string[], options?: ProcessOptions):
   return new Recorded(process.execPath, args, { cwd: THIS_BUILD, ...options })
 }
 
-/** Whether something listens on the port. */
+/** Resolves to whether a server accepts connections on the port. */
 export function accepts(port: number, host = '127.0.0.1'): Promise<boolean> {
   return new Promise((resolve) => {
     const socket = createConnection({ host, port }, () => {

@@ -1,4 +1,7 @@
-/** Calls methods in a child process at one end of the network. The parent uses `RemoteProcess`, the child `serveMethods`. */
+/**
+ * Calls methods in a child process that runs at an endpoint of the test network. The parent uses `RemoteProcess`, and
+ * the child uses `serveMethods`.
+ */
 
 import type { End, Network } from './network/network.ts'
 import { Launched, THIS_BUILD } from './processes.ts'
@@ -20,7 +23,7 @@ interface Waiting {
   readonly reject: (error: Error) => void
 }
 
-/** @typeParam M method → parameters and result */
+/** The parent's handle for calling methods in a child process. @typeParam M maps each method name to the types of its parameters and result */
 export class RemoteProcess<M extends { [Name in keyof M]: { params: unknown; result: unknown } }>
   implements AsyncDisposable
 {
@@ -58,7 +61,8 @@ export class RemoteProcess<M extends { [Name in keyof M]: { params: unknown; res
 
   async [Symbol.asyncDispose](): Promise<void> {
     if (!this.#process.isRunning) return
-    // Left to the end of the process, a channel with advanced serialization is polled for ever (Node.js 20).
+    // Disconnect before killing the child. Otherwise Node.js 20 polls an IPC channel with advanced serialization
+    // forever.
     this.#process.child.disconnect()
     await this.#process.end('SIGKILL')
   }
@@ -77,7 +81,7 @@ export class RemoteProcess<M extends { [Name in keyof M]: { params: unknown; res
   }
 }
 
-/** In the process: carries out what is asked until the asking process ends. */
+/** Runs in the child process, and executes the parent's method calls until the parent disconnects. */
 export function serveMethods<M extends { [Name in keyof M]: { params: unknown; result: unknown } }>(
   methods: {
     readonly [N in keyof M]: (params: M[N]['params']) => Promise<M[N]['result']>

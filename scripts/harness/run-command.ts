@@ -1,8 +1,11 @@
-/** Commands that ask a cluster, each as a process. */
+/** Runs `ringcache` commands against a cluster, each in its own process. */
 
 import { launchCommand, type Printed, type Running } from './launch.ts'
 
-/** @param addresses nodes to ask, in this order. The timeout is long enough for a slow and busy machine. */
+/**
+ * Returns `words` with options for the node addresses and for a timeout that suffices on a slow and busy machine.
+ * @param addresses the nodes to contact, in this order
+ */
 export function asking(addresses: readonly string[], words: readonly string[]): string[] {
   return [...words, '-a', addresses.join(), '--timeout', '30s']
 }
@@ -11,12 +14,18 @@ export function startCommand(addresses: readonly string[], ...words: readonly st
   return launchCommand(asking(addresses, words))
 }
 
-/** @throws when it does not exit with 0 */
+/**
+ * Runs a command and returns its parsed JSON output.
+ * @throws Error if the exit code is not 0
+ */
 export async function resultOf<T>(addresses: readonly string[], ...words: readonly string[]): Promise<T> {
   return JSON.parse(outputOf(await startCommand(addresses, ...words, '-o', 'json').ended)) as T
 }
 
-/** @throws when the command did not exit with 0 */
+/**
+ * Returns the standard output of a finished command.
+ * @throws Error if the exit code is not 0
+ */
 export function outputOf({ code, stdout, stderr }: Printed): string {
   if (code !== 0) throw new Error(`ringcache ended with ${code}: ${stderr}${stdout}`)
   return stdout

@@ -1,10 +1,10 @@
-/** examples/shop, started as its command starts it. */
+/** Starts examples/shop as a child process, in the same way as `npm run shop`. */
 
 import { launchScript, type ProcessOptions, type Recorded } from './processes.ts'
 
 /**
- * @param database a file, or the URL of PostgreSQL
- * @param addresses the nodes. Without any, the cache is in the shop's process.
+ * @param database the path of a database file, or a PostgreSQL URL
+ * @param addresses the addresses of the cache nodes. If the list is empty, the cache runs inside the shop's process.
  */
 export function launchShop(
   database: string,
@@ -18,7 +18,10 @@ export function launchShop(
   })
 }
 
-/** Waits until the shop listens. @throws if it ends before */
+/**
+ * Waits until the shop listens, and returns its URL.
+ * @throws Error if the shop exits first
+ */
 export async function urlOfShop(shop: Recorded): Promise<string> {
   return (await shop.printed(/The shop is at (\S+) /))[1] as string
 }

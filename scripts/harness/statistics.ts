@@ -1,4 +1,7 @@
-/** Summaries of measured values. Each is 0 when there are no values, so that a report can be written as JSON. */
+/**
+ * Summary statistics of measured values. Each function returns 0 for an empty list, so that a report can be written as
+ * JSON.
+ */
 
 export function sum(values: readonly number[]): number {
   return values.reduce((total, value) => total + value, 0)
@@ -8,14 +11,17 @@ export function mean(values: readonly number[]): number {
   return sum(values) / Math.max(1, values.length)
 }
 
-/** The middle value, or the mean of the two middle values. */
+/** Returns the middle value, or the mean of the two middle values. */
 export function median(values: readonly number[]): number {
   const sorted = Float64Array.from(values).sort()
   const middle = (sorted.length - 1) / 2
   return ((sorted[Math.floor(middle)] ?? 0) + (sorted[Math.ceil(middle)] ?? 0)) / 2
 }
 
-/** The smallest value that `share` (0..1) of the values do not exceed: the nearest-rank method. */
+/**
+ * Returns the quantile by the nearest-rank method: the smallest value that the fraction `share` (0..1) of the values do
+ * not exceed.
+ */
 export function quantile(values: readonly number[], share: number): number {
   const sorted = Float64Array.from(values).sort()
   return sorted[Math.max(0, Math.ceil(share * sorted.length) - 1)] ?? 0

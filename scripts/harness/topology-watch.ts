@@ -1,6 +1,6 @@
 /**
- * An idle client that only follows the topology: it tells who the primaries are and which copies are missing. The public API
- * does not show the topology, so this client is built from `src`, whichever build the nodes run.
+ * An idle client that only follows the topology, to report the primaries and any missing copies. The public API does
+ * not expose the topology, so this client is built from `src`, whichever build the nodes run.
  */
 
 import { GrpcDialer } from '../../src/adapters/grpc/dialer.ts'
@@ -32,7 +32,7 @@ export class TopologyWatch {
     return new TopologyWatch(core)
   }
 
-  /** The primary of each key of the region `default`. */
+  /** Returns the node id of each key's primary in the region `default`. */
   owners(keys: readonly string[]): readonly (string | undefined)[] {
     const { topology } = this.#core.router
     const region = topology.regions.find(({ name }) => name === 'default')
@@ -51,13 +51,16 @@ export class TopologyWatch {
     return this.#core.router.topology
   }
 
-  /** Nodes that are the primary of some partition. */
+  /** Returns the ids of the nodes that are the primary of at least one partition. */
   leaders(): readonly string[] {
     const { nodes, partitions } = this.#core.router.topology
     return [...new Set(partitions.flatMap(({ primary }) => nodes[primary]?.nodeId ?? []))].sort()
   }
 
-  /** What is missing, or undefined when every partition has all its copies in sync and none on the way. */
+  /**
+   * Describes the missing copies. Returns undefined if every partition has all its copies in sync and no copy is being
+   * transferred.
+   */
   problem(): string | undefined {
     return missingCopies(this.#core.router.topology)
   }

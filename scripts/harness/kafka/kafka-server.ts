@@ -11,9 +11,9 @@ import type { Admin } from '@platformatic/kafka'
 import { findProgram, ServerProcess } from '../databases/server-process.ts'
 
 export interface KafkaServerOptions {
-  /** The broker also takes `port + 1`. */
+  /** The port for clients. The broker also uses `port + 1`, for its controller. */
   readonly port: number
-  /** Opens another port, for TLS and SASL PLAIN. The certificate and its key are PEM. */
+  /** Opens an additional port for TLS with SASL PLAIN. The certificate and its key are in PEM format. */
   readonly secure?: {
     readonly port: number
     readonly cert: string
@@ -25,11 +25,14 @@ export interface KafkaServerOptions {
 
 export type KafkaServer = ServerProcess & {
   readonly brokers: string[]
-  /** Runs `work` with a client of its own. */
+  /** Runs `work` with a new admin client, and closes the client afterwards. */
   administer<T>(work: (admin: Admin) => Promise<T>): Promise<T>
-  /** Resolves with the name once the topic and the broker's groups can be used. */
+  /** Creates a topic, and resolves to its name once the topic and the broker's consumer groups can be used. */
   createTopic(name: string, options?: { partitions?: number; messageBytesMax?: number }): Promise<string>
-  /** Deletes the first partition's messages before the offset, or all of them, as retention does. */
+  /**
+   * Simulates retention by deleting the messages of the first partition before the offset `before`. By default, all
+   * messages of that partition are deleted.
+   */
   deleteMessages(topic: string, before?: bigint): Promise<void>
 }
 
@@ -40,7 +43,7 @@ const JAVA_ARGS = [
   ...['-Dorg.slf4j.simpleLogger.defaultLogLevel=warn', '-cp', join(LIBRARIES, '*')],
 ]
 
-/** Why no broker can be used here, if so. */
+/** Returns the reason why Kafka cannot be used on this machine, or undefined if it can. */
 export function missingKafka(): string | undefined {
   if (Number.parseInt(process.versions.node, 10) < 22) return 'the Kafka client needs Node.js 22.22 or later'
   if (JAVA === undefined || !existsSync(LIBRARIES))
@@ -117,7 +120,8 @@ function configuration({ port, secure }: KafkaServerOptions): string {
     'log.dirs': 'data',
     'offsets.topic.replication.factor': 1,
     'offsets.topic.num.partitions': 1,
-    // The controller takes a killed broker back only when its session has ended.
+    // Sessions are kept short, because the controller lets a killed broker rejoin only after its old session has
+    // expired.
     'broker.heartbeat.interval.ms': 500,
     'broker.session.timeout.ms': 3_000,
     'log.cleaner.dedupe.buffer.size': 2 ** 21,

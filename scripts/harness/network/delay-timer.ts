@@ -1,12 +1,12 @@
-/** The timers by which a proxy delays bytes. Times are those of `performance.now()`. */
+/** The timers that a proxy uses to delay bytes. All times are on the clock of `performance.now()`. */
 
 export interface DelayTimer {
-  /** When the bytes that are being read arrived. */
+  /** Returns the time at which the bytes that are currently being read arrived. */
   arrivalMs(): number
   at(dueMs: number, callback: () => void): void
 }
 
-/** Up to a millisecond late, and without cost while it waits. */
+/** A timer that may fire up to a millisecond late, but uses no CPU while waiting. */
 export const COARSE_TIMER: DelayTimer = {
   arrivalMs: () => performance.now(),
   at: (dueMs, callback) => void setTimeout(callback, Math.max(1, dueMs - performance.now())),
@@ -17,18 +17,20 @@ const NAP_MS_MAX = 0.2
 const TIMER_SLACK_MS = 0.05
 
 /**
- * For delays of a millisecond and less, which the timers of Node.js cannot hold. Polling the clock would take a whole core,
- * so the thread naps in `Atomics.wait` and reads its sockets between two naps. Bytes that came during a nap count as
- * having come in its middle, so they are at most a tenth of a millisecond off, and not late on average.
+ * A timer for delays of a millisecond and less, for which the timers of Node.js are too coarse. Polling the clock would
+ * take a whole core, so the thread takes short sleeps ("naps") in `Atomics.wait` and reads its sockets in between.
+ * Bytes that arrive during a nap are dated to the middle of the nap, so their delay is off by at most a tenth of a
+ * millisecond, and is correct on average.
  *
- * A nap blocks the event loop: all proxies of a process must share one timer, and the process should do nothing else.
+ * A nap blocks the event loop, so all proxies of a process must share one timer, and the process should do nothing
+ * else.
  */
 export class FineTimer implements DelayTimer {
   readonly #neverNotified = new Int32Array(new SharedArrayBuffer(Int32Array.BYTES_PER_ELEMENT))
-  /** At most one for each direction of a connection. */
+  /** The pending callbacks. Each direction of a connection has at most one pending callback. */
   #waiting: { readonly dueMs: number; readonly callback: () => void }[] = []
   #isTurning = false
-  /** The length of the nap before this turn of the event loop. */
+  /** How long the thread slept before the current event-loop turn. */
   #napMs = 0
 
   arrivalMs(): number {
@@ -42,7 +44,10 @@ export class FineTimer implements DelayTimer {
     setImmediate(() => this.#turn())
   }
 
-  /** Calls back or naps, never both: a quick answer to what was passed on must not count as having come during a nap. */
+  /**
+   * Either runs the due callbacks or sleeps briefly, but never does both in one event-loop turn. Otherwise a quick
+   * reply to the forwarded bytes would be dated to the middle of the sleep.
+   */
   #turn(): void {
     const nowMs = performance.now()
     const leftMs = Math.min(...this.#waiting.map(({ dueMs }) => dueMs)) - nowMs

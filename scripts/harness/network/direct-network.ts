@@ -1,4 +1,7 @@
-/** Nothing in between: for faults of processes only, and for measurements that nothing of ours may slow down. */
+/**
+ * A network in which the processes connect directly over loopback. It suits tests that inject only process faults, and
+ * measurements that the harness must not slow down.
+ */
 
 import type { End, Launch, Network } from './network.ts'
 

@@ -1,15 +1,15 @@
-/** How many bytes a second a link carries, of all connections over it together. */
+/** Limits the bytes per second that a link carries, summed over all connections on the link. */
 
 export class LinkRate {
   readonly #bytesPerSecond: number
-  /** Monotonic time up to which what was sent takes. */
+  /** The monotonic time at which the link finishes transmitting the bytes sent so far. */
   #busyUntilMs = 0
 
   constructor(bytesPerSecond: number) {
     this.#bytesPerSecond = bytesPerSecond
   }
 
-  /** Sends bytes. @returns milliseconds until the link is free again */
+  /** Accounts for sending `bytes`, and returns the milliseconds until the link is free again. */
   spend(bytes: number, nowMs: number): number {
     this.#busyUntilMs = Math.max(this.#busyUntilMs, nowMs) + (bytes * 1000) / this.#bytesPerSecond
     return this.#busyUntilMs - nowMs

@@ -1,9 +1,9 @@
 /**
- * Every end in a network namespace of its own, joined by one that routes between them (Linux, root). A cut is a routing rule
- * that drops the packets of one direction between two ends: the kernels' own TCP meets it, as it would a broken switch. None of
- * these namespaces is connected to the machine's network.
+ * A network that puts every node and client in its own network namespace, with one more namespace as the router. It
+ * needs Linux and root. A cut is a routing rule that drops the packets from one endpoint to another, so the kernel's
+ * TCP stack experiences the cut like a broken switch. None of these namespaces is connected to the machine's network.
  *
- * A process in it may be a server of any make, for nothing is loaded into it.
+ * Third-party servers can run in this network too, because no code has to be loaded into the processes.
  */
 
 import { execFile, spawnSync } from 'node:child_process'
@@ -12,13 +12,16 @@ import type { End, Launch, Network } from './network.ts'
 
 const run = promisify(execFile)
 
-/** Namespaces outlive the processes in them: those of a run that is ended early are removed with it. */
+/**
+ * The namespaces that this process has created. Namespaces outlive their processes, so the exit handler removes them if
+ * a test run ends early.
+ */
 const made = new Set<string>()
 process.on('exit', () => {
   for (const namespace of made) spawnSync('ip', ['netns', 'del', namespace])
 })
 
-/** Set aside for tests of network equipment (RFC 2544). */
+/** The prefix of the IP address range that RFC 2544 reserves for tests of network equipment. */
 const PREFIX = '198.18'
 const NODE_PORT = 7400
 
@@ -34,7 +37,7 @@ export class NamespaceNetwork implements Network {
     this.#name = name
   }
 
-  /** @returns why there can't be one on this machine, or undefined when there can. */
+  /** Returns the reason why network namespaces cannot be created on this machine, or undefined if they can. */
   static async problem(): Promise<string | undefined> {
     if (process.platform !== 'linux') return 'network namespaces exist on Linux only'
     if (process.getuid?.() !== 0) return 'network namespaces need root'

@@ -1,18 +1,21 @@
 /**
- * The network between the processes of a chaos run or a benchmark. Nodes and clients are *ends*, and the link from one end to
- * another can be cut, slowed down or reset, each direction by itself.
+ * The network between the processes of a chaos run or a benchmark. Nodes and clients are its endpoints (`End`). The
+ * link from one endpoint to another can be cut, slowed down or reset, separately for each direction.
  *
- * There are three. `ProxyNetwork` needs no privileges: a TCP proxy for every pair of ends. `NamespaceNetwork` needs root on Linux:
- * every end lives in a network namespace of its own and packets are dropped on the way, so that the real TCP of both ends meets
- * the cut (lost packets, retransmissions, connects that hang). `DirectNetwork` has nothing in between and can't be disturbed.
+ * There are three implementations:
+ * - `ProxyNetwork` runs a TCP proxy for every pair of endpoints, and needs no privileges.
+ * - `NamespaceNetwork` needs root on Linux. Every endpoint has its own network namespace and packets are dropped in
+ *   transit, so that both TCP stacks experience a real cut (lost packets, retransmissions, connection attempts that
+ *   hang).
+ * - `DirectNetwork` connects the endpoints directly, and cannot inject faults.
  *
- * In all of them a node has one address, the one that it listens at and that the topology carries.
+ * In every implementation a node has a single address, at which the node listens and which the topology lists.
  */
 
-/** A node or a client by its name. */
+/** The name of a network endpoint, which is a node or a client. */
 export type End = string
 
-/** What to start a process with, so that it is at one end. */
+/** The command line and environment that start a process at a given endpoint of the network. */
 export interface Launch {
   readonly command: string
   readonly args: readonly string[]
@@ -23,25 +26,28 @@ export type NetworkKind = 'proxy' | 'namespaces' | 'direct'
 
 export interface Network extends AsyncDisposable {
   readonly kind: NetworkKind
-  /** What `cut` and the others can do here. */
+  /** Whether this network supports the methods `cut`, `delay` and `reset`. */
   readonly abilities: { readonly cut: boolean; readonly delay: boolean; readonly reset: boolean }
-  /** One line for the report. */
+  /** A one-line description of the network, for the report. */
   readonly about: string
-  /** Must be called once for each end before anything is launched there. Nodes are ends with a port. */
+  /**
+   * Adds a node, which is an endpoint with a listening port. Call `addNode` or `addClient` once for each endpoint
+   * before launching a process there.
+   */
   addNode(node: End): Promise<void>
   addClient(client: End): Promise<void>
-  /** `host:port` at which a node listens and is reached. */
+  /** Returns the `host:port` at which a node listens and is reached. */
   addressOf(node: End): string
-  /** Runs `command` at an end. */
+  /** Returns the command line and environment that run `command` at the endpoint `end`. */
   launch(end: End, command: string, args: readonly string[]): Launch
-  /** The process of a node listens now, or is gone. */
+  /** Notifies the network that a node's process has started listening, or has exited. */
   nodeIsUp(node: End, up: boolean): void
-  /** Nothing that `from` sends reaches `to` any more, and nothing is said about it. */
+  /** Silently blocks all traffic that `from` sends to `to`. */
   cut(from: End, to: End): Promise<void>
-  /** Ends cuts and delays from `from` to `to`. */
+  /** Removes any cut or delay on the traffic that `from` sends to `to`. */
   heal(from: End, to: End): Promise<void>
-  /** Bytes from `from` arrive at `to` this much later. */
+  /** Delays the traffic that `from` sends to `to` by `delayMs`. */
   delay(from: End, to: End, delayMs: number): Promise<void>
-  /** Every connection between the two is reset. */
+  /** Resets every connection between the two endpoints. */
   reset(one: End, other: End): Promise<void>
 }

@@ -1,22 +1,22 @@
 /**
- * A TCP proxy between one dialling end and one node. Faults act as a network's would:
+ * A TCP proxy between one dialling endpoint and one node. The proxy imitates these network faults:
  *
- * - *cut*, per direction: bytes stay where they are, and so do ends and resets of connections. TCP would send them again and
- *   deliver them after the cut, which is what happens here. New connections hang while either direction is cut.
- * - *delay*, per direction: bytes arrive later, in order.
- * - *limit*, per direction: so many bytes a second, over whatever shares the rate.
- * - *reset*: both ends see ECONNRESET.
+ * - A *cut* holds back the bytes, closes and resets of one direction. They are delivered after the cut, as they would
+ *   be by TCP retransmission. New connections hang while either direction is cut.
+ * - A *delay* makes the bytes of one direction arrive later, in order.
+ * - A *limit* caps the bytes per second of one direction, summed over all connections that share the `LinkRate`.
+ * - A *reset* makes both endpoints see ECONNRESET.
  *
- * While the node's process is gone nothing listens here, so that connects are refused as the node's own port would refuse
- * them (unless a cut is between: then they hang). Difference from a real network: a connect through a cut seems to succeed,
- * for the system completes the handshake with the proxy; no byte comes back.
+ * While the node's process is down, the proxy does not listen, so connections are refused as on the node's own port.
+ * During a cut they hang instead. Unlike on a real network, connecting through a cut seems to succeed, because the
+ * operating system completes the handshake with the proxy. However, no byte comes back.
  */
 
 import { connect, createServer, type Server, type Socket } from 'node:net'
 import { COARSE_TIMER, type DelayTimer } from './delay-timer.ts'
 import type { LinkRate } from './link-rate.ts'
 
-/** `forth`: from the dialling end to the node. */
+/** `forth` is the direction from the dialling endpoint to the node, and `back` is the reverse. */
 export type Direction = 'forth' | 'back'
 
 interface Flow {
@@ -24,14 +24,14 @@ interface Flow {
   delayMs: number
   readonly timer: DelayTimer
   rate: LinkRate | undefined
-  /** Passed on so far. */
+  /** The number of bytes forwarded so far. */
   bytes: number
 }
 
-/** Bytes that may be on their way through a delay, per direction of a connection. */
+/** The maximum number of delayed bytes that are buffered for each direction of a connection. */
 const DELAYED_BYTES_MAX = 4 * 1024 * 1024
 const HOST = '127.0.0.1'
-/** Shorter than that a timer can't hold. */
+/** The shortest pause that rate limiting applies. Timers are too coarse for shorter pauses. */
 const HELD_MS_MIN = 1
 
 export class PairProxy {
@@ -64,12 +64,12 @@ export class PairProxy {
     this.#flows[direction].delayMs = delayMs
   }
 
-  /** undefined: without limit. */
+  /** Limits the bandwidth in one direction. Pass undefined to remove the limit. */
   setRate(direction: Direction, rate: LinkRate | undefined): void {
     this.#flows[direction].rate = rate
   }
 
-  /** Bytes passed on so far. */
+  /** Returns the number of bytes forwarded so far in one direction. */
   bytes(direction: Direction): number {
     return this.#flows[direction].bytes
   }
@@ -102,7 +102,7 @@ export class PairProxy {
       link.update()
     })
     server.on('error', (error) => {
-      // The port is given free a moment after the listener before this one closed.
+      // Retry after EADDRINUSE, because the port becomes free only a moment after the previous listener has closed.
       if (this.#server === server) this.#server = undefined
       if (!this.#closed && (error as NodeJS.ErrnoException).code === 'EADDRINUSE')
         setTimeout(() => this.#update(), 20)
@@ -112,13 +112,16 @@ export class PairProxy {
   }
 }
 
-/** A socket that is being shut down can't be reset. It would stay open, and the process would never exit. */
+/**
+ * Resets a socket, or destroys it if it is already shutting down. Such a socket cannot be reset: it would stay open,
+ * and the process would never exit.
+ */
 function abort(socket: Socket): void {
   if (socket.writableEnded && !socket.writableFinished) socket.destroy()
   else socket.resetAndDestroy()
 }
 
-/** One connection through the proxy: two sockets, and what is between them. */
+/** One connection through the proxy, which consists of two sockets and the pipes between them. */
 class ProxyLink {
   readonly #near: Socket
   readonly #nodePort: number
@@ -166,7 +169,7 @@ class ProxyLink {
   }
 }
 
-/** One direction of one connection. */
+/** Forwards the bytes of one connection in one direction. */
 class ProxyPipe {
   readonly #from: Socket
   readonly #to: Socket
@@ -174,9 +177,12 @@ class ProxyPipe {
   readonly #onFinished: () => void
   readonly #delayed: { readonly chunk: Buffer; readonly dueMs: number }[] = []
   #delayedBytes = 0
-  /** The link is busy with what was sent before. */
+  /** Whether reading is paused because earlier bytes have used up the rate limit. */
   #isBusy = false
-  /** Set once the source has ended, until that is passed on. */
+  /**
+   * How the source socket has ended, which must be passed on to the destination. The field is undefined while the
+   * source is open.
+   */
   #ending: 'end' | 'reset' | undefined
   isFinished = false
 
@@ -209,7 +215,7 @@ class ProxyPipe {
       this.#give(chunk)
       return
     }
-    // Never before what came earlier, should the delay have become shorter.
+    // A chunk is never due before earlier chunks, even if the delay has been shortened since.
     const dueMs = Math.max(timer.arrivalMs() + delayMs, this.#delayed.at(-1)?.dueMs ?? 0)
     this.#delayedBytes += chunk.length
     if (this.#delayed.push({ chunk, dueMs }) === 1) this.#wait(dueMs)
@@ -235,7 +241,10 @@ class ProxyPipe {
     this.update()
   }
 
-  /** Takes no more for so long: the bytes at hand go on at once, and are paid for before others. */
+  /**
+   * Pauses reading for `ms` to enforce the rate limit. The current chunk is still forwarded at once, and its
+   * transmission time delays the following chunks.
+   */
   #hold(ms: number): void {
     if (ms < HELD_MS_MIN) return
     this.#isBusy = true

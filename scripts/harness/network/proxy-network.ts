@@ -1,7 +1,7 @@
 /**
- * A proxy for every ordered pair of a dialling end and a node. Each end is told by its environment which proxy leads to which
- * node (redirect.mjs), so that every node keeps one address and yet every pair can be disturbed by itself. Needs no rights and
- * works wherever Node.js does.
+ * A network with a TCP proxy for every ordered pair of a dialling endpoint and a node. Each process learns from its
+ * environment which proxy leads to which node (redirect.mjs). Every node thus keeps a single address, and yet faults
+ * can be injected for each pair separately. The network needs no privileges and works wherever Node.js does.
  */
 
 import { fileURLToPath } from 'node:url'
@@ -11,7 +11,7 @@ import type { End, Launch, Network } from './network.ts'
 import { type Direction, PairProxy } from './pair-proxy.ts'
 
 const REDIRECT = fileURLToPath(new URL('./redirect.mjs', import.meta.url))
-/** The first ports are the nodes' own, the others the proxies'. */
+/** The maximum number of nodes. This many ports are reserved for nodes, and the ports of the proxies follow. */
 const NODES_MAX = 9
 
 export class ProxyNetwork implements Network {
@@ -48,7 +48,8 @@ export class ProxyNetwork implements Network {
   }
 
   launch(end: End, command: string, args: readonly string[]): Launch {
-    // All nodes that there may ever be, for a process learns its routes once, when it starts.
+    // Include routes to all nodes, even to nodes that start later, because a process reads its routes only once, at
+    // startup.
     const routes: Record<string, number> = {}
     for (const node of this.#nodes.keys()) {
       if (node !== end) routes[this.addressOf(node)] = this.portOfProxy(end, node)
@@ -60,7 +61,10 @@ export class ProxyNetwork implements Network {
     }
   }
 
-  /** Where an end reaches a node. A program that is not Node.js has to be told. */
+  /**
+   * Returns the port of the proxy through which `end` reaches `node`. Programs that do not run on Node.js are not
+   * redirected automatically, and must be configured with this port.
+   */
   portOfProxy(end: End, node: End): number {
     return this.#proxy(end, node).port
   }
@@ -86,7 +90,7 @@ export class ProxyNetwork implements Network {
     this.#change(from, to, (proxy, direction) => proxy.setDelay(direction, delayMs))
   }
 
-  /** Delays both directions between any two ends, also those that are added later. */
+  /** Delays the traffic in both directions between all endpoints, including endpoints that are added later. */
   async delayAll(delayMs: number): Promise<void> {
     this.#delayMs = delayMs
     for (const from of this.#ends)
@@ -97,14 +101,14 @@ export class ProxyNetwork implements Network {
     this.#change(one, other, (proxy) => proxy.reset())
   }
 
-  /** What all other nodes send to this one shares so many bytes a second; undefined: without limit. */
+  /** Limits the combined bandwidth from all other nodes to `node`. Pass undefined to remove the limit. */
   limitTo(node: End, bytesPerSecond: number | undefined): void {
     const rate = bytesPerSecond === undefined ? undefined : new LinkRate(bytesPerSecond)
     for (const other of this.#nodes.keys())
       if (other !== node) this.#change(other, node, (proxy, direction) => proxy.setRate(direction, rate))
   }
 
-  /** Bytes that went between this node and all others so far, to it and from it. */
+  /** Returns the number of bytes that `node` has so far received from (`to`) and sent to (`from`) all other nodes. */
   bytesOf(node: End): { readonly to: number; readonly from: number } {
     let [to, from] = [0, 0]
     for (const other of this.#nodes.keys()) {
@@ -123,7 +127,10 @@ export class ProxyNetwork implements Network {
     for (const proxy of this.#proxies.values()) proxy.close()
   }
 
-  /** What goes from one to the other: on connections that `from` dialled, and back on those that `to` dialled. */
+  /**
+   * Applies `change` to all traffic that `from` sends to `to`. That traffic is the forward direction of the connections
+   * that `from` dialled, and the return direction of the connections that `to` dialled.
+   */
   #change(from: End, to: End, change: (proxy: PairProxy, direction: Direction) => void): void {
     if (this.#nodes.has(to)) change(this.#proxy(from, to), 'forth')
     if (this.#nodes.has(from)) change(this.#proxy(to, from), 'back')

@@ -1,9 +1,10 @@
 /**
- * Loaded into the nodes and clients of a `ProxyNetwork` before their own code (`node --import`): connections to the address of a node
- * are made to the proxy that stands between this process and that node. Everything else is left alone, so that the addresses
- * in configurations, topologies and messages stay the real ones.
+ * Redirects each connection to a node through the proxy between this process and that node. `node --import` loads this
+ * module into the nodes and clients of a `ProxyNetwork` before their own code. Nothing else is changed, so
+ * configurations, topologies and messages keep the real addresses.
  *
- * RINGCACHE_PROXY_ROUTES: `{"127.0.0.1:8100": 8121, …}`, address of a node → port of the proxy on loopback.
+ * RINGCACHE_PROXY_ROUTES maps the address of each node to the loopback port of its proxy: `{"127.0.0.1:8100": 8121,
+ * …}`.
  */
 
 import { Socket } from 'node:net'

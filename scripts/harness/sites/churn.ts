@@ -1,8 +1,9 @@
 /**
- * Sets and deletes of the same keys in two sites, and the check of what is left of them at rest.
+ * Sets and deletes the same keys in two sites, and checks the remaining values once both sites have caught up.
  *
- * The calls for one key follow each other with a pause, and both sites have one clock. So the last call for a key is known, and
- * it beats all earlier values, whether its site had seen them or not. At rest a site holds its value, or none.
+ * Calls for the same key are separated by a pause, and both sites share a clock. The last call for each key is
+ * therefore known, and it must override all earlier values, whether or not its site had seen them. In the end, each
+ * site must hold either the value of the last call or no value.
  */
 
 import { randomBytes, randomInt } from 'node:crypto'
@@ -12,7 +13,7 @@ import { SITE_NAMES, type TwoSites } from './two-sites.ts'
 
 export interface ChurnOptions {
   readonly keys: number
-  /** In both sites together. */
+  /** The total rate of calls in both sites. */
   readonly callsPerSecond: number
   readonly valueBytes: number
 }
@@ -20,17 +21,20 @@ export interface ChurnOptions {
 export interface Verdict {
   readonly calls: number
   readonly failedCalls: number
-  /** Keys whose last call was a set, and how many of them both sites hold. */
+  /** The number of keys whose last call was a set. `inBoth` counts how many of these keys both sites hold. */
   readonly setKeys: number
   readonly inBoth: number
-  /** Values that are there although the last call was a delete, or another set. */
+  /** Descriptions of the stale values that a site still holds although a later call deleted or overwrote them. */
   readonly wrong: readonly string[]
 }
 
 interface LastCall {
-  /** The number at the start of its value. */
+  /** The serial number at the start of the written value, or 'deleted' if the call was a delete. */
   readonly serial: number | 'deleted'
-  /** Infinity while the call is under way, and for ever if it failed. */
+  /**
+   * The time at which the call succeeded. The value is Infinity while the call is in flight, and stays so if the call
+   * fails.
+   */
   endedMs: number
 }
 
@@ -43,7 +47,7 @@ export class Churn {
   readonly #options: ChurnOptions
   readonly #last = new Map<string, LastCall>()
   readonly #loop: OpenLoop
-  /** Random, so that values can't be compressed. */
+  /** The bytes that fill each value. They are random, so that values cannot be compressed. */
   readonly #filling: Buffer
   #calls = 0
 
@@ -58,7 +62,7 @@ export class Churn {
     return this.#calls
   }
 
-  /** Stops, waits until both sites have caught up, and reads every key in both. */
+  /** Stops the load, waits until both sites have caught up, and checks every key in both sites. */
   async settle(): Promise<Verdict> {
     await this.#loop.stop()
     await this.#sites.caughtUp()

@@ -21,9 +21,9 @@ export interface SynchronizerMethods {
     result: undefined
   }
   status: { params: undefined; result: Sites.SynchronizerStatus & { readonly lastError: string | undefined } }
-  /** Resolves when the entry with this key has been delivered. */
+  /** Sends the entry with the given key to the other site again, and resolves when the entry has been delivered. */
   sendAgain: { params: string; result: Sites.SyncProgress }
-  /** `keptBytes` is what the heap and buffers hold after a garbage collection. */
+  /** Reports the memory usage. `keptBytes` is the size of the heap and the buffers after a garbage collection. */
   memory: { params: undefined; result: { readonly residentBytes: number; readonly keptBytes: number } }
 }
 
@@ -56,7 +56,7 @@ serveMethods<SynchronizerMethods>({
   sendAgain: (key) => started().syncAcrossRegions(key),
   async memory() {
     const residentBytes = process.memoryUsage.rss()
-    // The first run only starts to free buffers.
+    // Collect twice, because the first collection only starts to free buffers.
     collectGarbage()
     collectGarbage()
     const { heapUsed, arrayBuffers } = process.memoryUsage()

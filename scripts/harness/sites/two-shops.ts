@@ -1,4 +1,4 @@
-/** examples/shop in each of two sites, started as its command starts it. They share one database. */
+/** Runs examples/shop in each of two sites, in the same way as `npm run shop`. The two shops share one database. */
 
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -10,9 +10,12 @@ import { SITE_NAMES, type SiteName, TwoSites, type TwoSitesOptions } from './two
 
 export interface TwoShops extends AsyncDisposable {
   readonly sites: TwoSites
-  /** A form makes the request a POST. Each site has one customer, who keeps the cookie. */
+  /**
+   * Requests a page from a site's shop, as a POST if `form` is given. Each site has one customer, whose cookie is kept
+   * between requests.
+   */
   visit(site: SiteName, path: string, form?: string): Promise<string>
-  /** In cents, as the product's page shows it. */
+  /** Returns the price in cents that the product's page shows in a site. */
   price(site: SiteName, product: number): Promise<number>
 }
 

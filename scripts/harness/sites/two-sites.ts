@@ -1,9 +1,10 @@
 /**
- * Two clusters of real processes, `eu` and `us`, with a linked region and a slow link between them.
+ * Two clusters of real processes, `eu` and `us`, with a linked region and a slow network link between them.
  *
- * Nodes name their own addresses, so a proxy in front of one of them would be bypassed. Instead each node has a proxy, and
- * a process that is launched in a site has its connections to the other site redirected (network/redirect.mjs). A Kafka broker
- * belongs to `eu`. The clients of this process reach both sites directly.
+ * Nodes advertise their own addresses, so clients would bypass a proxy that is simply placed in front of one node.
+ * Instead each node has a proxy, and a process that is launched in a site has its connections to the other site
+ * redirected (network/redirect.mjs). A Kafka broker counts as part of `eu`. The clients in this process reach both
+ * sites directly.
  */
 
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -26,23 +27,23 @@ export type SiteName = 'eu' | 'us'
 export const SITE_NAMES: readonly SiteName[] = ['eu', 'us']
 
 export interface SiteSetup {
-  /** Options of cluster.yaml besides name and nodes. They must define the region. */
+  /** Options of cluster.yaml besides `name` and `nodes`. The options must define the linked region. */
   readonly config: object
-  /** What clients of this process need besides the addresses. */
+  /** The options, besides the addresses, with which clients in this process connect to the site. */
   readonly client?: ConnectOptions
-  /** The same for synchronizers, of both sites. */
+  /** The options, besides the addresses, with which the synchronizers of both sites connect to this site. */
   readonly synchronizer?: ConnectOptions
 }
 
 export interface TwoSitesOptions {
-  /** It takes 20 ports. */
+  /** The first of the 20 ports that the nodes and proxies use. */
   readonly firstPort: number
-  /** In each site; 4 at most. */
+  /** The number of nodes in each site, at most 4. */
   readonly nodes: number
   readonly region: string
   readonly mode?: SiteMode
   readonly setup: (site: SiteName) => SiteSetup
-  /** Of the link, in each direction. */
+  /** The one-way delay of the link between the sites. */
   readonly delayMs: number
   readonly kafka?: KafkaOptions
   readonly queueBytes?: number
@@ -50,7 +51,7 @@ export interface TwoSitesOptions {
 
 export interface Site {
   readonly addresses: readonly string[]
-  /** The linked region. */
+  /** A client for the region that is linked between the sites. */
   readonly cache: Cache
 }
 
@@ -58,7 +59,7 @@ type SynchronizerProcess = RemoteProcess<SynchronizerMethods>
 
 const REDIRECT = fileURLToPath(new URL('../network/redirect.mjs', import.meta.url))
 const SYNCHRONIZER = fileURLToPath(new URL('./synchronizer-process.ts', import.meta.url))
-/** These limits only end a run that hangs. */
+/** These time limits are generous, because they only need to catch a run that hangs. */
 const TIMEOUTS = { timeout: 30_000, connectTimeout: 60_000 } as const
 const WAIT_MS_MAX = 120_000
 const DIRECTIONS = ['forth', 'back'] as const
@@ -73,7 +74,7 @@ export class TwoSites implements AsyncDisposable {
   readonly #options: TwoSitesOptions
   readonly #resources: AsyncDisposable[]
   readonly #proxies: PairProxy[] = []
-  /** For the processes of each site: an address in the other site, and the port of its proxy. */
+  /** The routing table for each site's processes, which maps an address in the other site to the port of its proxy. */
   readonly #routes: Record<SiteName, Record<string, number>> = { eu: {}, us: {} }
   readonly #synchronizers = new Map<SiteName, SynchronizerProcess>()
 
@@ -128,7 +129,7 @@ export class TwoSites implements AsyncDisposable {
     }
   }
 
-  /** Bytes that have passed the link, in both directions. */
+  /** The total number of bytes that have crossed the link between the sites, in both directions. */
   get linkBytes(): number {
     return this.#proxies.reduce((sum, proxy) => sum + proxy.bytes('forth') + proxy.bytes('back'), 0)
   }
@@ -141,13 +142,16 @@ export class TwoSites implements AsyncDisposable {
     for (const proxy of this.#proxies) for (const direction of DIRECTIONS) proxy.setCut(direction, isCut)
   }
 
-  /** How to run Node.js in a site. */
+  /**
+   * Returns the command line and environment that run a Node.js process in `site`, so that it reaches the other site
+   * through the proxies.
+   */
   launch(site: SiteName, command: string, args: readonly string[]): Launch {
     const env = { RINGCACHE_PROXY_ROUTES: JSON.stringify(this.#routes[site]) }
     return { command, args: ['--import', REDIRECT, ...args], env }
   }
 
-  /** Starts one in each site, and waits until both deliver. */
+  /** Starts a synchronizer in each site, and waits until both synchronizers deliver changes. */
   async synchronize(): Promise<void> {
     await Promise.all(SITE_NAMES.map((site) => this.startSynchronizer(site)))
     await this.caughtUp()
@@ -173,7 +177,7 @@ export class TwoSites implements AsyncDisposable {
     })
   }
 
-  /** SIGKILL. */
+  /** Kills the synchronizer of a site with SIGKILL. */
   async killSynchronizer(site: SiteName): Promise<void> {
     await this.#synchronizers.get(site)?.[Symbol.asyncDispose]()
     this.#synchronizers.delete(site)
@@ -185,7 +189,7 @@ export class TwoSites implements AsyncDisposable {
     return child
   }
 
-  /** Waits until each site has, by its own account, all that the other has written so far. */
+  /** Waits until each site reports that it has received everything that the other site has written so far. */
   async caughtUp(): Promise<void> {
     const sinceMs = nowMs()
     for (const site of SITE_NAMES) {
@@ -200,7 +204,7 @@ export class TwoSites implements AsyncDisposable {
     }
   }
 
-  /** What has arrived in both sites together. */
+  /** Returns the counters of incoming changes, summed over both sites. */
   async counts(): Promise<{ imported: number; gaps: number; conflicts: number; dropped: number }> {
     const counts = { imported: 0, gaps: 0, conflicts: 0, dropped: 0 }
     for (const site of SITE_NAMES) {

@@ -1,6 +1,6 @@
 /**
- * Write-behind and write-through with real processes under faults. `npm run bench -- stores` runs them in full size
- * (bench/README.md has the method), and test/services in a small one.
+ * Tests write-behind and write-through with real processes under faults. `npm run bench -- stores` runs these scenarios
+ * at full size (bench/README.md describes the method), and test/services runs them at a small size.
  */
 
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -10,16 +10,19 @@ import { startCommand } from '../run-command.ts'
 import { type Comparison, type Target, Writers, waitUntil } from './writers.ts'
 
 export interface BehindPlan {
-  /** The key of each write: an even number of them. */
+  /** The key number of each write. The length must be even, because two processes share the writes. */
   readonly keys: Uint32Array
   readonly pauseMs: number
   readonly outageMs: number
-  /** The writes around each fault take this much longer than the fault itself. */
+  /** How much longer the writes of each phase last than the phase's fault. */
   readonly marginMs: number
 }
 
 export interface BehindResult extends Comparison {
-  /** Rows in the batch of the paused flusher that were outdated when it woke. With none, the pause has shown nothing. */
+  /**
+   * The number of rows in the paused flusher's batch that were outdated when the flusher resumed. If the number is 0,
+   * the pause has tested nothing.
+   */
   readonly overtaken: number
 }
 
@@ -32,10 +35,13 @@ interface Phase {
 const BEHIND_WRITERS = 2
 const THROUGH_WRITERS = 4
 const THROUGH_KEYS = 10
-/** Another process takes over from a flusher that stands still within this time, plus the flush interval. */
+/** Another process takes over from a stalled flusher within this time plus the flush interval. */
 const TAKEOVER_MS = 10_000
 
-/** Two processes write at a steady rate. Each fault strikes while they do, and has its share of the writes. */
+/**
+ * Runs the write-behind scenario. Two processes write at a steady rate, and the writes are divided into phases, each
+ * with one injected fault.
+ */
 export async function runBehind(
   target: Target,
   servers: { readonly cluster: NodeProcesses; readonly database: ServerProcess },
@@ -57,7 +63,7 @@ export async function runBehind(
       if (pauseMs <= TAKEOVER_MS) await writers.flush()
     })
   }
-  // The pause is late, so that few writes could hide what the old batch has done.
+  // The flusher is paused in a late phase, so that few later writes could hide any damage done by its outdated batch.
   const phases: readonly Phase[] = [
     { name: 'an application is killed', ms: marginMs, fault: () => writers.kill(0) },
     { name: 'the database is away', ms: outageMs + marginMs, fault: outage },
@@ -71,7 +77,8 @@ export async function runBehind(
   await writers.start()
   let elapsedMs = 0
   for (const { name, ms, fault } of phases) {
-    // Flushers that still back off from earlier faults might get their next batch only after the writes.
+    // Wait for all pending writes before the pause. A flusher that is still backing off from an earlier fault might
+    // otherwise get its next batch only after this phase's writes.
     if (fault === pause) await writers.rest()
     say(name)
     const faultAt = (keys.length * (elapsedMs + marginMs / 2)) / totalMs
@@ -79,7 +86,7 @@ export async function runBehind(
     const until = Math.round((each * elapsedMs) / totalMs)
     const faulty = waitUntil('the writes go on', () => writers.written >= faultAt).then(fault)
     await Promise.all([writers.write({ ...load, until }), faulty])
-    // A new process makes the writes that a killed one has left.
+    // Restart any killed writer, so that it finishes its remaining writes.
     await writers.start()
     await writers.write({ ...load, until })
   }
@@ -92,8 +99,9 @@ export async function runBehind(
 }
 
 /**
- * Four processes write and read ten keys as fast as they can. In each round one is killed while the others go on, and
- * another as they stop. @returns the comparison after each round; the counts of writes are sums since the start
+ * Runs the write-through scenario, in which four processes write and read ten keys as fast as they can. In each round,
+ * one process is killed while the others continue, and a second process is killed just as the others stop.
+ * @returns the comparison after each round; the counts of writes are cumulative
  */
 export async function runThrough(
   target: Target,
@@ -101,7 +109,7 @@ export async function runThrough(
   writesPerKill: number,
 ): Promise<Comparison[]> {
   const keysOf = (_: unknown, writer: number): Uint32Array =>
-    // The length is odd, so that each key gets deletes.
+    // The list has an odd length, so that the periodic deletes reach every key as the list repeats.
     Uint32Array.from({ length: 101 }, (_, at) => (7 * at + 3 * writer) % THROUGH_KEYS)
   await using writers = new Writers(target, Array.from({ length: THROUGH_WRITERS }, keysOf))
   const load = {

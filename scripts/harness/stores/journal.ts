@@ -1,19 +1,22 @@
 /**
- * What a writer has tried and what it was told, in a file that outlives the writer.
+ * Records the writes that a writer process has attempted and their outcomes, in a file that outlives the process.
  *
- * Each write has a slot, which is filled before the call and again after its answer. A writer that is killed in between
- * leaves a write with an unknown outcome. Times are of the machine's monotonic clock, which all processes share.
+ * Each write has a slot, which is filled before the call and again after the answer. A writer that is killed in between
+ * leaves a write with an unknown outcome. Times come from the machine's monotonic clock, which all processes share.
  */
 
 import { constants, existsSync, openSync, readFileSync, statSync, writeSync } from 'node:fs'
 
 export interface Write {
-  /** The number of its key. */
+  /** The number of the key that is written. */
   readonly key: number
   readonly isDeletion: boolean
-  /** The value of a set holds this time, which tells it from all others of its key. */
+  /**
+   * The time at which the write began. A set stores this time in its value, which identifies the write among all writes
+   * of the key.
+   */
   readonly startMs: number
-  /** When it was acknowledged, or else UNKNOWN or FAILED. */
+  /** The time at which the write was acknowledged, or else `UNKNOWN` or `FAILED`. */
   readonly endMs: number
 }
 
@@ -21,20 +24,23 @@ export interface Verdict {
   readonly acknowledged: number
   readonly unknown: number
   readonly failed: number
-  /** Keys that were written. */
+  /** The number of distinct keys that were written. */
   readonly keys: number
-  /** Keys whose row is right only because a write with an unknown outcome may be there. */
+  /** The number of keys whose row can be explained only by a write with an unknown outcome. */
   readonly rowsOfUnknown: number
   /** The keys whose row is wrong. */
   readonly wrong: readonly number[]
 }
 
-/** It may take effect at any time, or never. */
+/** The `endMs` of a write with an unknown outcome, which may take effect at any time, or never. */
 export const UNKNOWN: number = Number.POSITIVE_INFINITY
-/** It must not take effect. */
+/** The `endMs` of a write that has definitely failed, and must not take effect. */
 export const FAILED: number = Number.NEGATIVE_INFINITY
 
-/** Slots of 32 bytes cross no page, so a kill cannot leave half of one. */
+/**
+ * The number of 8-byte fields in a slot. A 32-byte slot never crosses a page boundary, so a kill cannot leave a slot
+ * half written.
+ */
 const FIELDS = 4
 const SLOT_BYTES = FIELDS * Float64Array.BYTES_PER_ELEMENT
 
@@ -47,7 +53,7 @@ export function openJournal(file: string): (index: number, write: Write) => void
   }
 }
 
-/** How many writes have begun. */
+/** Returns the number of writes in the journal, including unfinished writes. */
 export function lengthOf(file: string): number {
   return existsSync(file) ? statSync(file).size / SLOT_BYTES : 0
 }
@@ -64,8 +70,9 @@ export function readJournal(file: string): Write[] {
 }
 
 /**
- * A row is right if no acknowledged write of its key began after the row's own write had ended.
- * @param rowOf the `startMs` in the row of a key, or undefined if it has none
+ * Checks the database rows against the journalled writes. A row is correct if no acknowledged write of its key began
+ * after the write that produced the row had ended.
+ * @param rowOf returns the `startMs` in the row of a key, or undefined if the key has no row
  */
 export function judge(writes: readonly Write[], rowOf: (key: number) => number | undefined): Verdict {
   const lastStartMs = new Map<number, number>()

@@ -1,4 +1,7 @@
-/** The rows that the checks of stores write, and the client and stores of `dist`, which is what users install. */
+/**
+ * Defines the rows that the store tests write, and opens the client and the stores from `dist`, the code that users
+ * install.
+ */
 
 import { fileURLToPath } from 'node:url'
 import type { connect } from '../../../src/index.ts'
@@ -10,13 +13,13 @@ import { fromDist } from '../dist.ts'
 export type DatabaseAccess = { readonly url: string } | CassandraAccess
 
 export interface Row {
-  /** When its write began. */
+  /** The time at which the write of this row began. */
   readonly startMs: number
   readonly text: string
 }
 
 const BUILD = fileURLToPath(new URL('../../..', import.meta.url))
-/** Makes a row of about 100 bytes. */
+/** Filler text that brings a row to about 100 bytes. */
 const TEXT = 'lorem ipsum '.repeat(5)
 
 export function keyOf(number: number): string {
@@ -36,7 +39,7 @@ export async function openTable(access: DatabaseAccess, table: string): Promise<
   return built.cassandraStore({ ...access, table })
 }
 
-/** Its calls outlast a failover. */
+/** Connects a client whose timeouts are long enough for calls to survive a failover. */
 export async function openClient(nodes: readonly string[]): ReturnType<typeof connect<Row>> {
   const built = await fromDist<{ connect: typeof connect }>(BUILD, 'index.js')
   return built.connect<Row>({ nodes, timeout: '30s', connectTimeout: '60s' })

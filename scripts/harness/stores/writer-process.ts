@@ -1,4 +1,6 @@
-/** One process of an application: writes to a region with a store, flushes it, and keeps a journal of its writes. */
+/**
+ * An application process that writes to a region with a store, flushes the region, and keeps a journal of its writes.
+ */
 
 import { unlinkSync, writeFileSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -9,9 +11,9 @@ import { FAILED, lengthOf, openJournal, UNKNOWN } from './journal.ts'
 import { keyOf, openClient, openTable, type Row, rowOf } from './table.ts'
 import type { Load, WriterMethods, WriterSettings } from './writers.ts'
 
-/** Every so many writes, one is a delete. */
+/** One write in this many is a delete. */
 const DELETE_EVERY = 20
-/** A writer that is late makes up for at most this time. */
+/** A writer that falls behind its schedule catches up on at most this many milliseconds of writes. */
 const BURST_MS = 200
 
 interface Opened {
@@ -39,11 +41,13 @@ async function open(settings: WriterSettings): Promise<Opened> {
   }
   const cache = await openClient(settings.nodes)
   const region = cache.region<Row>(settings.region, { store, ...settings.timing })
-  region.on('storeError', () => {}) // they are expected while the database is away
+  region.on('storeError', () => {}) // expected while the database is down
   return { settings, region, record: openJournal(settings.journal) }
 }
 
-/** Only one process can delete the file. */
+/**
+ * Claims the pause request by deleting its file, and returns whether that succeeded. At most one process can succeed.
+ */
 function takeRequest(file: string): boolean {
   try {
     unlinkSync(file)
@@ -54,13 +58,14 @@ function takeRequest(file: string): boolean {
 }
 
 /**
- * Sends an old batch although its signal has fired, as if it had been on its way. Only the stamps can stop it.
- * @returns how many of its keys had a later row by then
+ * Writes an old batch although its abort signal has fired, as if the batch had been delayed in transit. Nothing but the
+ * stamps, which order the writes of a row, then keeps the batch from overwriting newer rows.
+ * @returns how many keys of the batch already had a newer row
  */
 async function writeLate(table: Required<DataStore<Row>>, rows: readonly StoreRow<Row>[]): Promise<number> {
   const { signal } = new AbortController()
   const keys = rows.map(({ key }) => key)
-  // A connection may have been closed meanwhile.
+  // Retry once, because a database connection may have been closed during the pause.
   const stored = await table.load(keys, signal).catch(() => table.load(keys, signal))
   await table.write(rows, signal)
   return rows.filter(({ key, value }) => value && (stored.get(key)?.startMs ?? 0) > value.startMs).length
@@ -86,7 +91,7 @@ async function write({ settings, region, record }: Opened, load: Load): Promise<
         outcome === 'unknown' ? UNKNOWN : FAILED,
       )
       record(index, { ...begun, endMs })
-      // Loads race with the writes of others.
+      // This read makes loads from the database race with the writes of other processes.
       if (load.reads) await region.get(keyOf(keys[(index + 1) % keys.length] as number)).catch(() => {})
     }
   }

@@ -1,4 +1,7 @@
-/** The processes of an application that write to one region and its table, and the comparison of both with their journals. */
+/**
+ * Controls the application processes that write to one region and its database table, and compares the region and the
+ * table with the processes' journals.
+ */
 
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -15,24 +18,27 @@ import { type DatabaseAccess, keyOf, openClient, openTable, type Row } from './t
 export interface Target {
   readonly nodes: readonly string[]
   readonly database: DatabaseAccess
-  /** Also the name of the table. */
+  /** The name of the region, which is also the name of the table. */
   readonly region: string
   /** Options of the region, in milliseconds. */
   readonly timing: { readonly flushInterval?: number; readonly storeTimeout?: number }
 }
 
 export interface WriterSettings extends Target {
-  /** The key of each write. After the last, the first follows. */
+  /** The key number of each write. The list repeats after its last element. */
   readonly keys: Uint32Array
   readonly journal: string
-  /** The process that deletes the first file stops itself with its next batch, and leaves its id in the second. */
+  /**
+   * The paths of the two files that coordinate a pause. The process that deletes `pauseRequest` writes its process id
+   * to `pauseNotice`, and suspends itself before writing its next batch.
+   */
   readonly pauseRequest: string
   readonly pauseNotice: string
 }
 
-/** Of each process. */
+/** The load that each writer process generates. */
 export interface Load {
-  /** The length of its journal at which it ends. */
+  /** The process stops writing when its journal holds this many writes. */
   readonly until: number
   readonly perSecond: number
   readonly concurrency: number
@@ -49,7 +55,9 @@ export interface WriterMethods {
 }
 
 export interface Comparison extends Verdict {
-  /** Keys that have an entry in the cache, and those among them whose entry differs from the row. */
+  /**
+   * The number of keys that have an entry in the cache. `differing` lists the keys whose entry differs from the row.
+   */
   readonly cached: number
   readonly differing: readonly number[]
 }
@@ -62,7 +70,7 @@ export class Writers implements AsyncDisposable {
   readonly #folder = mkdtempSync(join(tmpdir(), 'ringcache-writers-'))
   readonly #target: Target
   readonly #settings: readonly WriterSettings[]
-  /** Undefined for one that was killed. */
+  /** The writer processes. The element of a killed process is undefined. */
   readonly #processes: (RemoteProcess<WriterMethods> | undefined)[] = []
 
   /** @param keys for each process, the keys of its writes */
@@ -75,12 +83,12 @@ export class Writers implements AsyncDisposable {
     })
   }
 
-  /** Writes that have begun. */
+  /** The number of writes that all processes together have begun. */
   get written(): number {
     return this.#settings.reduce((sum, { journal }) => sum + lengthOf(journal), 0)
   }
 
-  /** Starts the processes that do not run. Each goes on where its journal ends. */
+  /** Starts the processes that are not running. Each process continues after the last write in its journal. */
   async start(): Promise<void> {
     const startOne = async (settings: WriterSettings, at: number): Promise<void> => {
       if (this.#processes[at] !== undefined) return
@@ -100,12 +108,12 @@ export class Writers implements AsyncDisposable {
     await Promise.all(this.#processes.map(writeOne))
   }
 
-  /** Begins no further writes. */
+  /** Makes all processes stop issuing writes. */
   async stop(): Promise<void> {
     await Promise.all(this.#processes.map((one) => one?.call('stop', null)))
   }
 
-  /** SIGKILL. */
+  /** Kills the writer process at index `at` with SIGKILL. */
   async kill(at: number): Promise<void> {
     const one = this.#processes[at]
     this.#processes[at] = undefined
@@ -113,8 +121,9 @@ export class Writers implements AsyncDisposable {
   }
 
   /**
-   * Stops the next process that has a batch at hand (SIGSTOP), until `meanwhile` has ended. It then sends that batch.
-   * @returns how many keys of the batch had a later row by then
+   * Suspends the next process that is about to flush a batch (SIGSTOP) until `meanwhile` has finished. The resumed
+   * process then writes that batch.
+   * @returns how many keys of the batch had a newer row by then
    */
   async pauseFlusher(meanwhile: () => Promise<void>): Promise<number> {
     const { pauseRequest, pauseNotice } = this.#settings[0] as WriterSettings
@@ -131,12 +140,12 @@ export class Writers implements AsyncDisposable {
     return counts.reduce<number>((sum, count = 0) => sum + count, 0)
   }
 
-  /** Resolves when one process has flushed. */
+  /** Asks all processes to flush, and resolves as soon as the first flush succeeds. */
   async flush(): Promise<void> {
     await Promise.any(this.#processes.flatMap((one) => one?.call('flush', null) ?? []))
   }
 
-  /** Resolves when the processes have flushed by themselves. */
+  /** Waits until the processes have flushed all pending writes in the background. */
   async rest(): Promise<void> {
     const { nodes, region } = this.#target
     const pending = (): Promise<{ count: number }> => resultOf(nodes, 'store', 'pending', '--region', region)
@@ -157,7 +166,7 @@ export class Writers implements AsyncDisposable {
       for (let at = 0; at < keys.length; at += READ_BATCH) {
         const numbers = keys.slice(at, at + READ_BATCH)
         const loaded = await table.load(numbers.map(keyOf), AbortSignal.timeout(WAIT_MS_MAX))
-        // Without the store, a region shows its entries and loads nothing.
+        // The region is opened without its store, so that `mget` returns only cached entries and loads nothing.
         const cached = await client.region<Row>(region).mget(numbers.map(keyOf))
         for (const [i, key] of numbers.entries()) {
           rows.set(key, loaded.get(keyOf(key))?.startMs)
