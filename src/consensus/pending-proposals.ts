@@ -1,10 +1,10 @@
 /**
- * This node's proposals that are not known to be decided. They are sent to the coordinator and, if they have no result,
- * to the next voters, so that a coordinator that died or hangs blocks nothing.
+ * Tracks this node's proposals that are not yet known to be decided. A proposal is sent to the coordinator first. If no
+ * result arrives, it is sent to the next voters, so that a dead or hanging coordinator blocks nothing.
  *
  * A proposal ends when a decided value contains it, when the topology no longer allows it (another proposal had the
- * same effect, or it came too late), or after `LIFE_MS`. If it is still wanted then, it must be proposed again.
- * Bounded: proposals beyond the limit are refused.
+ * same effect, or it came too late), or after `LIFE_MS`. If the caller still wants the change then, it must propose the
+ * change again. At most `PROPOSALS_MAX` proposals are pending, and further proposals are refused.
  */
 
 import { type Backoff, backoffMs } from '../kernel/backoff.ts'
@@ -23,9 +23,9 @@ export type ProposalEnd =
 interface Proposal {
   readonly transform: TopologyChange
   readonly untilMs: number
-  /** When to send it, or to send it again. */
+  /** The time at which the proposal is next sent. */
   dueMs: number
-  /** Additional time it may take to be decided. */
+  /** Extra time that the proposal may take to be decided before it is resent. */
   readonly patienceMs: number
   attempts: number
   readonly ended: ((end: ProposalEnd) => void)[]
@@ -48,8 +48,9 @@ export class PendingProposals {
   }
 
   /**
-   * @param patienceMs additional time before another voter is asked
-   * @returns false if there are too many. A change that is already pending is not added twice.
+   * Adds a proposal for a topology change. A change that is already pending is not added twice.
+   * @param patienceMs extra time to wait before another voter is asked
+   * @returns false if too many proposals are pending
    */
   add(transform: TopologyChange, nowMs: number, ended?: (end: ProposalEnd) => void, patienceMs = 0): boolean {
     const key = changeKey(transform)
@@ -68,7 +69,7 @@ export class PendingProposals {
     return true
   }
 
-  /** The proposals to send now, by the number of voters tried before. Marks them as sent. */
+  /** Returns the proposals to send now, grouped by the number of voters already tried, and marks them as sent. */
   due(nowMs: number): ReadonlyMap<number, TopologyChange[]> {
     const byAttempt = new Map<number, TopologyChange[]>()
     for (const [key, proposal] of this.#pending) {
@@ -86,14 +87,17 @@ export class PendingProposals {
     return byAttempt
   }
 
-  /** When to call `due` next. Infinity: not before a proposal is added. */
+  /** Returns the time at which `due` must next be called, or Infinity if no proposal is pending. */
   nextMs(): number {
     let next = Number.POSITIVE_INFINITY
     for (const { dueMs, untilMs } of this.#pending.values()) next = Math.min(next, dueMs, untilMs)
     return next
   }
 
-  /** @param decided the changes of the commit that led to this topology; undefined if they are not known */
+  /**
+   * Ends the proposals that a newly adopted topology has committed or no longer allows.
+   * @param decided the changes of the commit that led to this topology, or undefined if they are not known
+   */
   adopted(topology: Topology, decided: readonly TopologyChange[] | undefined): void {
     if (this.#pending.size === 0) return
     const end = { kind: 'committed', epoch: topology.epoch } as const

@@ -1,21 +1,22 @@
 /**
- * The proposer of one slot (the next epoch). It sends prepare to a majority of the voters, adopts the accepted value of
- * the highest ballot among their promises, and has that value accepted by a majority.
+ * The Paxos proposer for one slot, which is the next topology epoch. The proposer sends `prepare` to a majority of the
+ * voters, adopts the accepted value with the highest ballot among their promises, and asks a majority to accept that
+ * value.
  *
- * An adopted value of another proposer may be decided instead of its own: the caller checks which value was decided.
- * Rounds only rise, and the name contains the process's incarnation. So a ballot is never used twice, not even after a
- * restart.
+ * A value adopted from another proposer may be decided instead of this proposer's own value, so the caller must check
+ * which value was decided. A ballot is never used twice, even after a restart, because rounds only increase and the
+ * proposer's name contains the process incarnation.
  *
- * This is a state machine without clock or network. The caller sends its messages to every voter, calls `retry` when an
- * attempt takes too long (with jitter, since two proposers that prepare in turn can block each other), and drops it
- * once the slot is known to be decided.
+ * The class is a state machine without a clock or a network. The caller sends the proposer's messages to every voter,
+ * calls `retry` when an attempt takes too long, and drops the proposer once the slot is known to be decided. Retries
+ * need jitter, because two proposers that prepare alternately can block each other.
  */
 
 import { majorityOf } from '../topology/topology.ts'
 import type { AcceptedValue, Ballot, Vote } from '../wire/control-frames.ts'
 import { compareBallots } from './ballot.ts'
 
-/** What the caller must do. */
+/** The next action for the proposer's caller: a message to send, or a final result to handle. */
 export type ProposerStep =
   | { readonly kind: 'prepare'; readonly slot: number; readonly ballot: Ballot }
   | {
@@ -25,7 +26,7 @@ export type ProposerStep =
       readonly value: Uint8Array
     }
   | { readonly kind: 'decided'; readonly slot: number; readonly value: Uint8Array }
-  /** There was no value to complete, and no own value to propose. */
+  /** The proposer has stopped, because no promise carried an accepted value and it has no value of its own. */
   | { readonly kind: 'idle'; readonly slot: number }
 
 type Phase = 'preparing' | 'accepting' | 'over'
@@ -38,7 +39,7 @@ export class Proposer {
   #ballot: Ballot
   /** The highest round seen. */
   #highestRound: number
-  /** A voter has promised a higher ballot to another proposer. */
+  /** Whether a voter has promised a higher ballot to another proposer. */
   #contested = false
   #answered = new Set<string>()
   /** The accepted value of the highest ballot among the promises. */
@@ -46,10 +47,10 @@ export class Proposer {
   #value: Uint8Array | undefined
 
   /**
-   * @param name unique to this process
-   * @param voters those of epoch slot − 1
-   * @param value the value to propose; undefined: only completes values of other proposers
-   * @param round above any this process has used for the slot
+   * @param name a proposer name that is unique to this process
+   * @param voters the voters of the topology with epoch `slot` − 1
+   * @param value the value to propose, or undefined to only complete a value of another proposer
+   * @param round the first round, which must be higher than any round that this process has used for the slot
    */
   constructor(
     name: string,
@@ -74,7 +75,10 @@ export class Proposer {
     return this.#phase === 'over'
   }
 
-  /** The message to send now: at the beginning, and again to a voter that may have missed it. */
+  /**
+   * Returns the message of the current phase. The caller sends it at the start, and resends it to a voter that may have
+   * missed it.
+   */
   current(): ProposerStep | undefined {
     const { slot } = this
     const ballot = this.#ballot
@@ -84,7 +88,10 @@ export class Proposer {
     return undefined
   }
 
-  /** The attempt took too long. Repeats the message if it was lost, and begins a higher ballot if it was refused. */
+  /**
+   * Returns the message to send after an attempt has timed out. If a voter refused the ballot, the proposer starts a
+   * higher ballot. Otherwise it repeats the current message, which may have been lost.
+   */
   retry(): ProposerStep | undefined {
     if (this.#contested && this.#phase !== 'over') {
       this.#ballot = { round: ++this.#highestRound, proposer: this.#ballot.proposer }
@@ -110,7 +117,7 @@ export class Proposer {
         this.#contested = true
         return undefined
       default:
-        // The voter is behind or ahead: the caller handles learning.
+        // The voter is at an earlier or later epoch than this node. The caller handles the catch-up.
         return undefined
     }
   }

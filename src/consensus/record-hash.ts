@@ -1,8 +1,8 @@
 /**
- * Hashes the record. Two nodes with different hashes at the same epoch have found a bug, and report it.
+ * Hashes the topology record. Different hashes at the same epoch on two nodes indicate a bug, which the nodes report.
  *
- * From feature level 4 on the hash is computed from those of its parts, each of which is computed once. So the hash of
- * the next record costs as much as what changed. Earlier levels hash the whole encoded record.
+ * From feature level 4 on, the hash is computed from cached hashes of the record's parts, so the cost of hashing the
+ * next record is proportional to the changes. Earlier levels hash the whole encoded record.
  */
 
 import { ByteWriter } from '../kernel/bytes.ts'
@@ -32,22 +32,22 @@ export class RecordHasher {
   readonly #parts = new Map<HeadPart, { readonly part: unknown; readonly hash: Hash }>()
   #level = 0
   #partitions: readonly PartitionRecord[] = []
-  /** The hashes of the partitions, and their sums. */
+  /** The low and high words of each partition's hash. `#low` and `#high` are their sums over all partitions. */
   #lows = new Uint32Array(0)
   #highs = new Uint32Array(0)
   #low = 0
   #high = 0
 
-  /** @param encode encodes a record as nodes hold it */
+  /** @param encode encodes a topology record in the format that nodes use */
   constructor(encode: (topology: Topology) => Uint8Array = (topology) => encodeTopology(topology, 'node')) {
     this.#encode = encode
   }
 
-  /** 64 bits as 16 hex digits. */
+  /** Returns the 64-bit hash of the topology as 16 hex digits. */
   hash(topology: Topology): string {
     if (!isSupported(topology, 'recordInParts')) return hexOf(hashOf(this.#encode(topology)))
     const level = levelOf(topology)
-    // It decides how the parts are written.
+    // Drop the cached hashes when the feature level changes, because the level determines how the parts are encoded.
     if (level !== this.#level) this.#parts.clear()
     this.#level = level
     const parts = HEAD_PARTS.map((name) => this.#partHash(name, topology))
@@ -78,7 +78,7 @@ export class RecordHasher {
     return hash
   }
 
-  /** Adds up the hashes of these partitions. Those of unchanged records are known. */
+  /** Updates the sum of the partition hashes, rehashing only the partition records that have changed. */
   #follow(partitions: readonly PartitionRecord[]): void {
     if (partitions.length !== this.#partitions.length) {
       this.#lows = new Uint32Array(partitions.length)

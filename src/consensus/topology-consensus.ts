@@ -1,11 +1,12 @@
 /**
- * Runs consensus on this node: its acceptor with the disk, and its proposals for the next epoch.
+ * Runs consensus on this node: the acceptor with its state on disk, and the node's proposals for the next epoch.
  *
- * Changes are collected. One attempt at a time proposes all that apply to the current topology. The decided value goes
- * to the control plane, which learns it and sends it to the others. Then the remaining changes are checked again. This
- * node also completes a value that it has accepted and that no proposer seems to complete.
+ * Proposed changes are collected, and one attempt at a time proposes all changes that apply to the current topology.
+ * The decided value goes to the control plane, which learns the value and sends it to the other nodes. The remaining
+ * changes are then checked again. If this node has accepted a value whose proposer seems to have given up, the node
+ * drives that value to a decision itself.
  *
- * A vote is sent only once it is on the disk. If the disk fails, this node does not vote until a write succeeds again.
+ * A vote is sent only after it is on disk. If the disk fails, this node does not vote until a write succeeds again.
  */
 
 import type { Backoff } from '../kernel/backoff.ts'
@@ -32,9 +33,9 @@ export interface TopologyConsensusPorts {
   readonly log: Log
   readonly store: ConsensusStore
   readonly topologyLog: TopologyLog
-  /** @returns false if the voter cannot be reached now. */
+  /** Sends a message to a voter. Returns false if the voter cannot be reached now. */
   send(voter: string, message: ControlMessage): boolean
-  /** A proposal of this node was decided. */
+  /** Called when this node's proposer has reached a decision for the slot. */
   decided(slot: number, value: Uint8Array): void
 }
 
@@ -43,24 +44,24 @@ type Question = Extract<ControlMessage, { kind: 'prepare' | 'accept' }>
 const AGENDA_MAX = 8192
 const ATTEMPT_MS = 250
 /**
- * How long a proposer that was outbid leaves to the other one. That one needs two round trips and two syncs, and is outbid
- * in its turn if it gets less.
+ * How long a proposer pauses after a competing proposer has used a higher ballot. The competitor needs time for two
+ * round trips and two disk syncs, and a shorter pause would preempt it before it finishes.
  */
 const CONTESTED: Backoff = { firstMs: 100, maxMs: 16_000 }
-/** The pause is shorter by a random time up to this. */
+/** The maximum random jitter that is subtracted from the `CONTESTED` pause. */
 const CONTESTED_SPREAD_MS = 90
 const DISK_RETRY_MS = 1000
-/** An accepted value that is not known to be decided after this time is completed by the voters that hold it. */
+/** How long a voter waits for the decision on a value that it has accepted, before it proposes the value itself. */
 const FINISH_AFTER_MS = 400
 
 export class TopologyConsensus {
   readonly #ports: TopologyConsensusPorts
   readonly #name: string
   readonly #acceptor: Acceptor
-  /** The changes to decide, by key. */
+  /** The changes that wait for a decision, indexed by `changeKey`. */
   readonly #agenda = new Map<string, TopologyChange>()
   #proposer: Proposer | undefined
-  /** When it began its latest ballot. */
+  /** The time at which `#proposer` began its latest ballot. */
   #ballotMs = 0
   readonly #contested = new GrowingLimit(CONTESTED)
   #lastSlot = 0
@@ -69,16 +70,16 @@ export class TopologyConsensus {
   #finish: Timer | undefined
   #diskRetry: Timer | undefined
   #patience: Timer | undefined
-  /** When that timer ends, counted from the latest commit. */
+  /** The time from the latest commit until the `#patience` timer fires, which delays an attempt to collect changes. */
   #patienceMs = 0
   #adoptedMs = Number.NEGATIVE_INFINITY
   #isScheduled = false
   #closed = false
-  /** Settles when all writes begun so far have ended; true: all of them succeeded. */
+  /** Resolves when all disk writes begun so far have ended. The result is true if their state is on disk. */
   #written: Promise<boolean> = Promise.resolve(true)
   #diskFailed = false
 
-  /** @param name this process, as a proposer */
+  /** @param incarnation identifies this process, and forms the proposer's name together with `nodeId` */
   constructor(nodeId: string, incarnation: string, ports: TopologyConsensusPorts) {
     this.#ports = ports
     this.#name = `${nodeId}/${incarnation}`
@@ -97,7 +98,10 @@ export class TopologyConsensus {
     return this.#acceptor.highestAccepted
   }
 
-  /** The next record, if this voter has accepted a value for it. Others may know that it is decided. */
+  /**
+   * The next topology record, if this voter has accepted a value for it. Other nodes may already know that the value is
+   * decided.
+   */
   get acceptedRecord(): Topology | undefined {
     const { accepted } = this.#acceptor.state
     return accepted && this.#ports.topologyLog.successor(accepted.value)
@@ -109,7 +113,7 @@ export class TopologyConsensus {
     return accepted && this.acceptedRecord ? decodeValue(accepted.value).changes : []
   }
 
-  /** Whether its votes are durable. */
+  /** Whether this node can persist its votes. False while writes to the disk fail. */
   get isSound(): boolean {
     return !this.#diskFailed
   }
@@ -152,7 +156,7 @@ export class TopologyConsensus {
     if (step?.kind === 'prepare' || step?.kind === 'accept') this.#send(voter, step)
   }
 
-  /** Adds changes to decide. Those that do not apply (any more) are dropped. */
+  /** Queues topology changes for a decision. Changes that do not apply to the current topology are dropped. */
   propose(changes: readonly TopologyChange[]): void {
     const { topology } = this.#ports.topologyLog
     let leastMs = Number.POSITIVE_INFINITY
@@ -161,7 +165,8 @@ export class TopologyConsensus {
       this.#agenda.set(changeKey(change), change)
       if (topology !== undefined) leastMs = Math.min(leastMs, pauseMs(topology, change))
     }
-    // While steps of moves are collected, most new changes do not affect the time of the next attempt.
+    // Reschedule a delayed attempt only if a new change needs a shorter delay. While the steps of partition moves are
+    // being collected, most new changes do not affect the time of the next attempt.
     if (this.#patience === undefined || leastMs < this.#patienceMs) this.#schedule()
   }
 
@@ -170,7 +175,7 @@ export class TopologyConsensus {
     this.#agenda.clear()
   }
 
-  /** The topology log has advanced. */
+  /** Called after the topology log has advanced. Drops the decided changes and schedules the next attempt. */
   adopted(): void {
     const { topologyLog: chain } = this.#ports
     this.#acceptor.learned(chain.epoch)
@@ -217,7 +222,10 @@ export class TopologyConsensus {
     })
   }
 
-  /** How long after the latest commit all pending changes can be delayed to collect others. */
+  /**
+   * Returns how long after the latest commit the next attempt may wait in order to batch more changes. The most urgent
+   * pending change sets the limit.
+   */
   #leastPauseMs(): number {
     const { topology } = this.#ports.topologyLog
     if (topology === undefined || this.#agenda.size === 0) return 0
@@ -229,7 +237,10 @@ export class TopologyConsensus {
     return leastMs
   }
 
-  /** @param completing begins even without a change of its own */
+  /**
+   * Starts a proposer for the next epoch, unless a proposer is already running.
+   * @param completing whether to start even without a pending change, in order to complete an accepted value
+   */
   #begin(completing: boolean): void {
     const { topologyLog: chain } = this.#ports
     const { topology } = chain
@@ -334,7 +345,7 @@ export class TopologyConsensus {
     const before = this.#written
     this.#written = Promise.all([before, write]).then(([earlier, ok]) => {
       if (ok && earlier) return true
-      // The state is written as a whole: a write that succeeds also contains what an earlier one lost.
+      // A successful write makes up for earlier failed writes, because every write contains the whole state.
       if (ok) {
         this.#diskFailed = false
         return true

@@ -1,9 +1,10 @@
 /**
- * The committed topology and its latest changes. Each epoch results from the one before by a decided list of changes.
- * Every node applies the lists to its own copy. The hash in each list shows whether all nodes arrive at the same
- * record.
+ * Holds the committed topology and its latest changes. Each epoch results from applying a decided list of changes to
+ * the previous epoch. Every node applies the lists to its own copy, and a hash in each list shows whether all nodes
+ * arrive at the same topology record.
  *
- * The last few values are kept for nodes that missed some. A node that missed more gets the whole record.
+ * The most recent decided values are kept for nodes that missed them. A node that is further behind gets the whole
+ * record.
  */
 
 import { CacheError } from '../kernel/errors.ts'
@@ -18,18 +19,19 @@ export interface LearnedValue {
 }
 
 /**
- * - `learned`: it is the next epoch.
- * - `known`: it was known already.
- * - `gap`: epochs before it are missing.
- * - `contradiction`: applying it gives another record here than at its proposer.
+ * The result of passing a decided value to `TopologyLog.learn`.
+ * - `learned`: the value produced the next epoch.
+ * - `known`: the value's epoch was already known.
+ * - `gap`: earlier epochs are missing.
+ * - `contradiction`: the value produces a different record on this node than on its proposer.
  */
 export type Learning = 'learned' | 'known' | 'gap' | 'contradiction'
 
-/** What a value makes of the known record. */
+/** The result of applying a consensus value to the current topology record. */
 interface Applied {
   readonly bytes: Uint8Array
   readonly value: DecidedValue
-  /** Undefined: another record than at its proposer. */
+  /** The resulting topology, or undefined if it differs from the topology that the proposer computed. */
   readonly next: Topology | undefined
 }
 
@@ -40,26 +42,29 @@ export class TopologyLog {
   readonly #encoder = new RecordEncoder('node')
   readonly #hasher = new RecordHasher((topology) => this.#encoder.encode(topology))
   #topology: Topology | undefined
-  /** Undefined until it is needed. */
+  /** The encoded topology, which is computed on first use. */
   #encoded: Uint8Array | undefined
   #hash = ''
   #values: LearnedValue[] = []
   #valueBytes = 0
   /** The last decided value, decoded. */
   #last: DecidedValue | undefined
-  /** A voter needs this when it accepts a value, and again when it learns it. */
+  /**
+   * The cached result of the latest `#apply`. A voter needs the result when it accepts a value, and again when it
+   * learns that the value is decided.
+   */
   #applied: Applied | undefined
 
   get topology(): Topology | undefined {
     return this.#topology
   }
 
-  /** 0: none is known. */
+  /** The epoch of the current topology, or 0 if no topology is known. */
   get epoch(): number {
     return this.#topology?.epoch ?? 0
   }
 
-  /** The record as nodes hold it. */
+  /** The current topology record, encoded in the format that nodes use. */
   get encoded(): Uint8Array {
     if (this.#topology === undefined) return new Uint8Array(0)
     this.#encoded ??= this.#encoder.encode(this.#topology)
@@ -74,12 +79,15 @@ export class TopologyLog {
     return this.#last
   }
 
-  /** The hash of a successor of the known record. */
+  /** Returns the hash of a topology record that succeeds the current record. */
   hashOf(topology: Topology): string {
     return this.#hasher.hash(topology)
   }
 
-  /** The next record, should this value be decided. Undefined if it is malformed, or does not fit the known record. */
+  /**
+   * Returns the topology that would result if the value were decided. Returns undefined if the value is malformed or
+   * does not fit the current topology.
+   */
   successor(bytes: Uint8Array): Topology | undefined {
     try {
       return this.#topology && this.#apply(this.#topology, bytes).next
@@ -89,7 +97,10 @@ export class TopologyLog {
     }
   }
 
-  /** @throws CacheError PROTOCOL_ERROR if the value is malformed. */
+  /**
+   * Applies the value that was decided for `slot`, if that slot is the next epoch.
+   * @throws CacheError PROTOCOL_ERROR if the value is malformed
+   */
   learn(slot: number, bytes: Uint8Array): Learning {
     const topology = this.#topology
     if (topology === undefined || slot > this.epoch + 1) return 'gap'
@@ -106,8 +117,8 @@ export class TopologyLog {
   }
 
   /**
-   * Replaces the known record with a whole one.
-   * @returns false if it is not newer.
+   * Replaces the current topology with a complete record.
+   * @returns false if the given record is not newer than the current record
    */
   replace(topology: Topology): boolean {
     if (topology.epoch <= this.epoch) return false
@@ -118,7 +129,7 @@ export class TopologyLog {
     return true
   }
 
-  /** The values after `epoch`. Undefined if they are no longer kept. */
+  /** Returns the values decided after `epoch`, or undefined if they are no longer kept. */
   since(epoch: number): readonly LearnedValue[] | undefined {
     if (epoch >= this.epoch) return []
     const first = this.#values.findIndex((one) => one.slot === epoch + 1)

@@ -1,11 +1,11 @@
 /**
- * Tracks when this node last had contact with a majority of the voters, none of which had accepted a later epoch than
- * this node knows. A node without such contact for long is partitioned: the others may decide without it
- * (docs/internals/replication.md, "Consensus").
+ * Tracks when this node last had contact with a majority of the voters. A voter counts only if it has accepted no later
+ * epoch than this node knows. A node that lacks such contact for a long time is partitioned, and the other nodes may
+ * decide without it (docs/internals/replication.md, "Consensus").
  *
- * Contact counts from when the round was sent, since a voter may learn of a later epoch at any time after that. An answer
- * that names a later epoch counts once this node knows that epoch. Otherwise a long rebalance, in which the next epoch is
- * always under way, would cut off a healthy node.
+ * The node polls the voters in rounds. Contact counts from the time when a round was sent, because a voter may learn of
+ * a later epoch at any time after that. An answer that names a later epoch counts once this node knows that epoch.
+ * Otherwise a long rebalance, in which the next epoch is always being decided, would cut off a healthy node.
  */
 
 import { majorityOf } from '../topology/topology.ts'
@@ -14,7 +14,7 @@ import type { Contacted } from '../wire/control-frames.ts'
 interface Round {
   readonly number: number
   readonly sentMs: number
-  /** By voter: the highest epoch that it had accepted. */
+  /** Maps each voter that has answered to the highest epoch that the voter had accepted. */
   readonly accepted: Map<string, number>
 }
 
@@ -25,11 +25,11 @@ export class VoterContact {
   #number = 0
   #contactMs = Number.NEGATIVE_INFINITY
   #answered = 0
-  /** The last requested round, and the last of those that has begun. */
+  /** The number of the last requested round. `#requestedBegun` is the last requested round that has begun. */
   #requested = 0
   #requestedBegun = 0
 
-  /** Monotonic time at which the last round that a majority answered was sent; −∞: there was none. */
+  /** The monotonic send time of the last round that a majority answered, or −∞ if there was no such round. */
   get contactMs(): number {
     return this.#contactMs
   }
@@ -39,13 +39,14 @@ export class VoterContact {
     return this.#number
   }
 
-  /** Number of the last round that a majority answered; 0: there was none. */
+  /** The number of the last round that a majority answered, or 0 if there was no such round. */
   get answered(): number {
     return this.#answered
   }
 
   /**
-   * Whether a requested round should begin now. Only one is under way at a time, so that slow answers do not pile up.
+   * Whether a requested round should begin now. Only one requested round runs at a time, so that slow answers do not
+   * pile up.
    */
   get isDue(): boolean {
     return this.#requested > this.#number && this.#requestedBegun <= this.#answered
@@ -53,14 +54,14 @@ export class VoterContact {
 
   /**
    * Requests a round that begins after this call.
-   * @returns its number: it is confirmed once `answered` reaches that
+   * @returns the number of the round. Contact is confirmed once `answered` reaches this number.
    */
   request(): number {
     this.#requested = this.#number + 1
     return this.#requested
   }
 
-  /** @returns the number of a new round. */
+  /** Begins a new round and returns its number. */
   begin(nowMs: number): number {
     this.#rounds.push({ number: ++this.#number, sentMs: nowMs, accepted: new Map() })
     if (this.#rounds.length > ROUNDS_OPEN) this.#rounds.shift()
@@ -72,9 +73,12 @@ export class VoterContact {
     this.#rounds.find(({ number }) => number === round)?.accepted.set(voter, accepted)
   }
 
-  /** Judges the answers by the epoch that this node knows now, and by its voters. */
+  /**
+   * Records the latest round that a majority of `voters` has answered without having accepted anything beyond `epoch`,
+   * the epoch that this node knows now.
+   */
   review(epoch: number, voters: readonly string[]): void {
-    // A voter that has accepted a later epoch may know that it is decided.
+    // A voter that has accepted a later epoch does not count, because that epoch may already be decided.
     const isProof = ({ accepted }: Round): boolean =>
       voters.filter((voter) => (accepted.get(voter) ?? Number.POSITIVE_INFINITY) <= epoch).length >=
       majorityOf(voters.length)

@@ -1,4 +1,7 @@
-/** Requests to the node that served the page. The token stays in this tab and travels only in a header. */
+/**
+ * Sends requests to the node that served the page. The access token is stored only for this browser tab, and is sent
+ * only in a header.
+ */
 
 import { useEffect, useState } from 'preact/hooks'
 import type { DashboardRoutes } from '../wire/dashboard.ts'
@@ -6,18 +9,18 @@ import { TOKEN_HEADER } from '../wire/http.ts'
 
 const TOKEN = 'ringcache.token'
 const TIMEOUT_MS = 2_000
-/** For the routes that read a value or a backup store. */
+/** The timeout for routes that read a cached value or a backup store. */
 export const LONG_TIMEOUT_MS = 15_000
 
 export interface Failure {
-  /** The HTTP status. 0: no answer. */
+  /** The HTTP status, or 0 if no response arrived. */
   readonly status: number
-  /** Undefined unless the node itself has answered. */
+  /** The error code, which is set only if the response came from the node itself. */
   readonly code?: string
   readonly message: string
 }
 
-/** After a failure, `data` is the last good answer. */
+/** The result of a request or poll. After a failed poll, `data` holds the last successful response. */
 export interface Polled<Data> {
   readonly data?: Data | undefined
   readonly failure?: Failure
@@ -27,7 +30,7 @@ export function hasToken(): boolean {
   return sessionStorage.getItem(TOKEN) !== null
 }
 
-/** Reloads the page, so that nothing stays on it that only the previous caller may see. */
+/** Stores or removes the token, and reloads the page to clear data that only the previous user may see. */
 export function changeToken(token: string | undefined): void {
   if (token === undefined) sessionStorage.removeItem(TOKEN)
   else sessionStorage.setItem(TOKEN, token)
@@ -45,7 +48,8 @@ export async function request<Route extends keyof DashboardRoutes>(
 ): Promise<Polled<DashboardRoutes[Route]>> {
   const token = sessionStorage.getItem(TOKEN)
   try {
-    // The address of the page may hold the password of a proxy, and `fetch` refuses such a URL.
+    // Build the URL from the origin and path only. The page's address may contain the password of a proxy, and `fetch`
+    // refuses URLs with credentials.
     const url = new URL(
       `dashboard/${route}?${new URLSearchParams(query)}`,
       location.origin + location.pathname,
@@ -55,7 +59,7 @@ export async function request<Route extends keyof DashboardRoutes>(
       signal: AbortSignal.timeout(timeoutMs),
     })
     if (response.ok) return { data: await response.json() }
-    // A proxy may answer with a page of its own.
+    // Tolerate a body that is not JSON, because a proxy may answer with its own error page.
     const { code, message = `The answer has the status ${response.status}.` } = await response
       .json()
       .catch(() => ({}))
@@ -66,8 +70,9 @@ export async function request<Route extends keyof DashboardRoutes>(
 }
 
 /**
- * Calls `load` again and again while the tab is visible. It stops after a refusal, which nodes write to their audit log.
- * @param subject a change starts anew
+ * Calls `load` periodically while the tab is visible. Polling stops after a 401 or 403 response, because nodes write
+ * refused requests to their audit log.
+ * @param subject identifies the polled data. Polling restarts when this value changes.
  */
 export function usePoll<Data>(
   load: (previous: Data | undefined) => Promise<Polled<Data>>,

@@ -1,4 +1,7 @@
-/** The dashboard's page: the header with the cluster's health, and one view. src/node/dashboard serves its data. */
+/**
+ * Renders the dashboard page: a header with the cluster's health, and the selected view. src/node/dashboard serves the
+ * data.
+ */
 
 import { type JSX, render } from 'preact'
 import { useEffect, useState } from 'preact/hooks'
@@ -105,7 +108,7 @@ function App(): JSX.Element {
 
 function switchTheme(): void {
   const theme = document.documentElement.dataset['theme'] === 'dark' ? 'light' : 'dark'
-  // Back at the system's theme, the page follows the system again.
+  // If the user switches back to the system's theme, forget the choice so that the page follows the system again.
   if (theme === systemTheme()) localStorage.removeItem(THEME)
   else localStorage.setItem(THEME, theme)
   applyTheme()

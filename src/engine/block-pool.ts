@@ -1,10 +1,11 @@
 /**
  * Divides large buffers (slabs) into blocks of one size, for values that are too large for the record log.
  *
- * Blocks come from the first slab that has a free one, so that later slabs drain and return to their source. A pool is
- * itself a source of buffers: 8 KiB blocks are cut from 64 KiB blocks, those from segments.
+ * Blocks are taken from the first slab that has a free block, so that later slabs empty out and return to their source.
+ * A pool is itself a source of buffers: 8 KiB blocks are cut from 64 KiB blocks, which are cut from segments.
  *
- * The blocks in use would fit into the first slabs. A block in a later one is surplus: moving it fills a hole.
+ * If the blocks in use were packed tightly, they would fill only the first slabs. A block in any later slab is called
+ * surplus, and moving it fills a hole in an earlier slab.
  */
 
 export interface Buffered {
@@ -20,7 +21,7 @@ export interface BufferSource<B extends Buffered> {
 interface Slab<B extends Buffered> {
   readonly buffer: B
   readonly free: Block<B>[]
-  /** Position in the pool's list; Infinity once it is retired. */
+  /** The slab's index in the pool's list, or Infinity once the slab is retired. */
   at: number
 }
 
@@ -32,7 +33,7 @@ export class BlockPool<B extends Buffered> implements BufferSource<Block<B>> {
   readonly blockBytes: number
   readonly #source: BufferSource<B>
   readonly #slabs: Slab<B>[] = []
-  /** No slab before this one has a free block. */
+  /** The index at which the search for a free block starts. No earlier slab has a free block. */
   #firstFree = 0
   #usedBytes = 0
 
@@ -63,7 +64,10 @@ export class BlockPool<B extends Buffered> implements BufferSource<Block<B>> {
     return slab.at * slab.buffer.bytes.length >= this.#usedBytes
   }
 
-  /** Copies a block into the first hole, and frees it. @returns the copy, or the block itself if there is no memory */
+  /**
+   * Copies a block into the first free block, and frees the original.
+   * @returns the copy, or the original block if there is no memory
+   */
   move(block: Block<B>): Block<B> {
     const copy = this.take()
     if (copy === undefined) return block
@@ -72,7 +76,7 @@ export class BlockPool<B extends Buffered> implements BufferSource<Block<B>> {
     return copy
   }
 
-  /** Takes no more blocks from the slab, and makes those in use surplus. */
+  /** Stops allocating from the slab. Its used blocks then count as surplus, so that compaction moves them. */
   retire(slab: Slab<B>): void {
     if (slab.at === Number.POSITIVE_INFINITY) return
     const last = this.#slabs.pop() as Slab<B>

@@ -1,4 +1,7 @@
-/** The regions and partitions of an engine. Callers name them by id and number, records by their slots. */
+/**
+ * Holds the regions and partitions of an engine. Callers identify a region by its id and a partition by its number,
+ * whereas stored records use slots, which are indexes into the catalog's arrays.
+ */
 
 import type { EntryIndex } from './entry-table.ts'
 import { broken, invariant } from './invariant.ts'
@@ -12,24 +15,30 @@ const SLOTS_MAX = 0x1_0000
 const PARTITION_NUMBER_MAX = 0xf_ffff
 
 export class Catalog {
-  /** By slot. */
+  /** The regions, indexed by slot. */
   readonly regions: Region[] = []
-  /** By slot. A partition that is no longer held keeps its slot until its entries are removed. */
+  /** The partitions, indexed by slot. A discarded partition keeps its slot until its entries are removed. */
   readonly partitions: (Partition | undefined)[] = []
-  /** Whether any of them ever had a grace period, an invalidated tag or a pending clear. If not, reads look at the expiry only. */
+  /**
+   * Whether any partition ever had an entry with a grace period, an invalidated tag or a pending clear. While this is
+   * false, reads check only the expiry time.
+   */
   mayBeStale = false
   readonly #log: MemoryLog
   readonly #regionById: Map<number, Region> = new Map()
   readonly #partitionByNumber: (Partition | undefined)[] = []
   readonly #freeSlots: number[] = []
-  /** The last region looked up. Consecutive operations often use the same one. */
+  /** The most recently looked-up region, cached because consecutive operations often use the same region. */
   #lastRegion: Region | undefined
 
   constructor(log: MemoryLog) {
     this.#log = log
   }
 
-  /** @param create gets the slot of the region */
+  /**
+   * Adds a region in the next free slot.
+   * @param create builds the region, given its slot
+   */
   addRegion(regionId: number, create: (slot: number) => Region): void {
     invariant(!this.#regionById.has(regionId), `region ${regionId} exists already`)
     invariant(this.regions.length < SLOTS_MAX, 'too many regions')
@@ -54,7 +63,7 @@ export class Catalog {
     return this.regions[this.#log.field(e, RECORD_SLOTS) & 0xffff] as Region
   }
 
-  /** @throws CacheError OVERLOADED */
+  /** Adds an empty partition. @throws CacheError OVERLOADED */
   addPartition(partition: number, index: KeyIndex): void {
     invariant(this.findPartition(partition) === undefined, `partition ${partition} exists already`)
     invariant(partition >= 0 && partition <= PARTITION_NUMBER_MAX, `partition ${partition} is out of range`)
@@ -66,12 +75,12 @@ export class Catalog {
     this.#partitionByNumber[partition] = added
   }
 
-  /** The partition is no longer held, and its number may be added again. */
+  /** Unregisters the partition's number, so that the number can be added again. The slot stays in use. */
   giveUp(p: Partition): void {
     this.#partitionByNumber[p.number] = undefined
   }
 
-  /** No record names the partition any more. */
+  /** Releases the partition's slot for reuse. No record may refer to the slot any more. */
   freeSlot(p: Partition): void {
     this.partitions[p.slot] = undefined
     this.#freeSlots.push(p.slot)
@@ -91,7 +100,7 @@ export class Catalog {
     return this.partitions[this.#log.field(e, RECORD_SLOTS) >>> 16] as Partition
   }
 
-  /** The numbers of the partitions held. */
+  /** Returns the numbers of the partitions that this engine holds. */
   partitionNumbers(): number[] {
     return this.#partitionByNumber.flatMap((p) => (p === undefined ? [] : [p.number]))
   }

@@ -1,6 +1,7 @@
 /**
- * Removes the entries of a region whose keys have a prefix, in one partition. A small clear is done at once. A large one
- * hides its entries when it begins, and the primary then finds and removes them range by range.
+ * Implements clears, which remove a region's entries with a given key prefix from one partition. A small clear removes
+ * its entries immediately. A large clear first hides its entries, and the primary then finds and removes them one hash
+ * range at a time.
  */
 
 import type { RoleTags } from '../kernel/role-tags.ts'
@@ -43,7 +44,7 @@ export class Clears {
     )
   }
 
-  /** Removes all entries whose keys have the prefix. @returns how many */
+  /** Immediately removes all entries whose keys have the prefix, and returns their number. */
   atOnce(partition: number, regionId: number, prefix: Uint8Array = NOTHING): number {
     const matching = this.#matching(partition, regionId, prefix, 0, prefix.length)
     for (const e of matching) this.#writer.remove(e)
@@ -51,8 +52,8 @@ export class Clears {
   }
 
   /**
-   * Hides the entries of the clear until `remove` has removed them.
-   * @returns how many; 0 if only a search can tell
+   * Hides the entries that the clear covers until `remove` has removed them.
+   * @returns the number of hidden entries, or 0 if counting them would need a scan
    */
   begin(partition: number, clear: PendingClear): number {
     const p = this.#catalog.partition(partition)
@@ -64,14 +65,14 @@ export class Clears {
     return isAll ? this.#catalog.region(clear.regionId).storedEntries(p.slot) : 0
   }
 
-  /** The clears whose entries are not all removed, oldest first. */
+  /** Returns the partition's unfinished clears, oldest first. */
   pending(partition: number): readonly PendingClear[] {
     return this.#catalog.partition(partition).invalidations?.clears ?? NO_CLEARS
   }
 
   /**
-   * Looks at about `entriesMax` entries, from `hash` on.
-   * @returns the range of hashes that has those of the clear among them; it is empty if there are none
+   * Scans about `entriesMax` entries, starting at `hash`, for entries that the clear covers.
+   * @returns the scanned hash range if it contains such entries, and otherwise an empty range at the end of the scan
    */
   find(
     partition: number,
@@ -92,8 +93,9 @@ export class Clears {
   }
 
   /**
-   * Removes the entries of the clear from `fromHash` to below `nextHash`. With HASH_END the oldest clear is over.
-   * @returns how many
+   * Removes the entries that the clear covers in the hash range [fromHash, nextHash). If `nextHash` is HASH_END, the
+   * oldest pending clear is finished.
+   * @returns the number of removed entries
    */
   remove(partition: number, clear: PendingClear, fromHash: number, nextHash: number): number {
     const p = this.#catalog.partition(partition)

@@ -1,14 +1,17 @@
 /**
- * Digests of a partition's content, in 64 buckets of 64 bits. Each is the XOR of a hash of (key hash, version) over the
- * entries whose key hash has the bucket's number in its top six bits. Replicas that hold the same versions of the same
- * keys have equal digests. Buckets that differ show which parts to compare.
+ * Computes the digest of a partition's content, which has 64 buckets of 64 bits. The top six bits of an entry's key
+ * hash select its bucket, and each bucket is the XOR of a hash of (key hash, version) over its entries. Replicas that
+ * hold the same versions of the same keys have equal digests. Buckets that differ show which parts to compare.
  */
 
 import { mix32 } from '../kernel/hash.ts'
 
 export const DIGEST_BUCKETS = 64
 
-/** Adds an entry to the digest, or removes it. `sequenceHigh`: its bits above the low 32. */
+/**
+ * Adds an entry to the digest, or removes it if it was added before.
+ * @param sequenceHigh the bits of the entry's sequence number above the low 32 bits
+ */
 export function toggleDigest(
   digest: Uint32Array,
   hash: number,
@@ -22,7 +25,7 @@ export function toggleDigest(
   digest[at + 1] = (digest[at + 1] as number) ^ highWord(hash, when, epoch)
 }
 
-/** The 64 bits that one entry adds to its bucket, as two unsigned words in `into`. */
+/** Writes the 64 bits that one entry contributes to its digest bucket to `into`, as two unsigned words. */
 export function digestTerm(hash: number, epoch: number, sequence: number, into: Uint32Array): void {
   const when = moment(epoch, sequence >>> 0, Math.floor(sequence / 0x1_0000_0000))
   into[0] = lowWord(hash, when)

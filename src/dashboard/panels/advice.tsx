@@ -1,4 +1,4 @@
-/** What more memory would buy: the hit ratio of each region that is read, at four sizes. */
+/** Shows the benefit of more memory: the estimated hit ratio at four sizes for each region that receives reads. */
 
 import type { JSX } from 'preact'
 import { countText, percentText, sizeText } from '../../kernel/figures.ts'

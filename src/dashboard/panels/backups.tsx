@@ -6,7 +6,7 @@ import type { Overview } from '../../wire/dashboard.ts'
 import { LONG_TIMEOUT_MS, request, usePoll } from '../api.ts'
 import { Badge, Command, Panel, Table, Time } from '../parts/elements.tsx'
 
-/** Each poll lists the backup store. */
+/** The polling period, which is long because each poll lists the backup store. */
 const PERIOD_MS = 60_000
 
 export function Backups({ overview: { nowMs, nodes } }: { overview: Overview }): JSX.Element {

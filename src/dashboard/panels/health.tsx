@@ -1,4 +1,4 @@
-/** Answers the first question: is the cluster healthy, and if not, what is to be done? */
+/** Shows whether the cluster is healthy and, if it is not, what the operator should do. */
 
 import type { JSX } from 'preact'
 import { onOneLine } from '../../kernel/one-line.ts'

@@ -14,7 +14,10 @@ interface Page extends Polled<ListedKeys> {
   readonly isSearching?: boolean
 }
 
-/** @param link shows a key, and opens it in the inspector */
+/**
+ * Renders the search form and one page of matching keys.
+ * @param link renders a key as a link that opens the key in the inspector
+ */
 export function KeyList(props: {
   regions: Overview['regions']
   link: (row: KeyMessage) => JSX.Element
@@ -24,7 +27,7 @@ export function KeyList(props: {
   const [{ search, data, failure, isSearching }, setPage] = useState<Page>({})
   const newest = useRef(0)
   useEffect(() => () => void newest.current++, [])
-  /** A node searches for a limited time, so a page may take several requests. */
+  /** Loads one page of keys. A page may take several requests, because a node limits the search time per request. */
   const fill = async (search: TypedKey, cursor: string | undefined): Promise<void> => {
     const number = ++newest.current
     let keys: readonly string[] = []

@@ -1,4 +1,7 @@
-/** The view of keys: the inspector, and the listed, hot and big keys, which open in it. */
+/**
+ * The Keys view: the key inspector, a key search, and the tables of hot and big keys. Clicking a key opens it in the
+ * inspector.
+ */
 
 import type { JSX } from 'preact'
 import { useRef, useState } from 'preact/hooks'

@@ -1,6 +1,6 @@
 /**
- * Draws the partitions around a circle, grouped by their primary. An inner band marks those that lack a copy or are
- * not served. Arrows are the moves that are still to be made.
+ * Draws the partitions around a circle, grouped by their primary. An inner band marks the partitions that lack a copy
+ * or are not served. Arrows show the pending partition moves.
  */
 
 import type { JSX } from 'preact'
@@ -9,9 +9,9 @@ import type { NodeRow, Overview } from '../../wire/dashboard.ts'
 import { colourOf, Panel } from '../parts/elements.tsx'
 
 const RADIUS = 84
-/** In turns, as all angles here. */
+/** The gap between two arcs. All angles in this file are fractions of a full circle. */
 const GAP = 0.012
-/** A node without partitions keeps a place of this share of an average node's. */
+/** The size of the arc of a node without partitions, as a fraction of an average node's arc. */
 const EMPTY_SHARE = 0.35
 const LABEL_LENGTH_MAX = 11
 

@@ -21,7 +21,7 @@ export function SignIn({ failure }: { failure: Failure }): JSX.Element {
         <div class="fields">
           <label class="grows">
             Token
-            {/* Without a name, no browser can put the value into a URL. */}
+            {/* The input has no `name`, so that no browser can put the token into a URL. */}
             <input ref={field} type="password" required pattern="\s*[!-~]+\s*" autocomplete="off" />
           </label>
           <button type="submit" class="primary">

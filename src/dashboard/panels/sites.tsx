@@ -1,4 +1,4 @@
-/** What arrives from other sites. Only a cluster with linked regions shows it. */
+/** Shows the state of replication from other sites. The panel appears only if a region is linked to another site. */
 
 import type { JSX } from 'preact'
 import { countText, durationText } from '../../kernel/figures.ts'

@@ -17,7 +17,7 @@ import { Chart, type ChartProps } from '../parts/chart.tsx'
 import { Gaps, Meter, Panel, Swatch, Table } from '../parts/elements.tsx'
 
 const RANGES_MS = [5 * 60_000, 15 * 60_000, HISTORY_STEPS * STEP_MS]
-/** Nodes that answered late complete these many of the newest steps. */
+/** The number of newest history steps that each poll fetches again, because slow nodes may add their data late. */
 const OVERLAP_STEPS = 3
 
 type Figure = (load: RegionLoad) => number | null
@@ -156,7 +156,10 @@ export function Traffic({ overview: { regions } }: { overview: Overview }): JSX.
   )
 }
 
-/** Fetches only the new steps. So an open page also keeps what a node had reported before it died. */
+/**
+ * Fetches only the new time steps and appends them to the known history. An open page therefore keeps the data that a
+ * node reported before it died.
+ */
 async function extend(known: History | undefined, regions: readonly string[]): Promise<Polled<History>> {
   const kept = known?.steps.slice(0, -OVERLAP_STEPS) ?? []
   const query = [['after', String(kept.at(-1)?.atMs ?? 0)], ...regions.map((name) => ['region', name])]

@@ -12,7 +12,7 @@ export interface ChartProps {
   readonly title: string
   readonly aside: string
   readonly names: readonly string[]
-  /** Times in milliseconds, then the values for each name. */
+  /** An array of times in milliseconds, followed by one array of values for each entry of `names`. */
   readonly data: Plot.AlignedData
   readonly text: (value: number) => string
   readonly scale?: 'share' | 'bytes'
@@ -50,7 +50,7 @@ function optionsOf({ names, text, scale }: ChartProps, width: number): Plot.Opti
   const axis = { stroke: colour('muted'), ticks: { show: false }, font: `11px ${colour('font')()}` }
   const clock = (ms: number, stepMs: number): string =>
     new Date(ms).toTimeString().slice(0, stepMs < 60_000 ? 8 : 5)
-  /** Without a cursor the legend shows the newest value. */
+  /** Returns the value that the legend shows: the value under the cursor, or the newest value if there is no cursor. */
   const at = (plot: Plot, series: number, index: number | null) => plot.data[series]?.at(index ?? -1) ?? null
   return {
     width,
@@ -97,13 +97,16 @@ function optionsOf({ names, text, scale }: ChartProps, width: number): Plot.Opti
   }
 }
 
-/** For a single point, uPlot would extend the axis into the future. */
+/**
+ * Returns the range of the time axis. A single point gets the preceding minute, because uPlot would extend the axis
+ * into the future.
+ */
 function timeRange({ data: [times] }: Plot, minMs: number, maxMs: number): Plot.Range.MinMax {
   const [only] = times.length === 1 ? times : []
   return only === undefined ? [minMs, maxMs] : [only - 60_000, only]
 }
 
-/** The indices of the values between two gaps, which no line shows. */
+/** Returns the indices of values that have a gap on both sides. No line reaches them, so they are drawn as points. */
 function alone(values: ArrayLike<number | null | undefined>): number[] {
   const has = (at: number): boolean => typeof values[at] === 'number'
   return Array.from(values, (_, at) => at).filter((at) => has(at) && !has(at - 1) && !has(at + 1))

@@ -1,4 +1,4 @@
-/** The elements that panels are made of. Preact inserts strings as text, and no code here sets HTML. */
+/** The shared UI components of the panels. Preact inserts strings as text, and no code here sets raw HTML. */
 
 import type { ComponentChildren, JSX } from 'preact'
 import { useState } from 'preact/hooks'
@@ -29,13 +29,16 @@ export function Badge({ tone, children }: { tone: Tone; children: ComponentChild
   return <span class={`badge ${tone}`}>{children}</span>
 }
 
-/** A key or a name that a user chose. Control characters are shown as escapes. */
+/** Renders a key or a user-chosen name, with control characters escaped. */
 export function Name({ text }: { text: string | undefined }): JSX.Element {
   if (text === undefined) return <span class="muted">hidden</span>
   return <bdi class="name">{onOneLine(text)}</bdi>
 }
 
-/** @param index chooses the colour, as in the charts and the ring */
+/**
+ * Renders a small coloured square.
+ * @param index selects the colour, from the same palette as the charts and the ring
+ */
 export function Swatch({ index }: { index: number }): JSX.Element {
   return <i class="swatch" style={{ background: colourOf(index) }} />
 }
@@ -80,10 +83,13 @@ export function Command({ text }: { text: string }): JSX.Element {
   )
 }
 
-/** The heading, the content of a cell, and the class of both. */
+/** A table column: its heading, a function that renders a cell, and an optional CSS class for heading and cells. */
 export type Column<Row> = readonly [string, (row: Row) => ComponentChildren, ('number' | 'prose')?]
 
-/** @param rows undefined while they load */
+/**
+ * Renders a scrollable table, or `empty` if there are no rows.
+ * @param rows the rows, or undefined while they are loading
+ */
 export function Table<Row>(props: {
   label: string
   rows: readonly Row[] | undefined
@@ -121,7 +127,7 @@ export function Table<Row>(props: {
   )
 }
 
-/** Says what a panel lacks. */
+/** Warns that a panel's data is incomplete, because the request failed or some nodes did not answer. */
 export function Gaps({ of: { data, failure } }: { of: Polled<Gathered> }): JSX.Element | null {
   if (failure) return <p class="gap">{failure.message}</p>
   return data?.missing.length ? <p class="gap">Without the data of {data.missing.join(', ')}.</p> : null

@@ -1,4 +1,4 @@
-/** A form for a region and a key, or the start of one. */
+/** A form for choosing a region and entering a key or key prefix. */
 
 import type { JSX, Ref } from 'preact'
 import type { Overview } from '../../wire/dashboard.ts'
