@@ -1,18 +1,21 @@
 /**
- * The storage engine of one node: partitions of entries, found by key, limited by budgets, expired by time. It knows no
- * network, clock or cluster; times are arguments. The layers above decide what to store and what to remove: the engine
- * never removes an entry by itself.
+ * The storage engine of one node. The engine holds partitions of entries, finds entries by key, and tracks budgets and
+ * expiry times. It knows no network, clock or cluster, and takes times as arguments. The layers above decide what to
+ * store and what to remove: the engine never removes an entry by itself.
  *
- * - Keys and values are in a record log (memory-log), their links in columns (entry-table, key-index). There is no
- *   JavaScript object per entry, so a million entries cost the garbage collector nothing.
- * - An entry is a number. It is valid until the entry is removed; a new value for its key keeps it.
- * - Entries of partitions of which this node is primary are *linked*: in their region's eviction order and budget, and
- *   in the timing wheel. Those of followers are only stored. `buildIndexes` follows a change of the role, in slices (index-builder.ts).
- * - This file has regions, partitions, budgets and maintenance. entry-reader.ts reads an entry and entry-writer.ts changes
- *   it. `tags` finds and invalidates by tag, and `clears` removes by prefix.
- * - Each call does work bounded by its arguments. `put` and `maintain` compact in slices.
- * - A call that throws has changed nothing. OVERLOADED: the memory limit would be exceeded. INTERNAL: a caller's
- *   mistake.
+ * - Keys and values are stored in a record log (memory-log), and the links between entries in typed arrays
+ *   (entry-table, key-index). There is no JavaScript object per entry, so a million entries cost the garbage collector
+ *   nothing.
+ * - An entry is identified by a number. The number is valid until the entry is removed, and stays the same when the key
+ *   gets a new value.
+ * - In partitions for which this node is primary, entries are *linked*: they are in their region's eviction order and
+ *   budget, and in the timing wheel. In follower partitions, entries are only stored. After a role change,
+ *   `buildIndexes` links or unlinks the entries incrementally (index-builder.ts).
+ * - This file handles regions, partitions, budgets and maintenance. entry-reader.ts reads entries and entry-writer.ts
+ *   changes them. `tags` finds and invalidates entries by tag, and `clears` removes entries by key prefix.
+ * - The work of each call is bounded by its arguments. `put` and `maintain` compact the log in small slices.
+ * - A call that throws has changed nothing. OVERLOADED means that the memory limit would be exceeded, and INTERNAL
+ *   means that the caller made a mistake.
  */
 
 import { type HashKey, halfSipHash } from '../kernel/hash.ts'
@@ -59,34 +62,34 @@ export {
   TagInvalidations,
 } from './tag-invalidations.ts'
 
-/** Returned if there is no entry. */
+/** The value that look-ups return when they find no entry. */
 export const NO_ENTRY = -1
 
 const SEGMENT_BYTES_MIN = 128 * 1024
-/** Entries that one slice of maintenance hands over to another policy. */
+/** The number of entries that one call of `maintain` moves to a region's new eviction policy. */
 const HANDED_OVER_PER_SLICE = 2048
-/** A partition with no more entries is discarded at once. */
+/** A discarded partition with at most this many entries is freed immediately instead of incrementally. */
 const DISCARDED_AT_ONCE = 32
 
 export interface EngineOptions {
-  /** Secret of the key hash. The same on all nodes of a cluster, so that digests can be compared. */
+  /** The secret for hashing keys. All nodes of a cluster use the same secret, so that their digests can be compared. */
   readonly hashKey: HashKey
-  /** Checked before memory is allocated. Held memory is reported under 'engine'. */
+  /** The node's memory account. The engine checks it before allocating, and reports its usage under 'engine'. */
   readonly memory: MemoryAccount
-  /** A power of two, 128 KiB at least. Default 1 MiB. */
+  /** The size of a log segment, which must be a power of two and at least 128 KiB. The default is 1 MiB. */
   readonly segmentBytes?: number
-  /** `buildIndexes` has work to do. */
+  /** Called when `buildIndexes` has work to do, so that the engine's owner can schedule it. */
   readonly buildIndexesSoon?: () => void
   readonly brokenRules?: BrokenRules | undefined
 }
 
 export interface EngineStats {
   readonly entries: number
-  /** Records of live entries, without large values. */
+  /** The size of the records of live entries, excluding large values. */
   readonly liveBytes: number
-  /** Segments of the record log. */
+  /** The size of the segments that the record log uses. */
   readonly logBytes: number
-  /** Segments kept for reuse. */
+  /** The size of the empty segments that are kept for reuse. */
   readonly idleBytes: number
   readonly columnBytes: number
   readonly indexBytes: number
@@ -106,14 +109,19 @@ export class Engine extends EntryReader {
   readonly #indexBuilder: IndexBuilder
   readonly #writer: EntryWriter
   readonly #buildIndexesSoon: (() => void) | undefined
-  /** Partitions that are no longer held, and still have entries. */
+  /** The discarded partitions whose entries `maintain` has yet to remove. */
   readonly #discarded: Set<Partition> = new Set()
   readonly #regionParts: RegionParts
-  /** Regions whose policy is being changed. */
+  /** The regions whose eviction policy is being changed. */
   readonly #changing: Set<Region> = new Set()
-  /** Whether a change of the expiry keeps the version of the value. False until all nodes of the cluster know of it. */
+  /**
+   * Whether changing an entry's expiry preserves the version of its value. False until all nodes of the cluster support
+   * this feature.
+   */
   keepsValueVersions = false
-  /** The size of a large value for which the node makes room. It becomes 0 once a value of that size is allocated. */
+  /**
+   * The size of a large value for which the node is freeing memory. Reset to 0 once a value of that size is allocated.
+   */
   awaitedValueBytes = 0
 
   constructor(options: EngineOptions) {
@@ -157,9 +165,9 @@ export class Engine extends EntryReader {
     }
   }
 
-  // Regions and partitions
+  // The following methods manage regions and partitions.
 
-  /** With `isPinned`, its entries are not evicted for others. */
+  /** Adds an empty region. With `isPinned`, the region's entries are never evicted to make room for other entries. */
   addRegion(
     regionId: number,
     options: { readonly policy: EvictionPolicyName; readonly isPinned?: boolean },
@@ -170,13 +178,19 @@ export class Engine extends EntryReader {
     )
   }
 
-  /** The region keeps its entries. `maintain` hands them over to the new policy in slices. */
+  /**
+   * Changes the region's eviction policy. The entries are kept, and `maintain` moves them to the new policy
+   * incrementally.
+   */
   setPolicy(regionId: number, policy: EvictionPolicyName): void {
     const region = this.catalog.region(regionId)
     if (region.wantPolicy(policy)) this.#changing.add(region)
   }
 
-  /** An entry that is stored from now on with more bytes of key and value puts its region over budget. 0: no limit. */
+  /**
+   * Limits the size of key plus value for entries stored from now on. A larger entry puts its region over budget. A
+   * limit of 0 means no limit.
+   */
   setEntryBytesMax(regionId: number, bytes: number): void {
     this.catalog.region(regionId).entryBytesMax = bytes
   }
@@ -190,12 +204,15 @@ export class Engine extends EntryReader {
     return this.catalog.regions.map((region) => region.id)
   }
 
-  /** The entries of the region in one partition, whatever its role. */
+  /** Returns the number of the region's entries in one partition, whether this node is its primary or a follower. */
   regionEntries(partition: number, regionId: number): number {
     return this.catalog.region(regionId).storedEntries(this.catalog.partition(partition).slot)
   }
 
-  /** Sets this node's share of the region's size, over the entries of which it is primary. 0: no limit. */
+  /**
+   * Sets this node's share of the region's size limits. The budget covers the entries for which this node is primary. A
+   * value of 0 means no limit.
+   */
   setBudget(regionId: number, bytes: number, entries: number): void {
     const region = this.catalog.region(regionId)
     const wasBudgeted = region.isBudgeted
@@ -215,7 +232,10 @@ export class Engine extends EntryReader {
     return this.catalog.findPartition(partition) !== undefined
   }
 
-  /** Removes about `entriesMax` entries, and the partition once it is empty. Call again until it returns true. */
+  /**
+   * Removes about `entriesMax` entries, and removes the partition once it is empty. Call this method repeatedly until
+   * it returns true.
+   */
   dropPartition(partition: number, entriesMax: number = Number.POSITIVE_INFINITY): boolean {
     const p = this.catalog.partition(partition)
     if (!this.#drain(p, entriesMax)) return false
@@ -224,7 +244,7 @@ export class Engine extends EntryReader {
     return true
   }
 
-  /** The partition is no longer held, and may be added again. `maintain` frees the memory of its entries. */
+  /** Unregisters the partition immediately, so that it can be added again. `maintain` frees its entries later. */
   discardPartition(partition: number): void {
     const p = this.catalog.partition(partition)
     this.setPrimary(partition, false)
@@ -239,7 +259,10 @@ export class Engine extends EntryReader {
     return this.catalog.partition(partition).primary
   }
 
-  /** The partition's entries count towards the budgets at once, or no longer. `buildIndexes` does the rest. */
+  /**
+   * Sets whether this node is the partition's primary. The entries start or stop counting towards the budgets
+   * immediately, and `buildIndexes` updates the indexes later.
+   */
   setPrimary(partition: number, primary: boolean): void {
     const p = this.catalog.partition(partition)
     if (p.primary === primary) return
@@ -256,31 +279,35 @@ export class Engine extends EntryReader {
     if (!this.#indexBuilder.isIdle) this.#buildIndexesSoon?.()
   }
 
-  /** Does one slice of adding entries to the indexes, or removing them. @returns whether there is more to do */
+  /**
+   * Adds a limited number of entries to the indexes, or removes them, after a partition has changed its role.
+   * @returns whether work remains
+   */
   buildIndexes(): boolean {
     return this.#indexBuilder.proceed()
   }
 
   /**
-   * The clock by which the entries expire. Its offset to monotonic time must not change while the partition is primary.
+   * Returns the clock by which the partition's entries expire. The clock's offset from monotonic time must not change
+   * while this node is primary.
    */
   clock(partition: number): PartitionClock {
     return this.catalog.partition(partition).clock
   }
 
-  // Finding
+  // The following methods look up entries.
 
-  /** The hash of a key, for `find`, `put` and buckets. */
+  /** Returns the hash of a key, which `find` and `put` need and which selects the key's digest bucket. */
   hashKey(regionId: number, bytes: Uint8Array, start: number, end: number): number {
     return halfSipHash(this.#hashKey, regionId, bytes, start, end)
   }
 
-  /** The hash of a tag, for `tags.mayHave` and for invalidation stamps. */
+  /** Returns the hash of a tag, as used by `tags.mayHave` and by the invalidation stamps. */
   hashTag(regionId: number, bytes: Uint8Array, start: number, end: number): number {
     return this.entryTags.hash(regionId, bytes, start, end)
   }
 
-  /** The entry with exactly this key, expired or not, or NO_ENTRY. */
+  /** Returns the entry with exactly this key, even if it has expired, or NO_ENTRY if there is no such entry. */
   find(
     partition: number,
     regionId: number,
@@ -294,7 +321,7 @@ export class Engine extends EntryReader {
     return e === NIL ? NO_ENTRY : e
   }
 
-  /** Counts a read of the entry for eviction. No effect on entries that are not linked. */
+  /** Reports a read of the entry to the eviction policy. Does nothing if the entry is not in an eviction order. */
   touch(e: EntryIndex): void {
     const slots = this.log.field(e, RECORD_SLOTS)
     if (!(this.catalog.partitions[slots >>> 16] as Partition).primary || this.table.next(e) === UNLINKED)
@@ -303,17 +330,20 @@ export class Engine extends EntryReader {
     if (!region.isPinned) region.policy.touched(e)
   }
 
-  // Writing
+  // The following methods write and remove entries.
 
   /**
-   * Stores the draft. If there is an entry with its key, that is replaced and keeps its number.
-   * @throws CacheError OVERLOADED if there is no memory for it: nothing was changed.
+   * Stores the draft. An existing entry with the same key is overwritten and keeps its entry number.
+   * @throws CacheError OVERLOADED if there is not enough memory, in which case nothing has changed
    */
   put(draft: EntryDraft): EntryIndex {
     return this.#writer.put(draft)
   }
 
-  /** Changes the expiry of the entry (0: never) and its version. @throws CacheError OVERLOADED */
+  /**
+   * Changes the entry's expiry time and version. An `expiresAtMs` of 0 means that the entry never expires.
+   * @throws CacheError OVERLOADED
+   */
   setExpiry(e: EntryIndex, expiresAtMs: number, versionEpoch: number, versionSequence: number): void {
     this.#writer.setExpiry(e, expiresAtMs, versionEpoch, versionSequence, this.keepsValueVersions)
   }
@@ -323,7 +353,8 @@ export class Engine extends EntryReader {
   }
 
   /**
-   * Allocates a value above INLINE_VALUE_BYTES_MAX, with one reference for the caller. @throws CacheError OVERLOADED
+   * Allocates a value larger than INLINE_VALUE_BYTES_MAX. The caller owns one reference to the value.
+   * @throws CacheError OVERLOADED
    */
   newLargeValue(totalBytes: number): LargeValue {
     invariant(totalBytes > INLINE_VALUE_BYTES_MAX, `a large value of ${totalBytes} bytes`)
@@ -332,15 +363,16 @@ export class Engine extends EntryReader {
     return value
   }
 
-  // Budgets and time
+  // The following methods handle budgets, eviction and expiry.
 
   overBudget(regionId: number): boolean {
     return this.catalog.region(regionId).overBudget
   }
 
   /**
-   * The linked entry that the region's policy evicts now, or NO_ENTRY. The caller has to remove it.
-   * @param partitions those that have to shrink, if not all. The entry may still be of another one.
+   * Returns the entry that the region's policy would evict next, or NO_ENTRY. The caller must remove the entry.
+   * @param partitions the partitions that must shrink, by default all partitions. This is only a hint, and the entry
+   * may belong to another partition.
    */
   victim(regionId: number, partitions?: ReadonlySet<number>): EntryIndex {
     const helps = partitions && ((e: EntryIndex): boolean => partitions.has(this.partition(e)))
@@ -348,19 +380,22 @@ export class Engine extends EntryReader {
     return e === NIL ? NO_ENTRY : e
   }
 
-  /** The entries in a region's eviction order. */
+  /** Returns the entries that the region's eviction policy tracks. */
   linkedEntries(regionId: number): Iterable<EntryIndex> {
     return this.catalog.region(regionId).policy.entries()
   }
 
-  /** The entries of a pinned region in one partition, whatever its role. */
+  /** Returns the entries of a pinned (never evicted) region in one partition, on a primary or a follower. */
   pinnedEntries(partition: number, regionId: number): Iterable<EntryIndex> {
     const region = this.catalog.region(regionId)
     const { slot } = this.catalog.partition(partition)
     return region.storedEntries(slot) === 0 ? [] : region.pinned(slot)
   }
 
-  /** The region with the most primary bytes, of the wanted ones with or without a budget; undefined if all are empty. */
+  /**
+   * Returns the id of the region that has the most bytes in primary partitions, among the regions that match
+   * `isBudgeted` and `isWanted`. Returns undefined if all these regions are empty.
+   */
   fullestRegion(isBudgeted: boolean, isWanted: (regionId: number) => boolean): number | undefined {
     let fullest: Region | undefined
     for (const region of this.catalog.regions) {
@@ -371,10 +406,10 @@ export class Engine extends EntryReader {
   }
 
   /**
-   * Passes up to `limit` linked entries that are due to the callback, each once. It removes the entry or sets another
-   * expiry.
+   * Calls `onDue` once for each of up to `limit` expired entries of primary partitions. The callback must remove the
+   * entry or set a new expiry time.
    * @param nowMs monotonic time
-   * @returns how many. `isExpiryBehind` shows whether there may be more.
+   * @returns the number of entries. `isExpiryBehind` shows whether more entries may be due.
    */
   expireDue(nowMs: number, limit: number, onDue: (e: EntryIndex) => void): number {
     if (this.#indexBuilder.isIdle) return this.wheel.advance(nowMs, limit, onDue)
@@ -385,14 +420,17 @@ export class Engine extends EntryReader {
     })
   }
 
-  /** Whether `expireDue` at this time may find more. */
+  /** Returns whether another call of `expireDue` at `nowMs` may find more expired entries. */
   isExpiryBehind(nowMs: number): boolean {
     return this.wheel.isBehind(nowMs)
   }
 
-  // Enumeration and statistics
+  // The following methods enumerate entries and report statistics.
 
-  /** The partition's digest, 64 buckets of two words. It changes with the entries: copy it to keep it. */
+  /**
+   * Returns the partition's digest: 64 buckets of two words. The array changes with the entries, so a caller that needs
+   * a snapshot must copy it.
+   */
   digest(partition: number): Uint32Array {
     return this.catalog.partition(partition).digest
   }
@@ -405,9 +443,9 @@ export class Engine extends EntryReader {
   }
 
   /**
-   * Appends entries of a partition whose hash is at least `hash` to `into`: one page of the index. Pages are in the
-   * order of the hash.
-   * @returns the first hash after them; 2^32 if there are no more
+   * Appends the partition's entries whose hash is at least `hash` to `into`, up to the end of one index page. Pages are
+   * ordered by hash.
+   * @returns the first hash after the page, or 2^32 after the last page
    */
   collectFrom(partition: number, hash: number, into: EntryIndex[]): number {
     return this.index.collectFrom(this.catalog.partition(partition).directory, hash, into)
@@ -425,7 +463,7 @@ export class Engine extends EntryReader {
     if (p !== undefined) p.watchers = left.length === 0 ? undefined : left
   }
 
-  /** Whether the partition is held, and has been since `watch` was called with this watcher. */
+  /** Returns whether the engine has held the partition continuously since `watch` was called with this watcher. */
   isWatchedBy(partition: number, watcher: PartitionWatcher): boolean {
     return this.catalog.findPartition(partition)?.watchers?.includes(watcher) === true
   }
@@ -435,29 +473,29 @@ export class Engine extends EntryReader {
     return this.catalog.partition(partition).entries
   }
 
-  /** Bytes of one partition, counted as for budgets. */
+  /** Returns the size of one partition's entries, measured in the same way as for region budgets. */
   partitionBytes(partition: number): number {
     return this.catalog.partition(partition).bytes
   }
 
-  /** The part of `partitionBytes` in regions with a budget, and in those that are never evicted. */
+  /** Returns the part of `partitionBytes` that belongs to regions that have a budget or are never evicted. */
   budgetedBytes(partition: number): number {
     return this.catalog.partition(partition).budgetedBytes
   }
 
-  /** The sum of `partitionBytes`. */
+  /** The sum of `partitionBytes` over all partitions. */
   get entriesBytes(): number {
     return this.#writer.entriesBytes
   }
 
-  /** Held memory that new entries can use, at once or after compaction. */
+  /** The allocated memory that new entries can use, immediately or after compaction. */
   get reusableBytes(): number {
     return (
       this.log.unusedBytes + this.#pool.idleCount * this.#pool.segmentBytes + this.largeValues.reusableBytes
     )
   }
 
-  /** The numbers of the partitions held. */
+  /** Returns the numbers of the partitions that this engine holds. */
   partitions(): number[] {
     return this.catalog.partitionNumbers()
   }
@@ -480,7 +518,10 @@ export class Engine extends EntryReader {
     }
   }
 
-  /** What its parts hold, summed anew, for tests. It must equal what the engine has reported to the memory account. */
+  /**
+   * The memory of all parts of the engine, recomputed for tests. The sum must equal the amount that the engine has
+   * reported to the memory account.
+   */
   get allocatedBytes(): number {
     const { logBytes, idleBytes, columnBytes, indexBytes, largeBytes } = this.stats
     let bytes = logBytes + this.log.reservedBytes + idleBytes + largeBytes + this.largeValues.reusableBytes
@@ -491,15 +532,15 @@ export class Engine extends EntryReader {
     return bytes
   }
 
-  /** Releases memory that was not used for a while. To be called every 50 ms. */
+  /** Releases memory that has been unused for a while. Call this method every 50 ms. */
   trim(): void {
     this.#pool.trim()
   }
 
   /**
-   * Does one slice of compaction, which copies about `bytesMax`, and one each of a change of policy, of discarding a
-   * partition and of renewing tag filters.
-   * @returns whether there is more to do
+   * Does a bounded amount of background work. Compaction copies about `bytesMax` bytes. Policy changes, the freeing of
+   * discarded partitions and the rebuilding of tag filters each advance by one step.
+   * @returns whether work remains
    */
   maintain(bytesMax: number): boolean {
     for (const region of this.#changing) {
@@ -524,7 +565,10 @@ export class Engine extends EntryReader {
     return this.log.deadBytes
   }
 
-  /** Compacts even if it is not needed. @returns the bytes that were visited or copied; 0: nothing can be gained */
+  /**
+   * Compacts the log even if compaction is not due.
+   * @returns the number of bytes visited or copied, or 0 if compaction cannot free anything
+   */
   compact(bytesMax: number): number {
     return this.log.compact(bytesMax >>> 2) * 4
   }
@@ -534,9 +578,9 @@ export class Engine extends EntryReader {
     this.#pool.releaseIdle()
   }
 
-  // Internals
+  // The following methods are private helpers.
 
-  /** Removes about `entriesMax` entries. @returns whether the partition was empty then, and is freed */
+  /** Removes about `entriesMax` entries, and frees the partition if it is then empty. Returns whether it was freed. */
   #drain(p: Partition, entriesMax: number): boolean {
     const entries: EntryIndex[] = []
     this.index.collect(p.directory, entries, entriesMax)
@@ -549,7 +593,7 @@ export class Engine extends EntryReader {
     return true
   }
 
-  /** The monotonic time at which a linked entry expires. */
+  /** Returns the monotonic time at which an entry of a primary partition expires. */
   #dueMs(e: EntryIndex): number {
     const { clock } = this.catalog.partitionOf(e)
     const dueMs = Math.ceil(this.table.expiresAtMs(e) - clock.offsetMs)

@@ -9,7 +9,7 @@ const NOTHING = new Uint8Array(0)
 export class EntryDraft {
   partition = 0
   regionId = 0
-  /** `Engine.hashKey` of region and key. */
+  /** The result of `Engine.hashKey` for the region and key. */
   hash = 0
   key: Uint8Array = NOTHING
   keyStart = 0
@@ -17,28 +17,37 @@ export class EntryDraft {
   value: Uint8Array = NOTHING
   valueStart = 0
   valueEnd = 0
-  /** A complete large value, instead of `value`. The entry takes its own reference; the caller keeps its own. */
+  /**
+   * A complete large value to store instead of `value`. The entry takes a new reference to the large value, and the
+   * caller keeps its reference.
+   */
   large: LargeValue | undefined = undefined
   codec = 0
   versionEpoch = 0
-  /** Below 2^48. */
+  /** The sequence number of the entry's version, which must be below 2^48. */
   versionSequence = 0
-  /** Version of the value if it is older than that of the entry; epoch 0: it is not. */
+  /**
+   * With `valueSequence`, the version of the value if it is older than the entry's version. An epoch of 0 means that
+   * the two versions are equal.
+   */
   valueEpoch = 0
   valueSequence = 0
-  /** Times in milliseconds since the Unix epoch, whole, below 2^48. */
+  /** The creation time. All times here are whole milliseconds since the Unix epoch, below 2^48. */
   createdAtMs = 0
-  /** See invalidation-stamps.ts. 0: older than every invalidation stamp. */
+  /**
+   * The highest tag invalidation stamp that the primary knew at the time of the write (see invalidation-stamps.ts). 0
+   * is older than every invalidation stamp.
+   */
   stamp = 0
-  /** 0: never. */
+  /** The expiry time, or 0 if the entry never expires. */
   expiresAtMs = 0
-  /** The last part of the entry's life, in which it is stale. 0: none. */
+  /** The length of the grace period before `expiresAtMs`, in which the entry is stale, or 0 for no grace period. */
   graceMs = 0
-  /** Stored as given, at most 65,535 bytes. */
+  /** The encoded tags, which are stored unchanged and may take at most 65,535 bytes. */
   tags: Uint8Array = NOTHING
   tagsStart = 0
   tagsEnd = 0
-  /** At most 255. */
+  /** The number of tags, at most 255. */
   tagCount = 0
 
   clear(): this {

@@ -1,6 +1,6 @@
 /**
- * What can be read of an entry, given its number: the fields of its record and its columns, and whether it is visible.
- * Nothing here changes an entry. `Engine` extends it, so that a read is one call on one object.
+ * Reads an entry by its number: the fields in its log record and in the entry table, and whether the entry is visible.
+ * Nothing here changes an entry. `Engine` extends `EntryReader`, so that a read is one call on one object.
  */
 
 import type { ByteWriter } from '../kernel/bytes.ts'
@@ -36,12 +36,18 @@ import {
 } from './record.ts'
 import { isClearedBy, type PendingClear } from './tag-invalidations.ts'
 
-/** Memory of an entry besides its record: its row and its share of the index. Counts towards budgets. */
+/**
+ * The memory that an entry needs besides its record: its table row and its share of the key index. This overhead counts
+ * towards budgets.
+ */
 const ENTRY_OVERHEAD_BYTES = 24
-/** Shown times are shifted by multiples of this. Otherwise those of an entry would differ from one read to the next. */
+/**
+ * `shownMs` rounds the clock offset to a multiple of this step. Without rounding, the reported times of an entry would
+ * differ from one read to the next.
+ */
 const SHOWN_STEP_MS = 100
 
-/** Where entries are stored. */
+/** The data structures in which entries are stored. */
 export interface EntryStorage {
   readonly table: EntryTable
   readonly log: MemoryLog
@@ -56,7 +62,7 @@ export class EntryReader {
   protected readonly catalog: Catalog
   protected readonly largeValues: LargeValues
   protected readonly entryTags: EntryTags
-  /** Wall-clock time minus monotonic time. NaN: not known yet. */
+  /** Wall-clock time minus monotonic time, or NaN until `setWallClock` is called. */
   #wallOffsetMs: number = Number.NaN
 
   constructor(storage: EntryStorage) {
@@ -67,12 +73,15 @@ export class EntryReader {
     this.entryTags = storage.entryTags
   }
 
-  /** Sets the wall clock for `shownMs`. To be called regularly, since the wall clock may jump. */
+  /** Sets the wall clock that `shownMs` uses. Call this method regularly, because the wall clock may jump. */
   setWallClock(wallMs: number, monotonicMs: number): void {
     this.#wallOffsetMs = wallMs - monotonicMs
   }
 
-  /** Converts a time of the entry to the wall clock of this node, accurate to 50 ms. 0 stays 0. */
+  /**
+   * Converts a time from the clock of the entry's partition to this node's wall clock, accurate to 50 ms. A time of 0
+   * is returned unchanged.
+   */
   shownMs(e: EntryIndex, timeMs: number): number {
     if (timeMs === 0 || Number.isNaN(this.#wallOffsetMs)) return timeMs
     const { clock } = this.catalog.partitionOf(e)
@@ -80,7 +89,7 @@ export class EntryReader {
     return Math.max(1, timeMs + steps * SHOWN_STEP_MS)
   }
 
-  /** What time, clears and invalidated tags have made of the entry. */
+  /** Returns whether the entry is fresh, stale or gone, given its expiry, pending clears and invalidated tags. */
   freshness(e: EntryIndex, nowMs: number): Freshness {
     const expiresAtMs = this.table.expiresAtMs(e)
     if (expiresAtMs !== 0 && expiresAtMs <= nowMs) return Freshness.gone
@@ -115,7 +124,7 @@ export class EntryReader {
     )
   }
 
-  /** Whether any entry was ever reserved for some roles. */
+  /** Whether any entry was ever stored with access restricted to certain roles. */
   get hasReserved(): boolean {
     return this.entryTags.hasReserved
   }
@@ -139,12 +148,15 @@ export class EntryReader {
     return lengths & FLAG_LARGE ? this.#largeOf(e).totalBytes : lengths & VALUE_MASK
   }
 
-  /** The value, if it is a large one. Retain it to continue reading after the entry changes. */
+  /**
+   * Returns the entry's large value, or undefined if the value is stored inline. Call `retain` on the result to keep
+   * reading it after the entry changes.
+   */
   largeValue(e: EntryIndex): LargeValue | undefined {
     return this.log.field(e, RECORD_LENGTHS) & FLAG_LARGE ? this.#largeOf(e) : undefined
   }
 
-  /** Appends the value, large or not. */
+  /** Appends the entry's value to `writer`, whether the value is large or stored inline. */
   copyValue(e: EntryIndex, writer: ByteWriter): void {
     const location = this.table.location(e)
     const words = this.log.wordsAt(location)
@@ -195,17 +207,17 @@ export class EntryReader {
     return this.log.field(e, RECORD_CREATED) + (this.log.field(e, RECORD_HIGHS) >>> 16) * TWO_32
   }
 
-  /** The highest invalidation stamp that its primary knew when the value was written (invalidation-stamps.ts). */
+  /** Returns the highest invalidation stamp that the primary knew when it wrote the value (invalidation-stamps.ts). */
   stamp(e: EntryIndex): number {
     return this.table.stamp(e)
   }
 
-  /** 0: never. */
+  /** Returns the entry's expiry time, or 0 if the entry never expires. */
   expiresAtMs(e: EntryIndex): number {
     return this.table.expiresAtMs(e)
   }
 
-  /** The last part of the entry's life, in which it is stale. 0: none. */
+  /** Returns the length of the grace period before expiry, in which the entry is stale, or 0 for no grace period. */
   graceMs(e: EntryIndex): number {
     const location = this.table.location(e)
     return graceOf(this.log.wordsAt(location), this.log.wordOf(location))
@@ -215,7 +227,7 @@ export class EntryReader {
     return this.catalog.regionOf(e).id
   }
 
-  /** The cluster-wide number. */
+  /** Returns the cluster-wide number of the entry's partition. */
   partition(e: EntryIndex): number {
     return this.catalog.partitionOf(e).number
   }
@@ -244,12 +256,12 @@ export class EntryReader {
     return this.log.field(e, RECORD_CODEC) >>> 16
   }
 
-  /** How many of the tags are roles that the entry is reserved for. They come first. */
+  /** Returns the number of role tags, which restrict access to the entry and precede its other tags. */
   roleCount(e: EntryIndex): number {
     return this.entryTags.hasReserved ? this.entryTags.roles(e).count : 0
   }
 
-  /** Appends the tags as they were given, without the roles. */
+  /** Appends the entry's encoded tags to `writer`, without the role tags that restrict access. */
   copyShownTags(e: EntryIndex, writer: ByteWriter): void {
     if (!this.entryTags.hasReserved) {
       this.copyTags(e, writer)
@@ -259,7 +271,7 @@ export class EntryReader {
     writer.raw(this.log.bytesAt(this.table.location(e)), start, end)
   }
 
-  /** Appends the tags as they were given. */
+  /** Appends all of the entry's encoded tags to `writer`, exactly as they were stored. */
   copyTags(e: EntryIndex, writer: ByteWriter): void {
     const location = this.table.location(e)
     const words = this.log.wordsAt(location)
@@ -271,7 +283,7 @@ export class EntryReader {
     return this.entryTags.carries(e, this.regionId(e), tag)
   }
 
-  /** What the entry counts towards budgets: record, columns and blocks. */
+  /** Returns the bytes that the entry counts towards budgets: its record, its table row and any large-value blocks. */
   entryBytes(e: EntryIndex): number {
     const location = this.table.location(e)
     const words = this.log.wordsAt(location)
@@ -303,7 +315,7 @@ export class EntryReader {
   }
 }
 
-/** What the record at `at` counts towards budgets. */
+/** Returns the bytes that the entry whose record starts at word `at` counts towards budgets. */
 export function recordCost(largeValues: LargeValues, words: Uint32Array, at: number): number {
   const cost = recordWords(words, at) * 4 + ENTRY_OVERHEAD_BYTES
   if (!((words[at + RECORD_LENGTHS] as number) & FLAG_LARGE)) return cost

@@ -1,14 +1,18 @@
 /**
- * Columns for the data of entries outside their records. Entries and links are numbers.
+ * Stores the per-entry data that is not part of the log records, in typed arrays. Entries and the links between them
+ * are numbers.
  *
- * A row has four adjacent 32-bit words, since they are used together: the hash of the key, the location of the record,
- * and the neighbours in the eviction list, with a mark (eviction/queue.ts). Rows are in chunks, so growth copies nothing. Entry 0 does not exist; as a
- * link it means "none". Free entries have no location and form a free list through `next`.
+ * Each entry has a row of four 32-bit words, which are adjacent because they are used together: the hash of the key,
+ * the location of the record, and the two neighbours in the eviction list. Spare bits of one link identify the eviction
+ * queue (eviction/queue.ts). Rows are allocated in chunks, so growth copies nothing. Entry 0 does not exist and serves
+ * as the null link. Free entries have no location and form a free list through `next`.
  *
- * Expiry takes another 16 bytes per entry (the time and two links of the timing wheel), allocated for a chunk of
- * entries when one of them first gets an expiry. The version of a value takes 12, allocated when the expiry of an entry
- * in the chunk first changes: until then it is the version of the entry. Stamps take 8, from the first invalidation of a
- * tag on.
+ * Three more columns are allocated per chunk, on demand:
+ * - Expiry takes 16 bytes per entry (the time and two links of the timing wheel), once an entry in the chunk gets an
+ *   expiry.
+ * - The value's version takes 12 bytes, once the expiry of an entry in the chunk changes. Until then the value has the
+ *   version of its entry.
+ * - Stamps take 8 bytes, once a tag has been invalidated.
  */
 
 import { CacheError } from '../kernel/errors.ts'
@@ -18,11 +22,11 @@ import { chargeMemory } from './segment-pool.ts'
 /** Number of an entry, valid until the entry is removed. It does not change when the record moves. */
 export type EntryIndex = number
 
-/** Link to no entry. */
+/** The null link, which refers to no entry. */
 export const NIL = 0
 /** The location of an entry that does not exist. */
 export const NO_LOCATION: number = 0xffff_ffff
-/** Entry numbers have 27 bits: the key index stores 5 bits of the hash beside them. */
+/** The width of an entry number. The key index uses the other 5 bits of a word for part of the key's hash. */
 export const ENTRY_BITS = 27
 export const ENTRIES_MAX: number = 2 ** ENTRY_BITS - 1
 
@@ -34,19 +38,19 @@ const LOCATION = 1
 const PREVIOUS = 2
 const NEXT = 3
 
-/** `next` of an entry that is in no eviction order. */
+/** The value of `next` for an entry that is not in any eviction list. */
 export const UNLINKED: number = 0xffff_ffff
-/** Wheel link of an entry that is in no slot of the timing wheel. */
+/** The value of the timing-wheel link for an entry that is not scheduled in the wheel. */
 export const UNSCHEDULED = 0xffff_ffff
 
 interface ExpiryChunk {
   readonly expiresAtMs: Float64Array
-  /** Two links per entry: previous, next. */
+  /** The timing-wheel links, two per entry: the previous entry, then the next entry. */
   readonly links: Uint32Array
 }
 
 interface ValueVersionChunk {
-  /** 0: that of the entry. */
+  /** The epoch of each value's version, or 0 if the value has the same version as its entry. */
   readonly epochs: Uint32Array
   readonly sequences: Float64Array
 }
@@ -56,7 +60,7 @@ export class EntryTable {
   readonly #memory: MemoryAccount
   readonly #rows: Uint32Array[] = []
   readonly #expiry: (ExpiryChunk | undefined)[] = []
-  /** The first number never used. */
+  /** The lowest entry number that has never been used. */
   #fresh = 1
   #free = NIL
   #count = 0
@@ -93,12 +97,12 @@ export class EntryTable {
     this.#stamps.push(undefined)
   }
 
-  /** The number that the next `add` returns. Only after `reserve`. */
+  /** The entry number that the next `add` returns. Call `reserve` before reading this property. */
   get nextEntry(): EntryIndex {
     return this.#free === NIL ? this.#fresh : this.#free
   }
 
-  /** Adds an entry, whose expiry must still be set. Only after `reserve`. */
+  /** Adds an entry. The caller must call `reserve` first, and set the entry's expiry afterwards. */
   add(hash: number, location: number): EntryIndex {
     let e = this.#free
     if (e === NIL) e = this.#fresh++
@@ -154,18 +158,18 @@ export class EntryTable {
     }
   }
 
-  /** Milliseconds since the epoch, 0 for an entry that does not expire. */
+  /** Returns the expiry time in milliseconds since the Unix epoch, or 0 if the entry does not expire. */
   expiresAtMs(e: EntryIndex): number {
     const chunk = this.#expiry[e >>> CHUNK_SHIFT]
     return chunk === undefined ? 0 : (chunk.expiresAtMs[e & CHUNK_MASK] as number)
   }
-  /** A time other than 0 only after `reserveExpiry`. */
+  /** Sets the entry's expiry time. Call `reserveExpiry` before setting a time other than 0. */
   setExpiresAtMs(e: EntryIndex, timeMs: number): void {
     const chunk = this.#expiry[e >>> CHUNK_SHIFT]
     if (chunk !== undefined) chunk.expiresAtMs[e & CHUNK_MASK] = timeMs
   }
 
-  /** Ensures that the value can get a version of its own. @throws CacheError OVERLOADED */
+  /** Allocates the column that `setValueVersion` needs for entry `e`. @throws CacheError OVERLOADED */
   reserveValueVersion(e: EntryIndex): void {
     const chunk = e >>> CHUNK_SHIFT
     if (this.#valueVersions[chunk] !== undefined) return
@@ -177,7 +181,7 @@ export class EntryTable {
     }
   }
 
-  /** Epoch of the value's version; 0: its version is that of the entry. */
+  /** Returns the epoch of the value's version, or 0 if the value has the same version as its entry. */
   valueEpoch(e: EntryIndex): number {
     const chunk = this.#valueVersions[e >>> CHUNK_SHIFT]
     return chunk === undefined ? 0 : (chunk.epochs[e & CHUNK_MASK] as number)
@@ -186,7 +190,7 @@ export class EntryTable {
     const chunk = this.#valueVersions[e >>> CHUNK_SHIFT]
     return chunk === undefined ? 0 : (chunk.sequences[e & CHUNK_MASK] as number)
   }
-  /** An epoch other than 0 only after `reserveValueVersion`. */
+  /** Sets the version of the entry's value. Call `reserveValueVersion` before setting an epoch other than 0. */
   setValueVersion(e: EntryIndex, epoch: number, sequence: number): void {
     const chunk = this.#valueVersions[e >>> CHUNK_SHIFT]
     if (chunk === undefined) return
@@ -207,7 +211,7 @@ export class EntryTable {
     const chunk = this.#stamps[e >>> CHUNK_SHIFT]
     return chunk === undefined ? 0 : (chunk[e & CHUNK_MASK] as number)
   }
-  /** A stamp other than 0 only after `reserveStamp`. */
+  /** Sets the entry's stamp. Call `reserveStamp` before setting a stamp other than 0. */
   setStamp(e: EntryIndex, stamp: number): void {
     const chunk = this.#stamps[e >>> CHUNK_SHIFT]
     if (chunk !== undefined) chunk[e & CHUNK_MASK] = stamp

@@ -1,7 +1,7 @@
 /**
- * The tags of entries: reads them from their records, and keeps the filter and the index of each partition.
+ * Reads the tags of entries from their records, and maintains the tag filter and tag index of each partition.
  *
- * In a record, each tag is its length as a varint and its bytes.
+ * In a record, each tag is encoded as a varint length followed by the tag's bytes.
  */
 
 import { type HashKey, halfSipHash } from '../kernel/hash.ts'
@@ -17,20 +17,23 @@ import { TagFilter, TagFilters } from './tag-filter.ts'
 import { hashBits, MergeSpace, TAGGED_END, TagIndex } from './tag-index.ts'
 import type { PendingInvalidation } from './tag-invalidations.ts'
 
-/** Separates the hashes of tags from those of keys. */
+/** A bit that is set in the region id when hashing a tag, so that tag hashes are independent of key hashes. */
 const TAG_SPACE = 0x8000_0000
 
 export interface TaggedPage {
   readonly entries: readonly EntryIndex[]
-  /** Where the next page begins; undefined after the last one. A page that has reached its limit begins again. */
+  /**
+   * The cursor of the next page, or undefined after the last page. If this page stopped at the limit on entries, the
+   * cursor points to the same page again.
+   */
   readonly next: number | undefined
-  /** Entries that were looked at. */
+  /** The number of entries that were examined. */
   readonly work: number
 }
 
 export class EntryTags {
   readonly filters: TagFilters = new TagFilters()
-  /** Whether any entry was ever reserved for some roles. */
+  /** Whether any entry was ever stored with access restricted to certain roles. */
   hasReserved = false
   readonly #table: EntryTable
   readonly #log: MemoryLog
@@ -47,12 +50,12 @@ export class EntryTags {
     this.#catalog = catalog
   }
 
-  /** Never 0. */
+  /** Returns the hash of a tag, which is never 0. */
   hash(regionId: number, tag: Uint8Array, start: number, end: number): number {
     return halfSipHash(this.#hashKey, (regionId | TAG_SPACE) >>> 0, tag, start, end) || 1
   }
 
-  /** An entry with tags was stored. Adds them to the filter of its partition, and at a primary to the index. */
+  /** Adds the tags of a newly stored entry to the partition's tag filter and, on a primary, to its tag index. */
   add(p: Partition, e: EntryIndex): TagFilter {
     if (p.tagFilter === undefined) {
       p.tagFilter = new TagFilter(this.#memory)
@@ -67,13 +70,13 @@ export class EntryTags {
     return filter
   }
 
-  /** An entry with this many tags is removed or replaced. */
+  /** Updates the counts of the tag filter and tag index when an entry with `tagCount` tags is removed or replaced. */
   removed(p: Partition, tagCount: number): void {
     if (p.tagFilter !== undefined) p.tagFilter.pairs -= tagCount
     p.tags?.removed(tagCount)
   }
 
-  /** Adds an entry of a new primary to the index of its partition. */
+  /** Adds an existing entry to the partition's tag index after this node has become primary. */
   index(p: Partition, e: EntryIndex): void {
     if (p.tagFilter !== undefined) this.forEachHash(e, (hash) => this.#indexOf(p).add(hash, e))
   }
@@ -91,7 +94,7 @@ export class EntryTags {
     })
   }
 
-  /** One page of the entries in the partition's index that carry the tag, each once. */
+  /** Returns one page of the entries that carry the tag, from the partition's tag index and without duplicates. */
   find(p: Partition, regionId: number, tag: Uint8Array, from: number, limit: number): TaggedPage {
     const found = new Set<EntryIndex>()
     let work = 1
@@ -112,7 +115,7 @@ export class EntryTags {
     return carriesTag(bytes, tagsStart(words, at), valueStart(words, at), tag)
   }
 
-  /** Whether the entry still exists, in this partition. */
+  /** Returns whether the entry still exists and belongs to partition `p`. */
   holds(p: Partition, e: EntryIndex): boolean {
     const location = this.#table.location(e)
     if (location === NO_LOCATION) return false
@@ -120,7 +123,7 @@ export class EntryTags {
     return (words[this.#log.wordOf(location) + RECORD_SLOTS] as number) >>> 16 === p.slot
   }
 
-  /** How many tags are roles, and where the others are. */
+  /** Returns the number of the entry's role tags, and the byte range of the ordinary tags that follow them. */
   roles(e: EntryIndex): { readonly count: number; readonly start: number; readonly end: number } {
     const location = this.#table.location(e)
     const words = this.#log.wordsAt(location)
@@ -138,7 +141,10 @@ export class EntryTags {
     return { count, start, end }
   }
 
-  /** When the entry ends because a tag that it carries was invalidated, and 0 if at once; undefined if none was. */
+  /**
+   * Returns the time at which the entry becomes unreadable because one of its tags was invalidated. Returns 0 if that
+   * happens immediately, and undefined if no pending invalidation affects the entry.
+   */
   endMs(e: EntryIndex, pending: readonly PendingInvalidation[], graceMs: number): number | undefined {
     const location = this.#table.location(e)
     const sequence = sequenceOf(this.#log.wordsAt(location), this.#log.wordOf(location))
@@ -177,14 +183,14 @@ export class EntryTags {
   }
 }
 
-/** Whether the first of the tags is that of a role. */
+/** Returns whether the first of the encoded tags is a role tag, which restricts access to the entry. */
 export function beginsWithRole(tags: Uint8Array, from: number): boolean {
   let at = from
   while ((tags[at] as number) >= 0x80) at++
   return tags[at + 1] === ROLE_TAG
 }
 
-/** Whether the tag is among those in `bytes[from..to)`. */
+/** Returns whether the encoded tags in `bytes[from..to)` include `tag`. */
 export function carriesTag(bytes: Uint8Array, from: number, to: number, tag: Uint8Array): boolean {
   return forEachTag(
     bytes,
@@ -194,11 +200,14 @@ export function carriesTag(bytes: Uint8Array, from: number, to: number, tag: Uin
   )
 }
 
-/** Whether an entry with the tags in `bytes[from..to)` is reserved for no role, or for one of these. */
+/**
+ * Returns whether a caller with `roles` may access an entry with the tags in `bytes[from..to)`. Access is allowed if
+ * the entry has no role tag, or if a role tag matches one of `roles`.
+ */
 export function admits(bytes: Uint8Array, from: number, to: number, roles: readonly Uint8Array[]): boolean {
   let isReserved = false
   const isOpen = forEachTag(bytes, from, to, (start, end) => {
-    // Roles come before all other tags.
+    // Role tags precede all other tags, so an entry whose first tag is not a role is unrestricted.
     if (bytes[start] !== ROLE_TAG) return !isReserved
     isReserved = true
     return roles.some((role) => role.length === end - start && sameBytes(bytes, start, role, 0, role.length))
@@ -206,7 +215,7 @@ export function admits(bytes: Uint8Array, from: number, to: number, roles: reado
   return isOpen || !isReserved
 }
 
-/** Visits tags until `visit` returns true. @returns whether it did */
+/** Calls `visit` for each tag until it returns true. Returns whether any call returned true. */
 function forEachTag(
   bytes: Uint8Array,
   from: number,

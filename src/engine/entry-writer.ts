@@ -1,6 +1,6 @@
 /**
- * Stores, changes and removes entries, and keeps in step all that depends on them: the index, the digest, the sizes of
- * partitions and regions, the eviction order, the timing wheel and the tags.
+ * Stores, changes and removes entries, and updates the structures that depend on them: the key index, the digest, the
+ * sizes of partitions and regions, the eviction order, the timing wheel and the tags.
  *
  * Memory is reserved before anything changes, so a call that throws has changed nothing.
  */
@@ -41,7 +41,7 @@ import { EXPIRY_MS_MAX, type TimingWheel } from './timing-wheel.ts'
 
 const KEY_BYTES_MAX = KEY_MASK
 
-/** Why an entry is removed. Only used for statistics. */
+/** The reason for removing an entry, which is used only for statistics. */
 export const RemovalReason = { deleted: 0, evicted: 1, expired: 2 } as const
 export type RemovalReason = (typeof RemovalReason)[keyof typeof RemovalReason]
 
@@ -54,7 +54,7 @@ export interface EntryWriterParts extends EntryStorage {
 }
 
 export class EntryWriter {
-  /** The bytes of all entries, counted as for budgets. */
+  /** The total size of all entries, measured in the same way as for region budgets. */
   entriesBytes = 0
   readonly #table: EntryTable
   readonly #log: MemoryLog
@@ -110,7 +110,7 @@ export class EntryWriter {
     if (draft.expiresAtMs !== 0) this.#table.reserveExpiry(row)
     if (draft.valueEpoch !== 0) this.#table.reserveValueVersion(row)
     if (draft.stamp !== 0) this.#table.reserveStamp(row)
-    // Before the old value is released, since it may be the same.
+    // Retain the new large value before the old value is released, because both may be the same object.
     large?.retain()
     if (e === NIL) {
       e = this.#table.add(hash, this.#log.append(words))
@@ -219,7 +219,10 @@ export class EntryWriter {
     region.stored(p.slot, bytes)
   }
 
-  /** Removes an entry from its partition's statistics and unlinks it. Its record, at `at`, stays. */
+  /**
+   * Removes an entry from its partition's statistics, the eviction order and the timing wheel. The entry's record,
+   * which starts at word `at`, is not freed.
+   */
   #forget(p: Partition, region: Region, e: EntryIndex, hash: number, words: Uint32Array, at: number): void {
     const cost = recordCost(this.#largeValues, words, at)
     toggle(p, hash, words, at)
@@ -248,6 +251,6 @@ function toggle(p: Partition, hash: number, words: Uint32Array, at: number): voi
     words[at + RECORD_SEQUENCE] as number,
     (words[at + RECORD_HIGHS] as number) & 0xffff,
   )
-  // Every change to a partition changes its digest, so watchers miss none.
+  // Watchers are notified here because every change to a partition also changes its digest.
   if (p.watchers !== undefined) for (const watcher of p.watchers) watcher.changed(hash)
 }

@@ -1,14 +1,16 @@
 /**
- * Links the entries of a partition after this node has become its primary, and unlinks them after it no longer is. A change
- * of the role takes no time that depends on the entries: a walk through the hashes follows it, in slices.
+ * Links a partition's entries into the eviction order, the timing wheel and the tag index after this node becomes
+ * primary, and unlinks them after the node loses that role. The time for the role change itself does not depend on the
+ * number of entries, because the work is done afterwards, by an incremental walk in hash order.
  *
- * Until the walk has passed an entry:
+ * Until the walk has reached an entry:
  * - The entry counts towards its region's budget if, and only if, this node is primary.
- * - At a primary it may be missing from the eviction order, the timing wheel and the tag index. A read checks its expiry
- *   and its tags anyway, and a write links it.
- * - At a follower it may still be in the eviction order and the wheel. Neither hands it out.
+ * - On a primary, the entry may be missing from the eviction order, the timing wheel and the tag index. A read checks
+ *   the entry's expiry and tags anyway, and a write links the entry.
+ * - On a follower, the entry may still be in the eviction order and the wheel, but is never offered for eviction or
+ *   expiry.
  *
- * A role that changes again starts the walk again. An entry shows whether it is linked, so none is linked twice.
+ * Another role change restarts the walk. Each entry records whether it is linked, so no entry is linked twice.
  */
 
 import type { Catalog } from './catalog.ts'
@@ -30,18 +32,18 @@ export interface IndexBuilderParts {
   readonly reader: EntryReader
 }
 
-/** Entries that one slice visits, and those of one more page of the index. */
+/** The number of entries that one slice of work visits. A slice may exceed this number by one page of the key index. */
 export const LINKED_PER_SLICE: number = 2048
-/** Entries of partitions that this node no longer leads, which one search for a victim passes. */
+/** The maximum number of entries that one search for a victim skips because this node is no longer their primary. */
 const PASSED_PER_VICTIM = 256
 
 export class IndexBuilder {
   readonly #parts: IndexBuilderParts
-  /** The hash at which the walk of each partition goes on, in the order of the changes. */
+  /** Maps each partition to the hash at which its walk resumes, in the order of the role changes. */
   readonly #walks = new Map<Partition, number>()
-  /** Those that somebody waits for. */
+  /** The partitions whose walks run first, because a caller is waiting for them. */
   readonly #urgent = new Set<Partition>()
-  /** Whether a search for a victim has done a slice since the last call of `proceed`. */
+  /** Whether `victim` has run a slice of linking since the last call of `proceed`. */
   #hasVictimLinked = false
 
   constructor(parts: IndexBuilderParts) {
@@ -56,7 +58,7 @@ export class IndexBuilder {
     return this.#walks.has(p)
   }
 
-  /** The role of the partition has changed. */
+  /** Starts or restarts the walk over the partition's entries after its role has changed. */
   begin(p: Partition): void {
     if (p.entries > 0) this.#walks.set(p, 0)
     else this.end(p)
@@ -67,19 +69,22 @@ export class IndexBuilder {
     this.#urgent.delete(p)
   }
 
-  /** Its walk comes before the others. */
+  /** Makes the partition's walk run before the walks of other partitions. */
   prioritize(p: Partition): void {
     if (this.#walks.has(p)) this.#urgent.add(p)
   }
 
-  /** Does the slice of one turn. @returns whether there is more to do */
+  /** Runs the slice of work for one event-loop turn. Returns whether work remains. */
   proceed(): boolean {
     this.#hasVictimLinked = false
     this.slice()
     return !this.isIdle
   }
 
-  /** Does one slice. @param isWanted default: all partitions are */
+  /**
+   * Links or unlinks about `LINKED_PER_SLICE` entries.
+   * @param isWanted selects the partitions to work on, by default all partitions
+   */
   slice(isWanted?: (p: Partition) => boolean): void {
     let left = LINKED_PER_SLICE
     for (const partitions of [this.#urgent, this.#walks.keys()]) {
@@ -90,10 +95,11 @@ export class IndexBuilder {
     }
   }
 
-  /** The entry that the region's policy evicts now, of a partition of which this node is primary; or NIL. */
+  /** Returns the entry that the region's policy would evict next from this node's primary partitions, or NIL. */
   victim(region: Region, helps: Helps | undefined): EntryIndex {
     if (!this.isIdle && !region.hasInherited && !this.#hasVictimLinked) {
-      // Otherwise the newest entries might be the only ones to choose from.
+      // Link some of the existing entries first. Otherwise the policy might have only the newest entries to choose
+      // from.
       this.#hasVictimLinked = true
       this.slice((p) => p.primary && region.storedEntries(p.slot) > 0)
     }
@@ -106,7 +112,7 @@ export class IndexBuilder {
     return NIL
   }
 
-  /** Takes the entry out of the eviction order and the wheel, as far as it is there. */
+  /** Removes the entry from the eviction order and the timing wheel, if it is in them. */
   unlink(region: Region, e: EntryIndex): void {
     const { table, wheel } = this.#parts
     wheel.cancel(e)
@@ -115,7 +121,7 @@ export class IndexBuilder {
     table.setNext(e, UNLINKED)
   }
 
-  /** @returns the work that it took */
+  /** Advances the partition's walk by about `entriesMax` entries, and returns the amount of work done. */
   #walk(p: Partition, entriesMax: number): number {
     const entries: EntryIndex[] = []
     const { nextHash, work } = this.#parts.index.collectSlice(
@@ -134,16 +140,19 @@ export class IndexBuilder {
   #forget(e: EntryIndex): void {
     const region = this.#parts.catalog.regionOf(e)
     this.unlink(region, e)
-    // Its queue says nothing at a later primary.
+    // Clear the entry's eviction queue id, which would be outdated if this node became primary again.
     if (!region.isPinned) this.#parts.table.setPrevious(e, NIL)
   }
 
-  /** In the order of their versions, since recency is not replicated (eviction/inherited-entries.ts). */
+  /**
+   * Adds the entries to the timing wheel, the tag index and the eviction policy. The entries are ordered by version,
+   * because read recency is not replicated (eviction/inherited-entries.ts).
+   */
   #link(p: Partition, entries: readonly EntryIndex[]): void {
     const { table, wheel, tags, catalog } = this.#parts
     const byRegion = new Map<Region, EntryIndex[]>()
     for (const e of this.#inWriteOrder(entries)) {
-      // It may be scheduled by the partition's clock of an earlier term.
+      // Reschedule the entry, which may still be scheduled by the clock of this node's earlier term as primary.
       wheel.cancel(e)
       if (table.expiresAtMs(e) !== 0) wheel.schedule(e)
       tags.index(p, e)
@@ -164,7 +173,7 @@ export class IndexBuilder {
       sequences[i] = reader.versionSequence(entries[i] as number)
       order[i] = i
     }
-    // The entries of a batch share a version. The hash gives them the same order on each node.
+    // The entries of a batch share a version. Breaking ties by hash gives them the same order on every node.
     order.sort(
       (a, b) =>
         (epochs[a] as number) - (epochs[b] as number) ||

@@ -1,14 +1,15 @@
 /**
- * The policy of a region while it changes. Entries move from the former policy to the next one in slices, the coldest
- * first, and each is served by the policy that holds it. Inherited entries belong to both, and stay where they are.
+ * The eviction policy of a region that is switching between two policies. Entries move incrementally from the former
+ * policy to the next policy, coldest first, and each entry is handled by the policy that currently holds it. Entries
+ * inherited from a previous primary are shared by both policies and do not move.
  *
- * At most one of the two is LRU or FIFO. Those share their list, so they replace each other at once.
+ * At most one of the two policies is LRU or FIFO. LRU and FIFO share one list, so a switch between them is immediate.
  */
 
 import { type EntryIndex, NIL } from '../entry-table.ts'
 import type { EvictionPolicy, Helps, ReplaceablePolicy } from './policy.ts'
 
-/** Moved before each eviction, so that the next policy has cold entries to choose from. */
+/** The number of entries moved to the next policy before each eviction, so that it has cold entries to choose from. */
 const MOVED_PER_VICTIM = 16
 
 export class ChangingPolicy implements EvictionPolicy {
@@ -24,7 +25,7 @@ export class ChangingPolicy implements EvictionPolicy {
     return (this.former.heldBytes ?? 0) + (this.next.heldBytes ?? 0)
   }
 
-  /** Moves up to `entriesMax` entries. @returns whether some are left */
+  /** Moves up to `entriesMax` entries to the next policy. Returns whether more entries may remain. */
   move(entriesMax: number): boolean {
     for (let moved = 0; moved < entriesMax; moved++) {
       const e = this.former.coldest()

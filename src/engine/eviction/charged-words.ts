@@ -1,12 +1,13 @@
 import type { MemoryAccount } from '../../kernel/memory-account.ts'
 
 export const NO_WORDS: Uint32Array = new Uint32Array(0)
-/** A policy that got no memory asks again after so many new entries. */
+/** The number of new entries after which an eviction policy retries a failed memory allocation. */
 export const RETRY_ENTRIES = 1024
 
 /**
- * Allocates `count` zeroed words in place of `held`, and counts the difference in the node's memory.
- * @returns undefined if there is no room. A policy then goes on with what it has, since a write must not fail for it.
+ * Allocates `count` zeroed words to replace `held`, and charges the difference to the node's memory account.
+ * @returns undefined if there is not enough memory. The eviction policy then keeps its old array, because its
+ * bookkeeping must not make a write fail.
  */
 export function replaceWords(
   memory: MemoryAccount,

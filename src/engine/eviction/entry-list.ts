@@ -38,7 +38,7 @@ export class EntryList {
     else this.#table.setPrevious(next, previous)
   }
 
-  /** The entry that was yielded last may be removed. */
+  /** Iterates over the entries in order. The caller may remove the current entry during the iteration. */
   *[Symbol.iterator](): Generator<EntryIndex> {
     for (let e = this.#first; e !== NIL; ) {
       const next = this.#table.next(e)

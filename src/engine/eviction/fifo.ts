@@ -5,8 +5,8 @@ import type { PolicyParts, ReplaceablePolicy } from './policy.ts'
 import { QueueId, queueOf } from './queue.ts'
 
 /**
- * First in, first out, by the last write: a new value moves the entry to the end. Entries show when they were written,
- * so a new primary evicts in the same order as the previous one.
+ * Evicts first in, first out, by the time of the last write: a new value moves the entry to the end of the queue. Each
+ * entry records when it was written, so a new primary evicts in the same order as the previous primary.
  */
 export class FifoPolicy implements ReplaceablePolicy {
   protected readonly table: EntryTable

@@ -1,11 +1,11 @@
 /**
- * Estimates how often keys were used of late: a count-min sketch (Cormode and Muthukrishnan, 2005) of four rows of 4-bit
- * counters. It has 16 counters, or 8 bytes, for each entry of the region, rounded up to a power of two. All counters are
- * halved after ten uses for each entry, so that old popularity fades.
+ * Estimates how often keys were used recently, with a count-min sketch (Cormode and Muthukrishnan, 2005) of four rows
+ * of 4-bit counters. The sketch has 16 counters (8 bytes) per entry of the region, rounded up to a power of two. All
+ * counters are halved after ten uses per entry, so that old popularity fades. A large sketch is halved incrementally.
  *
- * The rows are interleaved word by word, and a counter is chosen by the low bits of a hash. So a sketch that is repeated
- * to twice its size gives the same estimates, with the same errors. While a region fills for the first time, those of
- * many doublings would add up, so the sketch then starts afresh. A large sketch is halved in slices.
+ * The rows are interleaved word by word, and the low bits of a hash select a counter. The sketch can therefore double
+ * in size by repeating its content, which preserves both its estimates and its errors. While a region fills for the
+ * first time, the sketch is reset instead, because the errors of many doublings would add up.
  */
 
 import type { MemoryAccount } from '../../kernel/memory-account.ts'
@@ -22,7 +22,7 @@ const HALVED_WORDS_PER_USE = 4096
 export class FrequencySketch {
   readonly #memory: MemoryAccount
   #words = NO_WORDS
-  /** The entries that it was last sized for. There may have been no memory for them. */
+  /** The number of entries requested by the last resize, even if the allocation failed. */
   #wantedEntries = 0
   #fitsToRetry = 0
   #hasAged = false
@@ -39,7 +39,7 @@ export class FrequencySketch {
     return this.#words.byteLength
   }
 
-  /** Adapts it to a region of so many entries. It forgets its counts when it shrinks. */
+  /** Resizes the sketch for a region with the given number of entries. Shrinking discards all counts. */
   fit(entries: number): void {
     const bounded = Math.min(ENTRIES_MAX, Math.max(ENTRIES_MIN, entries))
     const mustRetry = this.#fitsToRetry > 0 && --this.#fitsToRetry === 0
@@ -68,7 +68,7 @@ export class FrequencySketch {
     if (this.#unhalvedWords > 0) this.#halveSome()
   }
 
-  /** 0 to 15. Keys that share counters make it too high, never too low. */
+  /** Returns the key's estimated use count, from 0 to 15. Hash collisions can make it too high, but never too low. */
   estimate(hash: number): number {
     if (this.#words.length === 0) return 0
     let least = COUNT_MAX
@@ -91,7 +91,8 @@ export class FrequencySketch {
     const old = this.#words
     let words = replaceWords(this.#memory, old, WORDS_PER_ENTRY * entries)
     this.#fitsToRetry = words === undefined ? RETRY_ENTRIES : 0
-    // Without any sketch all keys would tie, and none would be admitted.
+    // If the first allocation fails, try smaller sizes. Without a sketch, all keys would have equal frequencies and
+    // W-TinyLFU would admit no new key.
     for (let fewer = entries / 2; words === undefined && old.length === 0 && fewer >= ENTRIES_MIN; fewer /= 2)
       words = replaceWords(this.#memory, old, WORDS_PER_ENTRY * fewer)
     if (words === undefined) return
@@ -116,14 +117,17 @@ export class FrequencySketch {
   }
 }
 
-/** A hash of its own for each row. The key's hash is keyed by a secret, so nobody can choose keys that share counters. */
+/**
+ * Derives a separate hash for each row of the sketch. The key's hash depends on a secret, so an attacker cannot choose
+ * keys that share counters.
+ */
 function mix(hash: number, row: number): number {
   const once = Math.imul(hash + Math.imul(row, 0x9e37_79b9), 0x85eb_ca6b)
   const twice = Math.imul(once ^ (once >>> 15), 0xc2b2_ae35)
   return twice ^ (twice >>> 16)
 }
 
-/** Of the counter within its word. */
+/** Returns the bit offset of the 4-bit counter within its word. */
 function shiftOf(mixed: number): number {
   return (mixed & 7) << 2
 }

@@ -1,11 +1,11 @@
 /**
- * The hashes of the keys that S3-FIFO evicted last from its small queue, oldest first.
+ * Remembers the hashes of the keys that S3-FIFO most recently evicted from its small queue, oldest first.
  *
- * They are in a ring. Each slot links to the previous slot of its bucket, so a look-up walks from newer to older slots.
- * It ends at the first link that does not lead further back, which is why nothing is ever unlinked. A hash that is taken
- * leaves a hole, so the ring has more slots than hashes. A slot costs 10 bytes.
+ * The hashes are stored in a ring buffer. Each slot links to the previous slot of its hash bucket, so a look-up walks
+ * from newer to older slots. The look-up ends at the first link that does not lead to an older slot, so slots never
+ * need to be unlinked. Removing a hash leaves a hole, so the ring has more slots than hashes. A slot costs 10 bytes.
  *
- * The ring is replaced when the region has grown by half or shrunk to a quarter. Its hashes are forgotten then, since
+ * The ring is replaced when the region has grown by half or shrunk to a quarter. The hashes are then discarded, because
  * moving them would stall the node.
  */
 
@@ -18,15 +18,18 @@ const HOLE = 0
 
 export class GhostQueue {
   readonly #memory: MemoryAccount
-  /** Two words for each slot, its hash and its link. Then the newest slot of each bucket, one for two slots. */
+  /**
+   * Holds two words per slot (the hash and the link), followed by the index of each bucket's newest slot. There is one
+   * bucket for every two slots.
+   */
   #words = NO_WORDS
   #slots = 0
-  /** The slots that were last asked for. There may have been no memory for them. */
+  /** The number of slots requested by the last resize, even if the allocation failed. */
   #wantedSlots = 0
   #fitsToRetry = 0
   /** The slot that is written next. */
   #head = 0
-  /** Slots from the oldest one to the head, holes included. */
+  /** The number of slots from the oldest slot to `#head`, including holes. */
   #length = 0
   #count = 0
 
@@ -47,7 +50,7 @@ export class GhostQueue {
     if (mustGrow || mustRetry || 4 * slots < wanted) this.#resize(slots)
   }
 
-  /** Adds a hash, and forgets the oldest ones beyond `countMax`. */
+  /** Adds a hash, and drops the oldest hashes so that at most `countMax` remain. */
   add(hash: number, countMax: number): void {
     if (this.#slots === 0) return
     while (this.#length === this.#slots || (this.#count > 0 && this.#count >= countMax)) this.#dropOldest()
@@ -62,7 +65,7 @@ export class GhostQueue {
     this.#count++
   }
 
-  /** Removes the hash. @returns whether it was there */
+  /** Removes the hash, and returns whether it was in the queue. */
   take(hash: number): boolean {
     if (this.#count === 0) return false
     const words = this.#words

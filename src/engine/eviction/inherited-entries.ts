@@ -1,23 +1,24 @@
 /**
- * The entries of a region that came with partitions of which this node became primary, and were not used since. Nobody
- * knows when they were last read, so they are ordered by their writes.
+ * Tracks a region's inherited entries: entries that already existed when this node became primary of their partition,
+ * and that have not been used since. Their last read times are unknown, so they are ordered by write time.
  *
- * Each slice of a partition is one list in that order. The lists are sorted by their first entries, which merges them as
- * entries are evicted. So a slice of a takeover sorts its own entries only.
+ * A partition's entries arrive in batches, and each batch becomes one list in write order. The lists are kept sorted by
+ * their first entries, which merges the lists lazily as entries are evicted. Each step of a takeover therefore sorts
+ * only its own batch.
  */
 
 import { type EntryIndex, type EntryTable, NIL } from '../entry-table.ts'
 import { EntryList } from './entry-list.ts'
 
-/** When an entry was written, by a clock that is the same for all partitions. */
+/** Returns the time at which an entry was written, on a clock that is common to all partitions. */
 export type WrittenMs = (e: EntryIndex) => number
 
 export class InheritedEntries {
   readonly #table: EntryTable
   readonly #writtenMs: WrittenMs
-  /** The one with the oldest first entry is last. */
+  /** The lists, sorted so that the list with the oldest first entry comes last. */
   readonly #lists: EntryList[] = []
-  /** By their first and last entries. */
+  /** Maps the first and the last entry of each list to that list. */
   readonly #byEnd = new Map<EntryIndex, EntryList>()
 
   constructor(table: EntryTable, writtenMs: WrittenMs) {
@@ -25,17 +26,20 @@ export class InheritedEntries {
     this.#writtenMs = writtenMs
   }
 
-  /** NIL if there is none. */
+  /** The oldest inherited entry, or NIL if there are no inherited entries. */
   get oldest(): EntryIndex {
     return this.#lists.length === 0 ? NIL : (this.#lists.at(-1) as EntryList).first
   }
 
-  /** The oldest entry of the partitions that are wanted; NIL if there is none. */
+  /** Returns the oldest inherited entry in the partitions that `isWanted` accepts, or NIL if there is no such entry. */
   oldestOf(isWanted: (e: EntryIndex) => boolean): EntryIndex {
     return this.#lists.findLast(({ first }) => isWanted(first))?.first ?? NIL
   }
 
-  /** @param entries of one partition, in the order of their writes; at least one */
+  /**
+   * Adds a batch of inherited entries as a new list.
+   * @param entries one or more entries of a single partition, in write order
+   */
   add(entries: readonly EntryIndex[]): void {
     const list = new EntryList(this.#table)
     for (const e of entries) list.append(e)
@@ -48,7 +52,8 @@ export class InheritedEntries {
     const isEnd = this.#lists.length > 0 && (this.#table.previous(e) === NIL || this.#table.next(e) === NIL)
     const list = isEnd ? this.#byEnd.get(e) : undefined
     if (list === undefined) {
-      // Between two neighbours, an entry is unlinked in the same way by any list.
+      // `others.remove` also works for an entry in the middle of an inherited list, because it then only relinks the
+      // entry's two neighbours.
       others.remove(e)
       return
     }
@@ -61,7 +66,7 @@ export class InheritedEntries {
     if (wasFirst) this.#insert(list)
   }
 
-  /** Whether `a` was written before `b`. Entries of the same time are ordered by their numbers. */
+  /** Returns whether `a` was written before `b`. Ties are broken by entry number. */
   isOlder(a: EntryIndex, b: EntryIndex): boolean {
     return (this.#writtenMs(a) - this.#writtenMs(b) || a - b) < 0
   }

@@ -3,17 +3,21 @@ import { FifoPolicy } from './fifo.ts'
 import type { Helps } from './policy.ts'
 
 /**
- * Least recently used, exact: evicts the entry that was neither written nor read for the longest time. It is a FIFO
+ * Exact LRU (least recently used): evicts the entry that has gone longest without a read or write. The policy is a FIFO
  * queue in which a read also moves the entry to the end.
  *
- * Inherited entries count as used when the first of them arrived, and go in the order of their writes. Entries that were
- * written long ago and are still in use thus have time to be read again.
+ * Entries inherited from a previous primary count as used at the time when the first of them arrived, and are evicted
+ * in write order. Entries that were written long ago but are still in use thus have time to be read again.
  *
- * That does not shield them at the cost of newer entries whose eviction would not help. Otherwise a node that holds only
- * inherited partitions of this primary would, to free one byte, have all other partitions emptied first.
+ * This protection does not apply if a newer entry would be evicted from a partition that need not shrink. Otherwise,
+ * freeing one byte on a follower that holds only this primary's inherited partitions would first empty all other
+ * partitions.
  */
 export class LruPolicy extends FifoPolicy {
-  /** The last entry of the list that goes before the inherited ones; NIL: none does. */
+  /**
+   * The last entry in `list` that is evicted before the entries inherited from a previous primary, or NIL if the
+   * inherited entries are evicted first.
+   */
   #beforeInherited: EntryIndex = NIL
 
   tookOver(): void {

@@ -3,65 +3,70 @@ import type { EntryIndex, EntryTable } from '../entry-table.ts'
 import type { EntryList } from './entry-list.ts'
 import type { InheritedEntries } from './inherited-entries.ts'
 
-/** Whether an entry's partition is one of those that have to shrink. */
+/** Returns whether evicting the entry would help, because it belongs to a partition that must shrink. */
 export type Helps = (e: EntryIndex) => boolean
 
 /**
- * Decides which entry of a region is evicted next. It covers the entries of which this node is primary; those of
- * followers are removed only through the log. Calls for one entry take bounded time, or
- * that of a search among the lists of inherited-entries.ts.
+ * Decides which entry of a region is evicted next. The policy covers only the entries for which this node is primary.
+ * Followers remove entries only as the replication log dictates. A call for one entry takes bounded time, apart from a
+ * search among the lists in inherited-entries.ts.
  */
 export interface EvictionPolicy {
-  /** The memory that it has besides the entries, if any. */
+  /** The memory that the policy has allocated for its own data structures, if any. */
   readonly heldBytes?: number
-  /** The entry was stored: a new one, or a new value of one that was `removed` just before. */
+  /** Called when an entry is stored. If an existing entry gets a new value, `removed` is called just before. */
   inserted(e: EntryIndex): void
-  /** This node became primary of a partition with entries of the region. `inherited` follows. */
+  /**
+   * Called when this node becomes primary of a partition that has entries of the region. Calls of `inherited` follow.
+   */
   tookOver?(): void
-  /** Some entries of such a partition, in the order of their writes. */
+  /** Adds a batch of existing entries, in write order, from a partition of which this node has become primary. */
   inherited(entries: readonly EntryIndex[]): void
-  /** The entry was read. */
+  /** Called when the entry is read. */
   touched(e: EntryIndex): void
-  /** The entry is removed, or gets a new value. */
+  /** Called when the entry is removed, and before it gets a new value. */
   removed(e: EntryIndex): void
   /**
-   * The entry to evict now, or NIL. It stays until `removed`. The search may reorder other entries.
-   * @param helps default: all entries do
+   * Returns the entry to evict next, or NIL. The policy keeps the entry until `removed` is called. The search may
+   * reorder other entries.
+   * @param helps identifies the entries whose eviction is useful, by default all entries
    */
   victim(helps?: Helps): EntryIndex
   /** All entries, in no particular order. */
   entries(): Iterable<EntryIndex>
 }
 
-/** A policy that can take over from another one, and hand over to one (changing-policy.ts). */
+/** An eviction policy that can exchange entries with another policy when a region switches (changing-policy.ts). */
 export interface ReplaceablePolicy extends EvictionPolicy {
-  /** Whether the entry is marked as one of this policy. Inherited entries have the mark of LRU and FIFO. */
+  /** Returns whether the entry's queue id belongs to this policy. Inherited entries have the id of LRU and FIFO. */
   holds(e: EntryIndex): boolean
-  /** The entry to hand over next; NIL if only inherited ones are left. */
+  /**
+   * Returns the entry to move to the new policy next, or NIL if only entries inherited from a previous primary remain.
+   */
   coldest(): EntryIndex
-  /** The entry was handed over. Those that follow it are more valuable. */
+  /** Adds an entry from the former policy. Entries arrive coldest first, so later entries are more valuable. */
   adopted(e: EntryIndex): void
-  /** Releases the memory that it has besides the entries. */
+  /** Releases the memory of the policy's own data structures. */
   close(): void
 }
 
-/** What a region holds on this node. During `inserted` and `removed`, that is without the entry itself. */
+/** The current size of a region on this node. During `inserted` and `removed`, the size excludes the affected entry. */
 export interface RegionFill {
   readonly entries: number
   readonly bytes: number
-  /** 0: none. */
+  /** The limit on the number of entries, or 0 if there is no limit. */
   readonly budgetEntries: number
   readonly overBudget: boolean
 }
 
-/** What all policies of a region share. */
+/** The state and services that all eviction policies of a region share. */
 export interface PolicyParts {
   readonly table: EntryTable
   readonly memory: MemoryAccount
-  /** What an entry counts towards budgets. */
+  /** Returns the bytes that an entry counts towards budgets. */
   readonly bytesOf: (e: EntryIndex) => number
   readonly fill: RegionFill
-  /** The order of LRU and FIFO. */
+  /** The list in which the LRU and FIFO policies keep their eviction order. */
   readonly list: EntryList
   readonly inherited: InheritedEntries
 }

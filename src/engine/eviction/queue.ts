@@ -1,14 +1,18 @@
 /**
- * The queues of S3-FIFO and W-TinyLFU: lists of entries that know their size.
+ * The queues of S3-FIFO and W-TinyLFU, which are linked lists of entries that track their own size.
  *
- * Entry numbers have 27 bits, so the link to the previous entry has five to spare. They hold the entry's queue and a
- * count of its uses. These policies thus need no column, and the lists of LRU and FIFO leave the bits at zero.
+ * Entry numbers have 27 bits, so the link to the previous entry has five spare bits. These bits hold the id of the
+ * entry's queue and a count of its uses. The two policies thus need no extra column in the entry table. The lists of
+ * LRU and FIFO leave the bits at zero.
  */
 
 import { ENTRY_BITS, type EntryIndex, type EntryTable, NIL } from '../entry-table.ts'
 import type { PolicyParts, RegionFill } from './policy.ts'
 
-/** `none`: the entry is new, inherited, or in the list of LRU or FIFO. */
+/**
+ * Identifies an entry's queue. `none` means that the entry is new, inherited from a previous primary, or in the list of
+ * LRU or FIFO.
+ */
 export const QueueId = { none: 0, small: 1, main: 2, window: 3, probation: 4, protected: 5 } as const
 export type QueueId = (typeof QueueId)[keyof typeof QueueId]
 
@@ -16,10 +20,12 @@ export const USES_MAX = 3
 
 const LINK_MASK = 2 ** ENTRY_BITS - 1
 const QUEUE_SHIFT = ENTRY_BITS + 2
-/** A region this close to its budget of entries is limited by that budget. */
+/** A region that has reached this fraction of its entry budget counts as limited by entries rather than by bytes. */
 const NEARLY_FULL_SHARE = 0.9
 
-/** It stays readable after the entry has left the queue, until it joins another list. */
+/**
+ * Returns the id of the entry's queue. After the entry leaves the queue, the id remains until it joins another list.
+ */
 export function queueOf(table: EntryTable, e: EntryIndex): number {
   return table.previous(e) >>> QUEUE_SHIFT
 }
@@ -32,7 +38,10 @@ export function mark(table: EntryTable, e: EntryIndex, queue: number, uses: numb
   table.setPrevious(e, (table.previous(e) & LINK_MASK) | (uses << ENTRY_BITS) | (queue << QUEUE_SHIFT))
 }
 
-/** Whether the shares of queues are counted in entries. Otherwise bytes limit the region, and they are counted in bytes. */
+/**
+ * Returns true if queue sizes are measured in entries, because the entry budget limits the region. Otherwise bytes
+ * limit the region, and queue sizes are measured in bytes.
+ */
 export function countsEntries({ budgetEntries, entries }: RegionFill): boolean {
   return budgetEntries > 0 && entries >= budgetEntries * NEARLY_FULL_SHARE
 }
@@ -69,7 +78,7 @@ export class Queue {
     this.#link(e, uses)
   }
 
-  /** The entry that was yielded last may be removed. */
+  /** Iterates over the entries in order. The caller may remove the current entry during the iteration. */
   *[Symbol.iterator](): Generator<EntryIndex> {
     for (let e = this.first; e !== NIL; ) {
       const next = this.#table.next(e)

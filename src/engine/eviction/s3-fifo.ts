@@ -1,12 +1,15 @@
 /**
- * S3-FIFO (Yang et al., SOSP 2023). A new entry waits in a small queue, which has a tenth of the region. If it is used
- * twice there, it moves on to the main queue. Otherwise it is evicted, and a ghost queue remembers its key: should the key
- * come back soon, it goes straight to the main queue. There an entry gets another round for each use, up to three.
+ * The S3-FIFO eviction policy (Yang et al., SOSP 2023). A new entry starts in a small queue, which gets a tenth of the
+ * region. An entry that is used twice there moves to the main queue. Otherwise the entry is evicted, and a ghost queue
+ * remembers its key. If the key returns soon, it goes straight to the main queue. In the main queue, an entry is
+ * reinserted once for each use, up to three times.
  *
- * - The paper evicts before it inserts, and the engine inserts first. So the newest entry joins its queue only when the
- *   next one arrives, and no write evicts its own entry while there are others.
- * - Shares refer to what the region holds when it must evict. That is its capacity, whichever limit sets it.
- * - Inherited entries count as added to the main queue when the first of them arrived, as in lru.ts.
+ * - The paper evicts before it inserts, but the engine inserts first. The newest entry therefore joins its queue only
+ *   when the next entry arrives, so that a write never evicts its own entry while other entries exist.
+ * - Queue sizes are fractions of the region's size at the time of eviction. That size is the region's capacity,
+ *   whichever limit determines it.
+ * - Entries inherited from a previous primary count as added to the main queue when the first of them arrived, as in
+ *   lru.ts.
  */
 
 import { type EntryIndex, type EntryTable, NIL } from '../entry-table.ts'
@@ -17,7 +20,10 @@ import { countsEntries, mark, Queue, QueueId, queueOf, USES_MAX, usesOf } from '
 const SMALL_SHARE = 0.1
 const GHOST_SHARE = 0.9
 const USES_TO_PROMOTE = 2
-/** Entries that one search passes in a queue. Then it takes a used one, rather than stall the node. */
+/**
+ * The maximum number of entries that one search for a victim skips in a queue. After that, the search takes a recently
+ * used entry, so as not to stall the node.
+ */
 const PASSED_MAX = 1024
 
 export class S3FifoPolicy implements ReplaceablePolicy {
@@ -26,11 +32,13 @@ export class S3FifoPolicy implements ReplaceablePolicy {
   readonly #small: Queue
   readonly #main: Queue
   readonly #ghosts: GhostQueue
-  /** It is marked with its queue, but not in it yet. */
+  /**
+   * The most recently inserted entry. The entry already has its queue id, but joins the queue at the next insertion.
+   */
   #newest: EntryIndex = NIL
-  /** The last victim from the small queue. It leaves a ghost when it is removed. */
+  /** The last victim chosen from the small queue. Its hash is added to the ghost queue when the entry is removed. */
   #unproven: EntryIndex = NIL
-  /** Entries of the main queue that are examined before the inherited ones. */
+  /** The number of main-queue entries to examine before the entries inherited from a previous primary are evicted. */
   #passesBeforeInherited = 0
 
   constructor(parts: PolicyParts) {
@@ -50,7 +58,7 @@ export class S3FifoPolicy implements ReplaceablePolicy {
     this.#enqueueNewest()
     this.#newest = e
     this.#ghosts.fit(this.#ghostsMax)
-    // A new value counts as a use.
+    // Overwriting an existing entry counts as a use.
     if (this.holds(e)) this.touched(e)
     else mark(table, e, this.#ghosts.take(table.hash(e)) ? QueueId.main : QueueId.small, 0)
   }
@@ -94,7 +102,7 @@ export class S3FifoPolicy implements ReplaceablePolicy {
     const { inherited } = this.#parts
     const isMainEmpty = this.#main.first === NIL && inherited.oldest === NIL
     this.#unproven = isMainEmpty || this.#isSmallFull ? this.#fromSmall() : NIL
-    // NIL is 0.
+    // NIL is 0, so `||` selects the first candidate that exists.
     return this.#unproven || this.#fromMain(helps) || inherited.oldest || this.#small.first || this.#newest
   }
 

@@ -1,12 +1,15 @@
 /**
- * W-TinyLFU (Einziger, Friedman and Manes, ACM ToS 2017). A new entry joins the window, an LRU list with a hundredth of the
- * region. When it leaves the window of a full region, it is compared with the next victim of the main part, and the one
- * whose key was used more often stays. In a tie the newcomer goes. The main part is a segmented LRU: entries begin on
- * probation, and a use moves them to the protected list, which has four fifths of it.
+ * The W-TinyLFU eviction policy (Einziger, Friedman and Manes, ACM ToS 2017). A new entry joins the window, an LRU list
+ * that gets a hundredth of the region. When an entry leaves the window of a full region, it is compared with the next
+ * victim of the main part, and the entry whose key was used more often stays. In a tie, the new entry is evicted. The
+ * main part is a segmented LRU: entries begin in the probation list, and a use moves them to the protected list, which
+ * gets four fifths of the main part.
  *
- * - The window always keeps its newest entry, so no write evicts its own entry while there are others.
- * - Shares refer to what the region holds. When it must evict, that is its capacity, whichever limit sets it.
- * - Inherited entries are on probation, and count as used once. So keys that come only once do not displace them.
+ * - The window always keeps its newest entry, so a write never evicts its own entry while other entries exist.
+ * - List sizes are fractions of the region's current size. At the time of eviction, that size is the region's capacity,
+ *   whichever limit determines it.
+ * - Entries inherited from a previous primary are on probation and count as used once, so keys that occur only once do
+ *   not displace them.
  */
 
 import { type EntryIndex, type EntryTable, NIL } from '../entry-table.ts'
@@ -16,7 +19,7 @@ import { countsEntries, mark, Queue, QueueId, queueOf } from './queue.ts'
 
 const WINDOW_SHARE = 0.01
 const PROTECTED_SHARE = 0.8 * (1 - WINDOW_SHARE)
-/** Entries that one call moves out of a list that is over its share. Later calls move the rest. */
+/** The maximum number of entries that one call moves out of an oversized list. Later calls move the rest. */
 const MOVED_MAX = 64
 
 export class WTinyLfuPolicy implements ReplaceablePolicy {
@@ -26,7 +29,7 @@ export class WTinyLfuPolicy implements ReplaceablePolicy {
   readonly #probation: Queue
   readonly #protected: Queue
   readonly #sketch: FrequencySketch
-  /** Until the first eviction the capacity is unknown, and the protected list has no limit. */
+  /** Whether a victim was ever chosen. Until then the capacity is unknown, and the protected list has no limit. */
   #hasEvicted = false
 
   constructor(parts: PolicyParts) {
@@ -44,12 +47,13 @@ export class WTinyLfuPolicy implements ReplaceablePolicy {
 
   inserted(e: EntryIndex): void {
     this.#countNew(e)
-    // A new value counts as a use.
+    // Overwriting an existing entry counts as a use.
     if (this.holds(e) && queueOf(this.#table, e) !== QueueId.window) {
       this.#protect(e)
       return
     }
-    // Those that had to make room were compared by now. The region has room for the others.
+    // If the region has room, move the window's excess entries to probation without comparing frequencies. `victim` has
+    // already compared the entries that competed for space.
     if (!this.#parts.fill.overBudget) this.#demote(this.#window, WINDOW_SHARE)
     this.#window.append(e)
   }
@@ -128,7 +132,7 @@ export class WTinyLfuPolicy implements ReplaceablePolicy {
 
   #mainVictim(helps: Helps | undefined): EntryIndex {
     const { inherited } = this.#parts
-    // NIL is 0.
+    // NIL is 0, so `||` falls back to the protected list if the probation list is empty.
     const own = this.#probation.first || this.#protected.first
     if (inherited.oldest === NIL) return own
     const other = helps === undefined ? inherited.oldest : inherited.oldestOf(helps)
@@ -141,7 +145,7 @@ export class WTinyLfuPolicy implements ReplaceablePolicy {
     if (this.#hasEvicted) this.#demote(this.#protected, PROTECTED_SHARE)
   }
 
-  /** Puts the entries on probation by which a list is over its share. */
+  /** Moves entries from the head of `from` to the probation list while `from` exceeds its share of the region. */
   #demote(from: Queue, share: number): void {
     for (let moved = 0; moved < MOVED_MAX && this.#isOver(from, share); moved++) {
       const e = from.first
