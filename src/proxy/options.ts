@@ -11,27 +11,39 @@ import { type Duration, parseBytes } from '../kernel/units.ts'
 import { DATABASE_COUNT } from './limits.ts'
 
 /**
- * `nodes`, `tls` and `connectTimeout` mean the same as for `connect`. The proxy uses `auth` only to create regions:
- * each connection acts with the token that it gives as its password.
+ * The options of `startProxy`. `nodes`, `tls` and `connectTimeout` mean the same as for `connect`. The proxy uses
+ * `auth` only to create regions. Each Redis connection is authorized by the token that it sends as its password.
  */
 export interface ProxyOptions extends Pick<ConnectOptions, 'nodes' | 'tls' | 'auth' | 'connectTimeout'> {
-  /** Keeps the entries in this process instead of in a cluster. They are lost when it ends. `memory` is at least 64 MiB. */
+  /**
+   * Keeps the entries in this process instead of in a cluster, so they are lost when the process exits. `memory` must
+   * be at least 64 MiB.
+   */
   readonly embedded?: boolean | Pick<EmbeddedOptions, 'memory' | 'regions'>
-  /** Starts even if the cluster cannot be reached. Commands fail until it can. Default false. */
+  /** Starts the proxy even if the cluster is unreachable. Commands fail until the cluster is reached. Default false. */
   readonly lazy?: boolean
   /** Time limit of each call to the cluster, including the wait for a failover. Default 5 s, at most 30 s. */
   readonly timeout?: Duration
-  /** Where Redis clients connect. Default `127.0.0.1:6379`. With the port 0, the system chooses one. */
+  /**
+   * The address on which the proxy listens for Redis clients. Port 0 lets the operating system choose a port. Default
+   * `127.0.0.1:6379`.
+   */
   readonly listen?: string
-  /** The proxy's certificate and its key, with which Redis clients have to use TLS. Default: no TLS. */
+  /** The proxy's certificate and private key. If this is set, Redis clients must use TLS. Default: no TLS. */
   readonly listenTls?: Required<Pick<TlsOptions, 'cert' | 'key'>>
-  /** Allows a `listen` address beyond this machine without TLS or without passwords. Default false. */
+  /** Allows a `listen` address that other machines can reach, even without TLS or without passwords. Default false. */
   readonly insecure?: boolean
-  /** Regions by database number, such as `{ 0: 'default' }`. Default: `redis-0` to `redis-15`. FLUSHDB clears the region. */
+  /**
+   * Maps Redis database numbers to region names, such as `{ 0: 'default' }`. Default: `redis-0` to `redis-15`. FLUSHDB
+   * clears the database's whole region.
+   */
   readonly databases?: Readonly<Record<number, string>>
-  /** An address for `/metrics`, `/healthz` and `/readyz`, which need no credentials. Default: none. */
+  /**
+   * The address on which to serve `/metrics`, `/healthz` and `/readyz` over HTTP, without authentication. By default,
+   * no HTTP port is opened.
+   */
   readonly http?: string
-  /** Is told of what an operator should know. Default: it is written to standard error. */
+  /** Receives the warnings that are meant for an operator. By default, they are written to standard error. */
   readonly onWarning?: (message: string) => void
 }
 
@@ -45,7 +57,10 @@ export interface ProxySettings {
 }
 
 export const LISTEN_DEFAULT = '127.0.0.1:6379'
-/** With less, a full node lacks the free memory that an atomic group needs. */
+/**
+ * The minimum memory of an embedded proxy. A smaller node, once full, lacks the free memory that an atomic group of
+ * writes needs.
+ */
 const MEMORY_BYTES_MIN = 64 * 1024 * 1024
 
 const OPTIONS: readonly (keyof ProxyOptions)[] = [
@@ -64,7 +79,7 @@ const OPTIONS: readonly (keyof ProxyOptions)[] = [
   'onWarning',
 ]
 
-/** @throws CacheError INVALID_ARGUMENT, CONFIGURATION */
+/** Validates the options and fills in the defaults. @throws CacheError INVALID_ARGUMENT, CONFIGURATION */
 export function resolveProxy(options: ProxyOptions): ProxySettings {
   if (!options?.embedded === !options?.nodes?.length)
     throw invalidArgument("startProxy needs either { nodes: ['127.0.0.1:7401'] } or { embedded: true }")

@@ -1,8 +1,10 @@
 /**
- * One run of a script: the functions that it can call, and the draft on which its commands work.
+ * Runs a Lua script once, and provides the functions that the script can call. The script's commands work on a draft,
+ * which is an uncommitted copy of the entries.
  *
- * As in Redis, a script that fails keeps the changes that it has made so far. But if it asks for something that only the
- * proxy refuses, it changes nothing and fails even if it catches the error, because its author did not expect that error.
+ * As in Redis, a script that fails keeps the changes that it has made so far. The exception is a request that Redis
+ * would accept but the proxy refuses. The script then changes nothing and fails even if it catches the error, because
+ * its author did not expect that error.
  */
 
 import { createHash } from 'node:crypto'
@@ -32,7 +34,7 @@ export interface Invocation {
   readonly isReadOnly: boolean
 }
 
-/** What a run needs in order to call SCAN and KEYS. */
+/** Provides the commands SCAN and KEYS to a running script. */
 export interface Scanner {
   list(command: string, args: readonly Binary[], draft: Draft): Reply
   hasFound(key: string): boolean
@@ -42,7 +44,7 @@ export interface Scanner {
 
 export class CompileError extends ReplyError {}
 
-/** A run without a scanner has called SCAN or KEYS. */
+/** Thrown when a script calls SCAN or KEYS in a run that has no `Scanner`. */
 export class ScanRefusal extends Refusal {
   constructor() {
     const advice =
@@ -56,14 +58,14 @@ const LISTING_ARITIES = new Map([
   ['keys', 2],
 ])
 
-/** The members of a result with which Redis makes a type of RESP3. */
+/** The table fields that make Redis convert a script's result to a RESP3 type, as in `{ double = 1.5 }`. */
 const RESP3_TYPES = ['double', 'map', 'set', 'big_number', 'verbatim_string']
 
 export function sha1(text: Binary): string {
   return createHash('sha1').update(text, 'latin1').digest('hex')
 }
 
-/** @throws CompileError */
+/** Checks that the script compiles, without running it. @throws CompileError */
 export async function compile(lua: Lua, source: Binary): Promise<void> {
   checkCompiled(await lua.run([source], () => undefined))
 }
@@ -83,7 +85,7 @@ export class ScriptRun {
     this.#draft = new Draft(draft, draft.wallMs)
   }
 
-  /** @throws CompileError, Refusal */
+  /** Runs the script, copies its changes to the caller's draft, and returns its reply. @throws CompileError, Refusal */
   async run(lua: Lua, extraMs = 0): Promise<Reply> {
     const { source, keys, args } = this.#invocation
     const outcome = await lua.run(
@@ -125,7 +127,8 @@ export class ScriptRun {
       case 'encodeJson':
         return encodeJson(first)
       case 'decodeJson':
-        // The watchdog cannot interrupt JSON.parse, whose objects take many times the size of the text.
+        // Long JSON text is rejected before parsing. The script's time limit cannot interrupt `JSON.parse`, and the
+        // parsed objects take many times the memory of the text.
         if (String(first).length > SCRIPT_MEMORY_BYTES / 16) throw outOfMemory()
         return decodeJson(String(first))
       case 'formatInteger':

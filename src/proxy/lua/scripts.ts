@@ -1,4 +1,4 @@
-/** EVAL and SCRIPT, with the scripts that the connections of one token have loaded. */
+/** Implements the commands EVAL and SCRIPT. Connections that use the same token share one cache of loaded scripts. */
 
 import type { LRUCache } from 'lru-cache'
 import { lruCache } from '../../client/late-packages.ts'
@@ -15,23 +15,29 @@ import type { Lua } from './lua.ts'
 import { ScanningScript } from './scanning-script.ts'
 import { CompileError, compile, ScanRefusal, ScriptRun, sha1 } from './script-run.ts'
 
-/** A script whose text names SCAN or KEYS. As a step, it is atomic and cannot call them. */
+/**
+ * A script whose source mentions SCAN or KEYS. When run as an ordinary step, the script is atomic and cannot call these
+ * two commands.
+ */
 export interface ScanningStep extends AnyStep {
-  /** Lets it call them. Its keys are unknown, so no other command of the connection may be under way. */
+  /**
+   * Runs the script with SCAN and KEYS allowed. No other command of the connection may run meanwhile, because the
+   * script's keys are not known in advance.
+   */
   runAlone(database: Database, listKeys: ListKeys): Promise<Reply>
 }
 
 export const EVAL_COMMANDS: readonly string[] = ['eval', 'evalsha', 'eval_ro', 'evalsha_ro']
 
-/** What a script counts besides its text. */
+/** The overhead that each cached script adds to the size of the cache, besides the length of its source. */
 const ENTRY_BYTES = 256
-/** The first byte of compiled Lua, which could escape from the sandbox. */
+/** The first byte of Lua bytecode. Bytecode is refused because it could escape from the sandbox. */
 const BYTECODE = '\x1b'
 const NAMES_SCAN = /(['"]|\[\[)(scan|keys)['"\]]/i
 
 export class Scripts {
   readonly #lua: Lua
-  /** By SHA-1. */
+  /** The loaded scripts, by the SHA-1 hash of their source. */
   readonly #sources: LRUCache<string, { readonly source: Binary; readonly mayScan: boolean }> =
     new (lruCache().LRUCache)({
       maxSize: SCRIPT_CACHE_BYTES,
@@ -42,14 +48,17 @@ export class Scripts {
     this.#lua = lua
   }
 
-  /** @param command one of EVAL_COMMANDS */
+  /**
+   * Parses the arguments of an EVAL command, and returns the step that runs the script.
+   * @param command one of EVAL_COMMANDS
+   */
   plan(command: string, [script = '', count, ...rest]: readonly Binary[]): AnyStep | ScanningStep {
     this.#lua.require()
     const keyCount = Number(integerOf(count))
     if (keyCount > rest.length)
       throw new ReplyError("ERR Number of keys can't be greater than number of args")
     if (keyCount < 0) throw new ReplyError("ERR Number of keys can't be negative")
-    // The script is kept before it has run, because the next command of a pipeline may name it.
+    // The script is cached before it runs, because the next command of a pipeline may refer to it by its hash.
     const hash = command.startsWith('evalsha') ? script.toLowerCase() : this.#keep(script)
     const { source, mayScan } = this.#sources.get(hash) ?? {}
     if (source === undefined) throw new ReplyError('NOSCRIPT No matching script. Please use EVAL.')
@@ -60,7 +69,8 @@ export class Scripts {
     const step: AnyStep = { keys, access: 'change', run }
     if (!mayScan) return step
     const runAlone: ScanningStep['runAlone'] = async (database, listKeys) => {
-      // It stays atomic unless it does call them. WordPress passes names of groups as KEYS, which are in any partitions.
+      // The script is first tried atomically. The non-atomic mode is used only if the script really calls SCAN or KEYS,
+      // or if its keys span partitions. The latter happens with WordPress, which passes group names in the KEYS array.
       const atomic = await Promise.resolve()
         .then(() => database.run(step))
         .catch(toReplyError)
@@ -79,7 +89,7 @@ export class Scripts {
     return { ...step, runAlone }
   }
 
-  /** The command SCRIPT. */
+  /** Handles the command SCRIPT with its subcommands LOAD, EXISTS, KILL and FLUSH. */
   async manage([word = '', ...args]: readonly Binary[]): Promise<Reply> {
     const action = word.toLowerCase()
     const [source] = args
@@ -109,7 +119,10 @@ export class Scripts {
     return hash
   }
 
-  /** Repeats a run once after a stall of the process, and forgets a script that does not compile. */
+  /**
+   * Calls `run`, and retries once if the run failed because the process stalled. A script that does not compile is
+   * removed from the cache.
+   */
   #execute<T>(hash: string, run: () => Promise<T>, mayRepeat = true): Promise<T> {
     return run().catch((error: unknown) => {
       if (error instanceof Stalled && mayRepeat) return this.#execute(hash, run, false)

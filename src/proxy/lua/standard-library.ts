@@ -1,15 +1,21 @@
 /**
- * The part of the sandbox that makes Lua's standard library behave as in Redis. A C long has 32 bits in WebAssembly and 64 in Redis,
- * and Redis has its own random numbers. It uses `hosted`, and defines `modf`, `toNumber` and `randomHigh`.
+ * The part of the sandbox that makes Lua's standard library behave as in Redis. There are two differences to correct: a
+ * C `long` has 32 bits in WebAssembly but 64 in Redis, and Redis has its own random number generator.
+ *
+ * This Lua code uses the sandbox's function `hosted`, and defines `modf`, `toNumber` and `randomHigh`.
  */
 
-/** Wraps a function so that `convert` is applied to its arguments `first` to `last`. Integers of 32 bits pass without a copy. */
+/**
+ * Returns Lua code that wraps the function at `path`, so that `convert` is applied to its arguments `first` to `last`.
+ * If these arguments all fit in 32 bits, the wrapper passes them on without copying.
+ */
 function narrowing(path: string, convert: 'clamped' | 'int32', first: number, last = first): string {
   const name = path.split('.').at(-1)
   const fit = ['a', 'b', 'c', 'd']
     .slice(first - 1, last)
     .map((arg) => `(not ${arg} or small[${arg}] or fits(${arg}))`)
-  // Fixed parameters are faster, and only `select` distinguishes nil from an absent argument.
+  // The wrappers use fixed parameters, which are faster than varargs. `select` needs varargs, because it is the only
+  // function that distinguishes nil from an absent argument.
   const args = name === 'select' ? 'a, ...' : 'a, b, c, d'
   return `do
     local ${name} = ${path}

@@ -1,10 +1,13 @@
-/** Error replies. Where Redis has the same error, the text is the same, because clients compare it. */
+/**
+ * The proxy's error replies. An error that also exists in Redis has the same text here, because clients compare that
+ * text.
+ */
 
 import { type ErrorCode, toCacheError } from '../../kernel/errors.ts'
 import { REPLY_BYTES_MAX } from '../limits.ts'
 import { type Binary, binaryOf, ReplyError } from './reply.ts'
 
-/** Something that Redis would do and the proxy does not. A script cannot catch it. */
+/** The error for a request that Redis would execute but the proxy does not. A script cannot catch this error. */
 export class Refusal extends ReplyError {}
 
 const PREFIXES: Partial<Record<ErrorCode, string>> = {
@@ -43,7 +46,7 @@ export const overloaded = (cause: string): Refusal =>
     `ERR the proxy is overloaded, and the command has not run: ${cause}. Send fewer of those, or add proxies`,
   )
 
-/** A client's text within a message. */
+/** Quotes text from a client for use in an error message, truncated and with unprintable characters replaced. */
 export function quoted(text: Binary): string {
   return `'${text.slice(0, 128).replace(/[^ -~]/g, '?')}'`
 }

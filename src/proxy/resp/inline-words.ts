@@ -2,18 +2,18 @@
 
 import type { Binary } from './reply.ts'
 
-/** Plain characters, and then at most one quoted part, which ends the word. */
+/** Matches one word: unquoted characters, followed by at most one quoted part, which must end the word. */
 const WORD =
   /[ \t-\r]*(?![ \t-\r])([^ \t\r"']*)(?:(?:"((?:\\.|[^"\\])*)"|'((?:\\'|\\(?!')|[^'\\])*)')(?![^ \t-\r])|(?![^ \t\r]))/gsy
 const ESCAPES: Readonly<Record<string, Binary>> = { n: '\n', r: '\r', t: '\t', b: '\b', a: '\x07' }
 
-/** Undefined if a quote is not closed, or is closed in the middle of a word. */
+/** Returns the words of the line, or undefined if a quote is not closed or is closed in the middle of a word. */
 export function inlineWords(line: Binary): Binary[] | undefined {
   if (!/["']/.test(line)) return line.match(/[^ \t-\r][^ \t\r]*/g) ?? []
   const words: Binary[] = []
   for (const [, plain, double, single] of line.matchAll(WORD)) {
     const inQuotes = double?.replace(/\\(x[0-9a-fA-F]{2}|.)/gs, unescaped) ?? single?.replaceAll("\\'", "'")
-    // Only the end of the line matches without a word.
+    // A match that contains no word means that the end of the line has been reached.
     if (plain === '' && inQuotes === undefined) return words
     words.push(`${plain}${inQuotes ?? ''}`)
   }

@@ -5,25 +5,30 @@
  * compare and join, and a socket writes them without conversion.
  */
 
-/** Bytes, one in each character. */
+/** A string that holds raw bytes, one byte per character. */
 export type Binary = string
 
 export type Protocol = 2 | 3
 
-/** A string is a bulk string, and a number an integer. */
+/** A reply to a Redis client. A string is encoded as a RESP bulk string, and a number as a RESP integer. */
 export type Reply = Binary | number | bigint | null | ReplyError | Marked | Reply[]
 
 type Marked =
   | { readonly type: 'status'; readonly text: Binary }
-  /** Text for people to read. RESP2 has a bulk string for it. */
+  /** Human-readable text. In RESP2, it is sent as a bulk string. */
   | { readonly type: 'verbatim'; readonly text: Binary }
   | { readonly type: 'nullArray' }
-  /** The items of a map alternate between key and value. `several` are replies of their own to one command. */
+  /**
+   * In a `map`, the items alternate between key and value. With `several`, each item is sent as a separate reply to the
+   * same command.
+   */
   | { readonly type: 'map' | 'push' | 'several'; readonly items: Reply[] }
-  /** Like a map whose keys can repeat. RESP3 has an array for each pair. */
+  /** Key-value pairs whose keys may repeat. In RESP3, each pair is sent as an array. */
   | { readonly type: 'pairs'; readonly items: Reply[] }
 
-/** Its message begins with the error's code, such as `ERR`. Commands may return or throw it. */
+/**
+ * An error reply, which a command may either return or throw. The message begins with the error code, such as `ERR`.
+ */
 export class ReplyError extends Error {}
 
 export const status = (text: Binary): Reply => ({ type: 'status', text })
@@ -54,7 +59,7 @@ export function encodeReply(reply: Reply, protocol: Protocol): Binary {
   return `${type === 'map' ? `%${items.length / 2}` : `>${items.length}`}\r\n${encodeAll(items, protocol)}`
 }
 
-/** About the length of its encoding. */
+/** Estimates the encoded size of a reply. */
 export function replyBytes(reply: Reply): number {
   if (Array.isArray(reply)) return reply.reduce((sum: number, item) => sum + replyBytes(item), 8)
   if (typeof reply === 'object' && reply !== null && 'items' in reply) return replyBytes(reply.items)
@@ -66,11 +71,12 @@ function encodeVerbatim(text: Binary, protocol: Protocol): Binary {
 }
 
 function encodeAll(replies: readonly Reply[], protocol: Protocol): Binary {
-  // With `+`, the result would be a tree of its parts, which takes many times the memory of short ones.
+  // `join` produces a flat string. Concatenation with `+` would produce a tree of the parts (a rope), which takes many
+  // times the memory if the parts are short.
   return replies.map((reply) => encodeReply(reply, protocol)).join('')
 }
 
-/** A line break would let the text pass for a further reply. */
+/** Replaces line breaks by spaces, because a client would parse the text after a line break as another reply. */
 function oneLine(text: Binary): Binary {
   return text.replace(/[\r\n]/g, ' ')
 }

@@ -29,16 +29,16 @@ export class RequestParser {
   #end = 0
   #words: Binary[] = []
   #wordsLeft = 0
-  /** The length of the string whose header was read. */
+  /** The length of the bulk string being read, or INCOMPLETE until its header has been parsed. */
   #wordBytes = INCOMPLETE
-  /** The size of the command that is being read, or was returned last. */
+  /** The size of the command that is being read, or else of the command that `next` returned last. */
   requestBytes = 0
 
   get heldBytes(): number {
     return this.#end - this.#at + (this.#wordsLeft > 0 ? this.requestBytes : 0)
   }
 
-  /** Keeps the chunk, which must not change afterwards. */
+  /** Appends a chunk of input. The parser may keep a reference to the chunk, so the caller must not modify it. */
   push(chunk: Buffer): void {
     const unread = this.#end - this.#at
     if (unread === 0) {
@@ -54,12 +54,13 @@ export class RequestParser {
 
   /**
    * Returns the name and arguments of the next command, or undefined until more bytes arrive.
-   * @throws ReplyError after which the connection has to be closed
+   * @throws ReplyError for a protocol error, after which the connection must be closed
    */
   next(bytesMax: number): Binary[] | undefined {
     const words = this.#read(bytesMax)
     if (words !== undefined) return words
-    // A few bytes must not keep the buffer of a large value in memory.
+    // A mostly consumed buffer is replaced by a copy of its unread bytes, so that a few bytes do not keep a large
+    // buffer in memory.
     const unread = this.#end - this.#at
     if (unread === 0) this.#use(EMPTY, 0)
     else if (this.#at > unread) this.#use(Buffer.from(this.#bytes.subarray(this.#at, this.#end)), unread)
@@ -105,7 +106,9 @@ export class RequestParser {
     return true
   }
 
-  /** Reads a line of a type byte and a number. */
+  /**
+   * Parses a header line such as `$5`, and returns its number. Returns INCOMPLETE if the line has not fully arrived.
+   */
   #length(kind: string): number {
     const first = this.#at + 1
     let length = 0

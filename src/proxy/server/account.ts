@@ -1,4 +1,7 @@
-/** What the connections with one token share: a client of the cluster, its databases, subscriptions and loaded scripts. */
+/**
+ * An account holds the state that all connections with the same token share: a client of the cluster, the databases,
+ * the subscriptions and the loaded scripts.
+ */
 
 import type { CacheClient } from '../../client/cache-client.ts'
 import { toCacheError } from '../../kernel/errors.ts'
@@ -14,15 +17,17 @@ import { Usage } from './usage.ts'
 
 export interface AccountPorts extends ExecutorPorts {
   readonly lua: Lua
-  /** By database number. */
+  /** The region names, by Redis database number. */
   readonly regions: ReadonlyMap<number, string>
-  /** Resolves once the region exists. It may use the proxy's own credentials, or the token. */
+  /** Creates the region with either the proxy's own credentials or `token`, and resolves once the region exists. */
   createRegion(name: string, token: string): Promise<void>
   warn(message: string): void
 }
 
 const POLL_MS = 20
-/** After a region could not be created, commands get the same error for so long. */
+/**
+ * The minimum interval between attempts to create a region. Meanwhile, commands get the error of the failed attempt.
+ */
 const RETRY_MS = 1000
 
 export class Account {
@@ -30,13 +35,13 @@ export class Account {
   readonly scripts: Scripts
   readonly fanOut: FanOut
   readonly usage: Usage
-  /** Connections that use it. */
+  /** The number of connections that use this account. */
   users = 0
-  /** Monotonic time at which a connection last took or left it. */
+  /** The monotonic time at which a connection last began or ceased to use this account. */
   usedMs: number
   readonly #token: string
   readonly #ports: AccountPorts
-  /** By region. */
+  /** The databases, by region name. */
   readonly #databases = new Map<string, Database>()
   readonly #creations = new Map<string, { readonly sinceMs: number; readonly done: Promise<void> }>()
 
@@ -53,12 +58,15 @@ export class Account {
     this.#ports = ports
   }
 
-  /** The databases whose regions exist. */
+  /** Returns the databases whose regions exist in the cluster. */
   existing(): Database[] {
     return [...this.#ports.regions.keys()].flatMap((index) => this.find(index) ?? [])
   }
 
-  /** Undefined while its region does not exist. That can happen at any time, as when the cluster is created anew. */
+  /**
+   * Returns the database with this number, or undefined if its region does not exist. A region can disappear at any
+   * time, for example when the cluster is recreated.
+   */
   find(index: number): Database | undefined {
     const region = this.#ports.regions.get(index)
     if (region === undefined) return undefined
@@ -70,7 +78,10 @@ export class Account {
     return database.exists ? database : undefined
   }
 
-  /** Creates the region if it is missing. @throws ReplyError that says what to do */
+  /**
+   * Returns the database with this number, after creating its region if that is missing.
+   * @throws ReplyError whose message says how to fix the problem
+   */
   async open(index: number): Promise<Database> {
     const { regions, clock, scheduler, warn } = this.#ports
     const region = regions.get(index)

@@ -1,10 +1,12 @@
 /**
- * Turns passwords into clients of the cluster. A password is a token, and only the nodes judge it.
+ * Maps the passwords of Redis connections to clients of the cluster. A password is a ringcache token, which only the
+ * nodes verify.
  *
  * Invariants:
- * - A connection never acts with the proxy's own credentials. Without a password it gets a client that has none.
- * - Where a password is required, the proxy first makes sure that the cluster rejects a wrong one. A cluster without
- *   tokens ignores them, so every password would pass.
+ * - A connection never acts with the proxy's own credentials. A connection without a password gets a client without
+ *   credentials.
+ * - If passwords are required, the proxy first makes sure that the cluster rejects a wrong password. A cluster that has
+ *   no tokens configured ignores them, so every password would be accepted.
  */
 
 import type { CacheClient } from '../../client/cache-client.ts'
@@ -16,25 +18,27 @@ import { ReplyError } from '../resp/reply.ts'
 import { Account, type AccountPorts } from './account.ts'
 
 export interface AccountsPorts extends AccountPorts {
-  /** `cluster`: a password is required if the cluster requires credentials. */
+  /**
+   * Whether connections need a password. With `cluster`, a password is needed only if the cluster requires credentials.
+   */
   readonly passwords: 'required' | 'cluster' | 'ignored'
-  /** @param token empty for a client without any credentials */
+  /** Opens a client of the cluster. An empty `token` gives a client without any credentials. */
   connect(token: string): Promise<CacheClient<Value>>
-  /** Asks the health service of the nodes, which needs no token. */
+  /** Returns whether the cluster lacks a majority, according to the nodes' health service, which needs no token. */
   isMajorityMissing?(): Promise<boolean>
 }
 
-/** A login takes at most this long, and its account must stay open meanwhile. */
+/** How long an unused account stays open at least. A login can take this long, and needs its account meanwhile. */
 const LOGIN_GRACE_MS = 30_000
 
 export class Accounts {
   readonly #ports: AccountsPorts
-  /** By token. */
+  /** The open accounts, by token. */
   readonly #open = new Map<string, Account>()
   readonly #opening = new Map<string, Promise<Account>>()
   #contact: Promise<void> | undefined
   #isClosed = false
-  /** What the clients last knew, or what the last attempt to connect found. */
+  /** Whether the cluster was available, according to the clients' last known status or the last attempt to connect. */
   #hasCluster = true
   needsPassword: boolean
 
@@ -43,12 +47,14 @@ export class Accounts {
     this.needsPassword = ports.passwords === 'required'
   }
 
-  /** The account of connections without a password, if they are admitted. */
+  /** The account for connections without a password, or undefined if such connections are not accepted. */
   get anonymous(): Account | undefined {
     return this.#open.get('')
   }
 
-  /** Learns, once, whether the cluster requires credentials. @throws CacheError */
+  /**
+   * Contacts the cluster to find out whether it requires credentials. A successful result is reused. @throws CacheError
+   */
   contact(): Promise<void> {
     this.#contact ??= this.#firstContact().catch((error: unknown) => {
       this.#contact = undefined
@@ -57,7 +63,10 @@ export class Accounts {
     return this.#contact
   }
 
-  /** @param token undefined for a connection that has given none */
+  /**
+   * Verifies a token and returns its account.
+   * @param token the password, or undefined if the connection has not sent a password
+   */
   async login(token: string | undefined): Promise<Account> {
     await this.contact()
     if (token === undefined || this.#ports.passwords === 'ignored') {
@@ -69,7 +78,8 @@ export class Accounts {
       const known = this.#open.get(token)
       if (known === undefined) return await this.#connect(token)
       known.usedMs = this.#ports.clock.monotonicMs()
-      // The token may have expired or been revoked. Other failures do not concern the password.
+      // A test call checks whether the token has expired or been revoked. Other errors are ignored, because they say
+      // nothing about the password.
       await known.client.has('login').catch((error: unknown) => {
         if (isUnauthenticated(error)) throw error
       })
@@ -80,7 +90,10 @@ export class Accounts {
     }
   }
 
-  /** Whether a node serves calls. One without a majority stays connected, and says that it refuses them. */
+  /**
+   * Returns whether any node serves calls. Being connected is not enough: a node without a majority stays connected,
+   * but announces that it refuses calls.
+   */
   async isReady(): Promise<boolean> {
     let isInContact = false
     for (const { client } of this.#open.values()) {
@@ -89,7 +102,8 @@ export class Accounts {
       isInContact ||= present.length > 0
     }
     if (isInContact || this.anonymous !== undefined) return false
-    // Without a usable token, a refusal shows that the cluster can be reached.
+    // There is no usable token, so the proxy connects without credentials. Even a rejection proves that the cluster is
+    // reachable.
     return this.contact()
       .then(() => this.#isAccepted(''))
       .then(
@@ -98,9 +112,13 @@ export class Accounts {
       )
   }
 
-  /** Whether the cluster serves, as far as is known. Unlike `isReady`, it asks no node and ignores short outages. */
+  /**
+   * Returns whether the cluster is available, as far as is known. Unlike `isReady`, this method sends no request and
+   * ignores short outages.
+   */
   hasCluster(): boolean {
-    // A client whose token has expired or was revoked is disconnected from a healthy cluster, too.
+    // Clients whose token has expired or was revoked are ignored, because they are disconnected even if the cluster is
+    // healthy.
     const clients = Array.from(this.#open.values(), ({ client }) => client).filter(
       ({ core }) => !core.router.nodes.some((link) => link.operations.lastError?.code === 'UNAUTHENTICATED'),
     )

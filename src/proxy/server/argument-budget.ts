@@ -1,21 +1,26 @@
 /**
- * Limits the arguments of the running commands of all connections. A running command takes many times the memory of its words.
+ * Limits the total number of arguments of the commands that run on all connections, because a running command takes
+ * many times the memory of its arguments.
  *
  * Invariants:
- * - Connections that find no room wait in one queue, so a command with many arguments cannot starve.
- * - When it is a connection's turn, it begins its whole pipeline window. With one command per turn, a pipeline would need a pass
- *   through the queue for each command. The limit is therefore exceeded by at most one window (connection.ts).
+ * - When the budget is exhausted, connections wait in a single queue, so a command with many arguments cannot starve.
+ * - The connection at the head of the queue starts all commands that fit its pipeline window. Otherwise a pipeline
+ *   would have to pass through the queue once per command. The limit can therefore be exceeded by at most one window
+ *   (connection.ts).
  */
 
 import type { Scheduler } from '../../kernel/scheduler.ts'
 import { RUNNING_ARGUMENTS_MAX } from '../limits.ts'
 
-/** Begins the commands of a connection that has waited. It also identifies that connection. */
+/**
+ * A callback that starts the commands of a waiting connection. The callback also identifies the connection in the
+ * queue.
+ */
 type Resume = () => void
 
 export class ArgumentBudget {
   readonly #scheduler: Scheduler
-  /** The waiting connections in their order, each with the number of arguments that it needs first. */
+  /** The queue of waiting connections, each with the number of arguments of its next command. */
   readonly #waiting = new Map<Resume, number>()
   #free = RUNNING_ARGUMENTS_MAX
   #resuming: Resume | undefined
@@ -25,7 +30,10 @@ export class ArgumentBudget {
     this.#scheduler = scheduler
   }
 
-  /** If this returns false, `resume` is called when there is room. A connection that asks again keeps its place in the queue. */
+  /**
+   * Tries to reserve `count` arguments. On failure, returns false and calls `resume` when the budget has room. A
+   * connection that asks again keeps its place in the queue.
+   */
   tryReserve(count: number, resume: Resume): boolean {
     const isGranted = resume === this.#resuming || (this.#waiting.size === 0 && count <= this.#free)
     if (isGranted) this.#free -= count

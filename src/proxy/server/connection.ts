@@ -1,12 +1,14 @@
 /**
- * The pipeline of one connection: it reads commands, runs as many at once as their order and the limits allow, and writes
- * the replies.
+ * The pipeline of one connection. It reads commands, runs as many concurrently as their order and the limits allow, and
+ * writes the replies.
  *
  * Invariants:
- * - Commands begin in the order in which they arrive, and replies leave in that order.
- * - Everything that it holds is counted in `heldBytes`, apart from the values that reads have yet to return. To bound those,
- *   the window of commands under way starts small, grows with each reply, and shrinks when replies are large.
- * - It goes on while replies are unread, up to a limit, because many clients send a whole pipeline before they read.
+ * - Commands start in the order in which they arrive, and replies are sent in that order.
+ * - `heldBytes` counts all data that the connection holds, except the values that running reads have yet to return. To
+ *   bound these values, the window of concurrent commands starts small, grows with each reply, and shrinks when replies
+ *   are large.
+ * - The connection keeps running commands while replies are unread, up to a limit, because many clients send a whole
+ *   pipeline before they read.
  */
 
 import type { Duplex } from 'node:stream'
@@ -48,26 +50,29 @@ export interface ConnectionPorts
   readonly budgets: Readonly<Record<DeferredAction['budget'], ArgumentBudget>>
   readonly address: string
   readonly refusals: RefusalLog
-  /** `heldBytes` has changed by so much. */
+  /** Reports that the connection's `heldBytes` has changed by `bytes`. */
   held(bytes: number): void
   dropped(reason: DropReason): void
   closed(): void
 }
 
-/** The place of a reply in the output. */
+/** Reserves the position of a reply in the output queue. `text` is undefined until the reply is ready. */
 interface Slot {
   text: Binary | Buffer | undefined
 }
 
 const WINDOW_FIRST = 8
-/** The replies of one pipeline say little about those of the next. */
+/**
+ * The window of concurrent commands shrinks to this size when the connection is idle, because the next pipeline may
+ * have much larger replies.
+ */
 const WINDOW_IDLE_MAX = 128
 const WINDOW_BYTES = 16 * 1024 * 1024
-/** While no command can begin, the socket is read until so many bytes wait. */
+/** While no command can start, the socket is still read until this many bytes are buffered. */
 const READ_AHEAD_BYTES = 64 * 1024
-/** Replies, such as those to PING, that may wait behind a slow one. */
+/** The maximum number of queued replies. Fast replies, for example to PING, can pile up behind a slow command. */
 const SLOTS_MAX = 8 * PIPELINE_MAX
-/** What a reply takes besides its bytes while it waits behind another. */
+/** The memory overhead of each queued reply, in addition to its length. */
 const SLOT_BYTES = 128
 const LARGE_REPLY_BYTES = 128 * 1024
 /** How long a client has to close its side after the last reply. */
@@ -81,23 +86,31 @@ export class Connection {
   readonly #session: Session
   readonly #dispatcher: Dispatcher
   readonly #slots: Slot[] = []
-  /** `draining` runs the commands that have arrived, and `ending` only waits for those under way. */
+  /**
+   * In the state `draining`, commands that have already arrived are still started. In `ending`, the connection only
+   * waits for running commands.
+   */
   #state: 'open' | 'draining' | 'ending' | 'closed' = 'open'
-  /** The command that waits for earlier ones, its size and its name. */
+  /**
+   * The next command, which is parsed but waits for earlier commands. The following two fields hold its size and name.
+   */
   #next: Action | DeferredAction | undefined
   #nextBytes = 0
   #nextName: Binary = ''
-  /** Releases the arguments that are reserved for that command. */
+  /** Releases the share of the argument budget that is reserved for `#next`. */
   #releaseNext: (() => void) | undefined
-  /** Since when that command has waited for a budget. */
+  /** The time at which `#next` began to wait for room in the argument budget. */
   #waitingSinceMs: number | undefined
-  /** The weights of the commands under way. */
+  /** The total weight of the running commands, by their `Action.order`. */
   readonly #running = { keys: 0, message: 0, alone: 0 }
   #window = WINDOW_FIRST
   #requestBytes = 0
   #replyBytes = 0
   #isTurnDue = false
-  /** When it last had what it needs of the client: a password, and room for replies. */
+  /**
+   * The last time at which the connection was not waiting for a password. Likewise, `#flowingMs` is the last time at
+   * which it was not waiting for the client to read replies.
+   */
   #admittedMs: number
   #flowingMs: number
   heldBytes = 0
@@ -130,13 +143,14 @@ export class Connection {
     })
     socket.on('end', () => this.drain())
     socket.on('error', () => {})
-    // A process may send its last invalidations and exit without reading the replies.
+    // Commands that have arrived still run after the client has closed the socket, because a process may send its last
+    // invalidations and exit without reading the replies.
     socket.on('close', () =>
       socket.writableEnded || this.#session.isStranger ? this.#close() : this.drain(),
     )
   }
 
-  /** Answers the commands that have arrived, and then ends. */
+  /** Answers the commands that have already arrived, and then ends the connection. */
   drain(): void {
     if (this.#state === 'open') this.#state = 'draining'
     this.#turnSoon()
@@ -195,7 +209,8 @@ export class Connection {
   }
 
   #tryPrepare({ budget: kind, argumentCount, prepare }: DeferredAction): void {
-    // A long command must not keep its large share of the budget while it waits for earlier commands.
+    // A command with very many arguments reserves its budget only after earlier commands have finished, so that it does
+    // not hold a large share while it waits.
     if (kind === 'long' && this.#running.keys + this.#running.message > 0) return
     const budget = this.#ports.budgets[kind]
     if (!budget.tryReserve(argumentCount, this.#resume)) {
@@ -223,7 +238,8 @@ export class Connection {
       const { queuedBytes } = this.#dispatcher
       const action = this.#dispatcher.prepare(words, requestBytes)
       this.#nextName = words[0] ?? ''
-      // EXEC takes over the bytes of the queued commands.
+      // A command queued by MULTI is counted in `queuedBytes` instead of here. EXEC empties that queue, so the queued
+      // bytes are then charged to EXEC.
       this.#nextBytes = requestBytes + queuedBytes - this.#dispatcher.queuedBytes
       this.#requestBytes += this.#nextBytes
       return action
@@ -264,11 +280,14 @@ export class Connection {
   #failed(command: Binary, error: ReplyError): void {
     const { address, refusals } = this.#ports
     const { name, isStranger } = this.#session
-    // Without a password, nobody can use up the room of the log.
+    // Errors of unauthenticated connections are not logged, so that they cannot exhaust the limits of the refusal log.
     if (!isStranger) refusals.add(command, error, name === '' ? address : `${quoted(name)} at ${address}`)
   }
 
-  /** Commands under way get their replies first, so that the client does not repeat them on its next connection. */
+  /**
+   * Ends the connection because subscribed messages may have been lost. Running commands get their replies first, so
+   * that the client does not repeat them on its next connection.
+   */
   #interrupted(): void {
     this.#ports.metrics.messageGaps++
     this.#ports.dropped('messages')
@@ -287,7 +306,7 @@ export class Connection {
     try {
       this.#put(slot, encodeReply(reply, this.#session.protocol))
     } catch {
-      // The reply is longer than a string can be.
+      // Encoding fails if the reply exceeds the maximum length of a JavaScript string.
       this.drop('output')
     }
   }
@@ -296,7 +315,8 @@ export class Connection {
     slot.text = offHeapIfLong(text)
     this.#replyBytes += text.length + SLOT_BYTES
     if (this.#unreadBytes > OUTPUT_BYTES_MAX) this.drop('output')
-    // Many large replies can arrive before the next turn.
+    // The memory of a large reply is accounted for at once, because many such replies can arrive before the next
+    // event-loop turn.
     else if (text.length > LARGE_REPLY_BYTES) this.#account()
     this.#turnSoon()
   }
@@ -307,7 +327,7 @@ export class Connection {
     this.#ports.turn.add(this.#turn)
   }
 
-  /** Writes all replies that are ready at once, and begins the commands for which there is room. */
+  /** Writes all ready replies in one batch, and starts as many further commands as the limits allow. */
   readonly #turn = (): void => {
     this.#isTurnDue = false
     const socket = this.#socket
@@ -329,7 +349,10 @@ export class Connection {
     else this.#output.end(() => this.#linger())
   }
 
-  /** Closing a socket with unread input would reset it, and the client could lose the last replies. */
+  /**
+   * Gives the client LINGER_MS to close its side of the socket. Closing a socket with unread input would reset the TCP
+   * connection, and the client could lose the last replies.
+   */
   #linger(): void {
     if (this.#socket.destroyed) return
     const timer = this.#ports.scheduler.after(LINGER_MS, () => this.#close())
@@ -360,7 +383,7 @@ export class Connection {
     if (this.#state === 'closed') return
     this.#state = 'closed'
     this.#discardNext()
-    // Commands under way keep the connection in memory.
+    // The queued replies are freed explicitly, because running commands keep this connection object in memory.
     this.#slots.length = 0
     this.#output.discard()
     this.#socket.destroy()

@@ -1,4 +1,4 @@
-/** Decides what each command of a connection means in the connection's state, and collects those between MULTI and EXEC. */
+/** Interprets each command according to the state of its connection, and queues the commands between MULTI and EXEC. */
 
 import { constant, DATA_COMMANDS, unknownCommand } from '../commands/data-commands.ts'
 import { combined, fitsArity, type Plan } from '../commands/key-command.ts'
@@ -16,17 +16,22 @@ import { SESSION_COMMANDS } from './session-commands.ts'
 /** A command that is ready to run. */
 export interface Action {
   /**
-   * - `keys`: it takes its place in the order of its keys at once, so it need not wait.
-   * - `message`: it waits for earlier commands on keys, since a message often announces their changes.
-   * - `alone`: it waits for all earlier commands, and later ones wait for it.
+   * How the command is ordered relative to the other commands of its connection.
+   * - `keys`: the command starts without waiting, because it immediately takes its place in the order of commands on
+   *   its keys.
+   * - `message`: the command waits for earlier commands on keys, since a message often announces their changes.
+   * - `alone`: the command waits for all earlier commands, and later commands wait for it.
    */
   readonly order: 'keys' | 'message' | 'alone'
-  /** What it counts towards the limit of the pipeline. */
+  /** The amount that this command counts towards the connection's limit on concurrent commands. */
   readonly weight: number
   run(): Reply | Promise<Reply>
 }
 
-/** A command with many arguments. It becomes an action only when a budget has room for them (argument-budget.ts). */
+/**
+ * A command with many arguments, which is turned into an `Action` only when the argument budget has room
+ * (argument-budget.ts).
+ */
 export interface DeferredAction {
   readonly order: 'deferred'
   readonly budget: 'short' | 'long'
@@ -47,7 +52,10 @@ export const ARITIES: ReadonlyMap<string, number> = new Map([
 ])
 
 const WITHOUT_PASSWORD = ['auth', 'hello', 'quit', 'reset']
-/** These log in by themselves, after they have changed the session. A client may ignore their error and go on writing. */
+/**
+ * Commands that first change the session and only then log in, so that the session remembers a failure. This protects
+ * clients that ignore the error and continue to write.
+ */
 const REMEMBERING_FAILURE = ['select', 'watch']
 const WHILE_SUBSCRIBED = /^(p?(un)?subscribe|ping|quit|reset)$/
 const QUEUED = status('QUEUED')
@@ -64,7 +72,10 @@ export class Dispatcher {
     return this.#multi?.bytes ?? 0
   }
 
-  /** To be called in the order of the commands, and not while one that runs alone is under way. */
+  /**
+   * Turns a parsed command into an action. Call this in the order of the commands, and never while an action with the
+   * order `alone` is running.
+   */
   prepare(words: readonly Binary[], bytes: number): Action | DeferredAction {
     const session = this.#session
     const name = words[0]?.toLowerCase() ?? ''
@@ -111,7 +122,8 @@ export class Dispatcher {
       this.#multi = { commands: [], bytes: 0, hasFailed: false }
       return answer(OK)
     }
-    // If the budget refused WATCH, a client that ignores the error would commit unguarded. It has a limit of its own.
+    // WATCH bypasses the argument budget and has its own limit. If the budget refused WATCH, a client that ignores the
+    // error would commit without the check for conflicts.
     if (name === 'watch') return this.#onSession(name, args)
     return withinBudget(args.length, () =>
       SESSION_COMMANDS.has(name) ? this.#onSession(name, args) : this.#onData(account, name, args),
@@ -224,7 +236,10 @@ export class Dispatcher {
   }
 }
 
-/** Gives each command of a committed transaction the replies of its steps, and runs the commands that have none. */
+/**
+ * Builds the reply of each command of a committed transaction from the replies of its steps. Commands without steps,
+ * such as PUBLISH, are run now.
+ */
 async function assemble(parts: readonly (Plan | Action)[], stepReplies: readonly Reply[]): Promise<Reply[]> {
   const replies: Reply[] = []
   let at = 0

@@ -1,12 +1,15 @@
 /**
- * Shares one subscription at the nodes among all connections of a token that want the same channel or pattern.
+ * Shares one subscription at the nodes among all connections that use the same token and the same channel or pattern.
  *
  * Invariants:
- * - A subscriber gets every readable message between `join` and `leave`, or is told that some may be lost.
- * - Once `join` or `leave` has resolved, the nodes count the subscribers: their number is the subscription's weight.
+ * - A subscriber gets every readable message between `join` and `leave`, or is notified that messages may have been
+ *   lost.
+ * - Once `join` or `leave` has resolved, the nodes know the number of subscribers, which is sent as the subscription's
+ *   weight.
  *
- * A node before protocol 10 counts each subscription as one. While there is such a node, each further subscriber has a
- * placeholder, a subscription of weight 0, which newer nodes ignore. So the count is right in any mix of releases.
+ * A node with a protocol version below 10 counts each subscription as one subscriber. While such a node exists, each
+ * further subscriber gets a placeholder subscription of weight 0, which newer nodes ignore. The count is therefore
+ * right in any mix of releases.
  */
 
 import { RegionCalls } from '../../client/calls/region-calls.ts'
@@ -23,22 +26,25 @@ import { channelOf, channelPatternOf, nameOf } from '../data/names.ts'
 import { bytesOf, type Value } from '../data/values.ts'
 import { type Binary, encodeReply, type Protocol } from '../resp/reply.ts'
 
-/** In Redis, channels belong to no database. Here they are those of this database's region. */
+/**
+ * The database whose region carries all published messages. Channels belong to no database in Redis, but they belong to
+ * a region in ringcache.
+ */
 export const MESSAGE_DATABASE = 0
 
-/** What precedes `subscribe` and `message` in the protocol. */
+/** The prefix of the protocol's words `subscribe` and `message`. It is `p` for patterns and empty for channels. */
 export type Prefix = '' | 'p'
 
 export type EncodedPush = Readonly<Record<Protocol, Binary>>
 
 export interface Subscriber {
-  /** Sends a message behind the replies that are due. */
+  /** Sends a message to the Redis client, after the replies that are already queued. */
   push(message: EncodedPush): void
-  /** A message is encrypted, or it is unknown whether one was published. */
+  /** Called when a message was skipped because it is encrypted, or when the outcome of a PUBLISH is unknown. */
   missed(): void
-  /** Messages may have been lost. */
+  /** Called when messages for this subscriber may have been lost. */
   interrupted(): void
-  /** The cluster is gone or refuses the token, which a subscriber cannot notice by itself. */
+  /** Called when the cluster is unreachable or rejects the token, which a subscriber cannot notice by itself. */
   disconnected(): void
 }
 
@@ -49,7 +55,10 @@ interface Topic {
   readonly subscribers: Set<Subscriber>
   shared?: OpenSubscription
   readonly placeholders: OpenSubscription[]
-  /** Updates of the nodes run one at a time, and all changes meanwhile share the next one. */
+  /**
+   * The latest update of the subscription at the nodes. Updates run one at a time, and all changes made during an
+   * update are combined into the next update.
+   */
   lastUpdate: Promise<void>
   isUpdateDue: boolean
 }
@@ -62,7 +71,7 @@ export class FanOut {
     this.#calls = new RegionCalls(core, new RegionHandle(region, '', true))
   }
 
-  /** The caller has to `leave` even if this fails. */
+  /** Adds a subscriber to a channel or pattern. The caller must call `leave` even if `join` fails. */
   async join(prefix: Prefix, name: Binary, subscriber: Subscriber): Promise<void> {
     const topic: Topic = this.#topics[prefix].get(name) ?? {
       prefix,
@@ -78,7 +87,10 @@ export class FanOut {
     await this.#updateSoon(topic)
   }
 
-  /** Delivery ends at once. Never rejects, because a node that is away learns the weight when it is back. */
+  /**
+   * Removes a subscriber, which at once stops receiving messages. Never rejects, because an unreachable node learns the
+   * new number of subscribers when it reconnects.
+   */
   async leave(prefix: Prefix, name: Binary, subscriber: Subscriber): Promise<void> {
     const topic = this.#topics[prefix].get(name)
     if (!topic?.subscribers.delete(subscriber)) return
@@ -86,7 +98,9 @@ export class FanOut {
     await this.#updateSoon(topic).catch(() => {})
   }
 
-  /** The subscribers of a channel on all proxies and other clients, without those of patterns. */
+  /**
+   * Counts the subscribers of a channel across all proxies and other clients. Pattern subscriptions are not counted.
+   */
   async count(name: Binary): Promise<number> {
     return await countSubscribers(this.#calls, channelOf(name))
   }

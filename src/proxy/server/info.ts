@@ -1,12 +1,15 @@
-/** INFO: what clients need to connect, and what administration pages show. A figure that is unknown is left out. */
+/**
+ * Implements the command INFO, with the fields that clients need to connect and that administration pages show. Fields
+ * with unknown values are omitted.
+ */
 
 import type { Binary, Reply } from '../resp/reply.ts'
 import type { Session } from './session.ts'
 import type { DatabaseStats } from './usage.ts'
 
-/** Clients choose their commands by it. */
+/** The Redis version that the proxy reports. Clients use it to decide which commands they can send. */
 export const REDIS_VERSION = '7.0.0'
-/** The age that figures may have if no section is named, as when a client connects. */
+/** The maximum age of cached statistics for an INFO without a section name, which clients send when they connect. */
 const AGE_MS_MAX = 1000
 
 export async function info({ ports, account }: Session, args: readonly Binary[]): Promise<Reply> {
@@ -32,10 +35,11 @@ export async function info({ ports, account }: Session, args: readonly Binary[])
     Clients: [`connected_clients:${metrics.connections}`],
     Memory: [
       ...ifKnown(`used_memory:${sum('bytes')}`, `used_memory_human:${humanBytes(sum('bytes'))}`),
-      // The proxy sets no limit for entries. Nodes and regions have their own.
+      // `maxmemory` is reported as 0 (unlimited), because nodes and regions limit the memory for entries, not the
+      // proxy.
       'maxmemory:0',
       'maxmemory_human:0B',
-      // Libraries that must not lose keys look for `noeviction` here.
+      // An evicting policy is reported, because libraries that must not lose keys check this field for `noeviction`.
       'maxmemory_policy:allkeys-lru',
     ],
     Persistence: ['loading:0'],
@@ -51,7 +55,8 @@ export async function info({ ports, account }: Session, args: readonly Binary[])
     ],
     Replication: ['role:master'],
     Cluster: ['cluster_enabled:0'],
-    // Parsers expect all three fields, but nodes do not count the entries that expire.
+    // `expires` and `avg_ttl` are always 0. Parsers expect all three fields, but nodes do not count the entries that
+    // have an expiry.
     Keyspace: [...stats]
       .filter(([, { entries }]) => entries > 0)
       .map(([index, { entries }]) => `db${index}:keys=${entries},expires=0,avg_ttl=0`),

@@ -7,9 +7,12 @@ import { TlsPort } from '../../adapters/tls/tls-port.ts'
 import type { Address } from '../../kernel/address.ts'
 import { CONNECTIONS_MAX } from '../limits.ts'
 
-/** Connections beyond CONNECTIONS_MAX that are in their handshake, or are being told of the limit. */
+/**
+ * The number of sockets allowed beyond CONNECTIONS_MAX, for clients that are still in their handshake or are being sent
+ * the error about the limit.
+ */
 const SPARE_CONNECTIONS = 1000
-/** TCP then finds clients whose machines have gone. */
+/** The idle time after which TCP sends keep-alive probes, which detect clients whose machines have disappeared. */
 const KEEP_ALIVE_MS = 60_000
 
 export class Listener {
@@ -34,27 +37,28 @@ export class Listener {
     const tls =
       certificates && new TlsPort({ certificates, mode: 'required', clients: 'optional' }, acceptEncrypted)
     this.#server.maxConnections = CONNECTIONS_MAX + SPARE_CONNECTIONS
-    // A connection that could not be accepted does not end the server.
+    // Errors are ignored, so that a failure to accept one connection does not crash the server.
     this.#server.on('error', () => {})
     this.#server.on('connection', (socket) => {
       socket.on('error', () => {})
       this.#sockets.add(socket)
       socket.once('close', () => this.#sockets.delete(socket))
-      // A client that leaves before its handshake has ended is owed nothing.
+      // With TLS, the socket may stay half-open only after the handshake, because a client that leaves earlier has no
+      // replies to receive.
       socket.allowHalfOpen = tls === undefined
       if (tls === undefined) accept(socket)
       else tls.take(socket)
     })
   }
 
-  /** Returns the port, which the system chooses if 0 is given. */
+  /** Starts listening and returns the port. If `port` is 0, the operating system chooses the port. */
   async listen({ host, port }: Address): Promise<number> {
     await once(this.#server.listen({ host, port }), 'listening')
     const address = this.#server.address()
     return typeof address === 'object' && address !== null ? address.port : port
   }
 
-  /** Accepts no further connections, and closes those that are left after `drain`. */
+  /** Stops accepting connections, waits for `drain`, and then destroys the remaining sockets. */
   async close(drain: () => Promise<void>): Promise<void> {
     this.#server.close()
     await drain()

@@ -17,7 +17,8 @@ export async function publish(session: Session, [channel = '', message]: readonl
   try {
     return await cache.publish(channelOf(channel), message)
   } catch (error) {
-    // The channel's node has failed. Messages arrive at most once, so this one is neither repeated nor an error.
+    // OUTCOME_UNKNOWN means that the channel's node has failed. Delivery is at most once, so the message is not sent
+    // again and the client gets no error.
     if (toCacheError(error).code !== 'OUTCOME_UNKNOWN') throw error
     session.ports.missed()
     return 0
@@ -31,7 +32,8 @@ export async function subscribe(session: Session, prefix: Prefix, names: readonl
   try {
     reply = await session.subscriptions.add(await fanOutOf(session), prefix, names)
   } catch (error) {
-    // A client subscribes again when its connection ends. After an error reply, it would stay connected without its channels.
+    // During an outage, the connection is closed so that the client reconnects and subscribes again. After a mere error
+    // reply, the client would stay connected without its subscriptions.
     if (isOutage(error)) session.ports.disconnected()
     throw error
   }
@@ -64,7 +66,10 @@ async function fanOutOf(session: Session): Promise<FanOut> {
   return fanOut
 }
 
-/** Whether the pattern's first literal part fits the channels of notifications, or it asks for one of their common events. */
+/**
+ * Returns whether a pattern seems meant for Redis keyspace notifications: either its first literal part matches their
+ * channel prefix, or it matches the channel of a common key event.
+ */
 function suggestsNotifications(pattern: Binary): boolean {
   const general = pattern.replace(/@[^_*]+/, '@0')
   const start = /^[*?]*[^*:]*/.exec(general)?.[0] ?? ''
@@ -77,7 +82,10 @@ function suggestsNotifications(pattern: Binary): boolean {
   )
 }
 
-/** A pattern of wildcards alone says nothing about its purpose. */
+/**
+ * Returns whether the pattern matches any of the channels. A pattern of only wildcards does not count, because it
+ * reveals nothing about its purpose.
+ */
 function matches(pattern: Binary, channels: readonly string[]): boolean {
   const glob = new Glob(Buffer.from(pattern, 'latin1'))
   return /[^*?:]/.test(pattern) && channels.some((name) => glob.matches(Buffer.from(name), 0, name.length))

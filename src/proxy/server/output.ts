@@ -1,20 +1,24 @@
 /**
- * The bytes that a client has yet to read, held so that they take about as much memory as they count.
+ * Buffers the bytes that a client has yet to read, in a form whose memory use is close to their length.
  *
- * A full socket keeps each write as it is: a joined string as the tree of its parts, in a record of its own. For short
- * replies, that takes many times their length. So whatever the socket cannot take at once is copied into buffers here.
+ * A full socket queues each write unchanged in a separate record, and a concatenated string remains a tree of its
+ * parts. With short replies, that takes many times their length. Data that the socket cannot accept at once is
+ * therefore copied into buffers here.
  */
 
 import type { Duplex } from 'node:stream'
 import type { Binary } from '../resp/reply.ts'
 
-/** A socket sends a string up to this length from the stack, and keeps a longer one twice. */
+/**
+ * The length from which text is copied into a buffer. A socket sends shorter strings from the stack, but keeps two
+ * copies of longer strings.
+ */
 const CHUNK_BYTES = 16 * 1024
 const EMPTY: Buffer = Buffer.alloc(0)
 
 /**
- * Moves a long reply out of the heap. V8 lets garbage grow to several times the live heap, so replies that wait there would
- * take a multiple of the memory that they count.
+ * Copies a long reply into a Buffer outside the V8 heap. V8 lets garbage grow to several times the live heap, so
+ * replies queued on the heap would cost a multiple of their size.
  */
 export function offHeapIfLong(text: Binary): Binary | Buffer {
   return text.length < CHUNK_BYTES ? text : Buffer.from(text, 'latin1')
@@ -31,7 +35,7 @@ export class Output {
   #heldBytes = 0
   #isWriting = false
 
-  /** @param written called when the socket has taken bytes that had to wait */
+  /** @param written called when the socket has finished writing bytes that were buffered here */
   constructor(socket: Duplex, written: () => void) {
     this.#socket = socket
     this.#written = written
@@ -41,7 +45,7 @@ export class Output {
     return this.#socket.destroyed ? 0 : this.#heldBytes + this.#socket.writableLength
   }
 
-  /** Call `flush` in the same turn. */
+  /** Appends a reply to the output. The caller must call `flush` in the same event-loop turn. */
   add(reply: Binary | Buffer): void {
     if (typeof reply === 'string') {
       this.#text += reply

@@ -1,4 +1,7 @@
-/** A proxy without its sockets, so that it also runs on virtual time: its connections, and the limits that they share. */
+/**
+ * The core of a proxy: its connections and the limits that they share. The core opens no sockets itself, so tests can
+ * run it on virtual time.
+ */
 
 import type { Duplex } from 'node:stream'
 import { toCacheError } from '../../kernel/errors.ts'
@@ -17,7 +20,7 @@ import { SharedTurn } from './shared-turn.ts'
 export type ProxyPorts = Omit<AccountsPorts, 'lua' | 'conflicted'> & LuaPorts
 
 const CHECK_MS = 1000
-/** The same warning is given once in this time. */
+/** The interval within which the same warning is logged only once. */
 const REPEAT_MS = 60_000
 const WARNINGS_MAX = 100
 const CLUSTER_LOST = 'the cluster is unreachable or has no majority, so commands fail: run `ringcache status`'
@@ -81,12 +84,12 @@ export class ProxyCore {
     })
   }
 
-  /** Contacts the cluster, and creates the region of database 0 if it may. @throws CacheError */
+  /** Contacts the cluster, and creates the region of database 0 if the proxy has the permission. @throws CacheError */
   async contact(): Promise<void> {
     await this.#accounts.contact()
     const { anonymous } = this.#accounts
     const region = this.#ports.regions.get(0) ?? ''
-    // An account gives the warning itself.
+    // An error of `anonymous.open` is ignored, because that method logs its own warning.
     if (anonymous !== undefined) await anonymous.open(0).catch(() => {})
     else
       await this.#ports
@@ -94,7 +97,10 @@ export class ProxyCore {
         .catch((error: unknown) => this.warn(regionAdvice(0, region, toCacheError(error).message)))
   }
 
-  /** @param address of the client, for the log */
+  /**
+   * Serves a new connection, unless the proxy is stopping or has too many connections.
+   * @param address the client's address, for the log
+   */
   accept(socket: Duplex, address: string): void {
     if (this.#isStopping) {
       socket.destroy()
@@ -171,7 +177,8 @@ export class ProxyCore {
     this.#accounts.sweep()
     if (this.#accounts.hasCluster() === this.#hasCluster) return
     this.#hasCluster = !this.#hasCluster
-    // Repetitions are logged too, so that the last line is true. It takes a whole timeout to lose the cluster.
+    // This bypasses the filter for repeated warnings, so that the last log line always shows the current state. The log
+    // cannot flood, because the cluster counts as lost only after a whole timeout.
     this.#ports.warn(this.#hasCluster ? CLUSTER_REGAINED : CLUSTER_LOST)
   }
 

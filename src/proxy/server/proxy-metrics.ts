@@ -1,9 +1,12 @@
-/** What a proxy counts. Labels are error codes and a limited set of command names, so the number of series is bounded. */
+/**
+ * The metrics of a proxy. Labels are error codes and a limited set of command names, so the number of series is
+ * bounded.
+ */
 
 import type { MetricFamily } from '../../observability/metric-families.ts'
 import type { ReplyError } from '../resp/reply.ts'
 
-/** Scripts can return any code. */
+/** The error codes that get their own metric label. The list is fixed, because scripts can return arbitrary codes. */
 const KNOWN_CODE = /^(?:CROSSSLOT|EXECABORT|NOAUTH|NOPERM|NOSCRIPT|TRYAGAIN|WRONGPASS|WRONGTYPE)\b/
 
 export class ProxyMetrics {

@@ -1,9 +1,10 @@
 /**
- * Logs and counts what the proxy refuses, because some clients turn an error reply into `false` and go on.
+ * Logs and counts the commands that the proxy refuses, because some clients turn an error reply into `false` and
+ * continue silently.
  *
  * Invariants:
- * - A command is logged once for each reason, so that one refused script does not hide the next.
- * - Clients choose the names, so their number is bounded, and only printable ASCII reaches the log.
+ * - A command is logged once per distinct reason, so that one refused script does not hide the next.
+ * - Command names come from clients, so the log tracks a limited number of names and contains only printable ASCII.
  */
 
 import { REFUSAL_REASONS_MAX, REFUSED_NAMES_MAX } from '../limits.ts'
@@ -16,7 +17,10 @@ const OTHER = 'other'
 const NAME = /^[a-z][a-z0-9._-]{0,31}$/
 const REFUSED_BY_CLUSTER =
   /^\w+ ringcache (\w+_TOO_\w+|INVALID_ARGUMENT|OVERLOADED|PERMISSION_DENIED|UNSUPPORTED):/
-/** Keys and sizes, which vary while the reason is the same. */
+/**
+ * Matches the keys and sizes in an error message. They are removed before comparing messages, because they vary for the
+ * same reason of refusal.
+ */
 const DETAILS = /(?<!support )'[^' ]*'|"[^"]*"|\d+/g
 const TEXT_BYTES_MAX = 512
 
@@ -31,7 +35,10 @@ export class RefusalLog {
     this.#warn = warn
   }
 
-  /** Ignores outages, and errors that Redis would also give. @param name in lower case */
+  /**
+   * Counts and logs a refused command. Outages are ignored, and so are errors that Redis would also return.
+   * @param name the command's name in lower case
+   */
   add(name: Binary, error: ReplyError, client: string): void {
     if (!(error instanceof Refusal || REFUSED_BY_CLUSTER.test(error.message))) return
     const hasRoom = this.#logged.size < REFUSED_NAMES_MAX || this.#logged.has(name) || ARITIES.has(name)
@@ -47,7 +54,7 @@ export class RefusalLog {
     )
   }
 
-  /** Lets further commands be logged whose names have found no room. */
+  /** Clears the reasons logged under OTHER, so that commands beyond the limit on tracked names can be logged again. */
   forgetOthers(): void {
     this.#logged.get(OTHER)?.clear()
   }
