@@ -1,4 +1,4 @@
-/** Connects a proxy to the machine's clock and network. */
+/** Starts a proxy that uses the real clock and network. */
 
 import { HttpPort } from '../adapters/http/http-port.ts'
 import { prometheusText } from '../adapters/prometheus/exposition.ts'
@@ -19,9 +19,9 @@ import { ProxyCore } from './server/proxy-core.ts'
 
 /** A running proxy. It keeps the process alive until it is closed. */
 export interface RedisProxy extends AsyncDisposable {
-  /** What Redis clients connect to, such as `redis://127.0.0.1:6379`. */
+  /** The URL to which Redis clients connect, such as `redis://127.0.0.1:6379`. */
   readonly url: string
-  /** The port on which it listens. */
+  /** The port on which the proxy listens. */
   readonly port: number
   /** Answers the commands that have arrived, for at most 10 s, and then closes all connections. */
   close(): Promise<void>
@@ -31,14 +31,17 @@ const CERTIFICATE_CHECK_MS = 5000
 
 /**
  * Starts a server that speaks the Redis protocol and keeps its data in ringcache.
- * @throws CacheError INVALID_ARGUMENT for an invalid option, CONFIGURATION for an address that is in use or would not be
- * protected, and the errors of `connect`.
+ * @throws CacheError INVALID_ARGUMENT for an invalid option, CONFIGURATION for an address that is in use or would not
+ * be protected, and the errors of `connect`.
  */
 export function startProxy(options: ProxyOptions): Promise<RedisProxy> {
   return startCheckedProxy(options, () => {})
 }
 
-/** @param checkCluster throws if the cluster of this name is not the intended one */
+/**
+ * Starts a proxy like `startProxy`, and also verifies which cluster it connects to.
+ * @param checkCluster receives the cluster's name, and throws if that is not the intended cluster
+ */
 export async function startCheckedProxy(
   options: ProxyOptions,
   checkCluster: (name: string) => void,

@@ -3,14 +3,16 @@
 import { type AccessRule, type Permission, RULES_MAX } from '../topology/security-record.ts'
 import { PERMISSIONS } from './access.ts'
 
-/** Of regions, channels or roles in one rule. */
+/** The maximum length of each list in a rule: regions, channels and roles. */
 const NAMES_MAX = 100
 const NAME_BYTES_MAX = 256
 const PATTERN_BYTES_MAX = 1024
-/** They concern the cluster, not keys. */
+/** The permissions that apply to the whole cluster instead of to keys. */
 const ON_CLUSTER: readonly Permission[] = ['admin', 'monitor']
 
-/** @returns what is wrong with a rule, and how to write it; undefined if it is right */
+/**
+ * Validates a rule. @returns a message that explains the mistake and its correction, or undefined if the rule is valid
+ */
 export function mistakeIn(rule: AccessRule): string | undefined {
   const { pattern, regions, channels, permissions, roles } = rule
   const wrong = [pattern, ...channels].find((one) => one.slice(0, -1).includes('*'))
@@ -35,7 +37,9 @@ export function mistakeIn(rule: AccessRule): string | undefined {
   return undefined
 }
 
-/** The rules with one more. Permissions join a rule that is the same otherwise. */
+/**
+ * Returns `rules` plus the rule `added`. If an existing rule differs only in its permissions, the two rules are merged.
+ */
 export function withRule(rules: readonly AccessRule[], added: AccessRule): readonly AccessRule[] {
   const at = rules.findIndex((one) => isSamePlace(one, added) && isSameSet(one.roles, added.roles))
   const known = rules[at]
@@ -44,7 +48,10 @@ export function withRule(rules: readonly AccessRule[], added: AccessRule): reado
   return rules.with(at, { ...known, permissions })
 }
 
-/** The rules without these permissions of these roles on the same pattern, regions and channels. */
+/**
+ * Returns `rules` with the permissions of `taken` removed from the roles of `taken`. This affects only rules with the
+ * same pattern, regions and channels.
+ */
 export function withoutRule(rules: readonly AccessRule[], taken: AccessRule): readonly AccessRule[] {
   return rules.flatMap((one) => {
     if (!isSamePlace(one, taken)) return [one]
@@ -59,7 +66,7 @@ export function withoutRule(rules: readonly AccessRule[], taken: AccessRule): re
   })
 }
 
-/** @returns what is wrong with the list as a whole */
+/** Validates the list as a whole. @returns an error message if there are too many rules */
 export function mistakeInAll(rules: readonly AccessRule[]): string | undefined {
   return rules.length > RULES_MAX
     ? `there are ${rules.length} rules; at most ${RULES_MAX} are allowed`

@@ -1,11 +1,12 @@
 /**
- * What callers may do, compiled from the rules of the topology record (docs/guide/security.md).
+ * Compiles the access rules of the topology record into the permissions of callers (docs/guide/security.md).
  *
- * A rule grants permissions on the keys and channels that it names to callers with one of its roles. Rules only grant:
- * what none allows is refused, as soon as there is one. Callers with the role `admin` may do everything.
+ * A rule grants permissions on the keys and channels that it names to callers with one of its roles. Rules never deny.
+ * As soon as any rule exists, everything that no rule allows is refused. Callers with the role `admin` may do
+ * everything.
  *
- * A pattern is a name, or the start of names and a final `*`. So checking a key compares a few bytes for each rule that
- * concerns the caller and the region, and none at all where a rule covers the whole region.
+ * A pattern is either an exact name or a prefix followed by `*`. Checking a key therefore compares a few bytes for each
+ * rule that applies to the caller and the region, and no bytes at all if a rule covers the whole region.
  */
 
 import { CacheError } from '../kernel/errors.ts'
@@ -13,7 +14,7 @@ import type { AccessRule, Permission } from '../topology/security-record.ts'
 import type { RegionRecord } from '../topology/topology.ts'
 import { ADMIN_ROLE, type Identity } from './identity.ts'
 
-/** Permissions as bits. */
+/** The bit flag of each permission. */
 export const May: Readonly<Record<Permission, number>> = {
   read: 1,
   write: 2,
@@ -23,19 +24,19 @@ export const May: Readonly<Record<Permission, number>> = {
 }
 export const PERMISSIONS: readonly Permission[] = ['read', 'write', 'delete', 'admin', 'monitor']
 
-/** A pattern and what it grants. */
+/** A pattern of keys or channels, and the permissions granted on it. */
 interface Grant {
-  /** The name, or its start. */
+  /** The exact name of the key or channel, or its prefix if `isPrefix` is set. */
   readonly bytes: Uint8Array
   readonly isPrefix: boolean
   readonly bits: number
 }
 
-/** What one caller may do with the keys, or the channels, of one region. */
+/** The permissions of one caller on either the keys or the channels of one region. */
 export class Grants {
-  /** Permissions on all names. */
+  /** The permission bits that the caller has on every key or channel of the region. */
   readonly everywhere: number
-  /** Permissions on at least one name. */
+  /** The permission bits that the caller has on at least one key or channel of the region. */
   readonly somewhere: number
   readonly #some: readonly Grant[]
 
@@ -58,17 +59,20 @@ export class Grants {
       })
   }
 
-  /** Whether the caller has all of `needs` for the name in `bytes[start..end)`. */
+  /** Returns whether the caller has all permissions in `needs` for the name in `bytes[start..end)`. */
   allow(needs: number, bytes: Uint8Array, start: number, end: number): boolean {
     return this.#allow(needs, bytes, start, end, false)
   }
 
-  /** Whether the caller has all of `needs` for every name that starts with `bytes[start..end)`. */
+  /** Returns whether the caller has all permissions in `needs` for every name that starts with `bytes[start..end)`. */
   allowAll(needs: number, bytes: Uint8Array, start: number, end: number): boolean {
     return this.#allow(needs, bytes, start, end, true)
   }
 
-  /** Whether the caller has one of `needs` for a name that starts with `bytes[start..end)`. */
+  /**
+   * Returns whether the caller has any permission in `needs` for at least one name that starts with
+   * `bytes[start..end)`.
+   */
   allowSome(needs: number, bytes: Uint8Array, start: number, end: number): boolean {
     if ((this.everywhere & needs) !== 0) return true
     return this.#some.some((grant) => {
@@ -80,7 +84,10 @@ export class Grants {
     })
   }
 
-  /** The names and prefixes for which the caller has one permission; undefined if it has it everywhere. */
+  /**
+   * Returns the names and prefixes on which the caller has the permission `need`, or undefined if the permission covers
+   * all names.
+   */
   where(need: number): readonly Omit<Grant, 'bits'>[] | undefined {
     return (this.everywhere & need) !== 0 ? undefined : this.#some.filter(({ bits }) => (bits & need) !== 0)
   }
@@ -108,12 +115,12 @@ function startsWith(bytes: Uint8Array, start: number, wanted: Uint8Array, length
 
 const NOTHING = new Grants([])
 
-/** Names that rules cover. */
+/** The kinds of names to which an access rule can apply. */
 export type NameKind = 'key' | 'channel'
 
-/** What callers with the same roles may do under one version of the rules. */
+/** The permissions of all callers with the same roles, under one version of the access rules. */
 export class Access {
-  /** Permissions that concern the cluster: `admin` and `monitor`. */
+  /** The bits of the cluster-wide permissions (`admin` and `monitor`) that these callers have. */
   readonly cluster: number
   readonly #rules: readonly AccessRule[]
   readonly #regions: readonly RegionRecord[]
@@ -126,19 +133,19 @@ export class Access {
     this.cluster = this.#rules.reduce((bits, rule) => bits | clusterBits(rule), 0)
   }
 
-  /** For keys of a region. */
+  /** Returns the permissions on the keys of a region. */
   keys(regionId: number): Grants {
     return this.#keys.get(regionId) ?? this.#compile(regionId, 'key', this.#keys)
   }
 
-  /** For channels of a region. */
+  /** Returns the permissions on the channels of a region. */
   channels(regionId: number): Grants {
     return this.#channels.get(regionId) ?? this.#compile(regionId, 'channel', this.#channels)
   }
 
   #compile(regionId: number, kind: NameKind, known: Map<number, Grants>): Grants {
     const region = this.#regions.find((one) => one.regionId === regionId)
-    // Not remembered: a caller may name any number.
+    // The result for an unknown region is not cached, because a caller could fill the map with arbitrary region ids.
     if (region === undefined) return NOTHING
     const rules = this.#rules.filter((rule) => concerns(rule, region.name))
     const grants = new Grants(
@@ -149,11 +156,11 @@ export class Access {
   }
 }
 
-/** Gives each caller its access. Callers with the same roles share it. */
+/** Looks up the permissions of callers. Callers with the same roles share one `Access` object. */
 export class AccessTable {
-  /** Rises with each change of the rules. */
+  /** A counter that increases whenever the access rules change. */
   version = 0
-  /** Whether every node respects entries that are reserved for roles. */
+  /** Whether every node enforces the restriction of individual entries to certain roles. */
   hasReservations = false
   #rules: readonly AccessRule[] = []
   #regions: readonly RegionRecord[] = []
@@ -163,7 +170,7 @@ export class AccessTable {
     return this.#rules
   }
 
-  /** Called with each new topology. */
+  /** Updates the table with the rules and regions of each new topology. */
   adopt(rules: readonly AccessRule[], regions: readonly RegionRecord[]): void {
     const isSame = rules === this.#rules || JSON.stringify(rules) === JSON.stringify(this.#rules)
     const areSameRegions = regions === this.#regions || namesOfAll(regions) === namesOfAll(this.#regions)
@@ -171,11 +178,12 @@ export class AccessTable {
     if (isSame && areSameRegions) return
     this.#rules = rules
     this.#byRoles.clear()
-    // Without rules, nobody's access depends on regions.
+    // A change of the regions alone increases the version only if rules exist, because otherwise no permission depends
+    // on regions.
     if (!isSame || rules.length > 0) this.version++
   }
 
-  /** Undefined: the caller may do everything. */
+  /** Returns the permissions of a caller, or undefined if the caller may do everything. */
   of({ roles }: Identity): Access | undefined {
     if (this.#rules.length === 0 || roles.includes(ADMIN_ROLE)) return undefined
     const name = JSON.stringify(roles)
@@ -188,8 +196,8 @@ export class AccessTable {
   }
 
   /**
-   * The error for a caller who lacks one of `needs`.
-   * @param name undefined: all names of the region are concerned
+   * Builds the error for a caller who lacks a permission in `needs`.
+   * @param name the key or channel, or undefined if the request concerns all names of the region
    */
   refusal(
     { roles }: Identity,
@@ -224,7 +232,7 @@ export class AccessTable {
   }
 }
 
-/** Sets of roles with an access of their own in memory. */
+/** The maximum number of distinct sets of roles whose `Access` is cached. */
 const ROLE_SETS_MAX = 1000
 const ROLES_SHOWN = 5
 
@@ -243,7 +251,7 @@ function refusal(
   )
 }
 
-/** The rule that lets a role do something with a name. */
+/** Returns the first rule that grants the role the permission on the key or channel, or undefined if no rule does. */
 export function ruleFor(
   rules: readonly AccessRule[],
   { role, permission, kind, region, name }: AccessQuestion,
@@ -269,7 +277,7 @@ function bitsOf({ permissions }: AccessRule): number {
   return permissions.reduce((bits, permission) => bits | May[permission], 0)
 }
 
-/** The permissions on the cluster. Who may change it may look at it. */
+/** Returns the bits of the cluster-wide permissions that a rule grants. `admin` implies `monitor`. */
 function clusterBits(rule: AccessRule): number {
   const bits = bitsOf(rule) & (May.admin | May.monitor)
   return bits & May.admin ? bits | May.monitor : bits

@@ -1,6 +1,6 @@
 /**
- * The table of the admin calls: which permission a request needs, what the audit log records of it, and whether a client
- * may repeat it on another node. The compiler demands a row for each call of proto/admin.proto.
+ * The table of the admin calls: which permission a request needs, what the audit log records of it, and whether a
+ * client may repeat it on another node. The compiler demands a row for each call of proto/admin.proto.
  */
 
 import { settingsIn } from '../topology/region-settings.ts'
@@ -14,13 +14,13 @@ type Details = Readonly<Record<string, unknown>>
 
 export interface Handling {
   readonly needs: Permission
-  /** It changes nothing, so a client asks the next node when one does not answer in time. */
+  /** Set for a read-only call, which a client retries on the next node if a node does not answer in time. */
   readonly isQuestion?: true
-  /** Missing: the audit log holds the call only if it is refused. */
+  /** The audit entry for the call. If this is absent, the call is recorded only when it is refused. */
   readonly recorded?: { readonly action: AdminAction; readonly details?: Details }
 }
 
-/** What the audit log calls the changes, with their meaning. */
+/** The names of administrative changes in the audit log, each with a description. */
 export const ADMIN_ACTIONS = {
   'node.failed-over': 'a node was told to hand over its primaries, or to take them back',
   'node.drained': 'a node was drained, or told to take partitions again',
@@ -97,7 +97,7 @@ const CALLS: { readonly [Method in keyof AdminApi]: (request: AdminRequest<Metho
     }),
   renumberRegion: ({ region, regionId }) => change('region.dropped', { region, replacedBy: regionId }),
 
-  // Even a look needs `admin`, because whoever names the place of a backup makes nodes open it.
+  // Even read-only backup actions need `admin`, because the caller names a backup location that the nodes then open.
   startBackupRun: ({ action, name, place, regions, prefix, mode, dryRun }) => {
     if (action === 'SHOW') return ADMIN_QUESTION
     if (action === 'CREATE') return change('backup.created', { backup: name, place })
@@ -106,7 +106,7 @@ const CALLS: { readonly [Method in keyof AdminApi]: (request: AdminRequest<Metho
     return change('backup.restored', { backup: name, place, regions, prefix, mode })
   },
   getBackupRun: ({ runId, cancel }) => (cancel ? change('backup.cancelled', { runId }) : LOOK),
-  // Part of a backup that is recorded already.
+  // This call gets no audit entry, because it belongs to a backup whose start was already recorded.
   writeParts: () => ({ needs: 'admin' }),
 
   listHotKeys: () => QUESTION,

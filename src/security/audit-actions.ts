@@ -1,6 +1,6 @@
 /**
- * Everything that the audit log can hold, with its meaning. docs/reference/security.md contains this table; `npm run docs`
- * updates it.
+ * Lists every action that the audit log can record, with a description. `npm run docs` copies this table into
+ * docs/reference/security.md.
  */
 
 import { ADMIN_ACTIONS, type AdminAction } from './admin-calls.ts'

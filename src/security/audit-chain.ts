@@ -1,6 +1,7 @@
 /**
- * The format of the audit log: one JSON object on each line, oldest first. Each holds the SHA-256 of the line before,
- * across files, so an entry can't be changed, removed or put in between without changing all that follow.
+ * The format of the audit log: one JSON object per line, oldest first. Each entry holds the SHA-256 hash of the
+ * previous line, even across files. An entry therefore cannot be changed, removed or inserted without changing all
+ * later entries.
  */
 
 import { createHash } from 'node:crypto'
@@ -10,9 +11,9 @@ import type { AuditEntry } from './audit.ts'
 
 /** A line of the log. */
 export interface AuditRecord {
-  /** From 1, without gaps. */
+  /** The number of the entry. Numbering starts at 1 and has no gaps. */
   readonly sequence: number
-  /** ISO 8601, UTC. */
+  /** The time of the entry in ISO 8601 format, in UTC. */
   readonly time: string
   readonly node: string
   readonly action: string
@@ -25,11 +26,11 @@ export interface AuditRecord {
   }
   readonly address?: string
   readonly details?: Readonly<Record<string, PlainData>>
-  /** Hash of the line before; '' in the very first. */
+  /** The hash of the previous line, or an empty string in the very first entry. */
   readonly previous: string
 }
 
-/** The last line of a chain. */
+/** The sequence number and hash of the last line of the audit log's hash chain. */
 export interface ChainEnd {
   readonly sequence: number
   readonly hash: string
@@ -37,7 +38,10 @@ export interface ChainEnd {
 
 export const CHAIN_START: ChainEnd = { sequence: 0, hash: '' }
 
-/** An entry without its place in the chain, which is known when it is written. */
+/**
+ * Serializes an entry without its sequence number and the previous hash, which are known only when the entry is
+ * written.
+ */
 export function bodyOf(
   { action, outcome, caller, address, details }: AuditEntry,
   node: string,
@@ -52,7 +56,8 @@ export function bodyOf(
     ...(address === undefined ? {} : { address: shortened(address) }),
     ...(details === undefined ? {} : { details: boundedDetails(details) }),
   }
-  // What acts on a terminal is escaped. Outside texts JSON has no such characters.
+  // Terminal control characters are escaped. The JSON stays valid, because such characters occur only inside its
+  // strings.
   return onOneLine(JSON.stringify(body)).slice(1, -1)
 }
 
@@ -65,17 +70,17 @@ function callerOf({ name, roles, proof, credential }: NonNullable<AuditEntry['ca
   }
 }
 
-/** The next line of a chain, without its line feed. */
+/** Builds the next line of the hash chain from an entry's body. The result has no line feed. */
 export function lineAfter({ sequence, hash }: ChainEnd, body: string): string {
   return `{"sequence":${sequence + 1},${body},"previous":"${hash}"}`
 }
 
-/** @param line without its line feed */
+/** Returns the SHA-256 hash of a line. @param line the line without its line feed */
 export function hashOf(line: string | Uint8Array): string {
   return createHash('sha256').update(line).digest('hex')
 }
 
-/** Undefined: the line is no entry. */
+/** Parses a line of the audit log. Returns undefined if the line is not a valid entry. */
 export function parseLine(line: string): AuditRecord | undefined {
   try {
     const found: unknown = JSON.parse(line)

@@ -1,41 +1,49 @@
 /**
- * Checks the chain of an audit log: whether an entry was changed, removed or put in between. Lines are added in order.
+ * Verifies the hash chain of an audit log, to detect entries that were changed, removed or inserted. The caller adds
+ * the lines in order.
  *
- * A changed entry no longer has the hash that the next one holds. Nothing follows the last entry, so the chain alone
- * does not prove it, nor that none was after it. A hash that was kept elsewhere does, for all entries up to it.
+ * A changed entry no longer has the hash that the next entry holds. The last entry has no successor, so the chain alone
+ * proves neither that this entry is intact nor that it really was the last. An entry's hash that was stored elsewhere
+ * proves the integrity of all entries up to that entry.
  */
 
 import { type AuditRecord, type ChainEnd, hashOf, parseLine } from './audit-chain.ts'
 
-/** `changed`: its hash is not the one that the next entry holds. `missing`: entries were removed. */
+/**
+ * The kind of defect in an audit log. `changed` means that an entry's hash differs from the hash in the next entry, and
+ * `missing` that entries were removed.
+ */
 export type AuditFindingKind = 'changed' | 'missing' | 'no-entry' | 'incomplete'
 
 export interface AuditFinding {
-  /** Where it was found: name of the file and number of the line. */
+  /** The file name and line number at which the defect was found. */
   readonly place: string
   readonly kind: AuditFindingKind
-  /** Sequence numbers of the entries that are concerned. */
+  /** `first` and `last` give the range of sequence numbers of the affected entries. */
   readonly first: number
   readonly last: number
-  /** Times of the entries around them. Undefined: there is none. */
+  /**
+   * `since` and `until` are the times of the entries before and after the defect, or undefined if there is no such
+   * entry.
+   */
   readonly since: string | undefined
   readonly until: string | undefined
 }
 
 export interface AuditVerdict {
-  /** Whether nothing was found. */
+  /** Whether the log is intact, meaning that `findings` is empty. */
   readonly whole: boolean
   readonly entries: number
-  /** Of the oldest entry. Earlier ones were removed, because there were too many files. */
+  /** The sequence number of the oldest entry. Earlier entries were removed because the log had too many files. */
   readonly first: number
   readonly since: string | undefined
   readonly until: string | undefined
-  /** The last line; its hash is what to keep elsewhere. */
+  /** The last line of the log. Store its hash elsewhere to verify the log later. */
   readonly end: ChainEnd
   readonly findings: readonly AuditFinding[]
-  /** Entries that the node could not write, as it says itself. */
+  /** The number of entries that the node could not write, according to its own `audit.missing` entries. */
   readonly lost: number
-  /** The entry with the hash that was asked for. Undefined: there is none. */
+  /** The sequence number of the entry that has the expected hash, or undefined if no entry has that hash. */
   readonly proven: number | undefined
 }
 
@@ -50,15 +58,22 @@ export class AuditCheck {
   #newest: AuditRecord | undefined
   #end: ChainEnd | undefined
   #proven: number | undefined
-  /** A line without its line feed. It is no fault at the end: it is being written, or the node crashed. */
+  /**
+   * The pending finding for a line without a line feed. It is reported only if more lines follow, because an incomplete
+   * last line just means that the node is still writing or has crashed.
+   */
   #incomplete: AuditFinding | undefined
 
-  /** @param hash of an entry that has to be in the chain */
+  /** @param hash the hash of an entry that the chain is expected to contain */
   constructor(hash?: string) {
     this.#hash = hash
   }
 
-  /** @param line without its line feed. @param isWhole whether it had one */
+  /**
+   * Checks the next line of the log.
+   * @param line the line without its line feed
+   * @param isWhole whether the line ended with a line feed
+   */
   add(line: Uint8Array, place: string, isWhole = true): void {
     const sequence = (this.#end?.sequence ?? 0) + 1
     const since = this.#newest?.time
@@ -100,7 +115,8 @@ export class AuditCheck {
 
   #follow({ sequence, previous, time: until }: AuditRecord, place: string): void {
     const end = this.#end
-    // What was before the oldest file is unknown, unless it is the first of all.
+    // The predecessor of the oldest available entry is unknown. Its `previous` hash can be checked only if it is entry
+    // 1, where the hash must be empty.
     if (end === undefined) {
       if (sequence === 1 && previous !== '')
         this.#find({ place, kind: 'changed', first: 1, last: 1, since: undefined, until })

@@ -1,10 +1,10 @@
 /**
- * The audit log of a node: chains the entries and writes them in batches. While one batch is being written, the next
- * one fills.
+ * The audit log of a node. It links the entries into a hash chain and writes them in batches. While one batch is being
+ * written, the next batch fills.
  *
- * A full, failing or hanging disk never holds up the node. The batch is written again until it succeeds, and up to
- * WAITING_LENGTH_MAX characters of further entries wait. Those beyond are counted, and an entry at their place says how
- * many are missing.
+ * A full, failing or hanging disk never blocks the node. The batch is retried until it is written, and up to
+ * WAITING_LENGTH_MAX characters of further entries are queued. Entries beyond this limit are dropped, and replaced by
+ * one entry that says how many are missing.
  */
 
 import type { Clock } from '../kernel/clock.ts'
@@ -14,36 +14,39 @@ import type { AuditAction } from './audit-actions.ts'
 import { bodyOf, CHAIN_START, type ChainEnd, hashOf, lineAfter } from './audit-chain.ts'
 import { AuditRepeats } from './audit-repeats.ts'
 
-/** Where the lines are kept. */
+/** The storage to which the lines of the audit log are written. */
 export interface AuditMedium {
-  /** Called until it succeeds. Removes an incomplete last line. */
+  /** Opens the storage and removes an incomplete last line. The log repeats this call until it succeeds. */
   open(): Promise<OpenedAudit>
   /**
-   * Resolves when the lines are on disk. After a failure the same lines are passed again.
+   * Appends lines, and resolves when they are on disk. After a failure, the log passes the same lines again.
    * @param first the sequence number of the first line
-   * @returns whether the lines before them were changed by somebody else
+   * @returns whether somebody else has changed the earlier lines
    */
   append(lines: string, first: number): Promise<{ readonly isInterrupted: boolean }>
   close(): Promise<void>
 }
 
 export interface OpenedAudit {
-  /** The last line of the process before. */
+  /** The last line that the node's previous process wrote. */
   readonly end: ChainEnd
-  /** Bytes of an incomplete line that was removed. */
+  /** The length of the incomplete last line that was removed. */
   readonly removedBytes: number
-  /** The last file is damaged, so that another one is begun. */
+  /** Whether the last file is damaged, in which case a new file is started. */
   readonly isDamaged: boolean
 }
 
-/** What the log tells its node. */
+/** The callbacks through which the audit log reports to its node. */
 export interface AuditReports {
   recorded(outcome: AuditOutcome): void
   lost(entries: number): void
-  /** Entries can't be written now. */
+  /** Called when the log becomes unable to write entries. */
   failed(reason: string): void
   recovered(): void
-  /** The last entry, to be kept elsewhere: it proves all before it. Called at the start and end, and hourly between. */
+  /**
+   * Reports the last entry, whose hash should be stored elsewhere because it proves the integrity of all earlier
+   * entries. Called at startup, at shutdown, and hourly in between.
+   */
   reached(end: ChainEnd): void
 }
 
@@ -61,7 +64,10 @@ const STUCK_MS = 5000
 const REACHED_MS = 3_600_000
 const REPEATS_MS = 10_000
 
-/** Besides refusals: what clients and strangers can cause as often as they like. */
+/**
+ * The actions whose repetitions are summarized like refusals, because clients and unauthenticated callers can cause
+ * them as often as they like.
+ */
 const FREQUENT: readonly AuditAction[] = ['connection.opened', 'lock.broken']
 
 interface Missing {
@@ -73,14 +79,14 @@ interface Missing {
 export class AuditLog implements Audit {
   readonly #node: string
   readonly #ports: AuditPorts
-  /** Wall clock of the start. */
+  /** The wall-clock time at which this log object was created. */
   readonly #startedMs: number
   readonly #repeats: AuditRepeats
   readonly #repeatsTimer: SleepingTimer
-  /** Entries without their place in the chain. */
+  /** The serialized entries that wait to be written. They have no sequence number or previous hash yet. */
   #waiting: string[] = []
   #waitingLength = 0
-  /** Entries lost after the waiting ones. */
+  /** The number and time range of the entries that were dropped after the last entry in `#waiting`. */
   #missing: Missing | undefined
   #end: ChainEnd = CHAIN_START
   #isOpen = false
@@ -111,12 +117,12 @@ export class AuditLog implements Audit {
       }
       this.#add(entry)
     } catch {
-      // Details that can't be written, such as those with a getter that throws.
+      // The entry counts as lost if its details cannot be serialized, for example because a getter throws.
       this.#lose()
     }
   }
 
-  /** Writes what waits. Gives up after `timeoutMs`, and reports what is lost. */
+  /** Writes the queued entries and closes the log. After `timeoutMs`, the remaining entries are reported as lost. */
   async close(timeoutMs: number): Promise<void> {
     if (this.#state === 'closed') return
     this.#repeatsTimer.cancel()
@@ -166,7 +172,7 @@ export class AuditLog implements Audit {
     this.#ports.reports.lost(1)
   }
 
-  /** Puts an entry at the place of the lost ones. */
+  /** Queues an `audit.missing` entry in place of the dropped entries, if there are any. */
   #noteMissing(): void {
     if (this.#missing === undefined) return
     const { entries, sinceMs, untilMs } = this.#missing
@@ -183,7 +189,7 @@ export class AuditLog implements Audit {
     this.#push(bodyOf(entry, this.#node, timeMs))
   }
 
-  /** Writes until nothing waits. Never rejects. */
+  /** Writes batches until the queue is empty. Never rejects. */
   async #write(): Promise<void> {
     this.#state = 'writing'
     while (this.#isWriting()) {
@@ -201,7 +207,8 @@ export class AuditLog implements Audit {
     const { end, removedBytes, isDamaged } = await this.#ports.medium.open()
     this.#isOpen = true
     this.#end = end
-    // They stand before what waits already, so that times increase.
+    // The entries about damage carry the start time, so they are inserted before the queued entries to keep the times
+    // in order.
     const waiting = this.#waiting
     this.#waiting = []
     if (removedBytes > 0)
@@ -247,7 +254,10 @@ export class AuditLog implements Audit {
     reports.reached(this.#end)
   }
 
-  /** Reports a failure, and then waits. @returns whether it succeeded */
+  /**
+   * Runs `attempt` once. If it fails, reports the failure and waits for RETRY_MS. @returns whether the attempt
+   * succeeded
+   */
   async #tried(attempt: () => Promise<void>): Promise<boolean> {
     const { scheduler } = this.#ports
     const stuck = scheduler.after(STUCK_MS, () => this.#failed('the disk does not answer'))

@@ -1,12 +1,15 @@
 /**
- * Summarises what clients and strangers can cause as often as they like, refusals above all, so that they can't push
- * everything else out of the audit log.
+ * Summarizes events that clients and unauthenticated callers can cause as often as they like, mainly refusals, so that
+ * these events cannot push everything else out of the audit log.
  *
- * The first refusal is recorded at once. Equal ones are counted, and recorded as one entry after a minute, then every
- * 15 minutes. Refusals are equal if they have the same action, caller, host and details, except for keys and wording.
- * A host with many different ones has one more series for all the others, and so has each action when there are too
- * many hosts. A series lasts an hour at least. So at most (SERIES_MAX + number of actions) × 6 entries are recorded in
- * an hour, whatever anybody tries. Of what was done, and not refused, the first DONE_MAX of a series are recorded, too.
+ * Refusals form a series if they have the same action, caller, host and details, apart from keys and wording. The first
+ * refusal of a series is recorded at once. Repetitions are counted, and recorded as one entry after a minute and then
+ * every 15 minutes.
+ *
+ * A host with too many series gets a catch-all series for its other refusals. If there are too many hosts, each action
+ * gets a catch-all series. A series lasts at least an hour, so nobody can cause more than (SERIES_MAX + number of
+ * actions) × 6 entries per hour. In addition, a series of successful actions has its first DONE_MAX entries recorded in
+ * full.
  */
 
 import type { Clock } from '../kernel/clock.ts'
@@ -21,19 +24,19 @@ const SERIES_MS = 60 * MINUTE_MS
 
 const DONE_MAX = 20
 
-/** Details that differ between entries of the same kind. */
+/** The detail fields that are ignored when entries are compared, because they vary between repetitions. */
 const VARIABLE: readonly string[] = ['key', 'reason', 'operations', 'failures']
 
 interface Series {
-  /** What its entries have in common. */
+  /** The fields that all entries of the series have in common. */
   readonly entry: AuditEntry
   readonly host: string
   readonly endsMs: number
   dueMs: number
-  /** How many more are recorded in full. */
+  /** The number of further entries that are recorded in full before repetitions are only counted. */
   left: number
   count: number
-  /** Wall clock of the first and last one that is not recorded yet. */
+  /** `sinceMs` and `lastMs` are the wall-clock times of the first and last repetition since the previous summary. */
   sinceMs: number
   lastMs: number
 }
@@ -50,7 +53,7 @@ export class AuditRepeats {
     return this.#series.size === 0
   }
 
-  /** Whether to record the entry now. Otherwise it is counted. */
+  /** Returns true if the entry should be recorded now. Otherwise, counts the entry for a later summary. */
   isFirst(entry: AuditEntry): boolean {
     const { action, outcome, caller, details } = entry
     const host = hostOf(entry.address)
@@ -87,7 +90,10 @@ export class AuditRepeats {
     return true
   }
 
-  /** The summaries to record now. @param isLast also those that are not due */
+  /**
+   * Returns the summaries that are due, and resets their counts.
+   * @param isLast whether to include summaries that are not due yet
+   */
   take(isLast = false): AuditEntry[] {
     const nowMs = this.#clock.monotonicMs()
     const summaries: AuditEntry[] = []
@@ -119,7 +125,7 @@ export class AuditRepeats {
   }
 }
 
-/** Each connection of a host has a port of its own. */
+/** Removes the port from an address, because each connection from the same host has a different port. */
 function hostOf(address = ''): string {
   return address.replace(/:\d+$/, '')
 }

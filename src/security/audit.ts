@@ -1,4 +1,4 @@
-/** Port for the record of security events and administrative actions. */
+/** The interface for recording security events and administrative actions in the audit log. */
 
 import type { AuditAction } from './audit-actions.ts'
 import type { Identity } from './identity.ts'
@@ -6,18 +6,18 @@ import type { Identity } from './identity.ts'
 export interface AuditEntry {
   readonly action: AuditAction
   readonly outcome: AuditOutcome
-  /** Undefined: the caller did not prove who it is. */
+  /** The caller's identity, or undefined if the caller was not authenticated. */
   readonly caller?: Identity | undefined
-  /** Where the call came from. */
+  /** The address from which the call came. */
   readonly address?: string | undefined
-  /** What it was about. Never holds values or tokens. */
+  /** Details about the subject of the action. They never contain cached values or tokens. */
   readonly details?: Readonly<Record<string, unknown>>
 }
 
 export type AuditOutcome = 'done' | 'refused' | 'failed'
 
 export interface Audit {
-  /** Never throws, and never waits for a disk. */
+  /** Records an entry. Never throws, and never waits for the disk. */
   record(entry: AuditEntry): void
 }
 

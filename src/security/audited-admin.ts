@@ -1,7 +1,8 @@
 /**
- * Records what operators do. All calls of the admin API pass through here, whoever transports them.
+ * Records the actions of operators in the audit log. All calls of the admin API pass through here, regardless of their
+ * transport.
  *
- * A call that changes something is recorded with its outcome. Of the others only refusals are.
+ * A call that changes something is recorded with its outcome. Other calls are recorded only if they are refused.
  */
 
 import { toCacheError } from '../kernel/errors.ts'
@@ -10,14 +11,17 @@ import { ADMIN_METHODS, type AdminRequest, handlingOf } from './admin-calls.ts'
 import type { Audit } from './audit.ts'
 import type { Identity } from './identity.ts'
 
-/** Who makes a call, and from where. */
+/** The identity and address of the caller of an admin method. */
 export interface Caller {
   readonly identity: Identity
-  /** `host:port`, or the name of the process. */
+  /** The caller's `host:port`, or the name of the calling process. */
   readonly address: string
 }
 
-/** The admin API where callers are known. Every AdminApi is one that does not look at its caller. */
+/**
+ * The admin API with the caller as a second parameter of each method. A plain `AdminApi` also fits this type, and
+ * ignores the caller.
+ */
 export type CalledAdmin = {
   readonly [Method in keyof AdminApi]: (
     request: AdminRequest<Method>,
@@ -25,7 +29,7 @@ export type CalledAdmin = {
   ) => ReturnType<AdminApi[Method]>
 }
 
-/** The same API, which records what its callers do. */
+/** Wraps the admin API so that its calls are recorded in the audit log. */
 export function auditedAdmin(admin: CalledAdmin, audit: Audit): CalledAdmin {
   const audited = ADMIN_METHODS.map((method) => [
     method,

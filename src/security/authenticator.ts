@@ -1,15 +1,17 @@
-/** Port that proves who a client is, from what it sent and from its connection. */
+/** The interface that authenticates a client by its token or by the certificate of its connection. */
 
 import type { Remote } from '../wire/transport.ts'
 import type { Identity } from './identity.ts'
 
 export interface Authenticator {
-  /** Whether callers have to prove at present who they are. Default: they have to. */
+  /** Whether callers currently have to authenticate. Default true. */
   readonly requiresAuthentication?: boolean
   /**
-   * @param token as the client sent it; '' if it sent none. It wins over the certificate in `remote`.
-   * @throws CacheError UNAUTHENTICATED, here or in the promise, with what the caller can do about it. It never names the
-   *    token
+   * Authenticates a caller and returns its identity.
+   * @param token the token that the client sent, or an empty string. A token takes precedence over the certificate in
+   * `remote`.
+   * @throws CacheError UNAUTHENTICATED, synchronously or as a rejection. The message advises the caller, and never
+   * contains the token.
    */
   identify(remote: Remote, token: string): Identity | Promise<Identity>
   /** Whether the issuer has withdrawn the key that proved this identity. */

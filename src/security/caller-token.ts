@@ -1,6 +1,6 @@
 /**
- * Tokens with which a node vouches for a caller to the other nodes of its cluster. Only nodes know the key, which is in
- * the topology record. A token is valid for two minutes, and nodes whose clocks differ by 30 s accept it.
+ * Tokens with which a node vouches for a caller to the other nodes of its cluster. The signing key is in the topology
+ * record, and only nodes know it. A token is valid for two minutes, with a tolerance of 30 s for clock skew.
  */
 
 import { createHmac, timingSafeEqual } from 'node:crypto'
@@ -14,7 +14,7 @@ interface Vouched {
   readonly name: string
   readonly roles: readonly string[]
   readonly proof: Identity['proof']
-  /** When the token ends, in milliseconds since the Unix epoch. */
+  /** The time at which the token expires, in milliseconds since the Unix epoch. */
   readonly untilMs: number
 }
 
@@ -28,7 +28,7 @@ export function writeCallerToken(key: string, { name, roles, proof }: Identity, 
   return `${PREFIX}${text}.${signatureOf(key, text).toString('base64url')}`
 }
 
-/** @returns undefined if no node of this cluster wrote the token, or if it has expired */
+/** @returns the identity in the token, or undefined if no node of this cluster signed the token or if it has expired */
 export function readCallerToken(key: string, token: string, nowMs: number): Identity | undefined {
   const [text = '', signature = '', ...rest] = token.slice(PREFIX.length).split('.')
   const given = Buffer.from(signature, 'base64url')
@@ -40,7 +40,7 @@ export function readCallerToken(key: string, token: string, nowMs: number): Iden
 }
 
 function signatureOf(key: string, text: string): Buffer {
-  // A key of its own for this purpose.
+  // The signature uses a derived key that serves only for caller tokens.
   const derived = createHmac('sha256', key).update('ringcache caller token').digest()
   return createHmac('sha256', derived).update(text).digest()
 }

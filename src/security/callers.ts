@@ -1,12 +1,14 @@
 /**
- * Decides who calls a node, and for how long that holds. Streams of clients, unary calls and administration all ask
- * here.
+ * Determines the identity of a node's callers, and how long that identity stays valid. Client streams, unary calls and
+ * admin calls all use this module.
  *
  * - A client in the node's own process may do everything.
- * - A caller for whom another node vouches is who that node says (caller-token.ts).
- * - Everybody else is asked for a token or a certificate if the node has an `Authenticator`, and is ANYONE otherwise.
+ * - A caller for whom another node vouches has the identity that this other node states (caller-token.ts).
+ * - Any other caller is asked for a token or a certificate if the node has an `Authenticator`, and otherwise gets the
+ *   identity ANYONE.
  *
- * Credentials end when they expire, when their issuer withdraws its key, and when the topology record says that they are revoked.
+ * Credentials become invalid when they expire, when their issuer withdraws its key, or when the topology record lists
+ * them as revoked.
  */
 
 import type { Clock } from '../kernel/clock.ts'
@@ -24,28 +26,34 @@ import { ANYONE, type Identity, OWN_PROCESS } from './identity.ts'
 export interface CallersPorts {
   readonly clock: Clock
   readonly scheduler: Scheduler
-  /** Undefined: nobody has to prove anything. */
+  /** Verifies credentials. Without an authenticator, callers need no credentials. */
   readonly authenticator?: Authenticator | undefined
 }
 
 export interface VouchedToken {
   readonly token: string
-  /** In milliseconds since the Unix epoch. */
+  /** The time at which the token expires, in milliseconds since the Unix epoch. */
   readonly expiresAt: number
 }
 
 const READY_CHECK_MS = 25
 const EMPTY_TOKEN_MS = 1_000
-/** Longer than tokens of nodes are valid. */
+/**
+ * How long the former signing key is still accepted after a key change. This exceeds the lifetime of a token signed by
+ * a node.
+ */
 const FORMER_KEY_MS = 2 * CALLER_TOKEN_MS
 
 export class Callers {
   readonly #ports: CallersPorts
   readonly #delays: FailureDelays
   #topology: Topology | undefined
-  /** Of the tokens of nodes: the present one, and the one before the record had one. */
+  /**
+   * The keys for the tokens that nodes sign. The current key comes first, followed by the fallback key that was used
+   * before the topology record had a `callerKey`.
+   */
   #keys: readonly string[] = []
-  /** Until then, other nodes may still use the second one. */
+  /** The time until which the fallback key in `#keys` is accepted, because other nodes may still sign with it. */
   #formerUntilMs = Number.NEGATIVE_INFINITY
   #security: SecurityRecord | undefined
   /** When each revocation ends, by the id of the credential. */
@@ -56,7 +64,7 @@ export class Callers {
     this.#delays = new FailureDelays(ports.clock)
   }
 
-  /** Whether anybody has to prove who it is. */
+  /** Whether this node requires callers to authenticate. */
   get requiresAuthentication(): boolean {
     const { authenticator } = this.#ports
     return authenticator !== undefined && (authenticator.requiresAuthentication ?? true)
@@ -64,7 +72,7 @@ export class Callers {
 
   adopted(topology: Topology): void {
     const key = topology.security?.callerKey
-    // The nodes learn of the key one after the other.
+    // The former key stays valid for a while, because the nodes do not all learn the new key at the same time.
     if (key !== undefined && this.#keys.length > 0 && !this.#keys.includes(key))
       this.#formerUntilMs = this.#ports.clock.monotonicMs() + FORMER_KEY_MS
     const former = keyWithout(topology)
@@ -75,7 +83,10 @@ export class Callers {
     this.#revoked = new Map(topology.security?.revoked.map(({ id, untilMs }) => [id, untilMs]))
   }
 
-  /** @throws CacheError UNAUTHENTICATED, here or in the promise */
+  /**
+   * Authenticates a caller and returns its identity. @throws CacheError UNAUTHENTICATED, synchronously or as a
+   * rejection
+   */
   identify(remote: Remote, token: string): Identity | Promise<Identity> {
     try {
       const found = this.#find(remote, token)
@@ -86,7 +97,10 @@ export class Callers {
     }
   }
 
-  /** Why the identity does not hold any more, if so. */
+  /**
+   * Returns an error if the identity's credentials have expired, been withdrawn or been revoked, and otherwise
+   * undefined.
+   */
   refusal(identity: Identity): CacheError | undefined {
     const { name, credential, expiresAtMs, proof } = identity
     const nowMs = this.#ports.clock.wallMs()
@@ -107,7 +121,10 @@ export class Callers {
     return unauthenticated(`the credentials of ${name} were revoked: ask an administrator for new ones`)
   }
 
-  /** Resolves once this node can vouch for callers. @throws CacheError NOT_READY after `timeoutMs` */
+  /**
+   * Resolves once this node knows the topology, which it needs to sign tokens for callers.
+   * @throws CacheError NOT_READY after `timeoutMs`
+   */
   async ready(timeoutMs: number): Promise<void> {
     const { clock, scheduler } = this.#ports
     const giveUpMs = clock.monotonicMs() + timeoutMs
@@ -118,9 +135,9 @@ export class Callers {
   }
 
   /**
-   * The tokens with which a client in this process speaks for a caller, at this node and at the others. Until a topology is
-   * known, the process itself has an empty one.
-   * @throws CacheError NOT_READY until then for others
+   * Returns a function that issues tokens with which a client in this process acts on behalf of `identity`, at any
+   * node. Until a topology is known, the process's own identity gets an empty token.
+   * @throws CacheError NOT_READY from the returned function for any other identity, until a topology is known
    */
   tokensOf(identity: Identity): () => VouchedToken {
     return () => {
@@ -161,7 +178,7 @@ export class Callers {
     return identity
   }
 
-  /** Lets the caller wait for the answer if it has failed before. */
+  /** Throws the error, after a delay if the caller's host has failed to authenticate before. */
   #refuse(remote: Remote, cause: unknown): Promise<never> {
     const error = toCacheError(cause)
     const delays = this.#delays
@@ -175,7 +192,10 @@ export class Callers {
   }
 }
 
-/** The key of a cluster whose record has none: while it is upgraded, and in its first moments. */
+/**
+ * Derives a fallback signing key from the cluster's hash key. It is used while the topology record has no `callerKey`,
+ * which happens during an upgrade and just after the cluster is created.
+ */
 function keyWithout({ hashKey }: Topology): string | undefined {
   return hashKey && `${hashKey.high.toString(16)}-${hashKey.low.toString(16)}`
 }

@@ -1,6 +1,6 @@
 /**
- * Proves callers by the methods of the section `auth` of cluster.yaml, all of which may be in use at once: static
- * tokens, signed tokens, and the certificates of clients.
+ * Authenticates callers by the methods in the `auth` section of cluster.yaml: static tokens, signed tokens and client
+ * certificates. All three methods can be enabled at once.
  */
 
 import { CacheError } from '../kernel/errors.ts'
@@ -11,7 +11,10 @@ import type { TokenVerifier } from './signed-tokens.ts'
 import { type StaticToken, StaticTokens } from './tokens.ts'
 
 export interface AuthenticatorOptions {
-  /** `optional`: who sends no credentials is ANYONE. Wrong ones are refused all the same. */
+  /**
+   * With `optional`, a caller without credentials gets the identity ANYONE. Wrong credentials are refused in both
+   * modes.
+   */
   readonly mode: 'required' | 'optional'
   readonly tokens: readonly StaticToken[]
   readonly verifier?: TokenVerifier | undefined

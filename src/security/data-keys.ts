@@ -1,9 +1,10 @@
 /**
- * Data keys: random AES-256 keys that encrypt the data itself. Each is stored beside its data, wrapped by a master key
- * (AES Key Wrap, RFC 3394), so master keys never encrypt data, and need no nonces.
+ * Data keys are random AES-256 keys that encrypt the data itself. Each data key is stored beside its data, wrapped by a
+ * master key (AES Key Wrap, RFC 3394). Master keys therefore never encrypt data, and need no nonces.
  *
- * **No nonce repeats under a data key:** only the object that drew the key encrypts with it, and it counts. Processes,
- * restarts, forked processes and threads draw keys of their own, and no clock is involved (docs/reference/security.md, "Nonces").
+ * **No nonce repeats under a data key:** only the object that generated the key encrypts with it, and uses a counter as
+ * the nonce. Every process, restart, forked process and thread generates its own keys, and no clock is involved
+ * (docs/reference/security.md, "Nonces").
  */
 
 import { createCipheriv, createDecipheriv, createSecretKey, getCiphers, type KeyObject } from 'node:crypto'
@@ -15,19 +16,22 @@ export const WRAPPED_BYTES = 40
 export const TAG_BYTES = 16
 export const NONCE_BYTES = 12
 const KEY_WORDS = 8
-/** Of the names of this cipher, the one that Deno knows, too. */
+/** The cipher for AES Key Wrap. It has several aliases, and this alias also works in Deno. */
 const WRAP = 'aes256-wrap'
 /** The initial value of RFC 3394. */
 const WRAP_START = Buffer.from('a6a6a6a6a6a6a6a6', 'hex')
 
 export interface DataKey {
-  /** Of the master key that wraps it. */
+  /** The id of the master key that wraps this data key. */
   readonly masterId: string
   readonly wrapped: Uint8Array
   readonly key: KeyObject
 }
 
-/** @throws CacheError CONFIGURATION if this runtime cannot wrap keys. Every value would seem damaged otherwise. */
+/**
+ * Checks that the runtime supports AES Key Wrap. Without this check, every encrypted value would seem damaged.
+ * @throws CacheError CONFIGURATION if this runtime cannot wrap keys
+ */
 export function requireKeyWrap(): void {
   if (getCiphers().includes(WRAP)) return
   throw new CacheError(
@@ -36,7 +40,10 @@ export function requireKeyWrap(): void {
   )
 }
 
-/** @param random of the operating system: the key is as secret as these numbers */
+/**
+ * Generates a data key and wraps it with the master key.
+ * @param random the operating system's random source. The key consists of its output, which must be unpredictable.
+ */
 export function newDataKey(master: MasterKey, random: Random): DataKey {
   const raw = Buffer.allocUnsafeSlow(KEY_WORDS * 4)
   for (let word = 0; word < KEY_WORDS; word++) raw.writeUInt32LE(random.uint32(), word * 4)
@@ -47,7 +54,10 @@ export function newDataKey(master: MasterKey, random: Random): DataKey {
   return { masterId: master.id, wrapped, key }
 }
 
-/** @throws CacheError SERIALIZATION if another master key has wrapped it, or it was changed */
+/**
+ * Unwraps a data key. @throws CacheError SERIALIZATION if a different master key wrapped it, or if `wrapped` was
+ * modified
+ */
 export function openDataKey(master: MasterKey, wrapped: Uint8Array): DataKey {
   try {
     const cipher = createDecipheriv(WRAP, master.key, WRAP_START)

@@ -1,31 +1,33 @@
 /**
- * Master keys as people write them down: `id:key` pairs, separated by commas or line ends. The first one encrypts, all of
- * them decrypt.
+ * Parses master keys from their text form: `id:key` pairs, separated by commas or line breaks. The first key encrypts,
+ * and every key can decrypt.
  *
  * ```
  * # since January; created with: openssl rand -base64 32
  * 2026-01:mUf2m7sS6nXlN8m2o1u1Q5yQx4m3m7b9T0r1c2d3e4g=
  * ```
  *
- * Messages name ids, never keys.
+ * Error messages contain key ids, but never keys.
  */
 
 import { createSecretKey, type KeyObject } from 'node:crypto'
 import { CacheError } from '../kernel/errors.ts'
 import { warnOfUnknown } from '../kernel/option-checks.ts'
 
-/** A master key. Its id is stored with everything that it protects, in clear. */
+/** A master key. Its id is stored unencrypted with all data that the key protects. */
 export interface EncryptionKey {
-  /** 1 to 32 letters, digits, dots, hyphens and underscores. A new key needs a new id. */
+  /** The key's name, made of 1 to 32 letters, digits, dots, hyphens and underscores. A new key needs a new id. */
   readonly id: string
-  /** 32 bytes; as text in base64 or hexadecimal digits. */
+  /** The 32 bytes of the key, either raw or as a base64 or hexadecimal string. */
   readonly key: Uint8Array | string
 }
 
-/** `id:key` pairs as text, or the keys. The first one encrypts. */
+/** Master keys, given as a string of `id:key` pairs or as an array. The first key is used for encryption. */
 export type GivenKeys = string | readonly EncryptionKey[]
 
-/** Returns the keys as they are now. It is called again from time to time, and whenever an unknown key is met. */
+/**
+ * Returns the current master keys. The provider is called again periodically, and whenever data names an unknown key.
+ */
 export type KeyProvider = () => GivenKeys | Promise<GivenKeys>
 
 export interface MasterKey {
@@ -39,7 +41,9 @@ const KEYS_MAX = 1000
 const ID = /^[A-Za-z0-9._-]{1,32}$/
 const HOW = 'create one with `openssl rand -base64 32`'
 
-/** @throws CacheError CONFIGURATION that says what is wrong, without showing a key */
+/**
+ * Parses and validates master keys. @throws CacheError CONFIGURATION that explains the mistake without showing a key
+ */
 export function readKeys(given: unknown): readonly MasterKey[] {
   const keys = (typeof given === 'string' ? pairsOf(given) : listOf(given)).map(readKey)
   if (keys.length === 0) throw wrong(`there is no encryption key: give id:key; ${HOW}`)
@@ -63,7 +67,7 @@ function pairsOf(text: string): EncryptionKey[] {
     .filter((pair) => pair !== '')
   return pairs.map((pair, i) => {
     const colon = pair.indexOf(':')
-    // Without an id, the text may be the key itself.
+    // The error gives the position instead of the text, because text without an id may be the secret key itself.
     if (colon < 0) throw wrong(`encryption key ${i + 1} has no id: write id:key, such as 2026-01:…`)
     return { id: pair.slice(0, colon).trim(), key: pair.slice(colon + 1).trim() }
   })

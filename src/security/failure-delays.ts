@@ -6,12 +6,18 @@
 import { type Backoff, backoffMs } from '../kernel/backoff.ts'
 import type { Clock } from '../kernel/clock.ts'
 
-/** Clients wait for a second, and should learn the reason. */
+/**
+ * The backoff for repeated refusals. It stays below the one second that clients wait, so that they get the reason
+ * instead of a timeout.
+ */
 const DELAY: Backoff = { firstMs: 25, maxMs: 500 }
 /** An address is forgotten after this time without a failure. */
 const FORGET_MS = 60_000
 const ADDRESSES_MAX = 10_000
-/** Refusals that wait at one time. Further ones are sent at once, so that they hold no streams open. */
+/**
+ * The maximum number of refusals that are delayed concurrently. Further refusals are sent at once, so that they keep no
+ * streams open.
+ */
 const WAITING_MAX = 256
 
 interface Failures {
@@ -21,7 +27,7 @@ interface Failures {
 
 export class FailureDelays {
   readonly #clock: Clock
-  /** By host. The one that failed last is last. */
+  /** The recent failures by host, ordered so that the host with the latest failure comes last. */
   readonly #failures = new Map<string, Failures>()
   waiting = 0
 
@@ -29,7 +35,11 @@ export class FailureDelays {
     this.#clock = clock
   }
 
-  /** @param address `host:port` @returns how long the refusal is to wait, in milliseconds. The first one does not */
+  /**
+   * Records a failed authentication.
+   * @param address the caller's `host:port`
+   * @returns the delay for the refusal in milliseconds, which is 0 for a host's first failure
+   */
   failed(address: string): number {
     const host = address.slice(0, Math.max(0, address.lastIndexOf(':')))
     const nowMs = this.#clock.monotonicMs()

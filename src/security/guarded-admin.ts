@@ -1,6 +1,6 @@
 /**
- * Checks whether operators may do what they ask for. Every call of the admin API passes through here, whoever transports it.
- * Looking needs the permission `monitor`, changes need `admin`.
+ * Checks the permissions of operators. Every call of the admin API passes through here, regardless of its transport.
+ * Reading needs the permission `monitor`, and changes need `admin`.
  */
 
 import { CacheError } from '../kernel/errors.ts'
@@ -11,8 +11,9 @@ import type { CalledAdmin, Caller } from './audited-admin.ts'
 import { ADMIN_ROLE, type Identity } from './identity.ts'
 
 /**
- * The same API, which refuses callers without the permission.
- * @param table undefined until the node knows the rules: only the role `admin` may call it then
+ * Wraps the admin API so that it refuses callers who lack the required permission.
+ * @param table returns the access table, or undefined until the node knows the rules. Until then, only the role `admin`
+ * is accepted.
  */
 export function guardedAdmin(admin: CalledAdmin, table: () => AccessTable | undefined): CalledAdmin {
   const guarded = ADMIN_METHODS.map((method) => [
@@ -25,7 +26,7 @@ export function guardedAdmin(admin: CalledAdmin, table: () => AccessTable | unde
   return Object.fromEntries(guarded) as CalledAdmin
 }
 
-/** @throws CacheError PERMISSION_DENIED, NOT_READY */
+/** Checks that the caller has a cluster-wide permission. @throws CacheError PERMISSION_DENIED, NOT_READY */
 export function requirePermission(
   identity: Identity,
   permission: Permission,

@@ -1,28 +1,34 @@
-/** Who makes a call, and how that was proved. */
+/** The identity of a caller, and how the caller was authenticated. */
 
 export interface Identity {
-  /** Shown in logs, errors and the audit log. */
+  /** The caller's name, as shown in logs, errors and the audit log. */
   readonly name: string
   readonly roles: readonly string[]
   /**
-   * `open`: the node asks for no proof. `process`: a client in the node's own process. `node`: another node of the
-   * cluster.
+   * How the caller was authenticated. `open` means that the node requires no credentials, `process` denotes a client in
+   * the node's own process, and `node` denotes another node of the cluster.
    */
   readonly proof: 'open' | 'process' | 'node' | 'certificate' | 'token'
-  /** When it ends, in milliseconds since the Unix epoch. Undefined: with the connection. */
+  /**
+   * The time at which the identity expires, in milliseconds since the Unix epoch. If absent, the identity lasts as long
+   * as the connection.
+   */
   readonly expiresAtMs?: number
   /** Names the credential, so that it can be revoked. */
   readonly credential?: string
 }
 
-/** Has every permission, whatever the rules say. */
+/** The role that has every permission, regardless of the access rules. */
 export const ADMIN_ROLE = 'admin'
 
 /**
- * Of everybody, at a node that asks for no proof. Where there are no access rules, that is enough for everything; where there
- * are some, for what they grant to the role `anyone`.
+ * The identity of callers at a node that requires no credentials. Without access rules, this identity may do
+ * everything. With rules, it has the permissions of the role `anyone`.
  */
 export const ANYONE: Identity = { name: 'anyone', roles: ['anyone'], proof: 'open' }
 
-/** Of clients in the node's own process, which could read its memory anyway. */
+/**
+ * The identity of clients in the node's own process. They get the admin role, because they could read the node's memory
+ * anyway.
+ */
 export const OWN_PROCESS: Identity = { name: 'this process', roles: [ADMIN_ROLE], proof: 'process' }

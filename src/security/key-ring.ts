@@ -1,10 +1,10 @@
 /**
- * The master keys of one process, read from a provider: when it starts, when they are old, and when data names a key that
- * is not among them.
+ * Holds the master keys of one process. The keys are read from a provider at startup, when they become old, and when
+ * data names an unknown key.
  *
- * - Reading them anew never takes a key away by accident: if it fails, those there are stay in use.
- * - One reading at a time, each with a deadline. Unknown ids, which anybody can write, cause one per ASK_PAUSE_MS
- *   at most.
+ * - A reload never removes a key by accident: if the reload fails, the current keys stay in use.
+ * - Reloads run one at a time, each with a deadline. Anybody can write data with an unknown key id, so such ids cause
+ *   at most one reload per ASK_PAUSE_MS.
  */
 
 import type { Clock } from '../kernel/clock.ts'
@@ -17,15 +17,17 @@ import { type KeyProvider, type MasterKey, readKeys } from './encryption-keys.ts
 export interface KeyRingPorts {
   readonly clock: Clock
   readonly scheduler: Scheduler
-  /** Keys could not be read anew; those there are stay in use. Called once until it works again. */
+  /**
+   * Called when the keys cannot be reloaded, and not again until a reload has succeeded. The current keys stay in use.
+   */
   readonly failed: (error: CacheError) => void
 }
 
 export interface KeyRingOptions {
   readonly provider: KeyProvider
-  /** Limit for one reading of the keys. */
+  /** The time limit for one call of the provider. */
   readonly timeoutMs: number
-  /** Age from which the keys are read anew. */
+  /** The age at which the keys are reloaded. */
   readonly refreshMs: number
 }
 
@@ -39,12 +41,12 @@ export class KeyRing {
   #current: MasterKey | undefined
   #readMs = 0
   #reading: Promise<void> | undefined
-  /** The next answer to those who miss a key. */
+  /** The pending reload, shared by all calls of `learn` that wait for an unknown key. */
   #asking: Promise<void> | undefined
   #askedMs: number = Number.NEGATIVE_INFINITY
-  /** Ids that the last answer did not contain. */
+  /** The key ids that `learn` did not find in its latest reload. */
   readonly #missed = new Set<string>()
-  /** Why the last reading failed. */
+  /** The error of the latest reload, or undefined if that reload succeeded. */
   #failure: CacheError | undefined
 
   private constructor(options: KeyRingOptions, ports: KeyRingPorts) {
@@ -52,7 +54,10 @@ export class KeyRing {
     this.#ports = ports
   }
 
-  /** @throws CacheError CONFIGURATION or TIMEOUT if there are no usable keys, or no cipher for them */
+  /**
+   * Creates a key ring and reads its keys.
+   * @throws CacheError CONFIGURATION or TIMEOUT if there are no usable keys, or if the runtime lacks the cipher
+   */
   static async open(options: KeyRingOptions, ports: KeyRingPorts): Promise<KeyRing> {
     requireKeyWrap()
     const ring = new KeyRing(options, ports)
@@ -60,7 +65,7 @@ export class KeyRing {
     return ring
   }
 
-  /** The key that encrypts. */
+  /** The master key that is used to encrypt new data. */
   get current(): MasterKey {
     return this.#current as MasterKey
   }
@@ -69,20 +74,20 @@ export class KeyRing {
     return this.#keys.get(id)
   }
 
-  /** Ids, the one that encrypts first. */
+  /** The ids of all keys, beginning with the key that encrypts new data. */
   get ids(): readonly string[] {
     return [...this.#keys.keys()]
   }
 
-  /** Reads the keys anew in the background if they are old. Costs a comparison otherwise. */
+  /** Starts a background reload if the keys are older than `refreshMs`. Otherwise, the call costs only a comparison. */
   renew(nowMs: number): void {
     if (nowMs - this.#readMs < this.#options.refreshMs || this.#reading !== undefined) return
-    // After a failure, the next attempt waits as long.
+    // The time is set before the reload, so that a failed reload is also retried only after `refreshMs`.
     this.#readMs = nowMs
     void this.refresh()
   }
 
-  /** Reads the keys anew. Settles once that is done, or has failed. */
+  /** Reloads the keys, or joins a reload in progress. Resolves even if the reload fails. */
   refresh(): Promise<void> {
     this.#reading ??= this.#read()
       .then(
@@ -100,7 +105,10 @@ export class KeyRing {
     return this.#reading
   }
 
-  /** Reads the keys as they are after this call. @throws CacheError CONFIGURATION, TIMEOUT */
+  /**
+   * Reloads the keys with a read that starts after this call, so the result is current. @throws CacheError
+   * CONFIGURATION, TIMEOUT
+   */
   async reload(): Promise<void> {
     await this.#reading
     await this.refresh()
@@ -108,8 +116,8 @@ export class KeyRing {
   }
 
   /**
-   * For data that names a key which is not there: another process may have had it first. Asks the provider, at most once per
-   * ASK_PAUSE_MS.
+   * Reloads the keys to find an unknown key id, because another process may have received a new key earlier. Calls the
+   * provider at most once per ASK_PAUSE_MS.
    */
   async learn(id: string): Promise<MasterKey | undefined> {
     this.#asking ??= this.#ask()
@@ -119,7 +127,9 @@ export class KeyRing {
     return found
   }
 
-  /** Whether asking for an unknown key may help: not if the provider has just said that there is none. */
+  /**
+   * Returns whether `learn` might find the key. The result is false if the provider was just asked and lacked this id.
+   */
   mayLearn(id: string): boolean {
     return !this.#missed.has(id) || this.#ports.clock.monotonicMs() - this.#askedMs >= ASK_PAUSE_MS
   }
@@ -144,7 +154,7 @@ export class KeyRing {
           `the encryption key ${id} differs from the one that had this id before: give a new key a new id, and keep the old one`,
         )
     }
-    // Known keys stay the same objects.
+    // The existing objects are reused for keys that were already known.
     this.#keys = new Map(keys.map((one) => [one.id, this.#keys.get(one.id) ?? one]))
     this.#current = this.#keys.get((keys[0] as MasterKey).id)
     this.#readMs = this.#ports.clock.monotonicMs()
@@ -152,7 +162,8 @@ export class KeyRing {
 
   #given(): Promise<unknown> {
     const { provider, timeoutMs } = this.#options
-    // The provider runs in a microtask. It may use the client, whose codec can be in the middle of a value right now.
+    // The provider is deferred to a microtask, because it may use the client, whose codec may be in the middle of
+    // processing a value.
     const provided = Promise.resolve().then(() => provider())
     const given = provided.catch((cause: unknown) => {
       if (cause instanceof CacheError) throw cause

@@ -1,8 +1,8 @@
 /**
- * Encrypts the pieces of one snapshot, part of a backup, or export, with a data key of its own (data-keys.ts).
+ * Encrypts the pieces of one snapshot, backup part or export with a dedicated data key (data-keys.ts).
  *
- * `sealed := number:u48 ciphertext tag:16`. The number counts the pieces, and is the nonce. The name of a piece is associated
- * data: pieces can't be exchanged, even within one snapshot.
+ * The format is `sealed := number:u48 ciphertext tag:16`. The number counts the pieces and serves as the nonce. The
+ * name of a piece is authenticated as associated data, so pieces cannot be swapped, even within one snapshot.
  */
 
 import { createCipheriv, createDecipheriv } from 'node:crypto'
@@ -10,7 +10,7 @@ import type { Random } from '../kernel/random.ts'
 import { type DataKey, NONCE_BYTES, newDataKey, openDataKey, TAG_BYTES } from './data-keys.ts'
 import type { MasterKey } from './encryption-keys.ts'
 
-/** Stored in clear beside what is encrypted. */
+/** The key information that is stored unencrypted beside the encrypted data. */
 export interface SealedWith {
   /** Id of the master key. */
   readonly key: string
@@ -35,7 +35,7 @@ export class Sealer {
     this.sealedWith = { key: masterId, dataKey: Buffer.from(wrapped).toString('base64') }
   }
 
-  /** With a new data key. */
+  /** Creates a sealer with a newly generated data key. */
   static create(master: MasterKey, random: Random): Sealer {
     return new Sealer(newDataKey(master, random))
   }
@@ -54,16 +54,16 @@ export class Sealer {
   }
 }
 
-/** Decrypts what a Sealer made, and never encrypts. */
+/** Decrypts the pieces that a `Sealer` has encrypted. An opener never encrypts. */
 export class Opener {
   readonly #dataKey: DataKey
 
-  /** @throws CacheError SERIALIZATION if this is not the master key that was used */
+  /** @throws CacheError SERIALIZATION if `master` is not the key that wrapped the data key */
   constructor(master: MasterKey, { dataKey }: SealedWith) {
     this.#dataKey = openDataKey(master, Buffer.from(dataKey, 'base64'))
   }
 
-  /** @throws Error if the piece was changed, or has another name */
+  /** Decrypts a piece. @throws Error if the piece was modified, or was encrypted under a different name */
   open(name: string, sealed: Uint8Array): Uint8Array {
     if (sealed.length < SEAL_BYTES) throw new Error('it is cut off')
     const tagAt = sealed.length - TAG_BYTES

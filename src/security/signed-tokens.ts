@@ -1,13 +1,15 @@
-/** Port that checks signed tokens (JSON Web Tokens, RFC 7519), and its options. */
+/** The interface and options for verifying signed tokens (JSON Web Tokens, RFC 7519). */
 
 import type { Identity } from './identity.ts'
 
 export interface TokenVerifier {
   /**
-   * @throws CacheError UNAUTHENTICATED with the reason, which never names the token; UNAVAILABLE while no keys are known
+   * Verifies a token and returns the identity in it.
+   * @throws CacheError UNAUTHENTICATED with a reason that never contains the token, or UNAVAILABLE while no keys are
+   * known
    */
   verify(token: string): Promise<Identity>
-  /** Whether the key that signed the token of this identity is no longer among the keys. */
+  /** Returns whether the key that signed this identity's token has been removed from the trusted keys. */
   isWithdrawn?(identity: Identity): boolean
 }
 
@@ -15,15 +17,15 @@ export interface SignedTokenOptions {
   readonly keys: TokenKeys
   readonly issuer?: string
   readonly audience?: string
-  /** By how much clocks may differ. */
+  /** The tolerated clock skew between the token's issuer and this node. */
   readonly leewayMs: number
-  /** Where the roles are: names of claims, one inside the other. */
+  /** The path to the caller's roles in the token, as a list of nested claim names. */
   readonly roles: readonly string[]
-  /** The same for the name of the caller. */
+  /** The path to the caller's name in the token, as a list of nested claim names. */
   readonly name: readonly string[]
 }
 
-/** Where the keys come from that tokens are checked with. */
+/** The source of the keys that verify the signatures of tokens. */
 export type TokenKeys =
   | { readonly type: 'secret'; readonly secret: string }
   | { readonly type: 'secretFile' | 'publicKey'; readonly path: string }

@@ -1,4 +1,4 @@
-/** The keys with which a node, or a command, encrypts what it stores. */
+/** The keys with which a node or a CLI command encrypts the data that it stores. */
 
 import { CacheError, toCacheError } from '../kernel/errors.ts'
 import type { Random } from '../kernel/random.ts'
@@ -14,13 +14,16 @@ export class StorageKeys {
     this.#random = random
   }
 
-  /** For new data, under the newest master key. */
+  /** Reloads the keys, and returns a `Sealer` that encrypts new data under the newest master key. */
   async newSealer(): Promise<Sealer> {
     await this.#ring.refresh()
     return Sealer.create(this.#ring.current, this.#random)
   }
 
-  /** @throws CacheError CONFIGURATION that names the missing key */
+  /**
+   * Returns an `Opener` that decrypts the data described by `sealedWith`.
+   * @throws CacheError CONFIGURATION that names the missing key
+   */
   async openerFor(what: string, sealedWith: SealedWith): Promise<Opener> {
     const { key } = sealedWith
     const master =
@@ -36,7 +39,11 @@ export class StorageKeys {
   }
 }
 
-/** Opens encrypted data, with or without keys. @throws CacheError CONFIGURATION that names the missing key */
+/**
+ * Returns an `Opener` for encrypted data, or undefined if the data is not encrypted. `keys` is undefined if no keys are
+ * configured.
+ * @throws CacheError CONFIGURATION that names the missing key
+ */
 export async function openerFor(
   keys: StorageKeys | undefined,
   what: string,

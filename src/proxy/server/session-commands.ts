@@ -12,7 +12,10 @@ import type { Session } from './session.ts'
 
 export interface SessionCommand {
   readonly arity: number
-  /** Whether MULTI accepts it. It then runs after the commit, so it must not depend on the entries. */
+  /**
+   * Whether the command is allowed inside MULTI. Such a command runs after the commit, so it must not depend on the
+   * entries.
+   */
   readonly isQueued?: boolean
   run(session: Session, args: readonly Binary[]): Reply | Promise<Reply>
 }
@@ -105,7 +108,8 @@ async function hello(
 }
 
 function client(session: Session, [word = '', ...args]: readonly Binary[]): Reply {
-  // Current clients try this on every connection. Redis 7.0 lacks it too, so it is no refusal to warn of.
+  // This subcommand gets a plain error instead of a logged `Refusal`, because current clients try it on every
+  // connection and Redis 7.0 lacks it too.
   if (word.toLowerCase() === 'maint_notifications')
     throw new ReplyError(`ERR unknown subcommand ${quoted(word)}`)
   switch (`${word.toLowerCase()} ${args.length}`) {

@@ -1,4 +1,4 @@
-/** The state that the commands of one connection build up: who it is, its database, its watched keys and subscriptions. */
+/** The state of one Redis connection: its account, selected database, watched keys and subscriptions. */
 
 import type { Clock } from '../../kernel/clock.ts'
 import type { Version } from '../../kernel/ids.ts'
@@ -22,14 +22,17 @@ export interface SessionPorts extends Subscriber, Holder {
   warn(message: string): void
   /** Reports the error reply of a command, whose name is in lower case. */
   failed(name: Binary, error: ReplyError): void
-  /** Reads no further commands, and ends the connection after the replies that are due. */
+  /** Stops reading commands, and ends the connection once the pending replies are sent. */
   quit(): void
 }
 
 export interface Watch {
   readonly versions: Map<string, Version | undefined>
   bytes: number
-  /** Undefined after a WATCH has failed. A client that ignores that error must not commit unguarded. */
+  /**
+   * The database of the watched keys, or undefined after a WATCH has failed. EXEC then fails too, so a client that
+   * ignores the error cannot commit without the check for conflicts.
+   */
   database: Database | undefined
 }
 
@@ -39,8 +42,8 @@ export class Session {
   protocol: Protocol = 2
   name: Binary = ''
   /**
-   * The database that was asked for last, even if SELECT failed. Some clients report that error and go on, and must not
-   * write to another database then.
+   * The database number of the latest SELECT, even if that SELECT failed. Some clients report the error and continue,
+   * and their writes must not go to a different database.
    */
   index = 0
   watch: Watch | undefined
@@ -53,22 +56,25 @@ export class Session {
     this.#use(ports.accounts.anonymous)
   }
 
-  /** Undefined until the connection is admitted. */
+  /** The account that this connection uses, or undefined until the connection is logged in. */
   get account(): Account | undefined {
     return this.#account
   }
 
-  /** The memory of its watched keys and subscriptions. */
+  /** The memory that this session's watched keys and subscriptions take. */
   get heldBytes(): number {
     return (this.watch?.bytes ?? 0) + this.subscriptions.heldBytes
   }
 
-  /** Whether it has yet to give a password. */
+  /** Whether the connection still has to authenticate with a password. */
   get isStranger(): boolean {
     return this.#account === undefined && this.ports.accounts.needsPassword
   }
 
-  /** Without a token, it keeps the account that it has. @throws ReplyError NOAUTH, WRONGPASS */
+  /**
+   * Logs in with `token` and returns the account. Without a token, the session keeps its current account.
+   * @throws ReplyError NOAUTH, WRONGPASS
+   */
   async login(token?: string): Promise<Account> {
     if (token === undefined && this.#account !== undefined) return this.#account
     const account = await this.ports.accounts.login(token)
@@ -85,7 +91,7 @@ export class Session {
     return database
   }
 
-  /** The command WATCH. */
+  /** Implements the command WATCH by recording the current versions of the keys. */
   async addWatched(keysOf: () => string[]): Promise<void> {
     const earlier = this.watch
     const watch: Watch = {

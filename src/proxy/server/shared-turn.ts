@@ -1,6 +1,7 @@
 /**
- * Lets the connections begin their commands together, so that these share their frames to the nodes. Writes to sockets take
- * about half of a proxy's time. No timer is involved: the tasks run as soon as a turn of the event loop has added none.
+ * Lets all connections start their commands together, so that the commands share frames to the nodes. This saves socket
+ * writes, which take about half of a proxy's time. No timer is involved: the tasks run as soon as an event-loop turn
+ * has added no new task.
  */
 
 import type { Scheduler } from '../../kernel/scheduler.ts'

@@ -7,7 +7,7 @@ import type { FanOut, Prefix, Subscriber } from './fan-out.ts'
 
 export class Subscriptions {
   readonly #subscriber: Subscriber
-  /** With those that the nodes have yet to confirm. */
+  /** The subscribed channels and patterns, including subscriptions that the nodes have not confirmed yet. */
   readonly #open = { '': new Set<Binary>(), p: new Set<Binary>() }
   #fanOut: FanOut | undefined
   #received = 0
@@ -27,7 +27,7 @@ export class Subscriptions {
     return this.#open[''].size + this.#open.p.size
   }
 
-  /** Subscribes to all names or none. */
+  /** Subscribes to the channels or patterns in `names`. If any subscription fails, all new subscriptions are undone. */
   async add(fanOut: FanOut, prefix: Prefix, names: readonly Binary[]): Promise<Reply> {
     const open = this.#open[prefix]
     const fresh = [...new Set(names)].filter((name) => !open.has(name))
@@ -44,14 +44,15 @@ export class Subscriptions {
       await Promise.all(fresh.map((name) => fanOut.join(prefix, name, this.#subscriber)))
     } catch (error) {
       await this.remove(prefix, fresh)
-      // A client without subscriptions would take the messages behind the error for replies.
+      // The connection is closed if messages are already queued after the error reply, because a client without
+      // subscriptions would mistake them for replies.
       if (this.count === 0 && this.#received > received) this.#subscriber.disconnected()
       throw error
     }
     return { type: 'several', items }
   }
 
-  /** Without names, ends all subscriptions of the kind. */
+  /** Unsubscribes from `names`. An empty list means all channels or all patterns, depending on `prefix`. */
   async remove(prefix: Prefix, names: readonly Binary[]): Promise<Reply> {
     const open = this.#open[prefix]
     const chosen = names.length > 0 ? names : [...open]

@@ -1,6 +1,6 @@
 /**
- * The statistics of a token's databases, for INFO. Many clients send INFO whenever they connect, so it must neither fail
- * nor wait for a failover, and connections share their questions to the nodes.
+ * Fetches the statistics of a token's databases for INFO. Many clients send INFO whenever they connect, so fetching
+ * never fails or waits for a failover, and connections share the requests to the nodes.
  */
 
 import type { Stats } from '../../client/operations/stats.ts'
@@ -8,11 +8,11 @@ import type { Clock } from '../../kernel/clock.ts'
 import { toCacheError } from '../../kernel/errors.ts'
 import type { Database } from '../data/database.ts'
 
-/** By database number. A database is left out if no node has told its statistics. */
+/** The statistics by database number. A database is omitted if no node has reported its statistics. */
 export type DatabaseStats = ReadonlyMap<number, Stats>
 
 const TIMEOUT_MS = 500
-/** Nodes audit each refusal. */
+/** How long a database's statistics are not requested after PERMISSION_DENIED, because nodes audit each refusal. */
 const REFUSED_MS = 60_000
 
 export class Usage {
