@@ -1,6 +1,6 @@
 /**
- * A server of the S3 protocol for tests: versitygw (https://github.com/versity/versitygw), a process of its own that checks
- * signatures and keeps objects in a folder; and a proxy of ours before it that fails on demand.
+ * An S3 server for tests, and a proxy in front of it that injects faults. The server is versitygw
+ * (https://github.com/versity/versitygw), a separate process that checks signatures and stores objects in a folder.
  */
 
 import { existsSync, mkdirSync, mkdtempSync } from 'node:fs'
@@ -28,7 +28,7 @@ export async function startS3Server(): Promise<S3Server> {
   const address = `127.0.0.1:${await freePort()}`
   const endpoint = `http://${address}`
   const folder = mkdtempSync(join(tmpdir(), 'ringcache-s3-'))
-  // A folder in its own is a bucket.
+  // Creates the bucket. versitygw treats each subfolder of its data folder as a bucket.
   mkdirSync(join(folder, 'data', BUCKET), { recursive: true })
   mkdirSync(join(folder, 'about'))
   const server = new ServerProcess({
@@ -51,12 +51,12 @@ async function freePort(): Promise<number> {
   return port
 }
 
-/** What becomes of a request. `cut-answer`: the connection breaks off after some bytes of the answer. */
+/** The fault to inject into a request. With `cut-answer`, the connection is closed partway through the response. */
 export type S3Fault = 'none' | 'error-500' | 'slow-down-503' | 'cut' | 'cut-answer' | 'hang'
 
 const CUT_AFTER_BYTES = 700_000
 
-/** Passes requests on to `target`, except where `faultOf` says otherwise. */
+/** An HTTP proxy that forwards requests to `target`, and injects the fault that `faultOf` returns for each request. */
 export class FaultyS3 {
   requests = 0
   readonly #server: ReturnType<typeof createHttpServer>
@@ -94,7 +94,7 @@ function refuse(incoming: IncomingMessage, answer: ServerResponse, fault: S3Faul
 function pass(target: string, incoming: IncomingMessage, answer: ServerResponse, cutsAnswer: boolean): void {
   const onward = request(
     new URL(incoming.url ?? '/', target),
-    // The signature covers the host that the client named.
+    // The headers are forwarded unchanged, because the signature covers the client's `Host` header.
     { method: incoming.method, headers: incoming.headers },
     (response) => {
       answer.writeHead(response.statusCode ?? 502, response.headers)

@@ -1,11 +1,11 @@
-/** A server on 127.0.0.1 that answers as a test says, and keeps what it was asked. */
+/** An HTTP server on 127.0.0.1 that sends the responses that a test specifies, and records the requests. */
 
 import { createServer, type IncomingHttpHeaders } from 'node:http'
 import type { AddressInfo } from 'node:net'
 
 export interface Asked {
   readonly method: string
-  /** With its query. */
+  /** The path, including the query string. */
   readonly path: string
   readonly headers: IncomingHttpHeaders
   readonly body: string
@@ -14,7 +14,7 @@ export interface Asked {
 export interface Scripted {
   readonly status?: number
   readonly headers?: Readonly<Record<string, string>>
-  /** Text as it is, anything else as JSON. */
+  /** The response body. A string is sent unchanged, and any other value is sent as JSON. */
   readonly body?: unknown
 }
 

@@ -1,4 +1,4 @@
-/** One real PostgreSQL for all tests of a file. */
+/** Runs one real PostgreSQL server that all tests of a file share. */
 
 import pg from 'pg'
 import { beforeAll, onTestFinished } from 'vitest'
@@ -15,7 +15,10 @@ import { PATIENT } from './patience.ts'
 
 export type Row = Record<string, unknown>
 
-/** The settings of a session that change how values are printed or read, from "Client Connection Defaults" in PostgreSQL's manual. */
+/**
+ * The settings of a session that change how values are printed or read, from "Client Connection Defaults" in
+ * PostgreSQL's manual.
+ */
 export const PRINT_SETTINGS: readonly string[] = [
   `datestyle = 'German'`,
   `datestyle = 'SQL, DMY'`,
@@ -34,15 +37,15 @@ export const PRINT_SETTINGS: readonly string[] = [
 ]
 
 export interface SharedPostgres {
-  /** Of the role `app`, which may create tables, and has no other privilege. */
+  /** The connection URL for the role `app`, which may create tables and has no other privilege. */
   readonly appUrl: string
   /** Runs statements as the superuser. */
   sql(text: string, ...values: unknown[]): Promise<Row[]>
-  /** The first column of each row. */
+  /** Runs a query and returns the first column of each row. */
   column(text: string): Promise<unknown[]>
-  /** Runs statements in a transaction, which stays open until the result is called or the test ends. */
+  /** Runs statements in a transaction, which stays open until the returned function is called or the test ends. */
   hold(text: string): Promise<() => Promise<void>>
-  /** A store with the key column `id`, for one test. */
+  /** Creates a store with the key column `id`. The store is closed when the test ends. */
   store(table: string, options?: Partial<PostgresStoreOptions>): PostgresStore<Row>
 }
 
@@ -83,7 +86,7 @@ export function sharePostgres(port: number): SharedPostgres {
   }
 }
 
-/** An embedded cache with these regions. It ignores `storeError`. */
+/** Starts an embedded cache with the given regions and their write modes. `storeError` events are ignored. */
 export async function cacheWith(modes: Readonly<Record<string, WriteMode>>): Promise<Cache> {
   const regions = Object.entries(modes).map(([name, write]) => ({ name, write }))
   const cache = await connect({ ...PATIENT, embedded: { regions } })

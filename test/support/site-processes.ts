@@ -1,4 +1,7 @@
-/** For the tests of both buses between sites of real processes. */
+/**
+ * Shared helpers for the tests of both buses that carry changes between sites (linked clusters). The sites run as real
+ * processes.
+ */
 
 import { expect } from 'vitest'
 import type { Churn, ChurnOptions } from '../../scripts/harness/sites/churn.ts'
@@ -24,7 +27,9 @@ export function moreCalls(churn: Churn, count = 200): Promise<void> {
   return until(() => churn.calls >= wanted, 20)
 }
 
-/** A set in each site arrives in the other, and a delete there comes back. */
+/**
+ * Checks for each site that a `set` reaches the other site, and that a `delete` in the other site is replicated back.
+ */
 export async function expectValuesToTravel(sites: TwoSites): Promise<void> {
   for (const site of SITE_NAMES) {
     const [here, there] = [sites[site].cache, sites[otherSite(site)].cache]

@@ -1,4 +1,4 @@
-/** Test clusters as sites, for the procedures of `ringcache/admin`. */
+/** Wraps test clusters as sites, so that tests can pass them to the site procedures of `ringcache/admin`. */
 
 import { Admin } from '../../src/admin/admin.ts'
 import { EveryNode } from '../../src/admin/every-node.ts'
@@ -12,7 +12,10 @@ import { sitesAdmin } from '../../src/node/admin/sites-admin.ts'
 import type { TestCluster } from '../../src/testing/test-cluster.ts'
 import type { AdminApi } from '../../src/wire/admin.ts'
 
-/** The admin client of a test cluster. Its calls bypass the network. `before` may fail a call. */
+/**
+ * Returns an admin client for a test cluster. Its calls bypass the network. `before` runs ahead of each call, and can
+ * throw to make the call fail.
+ */
 export function adminOf(cluster: TestCluster, before?: (method: keyof AdminApi) => void): Admin {
   const { time } = cluster
   const open = (address: string) => ({
@@ -29,7 +32,7 @@ export function adminOf(cluster: TestCluster, before?: (method: keyof AdminApi) 
       router.register(groupsAdmin(control))
       router.register(sitesAdmin(control))
       router.register({ getMetrics: async () => ({ nodeId, incarnation, families: core.metrics() }) })
-      // A node that is killed meanwhile never answers.
+      // The call needs a timeout, because a node that is killed during the call never answers.
       return new Promise((resolve, reject) => {
         const timer = time.after(timeoutMs, () => reject(new CacheError('TIMEOUT', `${address} is silent`)))
         router.api[method](request as never)
@@ -47,7 +50,10 @@ export async function siteOf(name: string, cluster: TestCluster): Promise<Site> 
   return { name, address, admin: adminOf(cluster), cache: await cluster.connect({}, 'operator') }
 }
 
-/** Links clusters that share their time, in this order. Default region: `default`. */
+/**
+ * Links the clusters as sites, in the given order. The clusters must share one virtual clock. Unless `options` names
+ * other regions, the region `default` is linked.
+ */
 export async function link(
   clusters: Readonly<Record<string, TestCluster>>,
   options: AddSiteOptions = {},

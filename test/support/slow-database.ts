@@ -1,4 +1,4 @@
-/** A database on HTTP that takes its time, and tells which processes asked it. */
+/** A fake database that answers HTTP queries after a delay, and records which process sent each query. */
 
 import { once } from 'node:events'
 import { createServer, type ServerResponse } from 'node:http'
@@ -17,7 +17,7 @@ export class SlowDatabase implements AsyncDisposable {
     this.#close = close
   }
 
-  /** @param unanswered queries that get no answer, counted from the first */
+  /** @param unanswered the number of initial queries that never get an answer */
   static async open(answerMs: number, unanswered: number = 0): Promise<SlowDatabase> {
     const queries: string[] = []
     const answer = async (number: number, response: ServerResponse): Promise<void> => {

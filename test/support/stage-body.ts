@@ -1,4 +1,4 @@
-/** The body of a STAGE frame, in one piece as it arrives. */
+/** Builds the body of a STAGE frame as one contiguous buffer, which is how the receiver sees it. */
 
 import { FRAME_HEADROOM, joinFrame } from '../../src/wire/frames.ts'
 import { encodeStageHead } from '../../src/wire/peer-frames.ts'

@@ -1,17 +1,25 @@
-/** The output of `npm test`: its progress, each failure with its error, and the totals. `--reporter=default` lists every file. */
+/**
+ * The reporter of `npm test`. It prints the progress, each failure with its error, and the totals. Use
+ * `--reporter=default` to list every file.
+ */
 
 import { statSync } from 'node:fs'
 import { relative } from 'node:path'
 import type { Reporter, SerializedError, TestModule, TestSpecification } from 'vitest/node'
 
-/** A terminal shows the progress in one line that is rewritten. A log gets a line at this interval. */
+/**
+ * How often a progress line is printed if the output is not a terminal. On a terminal, one line is updated in place.
+ */
 const LOG_INTERVAL_MS = 15_000
 const CLEAR_LINE = '\r\x1b[K'
 
 export class SummaryReporter implements Reporter {
   #fileCount = 0
   #filesDone = 0
-  /** Large files run first and take longest, so their sizes give a better estimate than their number. */
+  /**
+   * The total size of the test files. Large files run first and take longest, so sizes predict the remaining time
+   * better than the file count does.
+   */
   #bytes = 0
   #bytesDone = 0
   #passed = 0

@@ -5,12 +5,18 @@ import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { afterAll, onTestFinished } from 'vitest'
 
-/** For a test or its `beforeEach`. The folder is removed after the test's `afterEach` hooks. */
+/**
+ * Creates a temporary folder. Call this in a test or its `beforeEach`. The folder is removed after the test's
+ * `afterEach` hooks.
+ */
 export function folderForTest(): string {
   return temporaryFolder(onTestFinished)
 }
 
-/** For the body of a file or a `describe`. The folder is removed after the `afterAll` hooks that follow this call. */
+/**
+ * Creates a temporary folder. Call this at the top level of a file or in a `describe`. The folder is removed after the
+ * `afterAll` hooks that are registered after this call.
+ */
 export function folderForSuite(): string {
   return temporaryFolder(afterAll)
 }

@@ -1,9 +1,11 @@
 /**
- * Which tests run, and how much they try. RINGCACHE_TESTS chooses:
+ * Selects which tests run, and whether their workloads have the small ("quick") or the full size. RINGCACHE_TESTS has
+ * one of these values:
  *
- * - `fast`: what a developer waits for. This is `npm test`.
- * - `slow`: the files that `npm test` leaves to the core of `.ci/run`.
- * - `quick`: both together, so that `npm test -- FILE` finds any of them. All three have the quick size.
+ * - `fast`: the tests that are fast enough for a developer to wait for. This is `npm test`.
+ * - `slow`: the files that `npm test` skips and the core part of `.ci/run` runs.
+ * - `quick`: the fast and the slow files, so that `npm test -- FILE` finds any of them. `fast`, `slow` and `quick` all
+ *   use the quick size.
  * - `full`: all tests, in their full size. This is `npm run test:full`.
  */
 
@@ -11,14 +13,17 @@ export const selection: string = process.env['RINGCACHE_TESTS'] ?? 'quick'
 if (!['fast', 'slow', 'quick', 'full'].includes(selection))
   throw new Error(`RINGCACHE_TESTS is ${selection}; give fast, slow, quick or full`)
 
-/** `it.runIf(isFull)` leaves one test to the full size. */
+/** Whether this is a full test run. Use `it.runIf(isFull)` to skip a test in all other runs. */
 export const isFull: boolean = selection === 'full'
 
 export function sized<T>(quick: T, full: T): T {
   return isFull ? full : quick
 }
 
-/** The integration tests that have a quick size, relative to the folder `test`. The others, and contract tests, run in full size only. */
+/**
+ * The integration tests that are also part of a quick run, as paths relative to the folder `test`. The other
+ * integration tests and the contract tests are only part of a full run.
+ */
 export const QUICK_FILES: readonly string[] = [
   'integration/cluster-backup.test.ts',
   'integration/key-commands.test.ts',
@@ -26,14 +31,14 @@ export const QUICK_FILES: readonly string[] = [
   'integration/tls.test.ts',
 ]
 
-/** The unit tests and simulations that run in full size only. */
+/** The unit tests and simulations that are only part of a full test run. */
 export const FULL_ONLY_FILES: readonly string[] = [
-  // It mounts a disk.
+  // This test mounts a disk.
   'unit/adapters/level/level-reopening.test.ts',
-  // They run long random workloads.
+  // These tests run long random workloads.
   'simulation/hangs.test.ts',
   'simulation/region-advice.test.ts',
-  // They test the tools of this repository.
+  // These tests cover the development tools of this repository.
   'simulation/mutations.test.ts',
   'unit/house/layers.test.ts',
   'unit/house/lint.test.ts',

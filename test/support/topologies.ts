@@ -1,4 +1,7 @@
-/** Topologies as tests need them: nodes n0, n1, … in one group, placed in turn, all settled. */
+/**
+ * Builds topologies for tests. The nodes n0, n1, … form one placement group, partitions are placed round-robin, and no
+ * move or failover is in progress.
+ */
 
 import type { ClusterId, Epoch, Incarnation, NodeId } from '../../src/kernel/ids.ts'
 import type { NodeRecord, PartitionRecord, RingNode, Topology } from '../../src/topology/topology.ts'
@@ -8,7 +11,7 @@ export interface TopologyShape {
   readonly nodes: number
   readonly replicas?: number
   readonly partitions?: number
-  /** The zone of each node, by its number. Default: none. */
+  /** Returns the zone of the node with the given index. By default, nodes have no zone. */
   readonly zone?: (node: number) => string
   readonly weight?: (node: number) => number
 }
@@ -51,7 +54,7 @@ export function makeTopology(shape: TopologyShape): Topology {
   }
 }
 
-/** The topology with one partition replaced. */
+/** Returns a copy of the topology with `change` applied to partition `p`. */
 export function withPartition(topology: Topology, p: number, change: Partial<PartitionRecord>): Topology {
   return {
     ...topology,

@@ -1,29 +1,41 @@
-/** Random tables and changes for test/services/postgres-twin.test.ts. Each value is given as a member and as SQL. */
+/**
+ * Generates random tables and changes for test/services/postgres-twin.test.ts. Each value is given both as a JavaScript
+ * value (a member of a row object) and as an SQL literal.
+ */
 
 import fc from 'fast-check'
 
-/** The member is made at the time of the write, since a Date depends on the time zone. */
+/**
+ * One column value, in JavaScript and in SQL. `member` creates the JavaScript value at the time of the write, because a
+ * Date depends on the current time zone.
+ */
 export type Sample = readonly [member: () => unknown, sql: string]
 
 export interface ColumnType {
   readonly sql: string
-  /** Values that rows begin with. A load rounds many of them. */
+  /** The initial values of the rows, as SQL literals. Many of these values lose precision when they are loaded. */
   readonly seeds: readonly string[]
-  /** None equals what a load makes of a rounded seed: such a write can't be told from no change. */
+  /**
+   * The values that the test writes. No sample equals the rounded value that loading a seed gives, because writing such
+   * a sample would look like leaving the column unchanged.
+   */
   readonly samples: readonly Sample[]
-  /** A type that a migration may change it to. */
+  /** A wider type to which a migration may change the column. */
   readonly wider?: string
 }
 
 export interface KeyShape {
-  /** Names and types. */
+  /** Maps the name of each key column to its SQL type. */
   readonly columns: Readonly<Record<string, string>>
   readonly pattern?: string
-  /** A key, and the values of its columns in SQL. */
+  /** Returns the `n`th cache key, followed by the values of its key columns as SQL literals. */
   of(n: number): readonly [key: string, ...sql: string[]]
 }
 
-/** `chosen` lists some columns, `running` began before all migrations, and `latest` after the last one. */
+/**
+ * A release of the simulated application. `chosen` uses only some of the columns, `running` was started before all
+ * migrations, and `latest` was started after the last migration.
+ */
 export type Release = 'chosen' | 'running' | 'latest'
 export type Rule = 'check' | 'required' | 'guard' | 'tidy' | 'policy' | 'generated'
 
@@ -33,9 +45,9 @@ type Kind =
 
 export interface Edit {
   readonly key: number
-  /** Numbers that choose a column, and one of its samples. */
+  /** The cells to change. Each pair of numbers selects a column and one of that column's samples. */
   readonly cells: readonly (readonly [column: number, sample: number])[]
-  /** For the column `n`, which the rules look at. */
+  /** The new value of the column `n`, which the constraints and triggers in `RULES` check. */
   readonly n: number | null | undefined
 }
 
@@ -44,9 +56,9 @@ export interface Step {
   readonly release: Release
   readonly zone: string
   readonly edit: Edit
-  /** Further entries of an `mset`. */
+  /** The entries that an `mset` step writes in addition to `edit`. */
   readonly more: readonly Edit[]
-  /** Of a new column. */
+  /** The column that an `add` step creates. */
   readonly column: ColumnPlan
 }
 
@@ -76,7 +88,7 @@ export const DEFINITIONS = `
   create function tidy() returns trigger language plpgsql as $$ begin
     new.note := upper(new.note); new.revision := coalesce(old.revision, 0) + 1; return new; end $$`
 
-/** `$T` is the table. */
+/** The SQL that adds each rule to a table. `$T` is a placeholder for the table name. */
 export const RULES: Readonly<Record<Rule, string>> = {
   check: 'alter table $T add check (n <> -1)',
   required: 'alter table $T alter n set not null',
@@ -103,7 +115,10 @@ const WEIGHTS: Readonly<Record<Kind, number>> = {
   widen: 1,
 }
 
-/** No time below is one that a zone skips when its clocks go forward. */
+/**
+ * The time zones in which the steps run. No sample time below falls into an hour that one of these zones skips when its
+ * clocks go forward.
+ */
 const ZONES = ['UTC', 'Europe/Berlin', 'America/Los_Angeles', 'Asia/Kolkata', 'Pacific/Kiritimati']
 const MICROS = '2026-01-05 10:00:00.123456'
 const HUGE = '{"chat": 1234567890123456789, "rate": 1.10}'
@@ -116,7 +131,7 @@ const local = (time: string, sql = time): Sample => [() => new Date(time), text(
 const type = (sql: string, seeds: string[], samples: Sample[], wider?: string): ColumnType => ({
   sql,
   seeds: seeds.map(text),
-  // A load gives null for the JSON null, too.
+  // SQL NULL is not a sample if the JSON null is a seed, because both are loaded as `null`.
   samples: seeds.includes('null') ? samples : [...samples, NULL],
   ...(wider !== undefined && { wider }),
 })

@@ -1,6 +1,6 @@
 /**
- * Module hooks that load TypeScript files without their types. Each result is kept by the hash of its source, so a file is
- * compiled once for all processes. Unlike tsx, it adds nothing to the code.
+ * Module hooks that load TypeScript files by stripping their types. Each result is cached on disk under the hash of its
+ * source, so a file is compiled once for all processes. Unlike tsx, these hooks add nothing to the code.
  */
 
 import { createHash } from 'node:crypto'
@@ -31,7 +31,7 @@ async function compiled(file) {
   if (existsSync(kept)) return readFileSync(kept, 'utf8')
   const { transform } = await import('esbuild')
   const { code } = await transform(source, { ...OPTIONS, sourcefile: file })
-  // Another process never reads half a file.
+  // Writes to a temporary file and renames it, so that another process never reads a partial file.
   mkdirSync(CACHE, { recursive: true })
   writeFileSync(`${kept}.${process.pid}`, code)
   renameSync(`${kept}.${process.pid}`, kept)

@@ -1,4 +1,7 @@
-/** Valid frames of every kind a client can send, as bodies: what fuzzing starts from. */
+/**
+ * Generates the bodies of valid frames of every kind that a client can send. The fuzz tests use them as starting
+ * inputs.
+ */
 
 import { ByteWriter } from '../../src/kernel/bytes.ts'
 import { integerBetween, type Random, uniform } from '../../src/kernel/random.ts'
@@ -19,7 +22,7 @@ import {
 } from '../../src/wire/operations.ts'
 import { writeAsked } from '../../src/wire/searches.ts'
 
-/** Bytes of a REQUEST's header: type, two numbers, and a watermark below 128. */
+/** The size of a REQUEST header: the type byte, two 32-bit numbers, and a watermark below 128, which takes one byte. */
 export const REQUEST_HEADER_BYTES = 10
 
 const encoder = new TextEncoder()
@@ -40,13 +43,13 @@ export class RequestMaker {
     this.#random = random
     this.#partitions = options.partitions
     this.#regions = options.regions
-    // A common hashtag for some, so that atomic groups and batches meet.
+    // Every third key has the same hashtag, so that atomic groups and batches work on the same partition.
     this.#keys = Array.from({ length: options.keys }, (_, i) =>
       encoder.encode(i % 3 === 0 ? `{tag}${i}` : `k${i}`),
     )
   }
 
-  /** A REQUEST with one to six operations; `opcode`: only of this kind. */
+  /** Returns a REQUEST with one to six random operations. If `opcode` is given, all operations have that opcode. */
   request(opcode?: Opcode): Uint8Array {
     const w = this.#w
     w.clear()
@@ -57,7 +60,7 @@ export class RequestMaker {
     return w.bytes.slice(FRAME_HEADROOM, w.length)
   }
 
-  /** UPLOAD frames of one value, followed by the REQUEST that stores it. */
+  /** Returns the UPLOAD frames of one value, followed by the REQUEST that stores the value. */
   uploaded(bytes: number): Uint8Array[] {
     const bodies: Uint8Array[] = []
     const uploadId = ++this.uploads
@@ -74,7 +77,7 @@ export class RequestMaker {
     return bodies
   }
 
-  /** A frame without an answer. */
+  /** Returns a random frame of a type that the node does not answer, such as CANCEL. */
   cancel(): Uint8Array {
     const w = new ByteWriter(64)
     if (uniform(this.#random) < 0.3) {
@@ -84,7 +87,7 @@ export class RequestMaker {
         w.varint(integerBetween(this.#random, 0, 300))
       return w.bytes.slice(FRAME_HEADROOM, w.length)
     }
-    // The same shape: numbers of requests, or of uploads.
+    // Both frame types have the same layout: a list of request ids or upload ids.
     beginFrame(w, uniform(this.#random) < 0.5 ? FrameType.cancel : FrameType.uploadDrop)
     for (let i = integerBetween(this.#random, 0, 8); i > 0; i--)
       w.uint32(integerBetween(this.#random, 0, 1 << 20))
@@ -278,7 +281,7 @@ export class RequestMaker {
         writeOperationStart(w, opcode, 0, timeoutMs)
         this.#target()
         if (opcode !== Opcode.extendLock) writeOperationId(w, this.#id(), '0123456789abcdef')
-        // The time to live and how long to wait, or the token.
+        // Depending on the opcode, these numbers are read as the time to live, the time to wait or the lock's token.
         w.varint(integerBetween(random, 1, 500))
         w.varint(integerBetween(random, 0, 100))
         return
@@ -339,7 +342,10 @@ export class RequestMaker {
     for (const tag of TAGS) this.#w.blob(tag)
   }
 
-  /** The lease to load an entry: none, or perhaps one that was granted in epoch 1. */
+  /**
+   * Returns a token for the lease to load an entry: either 0 for no lease, or a token that may have been granted in
+   * epoch 1.
+   */
   #token(): number {
     return uniform(this.#random) < 0.5 ? 0 : 2 ** 28 + integerBetween(this.#random, 1, 50)
   }
@@ -389,7 +395,7 @@ export class RequestMaker {
     writeTarget(this.#w, integerBetween(this.#random, 0, this.#regions - 1), 0, key, 0, key.length)
   }
 
-  /** @param tagged one of those that share a partition */
+  /** @param tagged whether to choose only among the keys with the hashtag, which share a partition */
   #key(tagged: boolean): Uint8Array {
     const at = integerBetween(this.#random, 0, this.#keys.length - 1)
     return this.#keys[tagged ? at - (at % 3) : at] as Uint8Array

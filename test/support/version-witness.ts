@@ -1,14 +1,14 @@
 /**
- * Sees to it that a version says what its entry is: whatever nodes ever hold of one key under one version, as primary,
- * follower or learner, has one value and one expiry. Digests are made of versions, and learners keep what they hold by
- * them; so this is what both rest on.
+ * Checks that a version identifies an entry's content. All copies of one key with one version must have the same value
+ * and expiry, at any time and on any primary, follower or learner. Digests rely on this, because they are computed from
+ * versions. Learners rely on it too, because they decide by version which entries to keep.
  */
 
 import type { Engine, EntryIndex } from '../../src/engine/engine.ts'
 import { ByteWriter } from '../../src/kernel/bytes.ts'
 
 const HASHES = 2 ** 32
-/** Of a large value only its length is compared. */
+/** Values above this size are compared only by their length. */
 const VALUE_BYTES_MAX = 64 * 1024
 
 interface Held {
@@ -22,7 +22,7 @@ export class VersionWitness {
   readonly #key: ByteWriter = new ByteWriter(256)
   readonly #value: ByteWriter = new ByteWriter(1024)
 
-  /** @returns what contradicts what was seen before */
+  /** @returns a message for each entry that differs from an earlier observation of the same key and version */
   look(who: string, engine: Engine, partition: number): string[] {
     const contradictions: string[] = []
     for (const e of entriesOf(engine, partition)) {
@@ -37,7 +37,7 @@ export class VersionWitness {
   }
 }
 
-/** What a partition holds: by region, key and version, the value and everything that is stored with it. */
+/** Returns the content of a partition, as a map from each entry's region, key and version to its value and metadata. */
 export function contentOf(engine: Engine, partition: number): Map<string, string> {
   const w = new ByteWriter(1024)
   const describe = (e: EntryIndex): string => {
@@ -64,7 +64,7 @@ function nameOf(engine: Engine, e: EntryIndex, key: ByteWriter): string {
   return `${engine.regionId(e)}/${text}@${engine.versionEpoch(e)}.${engine.versionSequence(e)}`
 }
 
-/** Its value is a view of `into`. */
+/** Reads an entry's value and expiry. The returned `value` is a view of the buffer of `into`. */
 function heldBy(engine: Engine, e: EntryIndex, into: ByteWriter): Held {
   const valueBytes = engine.valueBytes(e)
   into.clear()

@@ -1,6 +1,7 @@
 /**
- * A voter with its data directory, and nothing else: to be killed while its disk fails. Sent a round, it promises that, writes it, and answers
- * whether it is written.
+ * A child process that runs only a Paxos voter with its data directory, so that a test can kill it while its disk
+ * fails. For each round number that it receives, the voter accepts the round, saves its state, and replies whether the
+ * state was saved.
  */
 
 import { LevelStore } from '../../src/adapters/level/level-store.ts'
@@ -8,7 +9,7 @@ import { systemRandom } from '../../src/adapters/system/random.ts'
 import { Acceptor } from '../../src/consensus/acceptor.ts'
 import { ConsensusStore } from '../../src/consensus/consensus-store.ts'
 
-/** So that a few rounds meet the limit of a small disk. */
+/** The value is large enough that a few rounds fill a small disk. */
 const VALUE_BYTES = 900
 
 const store = await ConsensusStore.open(await LevelStore.open(process.argv[2] as string), systemRandom)

@@ -1,4 +1,4 @@
-/** A data store in memory whose calls a test can count, hold up and fail. */
+/** An in-memory data store. A test can count its calls, delay them and make them fail. */
 
 import { type DataStore, StoreRefusal, type StoreRow } from '../../src/client/stores/data-store.ts'
 import { memoryStore } from '../../src/testing/index.ts'
@@ -11,7 +11,7 @@ export class WatchedStore<V = unknown> implements DataStore<V> {
   readonly writes: (readonly StoreRow<V>[])[] = []
   isDown = false
   refuses: (row: StoreRow<V>) => boolean = () => false
-  /** Awaited before rows are written, and after rows were read. */
+  /** Hooks that the store awaits: `beforeWrite` before rows are written, and `afterLoad` after rows were read. */
   beforeWrite: (() => Promise<void>) | undefined
   afterLoad: (() => Promise<void>) | undefined
   beforeGeneration: (() => Promise<void>) | undefined
@@ -30,7 +30,9 @@ export class WatchedStore<V = unknown> implements DataStore<V> {
     return rows
   }
 
-  /** As in a database, a statement goes on when its caller has given up. */
+  /**
+   * Writes the rows and ignores the abort signal, just as a database statement continues after its caller has given up.
+   */
   async write(rows: readonly StoreRow<V>[]): Promise<void> {
     this.#requireUp()
     this.writes.push(rows)
@@ -45,12 +47,12 @@ export class WatchedStore<V = unknown> implements DataStore<V> {
     return this.#store.generation(owner, signal)
   }
 
-  /** The same store, for a client that cannot compare stamps. */
+  /** A view of this store without `generation`, so that the client cannot use stamps to order the writes of a row. */
   get withoutStamps(): DataStore<V> {
     return { load: (keys, signal) => this.load(keys, signal), write: (rows) => this.write(rows) }
   }
 
-  /** Holds up the next call of a kind until the returned function is called. */
+  /** Blocks the next call that reaches the given hook, until the returned function is called. */
   hold(kind: 'beforeWrite' | 'afterLoad' | 'beforeGeneration'): () => void {
     let release = () => {}
     const released = new Promise<void>((resolve) => {
@@ -63,7 +65,7 @@ export class WatchedStore<V = unknown> implements DataStore<V> {
     return release
   }
 
-  /** What a write of these rows stores. It runs in one step with the write. */
+  /** Returns the rows as they are to be stored. This method runs atomically with the write. */
   protected toStored(rows: readonly StoreRow<V>[]): readonly StoreRow<V>[] {
     return rows
   }

@@ -1,4 +1,7 @@
-/** A table in memory: a write changes only its members, and a batch is stored whole or not at all. */
+/**
+ * An in-memory table. A write changes only the columns that its value contains, and a batch is stored completely or not
+ * at all.
+ */
 
 import type { StoreRow } from '../../src/client/stores/data-store.ts'
 import type { Row } from '../../src/client/stores/local-times.ts'
@@ -13,15 +16,15 @@ import { CacheError } from '../../src/kernel/errors.ts'
 import { WatchedStore } from './watched-store.ts'
 
 export class WatchedTable extends WatchedStore<Row> {
-  /** The columns with their defaults. A test may add some. */
+  /** Maps each column to its default value. A test may add columns. */
   defaults: Row
   local: readonly string[] = []
   createsRows = true
-  /** Returns the row to store. */
+  /** Simulates a database trigger, which takes the written row and returns the row to store. */
   trigger: (row: Row) => Row = (row) => row
   refusesForNow: (row: StoreRow<Row>) => boolean = () => false
   readonly locked: Set<string> = new Set()
-  /** The rows that a rollback names. */
+  /** Chooses the rows that a `StoreRollback` error names as its cause. By default, these are the locked rows. */
   blames: (locked: string[]) => StoreRollback['of'] = (locked) => locked
   readonly unreadable: Set<string> = new Set()
   beforeDescribe: (() => Promise<void>) | undefined
@@ -32,7 +35,7 @@ export class WatchedTable extends WatchedStore<Row> {
     this.defaults = defaults
   }
 
-  /** The table as another process knows it. */
+  /** Creates a `TableSource` with its own cached layout of the table, as another process would have. */
   newSource(): TableSource {
     const source = {
       layout: undefined as Layout | undefined,

@@ -1,4 +1,4 @@
-/** Writers on real time, and what the cluster must hold for them. */
+/** Generates writes in real time, and checks that the cluster keeps every acknowledged write. */
 
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Cache } from '../../src/client/cache.ts'
@@ -7,10 +7,10 @@ import { compareVersions, type Version } from '../../src/kernel/ids.ts'
 import { until } from './patience.ts'
 
 const WRITERS = 32
-/** Between two writes of one writer, so that nodes that start find time, too. */
+/** The pause between two writes of one writer. It leaves CPU time for nodes that are starting. */
 const PAUSE_MS = 10
 
-/** Writers that go on until they are told to stop, and what was acknowledged to them. */
+/** Runs concurrent writers until `stop` is called, and records their acknowledged writes. */
 export class WriteLoad {
   /** The newest acknowledged version of each key, and the value it stored. */
   readonly acknowledged: Map<string, { version: Version; value: string }> = new Map()
@@ -23,7 +23,7 @@ export class WriteLoad {
     this.#writers = Array.from({ length: WRITERS }, (_, id) => this.#write(cache, id))
   }
 
-  /** Waits until the writers have ended some more writes. */
+  /** Waits until the writers have completed ten more writes each, on average. */
   async progress(): Promise<void> {
     const target = this.#ended + 10 * WRITERS
     await until(() => this.#ended >= target, PAUSE_MS)
@@ -34,7 +34,7 @@ export class WriteLoad {
     await Promise.all(this.#writers)
   }
 
-  /** Keys whose newest acknowledged write, or one after it, is not what is read. */
+  /** Returns the keys for which a read finds neither the newest acknowledged write nor a later write. */
   async lost(cache: Cache): Promise<string[]> {
     const lost: string[] = []
     for (const [key, { version, value }] of this.acknowledged) {
@@ -48,7 +48,8 @@ export class WriteLoad {
   async #write(cache: Cache, id: number): Promise<void> {
     for (let i = 0; !this.#stop; i++) {
       await sleep(PAUSE_MS)
-      // Each key has one writer, so the last acknowledged value is the one to be found, or a newer unknown one.
+      // Each key has only one writer, so a read must find the last acknowledged value, or the value of a later write
+      // whose outcome is unknown.
       const key = `writer-${id}:${i % 50}`
       const value = `${id}/${i}`
       try {

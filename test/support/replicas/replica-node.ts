@@ -1,6 +1,6 @@
 /**
- * A process that replicates, without the rest of a node: a data plane, clients' sessions on it, streams to its peers, and
- * what it knows of the topology.
+ * A simulated process with only the parts of a node that replication needs: a data plane, client sessions, streams to
+ * its peers, and its own view of the topology.
  */
 
 import { type NodeOptions, SINGLE_NODE } from '../../../src/control/node-options.ts'
@@ -38,7 +38,7 @@ export interface ReplicaNodePorts {
   readonly log: Log | undefined
   propose(transform: TopologyChange): void
   isProvenDead(nodeId: string, incarnation: string): boolean
-  /** What this node would have accepted as a voter. */
+  /** Returns the newest topology that this node would have accepted if it were a voter. */
   newestRecord(): Topology
 }
 
@@ -222,7 +222,7 @@ export class ReplicaNode {
   }
 }
 
-/** A stream that a peer opened. */
+/** Handles an incoming stream from a peer. */
 class Accepted implements FrameHandler {
   readonly #node: ReplicaNode
   readonly #stream: FrameStream

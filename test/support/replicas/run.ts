@@ -1,4 +1,7 @@
-/** One random run of a cluster of replicas: faults, clients, invariants after every event. The seed decides everything. */
+/**
+ * Runs one random simulation of a cluster of replicas, with faults and client traffic, and checks the invariants after
+ * every event. The seed determines the whole run.
+ */
 
 import { integerBetween, SeededRandom, uniform } from '../../../src/kernel/random.ts'
 import type { BrokenRules } from '../../../src/kernel/rule-switch.ts'

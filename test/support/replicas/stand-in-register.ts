@@ -1,6 +1,7 @@
 /**
- * The topology register reduced to what replication sees of it: one record, changed atomically, by whoever reaches a majority
- * of the machines; learned by the same. Everything in between (rounds, votes, disks) is left out, all delays are kept.
+ * A simplified replacement for the consensus on the topology. There is one topology record, which changes atomically. A
+ * node can change or learn the record only while it reaches a majority of the machines. Paxos rounds, votes and disks
+ * are not simulated, but their delays are.
  */
 
 import { integerBetween, type SeededRandom, uniform } from '../../../src/kernel/random.ts'
@@ -14,7 +15,7 @@ import type { Topology } from '../../../src/topology/topology.ts'
 
 export interface Learner {
   readonly host: SimulatedHost
-  /** Whether its process runs. */
+  /** Returns whether the node's process is running. */
   isUp(): boolean
   learned(topology: Topology, sentMs: number): void
 }
@@ -29,9 +30,9 @@ export class StandInRegister {
   readonly #random: SeededRandom
   readonly #learners: Learner[] = []
   readonly #broken: BrokenRules | undefined
-  /** What nodes propose is lost while this says so. */
+  /** A node's proposal is dropped if this function returns true for any of its changes. */
   refuses: ((transform: TopologyChange) => boolean) | undefined
-  /** Called with each commit and what it was made of. */
+  /** Called after each commit with the new topology, the proposed changes and the name of the proposer. */
   onCommit: ((topology: Topology, transforms: readonly TopologyChange[], by: string) => void) | undefined
 
   constructor(
@@ -54,7 +55,7 @@ export class StandInRegister {
     this.#poll(learner)
   }
 
-  /** Whether a machine reaches a majority of all. */
+  /** Returns whether `host` can reach a majority of the machines. */
   reaches(host: SimulatedHost): boolean {
     const up = this.#learners.filter(
       (one) =>
@@ -66,7 +67,9 @@ export class StandInRegister {
     return up.length * 2 > this.#learners.length
   }
 
-  /** A node's proposal, on its way. It is committed if it still applies when it arrives. */
+  /**
+   * Submits a node's proposal, which arrives after a random delay. The proposal is committed if it still applies then.
+   */
   propose(host: SimulatedHost, transforms: readonly TopologyChange[]): void {
     if (this.refuses !== undefined && transforms.some(this.refuses)) return
     this.#time.after(this.#delayMs(), () => {
@@ -94,7 +97,10 @@ export class StandInRegister {
     })
   }
 
-  /** Nodes ask now and then what there is: so they learn what was not told them, and know that they are in contact. */
+  /**
+   * Makes a node poll for the topology at random intervals. Polling delivers the updates that the node has missed, and
+   * confirms that the node is in contact with the voters.
+   */
   #poll(learner: Learner): void {
     this.#time.after(POLL_MS * (0.5 + uniform(this.#random)), () => {
       if (learner.isUp() && !learner.host.paused) this.#tell(learner, this.#delayMs())

@@ -1,4 +1,4 @@
-/** Clients that read and write a few keys, one operation at a time, and note what they were told. */
+/** Simulated clients that read and write a few keys, one operation at a time, and record the results in a history. */
 
 import { integerBetween, randomHex, type SeededRandom, uniform } from '../../../src/kernel/random.ts'
 import { sleep } from '../../../src/kernel/sleep.ts'
@@ -71,7 +71,7 @@ export class WorkloadClient {
     }
   }
 
-  /** Reads every key, for what the history must explain in the end. */
+  /** Reads every key, so that the linearizability check also covers the final values. */
   async readAll(): Promise<void> {
     for (const key of this.#keys) await this.#read(key)
   }
@@ -135,7 +135,7 @@ export class WorkloadClient {
     if (result !== undefined) open.ok({ existed: result.status === Status.ok })
   }
 
-  /** Of no account to what is read: it lasts for longer than the run. */
+  /** Sets a time to live longer than the run, so reads are unaffected. */
   async #expire(key: string): Promise<void> {
     const client = await this.#client(partitionOfKey(key, this.#partitions))
     if (client !== undefined)
@@ -150,7 +150,10 @@ export class WorkloadClient {
     if (result?.status === Status.ok) open.ok({ value: result.reader.float64() })
   }
 
-  /** Tries until it is answered. @returns undefined when it ended otherwise, which is noted */
+  /**
+   * Retries a write until it gets a result or `GIVE_UP_MS` has passed.
+   * @returns undefined after giving up, in which case the write is recorded as failed or as having an unknown outcome
+   */
   async #write(key: string, open: OpenOperation, send: Send): Promise<RawResult | undefined> {
     const counter = ++this.#counter
     const deadlineMs = this.#host.monotonicMs() + GIVE_UP_MS
@@ -164,7 +167,8 @@ export class WorkloadClient {
           this.#ok()
           return result
         }
-        // What did not come, or came as unknown, may have been applied; a definite refusal was not.
+        // The write may have been applied if there was no response or the outcome is unknown. A write that was
+        // definitely refused was not applied.
         if (result?.error === undefined || result.status < 0 || result.error.outcome === 'unknown')
           maybe = true
       }
@@ -186,7 +190,10 @@ export class WorkloadClient {
     this.answered++
   }
 
-  /** A stream to a node that is, was, or may be primary. */
+  /**
+   * Returns a client that is connected to the partition's primary or, at times, to a random node, which may be a former
+   * or future primary.
+   */
   async #client(partition: number): Promise<RawClient | undefined> {
     const { nodes } = this.#cluster
     const known = this.#cluster.primaryOf(partition)

@@ -6,18 +6,21 @@ import type { TestCluster, TestClusterOptions } from '../../../src/testing/test-
 
 const MIB = 2 ** 20
 const PAGE_BYTES = 16_000
-/** More than a node has room for. */
+/** The number of pages to write per node, which is more than fits in a node's memory. */
 const PAGES_PER_NODE = 700
 const BATCH = 10
 
-/** The default region has a budget, so `fill` evicts none of its entries. */
+/**
+ * Options for nodes with 16 MiB of memory. The default region has its own memory budget, so `fill` evicts none of its
+ * entries.
+ */
 export const SMALL_NODE: TestClusterOptions = {
   regions: [{ name: 'default', size: '1mb' }, { name: 'pages' }],
   node: { memoryLimitBytes: 16 * MIB, backlogBytes: MIB },
   network: { slowShare: 0, bufferBytes: 4e6, receiveBytes: 4e6 },
 }
 
-/** Writes more to the region `pages` than the nodes hold. */
+/** Writes more data to the region `pages` than the nodes can hold. */
 export async function fill(cluster: TestCluster): Promise<void> {
   const cache = await cluster.connect({ timeout: 30_000, compression: false }, 'pages')
   const random = new SeededRandom(1)
@@ -29,7 +32,7 @@ export async function fill(cluster: TestCluster): Promise<void> {
   }
 }
 
-/** The admin API of the first node that runs. */
+/** Returns the admin API of the first running node. */
 export function adminOf({ nodes, time }: TestCluster): AdminService {
   const core = nodes.find((node) => node.core !== undefined)?.core
   if (core === undefined) throw new Error('no node runs')

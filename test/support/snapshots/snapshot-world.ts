@@ -1,4 +1,7 @@
-/** An engine whose entries change at random, and a library of snapshots of it, on virtual time. */
+/**
+ * A test fixture on virtual time, with a storage engine whose entries change at random and a library of the engine's
+ * snapshots.
+ */
 
 import { crc32 } from 'node:zlib'
 import { Engine, EntryDraft, type EntryIndex, type LargeValue, NO_ENTRY } from '../../../src/engine/engine.ts'
@@ -25,7 +28,9 @@ export const CLUSTER_ID = 'cluster-1'
 const REGION_IDS = [1, 7]
 const NOISE_BYTES = 2 * 1024 * 1024
 
-/** Values are cut out of it: in half of it bytes are any, in the other half they can be packed. */
+/**
+ * Random bytes from which values are sliced. Half of the buffer is incompressible, and the other half is compressible.
+ */
 const NOISE: Buffer = (() => {
   const random = new SeededRandom(1)
   const noise = Buffer.alloc(NOISE_BYTES)
@@ -33,21 +38,21 @@ const NOISE: Buffer = (() => {
   return noise
 })()
 
-/** All there is to know of the entries of a partition, by region and key. */
+/** Maps the region and key of each entry in a partition to a description of the entry's value and metadata. */
 export type Content = Map<string, string>
 
 export interface WorldOptions {
   readonly partitions: readonly number[]
   readonly keys: number
   readonly valueBytesMax: number
-  /** Share of large values, per thousand writes. */
+  /** The number of large values per thousand writes. */
   readonly largePerMille?: number
   readonly chainMax?: number
-  /** Tags are texts, as those of clients, in place of any bytes. */
+  /** Whether tags are valid text, as clients send them, instead of random bytes. */
   readonly textTags?: boolean
 }
 
-/** Two tags as they are stored. */
+/** The tags `one` and `three` in their stored encoding. */
 const TEXT_TAGS: Buffer = Buffer.from('\x03one\x05three')
 
 export function newEngine(): Engine {
@@ -67,9 +72,12 @@ export class SnapshotWorld {
   readonly disk: SimulatedDisk
   readonly engine: Engine = newEngine()
   readonly options: WorldOptions
-  /** Content of each partition as its position was last asked for: when it was sealed. */
+  /**
+   * The content of each partition when a snapshot last sealed it, which is when the snapshot asked for its log
+   * position.
+   */
   readonly sealed: Map<number, Content> = new Map()
-  /** Partitions whose position is not known. */
+  /** The partitions for which `source.position` reports no log position. */
   readonly notWhole: Set<number> = new Set()
   readonly sequences: Map<number, number> = new Map()
   readonly #draft: EntryDraft = new EntryDraft()
@@ -132,7 +140,7 @@ export class SnapshotWorld {
     )
   }
 
-  /** What the snapshot has of a partition. */
+  /** Reads the entries of one partition from a snapshot. */
   async read(
     library: SnapshotLibrary,
     id: string,
@@ -147,7 +155,7 @@ export class SnapshotWorld {
     return { content, read }
   }
 
-  /** Stores, changes or removes something. */
+  /** Sets a random key, removes it, or changes its expiry. */
   mutate(partition: number): void {
     const dice = this.below(10)
     if (dice < 6) this.set(partition, this.below(this.options.keys))
@@ -198,7 +206,7 @@ export class SnapshotWorld {
     value?.release()
   }
 
-  /** Hides the entries of region 1 that carry the tag. */
+  /** Invalidates the tag in region 1, which hides the entries that carry the tag. */
   invalidate(partition: number, tag: string): void {
     const timeMs = this.time.wallMs()
     this.engine.tags.invalidate(
@@ -271,7 +279,7 @@ export function contentOf(engine: Engine, partition: number): Content {
   return content
 }
 
-/** Collects what a snapshot hands over. */
+/** Collects the entries that are read from a snapshot into a `Content` map. */
 export class Collector implements EntrySink {
   readonly #content: Content
 

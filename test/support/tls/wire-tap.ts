@@ -1,6 +1,6 @@
 /**
- * Records what passes between the sockets of this process: connections to chosen ports go through a TCP proxy that keeps
- * every byte of both directions.
+ * Records the traffic between the sockets of this process. Connections to the chosen ports go through a TCP proxy that
+ * keeps every byte of both directions.
  */
 
 import { once } from 'node:events'
@@ -33,7 +33,7 @@ export class WireTap implements AsyncDisposable {
     return tap
   }
 
-  /** How many connections had these bytes in clear. */
+  /** Returns the number of connections that carried `text` unencrypted. */
   count(text: string): number {
     return this.connections.filter((chunks) => Buffer.concat(chunks).includes(text)).length
   }
