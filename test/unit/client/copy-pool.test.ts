@@ -5,7 +5,7 @@ import { VirtualTime } from '../../../src/testing/virtual-time.ts'
 const MIB = 1024 * 1024
 
 describe('copies of large values', () => {
-  it('lie in memory of their own, and in the same memory once the last reference was given back', () => {
+  it('have their own buffer, which is reused once the last reference is released', () => {
     const pool = new CopyPool(new VirtualTime())
     const value = new Uint8Array(100_000).fill(7)
     const copy = pool.copy(value)
@@ -21,7 +21,7 @@ describe('copies of large values', () => {
     expect(pool.copy(value.subarray(1)).bytes.buffer).toBe(copy.bytes.buffer)
   })
 
-  it('leave at most 64 MiB to the pool', () => {
+  it('leave at most 64 MiB of free buffers in the pool', () => {
     const pool = new CopyPool(new VirtualTime())
     const value = new Uint8Array(16 * MIB)
     const copies = Array.from({ length: 5 }, () => pool.copy(value))
@@ -29,7 +29,7 @@ describe('copies of large values', () => {
     expect(pool.freeBytes).toBe(64 * MIB)
   })
 
-  it('leave nothing to it once no value was copied for a while, or it was closed', async () => {
+  it('leave no buffers in the pool after it was idle for a while or was closed', async () => {
     const time = new VirtualTime()
     const pool = new CopyPool(time)
     const touch = (): void => pool.copy(new Uint8Array(MIB)).release()

@@ -1,4 +1,4 @@
-/** How a client gets its tokens, and when it asks for the next one. */
+/** Tests how a client gets its tokens, and when it requests the next token. */
 
 import { describe, expect, it } from 'vitest'
 import { Credentials, type GivenToken } from '../../../src/client/connection/credentials.ts'
@@ -16,7 +16,7 @@ function jwt(times: { readonly iat?: number; readonly exp?: number }, id = ''): 
 interface Bench {
   readonly time: VirtualTime
   readonly credentials: Credentials
-  /** When the function was called, in milliseconds from the start. */
+  /** The times at which the token function was called, in milliseconds from the start. */
   readonly calls: number[]
   readonly failures: unknown[]
 }
@@ -36,8 +36,8 @@ function bench(source: (call: number, time: VirtualTime) => GivenToken | Promise
 
 const seconds = (time: VirtualTime, more: number): number => Math.floor(time.wallMs() / 1000) + more
 
-describe('a function', () => {
-  it('is asked for the next token before 80 % of the life of the last one are over', async () => {
+describe('a token function', () => {
+  it("is called again before 80 % of the current token's lifetime has passed", async () => {
     const { time, credentials, calls } = bench((call, at) => jwt({ exp: seconds(at, 300) }, `${call}`))
     expect(credentials.current).toBeUndefined()
     await time.advance(1)
@@ -52,7 +52,7 @@ describe('a function', () => {
     expect(credentials.current).not.toBe(first)
   })
 
-  it('may return a token that is half over already, or say itself when it ends', async () => {
+  it('may return a token that is halfway through its lifetime, or state the expiry time explicitly', async () => {
     const cached = bench((_, at) => jwt({ iat: seconds(at, -150), exp: seconds(at, 150) }))
     void cached.credentials.current
     await cached.time.advance(74_000)
@@ -74,7 +74,7 @@ describe('a function', () => {
     await time.advance(95_000)
     expect(credentials.current).toMatch(/^e30/)
     expect(failures.length).toBeGreaterThan(4)
-    // Clocks may differ by 30 s.
+    // The token is still used for 30 s after its expiry, to allow for clock skew.
     await time.advance(34_000)
     expect(credentials.current).toMatch(/^e30/)
     await time.advance(2_000)
@@ -90,7 +90,7 @@ describe('a function', () => {
     expect(calls.length - before).toBeGreaterThanOrEqual(19)
   })
 
-  it('that hangs or returns nonsense counts as failed', async () => {
+  it('that hangs or returns an invalid token counts as failed', async () => {
     for (const given of [
       '',
       'two words',
@@ -113,7 +113,7 @@ describe('a function', () => {
 })
 
 describe('a token that a node refuses', () => {
-  it('is replaced at once, and the second refusal in a row is final until there is another', async () => {
+  it('is replaced at once, but a second refusal in a row is final until a new token is available', async () => {
     const { time, credentials, calls } = bench((call) => `t${Math.min(call, 2)}`)
     void credentials.current
     await time.advance(1)
@@ -121,7 +121,7 @@ describe('a token that a node refuses', () => {
     expect(credentials.current).toBeUndefined()
     await time.advance(1)
     expect([credentials.current, calls.length]).toEqual(['t2', 2])
-    // Another stream had the old one.
+    // Simulates a late refusal on another stream that still used the old token.
     expect(credentials.recordRefusal('t1')).toBe(true)
     expect(credentials.recordRefusal('t2')).toBe(false)
     expect(credentials.recordRefusal('t2')).toBe(false)
@@ -129,7 +129,7 @@ describe('a token that a node refuses', () => {
     expect(calls.length).toBeLessThan(45)
   })
 
-  it('has no successor if it was given as text', () => {
+  it('is not replaced if it was given as a fixed string', () => {
     const time = new VirtualTime()
     const ports = { clock: time, scheduler: time, random: new SeededRandom(1), failed: () => {} }
     const credentials = new Credentials('fixed', ports)

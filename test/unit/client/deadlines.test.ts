@@ -11,15 +11,15 @@ async function oneNode(): Promise<Bench & { node: FakeNode }> {
   return { ...bench, node }
 }
 
-/** Stops the first frame's answer, so that everything after it is not sent. */
+/** Drops the response to one frame, so that the client holds back all later frames. */
 async function closeGate({ cache, node, time }: Bench & { node: FakeNode }): Promise<void> {
   node.tamper = () => undefined
   void cache.get('gate').catch(() => {})
   await time.advance(60)
 }
 
-describe('timeouts', () => {
-  it('ends a read that was sent with TIMEOUT, and tells the node', async () => {
+describe('the timeout handling of the client', () => {
+  it('fails a sent read with TIMEOUT, and cancels it on the node', async () => {
     const { cache, failure, node, time } = await oneNode()
     node.behave = () => 'hold'
     const before = time.monotonicMs()
@@ -30,13 +30,13 @@ describe('timeouts', () => {
     expect(node.cancelled).toEqual([node.received[0]?.requestId])
   })
 
-  it('ends a write that was sent with OUTCOME_UNKNOWN', async () => {
+  it('fails a sent write with OUTCOME_UNKNOWN', async () => {
     const { cache, failure, node } = await oneNode()
     node.behave = () => 'hold'
     expect(await failure(cache.set('k', 1, { timeout: 100 }))).toMatchObject({ code: 'OUTCOME_UNKNOWN' })
   })
 
-  it('ends what was never sent with TIMEOUT, and never sends it', async () => {
+  it('fails an unsent write with TIMEOUT, and never sends it', async () => {
     const bench = await oneNode()
     const { cache, node, time } = bench
     await closeGate(bench)
@@ -56,7 +56,7 @@ describe('timeouts', () => {
     ])
   })
 
-  it('ends what was written into a frame that others have left', async () => {
+  it('times out a call in an unsent frame whose earlier calls were aborted', async () => {
     const bench = await oneNode()
     const { cache, failure, time } = bench
     await closeGate(bench)
@@ -70,7 +70,7 @@ describe('timeouts', () => {
     expect(time.monotonicMs() - before).toBeLessThan(350)
   })
 
-  it('gives each operation its own', async () => {
+  it('gives each operation its own timeout', async () => {
     const { cache, failure, node, time } = await oneNode()
     node.behave = () => 'hold'
     const started = time.monotonicMs()
@@ -114,7 +114,7 @@ describe('timeouts', () => {
     expect(await run(cache.get('k'))).toBeUndefined()
   })
 
-  it('refuses a timeout that makes no sense', async () => {
+  it('refuses an invalid timeout value', async () => {
     const { cache, failure } = await oneNode()
     for (const timeout of [0, -1, Number.NaN, 1e9, 'soon']) {
       expect(await failure(cache.get('k', { timeout }))).toMatchObject({ code: 'INVALID_ARGUMENT' })
@@ -158,7 +158,7 @@ describe('every call', () => {
     ...Object.entries(writes).map(([name, make]) => ({ name, make, isWrite: true })),
   ]
 
-  it.each(all)('$name ends in time', async ({ make, isWrite }) => {
+  it.each(all)('$name fails when its timeout expires', async ({ make, isWrite }) => {
     const { cache, failure, cluster, time } = await openBench({ compression: false })
     for (const node of cluster.nodes) node.behave = () => 'hold'
     const before = time.monotonicMs()
@@ -168,7 +168,7 @@ describe('every call', () => {
     expect(time.monotonicMs() - before).toBeLessThan(150)
   })
 
-  it.each(all)('$name ends when its signal fires, and the nodes are told', async ({ make, isWrite }) => {
+  it.each(all)('$name fails when its signal aborts, and is cancelled on the nodes', async ({ make, isWrite }) => {
     const { cache, failure, cluster, time } = await openBench({ compression: false })
     for (const node of cluster.nodes) node.behave = () => 'hold'
     const controller = new AbortController()
@@ -182,7 +182,7 @@ describe('every call', () => {
       expect([...node.cancelled].sort()).toEqual(node.received.map((op) => op.requestId).sort())
   })
 
-  it.each(all)('$name of a closed client ends CLOSED', async ({ make }) => {
+  it.each(all)('$name fails with CLOSED on a closed client', async ({ make }) => {
     const { cache, run, failure } = await openBench()
     await run(cache.close())
     expect(await failure(make(cache, {}))).toMatchObject({ code: 'CLOSED', outcome: 'none' })
@@ -195,14 +195,14 @@ describe('every call', () => {
 })
 
 describe('abort signals', () => {
-  it('reject at once when they have fired before', async () => {
+  it('reject a call at once if they are already aborted', async () => {
     const { cache, failure, node } = await oneNode()
     const error = await failure(cache.set('k', 1, { signal: AbortSignal.abort('why') }))
     expect(error).toMatchObject({ code: 'ABORTED', cause: 'why' })
     expect(node.received).toHaveLength(0)
   })
 
-  it('take an operation back before it is sent', async () => {
+  it('withdraw an operation that has not been sent yet', async () => {
     const bench = await oneNode()
     const { cache, node, time } = bench
     await closeGate(bench)
@@ -218,7 +218,7 @@ describe('abort signals', () => {
     expect(node.received.some((op) => op.key === 'gone')).toBe(false)
   })
 
-  it('end a read that was sent with ABORTED, a write with OUTCOME_UNKNOWN, and tell the node', async () => {
+  it('fail a sent read with ABORTED and a sent write with OUTCOME_UNKNOWN, and cancel both on the node', async () => {
     const { cache, node, time } = await oneNode()
     node.behave = () => 'hold'
     const controller = new AbortController()
@@ -235,7 +235,7 @@ describe('abort signals', () => {
     expect([...node.cancelled].sort()).toEqual(node.received.map((op) => op.requestId).sort())
   })
 
-  it('end what waits to be tried again', async () => {
+  it('abort a call that is waiting for a retry', async () => {
     const { cache, node, time } = await oneNode()
     node.behave = () => 'OVERLOADED'
     const controller = new AbortController()

@@ -8,8 +8,8 @@ import { sized } from '../../support/test-size.ts'
 const CODES =
   /^(PROTOCOL_ERROR|SERIALIZATION|OUTCOME_UNKNOWN|UNAVAILABLE|TIMEOUT|WRONG_CLUSTER|INTERNAL|[A-Z_]+)$/
 
-describe('a node that answers nonsense', () => {
-  it('loses the connection; what was pending ends, and the next call works', async () => {
+describe('a node that sends malformed responses', () => {
+  it('is disconnected, so that pending calls fail and the next call works', async () => {
     const { cache, run, failure, cluster, time } = await openBench({}, { nodes: 1 })
     const node = cluster.node(0)
     await run(cache.set('k', 1))
@@ -20,7 +20,8 @@ describe('a node that answers nonsense', () => {
         return message
       }
     }
-    // Another request's id, a status of no operation, a length past the end.
+    // The changes produce a wrong request id, a status that does not fit the operation, and a length beyond the end of
+    // the frame.
     const changes: ((body: Uint8Array) => void)[] = [
       (body) => body.fill(0xee, 5, 9),
       (body) => body.fill(2, 9, 10),

@@ -1,4 +1,6 @@
-/** `connect({ lazy: true })`: a client that exists before its cluster answers, on virtual time. */
+/**
+ * Tests `connect({ lazy: true })`, which returns a client before its cluster answers. The tests run on virtual time.
+ */
 
 import { describe, expect, it } from 'vitest'
 import type { Cache } from '../../../src/client/cache.ts'
@@ -11,12 +13,12 @@ import { type Bench, makeBench } from '../../support/client-on-loopback.ts'
 
 interface LazyBench extends Omit<Bench, 'cache' | 'connect'> {
   readonly cache: Cache
-  /** In the order in which they happened. */
+  /** The client's connection events, in the order in which they happened. */
   readonly events: readonly ConnectionEvent[]
   startCluster(): void
 }
 
-/** A client whose cluster does not run yet. */
+/** Creates a lazy client whose cluster is not running yet. */
 function openLazyBench(options: ConnectOptions = {}, nodes = 3): LazyBench {
   const bench = makeBench({ nodes })
   const { cluster, time, network } = bench
@@ -30,7 +32,7 @@ function openLazyBench(options: ConnectOptions = {}, nodes = 3): LazyBench {
   return { ...bench, cache, events, startCluster }
 }
 
-/** Calls of many parts report a failure as a result. */
+/** Throws `result` if it is an error. Calls such as `mset` and batches return their errors instead of throwing them. */
 function unlessError(result: unknown): unknown {
   if (result instanceof Error) throw result
   return result
@@ -58,7 +60,7 @@ const CALLS: readonly [string, (cache: Cache) => Promise<unknown>, unknown][] = 
 ]
 
 describe('a client that connects in the background', () => {
-  it.each(CALLS)('answers %s as soon as the cluster runs', async (_what, call, expected) => {
+  it.each(CALLS)('completes %s as soon as the cluster runs', async (_what, call, expected) => {
     const { cache, time, run, startCluster } = openLazyBench()
     expect(cache.status).toBe('connecting')
     const answer = call(cache)
@@ -69,7 +71,7 @@ describe('a client that connects in the background', () => {
     expect(cache.status).toBe('connected')
   })
 
-  it.each(CALLS)('ends %s with the reason when its time is up, and at once later on', async (_what, call) => {
+  it.each(CALLS)('fails %s with the connection errors after its timeout, and fails later calls at once', async (_what, call) => {
     const { cache, cluster, time, failure, startCluster, run } = openLazyBench()
     const error = await failure(call(cache))
     expect(error).toMatchObject({ code: 'UNAVAILABLE', retryable: true, outcome: 'none' })
@@ -106,7 +108,7 @@ describe('a client that connects in the background', () => {
     expect(cache.status).toBe('closed')
   })
 
-  it('says that a cluster without a topology is still starting', async () => {
+  it('reports that a cluster without a topology is still starting', async () => {
     const { cache, cluster, failure, startCluster, run, time } = openLazyBench()
     for (const node of cluster.nodes) node.notReady = true
     startCluster()
@@ -124,7 +126,7 @@ describe('a client that connects in the background', () => {
     expect(cache.status).toBe('connected')
   })
 
-  it('refuses wrong arguments at once, and a missing region as soon as it can know', async () => {
+  it('refuses invalid arguments at once, and an unknown region as soon as it has connected', async () => {
     const { cache, time, failure, startCluster } = openLazyBench({ region: 'none' })
     expect(await failure(cache.atomic().execute())).toMatchObject({ code: 'INVALID_ARGUMENT' })
     expect(time.monotonicMs()).toBe(0)

@@ -14,7 +14,7 @@ describe('the options of near caches', () => {
     [{ maxStaleness: 1 }, /give '10ms' to '24h'/],
     [{ mode: 'push' }, /give 'invalidate' or 'update'/],
     [{ values: 'clone' }, /give 'copy', 'frozen' or 'shared'/],
-  ])('refuse %j', (given, message) => {
+  ])('are refused if they are %j', (given, message) => {
     expect(() => resolveNearCache(given as never)).toThrow(message)
   })
 })

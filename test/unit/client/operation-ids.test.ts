@@ -25,7 +25,7 @@ describe('operation ids', () => {
     )
   })
 
-  it('grow while one write holds the watermark, up to a limit', () => {
+  it('track more and more ids while the oldest write is unfinished, and throw at a limit', () => {
     const ids = new OperationIds('0123456789abcdef')
     const first = ids.next()
     for (let i = 0; i < 10_000; i++) ids.finish(ids.next())

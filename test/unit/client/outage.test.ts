@@ -1,11 +1,11 @@
-/** What the application notices while no node answers, on virtual time. */
+/** Tests how calls behave while no node answers. The tests run on virtual time. */
 
 import { describe, expect, it } from 'vitest'
 import type { CacheError } from '../../../src/kernel/errors.ts'
 import { type Bench, openBench } from '../../support/client-on-loopback.ts'
 import { rejectionOf } from '../../support/failures.ts'
 
-/** How long a call takes, and how it ends. */
+/** Runs a call, and returns its duration and either `'ok'` or its error. */
 async function timed(bench: Bench, make: () => Promise<unknown>): Promise<{ ms: number; ended: unknown }> {
   const startedMs = bench.time.monotonicMs()
   const ended = await bench.run(
@@ -38,7 +38,7 @@ describe('once no node has answered for a whole timeout', () => {
   ]
 
   describe.each(ways)('%s', (_way, stop, start) => {
-    it.each([1, 3])('calls to %i nodes fail at once, and go on by themselves', async (nodes) => {
+    it.each([1, 3])('calls to %i nodes fail at once, and succeed again when the nodes are back', async (nodes) => {
       const bench = await openBench({}, { nodes })
       const { cache, cluster, time } = bench
       await bench.run(cache.set('k', 1))
@@ -47,7 +47,7 @@ describe('once no node has answered for a whole timeout', () => {
       expect(first.ended).toMatchObject({ code: expect.stringMatching(/^(TIMEOUT|UNAVAILABLE)$/) })
       expect(first.ms).toBeGreaterThan(1_850)
       expect(first.ms).toBeLessThan(2_050)
-      // With one key in use the other nodes have to be asked first.
+      // The first call contacted only the key's primary. A second call gives the client time to probe the other nodes.
       await timed(bench, () => cache.get('k'))
       expect(time.monotonicMs()).toBeLessThan(3_000)
       for (const make of [
@@ -80,7 +80,7 @@ describe('once no node has answered for a whole timeout', () => {
     })
   })
 
-  it('an attempt to connect follows the calls, at most every half second', async () => {
+  it('calls trigger attempts to reconnect, at most every half second', async () => {
     const bench = await openBench({}, { nodes: 1 })
     const { cache, cluster, time } = bench
     cluster.kill(0)
@@ -96,13 +96,13 @@ describe('once no node has answered for a whole timeout', () => {
     expect(refused).toBeLessThanOrEqual(51)
   })
 
-  it('calls fail at once at every time of the clock, which counts fractions of milliseconds', async () => {
+  it('calls fail at once even when the clock shows fractions of a millisecond', async () => {
     const bench = await openBench({}, { nodes: 1 })
     const { cache, cluster, time } = bench
     cluster.kill(0)
     await time.advance(4_000.1)
     expect(cache.status).toBe('disconnected')
-    // Sums are rounded where they pass a power of two.
+    // The loop crosses several powers of two, where floating-point sums of times get rounded.
     while (time.monotonicMs() < 17_000) {
       const { ms, ended } = await timed(bench, () => cache.get('k'))
       expect({ ms, ended }).toMatchObject({ ms: 0, ended: { code: 'UNAVAILABLE' } })
@@ -125,7 +125,7 @@ describe('once no node has answered for a whole timeout', () => {
     expect(await bench.run(early)).toMatchObject({ sequence: expect.any(Number) })
   })
 
-  it('a cluster that restarted as a whole is away until it has given its nodes their roles', async () => {
+  it('a fully restarted cluster counts as disconnected until its nodes have their roles again', async () => {
     const bench = await openBench({}, { nodes: 2 })
     const { cache, cluster, time } = bench
     for (const i of [0, 1]) cluster.kill(i)
@@ -146,7 +146,7 @@ describe('once no node has answered for a whole timeout', () => {
       incarnation: cluster.nodes[i]?.incarnation as typeof record.incarnation,
     }))
     cluster.topology = { ...cluster.topology, epoch: 2 as typeof cluster.topology.epoch, nodes }
-    // One node returns a second before the other. Calls to the other's keys wait for it.
+    // The first node returns one second before the second node. Calls to the second node's keys wait for that node.
     cluster.nodes[0]?.push(cluster.topology)
     await time.advance(1)
     expect(cache.status).toBe('connected')
@@ -158,7 +158,7 @@ describe('once no node has answered for a whole timeout', () => {
     expect(cache.status).toBe('connected')
   })
 
-  it('a cluster that was created anew is refused at once by a client that adopts none', async () => {
+  it('calls to a recreated cluster fail at once with WRONG_CLUSTER if `newCluster` is "refuse"', async () => {
     const bench = await openBench({ newCluster: 'refuse' }, { nodes: 2 })
     const { cache, cluster, time } = bench
     for (const i of [0, 1]) cluster.kill(i)
@@ -173,13 +173,13 @@ describe('once no node has answered for a whole timeout', () => {
     expect(cache.status).toBe('disconnected')
   })
 
-  it('a write that was sent before is reported as OUTCOME_UNKNOWN, one that was not is not', async () => {
+  it('a sent write fails with OUTCOME_UNKNOWN, and an unsent write fails with the outcome "none"', async () => {
     const bench = await openBench({}, { nodes: 1 })
     const { cache, cluster, time } = bench
     const node = cluster.node(0)
     node.silent = true
     const sent = rejectionOf(cache.set('sent', 1))
-    // The answer is overdue by then, so that nothing more is sent.
+    // Waits until the response is overdue, so that the client holds back the next write.
     await time.advance(100)
     const queued = rejectionOf(cache.set('queued', 1))
     expect(await bench.run(sent)).toMatchObject({ code: 'OUTCOME_UNKNOWN' })
@@ -187,7 +187,7 @@ describe('once no node has answered for a whole timeout', () => {
     expect(node.received.map((op) => op.key)).toEqual(['sent'])
   })
 
-  it('a loop of refused calls lets time pass', async () => {
+  it('a loop of calls that fail at once does not block the event loop', async () => {
     const bench = await openBench({}, { nodes: 1 })
     const { cache, cluster, time } = bench
     cluster.kill(0)
@@ -204,8 +204,8 @@ describe('once no node has answered for a whole timeout', () => {
   })
 })
 
-describe('a cluster that answers', () => {
-  it('is never given up for one dead node: its calls wait for the node that takes over', async () => {
+describe('a client whose cluster still answers', () => {
+  it("is only degraded by one dead node, and lets calls to that node's keys wait for a failover", async () => {
     const bench = await openBench()
     const { cache, cluster, time } = bench
     await bench.run(cache.mset(KEYS.map((key) => [key, key] as const)))
@@ -243,7 +243,7 @@ describe('a cluster that answers', () => {
     cluster.revive(0)
     await time.advance(2_500)
     expect(await bench.run(cache.get(own))).toBe(own)
-    // The next crash is one to wait for again.
+    // After a new crash, calls wait for the node again instead of failing at once.
     cluster.kill(0)
     const waiting = cache.get(own)
     await time.advance(1_000)
@@ -270,7 +270,7 @@ describe('a cluster that answers', () => {
     expect((await timed(bench, () => cache.get(own, { timeout: 3_000 }))).ms).toBeGreaterThan(2_800)
     node.behave = undefined
     expect(await timed(bench, () => cache.get(own))).toEqual({ ms: 0, ended: 'ok' })
-    // Its next refusal has another cause, and is worth waiting for.
+    // A refusal a minute later counts as a new outage, so the call is retried until its timeout.
     await time.advance(61_000)
     node.behave = () => 'UNAVAILABLE'
     expect((await timed(bench, () => cache.get(own))).ms).toBeGreaterThan(1_850)
@@ -293,7 +293,7 @@ describe('a cluster that answers', () => {
     expect(ms).toBe(0)
   })
 
-  it('is not given up when the only node in use hangs', async () => {
+  it('does not become disconnected when the only node in use hangs', async () => {
     const bench = await openBench()
     const { cache, cluster } = bench
     const node = cluster.primaryOf('k')
@@ -306,7 +306,7 @@ describe('a cluster that answers', () => {
     expect(cache.status).toBe('degraded')
   })
 
-  it('is not given up by an idle client, whose timers all rest', async () => {
+  it('stays connected while idle, without any running timer', async () => {
     const bench = await openBench()
     const { cache, time } = bench
     await bench.run(cache.get('k'))
@@ -317,7 +317,7 @@ describe('a cluster that answers', () => {
     expect(await timed(bench, () => cache.get('k'))).toEqual({ ms: 0, ended: 'ok' })
   })
 
-  it('costs a busy client no attempt to learn what it knows', async () => {
+  it('sends no empty probe frames while it is busy', async () => {
     const bench = await openBench()
     const { cache, cluster, time } = bench
     for (let i = 0; i < 500; i++) {

@@ -1,4 +1,4 @@
-/** The table of pending operations of a stream, compared with a map. */
+/** Tests `PendingRing`, the table of a stream's pending operations, by comparing it with a `Map`. */
 
 import { expect, it } from 'vitest'
 import { type Call, Frame, PendingRing, type Request } from '../../../src/client/calls/pending.ts'
@@ -14,14 +14,14 @@ it.each([1, 2, 3])('finds each pending operation, however many have followed it 
   const random = new SeededRandom(seed)
   const ring = new PendingRing()
   const pending = new Map<number, Request>()
-  // The ids go round at 2^32.
+  // Starts just below 2^32, where the ids wrap around.
   let id = 2 ** 32 - 50_000
   for (let step = 0; step < 100_000; step++) {
     const request = requestOf(id)
     ring.put(request)
     pending.set(id, request)
     id = (id + 1) >>> 0
-    // A few stay for ever, up to some thousands for a while.
+    // Usually 40 requests are pending, and at times 3,000. A few random requests stay pending longer than the others.
     const most = step % 20_000 < 2000 ? 3000 : 40
     for (const other of pending.values()) {
       if (pending.size <= most) break
@@ -36,7 +36,7 @@ it.each([1, 2, 3])('finds each pending operation, however many have followed it 
   expect(ring.find(id)).toBeUndefined()
 })
 
-it('has room for operations that wait while millions follow', () => {
+it('keeps long-pending operations while millions of later operations complete', () => {
   const ring = new PendingRing()
   for (let id = 0; id < 3_000_000; id++) {
     const request = requestOf(id)

@@ -5,7 +5,7 @@ import type { ProcessHold } from '../../../src/kernel/process-hold.ts'
 import { SeededRandom } from '../../../src/kernel/random.ts'
 import { makeBench } from '../../support/client-on-loopback.ts'
 
-/** Counts instead of holding. */
+/** A fake `ProcessHold` that counts the holds instead of keeping the process alive. */
 class CountedHold implements ProcessHold {
   held = 0
 
@@ -18,7 +18,7 @@ class CountedHold implements ProcessHold {
   }
 }
 
-describe('a client without sockets holds the process', () => {
+describe('a client without sockets keeps the process alive', () => {
   it('exactly while a call is pending', async () => {
     const { time, network, cluster, run, failure } = makeBench({ nodes: 1 })
     const processHold = new CountedHold()
@@ -47,7 +47,7 @@ describe('a client without sockets holds the process', () => {
       openClient({ ...ports, processHold }, resolveSettings({ nodes: cluster.addresses })),
     )
     const node = cluster.node(0)
-    // Every partition answers the second time only, so that each step takes time.
+    // Every partition refuses its first request, so that each step needs a retry and takes time.
     let requests = 0
     node.behave = () => (requests++ % 32 < 16 ? 'NOT_READY' : undefined)
     let isOver = false

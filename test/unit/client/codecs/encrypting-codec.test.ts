@@ -32,7 +32,7 @@ function decrypt(codec: ValueCodec, { codec: kind, bytes }: Stored, key = 'a', r
   return value
 }
 
-/** Where a nonce is: the wrapped data key and the counter. */
+/** Returns the header of an encrypted value, which identifies its nonce by the wrapped data key and the counter. */
 function nonceOf(bytes: Uint8Array): string {
   const end = 2 + (bytes[1] as number) + 44
   return Buffer.from(bytes.subarray(0, end)).toString('latin1')
@@ -57,7 +57,7 @@ describe('encrypted values', () => {
     fc.constantFrom(null, undefined, -0, '', 'text '.repeat(1000)),
   )
 
-  it('come back as they were, whatever they are', async () => {
+  it('are decrypted to the original value, whatever its type', async () => {
     const writer = await codecWith(['k1'])
     const reader = await codecWith(['k2', 'k1'])
     fc.assert(
@@ -69,7 +69,7 @@ describe('encrypted values', () => {
   })
 
   it.each([64 * 1024 - 1, 64 * 1024, 16 * 1024, 16 * 1024 + 1, 5_000_000])(
-    'of %d bytes come back, in memory of their own',
+    'of %d bytes are decrypted into a buffer of their own',
     async (length) => {
       const codec = await codecWith(['k1'])
       const bytes = new Uint8Array(randomBytes(length))
@@ -79,7 +79,7 @@ describe('encrypted values', () => {
     },
   )
 
-  it.each([1, 1000])('of %i words come back if the key provider uses the same client', async (words) => {
+  it.each([1, 1000])('of %i words round-trip even if the key provider encodes a value with the same client', async (words) => {
     let codec: ValueCodec | undefined
     const keys = await ringOf(() => {
       codec?.encode('inner '.repeat(words))
@@ -89,7 +89,7 @@ describe('encrypted values', () => {
     expect(decrypt(codec, encrypt(codec, 'outer '.repeat(words)))).toBe('outer '.repeat(words))
   })
 
-  it('of a custom serializer come back through it', async () => {
+  it('round-trip through a custom serializer', async () => {
     const serializer = {
       encode: (given: unknown) => Buffer.from(`<${String(given)}>`),
       decode: (bytes: Uint8Array) => Buffer.from(bytes).toString().slice(1, -1),
@@ -98,7 +98,7 @@ describe('encrypted values', () => {
     expect(decrypt(codec, encrypt(codec, 7))).toBe('7')
   })
 
-  it('contain neither the value nor its kind, and differ each time', async () => {
+  it('reveal neither the plaintext nor its type, and differ on each encryption', async () => {
     const codec = await codecWith(['k1'])
     const secret = 'a secret that is easy to find'
     const first = encrypt(codec, secret)
@@ -123,7 +123,7 @@ describe('encrypted values', () => {
     expect(decrypt(codec, { codec: kind, bytes })).toEqual({ name: 'Ada' })
   })
 
-  it('belong to their key and region, and to no message', async () => {
+  it('cannot be decrypted under another cache key, in another region, or as a message', async () => {
     const codec = await codecWith(['k1'])
     const stored = encrypt(codec, 'balance: 5', 'account:1')
     expect(decrypt(codec, stored, 'account:1')).toBe('balance: 5')
@@ -133,11 +133,11 @@ describe('encrypted values', () => {
     expect(() => decrypt(codec, stored, 'account:1', new RegionHandle('default', 'ap:'))).toThrow(moved)
     const { codec: kind, bytes } = stored
     expect(() => codec.decodeMessage(kind, bytes, 0, bytes.length, REGION, 'account:1')).toThrow(moved)
-    // The prefix is part of the stored key, however it is given.
+    // The prefix is part of the stored key, whether it comes from the region handle or is included in the key.
     expect(decrypt(codec, stored, 'app:account:1', REGION.unprefixed)).toBe('balance: 5')
   })
 
-  it('name their key to those who do not have it', async () => {
+  it('cause an error that names the encryption key if the client does not have that key', async () => {
     const stored = encrypt(await codecWith(['k1']), 'secret')
     const other = thrownBy(() => decrypt(new ValueCodec(FORM), stored))
     expect(other.message).toMatch(/encrypted with the key k1: connect with `encryption`/)
@@ -147,7 +147,7 @@ describe('encrypted values', () => {
     )
   })
 
-  it('say so if another key has the same id', async () => {
+  it('cause a specific error if the client has a different encryption key with the same id', async () => {
     const stored = encrypt(await codecWith(['k1']), 'secret')
     const keys = await ringOf(() => [{ id: 'k1', key: randomBytes(32) }])
     const impostor = await codecWith([], { keys })
@@ -156,14 +156,14 @@ describe('encrypted values', () => {
 })
 
 describe('nonces', () => {
-  it('never repeat: not in a process, among processes, nor after a new data key', async () => {
+  it('never repeat within a process, across processes, or after a rotation of the data key', async () => {
     const seen = new Set<string>()
     let count = 0
     for (let process = 0; process < 20; process++) {
       let nowMs = 0
       const codec = await codecWith(['k1'], { rotationMs: 100, nowMs: () => nowMs })
       for (let i = 0; i < sized(500, 20_000); i++) {
-        // A clock that jumps back and forth.
+        // Makes the clock jump forwards and backwards.
         if (i % 50 === 0) nowMs += i % 100 === 0 ? 120 : -30
         seen.add(nonceOf(encrypt(codec, i).bytes))
         count++
@@ -172,7 +172,7 @@ describe('nonces', () => {
     expect(seen.size).toBe(count)
   })
 
-  it('begin anew with a new data key after the interval', async () => {
+  it('restart with a new data key after the rotation interval', async () => {
     let nowMs = 0
     const codec = await codecWith(['k1'], { rotationMs: 1000, nowMs: () => nowMs })
     const dataKeyOf = ({ bytes }: Stored): string => nonceOf(bytes).slice(0, -4)
@@ -185,8 +185,8 @@ describe('nonces', () => {
   })
 })
 
-describe('a client that changes over', () => {
-  it('reads values in clear, unless it requires encryption', async () => {
+describe('a client that is migrating to encryption', () => {
+  it('reads unencrypted values, unless it requires encryption', async () => {
     const plain = encrypt(new ValueCodec(FORM), 'clear')
     expect(decrypt(await codecWith(['k1']), plain)).toBe('clear')
     const strict = await codecWith(['k1'], { isRequired: true })
@@ -195,7 +195,7 @@ describe('a client that changes over', () => {
     expect(decrypt(strict, encrypt(strict, 'x'))).toBe('x')
   })
 
-  it('encrypts by call', async () => {
+  it('can enable or disable encryption for a single call', async () => {
     const off = await codecWith(['k1'], { isDefault: false })
     expect(encrypt(off, 'x').codec).toBe(Codec.text)
     expect(encrypt(off, 'x', 'a', true).codec).toBe(Codec.encrypted)
@@ -204,7 +204,7 @@ describe('a client that changes over', () => {
   })
 })
 
-describe('a value whose key is not known yet', () => {
+describe('a value whose encryption key is not known yet', () => {
   it('is read once the provider has the key', async () => {
     let ids = ['k1']
     const codec = await codecWith([], { keys: await ringOf(() => ids.map(keyNamed)) })
@@ -216,7 +216,7 @@ describe('a value whose key is not known yet', () => {
     expect(decrypt(codec, stored)).toEqual({ n: 2 })
   })
 
-  it('is an error once the provider has said that it has none', async () => {
+  it('causes a final error once the provider turns out not to have the key', async () => {
     const codec = await codecWith(['k1'])
     const stored = encrypt(await codecWith(['k2']), { n: 2 })
     const late = thrownBy(() => decrypt(codec, stored)) as KeyFetchNeeded

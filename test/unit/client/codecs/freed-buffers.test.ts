@@ -1,4 +1,7 @@
-/** The codec frees the buffers of LZ4 itself. That must never take the bytes from under a decoded value. */
+/**
+ * The codec frees LZ4's buffers explicitly. These tests check that it never frees bytes that a decoded value still
+ * uses.
+ */
 
 import { deserialize, serialize } from 'node:v8'
 import { describe, expect, it, onTestFinished, vi } from 'vitest'
@@ -9,7 +12,7 @@ import { Codec } from '../../../../src/wire/operations.ts'
 
 const CAN_FREE = 'transfer' in ArrayBuffer.prototype
 
-describe.each([2000, 70_000])('with about %i bytes', (length) => {
+describe.each([2000, 70_000])('the codec, for a compressed value of about %i bytes,', (length) => {
   const text = 'ab€'.repeat(length / 5)
   const arrays = {
     buffer: Buffer.alloc(length, 7),
@@ -32,7 +35,7 @@ describe.each([2000, 70_000])('with about %i bytes', (length) => {
     ],
     ['a Buffer', 'msgpack', arrays.buffer, false],
     ['the views of a custom serializer', { encode: serialize, decode: deserialize }, arrays, false],
-  ])('keeps %s intact, and frees what is unused', async (_name, serializer, value, freesRaw) => {
+  ])('keeps %s intact, and frees the unused buffers', async (_name, serializer, value, freesRaw) => {
     const uncompress = vi.spyOn(lz4(), 'uncompressSync')
     onTestFinished(() => uncompress.mockRestore())
     const codec = new ValueCodec({ serializer, compressFromBytes: 1024, rawBytesMax: 2 ** 20 })
@@ -52,7 +55,7 @@ describe.each([2000, 70_000])('with about %i bytes', (length) => {
   })
 })
 
-it('leaves memory alone that is shared or cannot be detached', () => {
+it('`freeResult` does not free memory that is shared or cannot be detached', () => {
   const views = [new Uint8Array(100).subarray(0, 50), new Uint8Array(new SharedArrayBuffer(50))]
   for (const view of views) freeResult(view)
   expect(views.map(({ length }) => length)).toEqual([50, 50])

@@ -1,4 +1,7 @@
-/** Objects of every kind: each is stored right, or refused with its path. Kinds of another realm are those of this one. */
+/**
+ * Tests that every kind of object is either stored correctly or refused with its path. Objects from another realm (VM
+ * context) are treated like their equivalents in this realm.
+ */
 
 import { deepStrictEqual } from 'node:assert/strict'
 import { createHash, createSecretKey } from 'node:crypto'
@@ -41,7 +44,7 @@ class Countdown {
   }
 }
 class Query {
-  // biome-ignore lint/suspicious/noThenProperty: query builders are awaited
+  // biome-ignore lint/suspicious/noThenProperty: imitates a query builder, which can be awaited
   then(): void {}
 }
 class OwnHeaders extends Headers {
@@ -112,7 +115,7 @@ class Store extends EventTarget {
   readonly items = [1]
 }
 class Day extends Date {}
-/** As PreciseDate of Google's clients, whose text has digits that a Date lacks. */
+/** Imitates PreciseDate of Google's client libraries, whose ISO string has more digits than a Date can hold. */
 class PreciseDate extends Date {
   override toISOString(): string {
     return '1970-01-01T00:00:00.005000001Z'
@@ -142,8 +145,8 @@ const STORED: readonly (readonly [name: string, value: unknown, expected: unknow
   ['a string that begins with U+FEFF', '\ufeffa', '\ufeffa'],
 ]
 
-describe('objects', () => {
-  it.each(REFUSED)('refuse %s: %s', (what, advice, value) => {
+describe('encoding an object', () => {
+  it.each(REFUSED)('refuses %s with the advice: %s', (what, advice, value) => {
     expect(() => roundTrip({ list: [value] })).toThrowError(
       expect.objectContaining({
         code: 'SERIALIZATION',
@@ -153,17 +156,17 @@ describe('objects', () => {
     expect(() => roundTrip(value)).toThrowError(`the value is ${what}, which`)
   })
 
-  it.each(STORED)('store %s', (_, value, expected) => {
+  it.each(STORED)('stores %s', (_, value, expected) => {
     deepStrictEqual(roundTrip({ value }), { value: expected })
     deepStrictEqual(roundTrip(value), expected)
   })
 
-  it('refuse a server, and name a member that is a function', () => {
+  it('refuses a server object, and names one of its properties that is a function', () => {
     expect(() => roundTrip(createServer())).toThrowError(/^the value\.[\w.]+ is a function/)
     expect(roundTrip(Object.assign(new EventEmitter(), { a: 1 }))).toMatchObject({ a: 1 })
   })
 
-  it('name the member whose getter or toJSON throws', () => {
+  it('names the property whose getter or toJSON throws', () => {
     const fail = (): never => {
       throw new Error('closed')
     }
@@ -182,8 +185,8 @@ describe('objects', () => {
   })
 })
 
-describe('named members', () => {
-  it('of the result of a regular expression are stored', () => {
+describe('named properties', () => {
+  it('of a regular expression match are stored', () => {
     const match = 'ab'.match(/(?<first>a)/) as RegExpMatchArray
     const read = roundTrip({ match }) as { match: RegExpMatchArray }
     expect([...read.match]).toEqual(['a', 'a'])
@@ -205,7 +208,7 @@ describe('named members', () => {
     expect([index instanceof Map, index.get(1), index.of]).toEqual([true, 2, 'id'])
   })
 
-  it('of errors keep whether they are enumerable', () => {
+  it('of errors stay enumerable or non-enumerable', () => {
     const invalid = Object.assign(new Error('invalid'), { errors: { name: 'missing' }, code: 5 })
     const read = roundTrip(invalid) as typeof invalid
     expect(Object.entries(read)).toEqual([
@@ -217,7 +220,7 @@ describe('named members', () => {
   })
 })
 
-describe('values of another realm', () => {
+describe('values from another realm (VM context)', () => {
   const realm = createContext({})
   const kinds: Readonly<Record<string, unknown>> = {
     '({ a: 1, b: [{ c: null }] })': { a: 1, b: [{ c: null }] },
@@ -237,13 +240,13 @@ describe('values of another realm', () => {
     'Object.create(null)': {},
   }
 
-  it.each(Object.entries(kinds))('%s is stored as one of this realm', (code, expected) => {
+  it.each(Object.entries(kinds))('%s is stored like its equivalent in this realm', (code, expected) => {
     const value: unknown = runInContext(code, realm)
     deepStrictEqual(roundTrip(value), expected)
     deepStrictEqual(roundTrip({ a: [value] }), { a: [expected] })
   })
 
-  it('errors keep their class, cause and members', () => {
+  it('errors keep their class, cause and properties', () => {
     const code = 'Object.assign(new RangeError("far", { cause: new Error("why") }), { limit: 5 })'
     const read = roundTrip(runInContext(code, realm)) as RangeError & { limit: number }
     expect(read).toBeInstanceOf(RangeError)
@@ -254,12 +257,12 @@ describe('values of another realm', () => {
     expect(many.errors[0]).toBeInstanceOf(Error)
   })
 
-  it('an invalid date stays one', () => {
+  it('an invalid date remains an invalid date', () => {
     const read = roundTrip(runInContext('new Date(NaN)', realm)) as Date
     expect([read instanceof Date, read.getTime()]).toEqual([true, Number.NaN])
   })
 
-  it('what has no content to store is refused too', () => {
+  it('promises, weak maps, iterators and other objects without storable content are refused', () => {
     for (const code of ['Promise.resolve()', 'new WeakMap()', '[1].values()', 'new Intl.Collator()']) {
       expect(() => roundTrip({ a: runInContext(code, realm) })).toThrowError(/^the value\.a is an? /)
     }

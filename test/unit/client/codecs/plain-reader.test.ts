@@ -7,7 +7,7 @@ import { sized } from '../../../support/test-size.ts'
 
 const readElement: ReadElement = (bytes, start, end) => packr.unpack(bytes, { start, end })
 
-/** Reads the bytes where they lie between others, as in a frame. */
+/** Reads the bytes from the middle of a larger buffer, as a frame would hold them. */
 function readInside(reader: PlainReader, bytes: Uint8Array): unknown {
   const frame = Buffer.concat([Buffer.from([0xff, 0xa5, 0x01]), bytes, Buffer.from([0x81, 0xa1, 0x61])])
   return reader.read(frame, 3, 3 + bytes.length)
@@ -49,7 +49,7 @@ const anyValue = fc.letrec<{ value: unknown }>((tie) => ({
 })).value
 
 describe('PlainReader', () => {
-  it('reads what msgpackr wrote as msgpackr does', () => {
+  it('decodes the output of msgpackr to the same values as msgpackr', () => {
     const reader = new PlainReader(readElement)
     fc.assert(
       fc.property(anyValue, (value) => {
@@ -60,7 +60,7 @@ describe('PlainReader', () => {
     )
   })
 
-  it('reads damaged bytes as msgpackr does, or not at all', () => {
+  it('decodes damaged bytes like msgpackr, or returns `NOT_PLAIN`', () => {
     const reader = new PlainReader(readElement)
     const damage = fc.array(fc.tuple(fc.nat(), fc.integer({ min: 0, max: 255 })), {
       minLength: 1,
@@ -78,7 +78,7 @@ describe('PlainReader', () => {
     )
   })
 
-  it('keeps the order of members, and texts of every alphabet', () => {
+  it('preserves the order of properties, and non-ASCII text', () => {
     const value = { z: 'ß', '2': 'zwei', a: '日本語', '': '\u0000', '10': '😀', é: 'plain', b: '\ufeffx' }
     const actual = roundTrip(value) as object
     expect(actual).toStrictEqual(value)
@@ -86,7 +86,7 @@ describe('PlainReader', () => {
     expect(Object.getPrototypeOf(actual)).toBe(Object.prototype)
   })
 
-  it('leaves to msgpackr only what it does not read itself', () => {
+  it('delegates to msgpackr only the elements that it cannot decode itself', () => {
     const elements = vi.fn(readElement)
     const reader = new PlainReader(elements)
     const value = {
@@ -107,7 +107,7 @@ describe('PlainReader', () => {
     expect(elements).toHaveBeenCalledTimes(5)
   })
 
-  it('tells objects apart that begin alike', () => {
+  it('distinguishes objects whose first property names are the same', () => {
     const reader = new PlainReader(readElement)
     const kinds = [{ a: 1, b: 2 }, { a: 1, bc: 2 }, { a: 1 }, { b: 2, a: 1 }, { a: 1, b: { a: 1, c: 3 } }]
     for (let round = 0; round < 3; round++) {
@@ -115,7 +115,7 @@ describe('PlainReader', () => {
     }
   })
 
-  it('reads objects used as maps, whatever their names', () => {
+  it('reads objects that are used as maps, with many different property names', () => {
     const reader = new PlainReader(readElement)
     for (let round = 0; round < 200; round++) {
       const map = Object.fromEntries(Array.from({ length: 30 }, (_, i) => [`key ${round} ${i}`, { id: i }]))
@@ -124,7 +124,7 @@ describe('PlainReader', () => {
     expect(roundTrip({ id: 1, name: 'n' }, reader)).toStrictEqual({ id: 1, name: 'n' })
   })
 
-  it('reads many rows whose shapes change, across the bounds of its Latin-1 strings', () => {
+  it('reads many rows of varying shape, across the boundaries of the chunks that it decodes as Latin-1', () => {
     const rows = Array.from({ length: 4000 }, (_, id) => ({
       id,
       name: `${id % 7 === 0 ? 'Größe' : 'product'} number ${id}`,
@@ -134,13 +134,13 @@ describe('PlainReader', () => {
     expect(JSON.stringify(roundTrip(rows))).toBe(JSON.stringify(rows))
   })
 
-  it('reads long texts, arrays and buffers, and objects of many members', () => {
+  it('reads long strings, arrays and buffers, and objects with many properties', () => {
     const long = ['x'.repeat(70_000), '€'.repeat(70_000), new Array(70_000).fill(1), Buffer.alloc(70_000, 1)]
     const value = [...long, Object.fromEntries(Array.from({ length: 300 }, (_, i) => [`n${i}`, i]))]
     expect(isDeepStrictEqual(roundTrip(value), value)).toBe(true)
   })
 
-  it('reads a known name at the very end of a buffer', () => {
+  it('reads a cached property name at the very end of a buffer', () => {
     const reader = new PlainReader(readElement)
     for (const key of ['a', 'a', 'b', 'abcd', 'abcd', 'abce']) {
       const bytes = Buffer.from(packr.pack({ [key]: 1 }))
@@ -161,11 +161,11 @@ describe('PlainReader', () => {
     ['nothing', []],
     ['a byte that means nothing', [0xc1]],
     ['arrays in arrays in arrays …', [...new Array<number>(100).fill(0x91), 0x01]],
-  ])('gives up on %s', (_, bytes) => {
+  ])('returns `NOT_PLAIN` for %s', (_, bytes) => {
     expect(readInside(new PlainReader(readElement), Uint8Array.from(bytes))).toBe(NOT_PLAIN)
   })
 
-  it('reads on after it gave up', () => {
+  it('reads the next value correctly after returning `NOT_PLAIN`', () => {
     const reader = new PlainReader(readElement)
     expect(readInside(reader, Uint8Array.from([0x91, 0x91, 0xc1]))).toBe(NOT_PLAIN)
     expect(roundTrip({ a: [{ b: 1 }] }, reader)).toStrictEqual({ a: [{ b: 1 }] })

@@ -10,7 +10,7 @@ import { sized } from '../../../support/test-size.ts'
 
 const newWriter = (): PlainWriter => new PlainWriter((value) => packr.pack(value))
 
-/** The writer agrees with the check of plain values, and with msgpackr's bytes. */
+/** Asserts that the writer refuses the value if `isPlain` does, and otherwise writes the same bytes as msgpackr. */
 function expectAsMsgpackr(writer: PlainWriter, value: unknown): void {
   const end = writer.write(value)
   if (!isPlain(value)) expect(end).toBe(NEEDS_GRAPH)
@@ -52,7 +52,9 @@ const notPlain = fc.constantFrom(
   () => {},
   Symbol.iterator,
 )
-/** Few names, so that objects begin alike and go on differently. */
+/**
+ * Property names often come from a short list, so that objects share their first properties and differ in later ones.
+ */
 const name = fc.oneof(fc.constantFrom('id', 'name', 'names', '', '7', 'é', 'constructor'), fc.string(), text)
 const anyValue = fc.letrec<{ value: unknown }>((tie) => ({
   value: fc.oneof(
@@ -64,11 +66,11 @@ const anyValue = fc.letrec<{ value: unknown }>((tie) => ({
 })).value
 
 describe('PlainWriter', () => {
-  it('writes the bytes of msgpackr for plain values, and refuses the others', () => {
+  it('writes the same bytes as msgpackr for plain values, and refuses other values', () => {
     const writer = newWriter()
     fc.assert(
       fc.property(anyValue, (value) => {
-        // The second time, the names are known.
+        // Writes the value twice, because the second write uses the cached property names.
         expectAsMsgpackr(writer, value)
         expectAsMsgpackr(writer, value)
       }),
@@ -76,11 +78,11 @@ describe('PlainWriter', () => {
     )
   })
 
-  it('chooses the same header on both sides of each bound', () => {
+  it('chooses the same header as msgpackr on both sides of each size boundary', () => {
     for (const count of [0, 15, 16, 31, 32, 47, 48, 255, 256, 0xffff, 0x1_0000]) {
       const wide = `${'x'.repeat(count % 3)}${'€'.repeat(count / 3)}`
       const names = Object.fromEntries(Array.from({ length: count }, (_, i) => [`n${i}`, 0]))
-      // A new buffer has to grow on the way.
+      // Each value gets a new writer, so that the buffer has to grow during the write.
       for (const value of ['x'.repeat(count), wide, Buffer.alloc(count, 1), new Array(count).fill(1), names])
         expectAsMsgpackr(newWriter(), [value, 1])
     }
@@ -96,7 +98,7 @@ describe('PlainWriter', () => {
     )
   })
 
-  it('finds a lone surrogate in a text of any length, as a value and as a name', () => {
+  it('detects a lone surrogate in a string of any length, as a value and as a property name', () => {
     const writer = newWriter()
     for (const length of [0, 60, 300, 5000]) {
       for (const end of ['\ud83d', '\ude00', '\ude00\ud83d', '\ud83dx', '\ufffd', '😀']) {
@@ -108,7 +110,7 @@ describe('PlainWriter', () => {
     }
   })
 
-  it('treats prototypes, cycles and shared parts as the check of plain values does', () => {
+  it('agrees with `isPlain` about prototypes, cycles and shared references', () => {
     const cycle: Record<string, unknown> = {}
     cycle['self'] = cycle
     let shared: unknown[] = []
@@ -127,11 +129,11 @@ describe('PlainWriter', () => {
       expectAsMsgpackr(writer, value)
   })
 
-  it('keeps an array without a prototype an array', () => {
+  it('writes an array without a prototype as an array', () => {
     expect(roundTrip({ list: Object.setPrototypeOf([1, 2], null) })).toStrictEqual({ list: [1, 2] })
   })
 
-  it('counts the members that it wrote when a getter removes one', () => {
+  it('writes the correct property count when a getter deletes a property', () => {
     const value: Record<string, unknown> = {
       get a() {
         delete value['b']
@@ -143,7 +145,7 @@ describe('PlainWriter', () => {
     expect(roundTrip(value)).toStrictEqual({ a: 1, c: 3 })
   })
 
-  it('writes a value whose getter stores other values', () => {
+  it('writes a value whose getter encodes other values with the same codec', () => {
     const codec = newCodec()
     const value = {
       first: 'kept',

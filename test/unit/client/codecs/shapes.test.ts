@@ -8,7 +8,7 @@ function add(shapes: Shapes, parent: Shape, key: string): Shape | undefined {
   return shapes.add(parent, key, bytes, 0, bytes.length)
 }
 
-/** A shape that has been built often enough to get a function. */
+/** Returns the shape for `keys`, after building it often enough that it gets a generated builder function. */
 function hot(shapes: Shapes, keys: readonly string[], from: Shape = shapes.empty): Shape {
   const shape = keys.reduce((parent, key) => add(shapes, parent, key) as Shape, from)
   for (let i = 0; i < 300; i++) shapes.build(shape, keys)
@@ -18,7 +18,7 @@ function hot(shapes: Shapes, keys: readonly string[], from: Shape = shapes.empty
 afterEach(() => vi.unstubAllGlobals())
 
 describe('Shapes', () => {
-  it('generates a function that builds the same object, whatever the names', () => {
+  it('generates a builder function that creates the correct object for any property names', () => {
     const hostile = fc.constantFrom(
       ...['"', '\\', '":v[0]};throw 1;({"', '\u2028', '\n', '*/', '`', '\\u005f_proto__', '__proto__ '],
       ...['constructor', 'toString', 'get a', 'v', '', '0', '10', '-1', '4294967295'],
@@ -39,7 +39,7 @@ describe('Shapes', () => {
     )
   })
 
-  it('keeps neither __proto__ nor long names', () => {
+  it('does not cache `__proto__` or long property names', () => {
     const shapes = new Shapes()
     expect(add(shapes, shapes.empty, '__proto__')).toBeUndefined()
     expect(add(shapes, shapes.empty, 'x'.repeat(65))).toBeUndefined()
@@ -84,7 +84,7 @@ describe('Shapes', () => {
     }
   })
 
-  it('learns a frequent name although others came first', () => {
+  it('caches a frequent property name even if other names filled the cache first', () => {
     const shapes = new Shapes()
     for (let i = 0; i < 100; i++) add(shapes, shapes.empty, `user ${i}`)
     for (let i = 0; i < 256; i++) add(shapes, shapes.empty, 'id')

@@ -23,7 +23,7 @@ function roundTrip(value: unknown, codec: ValueCodec = codecOf()): unknown {
   const frame = Buffer.alloc(bytes.length + 20, 0xaa)
   frame.set(bytes, 7)
   const decoded = codec.decode(codec.codec, frame, 7, 7 + bytes.length)
-  // What was decoded must not look into the frame, which others reuse.
+  // Overwrites the frame, to check that the decoded value does not refer to the frame's memory, which is reused.
   frame.fill(0x55)
   return decoded
 }
@@ -101,27 +101,27 @@ const samples: readonly (readonly [string, unknown])[] = [
 
 describe('the value codec', () => {
   for (const [name, value] of samples) {
-    it(`gives back ${name}`, () => {
+    it(`round-trips ${name}`, () => {
       const decoded = roundTrip(value)
       if (name === 'an object without a prototype') expect(decoded).toEqual({ o: { a: 1 } })
       else deepStrictEqual(decoded, value)
     })
   }
 
-  it('tells Buffer and Uint8Array apart, at the top and inside', () => {
+  it('distinguishes Buffer from Uint8Array, at the top level and when nested', () => {
     expect(Buffer.isBuffer(roundTrip(Buffer.from('a')))).toBe(true)
     expect(Buffer.isBuffer(roundTrip(new Uint8Array(1)))).toBe(false)
     const inside = roundTrip([Buffer.from('a'), new Uint8Array(1)]) as unknown[]
     expect(inside.map((item) => Buffer.isBuffer(item))).toEqual([true, false])
   })
 
-  it('gives back an invalid date', () => {
+  it('round-trips an invalid date', () => {
     const decoded = roundTrip({ date: new Date(Number.NaN) }) as { date: Date }
     expect(decoded.date).toBeInstanceOf(Date)
     expect(decoded.date.getTime()).toBeNaN()
   })
 
-  it('gives back cycles and shared references', () => {
+  it('round-trips cycles and shared references', () => {
     const decoded = roundTrip(cyclicObject) as typeof cyclicObject
     expect(decoded.self).toBe(decoded)
     expect(decoded.list[0]).toBe(decoded)
@@ -130,7 +130,7 @@ describe('the value codec', () => {
     expect(set.has(decoded)).toBe(true)
   })
 
-  it('gives back nesting deeper than any stack', () => {
+  it('round-trips nesting that is too deep for recursion', () => {
     let deep: unknown[] = []
     for (let i = 0; i < 100_000; i++) deep = [deep]
     let decoded = roundTrip(deep) as unknown[]
@@ -142,7 +142,7 @@ describe('the value codec', () => {
     expect(depth).toBe(100_000)
   })
 
-  it('gives back errors with their class, cause and members', () => {
+  it('round-trips errors with their class, cause and properties', () => {
     const error = Object.assign(new TypeError('no', { cause: new Error('why') }), { code: 'E1', detail: -0 })
     const decoded = roundTrip({ error }) as { error: typeof error }
     expect(decoded.error).toBeInstanceOf(TypeError)
@@ -158,7 +158,7 @@ describe('the value codec', () => {
     expect(many.errors[0]).toBeInstanceOf(RangeError)
   })
 
-  it('writes instances of classes as toJSON says, else as their members', () => {
+  it('stores a class instance as its toJSON result, or otherwise as its properties', () => {
     class Money {
       readonly cents: number
       constructor(cents: number) {
@@ -169,7 +169,7 @@ describe('the value codec', () => {
     expect(roundTrip({ at: new URL('http://a/b') })).toEqual({ at: 'http://a/b' })
   })
 
-  it('refuses what can not be stored and says where it stands', () => {
+  it('refuses a value that cannot be stored, and reports the path of the offending part', () => {
     const cases: [unknown, string][] = [
       [{ a: { b: [1, () => {}] } }, 'the value.a.b[1] is a function'],
       [{ a: Symbol('x') }, 'the value.a is a symbol'],
@@ -184,13 +184,13 @@ describe('the value codec', () => {
     }
   })
 
-  it('still encodes well after a value that it refused', () => {
+  it('still encodes correctly after refusing a value', () => {
     const codec = codecOf()
     thrownBy(() => codec.encode({ a: () => {} }))
     expect(roundTrip({ a: 1 }, codec)).toEqual({ a: 1 })
   })
 
-  it('gives back anything fast-check can think of', () => {
+  it('round-trips arbitrary generated values', () => {
     const anything = fc.anything({
       withBigInt: true,
       withDate: false,
@@ -213,7 +213,7 @@ describe('the value codec', () => {
     )
   })
 
-  it('gives back every date', () => {
+  it('round-trips every valid date', () => {
     fc.assert(
       fc.property(fc.date({ noInvalidDate: true }), (date) => {
         deepStrictEqual(roundTrip({ date }), { date })
@@ -244,7 +244,7 @@ describe('the value codec', () => {
     )
   })
 
-  it('compresses a large value when a part of it gets smaller, and leaves what does not as it is', () => {
+  it('compresses a large value with a compressible part, and leaves an incompressible value unchanged', () => {
     const noise = randomBytes(1_000_000)
     const codec = codecOf()
     codec.encode(noise)
@@ -256,7 +256,7 @@ describe('the value codec', () => {
     deepStrictEqual(roundTrip(tail, codec), tail)
   })
 
-  it('compresses from the threshold on', () => {
+  it('compresses values at or above the size threshold', () => {
     const codec = codecOf('msgpack', 1000)
     codec.encode('a'.repeat(999))
     expect(codec.codec).toBe(Codec.text)
@@ -279,7 +279,7 @@ describe('the value codec', () => {
     )
   })
 
-  it('answers arbitrary bytes with a value or SERIALIZATION, and nothing else', () => {
+  it('decodes arbitrary bytes to a value, or throws only SERIALIZATION or PROTOCOL_ERROR', () => {
     const codec = codecOf()
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 200 }), fc.nat(31), (bytes, kind) => {
@@ -294,7 +294,7 @@ describe('the value codec', () => {
     )
   })
 
-  it('answers damaged graphs with a value or SERIALIZATION', () => {
+  it('decodes a damaged object graph to a value, or throws SERIALIZATION', () => {
     const codec = codecOf('msgpack', Number.POSITIVE_INFINITY)
     codec.encode({ m: new Map([[1, new Set([-0, 'x\ud800'])]]), e: new Error('x'), r: /a/g, s: sparseArray })
     const bytes = Buffer.from(codec.bytes.subarray(codec.start, codec.end))
@@ -318,7 +318,7 @@ describe('the value codec', () => {
     expect(codecOf().decode(Codec.counter, bytes, 0, 8)).toBe(42.5)
   })
 
-  it('writes JSON when asked, and reads what was written in another form', () => {
+  it('writes JSON with the `json` serializer, and still reads MessagePack values', () => {
     const json = codecOf('json')
     json.encode({ a: [1, null] })
     expect(json.codec).toBe(Codec.json)
@@ -330,7 +330,7 @@ describe('the value codec', () => {
     expect(thrownBy(() => json.encode(1n)).code).toBe('SERIALIZATION')
   })
 
-  it('gives a serializer of the application bytes that it can keep and transfer', () => {
+  it('gives a custom serializer bytes that it can keep and transfer', () => {
     const serializer = { encode: (value: unknown) => serialize(value), decode: deserialize }
     const custom = new ValueCodec({ serializer, compressFromBytes: 1024, rawBytesMax: RAW_BYTES_MAX })
     const { image } = roundTrip({ image: Buffer.from('hello') }, custom) as { image: Buffer<ArrayBuffer> }
@@ -338,7 +338,7 @@ describe('the value codec', () => {
     expect(structuredClone(image.buffer, { transfer: [image.buffer] }).byteLength).toBeLessThan(100)
   })
 
-  it('uses a serializer of the application', () => {
+  it('uses a custom serializer', () => {
     const custom = new ValueCodec({
       serializer: {
         encode: (value) => Buffer.from(String(value)),
