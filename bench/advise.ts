@@ -1,4 +1,7 @@
-/** Compares the curves of `region advise` with replays at each size, and measures what sampling costs. */
+/**
+ * Compares the hit ratios that `region advise` estimates for several region sizes with replays at those sizes, and
+ * measures the cost of sampling.
+ */
 
 import { join } from 'node:path'
 import { CommandLine } from '../scripts/harness/command-line.ts'
@@ -58,7 +61,10 @@ export async function run(args: readonly string[]): Promise<number> {
   return worst <= POINTS_MAX ? 0 : 1
 }
 
-/** The cells show the estimates of the first seed, and the worst error of all. */
+/**
+ * Compares the estimated and true hit ratios for one trace. The table cells show the estimates of the first seed, and
+ * the largest error over all seeds.
+ */
 function compare(
   trace: Trace,
   size: Size,

@@ -49,7 +49,7 @@ interface Row {
   readonly entriesPerSecond: number
 }
 
-/** @returns the exit code */
+/** Runs the benchmark and returns the exit code. */
 export function run(args: readonly string[]): Promise<number> {
   return runCommand(args, { usage: USAGE, parse: parseOptions, run: measure })
 }

@@ -4,12 +4,18 @@ import { CommandLine, UsageError } from '../scripts/harness/command-line.ts'
 
 export interface BenchCommand<Options> {
   readonly usage: string
-  /** @throws UsageError */
+  /**
+   * Converts the command line into the benchmark's options.
+   * @throws UsageError if an argument is invalid
+   */
   readonly parse: (given: CommandLine) => Options
   readonly run: (options: Options) => Promise<number>
 }
 
-/** @returns the exit code: that of `run`, 0 after `--help`, 2 for invalid arguments. */
+/**
+ * Parses the arguments and runs a benchmark.
+ * @returns the exit code, which is the result of `run`, 0 after `--help`, or 2 for invalid arguments
+ */
 export async function runCommand<Options extends object>(
   args: readonly string[],
   { usage, parse, run }: BenchCommand<Options>,

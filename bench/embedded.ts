@@ -1,9 +1,9 @@
 /**
- * `npm run bench -- embedded`: the time of an awaited `get` in an embedded cache, one after the other, beside a Map and
- * lru-cache in the same process, which return the stored object itself instead of a copy.
+ * `npm run bench -- embedded` measures sequential, awaited `get` calls on an embedded cache. It compares them with a
+ * Map and lru-cache in the same process, which return the stored object itself instead of a copy.
  *
- * Each round measures all subjects in turn, so that what else the machine does concerns them alike. The result is the
- * median of the rounds.
+ * Each round measures all caches one after the other, so that other load on the machine affects them equally. The
+ * result is the median of the rounds.
  */
 
 import { writeFileSync } from 'node:fs'
@@ -17,7 +17,7 @@ import { runCommand } from './command.ts'
 import { type EmbeddedBenchOptions, parseOptions, USAGE } from './embedded/options.ts'
 import { THIS_BUILD } from './peers/build.ts'
 
-/** What is stored under the i-th key. */
+/** Maps each kind of value to a function that returns the value for the i-th key. */
 const VALUES: Readonly<Record<string, (i: number) => unknown>> = {
   text: (i) => `a small text ${i}`,
   number: (i) => i,
@@ -28,7 +28,7 @@ const VALUES: Readonly<Record<string, (i: number) => unknown>> = {
 }
 const KINDS: readonly string[] = [...Object.keys(VALUES), 'missing']
 const ROUND_SECONDS = 0.25
-/** Reads between two looks at the clock. */
+/** The number of reads between two checks of the clock. */
 const STEP = 1000
 
 interface Subject {
@@ -40,7 +40,10 @@ interface Subject {
 /** Nanoseconds per read, by kind of value. */
 type Figures = Readonly<Record<string, number>>
 
-/** @returns the exit code: 0; 1 when a value differs from the stored one; 2 for invalid arguments. */
+/**
+ * Runs the benchmark and returns the exit code: 0 on success, 1 if a read returns a wrong value, or 2 for invalid
+ * arguments.
+ */
 export function run(args: readonly string[]): Promise<number> {
   return runCommand(args, { usage: USAGE, parse: parseOptions, run: measure })
 }
@@ -90,7 +93,7 @@ async function nsPerRead(subject: Subject, names: readonly string[]): Promise<nu
   return (elapsedMs * 1e6) / reads
 }
 
-/** @throws when a value differs from the stored one */
+/** Reads all keys, and throws if a result differs from the stored value. */
 async function check(subject: Subject, keys: number): Promise<void> {
   for (let i = 0; i < keys; i++) {
     for (const kind of KINDS) {

@@ -1,8 +1,10 @@
 /**
- * The health check of the image. It runs `ringcache health` with its own arguments, unless the container has a proxy and no
- * node. A proxy is healthy while it answers, because a restart would not bring its cluster back.
+ * The health check of the container image. The script passes its arguments to `ringcache health`, unless the container
+ * runs a proxy and no node. A proxy counts as healthy as long as it answers, because restarting the proxy would not
+ * bring its cluster back.
  *
- * The proxy's address comes from its command line, since a container may have no place to write it to.
+ * The proxy's address is read from the proxy's command line, since a container may have no writable place to store the
+ * address.
  */
 
 import { readdirSync, readFileSync, readlinkSync, realpathSync } from 'node:fs'
@@ -16,12 +18,15 @@ const PROXY_TIMEOUT_MS = 3000
 const commands = process.platform === 'linux' ? readdirSync('/proc').filter(Number).map(commandOf) : []
 const proxy = commands.find(([name]) => name === 'proxy')
 if (proxy === undefined || commands.some(([name]) => name === 'start' || name === 'up')) {
-  // A second process would double the memory that the check takes.
+  // Run `ringcache health` in this process, because a second process would double the memory that the check uses.
   process.argv.splice(2, 0, 'health')
   await import(MAIN)
 } else checkProxy(proxy)
 
-/** Returns the words after `ringcache`, or none for a process of another program or container. */
+/**
+ * Returns the arguments of the `ringcache` process `pid`, or an empty list if the process belongs to another program or
+ * container.
+ */
 function commandOf(pid) {
   try {
     if (readlinkSync(`/proc/${pid}/ns/mnt`) !== readlinkSync('/proc/self/ns/mnt')) return []
@@ -29,7 +34,7 @@ function commandOf(pid) {
     const at = words.findIndex((word) => /(ringcache|main\.js)$/.test(word))
     return at >= 0 && realpathSync(resolve(`/proc/${pid}/cwd`, words[at])) === MAIN ? words.slice(at + 1) : []
   } catch {
-    // It has ended, or belongs to another user.
+    // The process has exited, or belongs to another user.
     return []
   }
 }
@@ -43,7 +48,8 @@ function checkProxy(args) {
     process.exit(code)
   }
   const fail = () => end(2, 'the proxy does not answer: see the log of the container')
-  // QUIT needs neither a password nor the cluster. A proxy with TLS answers it with an error, which is a sign of life too.
+  // Probe with QUIT, which needs neither a password nor the cluster. A proxy with TLS answers with an error, which also
+  // shows that the proxy is alive.
   connect({ host, port: Number(port), timeout: PROXY_TIMEOUT_MS })
     .on('data', () => end(0, 'the proxy answers'))
     .on('timeout', fail)

@@ -1,8 +1,9 @@
 #!/usr/bin/env bash
-# Installs libfaketime from the distribution's own packages: `npm run chaos` needs it to make the clocks of single nodes
-# jump. Without it that fault is left out, and the report says so.
+# Installs libfaketime from the distribution's packages. `npm run chaos` needs the library to make the clocks of
+# individual nodes jump. Without the library, that fault is skipped and the report says so.
 #
-# Exit code 0: it is there. 1: it is missing and could not be installed; the message says what to do.
+# The exit code is 0 if the library is installed. The exit code is 1 if the installation failed, and the message then
+# says what to do.
 set -euo pipefail
 
 if compgen -G '/usr/lib/*/faketime/libfaketime.so.1' >/dev/null || compgen -G '/usr/lib/faketime/libfaketime.so.1' >/dev/null; then

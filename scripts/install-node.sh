@@ -1,10 +1,11 @@
 #!/usr/bin/env bash
-# Installs a release of Node.js from the npm registry into .ringcache/node and prints the folder of its program, to be put into the
-# PATH: for tests with other releases than the one at hand. Does nothing when it is there.
+# Installs a release of Node.js from the npm registry into .ringcache/node, and prints the folder of the executable. Add
+# that folder to the PATH to run the tests on this release. The installation is skipped if the release is already there.
 #
-#   PATH="$(scripts/install-node.sh 24):$PATH" npm test
+#     PATH="$(scripts/install-node.sh 24):$PATH" npm test
 #
-# Exit code 0: it is there. 1: it is missing and could not be installed; the message says what to do.
+# The exit code is 0 if the release is installed. The exit code is 1 if the installation failed, and the message then
+# says what to do.
 set -euo pipefail
 
 release=${1:?usage: scripts/install-node.sh RELEASE, such as 24 or 20.19.0}

@@ -1,23 +1,28 @@
 #!/usr/bin/env bash
-# Installs the servers that the tests of the project `services` and the benchmarks run ringcache with or beside. ringcache itself needs none.
+# Installs the third-party servers for the benchmarks and for the tests of the project `services`. ringcache itself
+# needs none of these servers.
 #
-#   scripts/install-services.sh [NAME…]      without a name: all but collector
+#     scripts/install-services.sh [NAME…]
 #
-#   redis, memcached   the distribution's packages
-#   nginx              the distribution's package
-#   postgres           the distribution's PostgreSQL and PgBouncer
-#   cassandra          fetched with Maven into .ringcache/services; runs on Java 11 or 17
-#   kafka              fetched likewise; runs on Java 17 or later
-#   prometheus         the distribution's package, with promtool; only by name
-#   dashboard          the distribution's Chromium; only by name
-#   kubernetes         kube-apiserver, etcd and Helm, fetched from conda-forge with micromamba; only by name
-#   podman             the distribution's Podman, and the files of a minimal Debian for a base image; on Debian 12, only by name
-#   python             grpcio-tools and msgpack, installed with pip into a virtual environment in .ringcache/services
-#   s3                 versitygw, a server of the S3 protocol, built with Go into .ringcache/services
-#   collector          an OpenTelemetry Collector, built likewise, which takes minutes
+# Without a name, the script installs all servers that are not marked "only by name".
 #
-# Installs only what is missing, side by side, so it can be run again at any time.
-# Exit code 0: all are there. 1: something is missing and could not be installed; the message says what to do. 2: unknown name.
+#     redis, memcached   the distribution's packages
+#     nginx              the distribution's package
+#     postgres           the distribution's PostgreSQL and PgBouncer
+#     cassandra          fetched with Maven into .ringcache/services; runs on Java 11 or 17
+#     kafka              fetched with Maven into .ringcache/services; runs on Java 17 or later
+#     prometheus         the distribution's package, with promtool; only by name
+#     dashboard          the distribution's Chromium; only by name
+#     kubernetes         kube-apiserver, etcd and Helm, fetched from conda-forge with micromamba; only by name
+#     podman             the distribution's Podman, and a minimal Debian for a base image; on Debian 12, only by name
+#     python             grpcio-tools and msgpack, installed with pip into a virtual environment in .ringcache/services
+#     s3                 versitygw, a server of the S3 protocol, built with Go into .ringcache/services
+#     collector          an OpenTelemetry Collector, built in the same way, which takes minutes; only by name
+#
+# The script installs only the missing servers, in parallel, so it can be run again at any time.
+#
+# The exit code is 0 if all servers are installed, 1 if an installation failed (the message says what to do), and 2 for
+# an unknown name.
 set -euo pipefail
 
 root="$(cd "$(dirname "$0")/.." && pwd)"
@@ -47,7 +52,7 @@ install_collector() {
   has go || fail "missing the OpenTelemetry Collector; it is built with Go, which is not installed"
   mkdir -p "$folder"
   cp "$root"/scripts/harness/collector/{go.mod,main.go} "$folder"
-  # Without optimisation it compiles faster.
+  # Optimisation is switched off, so that the collector compiles faster.
   timeout 900 go build -C "$folder" -mod=mod -trimpath -gcflags=all='-N -l' -ldflags='-s -w' -o ../bin/otelcol . \
     >"$folder/install.log" 2>&1 || fail "Go could not build the collector; see $folder/install.log"
   echo "services: built the collector (at $SECONDS s)"
@@ -71,12 +76,13 @@ install_python() {
   { python3 -m venv --clear "$folder" &&
     timeout 900 "$folder/bin/pip" install --disable-pip-version-check --no-compile --only-binary :all: --requirement "$pins"; } \
     >"$folder.log" 2>&1 || fail "pip could not install grpcio-tools; see $folder.log"
-  # The copy says that the environment is complete.
+  # The copy of requirements.txt marks the virtual environment as complete.
   cp "$pins" "$folder"
   echo "services: installed grpcio-tools (at $SECONDS s)"
 }
 
-# The base image of the test is made of these files, so it needs no image registry.
+# Fetches the files of a minimal Debian. The image test builds its base image from these files, and so needs no image
+# registry.
 install_debian() {
   local archive=$services/bookworm.tar sources=/etc/apt/sources.list.d/debian.sources
   [ ! -f "$archive" ] || return 0
@@ -89,14 +95,14 @@ install_debian() {
   echo "services: fetched a minimal Debian (at $SECONDS s)"
 }
 
-# fetch_jars NAME TITLE FOLDER_OF_POM
+# Fetches the JAR files of a Java server with Maven. Usage: fetch_jars NAME TITLE FOLDER_OF_POM
 fetch_jars() {
   local folder=$services/$1
   [ ! -d "$folder/lib" ] || return 0
   has mvn || fail "missing $2; it is fetched with Maven, which is not installed"
   mkdir -p "$folder"
   cp "$root/scripts/harness/$3/pom.xml" "$folder"
-  # The folder gets its name when it is complete.
+  # Download into `partial`, and rename that folder to `lib` only when the download is complete.
   MAVEN_OPTS="${MAVEN_OPTS:-} -XX:TieredStopAtLevel=1 -XX:+UseSerialGC" timeout 900 mvn --batch-mode --file "$folder/pom.xml" \
     org.apache.maven.plugins:maven-dependency-plugin:3.11.0:copy-dependencies -Dmaven.artifact.threads=16 \
     -DincludeScope=runtime -DoutputDirectory="$folder/partial" >"$folder/install.log" 2>&1 ||
@@ -117,8 +123,8 @@ install_packages() {
   has apt-get || fail "missing $*; this script knows only apt-get, install them with your package manager"
   [ "$(id -u)" -eq 0 ] || fail "missing $*; run: sudo apt-get install -y --no-install-recommends $*"
 
-  # The packages start a daemon on the default port; a policy that forbids it leaves the machine as it was. One that is
-  # already there (container images often have it) is kept.
+  # Install a temporary policy that keeps the packages from starting daemons on their default ports. An existing policy,
+  # which container images often have, is left in place.
   policy=/usr/sbin/policy-rc.d
   if [ ! -e "$policy" ]; then
     printf '#!/bin/sh\nexit 101\n' >"$policy"
@@ -175,7 +181,7 @@ status=0
 for process in ${running[@]+"${running[@]}"}; do
   wait "$process" || status=1
 done
-# This step needs one of the packages.
+# `install_debian` runs last, because it needs the package mmdebstrap.
 if [[ $status -eq 0 && " $* " == *" podman "* ]]; then install_debian; fi
 [ "$status" -ne 0 ] || echo "services: $* installed"
 exit "$status"

@@ -1,4 +1,7 @@
-/** What scripts/start.mjs and scripts/cluster.mjs share. The work is done by src/cli/launcher, as built into dist. */
+/**
+ * Code shared by scripts/start.mjs and scripts/cluster.mjs. The actual work is done by the build of src/cli/launcher in
+ * dist.
+ */
 
 import fs from 'node:fs'
 import path from 'node:path'
@@ -33,13 +36,13 @@ export function load({ config, nodes }) {
   return LocalCluster.load(config, nodes)
 }
 
-/** How a user calls scripts/cluster.mjs for the same cluster. */
+/** Returns the command with which a user can run scripts/cluster.mjs on the same cluster. */
 export function launcherFor({ config, nodes }) {
   const command = withConfig('node scripts/cluster.mjs', path.resolve(config), CONFIG)
   return nodes === undefined ? command : `${command} --nodes ${nodes}`
 }
 
-/** Errors that the user can fix are printed without a stack. */
+/** Runs the command-line program. Errors that the user can fix are printed without a stack trace. */
 export async function run(program) {
   try {
     await program.parseAsync()

@@ -1,4 +1,7 @@
-/* Rejects a Node.js that is too old before newer syntax is parsed: preloaded with `node -r`. ES5 only. */
+/*
+ * Exits with a clear message if Node.js is too old. The file is preloaded with `node -r`, before any newer syntax is
+ * parsed, and must itself use only ES5.
+ */
 var minimum = [20, 19]
 var found = process.versions.node.split('.')
 var major = Number(found[0])

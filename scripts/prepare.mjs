@@ -1,13 +1,13 @@
 /**
  * Prepares a checkout to run: checks the Node.js version, installs the dependencies of package-lock.json, and builds
- * dist from src. Fast when there is nothing to do (it reads two JSON files and the modification times in src). Uses
- * only Node.js itself, because it runs before `npm ci`.
+ * dist from src. When there is nothing to do, the script only reads two JSON files and the modification times in src.
+ * The script uses only built-in modules, because it runs before `npm ci`.
  *
- * A lock file prevents concurrent runs: the second one waits for the first and then finds everything done.
+ * A lock file prevents concurrent runs. A second run waits for the first run and then finds everything done.
  *
- * Run directly, it prepares and exits; `--install-only` skips the build. `--package` is for the scripts that npm, pnpm and
- * yarn run themselves, after an install in the checkout and before they pack it, also when the package is installed from
- * git: it builds with the packages that they have installed.
+ * When run directly, the script prepares the checkout and exits. `--install-only` skips the build. `--package` builds
+ * with the packages that npm, pnpm or yarn have already installed. That option is for their lifecycle scripts, which
+ * run after an install in the checkout, before packing, and when the package is installed from git.
  */
 
 import './node-version.cjs'
@@ -24,7 +24,9 @@ const stampFile = path.join(root, 'dist', '.build.json')
 const lockFolder = path.join(root, '.ringcache')
 const lockFile = path.join(lockFolder, 'prepare.lock')
 const compiler = path.join(root, 'node_modules', 'typescript', 'bin', 'tsc')
-/** Set for the `npm ci` that this script runs, which in turn runs this script. */
+/**
+ * An environment variable that prevents recursion. This script sets it for `npm ci`, which in turn runs this script.
+ */
 const PREPARING = 'RINGCACHE_PREPARING'
 const LOCK_WAIT_MS_MAX = 10 * 60_000
 const LOCK_POLL_MS = 200
@@ -33,10 +35,10 @@ const LOCK_POLL_MS = 200
 export class PrepareError extends Error {}
 
 /**
- * Installs and builds if necessary.
- * @param {{ packages?: boolean, build?: boolean, log?: (line: string) => void }} [options] `packages`: also update
- * node_modules (default true). `build`: also update dist (default true).
- * @throws {PrepareError} when npm or the compiler fails; their own output was printed.
+ * Installs the dependencies and builds dist, if necessary.
+ * @param {{ packages?: boolean, build?: boolean, log?: (line: string) => void }} [options] `packages` says whether to
+ * update node_modules, and `build` whether to update dist. Both default to true.
+ * @throws {PrepareError} when npm or the compiler fails, after their output has been printed
  */
 export function prepare({ packages = true, build = true, log = (line) => console.error(line) } = {}) {
   const work = [
@@ -49,7 +51,7 @@ export function prepare({ packages = true, build = true, log = (line) => console
   })
 }
 
-/** Prepares for the package manager that runs this script. */
+/** Builds the package when a package manager runs this file as a lifecycle script (`--package`). */
 function preparePackage() {
   if (process.env[PREPARING] !== undefined) return
   if (fs.existsSync(compiler)) return prepare({ packages: false })
@@ -65,7 +67,7 @@ function preparePackage() {
   )
 }
 
-/** Whether node_modules differs from package-lock.json in a package that this machine needs. */
+/** Returns whether a package that this machine needs is missing from node_modules or differs from package-lock.json. */
 export function installNeeded() {
   const wanted = readJson(path.join(root, 'package-lock.json'))?.packages
   const installed = readJson(path.join(root, 'node_modules', '.package-lock.json'))?.packages
@@ -74,7 +76,7 @@ export function installNeeded() {
   return Object.entries(wanted).some(([where, entry]) => {
     if (where === '') return false
     const found = installed[where]
-    // Optional packages are those for other platforms.
+    // An optional package may be missing, because optional packages are specific to a platform.
     if (found === undefined) return entry.optional !== true
     return found.version !== entry.version || found.integrity !== entry.integrity
   })
@@ -114,10 +116,10 @@ function compile(log) {
   log('Building (tsc) …')
   const before = readJson(stampFile)
   const { digest, files } = sources()
-  // tsc does not delete the output of a deleted source.
+  // Delete dist if the set of source files has changed, because tsc does not delete the output of a deleted source.
   if (before?.files !== files) fs.rmSync(path.join(root, 'dist'), { recursive: true, force: true })
   for (const step of [
-    // `npm run check` checks the types. Without that, the same output takes less than half the time.
+    // Skipping the type check gives the same output in less than half the time. `npm run check` checks the types.
     [compiler, '-p', 'tsconfig.build.json', '--noCheck'],
     [path.join(root, 'scripts', 'build-lib.mjs')],
     [path.join(root, 'scripts', 'build-commonjs.mjs')],
@@ -128,7 +130,10 @@ function compile(log) {
   fs.writeFileSync(stampFile, `${JSON.stringify({ sources: digest, files })}\n`)
 }
 
-/** Describes the sources of dist: `files` changes when a source is added or removed, `digest` also when one changes. */
+/**
+ * Returns two hashes of the source files of dist. `files` changes when a file is added or removed, and `digest` also
+ * changes when a file is modified.
+ */
 function sources() {
   const names = [
     'tsconfig.json',
@@ -162,7 +167,7 @@ function readJson(file) {
   try {
     return JSON.parse(text)
   } catch {
-    // Half-written by a process that was killed: treated as missing.
+    // A killed process may have left the file half written. Treat such a file as missing.
     return undefined
   }
 }
@@ -193,7 +198,10 @@ function withLock(log, work) {
   }
 }
 
-/** Creates the lock with its content in one step, as a link to a finished file. */
+/**
+ * Tries to take the lock, and returns whether that succeeded. The lock file is created as a hard link to a finished
+ * file, so that it appears atomically with its content.
+ */
 function takeLock() {
   const draft = `${lockFile}.${process.pid}`
   fs.writeFileSync(draft, String(process.pid))
@@ -216,7 +224,10 @@ function lockOwner() {
   }
 }
 
-/** Moves the lock aside first, so that only one of several processes removes it. */
+/**
+ * Removes the lock of a dead process. The lock file is renamed first, so that only one of several competing processes
+ * removes it.
+ */
 function dropDeadLock(owner) {
   const aside = `${lockFile}.dead.${process.pid}`
   try {
@@ -225,7 +236,7 @@ function dropDeadLock(owner) {
     return
   }
   const moved = Number(fs.readFileSync(aside, 'utf8'))
-  // Another process took the lock in the meantime: restore it.
+  // Restore the lock file if another process has taken the lock in the meantime.
   if (moved !== owner) fs.renameSync(aside, lockFile)
   else fs.rmSync(aside, { force: true })
 }

@@ -1,4 +1,7 @@
-/** `npm run screenshot -- [SECONDS]`: runs the shop for this long (default 90), and makes the README's picture of the dashboard. */
+/**
+ * `npm run screenshot -- [SECONDS]` runs the example shop for SECONDS (default 90), and then takes the README's
+ * screenshot of the dashboard.
+ */
 
 import { writeFileSync } from 'node:fs'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -7,7 +10,7 @@ import { startBusyShop } from './harness/dashboard/busy-shop.ts'
 
 const FILE = new URL('../docs/dashboard.webp', import.meta.url)
 const FIRST_PORT = 21_670
-/** The picture is part of the package. */
+/** The size of the screenshot is limited, because the file is shipped in the package. */
 const BYTES_MAX = 120_000
 
 await using shop = await startBusyShop(FIRST_PORT)

@@ -1,8 +1,8 @@
-/** The command line of a development script. */
+/** Parses the command line of a development script. */
 
 import { type ParseArgsConfig, parseArgs } from 'node:util'
 
-/** As `parseArgs`, but ends the process with the usage text after `--help` or an invalid option. */
+/** Works like `parseArgs`, but prints the usage text and exits on `--help` or an invalid option. */
 export function scriptArguments<T extends ParseArgsConfig>(
   usage: string,
   config: T,

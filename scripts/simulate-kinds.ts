@@ -1,6 +1,11 @@
 /**
- * The kinds of runs of `npm run simulate`: one cluster, its routine operation, a region with a database, several sites, or
- * steady traffic without faults, alone or during planned operations.
+ * The kinds of runs of `npm run simulate`:
+ * - `cache` simulates one cluster under faults.
+ * - `copies` simulates the routine operation of a cluster.
+ * - `stores` simulates a region with a database.
+ * - `sites` simulates several linked clusters.
+ * - `steady` simulates steady traffic without faults.
+ * - `planned` simulates the same traffic during planned operations.
  */
 
 import { simulateCopies } from '../test/simulation/harness/copy-simulation.ts'

@@ -4,7 +4,10 @@ import { type ChildProcess, fork } from 'node:child_process'
 import { fileURLToPath } from 'node:url'
 import type { SeedAnswer, SeedTask } from './simulate-worker.ts'
 
-/** Unlike tsx, it adds no code to each function that is created. */
+/**
+ * The TypeScript loader for the workers. Unlike tsx, this loader injects no code that runs whenever a function is
+ * created.
+ */
 const LOADER = new URL('../test/support/typescript.mjs', import.meta.url).href
 
 interface Waiting {
@@ -23,7 +26,7 @@ export class WorkerPool {
   constructor(size: number) {
     for (let i = 0; i < size; i++) {
       const child = fork(fileURLToPath(new URL('./simulate-worker.ts', import.meta.url)), {
-        // A run creates much short-lived garbage.
+        // Enlarge the young generation of the heap, because a simulation creates much short-lived garbage.
         execArgv: ['--max-semi-space-size=64', '--no-warnings', '--import', LOADER],
       })
       child.on('message', (answer) => this.#answered(child, answer as SeedAnswer))

@@ -8,9 +8,9 @@ import { type RunKind, SIMULATIONS } from './simulate-kinds.ts'
 export interface SeedTask {
   readonly seeds: readonly number[]
   readonly limits: ScenarioLimits
-  /** A rule that the nodes break. */
+  /** A safety rule that the nodes break on purpose, to check that the simulation detects the consequences. */
   readonly broken?: Rule
-  /** Default `cache`. */
+  /** The kind of simulation to run. The default is `cache`. */
   readonly kind?: RunKind
 }
 
@@ -20,7 +20,7 @@ export interface SeedAnswer {
   readonly errors: readonly (readonly [string, number])[]
 }
 
-// A simulation creates many errors, and nothing reads their stacks.
+// Stack traces are disabled, because a simulation creates many errors and nothing reads their stacks.
 Error.stackTraceLimit = 0
 
 async function run({ seeds, limits, broken, kind = 'cache' }: SeedTask): Promise<SeedAnswer> {

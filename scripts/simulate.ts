@@ -1,6 +1,7 @@
 /**
- * `npm run simulate`: runs clusters under random faults on virtual time, and prints each failed run with the command that
- * repeats it. A batch also fails if it never reached the situations that it must test (takeovers, blocked partitions, …).
+ * `npm run simulate`: runs clusters under random faults on virtual time, and prints each failed run with the command
+ * that repeats it. A batch also fails if it never reached the situations that it must test (takeovers, blocked
+ * partitions, …).
  */
 
 import { writeFileSync } from 'node:fs'
@@ -21,9 +22,9 @@ import { scriptArguments } from './script-arguments.ts'
 import { type RunKind, SIMULATIONS } from './simulate-kinds.ts'
 import { WorkerPool } from './simulate-pool.ts'
 
-/** Seeds that a worker runs at a time. */
+/** The number of seeds that a worker receives in one task. */
 const SLICE = 5
-/** Smaller batches need not reach every situation. */
+/** The number of seeds from which a batch must reach every required situation. Smaller batches are exempt. */
 const BATCH_MIN = 100
 const PROGRESS_MS = 10_000
 
@@ -96,7 +97,7 @@ function limitsOf(nodes: string | undefined): ScenarioLimits {
   return { nodesMin: min, nodesMax: max }
 }
 
-/** Prints the hash of each run. */
+/** Runs each seed in `range` and prints the hash of its event trace. Returns whether all runs passed. */
 async function traces(range: string): Promise<boolean> {
   const [first, last = first] = range.split('..').map(Number)
   if (!Number.isInteger(first) || !Number.isInteger(last) || Number(first) > Number(last))
@@ -185,7 +186,10 @@ async function many(first: number, count: number): Promise<boolean> {
   return failed === 0 && missing.length === 0
 }
 
-/** For each rule, finds the schedules that detect its absence, and how many seeds random runs need. */
+/**
+ * Breaks each safety rule in turn. Reports which scripted schedules detect the broken rule, and how many seeds random
+ * runs need to detect it.
+ */
 async function mutations(first: number, count: number): Promise<boolean> {
   const pool = new WorkerPool(Number(values.workers))
   const only = ruleOf(values.rule)
@@ -223,7 +227,7 @@ async function mutations(first: number, count: number): Promise<boolean> {
   return missed === 0
 }
 
-/** Runs the schedules of a rule with the rule broken, and returns the violations. */
+/** Runs the scripted fault schedules for a safety rule with that rule broken, and returns the violations. */
 async function harmWithout(broken: Rule): Promise<string[]> {
   const lines: string[] = []
   for (const schedule of schedulesOf(broken)) {
@@ -233,7 +237,10 @@ async function harmWithout(broken: Rule): Promise<string[]> {
   return lines
 }
 
-/** The other kinds of runs count their own events instead. */
+/**
+ * Formats the coverage counters. Zero counters are shown only for `cache` runs, because the other kinds of runs count
+ * their own events instead.
+ */
 function coverageLine(coverage: Coverage): string {
   return Object.entries(coverage)
     .filter(([, count]) => kind === 'cache' || count > 0)

@@ -1,12 +1,12 @@
 /**
- * `npm start`: prepares the checkout, and then does what `ringcache up` does. `-- --nodes N` and `-- --config FILE` work
- * as in scripts/cluster.mjs.
+ * `npm start`: prepares the checkout, and then does what `ringcache up` does. `-- --nodes N` and `-- --config FILE`
+ * work as in scripts/cluster.mjs.
  */
 
 import './node-version.cjs'
 import { prepare, runScript } from './prepare.mjs'
 
-// The launcher needs the packages and the build.
+// Prepare the checkout before importing the launcher, which needs the packages and the build.
 runScript(prepare)
 const { launcherCommand, run, load, launcherFor, importBuilt } = await import('./launcher.mjs')
 const { runInForeground } = await importBuilt('cli/launcher/foreground.js')

@@ -1,6 +1,6 @@
 /**
- * `npm run test:full`: the tests of `npm test` in their full size, and those that it leaves out (test/support/test-size.ts). Takes
- * the same arguments.
+ * `npm run test:full` runs the tests of `npm test` at full size, plus the tests that `npm test` skips
+ * (test/support/test-size.ts). Both commands take the same arguments.
  */
 
 import { runScript } from './prepare.mjs'

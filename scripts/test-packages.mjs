@@ -1,15 +1,16 @@
 /**
- * `npm run test:packages`: tests the package as users install it. Packs it once; then copies each folder of
- * test/packages to a temporary folder outside the checkout, installs its dependencies and the tarball there, and runs its
- * `npm test`. `-- CASE…` runs only those cases, and starts them in that order. `CASE:SOURCE`, such as `application:tarball`,
- * runs a case from one of its sources.
- * Ends with the line "N passed, N failed"; the exit code is 1 if any failed.
+ * `npm run test:packages` tests the package as users install it. The script packs ringcache once. It then copies each
+ * folder of test/packages to a temporary folder outside the checkout, installs the dependencies and the tarball there,
+ * and runs `npm test`. `-- CASE…` runs only the named cases, and starts them in that order. `CASE:SOURCE`, such as
+ * `application:tarball`, runs a case with one of its installation sources. The last line of output is "N passed, N
+ * failed", and the exit code is 1 if any case failed.
  *
- * A case is a folder with its own package.json: exact versions of what it needs, without ringcache, and a `test` script.
- * `sources` in it lists from where ringcache is installed, once each: the packed `tarball` (default), the URL of a `git`
- * repository, a `folder` with a fresh clone, or such a clone with the commands of the `readme`. The script finds the tarball
- * in RINGCACHE_TARBALL and this checkout in RINGCACHE_CHECKOUT. The output of npm and of the tests is printed on failure, and
- * lines that begin with `> ` always.
+ * A case is a folder with its own package.json, which has a `test` script and the exact versions of all dependencies
+ * except ringcache. The field `sources` lists where ringcache is installed from, and the case runs once per source: the
+ * packed `tarball` (default), the URL of a `git` repository, a `folder` with a fresh clone, or such a clone with the
+ * commands of the `readme`. The test script finds the tarball in RINGCACHE_TARBALL and this checkout in
+ * RINGCACHE_CHECKOUT. The output of npm and of the tests is printed only on failure, except that lines beginning with
+ * `> ` are always printed.
  */
 
 import { spawn } from 'node:child_process'
@@ -23,7 +24,10 @@ const CASES = path.join(root, 'test', 'packages')
 const CASE_TIMEOUT_MS = 10 * 60_000
 const INSTALL_FLAGS = ['--include=dev', '--prefer-offline', '--no-audit', '--no-fund']
 
-/** Variables that npm sets for the script of this package, and that would change what npm does for another one. */
+/**
+ * Matches the environment variables that npm sets for this package's script. Child processes do not inherit them,
+ * because they would change how npm treats the packages of the test cases.
+ */
 const OWN_VARIABLES =
   /^(npm_(package_|lifecycle_|command$|config_(local_prefix|loglevel)$)|INIT_CWD$|NODE_ENV$)/
 
@@ -34,7 +38,7 @@ const environment = Object.fromEntries(
 /** Runs a program to its end. @returns {Promise<{ ok: boolean, output: string }>} */
 function run(command, args, { cwd, env = environment }) {
   return new Promise((resolve) => {
-    // A process group of its own, so that a timeout also ends what the program started.
+    // `detached` gives the program its own process group, so that a timeout also kills the program's children.
     const child = spawn(command, args, { cwd, env, stdio: ['ignore', 'pipe', 'pipe'], detached: true })
     let output = ''
     for (const stream of [child.stdout, child.stderr]) {
@@ -56,20 +60,22 @@ function run(command, args, { cwd, env = environment }) {
   })
 }
 
-/** Runs a program that has to succeed. */
+/** Runs a program, and throws a PrepareError if the program fails. */
 async function must(command, args, cwd) {
   const { ok, output } = await run(command, args, { cwd })
   if (!ok) throw new PrepareError(`${command} ${args.join(' ')} failed:\n${output}`)
 }
 
 /**
- * What is installed for each source. Each is made when a case first asks for it.
+ * Returns a function for each installation source. The function creates the source on first use, and resolves to its
+ * path or URL.
  *
- * The tarball has the build of this checkout. Each other source builds ringcache from a fresh clone, because that build is what
- * it tests, and each reaches it in another way (`preparePackage` in prepare.mjs). Only the small case `application` uses them.
- * - `git`: npm installs the development packages itself, and then runs `prepare`.
- * - `folder`: npm installs nothing in the clone, so `prepare` has to notice the link and install them.
- * - `readme`: `npm pack` runs `prepack`, which has to install them and build before the files are packed.
+ * The tarball contains the build of this checkout. The other sources test the build itself, so they build ringcache
+ * from a fresh clone, each by a different route (`preparePackage` in prepare.mjs). The small case `application` is the
+ * only case that uses them.
+ * - With `git`, npm installs the development packages itself, and then runs `prepare`.
+ * - With `folder`, npm installs nothing in the clone, so `prepare` has to notice the link and install the packages.
+ * - With `readme`, `npm pack` runs `prepack`, which has to install the packages and build before the files are packed.
  * @param {string} work a temporary folder
  */
 function sourcesIn(work) {
@@ -86,7 +92,7 @@ function sourcesIn(work) {
     await must('npm', ['pack', '--ignore-scripts', '--pack-destination', folder], root)
     return path.join(folder, fs.readdirSync(folder)[0])
   })
-  // A repository of its own, with the files as they are in this checkout, committed or not.
+  // Creates a separate git repository with the current files of this checkout, including uncommitted changes.
   const repository = once(async () => {
     const folder = path.join(work, 'repository')
     const git = (...args) => must('git', [`--git-dir=${folder}`, `--work-tree=${root}`, ...args], root)
@@ -106,12 +112,12 @@ function sourcesIn(work) {
     tarball,
     git: async () => `git+file://${await repository()}`,
     folder: cloneIn('clone'),
-    // The folders of the cases are beside it.
+    // This clone is named `ringcache` and lies beside the folders of the cases, where the README's commands expect it.
     readme: cloneIn('ringcache'),
   }
 }
 
-/** Runs the commands of the README's first block that begin with `npm`, as they are written. */
+/** Runs the `npm` commands in the README's first shell block, exactly as they are written. */
 function installAsInReadme(clone, cwd) {
   const [, block] = /```sh\n(.*?)```/s.exec(fs.readFileSync(path.join(clone, 'README.md'), 'utf8'))
   const env = { ...environment, npm_config_prefer_offline: 'true', npm_config_audit: 'false' }
@@ -121,7 +127,7 @@ function installAsInReadme(clone, cwd) {
 /** Runs one case in `folder`. @returns {Promise<{ ok: boolean, output: string }>} */
 async function runCase({ name, source }, folder, sources) {
   fs.cpSync(path.join(CASES, name), folder, { recursive: true })
-  // Packages of a tarball need no scripts; from elsewhere, a script builds ringcache.
+  // Installing from the tarball needs no lifecycle scripts. The other sources need a script to build ringcache.
   const flags = source === 'tarball' ? ['--ignore-scripts', ...INSTALL_FLAGS] : INSTALL_FLAGS
   const from = await sources[source]()
   const installed = await (source === 'readme'
@@ -132,7 +138,11 @@ async function runCase({ name, source }, folder, sources) {
   return run('npm', ['test', '--silent'], { cwd: folder, env })
 }
 
-/** A case with `"byName": true` runs only when it is asked for. @returns {{ name: string, source: string }[]} */
+/**
+ * Returns the cases and sources that the arguments select. A case with `"byName": true` runs only when it is requested
+ * by name.
+ * @returns {{ name: string, source: string }[]}
+ */
 function chosenCases(asked) {
   const cases = fs.readdirSync(CASES).filter((name) => fs.existsSync(path.join(CASES, name, 'package.json')))
   return (asked.length > 0 ? asked : cases).flatMap((word) => {
@@ -149,7 +159,7 @@ function chosenCases(asked) {
   })
 }
 
-/** A case that is named twice runs once, since each has one folder. */
+/** Removes duplicate cases, because two runs of the same case and source would share one folder. */
 function withoutRepeats(cases) {
   return [...new Map(cases.map((one) => [`${one.name}:${one.source}`, one])).values()]
 }

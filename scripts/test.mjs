@@ -20,12 +20,12 @@ function runTests(projects, args) {
   return result.status ?? 1
 }
 
-/** Runs the tests that the arguments of this process choose. */
+/** Prepares the checkout, and runs the tests that the command-line arguments select. */
 export function prepareAndTest() {
   prepare()
   const args = process.argv.slice(2)
   const chosen = args.some((arg) => arg === '--project' || arg.startsWith('--project='))
-  // Whoever names files or projects wants them, also if they are slow.
+  // Slow tests are skipped by default, unless the user names specific files or projects.
   if (!chosen && args.every((arg) => arg.startsWith('-'))) process.env.RINGCACHE_TESTS ??= 'fast'
   process.exitCode = runTests(chosen ? [] : PROJECTS, args)
 }

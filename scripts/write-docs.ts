@@ -1,4 +1,7 @@
-/** `npm run docs`: writes the generated documents and types. `npm run check` fails while one is out of date. */
+/**
+ * `npm run docs` writes the generated documents and types. `npm run check` fails while any of these files is out of
+ * date.
+ */
 
 import { writeFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'

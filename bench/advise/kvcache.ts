@@ -27,7 +27,7 @@ export function kvcacheTrace(folder: string, requests: number): Trace {
   return { name: 'kvcache', keys, valueBytes }
 }
 
-/** Returns positions in proportion to their weights. */
+/** Returns a function that picks a random index, with a probability proportional to the weight at that index. */
 function chooser(weights: readonly number[], random: Random): () => number {
   const sums = runningSums(weights)
   return () => {

@@ -11,7 +11,7 @@ import type { RegionAdvice } from '../../src/wire/admin-curves.ts'
 export interface Trace {
   readonly name: string
   readonly keys: Uint32Array
-  /** By request. Default: 8. */
+  /** The value size for each request. The default is 8 bytes. */
   readonly valueBytes?: Uint16Array
 }
 
@@ -19,18 +19,18 @@ export interface Replay {
   readonly nodes: number
   readonly sizeBytes: number
   readonly maxEntries: number
-  /** Reads per second, on all nodes together. 0: nothing is sampled. */
+  /** The total reads per second on all nodes. The value 0 disables sampling. */
   readonly perSecond: number
-  /** Of the key hash, which chooses the sample. */
+  /** The seed of the key hash, which determines the sampled keys. */
   readonly seed: number
 }
 
 export interface Replayed {
   readonly hitRatio: number
   readonly advice: RegionAdvice | undefined
-  /** Of the largest sample. */
+  /** The memory used by the largest sample on any node. */
   readonly sampleBytes: number
-  /** For a request, after the first quarter of the trace. */
+  /** The average CPU time per request, excluding the first quarter of the trace as a warm-up. */
   readonly cpuNs: number
 }
 
@@ -43,7 +43,8 @@ export function replay({ keys, valueBytes }: Trace, options: Replay): Replayed {
   const { sizeBytes, maxEntries, perSecond, seed } = options
   const region = { ...DEFAULT_REGION, regionId: REGION, group: 'default', sizeBytes, maxEntries }
   let at = 0
-  // The pace is simulated, but the clock costs what a real one does.
+  // This clock returns simulated time, but still calls `performance.now()`, so that reading it costs as much as reading
+  // a real clock.
   const clock = { monotonicMs: () => 0 * performance.now() + (1000 * at) / perSecond }
   const nodes = Array.from({ length: options.nodes }, () => {
     const engine = new Engine({ hashKey: { low: seed, high: 2 }, memory: new MemoryAccount(MEMORY_BYTES) })

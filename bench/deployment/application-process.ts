@@ -1,4 +1,7 @@
-/** The application of `bench network` and `bench like-for-like`: a process for each subject, with its own heap and compiled code. */
+/**
+ * The client application of `bench network` and `bench like-for-like`. Each system under test gets a separate process,
+ * with its own heap and compiled code.
+ */
 
 import { once } from 'node:events'
 import { connect } from 'node:net'
@@ -8,7 +11,7 @@ import { type Client, redisClient, ringcacheClient, shardedClient } from './clie
 import { connectToEmptyServer } from './empty-server.ts'
 import { type Caller, type Row, runCalls, Workload } from './workload.ts'
 
-/** The servers of a subject. Each primary of Redis has `copies` − 1 replicas. */
+/** Describes the servers of one system under test. Each Redis primary has `copies` − 1 replicas. */
 export type Layout =
   | { readonly kind: 'ringcache'; readonly build: string; readonly partitions?: number }
   | { readonly kind: 'redis'; readonly primaries: number; readonly copies: number }
@@ -24,15 +27,18 @@ interface Settings {
 export interface Methods {
   configure: { params: Settings; result: undefined }
   prepare: { params: Row; result: undefined }
-  /** Runs the prepared row for so many milliseconds, and returns the time of each call. */
+  /** Runs the prepared workload for the given number of milliseconds, and returns the duration of each call. */
   turn: { params: number; result: { times: number[]; elapsedMs: number; cpuUs: number } }
-  /** The median milliseconds of a PING to the Redis at this port, on a bare socket. */
+  /**
+   * Returns the median round-trip time in milliseconds of a PING to the Redis server at the given port, over a plain
+   * socket.
+   */
   ping: { params: number; result: number }
 }
 
 const PINGS = 51
 
-/** Clients connect when a row first needs them. */
+/** The connected clients. A client is connected when a workload first needs it. */
 const clients: Client[] = []
 let settings: Settings
 let turn: (ms: number) => Promise<number[]>

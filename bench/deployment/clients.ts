@@ -15,15 +15,21 @@ export interface Client {
   set(key: string, value: Buffer): Promise<unknown>
   mset(entries: [string, Buffer][]): Promise<unknown>
   getOrSet(key: string, value: Buffer, tags: string[]): Promise<unknown>
-  /** Redis has no tags, so its invalidation needs no entries. */
+  /**
+   * Stores an entry with a tag. The Redis client omits this method, because Redis has no tags and its simulated
+   * invalidation needs no entries.
+   */
   setTagged?(key: string, tag: string): Promise<unknown>
   invalidateTag(tag: string): Promise<unknown>
 }
 
-/** Of loaded values, so that a long run does not fill the memory. */
+/** The time to live of values stored by `getOrSet`, which keeps a long run from filling the memory. */
 const LIFETIME_MS = 60_000
 
-/** @param ca the certificate to trust; undefined: no TLS */
+/**
+ * Connects a ringcache client from `build`.
+ * @param ca the CA certificate to trust, or undefined to connect without TLS
+ */
 export async function ringcacheClient(
   addresses: readonly string[],
   build: string,
@@ -52,13 +58,15 @@ export interface RedisClientSettings {
   readonly ca: string | undefined
   /** Whether `WAIT 1` follows the writes. */
   readonly hasReplicas: boolean
-  /** Automatic pipelining makes ioredis faster with many calls in flight, and slower with one. */
+  /**
+   * Whether ioredis uses automatic pipelining, which is faster with many calls in flight and slower with a single call.
+   */
   readonly isPipelined: boolean
 }
 
 /**
- * ioredis, and the least that an application could do: `getOrSet` is cache-aside without a lease, and an
- * invalidation stores the time of the tag, which no read looks at.
+ * Creates an ioredis client with the cheapest possible equivalent of each call. `getOrSet` is cache-aside without a
+ * lease, and an invalidation only stores a timestamp for the tag, which no read checks.
  */
 export function redisClient(address: string, { ca, hasReplicas, isPipelined }: RedisClientSettings): Client {
   const options = ca === undefined ? {} : { tls: { ca } }
@@ -76,7 +84,9 @@ export function redisClient(address: string, { ca, hasReplicas, isPipelined }: R
   }
 }
 
-/** Divides the keys among several primaries. That takes less time than the cluster mode of ioredis. */
+/**
+ * Returns a client that shards the keys over several Redis primaries, which is faster than the cluster mode of ioredis.
+ */
 export function shardedClient(shards: readonly Client[]): Client {
   const of = (key: string): Client => shards[slotOf(key) % shards.length] as Client
   if (shards.length === 1) return of('')
@@ -91,7 +101,7 @@ export function shardedClient(shards: readonly Client[]): Client {
   }
 }
 
-/** The writes of one event-loop turn share a pipeline and its `WAIT`, as an application could arrange by hand. */
+/** Batches the writes of one event-loop turn into one pipeline with one `WAIT`, as an application could do by hand. */
 function joinedWrites(writes: Writes): Writes {
   const waiting: RedisCommand[] = []
   let sent: Promise<unknown>

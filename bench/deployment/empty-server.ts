@@ -1,6 +1,6 @@
 /**
- * The least that a server and a client can do in Node.js: the server answers each read of a socket with the same bytes, and the
- * client counts them. No cache on Node.js can answer single reads faster.
+ * A minimal Node.js server and client, which serve as a baseline. The server answers each socket read with the same
+ * bytes, and the client only counts the bytes. No cache on Node.js can answer single reads faster.
  */
 
 import { connect } from 'node:net'
@@ -11,7 +11,10 @@ import { ServerProcess } from '../peers/servers/process.ts'
 export const ANSWER_BYTES = 1000
 const REQUEST = Buffer.alloc(30)
 const READ_BUFFER = Buffer.alloc(64 * 1024)
-/** Node.js offers `onread` only for a new socket, so one is made for the handle of the accepted one. */
+/**
+ * The source code of the server. Node.js offers `onread` only when a socket is constructed, so the server wraps the
+ * handle of each accepted connection in a new socket.
+ */
 const PROGRAM = `
   const net = require('node:net')
   const [buffer, answer] = [Buffer.alloc(65536), Buffer.alloc(${ANSWER_BYTES})]
@@ -26,7 +29,9 @@ export async function startEmptyServer(port: number): Promise<Pick<Servers, 'add
   return { addresses: [`127.0.0.1:${port}`], pids: [server.pid], stop: () => server.stop() }
 }
 
-/** @returns a function that makes one round trip. Only one may be under way. */
+/**
+ * Connects to the server, and returns a function that makes one round trip. Calls of that function must not overlap.
+ */
 export function connectToEmptyServer(address: string): () => Promise<void> {
   let missingBytes = 0
   let answered = (): void => {}

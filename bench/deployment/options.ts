@@ -13,14 +13,17 @@ export interface SharedOptions {
   readonly json: string | undefined
 }
 
-/** What differs between the commands. */
+/** The rows and default values that are specific to each of the two benchmark commands. */
 export interface OwnSettings {
   readonly rows: Readonly<Record<string, Row>>
   readonly seconds: number
   readonly portBase: number
 }
 
-/** For three servers and the proxies between all processes. */
+/**
+ * The number of ports reserved for each system under test, which suffices for three servers and the proxies between all
+ * processes.
+ */
 export const PORTS_PER_SUBJECT = 20
 const WARMUP_SECONDS = 20
 
@@ -39,7 +42,10 @@ ${Object.entries(rows)
   .join('')}`
 }
 
-/** @throws UsageError */
+/**
+ * Parses the options that both benchmarks share.
+ * @throws UsageError if an argument is invalid
+ */
 export function parseShared(given: CommandLine, { rows, seconds, portBase }: OwnSettings): SharedOptions {
   const names = given.someOf('row', Object.keys(rows))
   return {

@@ -1,7 +1,8 @@
 /**
- * What `bench network` and `bench like-for-like` compare: this build, perhaps another one, and their peers. Each has its
- * servers and an application process. The speed of a shared machine changes from second to second, so they take
- * short turns.
+ * Runs the subjects, which are the systems that `bench network` and `bench like-for-like` compare: this build,
+ * optionally another build, and reference systems such as Redis. Each subject has its own servers and application
+ * process. The subjects run in alternating short time slices, because the speed of a shared machine changes from second
+ * to second.
  */
 
 import { readFileSync } from 'node:fs'
@@ -29,10 +30,10 @@ interface Subject {
   readonly application: RemoteProcess<Methods>
 }
 
-/** The sums of one subject's turns in a row. */
+/** The measurements of one system under test for one workload, summed over all its time slices. */
 export interface Tally {
   readonly subject: string
-  /** The milliseconds of each call. */
+  /** The duration of each call in milliseconds. */
   times: readonly number[]
   elapsedMs: number
   clientsCpuUs: number
@@ -41,7 +42,10 @@ export interface Tally {
 }
 
 const TURN_MS = 250
-/** A rate is steady once so many periods in a row have not beaten the best one before them by the factor. */
+/**
+ * A call rate counts as steady once this many consecutive periods have not exceeded the best earlier period by
+ * `STEADY_FACTOR`.
+ */
 const STEADY_PERIODS = 4
 const STEADY_FACTOR = 1.03
 const PERIOD_MS = 1000
@@ -49,7 +53,7 @@ const KEEP_WARM_MS = 100
 const APPLICATION = fileURLToPath(new URL('./application-process.ts', import.meta.url))
 
 export class Subjects implements AsyncDisposable {
-  /** The peers are the last. */
+  /** The systems under test. The ringcache builds come first, and the reference systems last. */
   readonly #subjects: Subject[] = []
   #active: Subject[] = []
   readonly #stops: (() => PromiseLike<void>)[] = []
@@ -59,8 +63,9 @@ export class Subjects implements AsyncDisposable {
   }
 
   /**
-   * @param clients in each application
-   * @param networkAt makes the network of a subject. Without it, nothing is between the processes.
+   * Starts the servers and the application process of each system under test.
+   * @param clients the number of clients in each application
+   * @param networkAt creates the proxy network for one system. If omitted, the processes connect directly.
    */
   async start(
     { build: otherBuild, partitions, portBase, isTls }: SharedOptions & { readonly isTls?: boolean },
@@ -102,7 +107,10 @@ export class Subjects implements AsyncDisposable {
     }
   }
 
-  /** Makes this the row that the other methods run. The empty server can only stand for single reads. */
+  /**
+   * Selects `row` as the workload for `warmUp` and `measure`. The empty server takes part only in workloads of single
+   * reads, which are all it can imitate.
+   */
   async prepare(row: Row): Promise<void> {
     const isSingleRead = row.call === 'get' && row.valueBytes === ANSWER_BYTES && row.pace.calls === 1
     this.#active = this.#subjects.filter(({ layout }) => layout.kind !== 'empty' || isSingleRead)
@@ -110,8 +118,9 @@ export class Subjects implements AsyncDisposable {
   }
 
   /**
-   * Runs the row in each subject until its rate stops rising, or for `secondsMax`. Those that are steady keep taking short
-   * turns. After some idle seconds, V8 shrinks the heap and discards optimized code, which would harm the first subject most.
+   * Runs the workload on each subject until its call rate stops rising, or for at most `secondsMax`. Subjects that are
+   * already steady keep running short time slices, because V8 shrinks the heap and discards optimized code after some
+   * idle seconds, which would harm the first subject most.
    */
   async warmUp(secondsMax: number): Promise<void> {
     const states = this.#active.map(({ application }) => ({ application, bestCalls: 0, steadyPeriods: 0 }))
@@ -127,7 +136,7 @@ export class Subjects implements AsyncDisposable {
     }
   }
 
-  /** The median milliseconds of a PING from its application to Redis. */
+  /** Returns the median round-trip time in milliseconds of a PING from the Redis application process to Redis. */
   roundTripMs(): Promise<number> {
     const { application, firstPort } = this.#subjects.at(-1) as Subject
     return application.call('ping', firstPort)
@@ -137,7 +146,7 @@ export class Subjects implements AsyncDisposable {
     for (const stop of this.#stops.toReversed()) await stop()
   }
 
-  /** Runs the row for `seconds` in each subject. */
+  /** Runs the prepared workload for `seconds` on each system under test, and returns the measurements. */
   async measure(seconds: number): Promise<Tally[]> {
     const turns = this.#active.map((subject): [Subject, Tally] => [
       subject,
@@ -145,7 +154,8 @@ export class Subjects implements AsyncDisposable {
     ])
     const rounds = Math.ceil((1000 * seconds) / TURN_MS)
     for (let round = 0; round < rounds; round++) {
-      // Servers finish their work in the next turn, so no subject always has the same predecessor.
+      // The order is reversed in every other round, so that no subject always follows the same subject. The leftover
+      // work of one subject's servers spills into the next time slice.
       for (const [{ application, pids }, tally] of round % 2 === 0 ? turns : turns.toReversed()) {
         const [cpuUs, writes] = [cpuUsOf(pids), writesOf(pids)]
         const turn = await application.call('turn', (1000 * seconds) / rounds)

@@ -1,25 +1,36 @@
-/** What an application calls in one row of a benchmark, and when. Values are random bytes, which do not compress. */
+/**
+ * Defines the calls that the application makes for one row of a benchmark, and their timing. Values are random bytes,
+ * which do not compress.
+ */
 
 import { randomBytes } from 'node:crypto'
 import { setImmediate as nextTurn, setTimeout as sleep } from 'node:timers/promises'
 import type { Client } from './clients.ts'
 
 export type Pace =
-  /** Each client has so many calls under way, and makes the next when one returns. */
+  /** Each client keeps `calls` calls in flight, and starts a new call whenever a call returns. */
   | { readonly kind: 'closed'; readonly calls: number }
-  /** So many calls arrive after each timer of 1 ms, whether or not earlier ones have returned. */
+  /** Each client starts `calls` calls after every 1 ms timer, whether or not earlier calls have returned. */
   | { readonly kind: 'arriving'; readonly calls: number }
-  /** So many calls arrive in each turn of the event loop, and the application computes for the rest of it. */
+  /**
+   * Each client starts `calls` calls in every event-loop turn, and the application computes for the rest of that turn.
+   */
   | { readonly kind: 'busy'; readonly calls: number; readonly computeMs: number }
 
 export interface Row {
   readonly title: string
   readonly call: 'get' | 'mget' | 'set' | 'mset' | 'miss' | 'taggedMiss' | 'invalidateTag'
   readonly valueBytes: number
-  /** Single calls use these in turn, and a batch has them all. Misses never repeat a key. For invalidations, each key is its own tag. */
+  /**
+   * The number of keys. Single-key calls cycle through the keys, and a batch contains all keys. Misses never repeat a
+   * key. In the invalidation workload, each key is also its own tag.
+   */
   readonly keys: number
   readonly pace: Pace
-  /** Which clients of the application make the calls; by default all. `pipelined` is one that sends its calls together. */
+  /**
+   * Selects a single client to make the calls, instead of all clients of the application. `pipelined` selects a single
+   * client that batches its calls.
+   */
   readonly clients?: 'one' | 'pipelined'
 }
 
@@ -43,7 +54,7 @@ export class Workload {
     this.#keys = Array.from({ length: row.keys }, (_, at) => `${row.call}:${row.valueBytes}:${at}`)
   }
 
-  /** Stores what the row reads or invalidates. */
+  /** Creates the workload, and stores the entries that it will read or invalidate. */
   static async prepare(row: Row, clients: readonly Client[]): Promise<Workload> {
     const workload = new Workload(row, clients)
     const missing = row.call === 'get' || row.call === 'mget' ? [...workload.#keys] : []
@@ -79,14 +90,20 @@ export class Workload {
     }
   }
 
-  /** Only the length and the last byte, because the check is part of the measured time. */
+  /**
+   * Checks a value that was read. The check compares only the length and the last byte, because it is part of the
+   * measured time.
+   */
   #check(found: Uint8Array | null | undefined): void {
     if (found?.length !== this.#value.length || found.at(-1) !== this.#value.at(-1))
       throw new Error(`${this.#row.title}: a value is not what was stored`)
   }
 }
 
-/** Makes calls for `ms`, at least one, and waits for them. @returns the milliseconds that each took */
+/**
+ * Makes calls for `ms` milliseconds, but at least one call, and waits for all calls to finish.
+ * @returns the duration of each call in milliseconds
+ */
 export async function runCalls(clients: readonly Caller[], pace: Pace, ms: number): Promise<number[]> {
   const untilMs = performance.now() + ms
   const times: number[] = []
@@ -112,7 +129,10 @@ export async function runCalls(clients: readonly Caller[], pace: Pace, ms: numbe
   return times
 }
 
-/** What a client has put off until the end of this turn runs first. */
+/**
+ * Blocks the CPU for `ms` in the next event-loop turn, after any work that a client has deferred to the end of the
+ * current turn.
+ */
 async function computeInNextTurn(ms: number): Promise<void> {
   await nextTurn()
   await new Promise((resolve) => process.nextTick(resolve))

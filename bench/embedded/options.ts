@@ -3,9 +3,9 @@
 import type { CommandLine } from '../../scripts/harness/command-line.ts'
 
 export interface EmbeddedBenchOptions {
-  /** Per value and subject. */
+  /** How long each kind of value is measured on each cache. */
   readonly seconds: number
-  /** Per kind of value. */
+  /** The number of keys for each kind of value. */
   readonly keys: number
   /** The folder of another checkout whose build is measured, too. */
   readonly build: string | undefined
@@ -20,7 +20,7 @@ export const USAGE: string = `npm run bench -- embedded [options]
   --json FILE   also write the results there
 `
 
-/** @throws UsageError */
+/** @throws UsageError if an argument is invalid */
 export function parseOptions(given: CommandLine): EmbeddedBenchOptions {
   return {
     seconds: given.number('seconds', 2, 0.25, 60),
