@@ -1,4 +1,7 @@
-/** Credentials from the AWS SDK's sources reach the signature. One server on 127.0.0.1 plays S3 and STS. */
+/**
+ * Tests that S3 requests are signed with credentials from the AWS SDK's credential sources. A single server on
+ * 127.0.0.1 acts as both S3 and STS.
+ */
 
 import { inspect } from 'node:util'
 import { beforeEach, expect, it, onTestFinished, vi } from 'vitest'
@@ -23,7 +26,10 @@ function grantRole({ body }: Asked): Scripted {
   }
 }
 
-/** Opens a store. @returns the key and the session token of each request */
+/**
+ * Opens and closes an S3 store.
+ * @returns the access key id and the session token with which each request was signed
+ */
 async function signers(options: Partial<S3StoreOptions> = {}, sts = grantRole): Promise<unknown[]> {
   const server = new ScriptedHttp((asked) =>
     asked.method === 'POST' ? sts(asked) : { body: '<ListBucketResult></ListBucketResult>' },
@@ -68,7 +74,7 @@ it('assumes a role with a web identity token, as on Kubernetes', async () => {
   ])
 })
 
-it('reports a role that is denied', async () => {
+it('reports PERMISSION_DENIED if STS refuses the role', async () => {
   writeAwsFile('config', ROLE_PROFILE)
   const body = '<ErrorResponse><Error><Code>AccessDenied</Code></Error></ErrorResponse>'
   await expect(signers({}, () => ({ status: 403, body }))).rejects.toMatchObject({
@@ -94,7 +100,8 @@ it('keeps the command line and the output of a failing credential_process out of
 
 it('gives up on a credential_process that hangs', async () => {
   const config = writeAwsFile('config', '')
-  // The process ends when the test removes its home directory. It then succeeds, so that the SDK tries no other source.
+  // The credential process hangs until the test removes the temporary home directory. The process then succeeds, so
+  // that the SDK tries no other credential source.
   const late = JSON.stringify({ Version: 1, AccessKeyId: 'late', SecretAccessKey: 'hidden' })
   const script = writeAwsFile('hang.sh', `while [ -e "${config}" ]; do sleep 0.1; done; echo '${late}'`)
   writeAwsFile('config', `[default]\ncredential_process = sh "${script}"\n`)
@@ -108,7 +115,8 @@ it('keeps credentials that are about to expire while their source fails', async 
   const calls = writeAwsFile('calls', '')
   const Expiration = new Date(Date.now() + 280_000).toISOString()
   const granted = JSON.stringify({ Version: 1, AccessKeyId: 'brief', SecretAccessKey: 'hidden', Expiration })
-  // The SDK runs the process twice for credentials this brief. Every later run fails.
+  // The script succeeds twice and then always fails. Two runs are needed because the SDK fetches such short-lived
+  // credentials twice.
   const script = writeAwsFile(
     'twice.sh',
     `echo x >> "${calls}"\nif [ "$(wc -l < "${calls}")" -gt 2 ]; then exit 3; fi\necho '${granted}'`,
@@ -117,7 +125,7 @@ it('keeps credentials that are about to expire while their source fails', async 
   expect(await signers()).toEqual([['brief', undefined]])
 })
 
-it.each(['eu_1', 'my.region', 'eu-1'])('signs for the region %s of another server', async (region) => {
+it.each(['eu_1', 'my.region', 'eu-1'])('signs requests to a custom endpoint with the region %s', async (region) => {
   writeAwsFile('credentials', `[default]\n${keys('default')}`)
   const server = new ScriptedHttp(() => ({ body: '<ListBucketResult></ListBucketResult>' }))
   onTestFinished(() => server.close())

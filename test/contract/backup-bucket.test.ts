@@ -1,4 +1,4 @@
-/** Backups in buckets of servers that speak S3's protocol in ways of their own. */
+/** Tests backups on S3-compatible servers that differ in the details of the protocol. */
 
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import { S3Store, type S3StoreOptions } from '../../src/adapters/backup/s3-store.ts'
@@ -38,7 +38,7 @@ async function open(
 const deletes = ({ requests }: MemoryS3): number =>
   requests.filter(({ what }) => /^DELETE|delete$/.test(what)).length
 
-describe.each(['taken', 'wants-md5', 'not-implemented'] as const)('requests to remove many: %s', (many) => {
+describe.each(['taken', 'wants-md5', 'not-implemented'] as const)('with a server whose handling of multi-object deletes is "%s"', (many) => {
   it('removes objects', async () => {
     const { server, store } = await open(many)
     const names = Array.from({ length: 20 }, (_, i) => `x/${i}`)
@@ -47,7 +47,7 @@ describe.each(['taken', 'wants-md5', 'not-implemented'] as const)('requests to r
     expect([...server.objects.keys()]).toEqual(['day/stays'])
   })
 
-  it('says what could not be removed, and removes the rest', async () => {
+  it('reports the objects that could not be removed, and removes the other objects', async () => {
     const { server, store } = await open(many)
     for (const name of ['a', 'b', 'c', 'd']) await store.put(name, pieces(1))
     server.locked.add('day/b').add('day/c')
@@ -59,7 +59,7 @@ describe.each(['taken', 'wants-md5', 'not-implemented'] as const)('requests to r
   })
 })
 
-it('remembers that a server takes no request to remove many', async () => {
+it('remembers that a server does not support multi-object deletes', async () => {
   const { server, store } = await open('not-implemented')
   await store.delete(['a'])
   expect(deletes(server)).toBe(2)
@@ -67,13 +67,13 @@ it('remembers that a server takes no request to remove many', async () => {
   expect(deletes(server)).toBe(3)
 })
 
-it('removes many at once where the server wants Content-MD5', async () => {
+it('removes several objects with one request on a server that requires Content-MD5', async () => {
   const { server, store } = await open('wants-md5')
   await store.delete(['a', 'b', 'c'])
   expect(deletes(server)).toBe(1)
 })
 
-it('has every entry of a backup that an earlier release wrote with the AWS SDK', async () => {
+it('restores every entry of a backup that an earlier release wrote with the AWS SDK', async () => {
   const { server, store } = await open('taken', { prefix: 'daily' })
   for (const [name, bytes] of readGolden('released-backup.txt'))
     server.objects.set(name, Buffer.from(bytes, 'hex'))
@@ -113,7 +113,7 @@ it('has every entry of a backup that an earlier release wrote with the AWS SDK',
   })
 })
 
-describe('the region', () => {
+describe('the AWS region', () => {
   const regionFor = async (options: Partial<S3StoreOptions> = {}): Promise<string | undefined> => {
     const { server } = await open('taken', options)
     return server.requests[0]?.region
@@ -127,7 +127,7 @@ output = json
 region=ap-south-1
 `
 
-  it('is the one of the options, then of the environment, then of the profile, then us-east-1', async () => {
+  it('comes from the options, the environment or the profile, in that order, and defaults to us-east-1', async () => {
     const keys = 'aws_access_key_id = key\naws_secret_access_key = secret\n'
     writeAwsFile('credentials', `[other]\n${keys}`)
     expect(await regionFor()).toBe('us-east-1')

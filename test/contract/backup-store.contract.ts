@@ -1,4 +1,4 @@
-/** What every place for backups has to do, whatever it is made of. */
+/** Contract tests that every implementation of `BackupStore` must pass. */
 
 import { expect, it } from 'vitest'
 import { CacheError } from '../../src/kernel/errors.ts'
@@ -11,7 +11,7 @@ function bytesOf(text: string): Uint8Array {
   return new TextEncoder().encode(text)
 }
 
-/** Content that differs everywhere, in pieces of uneven sizes. */
+/** Yields `bytes` bytes of seeded, non-repeating content, in chunks of random sizes. */
 export async function* pieces(bytes: number, seed = 1): AsyncIterable<Uint8Array> {
   const random = new SeededRandom(seed)
   for (let left = bytes; left > 0; ) {
@@ -38,23 +38,23 @@ async function names(store: BackupStore, prefix: string): Promise<string[]> {
   return found.sort()
 }
 
-/** `open` gives a store with nothing in it. */
+/** Registers the contract tests. `open` must return an empty store. */
 export function backupStoreContract(open: () => Promise<BackupStore>): void {
-  it('gives back what it was given', async () => {
+  it('returns the content that was stored', async () => {
     const store = await open()
     expect(await store.put('a/manifest.json', once('{"whole":true}'))).toBe(14)
     expect(Buffer.from(await readWhole(store, 'a/manifest.json', 100)).toString()).toBe('{"whole":true}')
     await store.close()
   })
 
-  it('keeps an empty object', async () => {
+  it('stores an empty object', async () => {
     const store = await open()
     expect(await store.put('empty', pieces(0))).toBe(0)
     expect(await whole(store.get('empty'))).toHaveLength(0)
     await store.close()
   })
 
-  it('keeps objects of many parts, byte for byte', async () => {
+  it('stores a large multipart object byte for byte', async () => {
     const store = await open()
     const bytes = 18 * MIB + 12_345
     expect(await store.put('big/0001.part', pieces(bytes, 7))).toBe(bytes)
@@ -63,7 +63,7 @@ export function backupStoreContract(open: () => Promise<BackupStore>): void {
     await store.close()
   })
 
-  it('gives a part of an object', async () => {
+  it('returns a byte range of an object', async () => {
     const store = await open()
     const bytes = 3 * MIB + 7
     const given = await whole(pieces(bytes, 9))
@@ -81,7 +81,7 @@ export function backupStoreContract(open: () => Promise<BackupStore>): void {
     await store.close()
   })
 
-  it('lists by prefix, with sizes', async () => {
+  it('lists objects by prefix, with their sizes', async () => {
     const store = await open()
     for (const name of ['day-2/b', 'day-1/b', 'day-1/a', 'day-10/x', 'day', 'day-1.log'])
       await store.put(name, once(name))
@@ -104,7 +104,7 @@ export function backupStoreContract(open: () => Promise<BackupStore>): void {
     await store.close()
   })
 
-  it('removes objects, those that are not there too', async () => {
+  it('removes objects, and ignores names that do not exist', async () => {
     const store = await open()
     await store.put('a/b/c', once('1'))
     await store.put('a/b2', once('2'))
@@ -115,13 +115,13 @@ export function backupStoreContract(open: () => Promise<BackupStore>): void {
     await store.close()
   })
 
-  it('says that an object is not there', async () => {
+  it('reports an error when a missing object is read', async () => {
     const store = await open()
     await expect(whole(store.get('nowhere'))).rejects.toThrow(/there is no/)
     await store.close()
   })
 
-  it('stores nothing of content that ends in an error', async () => {
+  it('stores nothing if the content stream fails', async () => {
     const store = await open()
     const broken = async function* (): AsyncIterable<Uint8Array> {
       yield* pieces(9 * MIB)
@@ -132,7 +132,7 @@ export function backupStoreContract(open: () => Promise<BackupStore>): void {
     await store.close()
   })
 
-  it('gives up when told to', async () => {
+  it('rejects put and get with ABORTED when their signal is aborted', async () => {
     const store = await open()
     const stop = new AbortController()
     const content = async function* (): AsyncIterable<Uint8Array> {

@@ -1,4 +1,4 @@
-/** What the stores that ringcache ships promise beyond the public contract. */
+/** Tests for the guarantees that ringcache's built-in data stores give in addition to the public contract. */
 
 import { once } from 'node:events'
 import { type AddressInfo, createServer, type Socket } from 'node:net'
@@ -17,12 +17,15 @@ export const VARIED_VALUES: readonly unknown[] = [
   { z: 1, a: [undefined, { $date: 'no date' }], since: new Date(1), bytes: Buffer.from('x') },
 ]
 
-/** @param open a store on a table of keys and values with this name */
+/**
+ * Registers the contract tests for a key-value store.
+ * @param open returns a store that uses the key-value table with the given name
+ */
 export function keyValueStoreContract(open: (table: string) => Required<DataStore<unknown>>): void {
   const contract = dataStoreContract({ store: open('contract'), value: (n) => ({ n }), refused: () => {} })
   for (const { name, run } of contract) it(name, run)
 
-  it('keeps values and keys of all kinds', async () => {
+  it('writes and loads values of all types and keys with special characters', async () => {
     const store = open('varied')
     const rows = VARIED_VALUES.map((value, i) => ({ key: `${i}'";\\{,}😀 `, value, stamp: 2n ** 128n - 1n }))
     rows.push({ key: 'NULL', value: 1, stamp: 1n }, { key: 'k'.repeat(1024), value: 2, stamp: 1n })
@@ -31,7 +34,7 @@ export function keyValueStoreContract(open: (table: string) => Required<DataStor
     expect(loaded).toStrictEqual(new Map(rows.map(({ key, value }) => [key, value])))
   })
 
-  it('takes a batch of values of several MiB', async () => {
+  it('writes a batch of values of several MiB each', async () => {
     const store = open('varied')
     const rows = ['a', 'b', 'c', 'd'].map((key) => ({ key, value: key.repeat(5 << 20), stamp: 1n }))
     await store.write(rows, never)
@@ -47,7 +50,7 @@ export function keyValueStoreContract(open: (table: string) => Required<DataStor
   })
 }
 
-/** Shows that a call ends with its signal although the server never answers. */
+/** Asserts that aborting the signal ends a `load` call even if the server never answers. */
 export async function expectAbortOnSilence(open: (port: number) => DataStore<unknown>): Promise<void> {
   const server = createServer().listen(0, '127.0.0.1')
   await once(server, 'listening')

@@ -1,4 +1,7 @@
-/** The contract of data stores: the store in memory keeps it, and stores with typical mistakes do not. */
+/**
+ * Tests the contract suite for data stores. The in-memory store must pass it, and stores with typical mistakes must
+ * fail it.
+ */
 
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
@@ -11,12 +14,12 @@ import { never, VARIED_VALUES } from './data-store.contract.ts'
 const contractOf = (store: DataStore<unknown>) =>
   dataStoreContract({ store, value: (n) => ({ n }), refused: () => {} })
 
-describe('the store in memory', () => {
+describe('the in-memory store', () => {
   const store = memoryStore()
   for (const round of ['empty', 'used'])
     for (const { name, run } of contractOf(store)) it(`${name} (${round})`, run)
 
-  it('shows its rows, and shares no object with its callers', async () => {
+  it('exposes its rows, and shares no objects with its callers', async () => {
     const ada = { tags: ['a'] }
     const users = memoryStore({ seeded: ada })
     await users.write([{ key: 'written', value: ada, stamp: 1n }], never)
@@ -101,7 +104,7 @@ describe('the contract', () => {
     expect(failed).toContainEqual(expect.stringContaining(rule))
   })
 
-  it('asks nothing about stamps of a store without generations', async () => {
+  it('omits the tests of stamps for a store that has no generation method', async () => {
     const store = memoryStore()
     const write: DataStore<unknown>['write'] = async (rows) =>
       store.seed(Object.fromEntries(rows.map(({ key, value }) => [key, value])))
@@ -130,19 +133,19 @@ describe('values as JSON', () => {
     fc.assert(fc.property(values, (value) => void expect(copy([value])).toEqual([value])))
   })
 
-  it('stay readable beside a part that needs a tag', () => {
+  it('remain plain JSON except for the fields that need a type tag', () => {
     expect(json.write('k', { name: 'Ada', since: new Date(0), visits: 1n, gone: undefined })).toBe(
       '{"name":"Ada","since":{"$date":"1970-01-01T00:00:00.000Z"},"visits":{"$bigint":"1"}}',
     )
   })
 
-  it('name the row that cannot be written or read', () => {
+  it('cause an error that names the row if they cannot be written or read', () => {
     expect(() => json.write('k', { run() {} })).toThrow(StoreRefusal)
     expect(() => json.read('k', '{"$bigint":"x"}')).toThrow('the row "k" of the table')
   })
 })
 
-it('tables with long names get side tables of their own', () => {
+it('tables whose long names differ only at the end get distinct side table names', () => {
   const names = ['1', '2'].map((end) => sideTableName('a'.repeat(62) + end, 'generations', 63))
   expect(names.map((name) => name.length)).toEqual([63, 63])
   expect(names[0]).not.toBe(names[1])

@@ -1,4 +1,7 @@
-/** All direct connections of a process write small frames from one buffer. A full socket must not see it change. */
+/**
+ * All direct connections of a process write small frames from one shared buffer. Tests that reusing this buffer does
+ * not corrupt a frame that is still queued on a full socket.
+ */
 
 import { once } from 'node:events'
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net'
@@ -9,7 +12,7 @@ import { MessageCollector } from '../support/message-collector.ts'
 
 const MESSAGE_BYTES = 30_011
 
-/** A connection whose far end reads nothing until it is asked to. */
+/** Opens a connection whose receiving socket reads nothing until the test resumes it. */
 async function connection() {
   const server = createServer({ pauseOnConnect: true }).listen(0, '127.0.0.1')
   await once(server, 'listening')
@@ -27,7 +30,7 @@ async function connection() {
   return { outflow, far: far as Socket, state }
 }
 
-it('a frame that a full socket has taken in part arrives whole, while other connections write', async () => {
+it('a frame that was partly written to a full socket arrives intact although other connections write', async () => {
   const [full, other] = [await connection(), await connection()]
   let sent = 0
   for (; full.outflow.queuedBytes === 0; sent++) full.outflow.send(new Uint8Array(MESSAGE_BYTES).fill(1))

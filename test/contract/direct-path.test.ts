@@ -1,4 +1,7 @@
-/** How the direct path is chosen, and what a peer that has chosen it can take of a node. transport.test.ts has its contract. */
+/**
+ * Tests how two ends choose the direct path (ringcache's own HTTP/2 framing), and how a node limits the resources of a
+ * peer on that path. The transport contract is tested in transport.test.ts.
+ */
 
 import { once } from 'node:events'
 import { createServer as createHttp2Server } from 'node:http2'
@@ -60,15 +63,15 @@ async function raw(opening: Uint8Array = OPENING): Promise<RawHttp2> {
   return connection
 }
 
-/** Works while timers are faked. */
+/** Yields to the event loop until `isReached` returns true. This uses no timeouts, so it works with fake timers. */
 async function turnsUntil(isReached: () => boolean): Promise<void> {
   while (!isReached()) await turn()
 }
 
 const data = (payload: Uint8Array) => http2Frame(Http2Frame.data, 0, 1, payload)
 
-describe('the choice of the path', () => {
-  it('keeps the bytes by which released ends recognise each other', () => {
+describe('the choice between the direct path and node:http2', () => {
+  it('uses the same opening bytes by which released versions recognise each other', () => {
     const text = (...parts: Buffer[]) => Buffer.concat(parts).toString('latin1')
     const settings = '\0\0\x12\x04\0\0\0\0\0\xf0\xca\0\0\0\x01\0\x02\0\0\0\0\0\x05\0\xff\xff\xff'
     expect(text(frames.OFFER)).toBe(`PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n${settings}`)
@@ -88,7 +91,7 @@ describe('the choice of the path', () => {
     ['on', 'direct'],
     ['off', 'http2'],
     [' FALSE ', 'http2'],
-  ])('RINGCACHE_DIRECT=%j gives the path %s, in a node and in a client', async (text, path) => {
+  ])('with RINGCACHE_DIRECT=%j results in the path %s, whether the node or the client sets it', async (text, path) => {
     for (const end of ['node', 'client']) {
       vi.stubEnv('RINGCACHE_DIRECT', end === 'node' ? text : '')
       await listen()
@@ -100,12 +103,12 @@ describe('the choice of the path', () => {
     }
   })
 
-  it('refuses another value of RINGCACHE_DIRECT', () => {
+  it('fails if RINGCACHE_DIRECT has an unknown value', () => {
     vi.stubEnv('RINGCACHE_DIRECT', 'of')
     expect(dial).toThrow('RINGCACHE_DIRECT is "of"; give "on" or "off"')
   })
 
-  it('is direct from a real node to another, and to a real node', async () => {
+  it('results in the direct path for both outgoing and incoming peer connections of a real node', async () => {
     await listen()
     const nodes = [
       { id: 'real', address: `127.0.0.1:${PORT + 1}`, dataDir: 'none' },
@@ -124,7 +127,7 @@ describe('the choice of the path', () => {
     expect(answer.subarray(0, frames.SETTINGS.length)).toEqual(frames.SETTINGS)
   })
 
-  it('shows another server only one request, and takes the direct path as soon as a node replaces it', async () => {
+  it('sends an ordinary HTTP/2 server only one request, and turns direct once a node replaces that server', async () => {
     let requests = 0
     const earlier = createHttp2Server().on('stream', (stream) => {
       requests++
@@ -147,7 +150,7 @@ describe('the choice of the path', () => {
     dialer.close()
   })
 
-  it('recognises an opening that is cut at any position, and one that differs late', async () => {
+  it('is correct for opening bytes that are split at any position, or that differ only in the last byte', async () => {
     await listen()
     const ordinary = Buffer.concat([
       frames.OFFER.subarray(0, -1),
@@ -168,7 +171,7 @@ describe('the choice of the path', () => {
     }
   })
 
-  it('reads sockets into the shared buffer on this release of Node.js', async () => {
+  it('can rely on reading sockets into a shared buffer in this release of Node.js', async () => {
     const listener = createServer()
     onTestFinished(() => void listener.close())
     await once(listener.listen(PORT, '127.0.0.1'), 'listening')
@@ -211,7 +214,7 @@ describe('a node on the direct path', () => {
     expect(server?.streams).toBe(0)
   })
 
-  it('holds a window of tiny frames for a paused stream in little memory, and refuses one byte more', async () => {
+  it('buffers a flow-control window of tiny frames in little memory while paused, and refuses one byte more', async () => {
     await listen()
     const connection = await raw(Buffer.concat([frames.OFFER, frames.request('cluster')]))
     await until(() => accepted.length === 1)
@@ -221,7 +224,7 @@ describe('a node on the direct path', () => {
     const before = process.memoryUsage()
     connection.write(tiny, frames.PING)
     await until(() => connection.received.includes(Http2Frame.ping))
-    // An object for each frame would take more than 100 bytes.
+    // Allow 30 bytes of heap per frame. Allocating an object for each frame would take more than 100 bytes.
     expect(process.memoryUsage().heapUsed - before.heapUsed).toBeLessThan(30 * window)
     expect(connection.closed).toBe(false)
     connection.write(data(Buffer.alloc(1)))
@@ -229,7 +232,7 @@ describe('a node on the direct path', () => {
     expect(connection.goAway?.text).toMatch(/exceeded its flow-control window/)
   })
 
-  it('reports an error, and not an orderly end, when the connection of a paused stream is lost with its data', async () => {
+  it('reports an error instead of a clean end if a paused stream loses its connection with data unread', async () => {
     await listen()
     const connection = await raw()
     await until(() => accepted.length === 1)
@@ -241,7 +244,7 @@ describe('a node on the direct path', () => {
     expect(accepted[0]).toMatchObject({ bodies: [], ends: [{ code: 'UNAVAILABLE' }] })
   })
 
-  it('writes frames that are joined to the socket at once', async () => {
+  it('sends the frames that follow a call of join in a single socket write', async () => {
     await listen()
     const near = dial()
     await until(() => accepted.length === 1)
@@ -257,7 +260,7 @@ describe('a node on the direct path', () => {
     await until(() => near.bodies.length === 4)
   })
 
-  it('ends a connection that sends pings without end and reads no answer', async () => {
+  it('ends a connection that keeps sending pings and never reads the replies', async () => {
     await listen()
     const connection = await raw()
     connection.socket.pause()
@@ -270,7 +273,7 @@ describe('a node on the direct path', () => {
     expect(server?.streams).toBe(0)
   })
 
-  it('tells its owner to wait for a peer that grants a wide window and does not read', async () => {
+  it('signals backpressure to the sender if a peer grants a large window but does not read', async () => {
     await listen()
     const connection = await raw(Buffer.concat([OPENING, increment(2 ** 30)]))
     connection.socket.pause()
@@ -311,7 +314,8 @@ describe('a node on the direct path', () => {
     await turnsUntil(() => accepted.length === 2)
     vi.advanceTimersByTime(10_000)
     await turnsUntil(() => live.received.includes(Http2Frame.ping))
-    // The answer to this one follows the live peer's own.
+    // Ping the node and wait for its reply, which proves that the node has also read the live peer's earlier ping
+    // reply.
     live.write(frames.PING)
     await turnsUntil(() => live.received.filter((type) => type === Http2Frame.ping).length === 2)
     vi.advanceTimersByTime(5000)
@@ -319,7 +323,7 @@ describe('a node on the direct path', () => {
     expect([live.closed, server?.streams]).toEqual([false, 1])
   })
 
-  it('when crowded, ends a silent stream without waiting for its keepalive', async () => {
+  it('ends a silent stream before its keepalive is due when the stream limit is reached', async () => {
     await listen({ streamsMax: { cache: 1, cluster: 1 } })
     vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'performance'] })
     const dead = await raw()
@@ -332,7 +336,7 @@ describe('a node on the direct path', () => {
     expect(accepted[0]?.ends).toMatchObject([{ code: 'UNAVAILABLE' }])
   })
 
-  it('releases connections that end together over several turns', async () => {
+  it('spreads the cleanup of connections that end together over several event-loop turns', async () => {
     await listen()
     for (let i = 0; i < 3 * RELEASES_PER_TURN; i++) await raw()
     await until(() => accepted.length === sockets.length)

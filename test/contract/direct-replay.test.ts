@@ -1,6 +1,7 @@
 /**
- * The direct path is gRPC: the bytes that each of its ends has sent are replayed to grpc-js, which must read the same messages. A
- * sender may rely on the windows and the frame size that its peer announced, so grpc-js is given settings that are as wide.
+ * Tests that the direct path is valid gRPC. The bytes that each end has sent are replayed to grpc-js, which must read
+ * the same messages. A sender may rely on the flow-control windows and the frame size that its peer announced, so
+ * grpc-js is configured with equally large limits.
  */
 
 import { once } from 'node:events'
@@ -66,7 +67,7 @@ beforeAll(async () => {
 })
 afterAll(() => void vi.restoreAllMocks())
 
-it('a grpc-js server reads the bytes of the dialler as a call that ends in order', async () => {
+it('a grpc-js server reads the bytes of the dialler as a call that ends cleanly', async () => {
   const server = new Server(WIDE)
   onTestFinished(() => server.forceShutdown())
   const received = new Promise<Buffer[]>((resolve) => {
@@ -110,7 +111,7 @@ it('a grpc-js client reads the bytes of the node as an answer with the status OK
   expect(messages.map((message) => new Uint8Array(message))).toEqual(MESSAGES)
 })
 
-/** grpc-js has not sent the pings that these answer. */
+/** Joins the frames, but leaves out ping acknowledgements, because grpc-js never sent the matching pings. */
 function withoutPingAnswers(frames: readonly Buffer[]): Buffer {
   return Buffer.concat(frames.filter((one) => !one.equals(PING_ACK)))
 }

@@ -1,4 +1,4 @@
-/** Pages of SCAN end in time, however long the pattern takes. */
+/** Tests that each page of a SCAN stays within its time budget, however slow the pattern is to match. */
 
 import { afterEach, expect, it } from 'vitest'
 import { ByteReader, ByteWriter } from '../../../src/kernel/bytes.ts'
@@ -9,7 +9,7 @@ import { ClusterBench, partitionOfKey, text } from '../../support/cluster-bench.
 let bench: ClusterBench
 afterEach(() => bench.cluster.close())
 
-it('a page ends with the bucket in which its time is over, and the next one goes on from there', async () => {
+it('a page ends after the bucket in which its time runs out, and the next page continues from there', async () => {
   bench = await ClusterBench.start()
   const keys = Array.from({ length: 300 }, (_, i) => `{tag}${i}`)
   const partition = partitionOfKey('{tag}')
@@ -21,7 +21,7 @@ it('a page ends with the bucket in which its time is over, and the next one goes
   if (plane === undefined) throw new Error('the node has no data')
   const { engine, replicator } = plane
   let nowMs = bench.cluster.time.monotonicMs()
-  /** Each look at the clock finds it 2 ms later: three buckets fill a page. */
+  /** This clock advances by 2 ms each time it is read, so a page runs out of time after three buckets. */
   const clock = { monotonicMs: () => (nowMs += 2), wallMs: () => 0 }
   const scans = new ScanRequests({ engine, replicator, clock, nodeId: 'n' })
 

@@ -1,4 +1,7 @@
-/** Clients are told who owns what: the newest soon, and not each of the many records that follow one another when nodes come and go. */
+/**
+ * Tests how nodes push the topology to clients. When nodes join or fail, many topologies follow in quick succession. A
+ * client soon gets the newest topology, but not every intermediate version.
+ */
 
 import { afterEach, expect, test } from 'vitest'
 import { DEFAULT_REGION } from '../../../src/control/node-options.ts'
@@ -11,7 +14,7 @@ afterEach(() => {
   cluster.close()
 })
 
-/** All messages take the same time: they come as far apart as they are sent. */
+/** Starts a cluster with a constant network latency, so that messages arrive at the same intervals as they are sent. */
 async function start(): Promise<void> {
   cluster = await createTestCluster({
     nodes: 3,
@@ -22,7 +25,7 @@ async function start(): Promise<void> {
   await cluster.time.advance(1000)
 }
 
-/** When topologies came to the application, by the node that sent them. */
+/** Starts recording the times at which topology frames reach the client, grouped by the sending node. */
 function countPushes(): Map<string, number[]> {
   const { network, time } = cluster
   const pushes = new Map<string, number[]>()
@@ -39,7 +42,7 @@ function countPushes(): Map<string, number[]> {
 
 const epoch = (): number => cluster.nodes[0]?.core?.control.epoch ?? 0
 
-test('a node that goes and comes back costs few records, and a client is told of each once', async () => {
+test("a node's failure and return cause few topology changes, and a node pushes each to a client at most once", async () => {
   await start()
   const pushes = countPushes()
   const before = epoch()
@@ -49,7 +52,7 @@ test('a node that goes and comes back costs few records, and a client is told of
   await cluster.time.advance(2000)
   cluster.startNode(node)
   await cluster.time.advance(20_000)
-  // 256 partitions lose a copy, and each gets it back in three steps.
+  // Changes must be batched, because 256 partitions each lose a copy and regain it in three steps.
   const epochs = epoch() - before
   expect(epochs).toBeLessThan(100)
   for (const at of ['node-1', 'node-2']) {
@@ -59,7 +62,7 @@ test('a node that goes and comes back costs few records, and a client is told of
   }
 })
 
-test('a client is told of records that follow one another at once 20 ms apart, and of the newest', async () => {
+test('rapid topology changes are pushed to a client at least 20 ms apart, ending with the newest topology', async () => {
   await start()
   const pushes = countPushes()
   const before = epoch()

@@ -1,4 +1,4 @@
-/** What a client uploaded and will not store: told so, a node keeps nothing of it. */
+/** Tests that a node frees an uploaded value once the client announces that it will not store the value. */
 
 import { afterEach, describe, expect, it } from 'vitest'
 import { ByteWriter } from '../../../src/kernel/bytes.ts'
@@ -11,13 +11,13 @@ import { helloBody } from '../../support/valid-requests.ts'
 
 const VALUE = new Uint8Array(200_000).fill(7)
 
-describe('an upload that is given up', () => {
+describe('an abandoned upload', () => {
   let bench: ClusterBench
   afterEach(() => bench.cluster.close())
 
   const held = (): number => bench.node(0).core?.dataPlane?.uploadRoom.heldBytes ?? -1
 
-  it('frees its place when it is dropped, whole or in part, among others that go on', async () => {
+  it('frees its memory when dropped, whether complete or partial, and does not disturb other uploads', async () => {
     bench = await ClusterBench.start()
     const client = await bench.client(0, undefined, 'bulk')
     for (let round = 0; round < 30; round++) {
@@ -35,7 +35,7 @@ describe('an upload that is given up', () => {
     expect(held()).toBe(0)
   })
 
-  it('keeps its place among the requests before it', async () => {
+  it('is dropped only after the requests that were sent before the drop have run', async () => {
     bench = await ClusterBench.start()
     const client = await bench.client(0, undefined, 'bulk')
     const key = bench.keyOf(0)
@@ -45,7 +45,7 @@ describe('an upload that is given up', () => {
     expect(shown(await bench.run(client.get(key)))).toBe('small')
   })
 
-  it('is dropped with the write that names it, when that is cancelled before it is carried out', async () => {
+  it('is dropped when the write that refers to it is cancelled before running', async () => {
     bench = await ClusterBench.start({ node: { operationsMax: 1 } })
     const stream = new DirectStream()
     const core = bench.node(0).core
@@ -54,7 +54,7 @@ describe('an upload that is given up', () => {
     stream.handler.frame(helloBody('abcd000000000001', 'bulk'))
     const send = (message: Uint8Array): void => stream.handler?.frame(message.slice(6))
     const key = text(bench.keyOf(0))
-    // Waits for a quorum that never answers; what follows waits for it.
+    // Cut the followers off, so that the first write waits for a quorum and the next request queues behind it.
     bench.cut(0, 1)
     bench.cut(0, 2)
     send(

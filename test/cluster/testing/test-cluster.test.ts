@@ -13,7 +13,10 @@ async function connected(options: TestClusterOptions = {}) {
   return { cluster, cache: await cluster.connect() }
 }
 
-/** @returns a query over a connection that is open already. */
+/**
+ * Starts a fake database server and connects to it.
+ * @returns a function that runs a query over the already open connection
+ */
 async function openDatabase() {
   const server = createServer((peer) =>
     peer.once('data', () => setTimeout(() => peer.end('row'), 300).unref()),
@@ -29,7 +32,7 @@ async function openDatabase() {
 }
 
 describe('a test cluster', () => {
-  it('serves through the death and return of a node', async () => {
+  it('keeps serving while a node is killed and restarted', async () => {
     const cluster = await createTestCluster({ nodes: 3, seed: 7 })
     const cache = await cluster.connect({ timeout: 3000 })
     await cluster.run(cache.set('user:1', { name: 'Ada' }))
@@ -42,7 +45,7 @@ describe('a test cluster', () => {
     cluster.close()
   })
 
-  it('takes regions as an embedded cache does, and keeps the default region', async () => {
+  it('accepts the same region options as an embedded cache, and keeps the default region', async () => {
     const { cluster } = await connected({
       regions: [{ name: 'sessions', size: '64mb', ttl: '30m', maxEntryBytes: '8kb' }],
     })
@@ -59,7 +62,7 @@ describe('a test cluster', () => {
     )
   })
 
-  it('takes a further node in', async () => {
+  it('lets an additional node join', async () => {
     const cluster = await createTestCluster({ nodes: 3, seed: 8 })
     const added = cluster.addNode()
     cluster.startNode(added)
@@ -67,7 +70,7 @@ describe('a test cluster', () => {
     cluster.close()
   })
 
-  it('sums up what was sent, alike for one seed and not for another', async () => {
+  it('produces the same trace digest for the same seed, and a different digest for another seed', async () => {
     const digest = async (seed: number): Promise<string> => {
       const cluster = await createTestCluster({ nodes: 3, seed })
       const cache = await cluster.connect()
@@ -94,7 +97,7 @@ describe('a loader', () => {
     expect(await cluster.run(cache.get('a'))).toBe(1)
   })
 
-  it('may wait for a connection that is open already', async () => {
+  it('may wait for a reply on a real connection that is already open', async () => {
     const { cluster, cache } = await connected({ nodes: 1 })
     const query = await openDatabase()
     expect(await cluster.run(cache.getOrSet('a', query, { hardTimeout: '2s' }))).toBe('row')
@@ -118,7 +121,7 @@ describe('a loader', () => {
     expect(await cluster.run(cache.getOrSet('a', async () => (await stat('.')).isDirectory()))).toBe(true)
   })
 
-  it('that hangs is not waited for because of a timer that has long ended', async () => {
+  it('that hangs stops holding back virtual time once its real timer has fired', async () => {
     const { cluster, cache } = await connected({ nodes: 1 })
     cache.getOrSet('a', () => realSleep(50).then(() => new Promise(() => {}))).catch(() => {})
     await cluster.run(new Promise<void>((resolve) => cluster.time.after(20_000, resolve)))
@@ -135,9 +138,9 @@ describe('a loader', () => {
   })
 })
 
-describe('a long advance', () => {
+describe('a long advance of virtual time', () => {
   it.each([1, 3, 5])(
-    'of %i idle nodes runs few events, replaces no node, and expires entries on time',
+    'with %i idle nodes runs few events, replaces no node, and expires entries on time',
     async (nodes) => {
       const { cluster, cache } = await connected({ nodes })
       await cluster.run(cache.set('a', 1, { ttl: HOUR_MS - 1000 }))
@@ -159,7 +162,7 @@ describe('a long advance', () => {
     expect(await Promise.all(counts)).toEqual([1, 2])
   })
 
-  it('gives a lock to a waiting client when it expires', async () => {
+  it('passes an expired lock to a waiting client on time', async () => {
     const { cluster, cache } = await connected({ nodes: 1 })
     await cluster.run(cache.lock('job', { ttl: '30s' }))
     const other = await cluster.connect({}, 'other')

@@ -1,4 +1,4 @@
-/** `warmAcrossRegions` between two real clusters. */
+/** Tests `warmAcrossRegions` between two test clusters. */
 
 import { describe, expect, expectTypeOf, it, onTestFinished } from 'vitest'
 import type { Admin } from '../../../src/admin/admin.ts'
@@ -15,7 +15,7 @@ const MIB = 1024 * 1024
 const entries = (prefix: string, count: number): [string, number][] =>
   Array.from({ length: count }, (_, i) => [`${prefix}:${i}`, i])
 
-/** The site `eu`, and a site `us` that `join` adds to it, and so empties. */
+/** Starts the sites `eu` and `us`. The returned function `join` links `us` to `eu`, which empties `us`. */
 async function twoSites(options: ConnectOptions = {}, backlogBytes = 64 * MIB) {
   const node = { partitionCount: 2, backlogBytes }
   const eu = await createTestCluster({ site: 'eu', nodes: 1, node })
@@ -70,7 +70,7 @@ describe('warming across sites', () => {
     expect(Math.abs(Number(theirs?.expiresAt) - Number(ours?.expiresAt))).toBeLessThan(5)
   })
 
-  it('sends the hot keys that this client can name, and each once', async () => {
+  it("sends each hot key once, and leaves out hidden keys and keys outside the client's prefix", async () => {
     const { run, here, there, warm, join } = await twoSites({ keyPrefix: 'shop:' })
     await run(here.mset({ hot: 1, cold: 2, config: 3 }))
     await join()
@@ -81,7 +81,7 @@ describe('warming across sites', () => {
     expect(await run(there.mget(['hot', 'cold', 'config']))).toEqual([1, undefined, 3])
   })
 
-  it('replaces no newer value and undoes no removal that is still on its way', async () => {
+  it('does not overwrite a newer write or removal at the other site that has not been synchronized yet', async () => {
     const { eu, run, here, there, warm, join } = await twoSites()
     await run(
       here.mset([
@@ -111,7 +111,7 @@ describe('warming across sites', () => {
     expect(value.equals(entry?.value ?? Buffer.alloc(0))).toBe(true)
   })
 
-  it('sends more than a backlog holds', async () => {
+  it('sends more data than fits into the replication backlog', async () => {
     const { run, here, there, warm, join } = await twoSites({}, MIB)
     const count = sized(600, 2000)
     await run(here.mset(entries('k', count).map(([key]) => [key, 'x'.repeat(4000)] as const)))
@@ -120,7 +120,7 @@ describe('warming across sites', () => {
     expect(await run(there.keys())).toHaveLength(count)
   })
 
-  it('keeps its rate, and tells the time left', async () => {
+  it('respects its rate limit, and reports the remaining time', async () => {
     const { run, here, warm, join } = await twoSites()
     await run(here.mset(entries('k', 300)))
     await join()
@@ -131,7 +131,7 @@ describe('warming across sites', () => {
     expect(reports.at(-1)).toMatchObject({ stored: 300, remainingMs: 0, complete: true })
   })
 
-  it('counts nothing as sent while the link is cut, and stops at its signal', async () => {
+  it('counts nothing as sent while the link is cut, and stops when its signal is aborted', async () => {
     const { eu, run, here, warm, join } = await twoSites()
     await run(here.set('k', 1))
     await join()

@@ -1,11 +1,11 @@
-/** The examples of the chapter on warming run on an embedded cache. */
+/** Runs the examples from the guide's chapter on warming against an embedded cache. */
 
 import { EventEmitter } from 'node:events'
 import { expect, it, vi } from 'vitest'
 import { Warmer } from '../../../src/warming/index.ts'
 import { examples, openCache, run } from '../house/guide-examples.ts'
 
-it.for(examples('ts').filter(({ name }) => name.startsWith('warming: ')))('runs: $name', async (example) => {
+it.for(examples('ts').filter(({ name }) => name.startsWith('warming: ')))('runs the example $name without errors', async (example) => {
   const user = (id: number) => ({ id, name: ['Ada', 'Grace'][id - 1] })
   const db = {
     activeUsers: async () => [1, 2].map(user),

@@ -1,4 +1,4 @@
-/** Warming on a schedule and for events, by several processes on real nodes. */
+/** Tests scheduled and event-driven warming, with several application processes on a test cluster. */
 
 import { EventEmitter } from 'node:events'
 import { describe, expect, it, onTestFinished, vi } from 'vitest'
@@ -25,8 +25,8 @@ function advanceTo({ time }: TestCluster, seconds: number): Promise<void> {
   return time.advance(seconds * 1000 - time.monotonicMs())
 }
 
-describe('a schedule', () => {
-  it('runs each occurrence once, though clocks differ and runs are short', async () => {
+describe('a scheduled warming job', () => {
+  it("runs once per scheduled time, even if the processes' clocks differ and the runs are short", async () => {
     const { cluster, all, onError } = await processes(['a', 'b', 'c'])
     const source = vi.fn(() => ['k'])
     for (const [i, { host, warmer }] of all.entries()) {
@@ -39,7 +39,7 @@ describe('a schedule', () => {
     expect(onError).not.toHaveBeenCalled()
   })
 
-  it.for(['dies', 'stops'])('is run by another process if its holder %s', async (how) => {
+  it.for(['dies', 'stops'])('is taken over by another process if the process that runs it %s', async (how) => {
     const { cluster, all } = await processes(['a', 'b', 'c'])
     const started: string[] = []
     for (const { name, host, warmer } of all) {
@@ -59,7 +59,7 @@ describe('a schedule', () => {
     expect(await cluster.run((await cluster.connect()).get('k'))).toBe(started[1])
   })
 
-  it('follows its time zone, and is apart from that of another region', async () => {
+  it('uses its time zone, and is independent of a job with the same name in another region', async () => {
     const { cluster, first } = await processes(['a'])
     const source = vi.fn(() => [])
     for (const cache of [first.cache, first.cache.region('users')])
@@ -72,7 +72,7 @@ describe('a schedule', () => {
     expect(source).toHaveBeenCalledTimes(2)
   })
 
-  it('reports a failed run once, goes on, and stops', async () => {
+  it('reports each failed run once, and keeps running until it is stopped', async () => {
     const { cluster, all, onError } = await processes(['a', 'b'])
     const error = new Error('the database is down')
     const source = vi.fn(() => Promise.reject(error))
@@ -83,7 +83,7 @@ describe('a schedule', () => {
     expect(onError.mock.calls).toEqual(Array(2).fill([error, 'job']))
   })
 
-  it('says what to do if there is no region for its state', async () => {
+  it('reports an error that names the option stateRegion if that region is missing', async () => {
     const { cluster, first, onError } = await processes(['a'], { stateRegion: 'missing' })
     first.warmer.schedule('job', { cron: '5 * * * * *', source: [] })
     await advanceTo(cluster, 10)
@@ -92,7 +92,7 @@ describe('a schedule', () => {
     ])
   })
 
-  it('refuses a wrong expression, a source for one pass, and a name in use', async () => {
+  it('is refused with an invalid cron expression, a single-use iterator as source, or a duplicate name', async () => {
     const { warmer } = (await processes(['a'])).first
     expect(() => warmer.schedule('job', { cron: 'often', source: [] })).toThrow('not a valid schedule')
     expect(() => warmer.schedule('job', { cron: '@daily', source: ['k'].values() })).toThrow('only once')
@@ -101,8 +101,8 @@ describe('a schedule', () => {
   })
 })
 
-describe('events', () => {
-  it('on a channel have each key loaded by one process', async () => {
+describe('events that trigger warming', () => {
+  it('cause each key to be loaded by only one process when they are published on a channel', async () => {
     const { cluster, all, first } = await processes(['a', 'b', 'c'])
     const loader = vi.fn(load)
     for (const { warmer } of all)
@@ -115,7 +115,7 @@ describe('events', () => {
     expect(await cluster.run(first.cache.publish('logins', 3))).toBe(2)
   })
 
-  it('share batches, are dropped from a full queue, and fail alone', async () => {
+  it('are loaded in shared batches, are dropped when the queue is full, and fail independently', async () => {
     const { cluster, first, onError } = await processes(['a'])
     const emitter = new EventEmitter()
     const error = new Error('no such user')

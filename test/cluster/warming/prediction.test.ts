@@ -1,4 +1,4 @@
-/** Predictive warming: what it concludes from a history, and how processes share one. */
+/** Tests predictive warming: which keys it predicts from a history of reads, and how processes share that history. */
 
 import fc from 'fast-check'
 import { describe, expect, it, onTestFinished, vi } from 'vitest'
@@ -11,7 +11,10 @@ import { openCache } from '../house/guide-examples.ts'
 const LIMITS = { windowDays: 28, keysMax: 10 }
 const MONDAY = 19_723
 
-/** @param read the keys of a day; undefined: no process was running */
+/**
+ * Returns the history that results from `days` days of reads, starting on a Monday.
+ * @param read returns the keys that were read on a day, or undefined if no process was running on that day
+ */
 function after(days: number, read: (day: number) => string[] | undefined): HourHistory {
   let history = historyOf(undefined)
   for (let day = 0; day < days; day++) {
@@ -24,7 +27,7 @@ function after(days: number, read: (day: number) => string[] | undefined): HourH
 const likelyOn = (day: number, read: (day: number) => string[] | undefined): string[] =>
   likelyKeys(after(day, read), MONDAY + day, LIMITS.windowDays, 0.7).sort()
 
-describe('a history', () => {
+describe('a history of reads', () => {
   const habits = (day: number): string[] => [
     'daily',
     `once ${day}`,
@@ -39,23 +42,23 @@ describe('a history', () => {
     [14, ['daily', 'monday', 'workday']],
     [15, ['daily', 'workday']],
     [70, ['daily', 'monday', 'workday']],
-  ] as const)('predicts for day %i: %o', ([day, keys]) => {
+  ] as const)('predicts for day %i the keys %o', ([day, keys]) => {
     expect(likelyOn(day, habits)).toEqual(keys)
   })
 
-  it('forgets a habit that ended, but not for days without a process', () => {
+  it('forgets a key that is no longer read, but ignores days on which no process was running', () => {
     expect(likelyOn(24, (day) => (day < 14 ? ['key'] : []))).toEqual([])
     expect(likelyOn(24, (day) => (day < 14 ? ['key'] : undefined))).toEqual(['key'])
     expect(likelyOn(50, (day) => (day < 14 ? ['key'] : undefined))).toEqual([])
   })
 
-  it('keeps habits within its bound, among many keys that are read once', () => {
+  it('stays within its key limit, and keeps regularly read keys among many keys that are read once', () => {
     const flood = (day: number) => [...habits(day), ...Array.from({ length: 50 }, (_, i) => `${day} ${i}`)]
     expect(after(21, flood).keys).toHaveLength(LIMITS.keysMax)
     expect(likelyOn(21, flood)).toEqual(['daily', 'workday'])
   })
 
-  it('is the same in whichever order, and however often, days are added', () => {
+  it('is the same regardless of the order in which days are added, and of repeated days', () => {
     const day = fc.tuple(fc.nat(27), fc.subarray(['a', 'b', 'c']))
     const tableOf = (days: [number, string[]][]) => {
       const history = days.reduce((sum, [at, keys]) => withDay(sum, MONDAY + at, keys, LIMITS), historyOf(0))
@@ -69,8 +72,8 @@ describe('a history', () => {
   })
 })
 
-describe('the reads of a process', () => {
-  it('keep known and frequent keys in a flood of others, and no invalid ones', () => {
+describe("the recording of a process's reads", () => {
+  it('keeps known and frequent keys among a flood of other keys, and ignores invalid keys', () => {
     const read = new ReadKeys(3)
     read.known = new Set(['known'])
     for (const key of ['', '\ud800', 'x'.repeat(257)]) read.add(key)
@@ -78,7 +81,7 @@ describe('the reads of a process', () => {
     expect(read.keys()).toEqual(['frequent', '0', '1', 'known'])
   })
 
-  it('are recorded by a view that works as the cache does', async () => {
+  it('uses a wrapper that behaves like the cache and reports each key that is read', async () => {
     const keys: string[] = []
     const view = recording(await openCache(), (key) => keys.push(key))
     await view.set('a', 1)
@@ -89,8 +92,8 @@ describe('the reads of a process', () => {
   })
 })
 
-describe('processes', () => {
-  it('share what they read before a restart, and one of them loads it before the local hour', async () => {
+describe('processes with predictive warming', () => {
+  it('share their read history across restarts, and one process loads the keys ahead of the local hour', async () => {
     const cluster = await createTestCluster({ nodes: 1, network: { latencyMinMs: 0, latencyMaxMs: 0 } })
     onTestFinished(() => cluster.close())
     const cache = await cluster.connect()
@@ -132,7 +135,7 @@ describe('processes', () => {
     [{ threshold: 70 }, 'from 0 to 1'],
     [{ timeZone: 'Mars' }, 'not a time zone'],
     [{ load: () => [], ttl: '1m' }, 'before the hour'],
-  ])('refuse %o', async ([options, text]) => {
+  ])('refuse the options %o', async ([options, text]) => {
     const warmer = new Warmer(await openCache())
     expect(() => warmer.predictive(options)).toThrow(text)
   })

@@ -1,4 +1,4 @@
-/** `warm` on real nodes: what it stores, what it leaves alone, and how it ends. */
+/** Tests `warm` on a test cluster: which entries it stores or skips, and how a run ends. */
 
 import { describe, expect, it, vi } from 'vitest'
 import { z } from 'zod'
@@ -19,7 +19,7 @@ function warmerOf({ cluster, cache }: ClientOnCluster, region: Cache = cache): W
   return new Warmer(region, { host: cluster.clientHost('app') })
 }
 
-describe('rows', () => {
+describe('rows given to warm', () => {
   it('are stored from an array, a function and an async iterable', async () => {
     const on = await open()
     async function* stream() {
@@ -32,7 +32,7 @@ describe('rows', () => {
     expect(await on.run(on.cache.mget(ids(6).map(key)))).toEqual([0, 10, 20, 30, 40, 50])
   })
 
-  it('never replace a write that came after they were read', async () => {
+  it('never overwrite a value that was written after the source read them', async () => {
     const on = await open()
     const source = async () => {
       await on.cache.set('k1', 'newer')
@@ -42,7 +42,7 @@ describe('rows', () => {
     expect(await on.run(on.cache.get('k1'))).toBe('newer')
   })
 
-  it('are each counted once, also repeated ones and those that fail', async () => {
+  it('are each counted once as stored, skipped or failed, including duplicates', async () => {
     const on = await open()
     const values = ['a', undefined, () => {}]
     const result = await on.run(warmerOf(on).warm([0, 0, 1, 2], { key, value: (id) => values[id] }))
@@ -50,7 +50,7 @@ describe('rows', () => {
     expect(result.failures).toMatchObject([{ key: 'k2', error: { code: 'SERIALIZATION' } }])
   })
 
-  it.for([{ ttl: '1h' }, {}])('expire at different times, and have their tags: %o', async (options) => {
+  it.for([{ ttl: '1h' }, {}])('get jittered expiry times and their tags, with the options %o', async (options) => {
     const on = await open()
     const region = on.cache.region('ttl' in options ? 'default' : 'hourly')
     await on.run(warmerOf(on, region).warm(ids(100), { key, tags: (id) => `t${id}`, ...options }))
@@ -80,8 +80,8 @@ describe('rows', () => {
   })
 })
 
-describe('keys', () => {
-  it('are loaded in batches if they are missing, or all with refresh', async () => {
+describe('keys given to warm', () => {
+  it('are loaded in batches if they are missing, and also if they are present when refresh is set', async () => {
     const on = await open()
     await on.run(on.cache.set('k0', 'old'))
     const load = vi.fn((keys: readonly string[]) => keys.map((one) => (one === 'k3' ? undefined : one)))
@@ -91,7 +91,7 @@ describe('keys', () => {
     expect(await on.run(on.cache.get('k0'))).toBe('k0')
   })
 
-  it('count as stored only once they are, also in a region that returns early', async () => {
+  it('count as stored only after the write has succeeded, even in a region with returnEarly', async () => {
     const on = await open()
     const load = async (keys: readonly string[]) => {
       await on.cache.delete('k1')
@@ -102,7 +102,7 @@ describe('keys', () => {
   })
 
   it.for([false, true])(
-    'stay as a write, delete or invalidation left them (refresh: %s)',
+    'are skipped if they are written, deleted or invalidated during the load (refresh: %s)',
     async (refresh) => {
       const on = await open()
       const other = await on.connect()
@@ -121,7 +121,7 @@ describe('keys', () => {
     },
   )
 
-  it('are read if there is no loader', async () => {
+  it('are only read from the cache if there is no loader', async () => {
     const on = await open()
     await on.run(on.cache.set('k0', 0))
     expect(await on.run(warmerOf(on).warm(['k0', 'k1']))).toMatchObject({ stored: 1, skipped: 1 })
@@ -129,7 +129,7 @@ describe('keys', () => {
 })
 
 describe('bad rows', () => {
-  it.for(['rows', 'loader', 'store'] as const)('are counted, and the run goes on: %s', async (way) => {
+  it.for(['rows', 'loader', 'store'] as const)('are counted as failed without stopping the run (values from %s)', async (way) => {
     const on = await open()
     on.cache.on('loaderError', () => {})
     const values = new Map<string, unknown>(ids(20).map((id) => [key(id), { name: 'good' }]))
@@ -149,7 +149,7 @@ describe('bad rows', () => {
     expect(await on.run(region.keys())).toHaveLength(18)
   })
 
-  it('include those with invalid tags', async () => {
+  it('are counted as failed if their tags are invalid', async () => {
     const on = await open()
     const result = await on.run(warmerOf(on).warm(ids(3), { key, tags: (id) => (id === 1 ? '' : 't') }))
     expect(result).toMatchObject({ stored: 2, failed: 1, failures: [{ key: 'k1' }] })
@@ -175,7 +175,7 @@ describe('keys of a region with a store', () => {
     [{}, {}, 0.1],
     [{ ttlJitter: 0.3 }, {}, 0.3],
     [{ ttlJitter: 0.3 }, { ttlJitter: 0.5 }, 0.5],
-  ] as const)('expire at different times: region %o, call %o', async ([ofRegion, ofCall, share]) => {
+  ] as const)('get jittered expiry times, with the region options %o and the call options %o', async ([ofRegion, ofCall, share]) => {
     const on = await open()
     const keys = ids(100).map(key)
     const store = memoryStore(Object.fromEntries(keys.map((one) => [one, 1])))
@@ -200,14 +200,14 @@ describe('keys of a region with a store', () => {
     await on.run(region.flush())
   })
 
-  it('end the run if the store is away', async () => {
+  it('make the run fail with STORAGE_FAILED if the store is unavailable', async () => {
     const on = await open()
     const region = on.cache.region('hourly', { store: { load: () => Promise.reject(new Error('away')) } })
     expect(await on.failure(warmerOf(on, region).warm(['k']))).toMatchObject({ code: 'STORAGE_FAILED' })
   })
 })
 
-describe('a run', () => {
+describe('a warming run', () => {
   it('keeps to its rate, and reports the time left', async () => {
     const on = await open()
     const seen: WarmProgress[] = []
@@ -218,7 +218,7 @@ describe('a run', () => {
     expect(seen[0]).toMatchObject({ stored: 100, total: 300, perSecond: 100, remainingMs: 2000 })
   })
 
-  it('reads no further ahead than its batches under way', async () => {
+  it('reads ahead in its source only as far as its concurrent batches need', async () => {
     const on = await open()
     let [read, loaded, ahead, loading, loadingMax] = [0, 0, 0, 0, 0]
     function* source() {
@@ -256,7 +256,7 @@ describe('a run', () => {
     expect([mset.mock.calls.length, isClosed]).toEqual([1, true])
   })
 
-  it('takes no notice of a value that another region does not store under the same key', async () => {
+  it('is unaffected when another region fails to store a value under the same key', async () => {
     const on = await open()
     on.cache.on('loaderError', () => {})
     const load = async (keys: readonly string[]) => {
@@ -278,14 +278,14 @@ describe('a run', () => {
       expect(await on.failure(warmer.warm(['k'], options))).toBe(error)
   })
 
-  it('rejects if the cluster stays away', async () => {
+  it('rejects if the cluster remains unavailable', async () => {
     const on = await openOwnCluster({}, { nodes: 1 })
     on.cluster.killNode(on.cluster.nodes[0] as never)
     for (const options of [{ key: String }, { load: (keys: readonly string[]) => keys }, {}])
       expect(await on.failure(warmerOf(on).warm(['k'], options))).toMatchObject({ code: 'UNAVAILABLE' })
   })
 
-  it.for(['signal', 'warmer', 'cache'] as const)('ends with its %s, though the source hangs', async (by) => {
+  it.for(['signal', 'warmer', 'cache'] as const)('is aborted through its %s, even if the source hangs', async (by) => {
     const on = await open()
     const warmer = warmerOf(on)
     const controller = new AbortController()
@@ -312,7 +312,7 @@ describe('a run', () => {
     [['k'], { refresh: true }, 'a region with a store'],
     [[], { concurrency: 0 }, 'concurrency is 0'],
     [[], { rate: Number.NaN }, 'rate is NaN'],
-  ])('refuses %o with %o', async ([source, options, text]) => {
+  ])('refuses the source %o with the options %o', async ([source, options, text]) => {
     const on = await open()
     expect(await on.failure(warmerOf(on).warm(source as never, options))).toMatchObject({
       code: 'INVALID_ARGUMENT',
