@@ -1,4 +1,7 @@
-/** The process that does the file work of a backup folder: what becomes of it, and of those who need it. */
+/**
+ * Tests the worker process that does the file I/O of a backup folder: when it starts and ends, and how its failures
+ * affect callers.
+ */
 
 import { type ChildProcess, execFile, spawn } from 'node:child_process'
 import { readdirSync, readFileSync } from 'node:fs'
@@ -33,7 +36,7 @@ async function open(options: Partial<DirectoryStoreOptions> = {}): Promise<Direc
   return store
 }
 
-/** Processes for files of the folder, as the system lists them. */
+/** Returns the ids of the folder's worker processes, as listed in /proc. */
 function processes(): number[] {
   const argumentsOf = (pid: string): string[] => {
     try {
@@ -57,7 +60,7 @@ const untilNoneIsLeft = (): Promise<void> => expect.poll(processes).toEqual([])
 
 describe.skipIf(process.platform !== 'linux')('a backup folder', () => {
   it.each([1, 4])(
-    'that hangs leaves the register and name look-up alone, with %i threads',
+    'that hangs blocks neither topology writes nor DNS look-ups, with a pool of %i threads',
     async (threads) => {
       const { stdout } = await promisify(execFile)(
         process.execPath,
@@ -78,7 +81,7 @@ describe.skipIf(process.platform !== 'linux')('a backup folder', () => {
     },
   )
 
-  it('has a process that ends with the one it works for, however that ends', async () => {
+  it('has a worker process that exits when its parent does, even after SIGKILL', async () => {
     const parent: ChildProcess = spawn(process.execPath, ['--import', 'tsx', HUNG_FOLDER, folder], {
       stdio: 'ignore',
     })
@@ -89,7 +92,7 @@ describe.skipIf(process.platform !== 'linux')('a backup folder', () => {
     await untilNoneIsLeft()
   })
 
-  it('says so when its process is killed, and starts another', async () => {
+  it('reports an error when its worker process is killed, and starts a new worker', async () => {
     const store = await open()
     const content = async function* (): AsyncIterable<Uint8Array> {
       yield* pieces(MIB)
@@ -105,7 +108,7 @@ describe.skipIf(process.platform !== 'linux')('a backup folder', () => {
     expect(await whole(store.get('x'))).toHaveLength(10)
   })
 
-  it('takes no more content than it has room for when it stands still', async () => {
+  it('buffers only a bounded amount of content while its worker process is stopped', async () => {
     const endPatience = makeStepsPatient()
     onTestFinished(endPatience)
     const store = await open({ timeoutMs: 1500 })
@@ -119,7 +122,7 @@ describe.skipIf(process.platform !== 'linux')('a backup folder', () => {
     expect(taken).toBeLessThanOrEqual(2 * MIB)
   })
 
-  it('has a process only while it is used, and until it is closed', async () => {
+  it('ends its worker process when it is idle or closed', async () => {
     const idle = await open({ worker: new FolderWorker(folder, { idleMs: 1 }) })
     await untilNoneIsLeft()
     await idle.put('x', pieces(10))
@@ -131,7 +134,7 @@ describe.skipIf(process.platform !== 'linux')('a backup folder', () => {
     await untilNoneIsLeft()
   })
 
-  it('is asked by a few processes only when it keeps even those that are killed', async ({ skip }) => {
+  it('stops starting worker processes while several killed workers still hang', async ({ skip }) => {
     const release = hangFolder(folder) ?? skip('only root may mount a folder that hangs')
     try {
       const attempts = await Promise.allSettled(
@@ -149,7 +152,7 @@ describe.skipIf(process.platform !== 'linux')('a backup folder', () => {
     expect(await store.put('x', pieces(10))).toBe(10)
   })
 
-  it('keeps the process that it is given', async () => {
+  it('reuses a worker that is passed in, and leaves it running on close', async () => {
     const worker = new FolderWorker(folder, { idleMs: Number.POSITIVE_INFINITY })
     await worker.start()
     const present = processes()
@@ -164,7 +167,7 @@ describe.skipIf(process.platform !== 'linux')('a backup folder', () => {
     await untilNoneIsLeft()
   })
 
-  it('needs no options of this process', async () => {
+  it("starts its worker process without the parent's NODE_OPTIONS", async () => {
     vi.stubEnv('NODE_OPTIONS', '--require ./nowhere.cjs')
     const store = await open()
     expect(await store.put('x', pieces(10))).toBe(10)

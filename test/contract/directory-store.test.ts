@@ -1,4 +1,4 @@
-/** Backups in a folder. */
+/** Tests `DirectoryStore`, which stores backups in a folder. */
 
 import { spawnSync } from 'node:child_process'
 import {
@@ -19,7 +19,7 @@ import { FolderWorker } from '../../src/adapters/backup/folder-worker.ts'
 import { backupStoreContract, pieces, whole } from './backup-store.contract.ts'
 
 const folder = mkdtempSync(join(tmpdir(), 'ringcache-backup-'))
-/** One for all tests: from the sources it starts slowly. */
+/** All tests share one worker process, because the worker starts slowly from TypeScript sources. */
 const worker = new FolderWorker(folder)
 beforeEach(() => {
   mkdirSync(folder, { recursive: true })
@@ -34,14 +34,14 @@ const open = (): Promise<DirectoryStore> => DirectoryStore.open({ path: folder, 
 describe('a backup folder', () => {
   backupStoreContract(open)
 
-  it('is made where there is none', async () => {
+  it('is created if it does not exist', async () => {
     const store = await DirectoryStore.open({ path: join(folder, 'a', 'b') })
     await store.put('x', pieces(10))
     await store.close()
     expect(existsSync(join(folder, 'a', 'b', 'x'))).toBe(true)
   })
 
-  it('never shows what is half written', async () => {
+  it('never lists a partly written object', async () => {
     const store = await open()
     const seen: string[][] = []
     const content = async function* (): AsyncIterable<Uint8Array> {
@@ -58,7 +58,7 @@ describe('a backup folder', () => {
     expect(readdirSync(join(folder, '.partial'))).toEqual([])
   })
 
-  it('clears away what a crash left, a day later', async () => {
+  it('removes partial files that a crash left behind once they are a day old', async () => {
     mkdirSync(join(folder, '.partial'))
     for (const name of ['old', 'new']) writeFileSync(join(folder, '.partial', name), 'x')
     const before = new Date(Date.now() - 25 * 3_600_000)
@@ -67,7 +67,7 @@ describe('a backup folder', () => {
     expect(readdirSync(join(folder, '.partial'))).toEqual(['new'])
   })
 
-  it('loses no object that is stored while others of its folder are removed', async () => {
+  it('loses no object that is stored while other objects in the same subfolder are removed', async () => {
     const [one, other] = [await open(), await open()]
     for (let round = 0; round < 60; round++) {
       await one.put(`a/b/old-${round}`, pieces(10))
@@ -78,7 +78,7 @@ describe('a backup folder', () => {
     expect(existsSync(join(folder, 'a'))).toBe(false)
   })
 
-  it('says what is wrong with a place that is no folder', async () => {
+  it('reports a configuration error if its path is not a folder', async () => {
     writeFileSync(join(folder, 'file'), 'x')
     await expect(DirectoryStore.open({ path: join(folder, 'file') })).rejects.toMatchObject({
       code: 'CONFIGURATION',
@@ -86,12 +86,12 @@ describe('a backup folder', () => {
     })
   })
 
-  it.skipIf(process.getuid?.() === 0)('says that it may not write there', async () => {
+  it.skipIf(process.getuid?.() === 0)('reports PERMISSION_DENIED if it is not writable', async () => {
     chmodSync(folder, 0o500)
     await expect(open()).rejects.toMatchObject({ code: 'PERMISSION_DENIED' })
   })
 
-  it('says that the disk is full, and keeps what it has', async ({ skip }) => {
+  it('reports a full disk, and keeps its existing objects', async ({ skip }) => {
     const mount = spawnSync('mount', ['-t', 'tmpfs', '-o', 'size=1m', 'tmpfs', folder])
     if (mount.status !== 0) skip('only root may mount a small disk')
     try {

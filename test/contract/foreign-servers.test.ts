@@ -1,4 +1,7 @@
-/** What a client, a node and a command make of an address where no ringcache node answers, but a proxy or a web server. */
+/**
+ * Tests the errors that clients, nodes and admin commands report when a proxy or a web server answers instead of a
+ * ringcache node.
+ */
 
 import { createServer as createHttp2Server, type Http2Server, type ServerHttp2Stream } from 'node:http2'
 import { type AddressInfo, createServer, type Server, type Socket } from 'node:net'
@@ -15,7 +18,10 @@ import { frame, Recorder } from './transport.contract.ts'
 
 const PAGE = '<!DOCTYPE html><title>Sorry</title><p>upstream connect error or disconnect/reset before headers'
 
-/** By https://github.com/grpc/grpc/blob/master/doc/http-grpc-status-mapping.md. */
+/**
+ * The expected error code for each HTTP status, based on
+ * https://github.com/grpc/grpc/blob/master/doc/http-grpc-status-mapping.md.
+ */
 const STATUSES = [
   [200, 'PROTOCOL_ERROR'],
   [302, 'PROTOCOL_ERROR'],
@@ -37,26 +43,26 @@ describe('an address where no ringcache node answers', () => {
   })
 
   describe.each(['cache', 'cluster'] as const)('for a stream of the service %s', (service) => {
-    it.each(STATUSES)('HTTP status %i is %s', async (httpStatus, code) => {
+    it.each(STATUSES)('HTTP status %i is reported as %s', async (httpStatus, code) => {
       const address = await proxy((stream) => answerPage(stream, httpStatus))
       const error = await streamError(address, service)
       expect(error).toMatchObject({ code, node: address, failure: undefined })
       expect(error?.message).toContain(`${address} answered with HTTP status ${httpStatus} (text/html)`)
     })
 
-    it('HTTP/1.1 is UNAVAILABLE, and nothing is said of the process', async () => {
+    it("an HTTP/1.1 reply is reported as UNAVAILABLE, without implying that the node's process has failed", async () => {
       const address = await plain((socket) => socket.end('HTTP/1.1 503 Service Unavailable\r\n\r\n'))
       const error = await streamError(address, service)
       expect(error).toMatchObject({ code: 'UNAVAILABLE', node: address, failure: undefined })
       expect(error?.message).toContain('does not answer in HTTP/2')
     })
 
-    it('a connection that a proxy resets is UNAVAILABLE', async () => {
+    it('a connection reset by a proxy is reported as UNAVAILABLE', async () => {
       const address = await plain((socket) => socket.resetAndDestroy())
       expect(await streamError(address, service)).toMatchObject({ code: 'UNAVAILABLE', failure: 'reset' })
     })
 
-    it('a status of gRPC goes before the one of HTTP', async () => {
+    it('a gRPC status takes precedence over the HTTP status', async () => {
       const address = await proxy((stream) => {
         stream.respond({
           ':status': 503,
@@ -71,22 +77,22 @@ describe('an address where no ringcache node answers', () => {
     })
   })
 
-  describe('for a call of a command', () => {
-    it.each(STATUSES)('HTTP status %i is %s', async (httpStatus, code) => {
+  describe('for an admin call', () => {
+    it.each(STATUSES)('HTTP status %i makes the call fail with %s', async (httpStatus, code) => {
       const address = await proxy((stream) => answerPage(stream, httpStatus))
       const error = await callError(address)
       expect(error).toMatchObject({ code, node: address })
       expect(error.message).toContain(`${address} answered with HTTP status ${httpStatus} (text/html)`)
     })
 
-    it('an answer without a page is read in the same way', async () => {
+    it('the HTTP status is also reported for a response without a body', async () => {
       const address = await proxy((stream) => stream.respond({ ':status': 503 }, { endStream: true }))
       const error = await callError(address)
       expect(error).toMatchObject({ code: 'UNAVAILABLE' })
       expect(error.message).toContain('HTTP status 503')
     })
 
-    it('HTTP/1.1 and a reset are UNAVAILABLE', async () => {
+    it('an HTTP/1.1 reply and a connection reset are reported as UNAVAILABLE', async () => {
       const old = await plain((socket) => socket.end('HTTP/1.1 503 Service Unavailable\r\n\r\n'))
       expect(await callError(old)).toMatchObject({ code: 'UNAVAILABLE' })
       const rude = await plain((socket) => socket.resetAndDestroy())
@@ -94,7 +100,7 @@ describe('an address where no ringcache node answers', () => {
     })
   })
 
-  it('connect goes on while a proxy answers 503, and reaches the node once it is there', async () => {
+  it('connect retries while a proxy answers 503, and succeeds once the node is up', async () => {
     let answers = 0
     const sorry = await listen(createHttp2Server())
     sorry.server.on('stream', (stream: ServerHttp2Stream) => {
@@ -113,7 +119,7 @@ describe('an address where no ringcache node answers', () => {
     await cache.close()
   })
 
-  it('connect gives up at once where a web server answers', async () => {
+  it('connect fails at once if a web server answers 404', async () => {
     const address = await proxy((stream) => answerPage(stream, 404))
     const error = await connect({ nodes: [address], connectTimeout: '30s' }).catch(
       (reason: unknown) => reason,

@@ -1,4 +1,7 @@
-/** What one address or one connection can take of a node's port, and that others still get theirs. */
+/**
+ * Tests the limits on the resources that one address or one connection can use at a node's port, and that other clients
+ * are still served.
+ */
 
 import { once } from 'node:events'
 import { connect } from 'node:http2'
@@ -14,7 +17,7 @@ import { Recorder } from './transport.contract.ts'
 
 const PORT = 7559
 const EXCHANGE = '/ringcache.v1.Cache/Exchange'
-/** Any address of 127.0.0.0/8 is this machine on Linux only. */
+/** Whether tests can connect from several loopback addresses. Only Linux routes all of 127.0.0.0/8 to this machine. */
 const hasAddresses = platform() === 'linux'
 
 let server: GrpcServer | undefined
@@ -47,7 +50,7 @@ async function raw(localAddress?: string): Promise<RawHttp2> {
   return connection
 }
 
-/** Whether the node accepts it: its SETTINGS arrive, and nothing else. */
+/** Returns whether the node accepts the connection, which means that it answers a ping and sends no GOAWAY. */
 async function isAccepted(connection: RawHttp2): Promise<boolean> {
   connection.write(http2Frame(Http2Frame.ping, 0, 0, Buffer.alloc(8)))
   await until(() => connection.goAway !== undefined || connection.received.includes(Http2Frame.ping))
@@ -61,7 +64,7 @@ async function expectServed(accepted: readonly Recorder[]): Promise<void> {
 }
 
 describe('the port of a node', () => {
-  it('refuses more connections from an address than are configured, and says so', async () => {
+  it('refuses connections beyond the limit per address, and names that limit in the error', async () => {
     await listen({ connectionsPerAddressMax: 3 })
     for (let i = 0; i < 3; i++) expect(await isAccepted(await raw())).toBe(true)
     const near = new Recorder()
@@ -72,12 +75,12 @@ describe('the port of a node', () => {
       message: expect.stringMatching(/has 3 connections from 127\.0\.0\.1.*limits\.connectionsPerAddress/),
     })
     connections.shift()?.socket.destroy()
-    // The place is free again once the node has noticed.
+    // Retry until the node has noticed the closed connection and accepts a new connection.
     let isFree = false
     while (!isFree) isFree = await isAccepted(await raw())
   })
 
-  it.runIf(hasAddresses)('has connections left for others when one address has them all', async () => {
+  it.runIf(hasAddresses)('still accepts connections from other addresses when one address has reached the total limit', async () => {
     await listen({ connectionsMax: 32 })
     const greedy = []
     for (let i = 0; i < 40; i++) greedy.push(await isAccepted(await raw('127.0.0.2')))
@@ -87,7 +90,7 @@ describe('the port of a node', () => {
     expect(others).toEqual([true, true, true, true, true])
   })
 
-  it.runIf(hasAddresses)('has streams left for others when one address has them all', async () => {
+  it.runIf(hasAddresses)('still accepts streams from other addresses when one address has reached the total limit', async () => {
     const accepted = await listen({ streamsMax: { cache: 16, cluster: 1 }, streamsPerConnectionMax: 1 })
     for (let i = 0; i < 20; i++) {
       const connection = await raw('127.0.0.2')
@@ -98,7 +101,7 @@ describe('the port of a node', () => {
     await expectServed(accepted)
   })
 
-  it('keeps the last files that it may open from clients, and tells them of the limit', async () => {
+  it('reserves its last file descriptors for other nodes, and names the limit to refused clients', async () => {
     const accepted = await listen({ filesMax: 16 })
     for (let i = 0; i < 12; i++) await expectServed(accepted)
     dialer.open(`127.0.0.1:${PORT}`, { service: 'cluster' }, new Recorder())
@@ -112,7 +115,7 @@ describe('the port of a node', () => {
     expect(filesWarning(4096, 5120)).toBeUndefined()
   })
 
-  it('releases connections that end together over several turns', async () => {
+  it('spreads the cleanup of connections that end together over several event-loop turns', async () => {
     const accepted = await listen({ streamsMax: { cache: 1000, cluster: 1 } })
     for (let i = 0; i < 3 * RELEASES_PER_TURN; i++)
       (await raw()).write(http2Frame(Http2Frame.headers, 4, 1, callHeaders(EXCHANGE)))
@@ -126,7 +129,7 @@ describe('the port of a node', () => {
     expect(most).toBeLessThanOrEqual(RELEASES_PER_TURN)
   })
 
-  it('when crowded, ends the connections that do not answer a ping without waiting for their keepalive', async () => {
+  it('pings its connections early when the stream limit is reached, and ends the unresponsive connections', async () => {
     vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout', 'performance'] })
     onTestFinished(() => void vi.useRealTimers())
     const turnsUntil = async (isReached: () => boolean): Promise<void> => {
@@ -142,7 +145,8 @@ describe('the port of a node', () => {
     await turnsUntil(() => accepted.length === 2)
     vi.advanceTimersByTime(2000)
     await Promise.all([once(live, 'ping'), raw()])
-    // The answer to this one follows the live client's own.
+    // Ping the node and wait for its reply, which proves that the node has also read the live client's earlier ping
+    // reply.
     await new Promise((resolve) => live.ping(resolve))
     vi.advanceTimersByTime(5000)
     await turnsUntil(() => dead.closed && server?.streams !== 2)
@@ -150,7 +154,7 @@ describe('the port of a node', () => {
     vi.useRealTimers()
   })
 
-  it('takes as many streams on one connection as it announces', async () => {
+  it('accepts as many streams on one connection as it announces', async () => {
     const accepted = await listen({ streamsMax: { cache: 5000, cluster: 1 } })
     const session = connect(`http://127.0.0.1:${PORT}`).on('error', () => {})
     onTestFinished(() => session.destroy())
@@ -170,7 +174,7 @@ describe('the port of a node', () => {
       connection.write(...Array.from({ length: 100 }, () => connection.abandonedCall(EXCHANGE)))
       await new Promise((resolve) => setImmediate(resolve))
     }
-    // Node.js allows 1,000, and 33 a second.
+    // Node.js tolerates a burst of 1,000 cancelled streams, plus 33 per second.
     expect(accepted.length).toBeLessThan(3000)
     await until(() => server?.streams === 0)
     await expectServed(accepted)
@@ -179,7 +183,7 @@ describe('the port of a node', () => {
   it.each([
     ['pings', http2Frame(Http2Frame.ping, 0, 0, Buffer.alloc(8))],
     ['settings', http2Frame(Http2Frame.settings, 0, 0, Buffer.from([0, 4, 0, 0, 0xff, 0xff]))],
-  ])('ends a connection that sends %s without end and reads no answer', async (_, frame) => {
+  ])('ends a connection that keeps sending %s and never reads the replies', async (_, frame) => {
     const accepted = await listen()
     const connection = await raw()
     connection.socket.pause()
@@ -193,7 +197,7 @@ describe('the port of a node', () => {
     await expectServed(accepted)
   })
 
-  it('ends a connection whose headers do not end', async () => {
+  it('ends a connection that sends an endless header block', async () => {
     const accepted = await listen()
     const connection = await raw()
     connection.write(http2Frame(Http2Frame.headers, 0, 1, callHeaders(EXCHANGE)))

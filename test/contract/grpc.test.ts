@@ -1,4 +1,7 @@
-/** What the gRPC transport keeps beyond the contract: bounds, hostile peers, errors that name the next step. */
+/**
+ * Tests the gRPC transport beyond the transport contract: its limits, its handling of hostile peers, and errors that
+ * tell the user what to do.
+ */
 
 import { createServer, type Server } from 'node:net'
 import { Client, credentials, Metadata, type ServiceError } from '@grpc/grpc-js'
@@ -39,7 +42,7 @@ describe('gRPC transport', () => {
     await server.close(0)
   })
 
-  it('names the port and the way out when the port is in use', async () => {
+  it('names the port and suggests a fix when the port is in use', async () => {
     await expect(
       GrpcServer.listen(ADDRESS, { accept: () => new Recorder(), streamsMax: { cache: 1, cluster: 1 } }),
     ).rejects.toMatchObject({
@@ -48,7 +51,7 @@ describe('gRPC transport', () => {
     })
   })
 
-  it('refuses an address that is none', async () => {
+  it('refuses to listen on a malformed address', async () => {
     await expect(
       GrpcServer.listen('7555', { accept: () => new Recorder(), streamsMax: { cache: 1, cluster: 1 } }),
     ).rejects.toMatchObject({
@@ -83,7 +86,7 @@ describe('gRPC transport', () => {
     hung.close()
   })
 
-  it('flushes the frames of closing streams, and does not wait for open ones', async () => {
+  it('flushes the frames of closing streams, and does not wait for streams that stay open', async () => {
     const [closing, staying] = [open(), open()]
     await until(() => accepted.length === 2)
     closing.stream.send(frame(10, 1))
@@ -95,7 +98,7 @@ describe('gRPC transport', () => {
     expect(accepted.flatMap(({ bodies }) => bodies)).toHaveLength(1)
   })
 
-  it('ends a flush when the other side does not read', async () => {
+  it('completes a flush even if the other side does not read', async () => {
     const near = open()
     await until(() => accepted.length === 1)
     accepted[0]?.stream.pause()
@@ -105,7 +108,7 @@ describe('gRPC transport', () => {
     expect(near.ends).toEqual([undefined])
   })
 
-  it('tells a connection that breaks off from one that is refused', async () => {
+  it('distinguishes a reset connection from a refused connection', async () => {
     const rude: Server = createServer((socket) => socket.destroy())
     await new Promise<void>((resolve) => rude.listen(7557, '127.0.0.1', resolve))
     const near = new Recorder()
@@ -114,13 +117,13 @@ describe('gRPC transport', () => {
     expect(near.ends[0]).toMatchObject({ code: 'UNAVAILABLE', failure: 'reset' })
     await new Promise((resolve) => rude.close(resolve))
     const late = new Recorder()
-    // By name too, which may stand for several addresses.
+    // Also connect by host name, because a name may resolve to several addresses.
     for (const host of ['127.0.0.1', 'localhost']) dialer.open(`${host}:7557`, { service: 'cluster' }, late)
     await until(() => late.ends.length === 2)
     expect(late.ends).toMatchObject([{ failure: 'refused' }, { failure: 'refused' }])
   })
 
-  it('tells that a stream was reset from its orderly end', async () => {
+  it('reports a reset stream as an error, and not as a clean end', async () => {
     const near = open()
     await until(() => accepted.length === 1)
     await server.close(0)
@@ -132,14 +135,14 @@ describe('gRPC transport', () => {
     })
   })
 
-  it('reports a bad address through closed', async () => {
+  it("reports a malformed address through the handler's `closed` callback", async () => {
     const near = new Recorder()
     dialer.open('not an address:::', { service: 'cache' }, near)
     await until(() => near.ends.length === 1)
     expect(near.log).toEqual(['closed'])
   })
 
-  it('tells a client that opens too many streams, and serves the others', async () => {
+  it('refuses streams beyond the limit with OVERLOADED, and serves the other streams', async () => {
     const streams = Array.from({ length: 8 }, () => open())
     await until(() => streams.filter((stream) => stream.ends.length > 0).length === 3)
     const refused = streams.filter((stream) => stream.ends.length > 0)
@@ -192,7 +195,7 @@ describe('gRPC transport', () => {
     client.close()
   })
 
-  it('refuses a message above the limit before it is whole', async () => {
+  it('refuses an oversized message before it has fully arrived', async () => {
     const client = new Client(ADDRESS, credentials.createInsecure(), { 'grpc.max_send_message_length': -1 })
     const replies: Buffer[] = []
     const call = rawCall(client, (reply) => replies.push(reply))
@@ -206,7 +209,7 @@ describe('gRPC transport', () => {
     client.close()
   })
 
-  it('ends a stream whose handler throws, with the error, and goes on serving', async () => {
+  it('ends a stream with INTERNAL if its handler throws, and keeps serving other streams', async () => {
     const near = open()
     await until(() => accepted.length === 1)
     const far = accepted[0] as Recorder
@@ -221,7 +224,7 @@ describe('gRPC transport', () => {
     await until(() => accepted.length === 2)
   })
 
-  it('answers an unknown method as gRPC does', async () => {
+  it('answers an unknown method with the gRPC status UNIMPLEMENTED', async () => {
     const client = new Client(ADDRESS, credentials.createInsecure())
     const error = await new Promise<ServiceError | null>((resolve) =>
       client.makeUnaryRequest(
@@ -237,7 +240,7 @@ describe('gRPC transport', () => {
     client.close()
   })
 
-  it('loads an ordinary service with its first call, again after a failure, and never for other calls', async () => {
+  it('loads a lazy service on its first call, retries after a failure, and does not load it for other paths', async () => {
     const events: string[] = []
     const path = '/test.Late/Echo'
     const service = {
@@ -290,7 +293,7 @@ describe('gRPC transport', () => {
     await late.close(0)
   })
 
-  it('has loaded the usual services when it begins to listen', async () => {
+  it('loads services that are marked isUsual before it begins to listen', async () => {
     let isAdded = false
     const load = async (): Promise<GrpcService> => {
       await new Promise((resolve) => setImmediate(resolve))

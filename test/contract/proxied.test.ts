@@ -1,4 +1,7 @@
-/** Streams through a proxy that answers pings and shares a connection. The sockets are real, and the timers are fake. */
+/**
+ * Tests streams through an HTTP/2 proxy that answers pings itself and multiplexes all streams over one connection. The
+ * sockets are real, and the timers are fake.
+ */
 
 import { once } from 'node:events'
 import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest'
@@ -47,7 +50,7 @@ afterEach(async () => {
   await server.close(0)
 })
 
-/** Opens a stream, on which a frame has gone each way. */
+/** Opens a stream through the proxy, and exchanges one frame in each direction. */
 async function open(service: StreamService = 'cache') {
   const index = accepted.length
   const near = new Recorder()
@@ -96,7 +99,7 @@ describe('a dead peer behind a proxy', () => {
   })
 
   it.each(['cache', 'cluster'] as const)(
-    'loses its %s stream within 30 s, and others keep theirs',
+    'loses its %s stream within 30 s, while live peers keep their streams',
     async (service) => {
       const [gone, staying] = [await open(service), await open(service)]
       gone.lose()
@@ -105,7 +108,7 @@ describe('a dead peer behind a proxy', () => {
     },
   )
 
-  it('is noticed by a node that has stopped reading because its answers are not taken', async () => {
+  it('is noticed by a node that has paused the stream because the peer does not read its responses', async () => {
     const { far, lose } = await open()
     lose()
     far.stream.send(LARGE)
@@ -116,17 +119,17 @@ describe('a dead peer behind a proxy', () => {
 })
 
 describe('a live peer behind a proxy keeps its stream', () => {
-  it.each(['cache', 'cluster'] as const)('while a %s stream is idle, at a small cost', async (service) => {
+  it.each(['cache', 'cluster'] as const)('while a %s stream is idle, at the cost of only a few pings', async (service) => {
     const { near, far, toNode, toDialler } = await open(service)
     await pass(10_000)
     const before = toNode.bytes + toDialler.bytes
     await pass(60_000)
     expect([near.log, far.log]).toEqual([['frame'], ['frame']])
-    // Ten pings of a client and two of the node, with their answers.
+    // The limit allows for ten pings from a client and two from the node, each with its reply.
     expect(toNode.bytes + toDialler.bytes - before).toBeLessThanOrEqual(24 * PING_BYTES)
   })
 
-  it('if it is of an earlier release, which is sent no frame that it does not know', async () => {
+  it('if it runs an earlier release, and is not sent ping frames that it would not understand', async () => {
     proxy.droppedHeader = PINGS_HEADER
     const { near, far, toNode, toDialler } = await open()
     const before = [toNode.bytes, toDialler.bytes]
@@ -136,7 +139,7 @@ describe('a live peer behind a proxy keeps its stream', () => {
     expect(toNode.bytes).toBe(toDialler.bytes)
   })
 
-  it.each([0, 2_000, 4_000, 6_000])('if it sends nothing for 19 s, from %i ms on', async (fromMs) => {
+  it.each([0, 2_000, 4_000, 6_000])('if it sends nothing for 19 s, starting after %i ms', async (fromMs) => {
     const { far, toNode } = await open('cluster')
     await pass(fromMs)
     toNode.allow(0)
@@ -179,7 +182,7 @@ describe('a live peer behind a proxy keeps its stream', () => {
   )
 })
 
-it('a shared connection gets a wide window, whatever it has carried before, and keeps it', async () => {
+it('the flow-control window of a shared connection is widened despite earlier calls, and stays wide', async () => {
   const windows = (): unknown[] => [
     proxy.toNode.remoteSettings.initialWindowSize,
     (proxy.toNode.state.remoteWindowSize ?? 0) > WINDOW_BYTES / 2,
@@ -205,7 +208,7 @@ it('an admin client connects again after a call has timed out on a lost connecti
   using port = await forgetfulPort(PROXY_PORT + 1, NODE_PORT)
   const channel = new AdminChannel(`127.0.0.1:${PROXY_PORT + 1}`, adminServiceOf(loadProtos()))
   onTestFinished(() => channel.close())
-  // This server has no admin service, and says so.
+  // This server has no admin service, so a call that reaches it fails with UNSUPPORTED.
   const answer = { code: 'UNSUPPORTED' }
   await expect(channel.call('status', {}, WAIT_MS_MAX)).rejects.toMatchObject(answer)
   port.forget()

@@ -1,4 +1,6 @@
-/** Backups in buckets whose servers refuse a request at first, or answer it late, twice or not as asked. */
+/**
+ * Tests backups on S3 servers that refuse a request at first, or that answer late, twice or differently than requested.
+ */
 
 import { createHash } from 'node:crypto'
 import { once } from 'node:events'
@@ -48,7 +50,10 @@ const regionOf = ({ headers }: Asked): string | undefined => headers.authorizati
 const userOf = ({ headers }: Asked): string | undefined =>
   /Credential=([^/]+)/.exec(headers.authorization ?? '')?.[1]
 
-/** Accepts a multipart upload, and answers the request that completes it with `end`. */
+/**
+ * Returns a request handler that accepts a multipart upload. `end` supplies the response to the request that completes
+ * the upload.
+ */
 const parts = (end: (tries: number) => Scripted, length = 9 * MIB) => {
   let tries = 0
   return ({ method, path }: Asked): Scripted | undefined => {
@@ -69,8 +74,8 @@ async function* zeros(bytes: number): AsyncIterable<Uint8Array> {
   yield Buffer.alloc(bytes)
 }
 
-describe('a clock that is wrong', () => {
-  /** Takes signatures of its own time only, and is ahead by 20 minutes. */
+describe('a wrong local clock', () => {
+  /** Acts as a server whose clock is 20 minutes ahead, and which accepts only requests signed with its own time. */
   const ahead = ({ headers }: Asked): Scripted => {
     const nowMs = Date.now() + 1_200_000
     const date = new Date(nowMs).toUTCString()
@@ -81,7 +86,7 @@ describe('a clock that is wrong', () => {
     return { ...(isRight ? LISTING : refusal(403, 'RequestTimeTooSkewed')), headers: { date } }
   }
 
-  it("does no harm: requests are signed with the server's time", async () => {
+  it("is compensated for by signing requests with the server's time", async () => {
     const { server, endpoint } = await serve(ahead)
     const store = await open(endpoint)
     expect(server.asked).toHaveLength(2)
@@ -89,7 +94,7 @@ describe('a clock that is wrong', () => {
     expect(server.asked).toHaveLength(3)
   })
 
-  it('is named if the server says no time', async () => {
+  it('is reported as a configuration error if the server does not send its time', async () => {
     const { endpoint } = await serve(() => ({
       ...refusal(403, 'RequestTimeTooSkewed'),
       headers: { date: 'unknown' },
@@ -112,7 +117,7 @@ describe('a bucket in another region', () => {
     expect(server.asked.map(regionOf)).toEqual(['here', 'there', 'there'])
   })
 
-  it('is named if that does not help', async () => {
+  it('causes an error that names the region if the retry in that region fails too', async () => {
     const { server, endpoint } = await serve(() =>
       refusal(400, 'AuthorizationHeaderMalformed', '<Region>there</Region>'),
     )
@@ -134,7 +139,7 @@ describe('a bucket that requires Content-MD5', () => {
     }
   }
 
-  it('gets it from the first refusal on', async () => {
+  it('receives the header with every upload after the first refusal', async () => {
     const { server, endpoint } = await serve(locked)
     const store = await open(endpoint)
     await store.put('x', zeros(10))
@@ -142,7 +147,7 @@ describe('a bucket that requires Content-MD5', () => {
     expect(server.asked.map(({ method }) => method)).toEqual(['GET', 'PUT', 'PUT', 'PUT'])
   })
 
-  it('gets it for each of several requests that it refuses at the same time', async () => {
+  it('receives the header in the retries of several requests that it has refused concurrently', async () => {
     const { server, endpoint } = await serve(locked)
     const store = await open(endpoint)
     const sizes = [1, 2, 3, 20 * MIB]
@@ -152,7 +157,7 @@ describe('a bucket that requires Content-MD5', () => {
   })
 })
 
-it('takes up credentials that were renewed in the shared files', async () => {
+it('picks up renewed credentials from the shared AWS credentials file', async () => {
   vi.stubEnv('AWS_ACCESS_KEY_ID', undefined)
   const save = (id: string): void =>
     void writeAwsFile('credentials', `[default]\naws_access_key_id=${id}\naws_secret_access_key=s`)
@@ -173,7 +178,10 @@ it('takes up credentials that were renewed in the shared files', async () => {
 })
 
 describe('a bucket of S3 Express One Zone', () => {
-  /** @returns the key and the two kinds of token of each request */
+  /**
+   * Stores one object.
+   * @returns the access key id, the security token and the S3 session token of each request
+   */
   const signers = async (): Promise<unknown[]> => {
     vi.stubEnv('AWS_SESSION_TOKEN', 'of-role')
     const session = `<CreateSessionResult><Credentials><SessionToken>of-session</SessionToken><SecretAccessKey>s</SecretAccessKey><AccessKeyId>session</AccessKeyId><Expiration>${new Date(Date.now() + 300_000).toISOString()}</Expiration></Credentials></CreateSessionResult>`
@@ -243,16 +251,17 @@ describe('a multipart upload', () => {
       while (readMib++ < 48) yield* zeros(MIB)
     }
     expect(await (await open(endpoint)).put('x', content())).toBe(48 * MIB)
-    // One further piece shows that the second part is not the last.
+    // The limit is two parts of 8 MiB plus one chunk of 1 MiB, which the store reads to learn that the second part is
+    // not the last.
     expect(aheadMib).toBeLessThanOrEqual(17)
   })
 })
 
-describe('the end of an upload in parts', () => {
+describe('the request that completes a multipart upload', () => {
   it.each<[string, Scripted]>([
     ['with an error after its success', { ...refusal(200, 'InternalError') }],
     ['with nothing', {}],
-  ])('that is answered %s is tried again', async (_what, first) => {
+  ])('is retried if the server answers %s', async (_what, first) => {
     const { server, endpoint } = await serve(parts((tries) => (tries === 1 ? first : COMPLETE)))
     expect(await (await open(endpoint)).put('x', pieces(9 * MIB))).toBe(9 * MIB)
     expect(server.asked.map(({ method }) => method)).toEqual(['GET', 'POST', 'PUT', 'PUT', 'POST', 'POST'])
@@ -261,7 +270,7 @@ describe('the end of an upload in parts', () => {
     )
   })
 
-  it('that succeeded without an answer counts, if the object is there', async () => {
+  it('counts as successful after a lost response if the object exists with the right size', async () => {
     const end = (tries: number): Scripted => (tries === 1 ? { status: 500 } : refusal(404, 'NoSuchUpload'))
     const there = await open((await serve(parts(end))).endpoint)
     expect(await there.put('x', pieces(9 * MIB))).toBe(9 * MIB)
@@ -276,7 +285,7 @@ describe('the end of an upload in parts', () => {
   })
 })
 
-it('reads a range from a server that sends whole objects, and not their length', async () => {
+it('reads a byte range from a server that ignores ranges and sends no content length', async () => {
   const { endpoint } = await serve(({ path }) => (path.startsWith('/b/x') ? { body: 'abcdefgh' } : undefined))
   const store = await open(endpoint)
   const ranges = [{}, { from: 2 }, { from: 2, to: 5 }, { from: 8 }]
@@ -284,7 +293,7 @@ it('reads a range from a server that sends whole objects, and not their length',
   expect(read.map(String)).toEqual(['abcdefgh', 'cdefgh', 'cde', ''])
 })
 
-it('says so when the server does not speak S3', async () => {
+it('reports a configuration error if the server does not speak the S3 protocol', async () => {
   const { endpoint } = await serve(() => ({ body: '<!doctype html><html><body>Welcome!</body></html>' }))
   await expect(open(endpoint)).rejects.toMatchObject({
     code: 'CONFIGURATION',
@@ -292,7 +301,7 @@ it('says so when the server does not speak S3', async () => {
   })
 })
 
-it('tells no secrets and no markup of the server in errors', async () => {
+it("keeps secrets and the server's control characters out of errors", async () => {
   const echo = ({ headers }: Asked): Scripted => ({
     status: 403,
     body: `<Error><Code>SignatureDoesNotMatch</Code><Message>a\n\u001b[31mb</Message><StringToSign>${headers.authorization}</StringToSign></Error>`,
@@ -314,7 +323,7 @@ it('refuses a region that is not valid', async () => {
   })
 })
 
-describe('a connection', () => {
+describe('a connection to an S3 server', () => {
   /** Opens a store on a server that answers listings, and leaves the other requests to `listener`. */
   const openOn = async (
     listener: RequestListener,
@@ -332,7 +341,7 @@ describe('a connection', () => {
     return open(`http://127.0.0.1:${(server.address() as AddressInfo).port}`, options)
   }
 
-  it('carries no large body that the server refuses beforehand', async () => {
+  it('does not send a large body if the server refuses the request after its headers', async () => {
     let bytes = 0
     const store = await openOn((incoming, outgoing) => {
       incoming.on('data', (piece: Buffer) => {
@@ -344,7 +353,7 @@ describe('a connection', () => {
     expect(bytes).toBe(0)
   })
 
-  it('carries a large body though the server never asks for it', async () => {
+  it('sends a large body even if the server never replies with 100 Continue', async () => {
     let bytes = 0
     const store = await openOn((incoming, outgoing) => {
       void whole(incoming).then(({ length }) => {
@@ -368,7 +377,7 @@ describe('a connection', () => {
     ])
   })
 
-  it('waits for a slow reader', async () => {
+  it('does not time out while the application reads slowly', async () => {
     const store = await openOn((_incoming, outgoing) => outgoing.end(Buffer.alloc(8 * MIB)), {
       silenceTimeoutMs: 500,
     })
@@ -380,7 +389,7 @@ describe('a connection', () => {
     expect(bytes).toBe(8 * MIB)
   })
 
-  it('survives a stall of the process that is longer than the limit', async () => {
+  it('survives a stall of the event loop that is longer than silenceTimeoutMs', async () => {
     const stall = new Worker(
       `const { createServer } = require('node:http')
       const server = createServer((_request, response) => setTimeout(() => response.end('${LISTING.body}'), 100))
@@ -392,7 +401,8 @@ describe('a connection', () => {
     const store = await open(`http://127.0.0.1:${port}`, { silenceTimeoutMs: 500 })
     const content = whole(store.get('x'))
     await sleep(50)
-    // What stalls here is followed by timers, not by what was received.
+    // Stall right after `setImmediate`, so that the event loop runs the overdue timers before it reads the received
+    // data.
     await new Promise((resolve) => setImmediate(resolve))
     const untilMs = performance.now() + 700
     while (performance.now() < untilMs) {}

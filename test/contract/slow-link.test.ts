@@ -1,4 +1,7 @@
-/** A link that is slow, but carries bytes all the time, is never taken for a dead one. The link and the clocks are virtual. */
+/**
+ * Tests that a slow link which keeps delivering bytes is never mistaken for a dead link. The link and the clocks are
+ * virtual.
+ */
 
 import { once } from 'node:events'
 import { connect, createServer, type Socket } from 'node:net'
@@ -13,7 +16,9 @@ const PORT = 24_330
 const STEP_MS = 250
 const VALUE_BYTES = 900_000
 
-/** Two ends of a direct connection, and a link between them that passes bytes on only in `step`. */
+/**
+ * Connects the two ends of a direct connection through a relay, which forwards bytes only when the test calls `step`.
+ */
 async function linked() {
   const far = new Recorder()
   const server = await GrpcServer.listen(`127.0.0.1:${PORT}`, {
@@ -55,7 +60,8 @@ async function linked() {
       if (direction.waiting.length > 0 && bytes > 0) direction.to.write(direction.waiting.subarray(0, bytes))
       direction.waiting = direction.waiting.subarray(bytes)
     }
-    // Loopback delivers within a write. These turns let each end read, answer and be read.
+    // Run a few event-loop turns, so that each end can read, reply and have its reply read. No timer is needed, because
+    // loopback delivers data during the write.
     for (let i = 0; i < 6; i++) await turn()
   }
   const near = new Recorder()
@@ -85,7 +91,7 @@ describe.each([16_000, 125_000])('the direct path at %i bytes a second', (rate) 
     expect(ends()).toEqual([])
   })
 
-  it('keeps an upload to a paused stream', async () => {
+  it('keeps the connection open during an upload to a paused stream', async () => {
     const { near, far, step } = await linked()
     far.stream.pause()
     near.stream.send(frame(VALUE_BYTES, 2))
@@ -93,7 +99,7 @@ describe.each([16_000, 125_000])('the direct path at %i bytes a second', (rate) 
     expect([...near.ends, ...far.ends]).toEqual([])
   })
 
-  it('ends as a resting client does, within 9 s, when the link is cut during an upload', async () => {
+  it('detects a link that is cut during an upload within 9 s, as an idle client does', async () => {
     const { near, step } = await linked()
     near.stream.send(frame(VALUE_BYTES, 2))
     for (let ms = 0; ms < 6000; ms += STEP_MS) await step(rate)

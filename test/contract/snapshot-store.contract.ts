@@ -1,13 +1,13 @@
-/** What every snapshot store does. */
+/** Contract tests that every implementation of `SnapshotStore` must pass. */
 
 import { describe, expect, it } from 'vitest'
 import type { SnapshotStore } from '../../src/snapshot/snapshot-store.ts'
 
 export interface StoreBench {
   readonly store: SnapshotStore
-  /** Lets what takes time happen. */
+  /** Waits for the promise, and lets time pass meanwhile if the store runs on virtual time. */
   until<T>(promise: Promise<T>): Promise<T>
-  /** Another process opens the same store, once this one is closed. */
+  /** Closes the store and opens it again, as a new process would. */
   reopen(): Promise<SnapshotStore>
   close(): Promise<void>
 }
@@ -39,7 +39,7 @@ export function snapshotStoreContract(name: string, open: () => Promise<StoreBen
   }
 
   describe(`the snapshot store ${name}`, () => {
-    it('holds what was written, in the order of the keys, and forgets what was removed', () =>
+    it('returns written entries in key order, and omits removed entries', () =>
       withStore(async ({ store, until }) => {
         await until(put(store, ['b/2', 'a/1', 'b/10', 'b/~', 'c']))
         await until(store.write([{ key: 'b/2', value: undefined }], { sync: false }))
@@ -56,7 +56,7 @@ export function snapshotStoreContract(name: string, open: () => Promise<StoreBen
         expect(await until(store.firstKey('cc', '~'))).toBeUndefined()
       }))
 
-    it('takes a copy of what it is given, and gives what is the caller’s own', () =>
+    it('copies values on write and on read, so that callers may modify their buffers', () =>
       withStore(async ({ store, until }) => {
         const value = bytes('before')
         await until(store.write([{ key: 'k', value }], { sync: false }))
@@ -67,7 +67,7 @@ export function snapshotStoreContract(name: string, open: () => Promise<StoreBen
         expect(text(await until(store.get('k')))).toBe('before')
       }))
 
-    it('clears a range and nothing else, says its size, and can be compacted', () =>
+    it('clears and compacts a range of keys without affecting other keys', () =>
       withStore(async ({ store, until }) => {
         const keys = Array.from({ length: 200 }, (_, i) => `b/${String(i).padStart(4, '0')}`)
         await until(put(store, ['a/1', ...keys, 'c/1'], true))
@@ -93,7 +93,7 @@ export function snapshotStoreContract(name: string, open: () => Promise<StoreBen
         expect(await until(all(store))).toHaveLength(4 + seen.length)
       }))
 
-    it('holds large values, many at a time, one after the other', () =>
+    it('stores many large values, and reads them back one after the other', () =>
       withStore(async ({ store, until }) => {
         const value = new Uint8Array(256 * 1024).map((_, i) => i * 7)
         for (let i = 0; i < 12; i++)
@@ -110,7 +110,7 @@ export function snapshotStoreContract(name: string, open: () => Promise<StoreBen
         expect(count).toBe(12)
       }))
 
-    it('has what was synced when it is opened again', () =>
+    it('still has the synced data after it is reopened', () =>
       withStore(async ({ store, until, reopen }) => {
         await until(put(store, ['a']))
         await until(put(store, ['b'], true))

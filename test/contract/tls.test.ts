@@ -1,4 +1,7 @@
-/** What TLS adds to the transport: who is at the other end, and errors that say what is wrong. */
+/**
+ * Tests the features that TLS adds to the transport: identifying the other end, and errors that explain a failed
+ * connection.
+ */
 
 import type { Socket } from 'node:net'
 import { Duplex } from 'node:stream'
@@ -80,7 +83,7 @@ describe('TLS', () => {
   const trusting = async (own?: { cert: string; key: string }): Promise<TlsConnector> =>
     new TlsConnector(await authority.files(own))
 
-  it('switches off the algorithm of Nagle itself, since tls.connect of Node.js 20 ignores that option', async () => {
+  it("disables Nagle's algorithm explicitly, because tls.connect of Node.js 20 ignores that option", async () => {
     await listen({})
     const setNoDelay = vi.spyOn(TLSSocket.prototype, 'setNoDelay')
     const connector = new TlsConnector(await authority.files(await authority.node()))
@@ -90,7 +93,7 @@ describe('TLS', () => {
     socket.destroy()
   })
 
-  it('tells the node whose certificate a client has, also when its session is resumed', async () => {
+  it("gives the node the details of a client's certificate, even in a resumed session", async () => {
     await listen({})
     const tls = await trusting(await authority.client('alice', ['admin', 'reader']))
     for (let i = 0; i < 3; i++) expect(await dial(tls)).toBe('open')
@@ -108,10 +111,10 @@ describe('TLS', () => {
     ).toEqual([true, true, true, false, false])
   })
 
-  it('begins the handshakes of many clients over several turns, and none for a client that has given up', async () => {
+  it('spreads many handshakes over several event-loop turns, and skips clients that have disconnected', async () => {
     const certificates = await authority.files(await authority.node())
     const port = new TlsPort({ certificates, mode: 'required', clients: 'optional' }, () => {})
-    // Each handshake asks for the newest certificates.
+    // Count the handshakes by spying on `certificates.current`, which each handshake reads.
     const { current } = certificates
     const begin = vi.fn(() => current)
     Object.defineProperty(certificates, 'current', { get: begin })
@@ -135,14 +138,14 @@ describe('TLS', () => {
     expect(most).toBeLessThanOrEqual(STEPS_PER_TURN)
   })
 
-  it('knows no certificate of a client without one, also when its session is resumed', async () => {
+  it('reports no certificate for a client that presents none, even in a resumed session', async () => {
     await listen({})
     const tls = await trusting()
     for (let i = 0; i < 3; i++) expect(await dial(tls)).toBe('open')
     expect(remotes.map((remote) => remote.tls)).toEqual([{}, {}, {}])
   })
 
-  it('does not take a certificate of another authority, or an expired one, for a proof', async () => {
+  it('does not authenticate a client whose certificate has expired or comes from another authority', async () => {
     await listen({})
     const other = await TestAuthority.create('other')
     for (const own of [await other.client(), await authority.client('old', [], validity(-3, -1))]) {
@@ -174,7 +177,7 @@ describe('TLS', () => {
     expect(remotes).toEqual([])
   })
 
-  it('says that a client needs a certificate, or why the one that it has does not count', async () => {
+  it('reports that a client certificate is required, or why the presented certificate was rejected', async () => {
     await listen({ clients: 'required' })
     const other = await TestAuthority.create('other')
     const cases: [TlsConnector, RegExp][] = [
@@ -183,7 +186,7 @@ describe('TLS', () => {
       [await trusting(await authority.client('old', [], validity(-3, -1))), /expired on/],
     ]
     for (const [tls, message] of cases) {
-      // Again with a resumed session.
+      // Connect twice, so that the second attempt uses a resumed TLS session.
       for (let i = 0; i < 2; i++) {
         const error = (await dial(tls)) as CacheError
         expect(error.code).toBe('UNAUTHENTICATED')
@@ -194,7 +197,7 @@ describe('TLS', () => {
     expect(await dial(await trusting(await authority.client()))).toBe('open')
   })
 
-  it('says that the other end wants TLS, or does not speak it', async () => {
+  it('reports that the node requires TLS, or that it does not support TLS', async () => {
     await listen({})
     const plain = (await dial(undefined)) as CacheError
     expect(plain.code).toBe('UNAUTHENTICATED')
@@ -213,7 +216,7 @@ describe('TLS', () => {
     expect(remotes.map(({ tls }) => tls)).toEqual([undefined, {}])
   })
 
-  it('reports a refused connection as such', async () => {
+  it('reports a refused connection as UNAVAILABLE, and not as a TLS error', async () => {
     expect(await dial(await trusting())).toMatchObject({ code: 'UNAVAILABLE', failure: 'refused' })
   })
 })

@@ -1,6 +1,6 @@
 /**
- * What every implementation of the transport port has to keep (src/wire/transport.ts): gRPC, the in-process network of
- * embedded mode, the simulated one. Each test says one rule.
+ * Contract tests that every implementation of the transport interface (src/wire/transport.ts) must pass: gRPC, the
+ * in-process network of embedded mode, and the simulated network. Each test states one rule.
  */
 
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
@@ -10,17 +10,17 @@ import { beginFrame, FrameType, finishFrame } from '../../src/wire/frames.ts'
 import type { Accept, Dialer, FrameHandler, FrameStream, StreamService } from '../../src/wire/transport.ts'
 
 export interface TransportHarness {
-  /** Where `listen` listens. */
+  /** The address on which `listen` accepts streams. */
   readonly address: string
   /** An address at which nothing listens. */
   readonly deadAddress: string
   readonly dialer: Dialer
-  /** Whether a paused receiver holds the sender back. Only a simulation may do without. */
+  /** Whether a paused receiver causes backpressure at the sender. This may be false only for a simulated network. */
   readonly holdsSenderBack: boolean
   listen(accept: Accept): Promise<void>
-  /** Lets things happen until the condition holds; fails when it does not in a reasonable time. */
+  /** Runs the network until the condition holds. Rejects if that takes unreasonably long. */
   until(condition: () => boolean): Promise<void>
-  /** Lets everything happen that will happen by itself. */
+  /** Waits until all pending network activity has finished. */
   quiet(): Promise<void>
   close(): Promise<void>
 }
@@ -82,7 +82,7 @@ export function transportContract(name: string, start: () => Promise<TransportHa
       expect((await connect('cache')).far.service).toBe('cache')
     })
 
-    it('sends what was queued before the connection stood', async () => {
+    it('sends frames that were queued before the connection was established', async () => {
       const near = new Recorder()
       near.stream = net.dialer.open(net.address, { service: 'cache' }, near)
       for (let i = 0; i < 10; i++) near.stream.send(frame(20, i))
@@ -90,7 +90,7 @@ export function transportContract(name: string, start: () => Promise<TransportHa
       expect(accepted[0]?.bodies.map((body) => body[1])).toEqual([0, 1, 2, 3, 4, 5, 6, 7, 8, 9])
     })
 
-    it('delivers nothing from inside open, send and resume', async () => {
+    it('never calls a handler synchronously from open, send or resume', async () => {
       const { near, far } = await connect()
       let inside = false
       let violations = 0
@@ -122,7 +122,7 @@ export function transportContract(name: string, start: () => Promise<TransportHa
       expect(violations).toBe(0)
     })
 
-    it('says when its buffer is above the mark, and when it has drained', async () => {
+    it('returns false from send above the high-water mark, and calls drained once the buffer has emptied', async () => {
       const { near, far } = await connect()
       far.stream.pause()
       let sent = 0
@@ -159,7 +159,7 @@ export function transportContract(name: string, start: () => Promise<TransportHa
       }
     })
 
-    it('can be paused from inside a frame, frame by frame', async () => {
+    it('can be paused from the frame handler, so that each resume delivers one frame', async () => {
       const { near, far } = await connect()
       far.onFrame = () => far.stream.pause()
       for (let i = 0; i < 20; i++) near.stream.send(frame(100, i))
@@ -171,7 +171,7 @@ export function transportContract(name: string, start: () => Promise<TransportHa
       }
     })
 
-    it('does not let a paused stream delay another one', async () => {
+    it('does not let a paused stream delay another stream', async () => {
       const slow = await connect()
       const fast = await connect()
       slow.far.stream.pause()
@@ -181,7 +181,7 @@ export function transportContract(name: string, start: () => Promise<TransportHa
       expect(slow.far.bodies.length).toBe(0)
     })
 
-    it('still sends queued frames when the dialling side closes, then ends both sides in order', async () => {
+    it('still sends queued frames when the dialling side closes, and then ends both sides cleanly', async () => {
       const { near, far } = await connect()
       for (let i = 0; i < 60; i++) near.stream.send(frame(50_000, i))
       near.stream.close()
@@ -193,7 +193,7 @@ export function transportContract(name: string, start: () => Promise<TransportHa
       expect(far.log.at(-1)).toBe('closed')
     })
 
-    it('still sends queued frames when the accepting side closes, then ends both sides in order', async () => {
+    it('still sends queued frames when the accepting side closes, and then ends both sides cleanly', async () => {
       const { near, far } = await connect()
       for (let i = 0; i < 60; i++) far.stream.send(frame(50_000, i))
       far.stream.close()
@@ -205,7 +205,7 @@ export function transportContract(name: string, start: () => Promise<TransportHa
       expect(near.log.at(-1)).toBe('closed')
     })
 
-    it('calls nothing but closed after close, though the other side goes on sending', async () => {
+    it('invokes only the `closed` callback after close, even if the other side keeps sending', async () => {
       for (const turned of [false, true]) {
         const pair = await connect()
         const [closer, other] = turned ? [pair.far, pair.near] : [pair.near, pair.far]
@@ -219,7 +219,7 @@ export function transportContract(name: string, start: () => Promise<TransportHa
       }
     })
 
-    it('ends the other side on an abort, the dialling one with UNAVAILABLE, and drops what was queued', async () => {
+    it('drops queued frames on an abort and ends the other side, with UNAVAILABLE if that side dialled', async () => {
       for (const turned of [false, true]) {
         const pair = await connect()
         const [aborter, other] = turned ? [pair.far, pair.near] : [pair.near, pair.far]
@@ -238,7 +238,7 @@ export function transportContract(name: string, start: () => Promise<TransportHa
       }
     })
 
-    it('ends once, however often it is closed', async () => {
+    it('reports the end of a stream once, however often the stream is closed', async () => {
       const { near, far } = await connect()
       near.stream.close()
       near.stream.close()
@@ -250,7 +250,7 @@ export function transportContract(name: string, start: () => Promise<TransportHa
       expect([near.ends.length, far.ends.length]).toEqual([1, 1])
     })
 
-    it('drops frames after the end and says true', async () => {
+    it('discards frames that are sent after close, and returns true from send', async () => {
       const { near, far } = await connect()
       near.stream.close()
       expect(near.stream.send(frame(1_000_000, 0))).toBe(true)
@@ -261,13 +261,14 @@ export function transportContract(name: string, start: () => Promise<TransportHa
       expect(near.stream.queuedBytes).toBe(0)
     })
 
-    it('carries frames that lie in parts, and says once when the parts may change', async () => {
+    it('delivers frames that are sent in parts, and calls back once when their buffers may be reused', async () => {
       const { near, far } = await connect()
       const count = 40
       for (const [sender, receiver] of [[near, far] as const, [far, near] as const]) {
         const arrived: number[] = []
         receiver.onFrame = () => {
-          // Only now: the bytes of chunks are valid until the handler returns.
+          // Check the body inside the handler, because the bytes of an upload chunk are valid only until the handler
+          // returns.
           const body = receiver.bodies.pop() as Uint8Array
           expect(body.length).toBe(1 + 100_000 + 50_000)
           expect(body.subarray(1).every((byte) => byte === body[1])).toBe(true)
@@ -287,7 +288,7 @@ export function transportContract(name: string, start: () => Promise<TransportHa
       }
     })
 
-    it('says that the parts may change also when the stream ends or has ended', async () => {
+    it('releases the buffers given to sendParts even if the stream ends or has already ended', async () => {
       for (const end of ['abort', 'close', 'far abort', 'refused'] as const) {
         let freed = 0
         let sent = 0
@@ -309,7 +310,7 @@ export function transportContract(name: string, start: () => Promise<TransportHa
       }
     })
 
-    it('reports a refused connection as UNAVAILABLE, once, and nothing else', async () => {
+    it('reports a refused connection once as UNAVAILABLE, and invokes no other callback', async () => {
       const near = new Recorder()
       near.stream = net.dialer.open(net.deadAddress, { service: 'cache' }, near)
       near.stream.send(frame(100, 0))
@@ -321,7 +322,7 @@ export function transportContract(name: string, start: () => Promise<TransportHa
       expect(near.ends[0]?.retryable).toBe(true)
     })
 
-    it('can be closed before the connection stands', async () => {
+    it('can be closed before the connection is established', async () => {
       for (const abort of [false, true]) {
         const near = new Recorder()
         near.stream = net.dialer.open(net.address, { service: 'cache' }, near)
@@ -334,7 +335,7 @@ export function transportContract(name: string, start: () => Promise<TransportHa
   })
 }
 
-/** Notes all it is told. */
+/** A frame handler that records every callback that it receives. */
 export class Recorder implements FrameHandler {
   stream!: FrameStream
   service: StreamService | undefined
@@ -365,14 +366,17 @@ export class Recorder implements FrameHandler {
   }
 }
 
-/** The beginning of a chunk of which `bytes` follow. */
+/** Returns the header of an upload frame whose remaining `bytes` bytes are sent separately. */
 function chunkHead(bytes: number): Uint8Array {
   const w = new ByteWriter(16)
   beginFrame(w, FrameType.upload)
   return finishFrame(w, bytes)
 }
 
-/** A frame that its receiver may keep. Its body has `bodyBytes` bytes; all but the first are `mark`. */
+/**
+ * Returns a frame of a type whose bytes the receiver may retain. The body has `bodyBytes` bytes, and every byte after
+ * the first equals `mark`.
+ */
 export function frame(bodyBytes: number, mark: number): Uint8Array {
   const w = new ByteWriter(bodyBytes + 16)
   beginFrame(w, FrameType.cancel)

@@ -69,7 +69,10 @@ transportContract('simulated', async (): Promise<TransportHarness> => {
   }
 })
 
-/** Each test also fails if a stream takes another path than the two ends should agree on. */
+/**
+ * Returns a harness for the gRPC transport. Its `close` fails the test if any stream used a path (direct or http2)
+ * other than the path expected for `ends`.
+ */
 function overGrpc(tls?: TlsPortOptions, connector?: TlsConnector, ends = 'direct'): TransportHarness {
   const dialer = new GrpcDialer(connector, ends === 'direct' || ends === 'only the dialler direct')
   const paths = new Set<string | undefined>([ends === 'direct' ? 'direct' : 'http2'])
