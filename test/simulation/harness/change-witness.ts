@@ -1,24 +1,27 @@
 /**
- * Knows of each loaded value when it was read from the database, and of each key when it was changed last. So it can tell
- * that a read returned a value from before a change that was acknowledged before the read began.
+ * Records when each loaded value was read from the database, and when each key was last changed. With these times it
+ * detects stale reads: reads that return a value older than a change that was acknowledged before the read began.
  */
 
-/** When the last acknowledged changes began; −Infinity: there was none. */
+/** The times of the acknowledged changes of one key. A time is −Infinity if there has been no such change. */
 interface Changes {
-  /** Of changes of either kind: when they began, and when they were acknowledged. */
+  /** The start and acknowledgement times of every change, whether it removed older values or only marked them stale. */
   readonly all: { readonly beganMs: number; readonly ackedMs: number }[]
-  /** After it older values are gone. */
+  /** The start time of the latest change that removed older values. */
   goneMs: number
-  /** After it they are stale. */
+  /** The start time of the latest change that marked older values as stale. */
   staleMs: number
 }
 
 export class ChangeWitness {
   readonly #nowMs: () => number
-  /** By value, when it was true: the time at which it was read, or at which the call that stored it had ended. */
+  /**
+   * Maps each value to its key and the time at which it was current. That is when the value was read from the database,
+   * or when the call that stored it ended.
+   */
   readonly #values = new Map<number, { readonly key: string; asOfMs: number }>()
   readonly #changes = new Map<string, Changes>()
-  /** For each key, when a load last found no row. */
+  /** Maps each key to the time at which a load last found no row. */
   readonly #absentAtMs = new Map<string, number>()
   #lastValue = 0
 
@@ -30,7 +33,7 @@ export class ChangeWitness {
     return this.#nowMs()
   }
 
-  /** A value that is read from the database now. */
+  /** Returns a new unique value, and records that it has just been read from the database. */
   loaded(key: string): number {
     return this.#value(key, this.#nowMs())
   }
@@ -40,7 +43,10 @@ export class ChangeWitness {
     this.#absentAtMs.set(key, this.#nowMs())
   }
 
-  /** Returns what is wrong with a loading call that returned no value. A load that is new enough must have found none. */
+  /**
+   * Checks a loading call that returned no value, and describes the violation if there is one. The result is correct
+   * only if a load at or after `oldestMs` found no row.
+   */
   absenceComplaint(key: string, oldestMs: number): string | undefined {
     const atMs = this.#absentAtMs.get(key)
     if (atMs === undefined) return `${key} is absent, although every load has found it`
@@ -48,18 +54,18 @@ export class ChangeWitness {
     return `${key} is absent as of ${atMs.toFixed(1)}, before a change at ${oldestMs.toFixed(1)}`
   }
 
-  /** A value that a call is about to store. */
+  /** Returns a new unique value that a call is about to store. */
   given(key: string): number {
     return this.#value(key, Number.POSITIVE_INFINITY)
   }
 
-  /** The call that stored the value has ended, and nothing of it is under way any more. */
+  /** Records that the call which stored `value` has ended, and that none of its requests is still in flight. */
   settled(value: number): void {
     const known = this.#values.get(value)
     if (known !== undefined) known.asOfMs = this.#nowMs()
   }
 
-  /** A change of these keys that began at `beganMs` was acknowledged. */
+  /** Records the acknowledgement of a change of `keys` that began at `beganMs`. */
   changed(keys: readonly string[], beganMs: number, leavesStale = false): void {
     for (const key of keys) {
       const changes = this.#of(key)
@@ -69,13 +75,16 @@ export class ChangeWitness {
     }
   }
 
-  /** For a read that begins now: how old its value may be. */
+  /** Returns the time of the oldest value that a read which begins now may return. */
   oldestMs(key: string, acceptsStale: boolean): number {
     const { goneMs, staleMs } = this.#of(key)
     return acceptsStale ? goneMs : Math.max(goneMs, staleMs)
   }
 
-  /** For an answer that may be as old as `sinceMs`: how old its value may be. */
+  /**
+   * Returns the time of the oldest value that a read may return if it is allowed to miss the changes acknowledged since
+   * `sinceMs`.
+   */
   oldestSince(key: string, sinceMs: number): number {
     let oldestMs = Number.NEGATIVE_INFINITY
     for (const { beganMs, ackedMs } of this.#of(key).all)
@@ -83,13 +92,13 @@ export class ChangeWitness {
     return oldestMs
   }
 
-  /** Whether the key may have a value that is as new. */
+  /** Returns whether the key may have a value that was current at or after `oldestMs`. */
   mayExist(key: string, oldestMs: number): boolean {
     for (const value of this.#values.values()) if (value.key === key && value.asOfMs >= oldestMs) return true
     return false
   }
 
-  /** @returns what is wrong with the value that a read returned */
+  /** @returns a description of the violation if a read must not have returned `value`, or else undefined */
   complaint(key: string, value: unknown, oldestMs: number): string | undefined {
     if (value === undefined || value === null) return undefined
     const known = this.#values.get(value as number)

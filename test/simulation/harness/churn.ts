@@ -1,6 +1,6 @@
 /**
- * Writes to a region that is too small for them: entries expire, are evicted, cleared, and some are large. Nothing of it is
- * noted; the digests of the replicas must agree all the same.
+ * Writes to a region that is too small for the data, so that entries are evicted. Entries also expire or are cleared,
+ * and some are large. These calls are not recorded in the history, but the digests of the replicas must still agree.
  */
 
 import type { Cache } from '../../../src/client/cache.ts'

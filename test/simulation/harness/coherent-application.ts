@@ -1,6 +1,6 @@
 /**
- * An application of a coherent region, with or without a near cache. All its operations are noted in a history, which must be
- * linearizable: hits of near caches, too.
+ * Simulates an application that uses a coherent region, with or without a near cache. All its operations, including
+ * near cache hits, are recorded in a history that must be linearizable.
  */
 
 import { integerBetween, uniform } from '../../../src/kernel/random.ts'

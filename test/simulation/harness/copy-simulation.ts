@@ -1,6 +1,7 @@
 /**
- * One run of routine operation: nodes restart, crash, stall and join, and the whole cluster restarts from its snapshots. Faults
- * are aimed at the frames that each of these causes. The whole-data check follows every operation, and allows no loss.
+ * Simulates routine operations: nodes restart, crash, stall and join, and the whole cluster restarts from its
+ * snapshots. Faults target the frames that these operations cause. After every operation, `WholeData` checks all stored
+ * data and allows no loss.
  */
 
 import { integerBetween, SeededRandom } from '../../../src/kernel/random.ts'
@@ -33,7 +34,10 @@ class CopyRun {
   readonly #faults: AimedFaults
   readonly #hasSnapshots: boolean
   readonly #counts = new Map<string, number>()
-  /** The only node that may die during this operation. Undefined: the first that a fault meets. */
+  /**
+   * The only node that may be killed during this operation. If undefined, the first node that a fault tries to kill
+   * becomes the victim.
+   */
   #victim: TestNode | undefined
   #mayKill = true
 
@@ -157,7 +161,10 @@ class CopyRun {
     for (let left = this.#between(1, 2); left > 0; left--) this.#cluster.startNode(this.#cluster.addNode())
   }
 
-  /** The second stop comes while the copies are still compared. After the last start, one node may crash. */
+  /**
+   * Restarts all nodes twice. The second stop happens while the replicas are still comparing their copies. After the
+   * last start, one node may crash.
+   */
   async #restartAllTwice(): Promise<void> {
     const { nodes } = this.#cluster
     const restart = async (): Promise<void> => {
@@ -166,7 +173,8 @@ class CopyRun {
     }
     await restart()
     let changes = this.#pick([0, 1, 3])
-    // A write at this time has one copy, so a crash could lose it.
+    // Allow a crash only if nothing is written between the restarts. Such a write has only one copy, so a crash could
+    // lose it.
     const mayKill = changes === 0
     await this.#data.change(0, () => changes-- > 0)
     await restart()

@@ -1,4 +1,7 @@
-/** What runs met. A batch in which something never happened has shown nothing about it. */
+/**
+ * Counts the situations that occurred in simulation runs. A batch of runs proves nothing about a situation that never
+ * occurred in it.
+ */
 
 import type { NodeCore } from '../../../src/node/node-core.ts'
 
@@ -7,17 +10,17 @@ export interface Coverage {
   unknown: number
   errors: number
   faults: number
-  /** Faults that met the frame which they waited for. */
+  /** The number of faults that were triggered by the frame which they targeted. */
   aimed: number
   kills: number
   restarts: number
   failedWrites: number
   failedSyncs: number
-  /** Of a register's database by a process that had it open. */
+  /** How often a running process reopened the database that holds its consensus state. */
   reopenings: number
   epochs: number
   takeovers: number
-  /** Primaries that left their set while they were up: they were silent. */
+  /** The number of running primaries that were removed from their in-sync set for being unresponsive. */
   replaced: number
   shrinks: number
   learners: number
@@ -25,40 +28,50 @@ export interface Coverage {
   settled: number
   blocked: number
   recovered: number
-  /** Forced recoveries, and former members that stopped when they returned. */
+  /**
+   * The number of forced recoveries. `shutOut` counts the former members that stopped when they returned afterwards.
+   */
   forced: number
   shutOut: number
   answeredFromTable: number
   weakReads: number
-  /** Runs of loaders of `getOrSet`. */
+  /** How often a loader of `getOrSet` ran. */
   loads: number
-  /** Acknowledged changes of entries that are loaded. */
+  /** The number of acknowledged changes to the entries that are loaded with `getOrSet`. */
   changes: number
-  /** Acknowledged messages, and subscriptions that missed some. */
+  /** The number of acknowledged published messages. `gaps` counts how often a subscription missed messages. */
   messages: number
   gaps: number
-  /** Locks that clients got, and those that they lost. */
+  /** The number of locks that clients acquired. `lostLocks` counts the locks that they lost. */
   locks: number
   lostLocks: number
-  /** Answers of near caches. */
+  /** The number of reads that a near cache answered. */
   nearHits: number
-  /** The same in coherent regions. */
+  /** The number of reads in coherent regions that a near cache answered. */
   coherentHits: number
-  /** Answers of operations that return more than whether they were done. */
+  /**
+   * The number of successful calls that both change an entry and return data, such as `getAndDelete` or `rateLimit`.
+   */
   primitives: number
-  /** Answered calls that overlapped with others of their client on the same key. */
+  /** The number of answered calls that overlapped with another call of the same client on the same key. */
   overlapping: number
-  /** Changes that watches told of, watches that went on from a cursor, and those that missed some. */
+  /**
+   * The number of changes that watches reported. `resumed` counts the watches that resumed from a cursor, and `missed`
+   * counts the watches that missed changes.
+   */
   watched: number
   resumed: number
   missed: number
   /** Entries evicted for lack of memory. */
   evictions: number
-  /** Changes of a group's factor, changes of its nodes, and operations in groups that were created under faults. */
+  /**
+   * The number of changes to a placement group's replication factor. `movedGroups` counts changes to a group's nodes,
+   * and `grouped` counts operations in groups that were created during faults.
+   */
   factors: number
   movedGroups: number
   grouped: number
-  /** Calls that succeeded while nodes stayed away. */
+  /** The number of calls that succeeded while some nodes remained unavailable. */
   partlyHealed: number
   checks: number
   events: number
@@ -66,7 +79,7 @@ export interface Coverage {
   checkerSteps: number
 }
 
-/** Retries that this process answered with what it kept of the first attempt. */
+/** Returns the number of retries that this process answered with the stored result of the first attempt. */
 export function answeredFromTable(core: NodeCore | undefined): number {
   return core?.dataPlane?.replicator.primary.answeredFromTable ?? 0
 }
@@ -159,7 +172,7 @@ const NEEDED: readonly Counter[] = [
   'partlyHealed',
 ]
 
-/** What a batch has to meet and did not. */
+/** Returns the counters of the situations that a batch of runs must cover, but that never occurred. */
 export function missingCoverage(sum: Coverage): Counter[] {
   return NEEDED.filter((name) => sum[name] === 0)
 }

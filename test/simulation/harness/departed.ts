@@ -1,8 +1,8 @@
 /**
- * Checks that no table of a node at rest refers to a client, session or node that no longer exists.
+ * Checks that no table (map, set or array) of an idle node refers to a client, session or node that no longer exists.
  *
- * All tables are searched, so a new one needs no entry here. Only a table that is keyed by the index of a node has to be
- * listed, because a number does not show what it stands for.
+ * All tables are searched automatically, so a new table needs no entry here. The exception is a table that is keyed by
+ * node index. It must be listed in `BY_NODE_INDEX`, because a plain number cannot be recognized as a node.
  */
 
 import type { NodeCore } from '../../../src/node/node-core.ts'
@@ -10,7 +10,10 @@ import { ClientSession } from '../../../src/server/client-session.ts'
 import type { DataPlane } from '../../../src/server/data-plane.ts'
 import { type Field, reachableTables } from '../../support/reachable-tables.ts'
 
-/** The classes of the simulation, which lead to other machines, and those whose keys name entries or records on disk. */
+/**
+ * Matches the classes that the search skips: simulation classes, which refer to other machines, and classes whose keys
+ * name cache entries or records on disk.
+ */
 const OUTSIDE = /^(Simulated\w+|VirtualTime|HostTask|End|Engine|CheckedStore)$/
 /** Matches the ids of nodes, processes, disks and sessions. */
 const IDS = /\bnode-\d+|\b[0-9a-f]{16,32}\b/g
@@ -24,12 +27,12 @@ const BY_NODE_INDEX = [
   'SyncSource.#busyUntilMs',
   'SyncSource.#largeWindows',
 ]
-/** The tables that may name departed nodes, since they do not grow with them. */
+/** The tables that may refer to departed nodes, because their size does not grow with the number of such nodes. */
 const REMEMBERING = [
-  // These have a limit. They remember ended processes on purpose, so that old messages are not believed.
+  // These tables have a size limit. They remember ended processes on purpose, so that outdated messages are ignored.
   'MemberTable.#members',
   'RecordClaims.#refutedIncarnations',
-  // These drop their old entries with the next topology, greeting, stop or vote.
+  // These tables drop their old entries with the next topology, handshake, stop or vote.
   'GossipLiveness.#members',
   'DuplicateWatch.#greetings',
   'NodePhases.#stopping',
@@ -66,7 +69,7 @@ export function departed({ topology }: DataPlane, core: NodeCore): string[] {
   return [...missing.map((name) => `has no table ${name}`), ...new Set(problems)]
 }
 
-/** Whether a field says that its object has ended. */
+/** Returns whether a field marks its object as closed or ended. */
 function marksEnd([name, value]: Field): boolean {
   return value === 'closed' || (value === true && /^#?(is|has)?(closed|released|ended|over)$/i.test(name))
 }

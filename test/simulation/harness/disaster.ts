@@ -1,14 +1,15 @@
 /**
- * One run in which all processes of a cluster end at once, again and again, at any moment of their snapshots: while they are written,
- * loaded, removed, while partitions start over; on disks that lose what was not synced, that hang or are full for a while. The seed
- * decides everything.
+ * Simulates a cluster whose processes all crash at once, repeatedly. A crash can happen at any moment: while snapshots
+ * are written, loaded or removed, or while partitions start over. The disks lose unsynced data, and may hang or be full
+ * for a while. The seed determines the whole run.
  *
- * What has to hold, though all memory is lost each time:
- * - a key shows what it was in some moment after the last snapshots before the end, never anything older, nor what it never was;
- * - versions rise: none is given twice, none goes back;
- * - what has expired is gone;
- * - each snapshot that is listed can be read, every byte of it;
- * - the cluster heals within a bound.
+ * Although all memory is lost each time, these invariants must hold:
+ * - A key has a value that it had at some moment since the last snapshots before the crash, never an older or unknown
+ *   value.
+ * - Versions increase. No version is assigned twice, and none goes backwards.
+ * - Expired entries are gone.
+ * - Every listed snapshot can be read completely.
+ * - The cluster heals within a time limit.
  */
 
 import type { Cache } from '../../../src/client/cache.ts'
@@ -28,27 +29,30 @@ export interface DisasterReport {
   readonly violations: readonly string[]
   readonly disasters: number
   readonly operations: number
-  /** Snapshots of which every byte was read. */
+  /** The number of snapshots that were verified by reading every byte. */
   readonly verified: number
-  /** Keys that were found as they had been before the last write. */
+  /** The number of keys that a crash rolled back to a state before their last write. */
   readonly rolledBack: number
-  /** Partitions that began with a snapshot: keys found after all processes had ended. */
+  /**
+   * The number of keys that were found after all processes had crashed, which shows that partitions were restored from
+   * snapshots.
+   */
   readonly found: number
 }
 
 interface Written {
-  /** Undefined: deleted. */
+  /** The written value, or undefined for a delete. */
   readonly value: string | undefined
   readonly expiresAtMs: number
   readonly version: Version | undefined
   readonly calledMs: number
-  /** Undefined: nobody knows whether it took effect. */
+  /** When the write was acknowledged, or undefined if it is unknown whether the write took effect. */
   readonly doneMs: number | undefined
 }
 
 interface Key {
   readonly name: string
-  /** All that may be there, oldest first; the first was there for certain. */
+  /** All writes whose value the key may currently hold, oldest first. The first write certainly took effect. */
   written: Written[]
   newest: Version
 }
@@ -56,9 +60,12 @@ interface Key {
 const KEYS_PER_WRITER = 25
 const WRITERS = 3
 const NOTHING: Written = { value: undefined, expiresAtMs: 0, version: undefined, calledMs: 0, doneMs: 0 }
-/** Whoever comes back first waits for the others, loads, and takes over. */
+/**
+ * The time limit for healing. In this time, the first restarted node waits for the other nodes, loads its snapshot and
+ * takes over.
+ */
 const HEAL_MS_MAX = 120_000
-/** A snapshot is written in less than this, with and without a limit of rate. */
+/** The longest that writing a snapshot takes with a rate limit. `WRITING_MS` is the bound without a rate limit. */
 const WRITING_SLOWLY_MS = 4000
 const WRITING_MS = 500
 const NOISE_BYTES = 200_000
@@ -74,7 +81,7 @@ class Disaster {
   readonly #log: RunLog
   readonly #intervalMs: number
   readonly #isSlow: boolean
-  /** Can't be packed. */
+  /** Random text that pads the values so that they cannot be compressed. */
   readonly #noise: string
   readonly #keys: Key[] = []
   #isOver = false
@@ -140,7 +147,7 @@ class Disaster {
     }
   }
 
-  /** A client that writes keys of its own, one operation at a time. */
+  /** Starts a client that writes its own set of keys, one operation at a time. */
   async #writer(number: number): Promise<{ done: Promise<void> }> {
     const name = `client-${number}`
     const cache = await this.#cluster.connect<string>({ timeout: 1500, connectTimeout: 20_000 }, name)
@@ -196,11 +203,12 @@ class Disaster {
   async #strike(): Promise<void> {
     const { time, nodes } = this.#cluster
     this.#disasters++
-    // Something is wrong with a disk, before or after.
+    // Sometimes choose a node whose snapshot disk has a fault around the time of the crash.
     const ill = this.#chance(0.3) ? nodes[this.#between(0, nodes.length - 1)] : undefined
     const illness = this.#chance(0.5) ? 'full' : 'hangs'
     const disk = ill?.snapshotDisk
-    // What it keeps nobody from: the others have newer snapshots, or it has older ones.
+    // The disk fault is injected only half of the time. It must not prevent recovery, because the other nodes have
+    // newer snapshots, or this node has older ones.
     const isHarmless = this.#chance(0.5)
     if (disk !== undefined && !isHarmless) {
       this.#log.say(`the snapshot disk of ${ill?.nodeId} ${illness}`)
@@ -216,13 +224,13 @@ class Disaster {
     await this.#cluster.run(Promise.all(endings), 10_000)
     for (const node of nodes) if (this.#chance(0.2)) await this.#verify(node)
     this.#endedMs = time.monotonicMs()
-    // Mostly nobody writes before all has been looked at: what is new hides what was lost.
+    // Usually pause the writers until all keys have been checked, because new writes would hide lost ones.
     this.#looking = this.#chance(0.8)
     if (disk !== undefined) disk[illness] = false
     await time.advance(this.#between(0, 6000))
     for (const node of nodes) {
       time.after(this.#between(0, 3000), () => this.#start(node))
-      // And again, while it loads, joins, or starts over.
+      // Sometimes kill the node a second time, while it loads its snapshot, joins, or starts its partitions over.
       if (!this.#chance(0.3)) continue
       time.after(this.#between(3000, 7000), () => {
         this.#kill(node)
@@ -233,7 +241,7 @@ class Disaster {
   }
 
   #endedMs = 0
-  /** Nobody writes. */
+  /** Whether the writers are paused so that the keys can be checked. */
   #looking = false
 
   #kill(node: TestNode): void {
@@ -263,7 +271,10 @@ class Disaster {
     this.#log.say(`healed after ${Math.round(time.monotonicMs() - startMs)} ms`)
   }
 
-  /** Reads all keys, while nobody writes: each has to be as it was in some moment within the window, or since. */
+  /**
+   * Reads all keys while the writers are paused. Each key must have a value that it had since `floorMs`, the earliest
+   * time at which the last snapshots before the crash can have begun.
+   */
   async #look(): Promise<void> {
     const { time } = this.#cluster
     this.#looking = true
@@ -282,7 +293,8 @@ class Disaster {
   #judge(key: Key, value: string | undefined, version: Version | undefined, floorMs: number): void {
     const nowMs = this.#cluster.time.monotonicMs()
     const { written } = key
-    // The last that was there for certain before the window began; what came later may be lost, what came before is over.
+    // Find the last write that was acknowledged by `floorMs`. Later writes may have been lost, but earlier values must
+    // not reappear.
     const first = written.findLastIndex(({ doneMs }) => doneMs !== undefined && doneMs <= floorMs)
     const since = written.slice(Math.max(0, first))
     const stood = since.findLast((one) =>
@@ -304,7 +316,10 @@ class Disaster {
     key.written = [{ ...stood, doneMs: 0 }]
   }
 
-  /** Every snapshot that a process would list has to be good. Skips a node that runs: its snapshots change. */
+  /**
+   * Checks that every snapshot listed on the node's disk is intact. A running node is skipped, because its snapshots
+   * keep changing.
+   */
   async #verify(node: TestNode): Promise<void> {
     const { host, snapshotDisk } = node
     if (snapshotDisk === undefined || snapshotDisk.hangs) return

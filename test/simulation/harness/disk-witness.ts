@@ -1,6 +1,6 @@
 /**
- * Whether disks keep what they confirmed: what a process synced is there when the next one opens the disk, or something that was written
- * after it. A voter's promises rest on it.
+ * Checks that disks keep the writes that they confirmed. When the next process opens a disk, each key must have its
+ * last synced value or a value written later. The Paxos promises of a voter depend on this.
  */
 
 import type { DurableStore } from '../../../src/kernel/durable-store.ts'
@@ -9,7 +9,9 @@ import type { SimulatedDisk } from '../../../src/testing/simulated-disk.ts'
 type Value = Uint8Array | undefined
 
 export class DiskWitness {
-  /** Per disk and key: the value that was confirmed last, and what was written after it, confirmed or not. */
+  /**
+   * The values that each key of each disk may have: the last synced value, and all later values, whether synced or not.
+   */
   readonly #written = new Map<SimulatedDisk, Map<string, Value[]>>()
   readonly #violation: (what: string) => void
 
@@ -17,7 +19,10 @@ export class DiskWitness {
     this.#violation = violation
   }
 
-  /** A process opens `store` on the disk. */
+  /**
+   * Checks the content of the disk when a process opens `store` on it, and returns a wrapper that records the writes to
+   * `store`.
+   */
   watch(disk: SimulatedDisk, store: DurableStore): DurableStore {
     if (disk.isEmpty) this.#written.delete(disk)
     const written = this.#written.get(disk) ?? new Map<string, Value[]>()

@@ -1,10 +1,10 @@
 /**
- * What goes wrong in a run, drawn at random: single faults, and the combinations that random ones rarely reach (the primary
- * dies just after a slow follower left its set; the new primary dies during its takeover; the primary is cut off from
- * its peers while clients reach it).
+ * Injects random faults into a run. Besides single faults, it injects combinations that would rarely occur by chance:
+ * the primary dies just after a slow follower has left its in-sync set, the new primary dies during its takeover, or
+ * the primary is cut off from its peers while clients still reach it.
  *
- * Processes lose their memory only as long as every partition keeps a set that holds all that was acknowledged, so that no
- * acknowledged write may be lost, whatever else happens.
+ * A process is killed only if every partition keeps a set of replicas that holds all acknowledged writes. Losing an
+ * acknowledged write is therefore always a violation.
  */
 
 import { drainedRing, fullRing, ringChange } from '../../../src/control/rebalance/ring-change.ts'
@@ -25,10 +25,10 @@ export interface FaultPorts {
   readonly random: SeededRandom
   readonly watch: TopologyWatch
   readonly coverage: Coverage
-  /** Machines of clients. */
+  /** The names of the client machines. */
   readonly clients: readonly string[]
   readonly everyMs: number
-  /** Of the disks while no fault makes them slower. Default: 1. */
+  /** Returns the slowness factor that disks have while no fault slows them down further. The default is 1. */
   diskSlowness?(): number
   say(line: string): void
 }
@@ -84,7 +84,7 @@ export class Faults {
     this.#weights = this.#faults.reduce((sum, [weight]) => sum + weight, 0)
   }
 
-  /** Strikes again and again, until `end`. */
+  /** Injects faults at random intervals until `end` is called. */
   start(): void {
     const { cluster, random, everyMs } = this.#ports
     cluster.time.after(everyMs * (0.2 + 1.6 * uniform(random)), () => {
@@ -94,13 +94,13 @@ export class Faults {
     })
   }
 
-  /** Strikes again after `end`, once the faults before it have run out. */
+  /** Resumes injecting faults after `end`. Call this only once the earlier faults have expired. */
   again(): void {
     this.#over = false
     this.start()
   }
 
-  /** Starts anew what can't go on, as a supervisor of processes does. */
+  /** Periodically restarts the nodes that have stopped with a fatal error, as a process supervisor would. */
   tend(): void {
     const { cluster } = this.#ports
     cluster.time.after(TEND_EVERY_MS, () => {
@@ -116,7 +116,7 @@ export class Faults {
     })
   }
 
-  /** Undoes everything: links heal, processes go on, dead ones are started again. */
+  /** Undoes all faults: heals the links, resumes paused processes and restarts dead ones. */
   end(): void {
     this.#over = true
     this.#aimed.end()
@@ -131,7 +131,10 @@ export class Faults {
     }
   }
 
-  /** Runs a fault that takes several steps and decides itself which processes run. It may cost any disks. */
+  /**
+   * Suspends the random faults while `fault` runs. That fault has several steps, decides itself which processes run,
+   * and may wipe any number of disks.
+   */
   async standAside(fault: () => Promise<void>): Promise<void> {
     this.end()
     this.#isAside = true
@@ -227,7 +230,7 @@ export class Faults {
   #restart(node: TestNode): void {
     if (this.#isAside) return
     const { cluster, coverage, say } = this.#ports
-    // Whoever loses the register's disks of a majority loses the register: only one disk is ever lost in a run.
+    // At most one disk is wiped per run, because the topology is lost if a majority of the voters lose their disks.
     const emptied = !this.#diskLost && uniform(this.#ports.random) < 0.2
     if (emptied) this.#diskLost = true
     say(`${node.nodeId} starts again${emptied ? ' with an empty disk' : ''}`)
@@ -237,7 +240,7 @@ export class Faults {
 
   #diskLost = false
 
-  /** A further node joins, and a while later its share of the data is to be moved to it. */
+  /** Lets a new node join, and a while later proposes to move its share of the data to it. */
   #join(): void {
     const { cluster, say } = this.#ports
     if (cluster.nodes.length > this.#founders + 1) return
@@ -249,7 +252,10 @@ export class Faults {
     )
   }
 
-  /** What a node holds is to move to others, as long as there are enough others; or it gets its share back. */
+  /**
+   * Drains a node if enough other nodes remain to hold its data. If a node is already drained, gives that node its
+   * share back instead.
+   */
   #drain(): void {
     this.#changeRing((topology) => {
       const { nodes } = topology.ring
@@ -290,7 +296,7 @@ export class Faults {
 
   #fullDisk(): void {
     const { disk, core } = this.#anyNode()
-    // A node that can't write what it promises ends.
+    // Skip the fault if the node must not die, because a node exits if it cannot write its Paxos promises to disk.
     if (core !== undefined && !this.#mayLose(core.incarnation)) return
     disk.full = true
     this.#ports.cluster.time.after(this.#lasting(), () => {
@@ -298,7 +304,7 @@ export class Faults {
     })
   }
 
-  /** Often for longer than a node waits for a write, which is done all the same in the end. */
+  /** Makes a disk hang, often for longer than the node waits for a write. The write still completes in the end. */
   #hangDisk(): void {
     const { disk } = this.#anyNode()
     disk.hangs = true
@@ -354,14 +360,14 @@ export class Faults {
     }
   }
 
-  /** Whoever wants to have a primary replaced has to ask another voter. */
+  /** Pauses the coordinator, so that a node that wants a primary replaced has to ask another voter. */
   #pauseCoordinator(): void {
     const [first] = (this.#ports.watch.newest?.voters ?? []).map(({ nodeId }) => nodeId as string).sort()
     const node = this.#ports.cluster.nodes.find(({ nodeId }) => nodeId === first)
     if (node !== undefined) this.#pause(node, this.#between(1000, 6000))
   }
 
-  /** Each client reaches one half only. */
+  /** Splits the nodes and clients into two halves, so that each client reaches only the nodes in its own half. */
   #halve(): void {
     const isLeft = (): boolean => uniform(this.#ports.random) < 0.5
     const all = [...this.#names(), ...this.#ports.clients]
@@ -376,8 +382,8 @@ export class Faults {
   }
 
   /**
-   * A verdict that comes too early must cost nothing but a takeover: the old primary's lease may still run, what it sent is
-   * still under way, and some clients hear of nobody but it.
+   * Cuts a primary off and declares it dead prematurely. This must cause nothing worse than a takeover, although the
+   * old primary's lease may still be valid, its frames are still in flight, and some clients can reach no other node.
    */
   #isolateDeclaredDead(): void {
     const primary = this.#nodeAt(this.#anyPartition()?.primary)
@@ -392,7 +398,9 @@ export class Faults {
     if (primary !== undefined && this.#declareDead(primary)) this.#pause(primary, this.#brief())
   }
 
-  /** Stops a machine with its clocks; sometimes its wall clock is right when it goes on. */
+  /**
+   * Suspends a machine, which also stops its clocks. In half of the cases, its wall clock is corrected when it resumes.
+   */
   #suspend(node: TestNode, ms: number = this.#lasting()): void {
     const { cluster, random, say } = this.#ports
     if (node.host.paused || node.core === undefined) return
@@ -406,7 +414,10 @@ export class Faults {
     })
   }
 
-  /** When its machine goes on, clients reach it before the other nodes do, and its clock says that its lease still runs. */
+  /**
+   * Suspends a primary's machine and declares the primary dead. When the machine resumes, clients reach the primary
+   * before the other nodes do, and by its own clock its lease is still valid.
+   */
   #suspendDeclaredDead(): void {
     const primary = this.#nodeAt(this.#anyPartition()?.primary)
     if (primary === undefined || !this.#declareDead(primary)) return
@@ -415,7 +426,7 @@ export class Faults {
     this.#isolate(primary, false, ms + this.#between(50, 1000))
   }
 
-  /** Somebody holds the process dead, and says so again and again for a while. */
+  /** Makes other nodes propose several times that the node's process has failed, although it is alive. */
   #declareDead(node: TestNode): boolean {
     const { cluster, say, watch } = this.#ports
     const { nodeId, core } = node
@@ -444,7 +455,7 @@ export class Faults {
     return others[this.#between(0, others.length - 1)]
   }
 
-  /** Mostly less than what peers take for silence. */
+  /** Returns a random duration that is usually too short for peers to consider a node unresponsive. */
   #brief(): number {
     return uniform(this.#ports.random) < 0.6 ? this.#between(200, 1000) : this.#between(1000, 3500)
   }

@@ -27,7 +27,7 @@ export class GossipNode {
   incarnation = ''
   gossip: Gossip | undefined
   condemned = 0
-  /** What it was told of later topologies. */
+  /** The newer topologies that gossip has reported to this node, each as sender, epoch and hash. */
   readonly ahead: [string, number, number][] = []
 
   constructor(nodeId: string, address: string, host: SimulatedHost) {
@@ -60,7 +60,7 @@ export class GossipCluster {
     })
   }
 
-  /** Starts every node and waits until each knows all. */
+  /** Starts every node, and waits until each node sees all other nodes as alive. */
   static async started(...of: ConstructorParameters<typeof GossipCluster>): Promise<GossipCluster> {
     const cluster = new GossipCluster(...of)
     for (const node of cluster.nodes) cluster.startNode(node)
@@ -116,7 +116,7 @@ export class GossipCluster {
     this.network.cut(b.host.name, a.host.name)
   }
 
-  /** How `node` sees that process of `other`; its present one by default. */
+  /** Returns the view that `node` has of one incarnation of `other`, by default the current incarnation. */
   view(node: GossipNode, other: GossipNode, incarnation: string = other.incarnation): MemberView | undefined {
     return node.gossip
       ?.members()
@@ -128,7 +128,7 @@ export class GossipCluster {
     if (verdict !== 'alive') throw new Error(`${node.nodeId} holds ${other.nodeId} for ${verdict}`)
   }
 
-  /** Deaths and departures, as they were seen. */
+  /** The recorded changes in which a node saw a member die or leave. */
   get losses(): Change[] {
     return this.changes.filter(({ verdict }) => verdict === 'dead' || verdict === 'left')
   }

@@ -1,9 +1,12 @@
-/** Whether a cluster has healed: every partition fully replicated, settled and served, and every node of one mind. */
+/**
+ * Checks whether a cluster has healed: every partition is fully replicated, settled and served, and all nodes have the
+ * same topology.
+ */
 
 import type { TestCluster } from '../../../src/testing/test-cluster.ts'
 import { expectedOf } from './regrouping.ts'
 
-/** What is still missing; empty once all has healed. */
+/** Returns the remaining problems of the cluster, or an empty list once it has healed. */
 export function unhealed(cluster: Pick<TestCluster, 'nodes'>): string[] {
   const problems: string[] = []
   const [first] = cluster.nodes

@@ -1,6 +1,6 @@
 /**
- * What the invalidated tags and the clears of a partition hide, as a string. Replicas whose logs end with the same record hide the same
- * entries, whichever of them were removed already.
+ * Describes in a string which entries of a partition are hidden by tag invalidations and clears. Replicas whose logs
+ * end with the same record must hide the same entries, regardless of which hidden entries have already been removed.
  */
 
 import type { Engine, EntryIndex } from '../../../src/engine/engine.ts'
@@ -28,7 +28,10 @@ export function hiddenIn(engine: Engine, partition: number): string {
   return `${hidden.sort().join()}; ${clears.join(' ')}; ${historyOf(new ByteReader(w.bytes, 0, w.length))}`
 }
 
-/** When tags were invalidated last. The order of the rows means nothing. */
+/**
+ * Returns the times of the latest tag invalidations as a string. The rows are sorted, because their stored order is
+ * irrelevant.
+ */
 function historyOf(r: ByteReader): string {
   for (let left = r.varint(); left > 0; left--) {
     r.varint()

@@ -1,6 +1,7 @@
 /**
- * What must hold in a cluster at every moment, checked after every event of a simulation from outside: it reads the nodes'
- * state and trusts nothing they say of themselves. Only nodes on which something ran are looked at again.
+ * Checks the invariants of a cluster after every event of a simulation. The checks inspect the nodes' state directly
+ * and do not trust what the nodes report about themselves. A node is checked again only if code has run on it since the
+ * last check.
  */
 
 import type { NodeCore } from '../../../src/node/node-core.ts'
@@ -12,7 +13,7 @@ import { hiddenIn } from './hidden-entries.ts'
 import type { RunLog } from './run-log.ts'
 import type { TopologyWatch } from './topology-watch.ts'
 
-/** What was seen of one replica last. */
+/** The state of one replica at the previous check. */
 interface Seen {
   readonly replica: Replica
   role: string
@@ -20,21 +21,24 @@ interface Seen {
   sequence: number
 }
 
-/** No lease is longer, by any clock. */
+/** An upper bound on the duration of a lease, whichever node's clock measures it. */
 export const LEASE_MAX_MS = 5000
-/** Events between two looks at all that is held. */
+/** The number of simulation events between two checks of all stored entries. */
 const LOOK_EVERY = 3000
 
 export class Invariants {
   readonly #cluster: TestCluster
   readonly #watch: TopologyWatch
   readonly #coverage: Coverage
-  /** Per partition, and epoch and sequence of the last entry: the digest of a replica there, and whose it was. */
+  /**
+   * The digest of the first replica seen at each log position, and that replica's name. The key consists of the
+   * partition and the epoch and sequence number of the last log record.
+   */
   readonly #digests = new Map<
     string,
     { readonly digest: number; readonly hidden: string; readonly who: string }
   >()
-  /** Per partition and partition epoch: the process that served as its primary. */
+  /** The process that served as primary, keyed by partition and partition epoch. */
   readonly #servers = new Map<string, string>()
   readonly #diverged = new Map<NodeCore, number>()
   readonly #seen = new Map<NodeCore, Map<number, Seen>>()
@@ -58,7 +62,7 @@ export class Invariants {
     }
   }
 
-  /** Whatever is held under a version is what it says, of learners too. */
+  /** Checks that all replicas, including learners, hold the same content for the same version of an entry. */
   #look(): void {
     for (const { nodeId, core } of this.#cluster.nodes) {
       for (const { message } of core?.observer.events.list({ kinds: ['node.disbelieved'] }) ?? [])
@@ -120,7 +124,7 @@ export class Invariants {
     before.sequence = lastSequence
   }
 
-  /** One process serves a partition at one epoch, ever. */
+  /** Checks that only one process ever serves a partition at a given epoch. */
   #served(at: string, core: NodeCore, { partition, partitionEpoch }: Replica): void {
     const name = `${partition}@${partitionEpoch}`
     const server = this.#servers.get(name)
@@ -132,8 +136,11 @@ export class Invariants {
   }
 
   /**
-   * Whoever begins to serve is alone: no earlier primary could still answer by its lease, nor this one by its own beside a later one. The lease of a
-   * machine whose clocks stood still may run for longer; no linearizable answer relies on it.
+   * Checks that a primary that begins to serve is the only one that can answer. No earlier primary may still hold a
+   * lease, and this primary must not hold a lease at the same time as a later primary.
+   *
+   * Recently suspended machines are exempt, because their clocks stopped and their leases may last longer. No
+   * linearizable read relies on such a lease.
    */
   #leaseIsOver(at: string, core: NodeCore, partition: number, partitionEpoch: number): void {
     const own = core.dataPlane?.replicator
@@ -144,7 +151,7 @@ export class Invariants {
     for (const node of this.#cluster.nodes) {
       const { nodeId, core: other } = node
       if (other === undefined || other === core || isSuspended(node)) continue
-      // A node that has said goodbye answers no client.
+      // Skip a node that has announced its stop, because it no longer answers clients.
       if (other.isStopping) continue
       const replicator = other.dataPlane?.replicator
       const replica = replicator?.replica(partition)
@@ -154,7 +161,7 @@ export class Invariants {
     }
   }
 
-  /** Replicas whose last entry is the same hold the same. */
+  /** Checks that replicas whose logs end with the same record hold the same data. */
   #digest(at: string, core: NodeCore, { partition, lastEpoch, lastSequence, role }: Replica): void {
     const engine = core.dataPlane?.engine
     const digest = fold(engine?.digest(partition))

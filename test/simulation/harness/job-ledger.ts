@@ -1,10 +1,12 @@
 /**
- * What is true of jobs whatever happens to nodes, checked from outside while a cluster runs:
+ * Checks the invariants of scheduled jobs from outside while a cluster runs. They must hold whatever happens to the
+ * nodes:
  *
- * 1. One process at a time does a run, and one run of a job goes on at a time: nothing of an attempt is done once a later one has begun.
- * 2. Every scheduled time, from the definition of the job on, is given to one run or reported missed, and never to two.
- * 3. A run ends once. None is lost: it is open, or it ended.
- * 4. The history stays within its bound.
+ * 1. Each run is executed by one process at a time, and each job has one active run at a time. An attempt does no more
+ *    work once a later attempt has begun.
+ * 2. Every scheduled time since the job was defined is either assigned to exactly one run or reported as missed.
+ * 3. A run ends only once, and is never lost: it is either open or recorded as ended.
+ * 4. The history stays within its size limit.
  */
 
 import type { JobContext, JobKind } from '../../../src/jobs/job-kind.ts'
@@ -23,11 +25,13 @@ const keyOf = ({ job, atMs, isManual }: RunName): string => `${job}/${atMs}/${is
 
 export class JobLedger {
   readonly #cluster: TestCluster
-  /** By job: what was done last. */
+  /** The most recent step of work of each job. */
   readonly #last = new Map<string, Effect>()
-  /** By job: attempts that were overtaken. */
+  /** The attempts of each job that a later attempt has superseded. */
   readonly #over = new Map<string, Set<string>>()
-  /** Scheduled times by what became of them. */
+  /**
+   * The scheduled times of each job that were assigned to a run. `missed` holds the times that were reported as missed.
+   */
   readonly claimed: Map<string, Set<number>> = new Map()
   readonly missed: { job: string; fromMs: number; toMs: number; count: number }[] = []
   readonly outcomes: Map<string, string> = new Map()
@@ -39,7 +43,10 @@ export class JobLedger {
     this.#cluster = cluster
   }
 
-  /** Work that takes a while, in steps each of which must be the only one's. */
+  /**
+   * Returns a job kind that works in several timed steps. Each step checks that no other attempt or process is running
+   * the job.
+   */
   kind(
     node: TestNode,
     stepsOf: (run: RunName) => number,
@@ -80,7 +87,7 @@ export class JobLedger {
     this.#attemptsMax = Math.max(this.#attemptsMax, attempt)
   }
 
-  /** Looks at the newest record that any node knows. Call after every event. */
+  /** Checks the newest jobs record that any node knows. Call this after every event. */
   observe(): void {
     let newest: { epoch: number; jobs: JobsRecord | undefined } | undefined
     for (const node of this.#cluster.nodes) {
@@ -144,7 +151,9 @@ export class JobLedger {
     }
   }
 
-  /** Scheduled times between these that were not dealt with exactly once. */
+  /**
+   * Returns the scheduled times between `fromMs` and `untilMs` that were not run or reported as missed exactly once.
+   */
   unaccounted(job: string, expression: string, fromMs: number, untilMs: number): string[] {
     const wrong: string[] = []
     const schedule = parseSchedule(expression)
@@ -160,7 +169,7 @@ export class JobLedger {
     return wrong
   }
 
-  /** How often one run changed hands. */
+  /** The highest attempt number of any run, which shows how often a run moved to another process. */
   get attemptsMax(): number {
     return this.#attemptsMax
   }

@@ -1,8 +1,10 @@
 /**
- * An application that loads entries with `getOrSet`, from a database that all share, and changes them: it deletes, sets,
- * clears, and invalidates tags. Whatever it reads must be at least as new as the last change that was acknowledged before.
- * That includes the results of loads that store nothing, because they find no row, skip the cache, throw, or return a
- * value that cannot be stored.
+ * Simulates an application that loads entries with `getOrSet` from a database shared by all applications. The
+ * application also deletes, sets and clears the entries, and invalidates their tags.
+ *
+ * Every value that it reads must be at least as new as the last change that was acknowledged before the read. That
+ * includes the results of loads that store nothing, because they find no row, skip the cache, throw, or return a value
+ * that cannot be stored.
  */
 
 import type { Cache } from '../../../src/client/cache.ts'
@@ -22,9 +24,9 @@ export interface LoadingPorts {
   readonly witness: ChangeWitness
   readonly timeoutMs: number
   readonly thinkMaxMs: number
-  /** Whether the key's partition started over with less than was acknowledged. */
+  /** Returns whether the key's partition has started over and lost acknowledged writes. */
   isLost(key: string): boolean
-  /** Whether a lease may have outlasted its time: a machine was suspended with its clocks. */
+  /** Returns whether a lease may have lasted too long, because a machine was suspended and its clocks stopped. */
   areLeasesDoubtful(): boolean
   /** All loading applications of the run, including this one. */
   readonly applications: readonly LoadingApplication[]
@@ -41,22 +43,27 @@ export const TAGS: ReadonlyMap<string, readonly string[]> = new Map([
   ['load-2', ['all', 'even']],
 ])
 const KEYS = [...TAGS.keys()]
-/** So many entries of one partition that invalidated ones are not all removed at once. */
+/** Many keys in one partition, enough that their entries are not all removed at once after an invalidation. */
 const CROWD = Array.from({ length: 50 }, (_, i) => `{load-0}:${i}`)
-/** All of them, to the witness. */
+/** The single key under which the `ChangeWitness` tracks all keys of `CROWD`. */
 const CROWDED = 'crowd'
-/** No entry carries it; some reads name it. */
+/** A tag that no entry has, but that some reads pass in their `tags` option. */
 const PAGE = 'page'
-/** A failed query. Its `cause` is a value of the witness, which tells when the query ran. */
+/**
+ * The error of a failed query. Its `cause` is a value from the `ChangeWitness`, which identifies when the query ran.
+ */
 class DatabaseError extends Error {}
 const ANSWER_DELAY_MAX_MS = 40
 const LOAD_MAX_MS = 300
-/** A call may end this much later than it should. */
+/** How long after its time limit a call may still end. */
 const LATE_MS = 100
 
 export class LoadingApplication {
   readonly #ports: LoadingPorts
-  /** When each own load has ended, by its value, or by its key if it found nothing. */
+  /**
+   * The end time of each load of this application, keyed by the loaded value, or by the cache key if the load found
+   * nothing.
+   */
   readonly #loadEnds = new Map<unknown, number>()
   readonly #races: Promise<void>[] = []
   #isRunning = false
@@ -65,11 +72,11 @@ export class LoadingApplication {
 
   constructor(ports: LoadingPorts) {
     this.#ports = ports
-    // The failures of loaders are intended, and would otherwise become warnings.
+    // Ignore loader errors. They are intentional, and would become warnings without a listener.
     ports.cache.on('loaderError', () => {})
   }
 
-  /** Operates until `enough` says so, with two calls at a time. */
+  /** Makes random calls, two at a time, until `enough` returns true. */
   async run(enough: () => boolean): Promise<void> {
     const { random, thinkMaxMs, applications, delayAnswers } = this.#ports
     const lane = async (): Promise<void> => {
@@ -86,7 +93,7 @@ export class LoadingApplication {
     delayAnswers(0)
   }
 
-  /** Reads the entry until that works. */
+  /** Retries a read of the key until the read succeeds. */
   async waitFor(key: string): Promise<void> {
     for (let left = 40; left > 0; left--) {
       const isAnswered = await this.#ports.cache.get(key, { read: 'linearizable' }).then(
@@ -98,7 +105,10 @@ export class LoadingApplication {
     }
   }
 
-  /** Several calls for one entry at the same time. @param read called by each load */
+  /**
+   * Makes several concurrent `getOrSet` calls for one key.
+   * @param read supplies the value of each load
+   */
   rush(key: string, read: () => number): Promise<unknown[]> {
     const { cache } = this.#ports
     const load = async (): Promise<unknown> => {
@@ -106,7 +116,8 @@ export class LoadingApplication {
       await sleep(this.#ports.host, 200)
       return value
     }
-    // A client that gets no answer in time loads without the cluster, and some messages are slow.
+    // Use long timeouts, because some messages are slow, and a client that gets no answer in time loads without the
+    // cluster.
     const options = { ttl: 60_000, timeout: 10_000, cacheTimeout: 10_000 }
     return Promise.all([1, 2, 3].map(() => cache.getOrSet(key, load, options)))
   }
@@ -176,7 +187,9 @@ export class LoadingApplication {
     })
   }
 
-  /** An entry is absent to it that a change has hidden. */
+  /**
+   * Runs a `touch` or `expire` call, and checks that the call treats an entry hidden by an earlier change as absent.
+   */
   async #touch(key: string, call: () => Promise<boolean>): Promise<void> {
     const { name, witness, isLost, violation } = this.#ports
     const oldestMs = witness.oldestMs(key, false)
@@ -188,7 +201,7 @@ export class LoadingApplication {
     })
   }
 
-  /** If there is an entry, the answer shows it. */
+  /** Sets the key if it is absent. If an entry exists, the result contains its value, which is checked like a read. */
   async #setIfAbsent(key: string): Promise<void> {
     const { cache, witness, timeoutMs } = this.#ports
     const value = witness.given(key)
@@ -227,7 +240,7 @@ export class LoadingApplication {
     const { random, witness, host } = this.#ports
     return async (context) => {
       this.loads++
-      // Which tags an entry has is often known only once it is loaded.
+      // Set the tags inside the loader, because real applications often know an entry's tags only after loading it.
       context.set({ tags: TAGS.get(key) ?? [] })
       const [before, after, luck] = [uniform(random) ** 2, uniform(random) ** 2, uniform(random)]
       await sleep(this.#ports.host, (before * LOAD_MAX_MS) / 2)
@@ -267,8 +280,8 @@ export class LoadingApplication {
   }
 
   /**
-   * @param names the key, and further tags that the call names
-   * @param isAlwaysCurrent whether the answer relies on no clock
+   * @param names the key, followed by any extra tags that the call passes
+   * @param isAlwaysCurrent whether the result must be current even if clocks have stopped
    */
   async #checked(
     names: readonly string[],
@@ -308,15 +321,15 @@ export class LoadingApplication {
   }
 
   /**
-   * Whether the call shared a load that was running when it began, because no node answered. Then nobody could tell this
-   * process of changes since that load began.
+   * Returns whether the call joined an already running load while no node was reachable. In that case, the client could
+   * not learn of the changes made since that load began.
    */
   #isSharedAlone(value: unknown, startedMs: number): boolean {
     const endedMs = this.#loadEnds.get(value)
     return endedMs !== undefined && endedMs >= startedMs && this.#ports.cache.status !== 'connected'
   }
 
-  /** @returns whether nothing of it is under way any more */
+  /** @returns whether the outcome is final, so that no request of the change can still take effect */
   async #change(
     what: string,
     keys: readonly string[],
@@ -353,7 +366,10 @@ export class LoadingApplication {
     return undefined
   }
 
-  /** How an entry is stored: so briefly that some expire in a run. */
+  /**
+   * Returns random options for storing an entry. The time to live is short enough that some entries expire during a
+   * run.
+   */
   #life(key: string): { readonly ttl: number; readonly grace?: number; readonly tags: readonly string[] } {
     const { random } = this.#ports
     const ttl = integerBetween(random, 100, 4000)

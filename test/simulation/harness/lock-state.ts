@@ -1,4 +1,4 @@
-/** What the primary of a lock knows about it. */
+/** The state of a lock as seen by the primary of its key. */
 
 import { ByteReader, ByteWriter } from '../../../src/kernel/bytes.ts'
 import type { TestCluster } from '../../../src/testing/test-cluster.ts'
@@ -8,11 +8,11 @@ import { partitionOfKey } from './partition-history.ts'
 export interface LockState {
   /** The id of the node that is primary of the key now. */
   readonly primary: string | undefined
-  /** How many clients wait for the lock there. */
+  /** The number of clients that wait for the lock on that primary. */
   readonly waiting: number
 }
 
-/** The state of a lock of the first region. */
+/** Returns the state of the lock `key` in the first region. */
 export function lockState(cluster: TestCluster, key: string): LockState {
   for (const { nodeId, core } of cluster.nodes) {
     const { replicator } = core?.dataPlane ?? {}

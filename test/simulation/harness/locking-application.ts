@@ -1,6 +1,7 @@
 /**
- * An application that uses locks, and a witness that sees who believes to have which. One client at a time has a lock by the
- * clocks of all of them, and each holder has a higher token than the one before.
+ * Simulates an application that uses locks, and provides a witness that tracks which client believes that it holds
+ * which lock. At most one client at a time may hold a lock, each judging by its own clock. Each holder must get a
+ * higher fencing token than the previous holder.
  */
 
 import type { Cache } from '../../../src/client/cache.ts'
@@ -12,13 +13,16 @@ import type { SimulatedHost } from '../../../src/testing/simulated-host.ts'
 import type { LockState } from './lock-state.ts'
 
 const KEYS = ['lock-0', 'lock-1', 'lock-2']
-/** Longest time for which the application asks. */
+/** The longest time to live that the application requests for a lock. */
 export const LOCK_TTL_MS = 3000
-/** A partition that started over grants no locks for 30 s. */
+/**
+ * How long to wait for a lock after the cluster has healed. The wait is long because a partition that has started over
+ * grants no locks for 30 s.
+ */
 const FREE_AGAIN_MS = 60_000
-/** Between two clients that ask, at least. */
+/** The minimum interval between the lock requests of two clients when the queue order is checked. */
 const APART_MS = 500
-/** Within this time a request reaches the primary. */
+/** The longest that a lock request may take to reach the primary. */
 const ARRIVAL_MS_MAX = 10_000
 
 const EXPECTED: ReadonlySet<ErrorCode> = new Set([
@@ -67,7 +71,10 @@ export class LockWitness {
     this.#holders.get(holder.lock.key)?.delete(holder)
   }
 
-  /** To be called after each event. @param isDoubtful whether a machine was suspended with its clocks */
+  /**
+   * Checks that no two clients hold the same lock. Call this after each event.
+   * @param isDoubtful returns whether a machine was suspended, so that its clocks stopped
+   */
   check(isDoubtful: () => boolean): void {
     for (const [key, holders] of this.#holders) {
       if (holders.size < 2) continue
@@ -93,7 +100,7 @@ export interface LockingPorts {
 
 export class LockingApplication {
   readonly #ports: LockingPorts
-  /** Locks that it got, and those that it lost. */
+  /** The number of locks that this application acquired. `lost` counts the locks that it lost. */
   locks = 0
   lost = 0
 
@@ -101,7 +108,7 @@ export class LockingApplication {
     this.#ports = ports
   }
 
-  /** Two calls at a time. */
+  /** Makes random lock calls, two at a time, until `enough` returns true. */
   async run(enough: () => boolean): Promise<void> {
     const { random, thinkMaxMs } = this.#ports
     const lane = async (): Promise<void> => {
@@ -113,12 +120,16 @@ export class LockingApplication {
     await Promise.all([lane(), lane()])
   }
 
-  /** Everything works again: each lock can be had, and those who wait get it in their order. */
+  /**
+   * Checks, after the cluster has healed, that each lock can be acquired and that waiting clients get it in the order
+   * of their requests.
+   */
   async finish(all: readonly LockingApplication[]): Promise<void> {
     const { violation } = this.#ports
     for (const key of KEYS) {
       try {
-        // Where a primary still moves back to where it belongs, clients queue again. There is one more try for each of these.
+        // Repeat the check whenever the lock's primary has moved. Partitions may still be returning to their preferred
+        // nodes, which makes the clients queue again.
         let line = await this.#line(key, all)
         for (let left = 20; line.hasMoved && left > 0; left--) line = await this.#line(key, all)
         const isInOrder = line.order.length === all.length && line.order.every((one, at) => one === at)
@@ -129,7 +140,10 @@ export class LockingApplication {
     }
   }
 
-  /** All ask for the lock, one after the other. @returns in which order they get it, and whether its primary moved meanwhile */
+  /**
+   * Makes all applications request the lock, one after the other.
+   * @returns the order in which they got the lock, and whether its primary moved meanwhile
+   */
   async #line(
     key: string,
     all: readonly LockingApplication[],
@@ -141,7 +155,8 @@ export class LockingApplication {
     const waiting: Promise<void>[] = []
     for (const [i, one] of all.entries()) {
       waiting.push(one.#queue(key, () => order.push(i)))
-      // The order is that in which requests reach the primary. A slow one would be overtaken by the next.
+      // Wait until this request has reached the primary. The queue is ordered by arrival, so the next request could
+      // otherwise overtake a slow one.
       for (let leftMs = ARRIVAL_MS_MAX; leftMs > 0; leftMs -= APART_MS) {
         await sleep(this.#ports.host, APART_MS)
         const { primary, waiting: arrived } = stateOf(key)
@@ -189,7 +204,7 @@ export class LockingApplication {
     })
   }
 
-  /** Extends it now and then, and sometimes forgets to release it. */
+  /** Holds the lock for `workMs` and extends it occasionally. Sometimes the lock is deliberately not released. */
   async #use(lock: Lock, workMs: number): Promise<void> {
     const { random } = this.#ports
     const isForgotten = uniform(random) < 0.15
