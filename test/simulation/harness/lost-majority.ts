@@ -1,15 +1,16 @@
 /**
- * The majority of the voters is lost for good, an operator forces a recovery, and the lost nodes return.
+ * Simulates the permanent loss of a majority of the voters. An operator forces a recovery, and the lost nodes return
+ * afterwards.
  *
- * Before the loss, the survivors may have been cut off, so that the others went on without them. The lost nodes die,
- * lose power or stand still, and some are replaced before the recovery. A survivor may restart.
+ * Before the loss, the survivors may have been cut off, so that the other nodes continued without them. The lost nodes
+ * die, lose power or hang, and some are replaced before the recovery. A survivor may restart.
  *
- * Invariants, beside all those of any run:
- * 1. A recovery is refused while a majority answers, and succeeds once none does.
- * 2. Each partition continues with the longest log that a survivor holds, and entries of such a log are read.
- * 3. Regions stay, and all epochs are above those that any node had before.
- * 4. A former member never is a member or a voter again, and it stops when it returns.
- * 5. What is acknowledged after the recovery is kept.
+ * These invariants are checked in addition to the usual ones:
+ * 1. A recovery is refused while a majority answers, and succeeds once no majority does.
+ * 2. Each partition continues with the longest log that a survivor holds, and the entries of that log can be read.
+ * 3. The regions are unchanged, and all epochs are higher than any epoch before the recovery.
+ * 4. A former member never becomes a member or a voter again, and it stops when it returns.
+ * 5. Writes that are acknowledged after the recovery are kept.
  */
 
 import { isDeepStrictEqual } from 'node:util'
@@ -36,14 +37,17 @@ export interface LostMajorityPorts {
 }
 
 const KEYS = 16
-/** Faults that were under way end within this time. */
+/** How long to wait until all previously injected faults have ended. */
 const CALM_MS = 6500
 const WAIT_MS_MAX = 25_000
 
 export class LostMajority {
   readonly #ports: LostMajorityPorts
   readonly #founders: number
-  /** Keys that must be readable, unless their partition starts over after this time. */
+  /**
+   * The keys that must stay readable, each with a timestamp. A key is exempt if its partition starts over after that
+   * timestamp.
+   */
   readonly #kept = new Map<string, number>()
   /** The disks of the nodes that were lost. */
   readonly #formerDisks = new Set<string>()
@@ -56,7 +60,9 @@ export class LostMajority {
     this.#founders = ports.cluster.nodes.length
   }
 
-  /** Before any fault. */
+  /**
+   * Writes the initial keys, and checks that a healthy cluster refuses a forced recovery. Call this before any fault.
+   */
   async prepare(): Promise<void> {
     const { cluster, log } = this.#ports
     await this.#write('before')
@@ -76,7 +82,7 @@ export class LostMajority {
     this.isOver = true
   }
 
-  /** To be called after each event. */
+  /** Checks that no former member has rejoined after the recovery. Call this after each event. */
   check(): void {
     const { newest } = this.#ports.watch
     if (newest?.recovery === undefined || newest === this.#checked) return
@@ -88,7 +94,7 @@ export class LostMajority {
       if (this.#formerDisks.has(diskId)) this.#ports.log.violation(`the former member ${nodeId} is back`)
   }
 
-  /** Once all has healed. */
+  /** Checks that the expected keys have survived the recovery. Call this once the cluster has healed. */
   async finish(): Promise<void> {
     const { cache, watch, log } = this.#ports
     for (const [key, sinceMs] of this.#kept) {
@@ -100,7 +106,8 @@ export class LostMajority {
 
   async #strike(): Promise<void> {
     const { cluster, watch, log } = this.#ports
-    // The survivors must know the cluster, and no earlier fault may resume a node that is lost.
+    // First let the cluster recover from earlier faults. The survivors must know the topology, and the end of an
+    // earlier fault must not resume a lost node.
     await this.#pause(CALM_MS)
     for (const node of cluster.nodes.filter(({ core }) => core === undefined || core.failure !== undefined)) {
       cluster.killNode(node)
@@ -141,7 +148,7 @@ export class LostMajority {
     })
   }
 
-  /** So many voters that no majority is left, and perhaps further nodes. */
+  /** Chooses the nodes to lose: enough voters that no majority is left, and sometimes further nodes. */
   #chooseLost({ voters }: Topology): TestNode[] {
     const left = [...this.#ports.cluster.nodes]
     const lost: TestNode[] = []
@@ -149,7 +156,8 @@ export class LostMajority {
       left.filter((node) => voters.some((v) => v.nodeId === node.nodeId)).length
     while (left.length > 1 && (votersLeft() >= majorityOf(voters.length) || this.#chance(0.2)))
       lost.push(...left.splice(this.#between(0, left.length - 1), 1))
-    // Replacements are configured with the founders' addresses only, so one of these has to survive.
+    // Make sure that a founding node survives, because replacement nodes are configured with the founders' addresses
+    // only.
     const isFounder = (node: TestNode): boolean => this.#ports.cluster.nodes.indexOf(node) < this.#founders
     if (!left.some(isFounder)) lost.splice(lost.findIndex(isFounder), 1, ...left)
     return lost
@@ -164,9 +172,9 @@ export class LostMajority {
       const p = this.#partitionOf(key)
       return (longest[p] ?? -1) > 0 && !watch.recovered.has(p)
     })
-    // As an operator would: until all that run are named, and the command succeeds.
+    // Retry as an operator would, until the dry run lists all running nodes and the command succeeds.
     const running = cluster.nodes.filter(
-      // A replacement may have met a disk fault that was set up earlier.
+      // Exclude failed nodes, because a replacement may have hit a disk fault that was set up earlier.
       ({ core, host }) => core !== undefined && core.failure === undefined && !host.paused,
     )
     for (let attempt = 0; ; attempt++) {
@@ -202,7 +210,10 @@ export class LostMajority {
     for (const key of whole) this.#kept.set(key, cluster.time.monotonicMs())
   }
 
-  /** One at a time: a majority of them that returns at once is a cluster of its own until it meets a survivor. */
+  /**
+   * Brings one lost node back. Nodes must return one at a time, because a former majority that returns together acts as
+   * a separate cluster until it contacts a survivor.
+   */
   async #bringBack(node: TestNode): Promise<void> {
     const { cluster, coverage, log } = this.#ports
     await this.#pause(this.#between(0, 2500))
@@ -223,7 +234,7 @@ export class LostMajority {
     cluster.startNode(node, { disk: 'empty' })
   }
 
-  /** Every node is a member, and every voter has its disk. */
+  /** Returns whether every node is a serving member, and every voter still has its disk. */
   #isWhole(): boolean {
     const { cluster, watch } = this.#ports
     const { voters = [], epoch } = watch.newest ?? {}
@@ -269,8 +280,8 @@ export class LostMajority {
 }
 
 /**
- * Where the node's complete copy of the partition ends, as one number; −1: it has none. A caught-up learner has one
- * (R46).
+ * Returns the last log position of the node's complete copy of the partition as a single number, or −1 if the node has
+ * no complete copy. A learner that has caught up counts as complete (R46).
  */
 function logEnd({ core }: TestNode, partition: number): number {
   const replica = core?.dataPlane?.replicator.replica(partition)

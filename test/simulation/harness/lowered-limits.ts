@@ -1,12 +1,13 @@
-/** Limits of nodes that a run lowers, so that its little data takes the ways of much data. */
+/** Lowers some node limits, so that the small data set of a run exercises the code paths for large data sets. */
 
 import type { NodeOptions } from '../../../src/control/node-options.ts'
 
 export function loweredLimits(seed: number): Partial<NodeOptions> {
   return {
-    // In two runs of three, partitions of a few entries are cleared in steps.
+    // In two of three runs, even a partition with few entries is cleared over several event-loop turns.
     clearedPerTurn: seed % 3 === 0 ? undefined : 1,
-    // The values of a run are medium, or take the bulk streams, or both.
+    // Depending on the seed, the bigger values of a run count as medium values, travel on the bulk streams, or are a
+    // mix of both.
     mediumBytesMax: [undefined, 0, 100_000, undefined][seed % 4],
   }
 }

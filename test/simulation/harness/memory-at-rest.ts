@@ -1,11 +1,11 @@
 /**
  * Checks the memory of nodes once their clients make no more calls:
  *
- * - Each account equals what the node really stores, which is summed anew from entries, records and tables.
+ * - Each memory counter equals what the node really stores, which is recomputed from entries, records and tables.
  * - Nothing is pending, and only entries and the backlog refer to large values.
  * - No table refers to a client, session or node that no longer exists (departed.ts).
  *
- * Uploads must be gone long before a node drops stalled ones by itself, because that would hide a leak.
+ * Uploads must be gone long before the node's own timeout for stalled uploads, because that timeout would hide a leak.
  */
 
 import type { Engine, EntryIndex, LargeValue } from '../../../src/engine/engine.ts'
@@ -19,28 +19,35 @@ import { departed } from './departed.ts'
 
 type Check = (plane: DataPlane, core: NodeCore) => string[]
 
-/** The last frames arrive, and streams over a route that was cut are reset. A node drops stalled uploads after 30 s. */
+/**
+ * How long uploads may remain. This allows the last frames to arrive and streams over cut routes to be reset, but is
+ * well below the 30 s after which a node drops stalled uploads.
+ */
 const TRANSFERS_MS_MAX = 10_000
 /**
- * A last write ends within 30 s. Its outcome is kept for up to 90 s, and dropped by a sweep every 5 s. Clocks may be a twentieth slow.
+ * How long any other pending state may remain. The last write ends within 30 s, its result is kept for up to 90 s, and
+ * the sweep that drops results runs every 5 s. Clocks may also be 5 % slow.
  */
 const OUTCOMES_MS_MAX = 135_000
 const STEP_MS = 2500
 const NO_NODE = -1 as NodeIndex
 
-/** Advances time until nothing is pending. @returns what is wrong */
+/**
+ * Advances time until nothing is pending, and checks the memory of the nodes.
+ * @returns the problems found
+ */
 export async function memoryAtRest(cluster: TestCluster): Promise<string[]> {
   const early = await remaining(cluster, TRANSFERS_MS_MAX, [uploads])
   early.push(...problemsOf(cluster, [accounts]))
   if (early.length > 0) return early
   const late = await remaining(cluster, OUTCOMES_MS_MAX, [pending])
-  // A search of all tables is slow, so each run draws one node for it.
+  // Search the tables of only one random node, because the search is slow.
   const drawnIndex = cluster.random.uint32() % cluster.nodes.length
   const drawn = { nodes: cluster.nodes.slice(drawnIndex, drawnIndex + 1) }
   return [...late, ...problemsOf(cluster, [accounts, largeValues]), ...problemsOf(drawn, [departed])]
 }
 
-/** The problems that last for `limitMs`. */
+/** Waits up to `limitMs` for the checks to pass, and returns the problems that remain. */
 async function remaining(cluster: TestCluster, limitMs: number, checks: readonly Check[]): Promise<string[]> {
   for (let ms = 0; ms < limitMs && problemsOf(cluster, checks).length > 0; ms += STEP_MS)
     await cluster.time.advance(STEP_MS)
@@ -85,7 +92,10 @@ function pending(plane: DataPlane, core: NodeCore): string[] {
   ]
 }
 
-/** These hold at any time. */
+/**
+ * Checks that the node's memory counters match what it stores. This must hold at any time, not only when the node is
+ * idle.
+ */
 function accounts({ engine, memory, replicator: { backlog, operations } }: DataPlane): string[] {
   const recordBytes = (record: number): number =>
     backlog.effectBytes(record) + (backlog.pinned(record)?.byteLength ?? 0)
@@ -104,7 +114,7 @@ function accounts({ engine, memory, replicator: { backlog, operations } }: DataP
   ]
 }
 
-/** Also finds entries that are in no partition. */
+/** Checks the sizes and reference counts of large values. Also detects entries that belong to no partition. */
 function largeValues({ engine, replicator }: DataPlane): string[] {
   const entries = engine.partitions().flatMap((partition) => entriesOf(engine, partition))
   const ofRecords = recordsOf(replicator.backlog).flatMap((record) => {

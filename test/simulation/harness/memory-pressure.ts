@@ -1,10 +1,11 @@
 /**
- * Keeps the memory of a cluster full with pages, in a region without a budget, and checks what eviction makes of it:
+ * Keeps the memory of a cluster full by writing filler entries ("pages") to a region without a budget, and checks the
+ * resulting evictions:
  *
  * - No region within its budget loses an entry, and no write or copy is refused for lack of memory.
  * - Pages are evicted only after a node was nearly full of live data.
- * - Once the cluster is whole and has been written over, the newest pages are there, no node is over its room, and each
- *   primary that evicts has its share of a node that is full.
+ * - Once the cluster has healed and all pages have been replaced, the newest pages exist, no node exceeds its memory
+ *   for entries, and each primary that evicts has its fair share of a full node.
  */
 
 import type { Cache } from '../../../src/client/cache.ts'
@@ -19,7 +20,7 @@ export const PAGES: string = 'pages'
 
 export interface MemoryPressurePorts {
   readonly cluster: TestCluster
-  /** Of the region PAGES. */
+  /** A client for the region `PAGES`. */
   readonly cache: Cache
   readonly host: SimulatedHost
   readonly random: SeededRandom
@@ -34,9 +35,15 @@ const WRITERS = 6
 const NEWEST = 12
 const FILLS_MAX = 3
 const UNEVEN = 1.25
-/** Two heartbeats: each node has divided its room, and each primary has evicted. */
+/**
+ * The duration of two heartbeats, after which each node has divided its memory among the primaries and each primary has
+ * evicted.
+ */
 const SETTLE_MS = 600
-/** Below the watermark, for the tables and spare segments of a node, and the error of a memory quota in flight. */
+/**
+ * How far live data may be below the high watermark on a nearly full node. The margin covers the node's tables and
+ * spare segments, and the inaccuracy of a memory quota that is in flight.
+ */
 const OTHER_BYTES_MAX = 3 * MIB
 
 export class MemoryPressure {
@@ -44,7 +51,7 @@ export class MemoryPressure {
   readonly #page = new Uint8Array(PAGE_BYTES_MAX)
   #written = 0
   #wasNearlyFull = false
-  /** Evictions by process. */
+  /** The number of pages that each node process has evicted. */
   readonly #evictions = new Map<DataPlane, number>()
   readonly #reported = new Set<string>()
 
@@ -52,7 +59,7 @@ export class MemoryPressure {
     this.#ports = ports
   }
 
-  /** Pages that were evicted. */
+  /** The total number of evicted pages. */
   get evictions(): number {
     return [...this.#evictions.values()].reduce((sum, count) => sum + count, 0)
   }
@@ -74,7 +81,9 @@ export class MemoryPressure {
     }
   }
 
-  /** To be called after each event. */
+  /**
+   * Checks that no node has run out of memory or evicted entries that it should have kept. Call this after each event.
+   */
   check(): void {
     for (const { nodeId, core, host } of this.#ports.cluster.nodes) {
       const plane = core?.dataPlane
@@ -94,7 +103,10 @@ export class MemoryPressure {
       this.#violation('pages were evicted before a node was full')
   }
 
-  /** To be called when the cluster is whole. */
+  /**
+   * Refills the cluster, and checks that the newest pages exist and that memory is shared fairly. Call this once the
+   * cluster has healed.
+   */
   async finish(): Promise<void> {
     const epoch = (): number | undefined => this.#planes()[0]?.topology.epoch
     let filledIn: number | undefined
@@ -106,12 +118,14 @@ export class MemoryPressure {
     const keys: string[] = []
     while (keys.length < NEWEST) if ((await this.#write()) === undefined) keys.push(`page-${this.#written}`)
     await sleep(this.#ports.host, SETTLE_MS)
-    // The other policies keep few entries that nobody has read, but always the newest one.
+    // Expect all recent pages only with LRU. The other policies keep few entries that were never read, but always keep
+    // the newest entry.
     const isLru = this.#planes()[0]?.topology.regions.find(({ name }) => name === PAGES)?.policy === 'lru'
     for (const key of isLru ? keys : keys.slice(-1))
       if (!(await this.#ports.cache.has(key).catch(() => true)))
         this.#violation('one of the newest pages is gone')
-    // While partitions move, shares change faster than writes can fill them.
+    // Skip the fairness check if the topology has changed. While partitions move, memory shares change faster than
+    // writes can fill them.
     if (filledIn !== epoch()) return
     const evicting = this.#planes().filter((plane) => this.#evictions.get(plane) !== before.get(plane))
     for (const problem of unfairShares(this.#planes(), evicting)) this.#violation(problem)
@@ -146,8 +160,8 @@ function pagesOf({ engine, topology }: DataPlane): { readonly entries: number } 
 }
 
 /**
- * Max-min fairness: each primary that evicts fills a node that is full, and has there about as much for each partition as
- * any other primary.
+ * Returns the violations of max-min fairness. Each primary that evicts must have data on a full node, and must use
+ * about as much memory per partition there as any other primary.
  */
 function unfairShares(planes: readonly DataPlane[], evicting: readonly DataPlane[]): string[] {
   const problems: string[] = []

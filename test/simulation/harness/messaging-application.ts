@@ -1,7 +1,10 @@
 /**
- * An application that publishes to channels and subscribes to them, and a witness that knows what all of them published.
- * A subscriber gets each message at most once, in the order in which its publisher sent it, and only of its channels. What
- * was published while it was live and does not arrive, it is told of later.
+ * Simulates an application that publishes and subscribes to channels, and provides a witness that records the messages
+ * of all such applications.
+ *
+ * A subscriber must get each message at most once, in the order in which its publisher sent it, and only from
+ * subscribed channels. If a message published during the subscription does not arrive, the subscriber must be notified
+ * later.
  */
 
 import type { Cache } from '../../../src/client/cache.ts'
@@ -14,9 +17,9 @@ import type { SimulatedHost } from '../../../src/testing/simulated-host.ts'
 const CHANNELS = ['news-0', 'news-1', 'news-2', 'talk']
 const PATTERN = 'news-*'
 const SUBSCRIPTIONS_MAX = 6
-/** A client notices within this time that a node is cut off from it. */
+/** The longest that a client takes to notice that it is cut off from a node. */
 const NOTIFICATION_MS_MAX = 10_000
-/** A call may end this much later than it should. */
+/** How long after its timeout a call may still end. */
 const LATE_MS = 100
 
 interface Published {
@@ -24,20 +27,23 @@ interface Published {
   readonly channel: string
   readonly n: number
   readonly beganMs: number
-  /** `doubtful`: sent while a lease may have outlasted its time. */
+  /**
+   * The state of the `publish` call. `doubtful` means that the message was sent while a lease may have lasted too long
+   * because a clock had stopped.
+   */
   outcome: 'open' | 'done' | 'failed' | 'unknown' | 'doubtful'
 }
 
 interface Seen {
   readonly subscription: () => Subscription | undefined
-  /** Undefined for the pattern. */
+  /** The subscribed channel, or undefined for a subscription to `PATTERN`. */
   readonly channel: string | undefined
   liveMs: number
   endedMs: number
-  /** When it was told that messages are missing. */
+  /** The times at which the subscription was notified of missed messages. */
   readonly missedMs: number[]
   readonly messages: Set<Published>
-  /** The newest number, by publisher and channel. */
+  /** The number of the newest received message, keyed by publisher and channel. */
   readonly newest: Map<string, number>
 }
 
@@ -72,7 +78,7 @@ export interface MessagingPorts {
   readonly witness: MessageWitness
   readonly timeoutMs: number
   readonly thinkMaxMs: number
-  /** Whether a lease may have outlasted its time: a machine was suspended with its clocks. */
+  /** Returns whether a lease may have lasted too long, because a machine was suspended and its clocks stopped. */
   areLeasesDoubtful(): boolean
   violation(what: string): void
   readonly say: ((line: string) => void) | undefined
@@ -82,7 +88,7 @@ export class MessagingApplication {
   readonly #ports: MessagingPorts
   readonly #subscriptions: Seen[] = []
   #next = 0
-  /** Acknowledged messages. */
+  /** The number of published messages that were acknowledged. */
   messages = 0
   gaps = 0
 
@@ -101,7 +107,10 @@ export class MessagingApplication {
     }
   }
 
-  /** Everything works again: what is published now arrives at every subscription of `all`. */
+  /**
+   * Checks, after the cluster has healed, that a new message reaches every open subscription of the applications in
+   * `all`.
+   */
   async finish(all: readonly MessagingApplication[]): Promise<void> {
     for (const channel of CHANNELS) {
       const live = all.flatMap((application) =>
@@ -110,7 +119,7 @@ export class MessagingApplication {
         ),
       )
       let problem: string | undefined = 'not tried'
-      // Primaries still move back to where they belong.
+      // Try several times, because partitions may still be returning to their preferred primaries.
       for (let left = 10; problem !== undefined && left > 0; left--)
         problem = await this.#reach(channel, live)
       if (problem !== undefined) this.#ports.violation(`${channel} after all has healed: ${problem}`)
@@ -132,7 +141,7 @@ export class MessagingApplication {
     }
   }
 
-  /** To be called at the end: each message that did not arrive was reported as missing. */
+  /** Checks that each message that did not arrive was reported as missed. Call this at the end of the run. */
   check(): void {
     const { name, witness, violation } = this.#ports
     for (const seen of this.#subscriptions) {
@@ -194,7 +203,8 @@ export class MessagingApplication {
     const subscription = seen.subscription()
     const gaps = subscription?.gaps ?? 0
     const closed = subscription?.close()
-    // It ended before messages arrived again.
+    // Count a gap that `close` reveals as a notification. This happens if the subscription ends before delivery has
+    // resumed.
     if ((subscription?.gaps ?? 0) > gaps) seen.missedMs.push(witness.nowMs)
     await closed
   }
@@ -216,7 +226,7 @@ export class MessagingApplication {
     if (seen.endedMs < witness.nowMs) violation(`${name} got a message after it closed the subscription`)
   }
 
-  /** Several at a time, to one channel. */
+  /** Publishes several messages concurrently to one random channel. */
   async #publishSome(): Promise<void> {
     const { random } = this.#ports
     const channel = CHANNELS[integerBetween(random, 0, 3)] as string

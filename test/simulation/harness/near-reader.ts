@@ -1,6 +1,7 @@
 /**
- * An application with a near cache. It reads the entries that others load and change, and changes some itself. What its
- * near cache answers may be replaced, but not for longer than `maxStaleness`, and never older than its own last change.
+ * Simulates an application with a near cache. The application reads the entries that other applications load and
+ * change, and changes some itself. A value from its near cache may be outdated by at most `maxStaleness`, and must
+ * never be older than the application's own last change.
  */
 
 import type { Cache } from '../../../src/client/cache.ts'
@@ -18,9 +19,9 @@ export interface NearReaderPorts {
   readonly random: SeededRandom
   readonly witness: ChangeWitness
   readonly stalenessMs: number
-  /** Whether the key's partition started over with less than was acknowledged. */
+  /** Returns whether the key's partition has started over and lost acknowledged writes. */
   isLost(key: string): boolean
-  /** Whether this machine, or a node, was suspended with its clocks. */
+  /** Returns whether this machine or a node was suspended, so that its clocks stopped. */
   areClocksDoubtful(): boolean
   violation(what: string): void
   readonly say: ((line: string) => void) | undefined
@@ -31,7 +32,7 @@ const PAUSE_MS_MAX = 40
 
 export class NearReader {
   readonly #ports: NearReaderPorts
-  /** By key, when its own last acknowledged change began. */
+  /** The start time of this application's last acknowledged change of each key. */
   readonly #ownMs = new Map<string, number>()
   hits = 0
 

@@ -1,4 +1,7 @@
-/** Gives the clients and the cluster of a run a long past, without the cost of simulating it. */
+/**
+ * Puts the clients and the cluster of a run into the state that they would have after long use, without the cost of
+ * simulating that use.
+ */
 
 import type { Cache } from '../../../src/client/cache.ts'
 import { CacheClient } from '../../../src/client/cache-client.ts'
@@ -10,14 +13,16 @@ import { COLD } from '../../support/cold-entries.ts'
 import { memoryAtRest } from './memory-at-rest.ts'
 import { mayLose } from './possible-losses.ts'
 
-/** After this long without a write, no node knows a session, even if its clock is slow. */
+/**
+ * The time without writes after which every node has forgotten a client's session, even if the node's clock is slow.
+ */
 export const LONG_IDLE_MS = 105_000
-/** More than twice the writes that a session may have unfinished. */
+/** A number of writes that is more than twice the limit on a session's unfinished writes. */
 export const MANY_WRITES = 270_000
 const WAIT_MS_MAX = 30_000
 const KEYS = 24
 
-/** Puts a client into the state that it has after so many writes to each node. */
+/** Puts a client into the state that it would have after sending `writes` writes to each node. */
 export function ageClient(cache: Cache, writes: number): void {
   if (writes === 0) return
   if (!(cache instanceof CacheClient)) throw new Error('only a connected client can be aged')
@@ -27,7 +32,10 @@ export function ageClient(cache: Cache, writes: number): void {
   }
 }
 
-/** Lets a node join and end, and removes it. It is not among `cluster.nodes`, so no fault starts it again. */
+/**
+ * Lets an extra node join and then crash or stop, and removes it from the cluster. The node is not in `cluster.nodes`,
+ * so no fault restarts it.
+ */
 export async function addRemovedNode(cluster: TestCluster, end: 'crash' | 'stop'): Promise<void> {
   const nodeId = 'node-99'
   const host = new SimulatedHost(nodeId, cluster.time)
@@ -57,13 +65,13 @@ export async function addRemovedNode(cluster: TestCluster, end: 'crash' | 'stop'
 }
 
 /**
- * Checks the memory at rest. That lasts until the nodes have forgotten all sessions, so it is also a long idle period for
- * an aged client, which then writes during a failover.
- * @returns what is wrong
+ * Checks the memory of the idle nodes. The check lasts until the nodes have forgotten all sessions, so it also serves
+ * as a long idle period for a client with many earlier writes. That client then writes during a failover.
+ * @returns the problems found
  */
 export async function checkRest(cluster: TestCluster, earlierWrites: number): Promise<string[]> {
   if (earlierWrites === 0) return memoryAtRest(cluster)
-  // This region accepts writes with a single copy.
+  // Use the region `COLD`, because it accepts writes even with a single copy.
   const cache = await cluster.connect(
     { region: COLD, timeout: WAIT_MS_MAX, connectTimeout: WAIT_MS_MAX },
     'aged',
@@ -73,8 +81,8 @@ export async function checkRest(cluster: TestCluster, earlierWrites: number): Pr
 }
 
 /**
- * Kills a primary just after the client has sent it writes. Each write must take effect once.
- * @returns what is wrong
+ * Kills a primary just after the client has sent it writes, and checks that each write takes effect exactly once.
+ * @returns the problems found
  */
 export async function writeInFailover(cluster: TestCluster, cache: Cache): Promise<string[]> {
   const victim = cluster.nodes.find(

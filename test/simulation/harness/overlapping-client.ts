@@ -1,4 +1,4 @@
-/** A client of a simulation whose calls on a key overlap (test/support/overlapping-calls.ts). */
+/** Creates a simulation client that makes concurrent calls on the same key (see test/support/overlapping-calls.ts). */
 
 import { SeededRandom } from '../../../src/kernel/random.ts'
 import type { TestCluster } from '../../../src/testing/test-cluster.ts'
@@ -8,12 +8,15 @@ import type { RunLog } from './run-log.ts'
 import { ORDERED, regionsOf, type Scenario } from './scenario.ts'
 import type { TopologyWatch } from './topology-watch.ts'
 
-/** In a frame, in a pooled buffer, uploaded, medium or large as the run's limits have it, and always large. */
+/**
+ * Sizes for each way of sending a value: inside a frame, in a pooled buffer, as an upload, as a medium or large value
+ * depending on the run's limits, and always as a large value.
+ */
 const SIZES = [8, 5000, 40_000, 110_000, 1_100_000]
 
 export const OVERLAPPING = 'overlapping'
 
-/** In half of the runs it has a near cache. */
+/** Connects the client that makes overlapping calls. In half of the runs, the client has a near cache. */
 export async function overlappingClient(
   cluster: TestCluster,
   scenario: Scenario,
@@ -28,7 +31,7 @@ export async function overlappingClient(
     name,
     cache: await cluster.connect({ ...options, compression: false }, name),
     random: new SeededRandom(seed ^ 0x0bde_5000),
-    // The nodes of a full cluster have a few mebibytes each.
+    // Use only the smaller sizes in a run with full memory, whose nodes have just a few mebibytes each.
     sizes: memoryLimitsBytes.length > 0 ? SIZES.slice(0, 3) : SIZES,
     sleep: (ms) => new Promise((resolve) => host.after(ms, resolve)),
     violation: (key, what) => {

@@ -1,7 +1,7 @@
 /**
- * Keeps a cluster partly healed for minutes: nodes go away and return, some stay away, and one link may stay cut. Whenever most voters are there
- * with their disks, and a partition has the in-sync copies that its region requires, its writes and reads must succeed
- * within SERVES_WITHIN_MS.
+ * Keeps a cluster partly healed for minutes: nodes become unavailable and return, some stay unavailable, and one link
+ * may stay cut. A partition's writes and reads must succeed within `SERVES_WITHIN_MS` whenever a majority of the voters
+ * is available with their disks, and the partition has the in-sync copies that its region requires.
  */
 
 import type { Cache } from '../../../src/client/cache.ts'
@@ -16,19 +16,25 @@ import { mayLose } from './possible-losses.ts'
 import type { RunLog } from './run-log.ts'
 import type { Slowness } from './slowness.ts'
 
-/** From the last change, also on the slowest machines, and also for a partition that has to start over. */
+/**
+ * How soon after the last fault or repair a partition must serve again. The limit also applies on the slowest machines,
+ * and to a partition that has to start over.
+ */
 const SERVES_WITHIN_MS = 40_000
 export const PARTLY_HEALED_MS_MAX = 600_000
-/** The machine of the client. */
+/** The name of the machine whose client probes the partitions. */
 export const PROBER = 'prober'
-/** Shorter and longer than the waits for a failed node. The last step is long enough to see a violation. */
+/**
+ * The possible pauses between two faults or repairs. Some are shorter and some longer than the cluster's timeouts for a
+ * failed node. The last pause is long enough to reveal a violation.
+ */
 const STEPS_MS = [300, 3000, 12_000, 45_000]
 const EARLIER_FAULTS_MS = 6500
 const LAST_STEP_MS = SERVES_WITHIN_MS + 10_000
 
 export interface PartlyHealedParts {
   readonly cluster: TestCluster
-  /** Those that have not left. */
+  /** The nodes that have not left the cluster. */
   readonly nodes: readonly TestNode[]
   readonly cache: Cache
   readonly region: string
@@ -38,17 +44,17 @@ export interface PartlyHealedParts {
 }
 
 export class PartlyHealed {
-  /** Calls that succeeded while a node was away. */
+  /** The number of calls that succeeded while a node was unavailable. */
   served = 0
   /** The longest that a partition left a call unanswered. */
   #longestMs = 0
   readonly #parts: PartlyHealedParts
-  /** With what brings each of them back. */
+  /** The unavailable nodes, each with the function that brings it back. */
   readonly #away = new Map<TestNode, () => void>()
-  /** By partition: since when it has had to serve, and has not. */
+  /** Maps each partition to the time since which it has been required to serve but has not answered. */
   readonly #owedSinceMs = new Map<number, number>()
   readonly #cuts = new Set<readonly (readonly [string, string])[]>()
-  /** Two nodes that do not reach each other. The cluster may do without either. */
+  /** The cut link between two nodes, if there is one. The cluster is allowed to exclude either of the two nodes. */
   #link: { readonly ends: readonly TestNode[]; heal(): void } | undefined
   #known: Topology | undefined
   #isOver = false
@@ -57,16 +63,17 @@ export class PartlyHealed {
     this.#parts = parts
   }
 
-  /** Somebody else advances the time. All nodes are back at the end. */
+  /** Runs the faults and probes, and finally brings all nodes back. The caller must advance the virtual time. */
   async run(): Promise<void> {
     const { time } = this.#parts.cluster
-    // The end of an earlier fault may heal a route, or resume a node.
+    // Apply the pauses and cuts again once the earlier faults have ended, because their end may heal a route or resume
+    // a node.
     time.after(EARLIER_FAULTS_MS, () => {
       for (const node of this.#parts.slowness.spared) node.host.pause()
       for (const route of [...this.#cuts].flat()) this.#parts.cluster.network.cut(...route)
       this.#owedSinceMs.clear()
     })
-    // A node that has just been started cannot be killed in the same turn.
+    // Wait briefly, because a node cannot be killed in the event-loop turn in which it was started.
     await sleep(time, 1)
     const probing = this.#keys().map((key, partition) => this.#probe(key, partition))
     for (let left = this.#between(3, 6); left > 0; left--) {
@@ -81,7 +88,7 @@ export class PartlyHealed {
     await Promise.all(probing)
   }
 
-  /** @param isLate whether the majority should be there afterwards */
+  /** @param isLate whether this is one of the last steps, after which a majority of the voters should be available */
   async #change(isLate: boolean): Promise<void> {
     const { nodes, random } = this.#parts
     const away = [...this.#away.keys()]
@@ -128,7 +135,7 @@ export class PartlyHealed {
     this.#link = { ends: [a, b], heal: this.#cut(a.nodeId, [b.nodeId]) }
   }
 
-  /** @returns heals the routes, except those that another node's absence cuts, too */
+  /** @returns a function that heals the routes, except for routes that another active fault also cuts */
   #cut(nodeId: string, others: readonly string[]): () => void {
     const { network } = this.#parts.cluster
     const routes = others.flatMap((other) => [[nodeId, other] as const, [other, nodeId] as const])
@@ -150,7 +157,7 @@ export class PartlyHealed {
   async #probe(key: string, partition: number): Promise<void> {
     const { cluster, cache, log } = this.#parts
     const { time } = cluster
-    // Longer than it takes a node to become idle, in half of the runs.
+    // In half of the runs, the probe interval is long enough for a node to become idle between probes.
     const everyMs = cluster.nodes.length % 2 === 0 ? 6000 : 2000
     for (let count = 0; !this.#isOver; count++) {
       this.#supervise()
@@ -176,12 +183,12 @@ export class PartlyHealed {
         this.#owedSinceMs.delete(partition)
         if (this.#away.size > 0) this.served++
       }
-      // All partitions ask at the same moments.
+      // Sleep until the next multiple of the interval, so that all partitions are probed at the same moments.
       await sleep(time, error === undefined ? everyMs - (time.monotonicMs() % everyMs) : 1000)
     }
   }
 
-  /** Starts anew what has ended by itself. */
+  /** Restarts the nodes that have stopped with a fatal error. */
   #supervise(): void {
     const { cluster, nodes } = this.#parts
     for (const node of nodes) {
@@ -191,7 +198,7 @@ export class PartlyHealed {
     }
   }
 
-  /** The newest that any node has had. */
+  /** The newest topology that any node has had. */
   get #topology(): Topology {
     for (const { core } of this.#parts.nodes) {
       const topology = core?.control.topology
@@ -201,7 +208,10 @@ export class PartlyHealed {
     return this.#known
   }
 
-  /** Whether the processes that are there suffice, without either end of a cut link. */
+  /**
+   * Returns whether the available processes pass `test`. If a link is cut, they must pass whichever end of that link is
+   * left out.
+   */
   #suffice(test: (cores: readonly NodeCore[]) => boolean): boolean {
     const here = this.#parts.nodes.filter((node) => !this.#away.has(node))
     const isCut = this.#link?.ends.every((end) => here.includes(end)) === true
@@ -218,7 +228,10 @@ export class PartlyHealed {
     )
   }
 
-  /** A partition that has lost all its copies starts over with one. */
+  /**
+   * Returns whether the partition is required to serve now. A partition that has lost all its copies counts as having
+   * one, because it starts over with one copy.
+   */
   #mustServe(partition: number): boolean {
     const { nodes, partitions } = this.#topology
     const { minInSync, firstPartition } = this.#region()
@@ -230,7 +243,10 @@ export class PartlyHealed {
     return this.#hasMajority() && this.#suffice(hasCopies) && !this.#isParted(firstPartition + partition)
   }
 
-  /** Whether a new primary needs the member behind the cut link, since only that one may have an acknowledged write. */
+  /**
+   * Returns whether a new primary needs the replica on the other side of the cut link, because that replica may be the
+   * only one with an acknowledged write.
+   */
   #isParted(partition: number): boolean {
     const { nodes, partitions } = this.#topology
     const record = partitions[partition]
@@ -251,7 +267,7 @@ export class PartlyHealed {
     return { ...group, ...region }
   }
 
-  /** One for each partition. */
+  /** Returns one key for each partition. */
   #keys(): string[] {
     const { regionId, partitionCount } = this.#region()
     return Array.from({ length: partitionCount }, (_, partition) => {

@@ -1,10 +1,13 @@
-/** Which processes may lose their memory without any loss of acknowledged writes. */
+/** Determines which processes can lose their memory without losing any acknowledged write. */
 
 import type { TestCluster } from '../../../src/testing/test-cluster.ts'
 import type { Topology } from '../../../src/topology/topology.ts'
 import { setsToHold, validInSync } from '../../../src/topology/validity.ts'
 
-/** Whether every partition keeps a valid set if this process loses its memory, beside those that have lost theirs. */
+/**
+ * Returns whether every partition keeps a valid in-sync set if this process loses its memory, in addition to the
+ * processes that are already dead.
+ */
 export function mayLose(cluster: TestCluster, topology: Topology | undefined, incarnation: string): boolean {
   if (topology === undefined) return false
   const alive = new Set<string>()
@@ -14,7 +17,8 @@ export function mayLose(cluster: TestCluster, topology: Topology | undefined, in
     const sets = setsToHold(partition)
     const left = partition.inSync.filter((node) => alive.has(topology.nodes[node]?.incarnation ?? ''))
     if (!validInSync(sets, left)) return false
-    // A removal that is under way may yet be committed, after its proposer's death.
+    // Also check the set without the members whose removal has been proposed, because a proposal may still be committed
+    // after its proposer has died.
     const stays = partition.inSync.filter((node) => !isBeingRemoved(cluster, index, node))
     const present = { primary: partition.primary, members: stays }
     return validInSync(

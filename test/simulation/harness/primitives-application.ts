@@ -1,7 +1,8 @@
 /**
- * An application that uses operations which return more than whether they were done: getAndDelete, getAndTouch, count and
- * rateLimit. Each takes effect once, whatever fails, so their history is that of deletes, reads and increments. A limit that
- * refuses an atomic group counts that once, and nothing else of the group happens.
+ * Simulates an application that uses operations which both change an entry and return data: `getAndDelete`,
+ * `getAndTouch`, `count` and `rateLimit`. Each operation takes effect exactly once despite faults, so they are recorded
+ * in the history as deletes, reads and increments. A rate limit that refuses an atomic group counts the refusal once,
+ * and the rest of the group has no effect.
  */
 
 import type { RateLimitResult } from '../../../src/client/operations/rate-limit.ts'
@@ -12,16 +13,18 @@ import { type RecordingPorts, recordCall } from './recorded-call.ts'
 const REGISTERS: readonly string[] = ['taken-0', 'taken-1']
 const COUNTER = 'counted'
 const LIMIT = 'limited'
-/** In the partition of `LIMIT`. One call passes, and the others are refused. */
+/**
+ * The key of a rate limit that lets one call pass and refuses all later calls. It is in the same partition as `LIMIT`.
+ */
 const SPENT = '{limited}-spent'
-/** Neither is reached in a run. */
+/** The limit and the window are so large that a run never reaches the limit or the end of the window. */
 const LIMIT_MAX = 1_000_000
 const WINDOW = '1h'
 const ALGORITHM = 'fixed'
 
 export class PrimitivesApplication {
   readonly #ports: RecordingPorts
-  /** Calls that were answered. */
+  /** The number of calls that were answered. */
   answers = 0
 
   constructor(ports: RecordingPorts) {
@@ -70,7 +73,10 @@ export class PrimitivesApplication {
     }
   }
 
-  /** Two limits at a time. The history of the second one counts all calls, passed and refused. */
+  /**
+   * Applies two rate limits in one atomic group. The history of the second limit, `SPENT`, counts both passed and
+   * refused calls.
+   */
   async #group(): Promise<void> {
     const { cache, recorder, process } = this.#ports
     const both = recorder.begin(process, LIMIT, 'increment', { by: 1 })

@@ -1,4 +1,4 @@
-/** Calls of an application that go into the history, which must be linearizable. */
+/** Records the calls of an application in the history, which must be linearizable. */
 
 import type { Cache } from '../../../src/client/cache.ts'
 import { CacheError } from '../../../src/kernel/errors.ts'
@@ -13,7 +13,7 @@ export interface RecordingPorts {
   readonly host: SimulatedHost
   readonly random: SeededRandom
   readonly recorder: HistoryRecorder
-  /** A value that nobody has written before. */
+  /** Returns a value that has never been written before. */
   fresh(): number
   readonly thinkMaxMs: number
   violation(what: string): void

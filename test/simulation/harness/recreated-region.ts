@@ -1,7 +1,7 @@
 import { commitChanges } from '../../../src/node/admin/topology-changes.ts'
 import type { TestCluster } from '../../../src/testing/test-cluster.ts'
 
-/** Drops a region and creates it again with the same settings, in a cluster that is whole. */
+/** Drops a region and creates it again with the same settings. The cluster must be healthy. */
 export async function recreateRegion(cluster: TestCluster, name: string): Promise<void> {
   const admin = cluster.nodes[0]?.core?.admin
   const known = admin?.topology()?.regions.find((region) => region.name === name)

@@ -1,9 +1,11 @@
 /**
- * An operator who changes placement groups while faults strike: changes the factor, moves a group to other nodes,
- * creates a group with a region, and fails nodes over. No change may lose an acknowledged write, which the histories show.
+ * Simulates an operator who changes placement groups during faults. The operator changes the replication factor, moves
+ * a group to other nodes, creates a group with a region, and fails nodes over. The histories verify that no change
+ * loses an acknowledged write.
  *
- * Invariant: once all has healed, each partition has exactly the copies that its group asks for, on the group's nodes.
- * Its former primary may still be there too: a node that was often silent gets no primaries for up to 20 s (R69).
+ * Invariant: once the cluster has healed, each partition has exactly the copies that its group requires, on the group's
+ * nodes. The partition's former primary may remain as an extra copy, because a node that was often unresponsive is not
+ * made primary for up to 20 s (R69).
  */
 
 import { DEFAULT_REGION } from '../../../src/control/node-options.ts'
@@ -20,11 +22,17 @@ export const GROUPED: string = 'grouped'
 export interface RegroupingPorts {
   readonly cluster: TestCluster
   readonly random: SeededRandom
-  /** No group gets fewer copies. */
+  /** The lowest replication factor that any group is given. */
   readonly minInSync: number
-  /** The budget of the new region, within which it loses nothing on full nodes. 0: none. */
+  /**
+   * The memory budget of the new region, or 0 for no budget. Within its budget, the region loses no entries on full
+   * nodes.
+   */
   readonly sizeBytes: number
-  /** Whether a majority is about to be lost, and with it the changes that it would decide alone. */
+  /**
+   * Returns whether changes must pause because a majority of the voters is about to be lost. Changes known only to that
+   * majority would be lost too.
+   */
   isHeld(): boolean
   say(line: string): void
 }
@@ -49,7 +57,7 @@ export class Regrouping {
     this.#isOver = true
   }
 
-  /** Asks any node, whose topology may be out of date. */
+  /** Proposes a random change through a random node, whose topology may be out of date. */
   #strike(): void {
     const { nodes } = this.#ports.cluster
     const { core, host } = nodes[this.#between(0, nodes.length - 1)] ?? {}
@@ -91,7 +99,7 @@ export class Regrouping {
     const nodes = records.filter(({ state }) => state !== 'gone').map(({ nodeId }) => nodeId)
     const replicationFactor = this.#chance(0.15) ? minInSync : this.#between(2, Math.max(2, nodes.length))
     if (this.#chance(0.4)) return { replicationFactor, nodes: [] }
-    // One of them may be drained, and writes must still find `minInSync` copies.
+    // Give the group enough nodes that writes still find `minInSync` copies if one of its nodes is drained.
     const count = minInSync > 1 ? Math.max(3, replicationFactor) : replicationFactor
     while (nodes.length > count) nodes.splice(this.#between(0, nodes.length - 1), 1)
     return { replicationFactor, nodes }
@@ -106,7 +114,9 @@ export class Regrouping {
   }
 }
 
-/** The nodes that may hold a group once all have returned, and how many of them hold each partition. */
+/**
+ * Returns the nodes that may hold a group once all nodes are back, and the expected number of copies of each partition.
+ */
 export function expectedOf(topology: Topology, group: GroupRecord): { nodes: string[]; copies: number } {
   const isDrained = (id: string): boolean =>
     topology.ring.nodes.some(({ nodeId, weight }) => nodeId === id && weight === 0)
@@ -118,7 +128,10 @@ export function expectedOf(topology: Topology, group: GroupRecord): { nodes: str
   return { nodes, copies: Math.min(nodes.length, group.replicationFactor) }
 }
 
-/** The partitions that break the invariant. @param mayWait whether a former primary may still lead a partition */
+/**
+ * Describes the partitions that do not have exactly the expected copies on their group's nodes.
+ * @param mayWait whether a former primary may still lead a partition as an extra copy
+ */
 export function misplaced(topology: Topology | undefined, mayWait = false): string[] {
   if (topology === undefined) return []
   return topology.groups.flatMap((group) => {

@@ -1,14 +1,17 @@
 /**
- * One run in which some nodes stop in order and return, while the others go on. The seed draws the number of copies, whether
- * the nodes are full and have snapshots, how the absence ends, and whether the coordinator restarts meanwhile.
+ * Simulates a run in which some nodes stop gracefully and return, while the other nodes keep running. The seed
+ * determines the number of copies, whether the nodes are full and have snapshots, how the absence ends, and whether the
+ * coordinator restarts meanwhile.
  *
  * Invariants:
  * - Every stop ends without an error.
- * - With snapshots, nodes that return within the documented time bring back every acknowledged write. Until then a read gives
- *   the right value, or an error that names the node and the way not to wait.
- * - After that time, after a command of the operator, and without snapshots, every key is served.
- * - What a node brings back later changes no entry, not even at the next restart.
- * - If all nodes crash after a start-over, no entry returns that was lost in it. Another crash then changes nothing.
+ * - With snapshots, nodes that return within the documented time bring back every acknowledged write. Until then, a
+ *   read returns either the correct value, or an error that names the stopped node and the command that ends the wait.
+ * - Every key is served once that time has passed or the operator has run such a command, and also if there are no
+ *   snapshots.
+ * - The data of a node that returns later changes no entry, not even at the next restart.
+ * - If all nodes crash after a partition has started over, no entry reappears that was lost by starting over. Another
+ *   crash then changes nothing.
  */
 
 import type { Cache } from '../../../src/client/cache.ts'
@@ -29,36 +32,39 @@ export interface RestartPlan {
   readonly partitionCount: number
   readonly isFull: boolean
   readonly hasSnapshots: boolean
-  /** How many holders of one partition stop. A majority of the voters stays. */
+  /** How many of the nodes that hold one partition are stopped. A majority of the voters keeps running. */
   readonly stopping: number
   readonly stopsAtOnce: boolean
   readonly restartsCoordinator: boolean
-  /** Of several nodes that return in time. */
+  /** Whether one node restarts before the others, if several stopped nodes return in time. */
   readonly oneReturnsEarly: boolean
   readonly end: 'return' | 'time' | 'recover' | 'remove'
-  /** From the first stop to the return or the command. */
+  /** The time from the first stop until the nodes return or the operator runs a command. */
   readonly awayMs: number
-  /** Whether the other nodes crash after the start-over, just before the stopped ones return. */
+  /** Whether the running nodes crash after the partitions have started over, just before the stopped nodes return. */
   readonly othersCrash: boolean
 }
 
-/** One of so many seeds is such a run. */
+/** One in `EVERY` seeds runs the restart simulation. */
 const EVERY = 11
 const REMAINDER = 5
-/** As docs/reference/storage.md states it. */
+/** How long partitions wait for a stopped node to return, as documented in docs/reference/storage.md. */
 const WAIT_MS = 300_000
-/** A start-over that waits for no stopped node may still wait 10 s for the copies of an absent one. */
+/**
+ * The time allowed for a partition to start over. Even if it does not wait for a stopped node, it may still wait 10 s
+ * for the copies of an absent node.
+ */
 const START_OVER_MS = 15_000
 const HEAL_MS = 120_000
 const KEYS = Array.from({ length: 200 }, (_, i) => `fixed:${i}`)
 
-/** Gives some seeds of a simulation to runs of this kind. */
+/** Wraps a simulation function so that some of the seeds run the restart simulation instead. */
 export function withRestarts(others: typeof simulate): typeof simulate {
   return (seed, options) =>
     seed % EVERY === REMAINDER ? simulateRestart(seed, options) : others(seed, options)
 }
 
-/** @param fixed replaces what the seed draws */
+/** @param fixed overrides parts of the plan that is generated from the seed */
 export function simulateRestart(
   seed: number,
   options: RunOptions = {},
@@ -184,7 +190,10 @@ class RestartRun {
     else await this.#checkLateReturn(cache, stopped)
   }
 
-  /** The holders of one partition first. At most two of them vote, or one of three. */
+  /**
+   * Chooses the nodes to stop, preferring the replicas of one partition. At most two chosen nodes are voters, or one if
+   * there are only three voters.
+   */
   #chooseNodes(): TestNode[] {
     const { nodes } = this.#cluster
     const { partitions = [], voters = [], nodes: records = [] } = nodes[0]?.core?.control.topology ?? {}
@@ -235,7 +244,10 @@ class RestartRun {
     await this.#cluster.time.advance(START_OVER_MS)
   }
 
-  /** Its successor knows of the stops from the record alone, and so does its next process. */
+  /**
+   * Restarts the coordinator. Both the next coordinator and the restarted process then know of the stopped nodes only
+   * from the topology.
+   */
   async #restartCoordinator(): Promise<void> {
     const cluster = this.#cluster
     const running = cluster.nodes.filter(({ core }) => core !== undefined)
@@ -276,7 +288,7 @@ class RestartRun {
 
   async #checkLateReturn(cache: Cache, stopped: readonly TestNode[]): Promise<void> {
     const cluster = this.#cluster
-    // Few, so that some partitions have no change since their start-over.
+    // Change only a few keys, so that some partitions remain unchanged since they started over.
     const changed = KEYS.filter(() => integerBetween(this.#random, 0, 9) === 0)
     await cluster.run(Promise.all(changed.map((key, i) => (i % 3 ? cache.delete(key) : cache.set(key, 2)))))
     const expected = await this.#read(cache)
@@ -286,7 +298,8 @@ class RestartRun {
       if (at >= 0) this.#log.violation(`${KEYS[at]} is ${values[at]} ${when}, not ${expected[at]}`)
     }
     if (this.#plan.hasSnapshots && integerBetween(this.#random, 0, 1) === 0) {
-      // The outdated snapshots compete with those of the partitions that have started over.
+      // Restart the whole cluster, so that the outdated snapshots compete with the snapshots taken after the partitions
+      // started over.
       await cluster.run(this.#stop(cluster.nodes.filter(({ core }) => core !== undefined)), HEAL_MS)
       await this.#start(cluster.nodes)
     } else await this.#start(stopped)
@@ -295,7 +308,10 @@ class RestartRun {
     await compare('after the rebalance')
   }
 
-  /** The outdated snapshots may be the only ones of their partitions. */
+  /**
+   * Crashes all nodes and checks that no lost entry reappears, even though an outdated snapshot may be the only
+   * snapshot of its partition.
+   */
   async #checkSecondLoss(cache: Cache): Promise<void> {
     const cluster = this.#cluster
     const crash = async (): Promise<unknown[]> => {

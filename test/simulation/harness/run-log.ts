@@ -1,9 +1,9 @@
-/** What a run has to say: what happened, line by line where somebody wants to read it, and what should not have happened. */
+/** The log of a simulation run. It collects the violations, and prints every event if tracing is on. */
 
 import type { Log } from '../../../src/kernel/log.ts'
 import { isInternalError } from '../../support/log-witness.ts'
 
-/** One cause shows many times; the first few are enough. */
+/** The maximum number of violations to keep. One bug usually causes many violations, and the first few are enough. */
 const VIOLATIONS_MAX = 20
 
 export class RunLog {
@@ -16,7 +16,7 @@ export class RunLog {
     this.#print = print
   }
 
-  /** Whether somebody reads it. */
+  /** Whether tracing is on, so that log lines are printed. */
   get isRead(): boolean {
     return this.#print !== undefined
   }
@@ -31,7 +31,7 @@ export class RunLog {
     this.say(`VIOLATION ${what}`)
   }
 
-  /** The log of one node. An internal error in it is a violation. */
+  /** Returns the logger for one node. An internal error that the node logs counts as a violation. */
   of(nodeId: string): Log {
     const line =
       (level: string) =>

@@ -1,4 +1,7 @@
-/** What kind of run a seed is: how large the cluster, how fast its network, how many clients, which faults. */
+/**
+ * Derives the parameters of a run from its seed: the size of the cluster, the speed of the network, the number of
+ * clients and the faults.
+ */
 
 import { integerBetween, SeededRandom, uniform } from '../../../src/kernel/random.ts'
 import type { BrokenRules } from '../../../src/kernel/rule-switch.ts'
@@ -14,7 +17,7 @@ export interface ScenarioLimits {
   readonly nodesMax: number
 }
 
-/** Constants of membership in a hasty run. */
+/** The membership options of a run with `hasty` set, in which nodes suspect each other very quickly. */
 export const HASTY: Partial<MembershipOptions> = {
   probeIntervalMs: 150,
   probeTimeoutMs: 60,
@@ -22,16 +25,18 @@ export const HASTY: Partial<MembershipOptions> = {
   suspicionMultiplier: 3,
 }
 
-/** The region of entries that are loaded, and its id: the third one. */
+/** The name of the region whose entries are loaded with `getOrSet`. It is the third region, so its id is 2. */
 export const LOADED: string = 'loaded'
 export const LOADED_ID: number = 2
-/** The coherent region. It follows that one. */
+/** The name of the coherent region, which is created after the region `LOADED`. */
 export const COHERENT: string = 'coherent'
-/** The region of the client whose calls overlap. It is the last one that a cluster starts with. */
+/**
+ * The name of the region for the client that makes overlapping calls. It is the last of the cluster's initial regions.
+ */
 export const ORDERED: string = 'ordered'
 
 const MIB = 1024 * 1024
-/** The pages of a full cluster have any of these policies. */
+/** The possible eviction policies of the region `PAGES`, which keeps the cluster's memory full. */
 const PAGE_POLICIES = ['lru', 's3-fifo', 'w-tinylfu'] as const
 
 export const ANY_SIZE: ScenarioLimits = { nodesMin: 3, nodesMax: 5 }
@@ -48,7 +53,7 @@ export interface Scenario {
   /** Clock rates of the nodes, 1 ± 0.05 at most. */
   readonly clockRates: readonly number[]
   readonly clients: number
-  /** Operations of all clients together that are noted in histories. */
+  /** The total number of operations, over all clients, that are recorded in histories. */
   readonly operations: number
   /** Longest pause of a client between two operations. */
   readonly thinkMaxMs: number
@@ -59,7 +64,9 @@ export interface Scenario {
   readonly faultsMin: number
   /** Whether nodes suspect each other after a tenth of a second. */
   readonly hasty: boolean
-  /** Whether a region that evicts and expires is written to, beside the keys with histories. */
+  /**
+   * Whether a client also writes to a small region whose entries are evicted and expire. These writes have no history.
+   */
   readonly churn: boolean
   /** How many further clients load and change entries. */
   readonly loaders: number
@@ -67,11 +74,13 @@ export interface Scenario {
   readonly messengers: number
   /** How many further clients use locks. */
   readonly lockers: number
-  /** How many clients with near caches read these entries. */
+  /** How many clients with near caches read the entries that the `loaders` clients load. */
   readonly readers: number
   /** How many clients use a coherent region. */
   readonly coherent: number
-  /** How many clients use operations that return more than whether they were done. */
+  /**
+   * How many clients use operations that both change an entry and return data, such as `getAndDelete` or `rateLimit`.
+   */
   readonly primitives: number
   /** How many clients watch entries that they change. */
   readonly watchers: number
@@ -79,23 +88,26 @@ export interface Scenario {
   readonly overlaps: boolean
   /** Whether the majority of the voters is lost for good, and a recovery is forced. */
   readonly losesMajority: boolean
-  /** The memory limits of the nodes, in turn, if a client keeps them full; otherwise empty. */
+  /**
+   * The memory limits, assigned to the nodes round-robin, in a run where a client keeps the nodes full. The list is
+   * empty in other runs.
+   */
   readonly memoryLimitsBytes: readonly number[]
-  /** Whether an operator changes factors, and creates and moves placement groups. */
+  /** Whether an operator changes replication factors, and creates and moves placement groups. */
   readonly regroups: boolean
-  /** Of the machines, during the first faults, and while the cluster is partly healed. */
+  /** How slow the machines are during the first faults and while the cluster is partly healed. */
   readonly speeds: Speeds
-  /** Whether some nodes stay away for minutes after the faults. */
+  /** Whether some nodes stay unavailable for minutes after the faults. */
   readonly healsPartly: boolean
   /** How many writes the clients with histories have made to each node before the run. */
   readonly earlierWrites: number
-  /** How a node ended that was removed before the run, if there is one. */
+  /** Whether a node crashed or stopped and was removed before the run begins, or undefined if no node was removed. */
   readonly removedNode: 'crash' | 'stop' | undefined
   /** Whether the clients are idle before the faults, until the nodes have forgotten their sessions. */
   readonly beginsIdle: boolean
 }
 
-/** The same seed and limits draw the same scenario. */
+/** Generates a random scenario. The same seed and limits always give the same scenario. */
 export function scenarioOf(seed: number, limits: ScenarioLimits = ANY_SIZE): Scenario {
   const random = new SeededRandom(seed ^ 0x5ce9a210)
   const chance = (share: number): boolean => uniform(random) < share
@@ -106,7 +118,8 @@ export function scenarioOf(seed: number, limits: ScenarioLimits = ANY_SIZE): Sce
     seed,
     nodes,
     replicationFactor,
-    // With more than 16, clients share invalidations and search before they clear.
+    // Some runs have more than 16 partitions. Above that number, clients combine invalidations and search the nodes
+    // before they clear.
     partitions: between(4, 8) + (seed % 16 === 9 ? 13 : 0),
     backlogBytes: chance(0.3) ? 4096 : MIB,
     minInSync: chance(0.2) ? 2 : 1,
@@ -133,12 +146,13 @@ export function scenarioOf(seed: number, limits: ScenarioLimits = ANY_SIZE): Sce
   const primitives = between(0, 3)
   const lockers = chance(0.4) ? between(2, 4) : 0
   const watchers = chance(0.4) ? between(2, 3) : 0
-  // A page would overrun the small backlog.
+  // A run with the small backlog never fills the memory, because a single filler value would overflow that backlog.
   const isFull = chance(0.2) && drawn.backlogBytes >= MIB
   const memoryLimitsBytes = isFull
     ? Array.from({ length: chance(0.5) ? 1 : nodes }, () => between(14, 20) * MIB)
     : []
-  // The loss of a majority pauses nodes for good, which the end of a stall would undo.
+  // Disable event-loop stalls in runs that lose the majority. Such runs pause nodes permanently, and the end of a stall
+  // would resume them.
   const speeds = { ...drawSpeeds(random), ...(drawn.losesMajority && { stalls: undefined }) }
   const more = { speeds, healsPartly: seed % 4 === 3, memoryLimitsBytes }
   const past = {
@@ -149,7 +163,10 @@ export function scenarioOf(seed: number, limits: ScenarioLimits = ANY_SIZE): Sce
   return { ...drawn, ...past, readers, coherent, messengers, primitives, lockers, watchers, ...more }
 }
 
-/** Only the clients whose keys have histories. Such runs are cheap, which suits a search for a violation. */
+/**
+ * A scenario that has only the clients whose calls are recorded in histories. Such runs are cheap, so many seeds can be
+ * searched for a violation.
+ */
 export const PLAIN: Partial<Scenario> = {
   loaders: 0,
   readers: 0,
@@ -173,11 +190,11 @@ export const PLAIN: Partial<Scenario> = {
 export interface RunOptions {
   readonly limits?: ScenarioLimits
   readonly brokenRules?: BrokenRules
-  /** Replaces what the seed draws. */
+  /** Overrides parts of the scenario that is generated from the seed. */
   readonly scenario?: Partial<Scenario>
-  /** Whether nodes go on writing to a database in which a write failed, as if nothing could be lost. */
+  /** Whether nodes keep using a database after a failed write without reopening it, which can lose data. */
   readonly trustsDisks?: boolean
-  /** Called with a line for each thing that happens. */
+  /** Receives one line of text for each event of the run. */
   readonly trace?: (line: string) => void
 }
 
@@ -191,7 +208,8 @@ export function regionsOf({
 }: Scenario): NonNullable<TestClusterOptions['regions']> {
   const isFull = memoryLimitsBytes.length > 0
   const policy = PAGE_POLICIES[(seed % 7) % 3] ?? 'lru'
-  // Within their budgets these regions lose nothing, so their histories hold in a full cluster, too.
+  // Give the regions a budget in a run with full memory. Nothing is evicted from a region within its budget, so the
+  // histories stay valid.
   const budget = isFull ? { sizeBytes: 4 * MIB } : {}
   const ofKeys = { minInSync: Math.min(minInSync, replicationFactor), ...budget }
   return [

@@ -1,6 +1,7 @@
 /**
- * A cluster for scenarios: tests that say what happens, such as "hold this frame, kill that node, release it". The invariants
- * of the simulation are checked after every event, and the test fails if one was violated or a node logged an internal error.
+ * A cluster for scenarios: tests that say what happens, such as "hold this frame, kill that node, release it". The
+ * invariants of the simulation are checked after every event, and the test fails if one was violated or a node logged
+ * an internal error.
  */
 
 import { expect, onTestFinished } from 'vitest'
@@ -20,7 +21,7 @@ import { TopologyWatch } from './topology-watch.ts'
 
 export interface HeldFrame extends SimulatedFrame {
   release(): void
-  /** Resets its connection. */
+  /** Drops the frame by resetting its connection. */
   lose(): void
 }
 
@@ -29,7 +30,7 @@ export function keysOf(count: number, prefix = 'key'): string[] {
 }
 
 export class ScriptedCluster extends TestCluster {
-  /** A patient client on the machine `app`. */
+  /** A client with a long timeout, on the machine `app`. */
   cache!: Cache
   readonly #watch: TopologyWatch
   readonly #delivered: { readonly type: number | undefined; readonly from: string }[] = []
@@ -56,7 +57,7 @@ export class ScriptedCluster extends TestCluster {
     this.network.onDelivery = (from, _, body) => this.#delivered.push({ type: body[0], from })
   }
 
-  /** The newest that any node knows. */
+  /** The newest topology that any node knows. */
   get record(): Topology {
     return this.#watch.newest as Topology
   }
@@ -69,7 +70,10 @@ export class ScriptedCluster extends TestCluster {
     return node.core?.dataPlane as DataPlane
   }
 
-  /** The in-sync set, the primary first. Its type suits the usual three. */
+  /**
+   * Returns the nodes of the partition's in-sync set, with the primary first. The return type assumes the usual three
+   * replicas.
+   */
   replicas(partition = 0): [TestNode, TestNode, TestNode] {
     const { nodes, partitions } = this.record
     const found = partitions[partition]?.inSync.map((at) =>
@@ -82,13 +86,17 @@ export class ScriptedCluster extends TestCluster {
     return contentOf(this.plane(node).engine, partition)
   }
 
-  /** The frames of a type that have arrived so far. */
+  /** Returns how many frames of the given type have been delivered so far. */
   delivered(type: number, from?: TestNode): number {
     return this.#delivered.filter((one) => one.type === type && one.from === (from?.nodeId ?? one.from))
       .length
   }
 
-  /** Lets time pass until such a frame is about to arrive, and holds it with the rest of its stream. @throws if none comes */
+  /**
+   * Advances time until a matching frame is about to arrive, and holds back that frame and the later frames of its
+   * stream.
+   * @throws if no matching frame is sent
+   */
   holdNext(type: number, matches: (frame: SimulatedFrame) => boolean = () => true): Promise<HeldFrame> {
     let held: SimulatedFrame | undefined
     const caught = new Promise<HeldFrame>((resolve) => {
@@ -103,7 +111,10 @@ export class ScriptedCluster extends TestCluster {
     return this.run(caught)
   }
 
-  /** Holds the proposals of a kind that the replicas of running nodes make. @returns passes them on through a node */
+  /**
+   * Holds back the topology changes of the given kind that the replicas on running nodes propose.
+   * @returns a function that proposes the held changes through a given node
+   */
   withhold(kind: TopologyChange['kind']): (through: TestNode) => void {
     const held: TopologyChange[] = []
     let isHolding = true
@@ -119,7 +130,10 @@ export class ScriptedCluster extends TestCluster {
     }
   }
 
-  /** Makes a member the primary, and pauses the rebalance, which would undo that. */
+  /**
+   * Makes the replica on `to` the primary of the partition. Also pauses rebalancing, which would otherwise undo the
+   * move.
+   */
   async move(to: TestNode, partition = 0): Promise<void> {
     to.core?.control.propose({ kind: 'RingPaused', paused: true })
     await this.waitFor(() => this.record.ring.paused)
