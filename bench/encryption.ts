@@ -1,9 +1,9 @@
 /**
- * `npm run bench -- encryption`: what encryption by the client costs for one value: encoding and encrypting it, decrypting
- * and decoding it.
+ * `npm run bench -- encryption` measures the cost of client-side encryption per value: encoding and encrypting on a
+ * write, and decrypting and decoding on a read.
  *
- * Each round measures in turn: the codec without encryption, the codec with it, and the cipher of Node.js alone on the same
- * bytes, as short as it can be written. What the codec costs beyond the two others is the part of ringcache.
+ * Each round measures the codec without encryption, the codec with encryption, and a minimal use of the Node.js cipher
+ * on the same bytes. The overhead of ringcache is the cost of the encrypting codec minus the other two costs.
  */
 
 import { createCipheriv, createDecipheriv, createSecretKey, randomBytes } from 'node:crypto'
@@ -34,17 +34,17 @@ interface Options {
 
 interface Subject {
   write(): unknown
-  /** A copy of what was written last. */
+  /** Returns a copy of the bytes that the last `write` produced. */
   stored(): Uint8Array
   read(stored: Uint8Array): unknown
 }
 
-/** Median microseconds per value. */
+/** The median cost of each variant, in microseconds per value. */
 export interface EncryptionFigures {
   readonly plain: Cost
   readonly encrypted: Cost
   readonly cipher: Cost
-  /** What the codec adds to the cipher and to a codec without encryption. */
+  /** The overhead of ringcache, which is `encrypted` minus `plain` and `cipher`. */
   readonly own: Cost
 }
 
@@ -54,12 +54,12 @@ interface Cost {
 }
 
 const ROUND_MS = 50
-/** Values between two looks at the clock. */
+/** The number of values to process between two checks of the clock. */
 const STEP = 200
 const REGION = new RegionHandle('default', '')
 const KEY = 'user:12345'
 
-/** @returns the exit code */
+/** Runs the benchmark and returns the exit code. */
 export function run(args: readonly string[]): Promise<number> {
   return runCommand(args, { usage: USAGE, parse, run: report })
 }
@@ -120,7 +120,8 @@ export async function measure(seconds: number, bytes: number): Promise<Encryptio
     write: median(write),
     read: median(read),
   })) as [Cost, Cost, Cost]
-  // Round by round, because the speed of the machine changes by more than the difference.
+  // The overhead is computed separately for each round, because the machine's speed varies between rounds by more than
+  // the overhead itself.
   const beyond = (kind: 0 | 1): number => {
     const [without = [], whole = [], alone = []] = samples.map((sample) => sample[kind])
     return median(whole.map((cost, round) => cost - (without[round] ?? 0) - (alone[round] ?? 0)))
@@ -141,7 +142,10 @@ function codecOf(codec: ValueCodec, value: unknown): Subject {
   }
 }
 
-/** The shortest use of the cipher: a nonce, a key as associated data, and a tag. */
+/**
+ * Creates the baseline that calls only the cipher, with a nonce, the cache key as associated data, and an
+ * authentication tag.
+ */
 function cipherOf(value: string): Subject {
   const key = createSecretKey(randomBytes(32))
   const plain = Buffer.from(value)

@@ -20,7 +20,7 @@ const HELP = `npm run bench -- engine [--json FILE] [--quick] [--only speed|memo
   --subject NAME ringcache, lru-cache or redis only`
 
 const MILLION = 1_000_000
-/** Number of entries and bytes per value. */
+/** The data sets of the memory measurement, each as the number of entries and the bytes per value. */
 const FILLS = [
   [MILLION, 100],
   [1.1 * MILLION, 100],

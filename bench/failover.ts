@@ -1,11 +1,14 @@
 /**
- * `npm run bench -- failover`: measures how long clients see errors or stalls when a primary is killed, hangs, is
- * disconnected or restarts. Compares ringcache with three nodes to a Redis Cluster of three masters and three replicas. The same
- * driver sends sets and gets on 200 keys of the filled cluster at a fixed rate, regardless of earlier calls.
+ * `npm run bench -- failover` measures how long clients see errors or stalls when a primary is killed, hangs, is
+ * disconnected or restarts. It compares ringcache with three nodes to a Redis Cluster of three masters and three
+ * replicas. In both cases, a driver sends sets and gets on 200 keys of the filled cluster at a fixed rate, without
+ * waiting for earlier calls.
  *
- * Columns: *window*, the longest period in which calls failed or exceeded the threshold, without a gap of 200 ms, over
- * all keys (scripts/harness/outage-windows.ts); *no success*, the time from the fault to the first answer for a key of that
- * primary; *others*, the longest call on other keys.
+ * The report has these columns:
+ * - *window* is the longest period, without a gap of 200 ms, in which calls on any key failed or exceeded the stall
+ *   threshold (scripts/harness/outage-windows.ts).
+ * - *no success* is the time from the fault to the first answer for a key of the affected primary.
+ * - *others* is the duration of the slowest call on the other keys.
  */
 
 import { cpSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
@@ -50,7 +53,10 @@ interface Result {
   readonly errors: Readonly<Record<string, number>>
 }
 
-/** @returns the exit code: 0; 1 when a cluster did not heal; 2 for invalid arguments. */
+/**
+ * Runs the benchmark and returns the exit code: 0 on success, 1 if a cluster did not recover, or 2 for invalid
+ * arguments.
+ */
 export function run(args: readonly string[]): Promise<number> {
   return runCommand(args, { usage: USAGE, parse: parseOptions, run: measureAll })
 }
@@ -167,7 +173,7 @@ async function inject(
     await waiter(WHOLE_TIMEOUT_MS)('the cluster is whole again', () => target.isWhole())
     await sleep(1_000)
   } catch (error) {
-    // The samples collected so far still count.
+    // Record the error instead of throwing it, so that the samples collected so far are still reported.
     problem = String(error)
   }
   return { node, startMs, atMs, wholeMs: nowMs(), isHit, problem }

@@ -1,7 +1,7 @@
 /**
- * `npm run bench -- first-get`: the CPU time that a new process needs to import a client, connect and read one value, for
- * ringcache and ioredis. Short-lived processes, such as functions and tests, pay it at each start. The clients take turns,
- * so that they meet the same machine.
+ * `npm run bench -- first-get` measures the CPU time that a new process needs to import a client, connect and read one
+ * value, for ringcache and ioredis. Short-lived processes, such as serverless functions and tests, pay this cost at
+ * each start. The clients are measured alternately, so that other load on the machine affects them equally.
  */
 
 import { deepStrictEqual } from 'node:assert'
@@ -36,7 +36,7 @@ interface Times {
   readonly processUs: number
 }
 
-/** @returns the exit code: 0; 2 for invalid arguments. */
+/** Runs the benchmark and returns the exit code: 0 on success, or 2 for invalid arguments. */
 export function run(args: readonly string[]): Promise<number> {
   return runCommand(args, { usage, parse, run: measure })
 }
@@ -83,7 +83,7 @@ async function compare({ rounds, build }: Options, redis: Servers, cluster: Serv
     subjects.push(subject('--build', pathToFileURL(resolve(build, 'dist/lib/index.js')).href, cluster))
   for (let round = 0; round < rounds; round++) {
     for (const { args, times } of subjects) {
-      // An empty environment: NODE_COMPILE_CACHE or NODE_OPTIONS would change the result.
+      // The process gets an empty environment, because NODE_COMPILE_CACHE or NODE_OPTIONS would change the result.
       const { stdout } = await promisify(execFile)(process.execPath, args, { env: {} })
       const { value, ...measured } = JSON.parse(stdout) as Times & { value: unknown }
       deepStrictEqual(value, VALUE)

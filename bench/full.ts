@@ -1,7 +1,8 @@
 /**
- * `npm run bench -- full`: writes far more than a cluster holds, and measures what is left: the share of the memory
- * limit that holds values, how even the primaries are, resident memory, and whether a region within its budget lost
- * anything. With `--pages` it reads pages through the cache, and compares the hit ratio with that of one ideal LRU.
+ * `npm run bench -- full` writes far more data than a cluster can hold. It then measures the share of the memory limit
+ * that holds values, how evenly the entries are spread over the primaries, the resident memory, and whether a region
+ * within its budget has lost entries. With `--pages` it reads pages through the cache, and compares the hit ratio with
+ * an ideal single LRU cache.
  */
 
 import { type CommandLine, UsageError } from '../scripts/harness/command-line.ts'

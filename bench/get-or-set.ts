@@ -1,9 +1,9 @@
 /**
- * `npm run bench -- get-or-set`: compares `getOrSet` with that of other cache libraries, called by several processes of
- * an application that do the same work.
+ * `npm run bench -- get-or-set` compares the `getOrSet` of ringcache and of other cache libraries. Several application
+ * processes do the same work, in three phases:
  *
- * 1. *Misses*: all processes ask for a missing key at the same time, and one loader run per key would do.
- * 2. *Hits*: every process reads known keys in a closed loop.
+ * 1. *Misses*: all processes ask for a missing key at the same time. Ideally, the loader runs once per key.
+ * 2. *Hits*: every process reads cached keys in a closed loop.
  * 3. *Hang*: requests arrive at a steady rate while the servers are stopped (SIGSTOP) for some seconds.
  */
 
@@ -25,13 +25,16 @@ import { SERVER_PROGRAM, startServers } from './peers/registry.ts'
 import { missingRingcache } from './peers/servers/ringcache.ts'
 
 const APPLICATION_PROCESS = fileURLToPath(new URL('./get-or-set/application-process.ts', import.meta.url))
-/** Two keys are asked for with this interval. */
+/** The interval between the requests for one missing key and the next. */
 const MISS_EVERY_MS = 50
 const START_MS = 500
 
 type Application = RemoteProcess<ApplicationMethods>
 
-/** @returns the exit code: 0; 1 when a cache could not be measured or gave wrong values; 2 for invalid arguments. */
+/**
+ * Runs the benchmark and returns the exit code: 0 on success, 1 if a cache could not be measured or returned wrong
+ * values, or 2 for invalid arguments.
+ */
 export function run(args: readonly string[]): Promise<number> {
   return runCommand(args, { usage: USAGE, parse: parseOptions, run: measure })
 }

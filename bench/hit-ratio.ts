@@ -1,9 +1,10 @@
 /**
- * Compares the hit ratios of the eviction policies on request traces with known ones: on one node, on three, and on three
- * of which one dies.
+ * Replays request traces, and compares the hit ratios of the eviction policies with reference values. The traces run on
+ * one node, on three nodes, and on three nodes of which one dies.
  *
- * A trace is `NAME.keys.gz`: gzip of little-endian uint32 key ids, one per request. `hit-counts.json`, in the same
- * folder, lists the traces, the capacities and the expected hits of each policy when all entries have the same size.
+ * A trace is a file `NAME.keys.gz` with gzipped little-endian uint32 key ids, one per request. `hit-counts.json`, in
+ * the same folder, lists the traces, the capacities and the expected hits of each policy when all entries have the same
+ * size.
  */
 
 import { readFileSync, writeFileSync } from 'node:fs'
@@ -29,7 +30,10 @@ type KnownHits = Readonly<
   Record<string, { readonly hits: Readonly<Record<string, Readonly<Record<string, number>>>> }>
 >
 
-/** The known ratio is in percent, and the others are differences in points. */
+/**
+ * The result for one trace, capacity and policy. `known` is the reference hit ratio in percent, and the other figures
+ * are differences in percentage points.
+ */
 interface Cell extends Omit<Replay, 'keys'> {
   readonly trace: string
   readonly known: number

@@ -34,7 +34,7 @@ export async function runJob(job: Job): Promise<JobResult> {
   return measurePauses(job.entries)
 }
 
-/** Nanoseconds per operation, with keys in random order over all entries. */
+/** Measures the nanoseconds per operation, accessing all entries in random order. */
 async function measureSpeed(name: SubjectName, entries: number): Promise<JobResult> {
   const subject = createSubject(name)
   const random = randomBelow(entries)
@@ -57,8 +57,8 @@ async function measureSpeed(name: SubjectName, entries: number): Promise<JobResu
 }
 
 /**
- * RSS bytes per entry: after the first fill, then after overwrites with random sizes from half to one and a half times
- * the original.
+ * Measures the resident memory (RSS) per entry after the first fill, and again after overwrites with random sizes from
+ * half to one and a half times the original size.
  */
 async function measureMemory(job: Extract<Job, { kind: 'memory' }>): Promise<JobResult> {
   const { entries, valueBytes, overwrites } = job
@@ -86,7 +86,10 @@ async function measureMemory(job: Extract<Job, { kind: 'memory' }>): Promise<Job
   }
 }
 
-/** The longest pause in milliseconds for each kind of work that a node does in slices; last, that of an idle loop. */
+/**
+ * Measures the longest event-loop pause, in milliseconds, for each kind of work that a node does in slices. An idle
+ * loop is measured last, as a baseline.
+ */
 async function measurePauses(entries: number): Promise<JobResult> {
   const subject = new EngineSubject()
   const { engine } = subject
@@ -138,7 +141,8 @@ function longestPause(count: number, step: (i: number) => unknown, batch: number
       const nowMs = performance.now()
       const nowCpuMs = processCpuMs()
       wallMs = Math.max(wallMs, nowMs - lastMs)
-      // CPU time includes the threads of the compiler and the garbage collector, so elapsed time is also a bound.
+      // Cap the CPU time at the elapsed time, because CPU time also includes the threads of the compiler and the
+      // garbage collector.
       cpuMs = Math.max(cpuMs, Math.min(nowMs - lastMs, nowCpuMs - lastCpuMs))
       lastMs = nowMs
       lastCpuMs = nowCpuMs
@@ -160,7 +164,10 @@ function nsPer(count: number, operation: () => void): number {
   return ((performance.now() - start) * 1e6) / count
 }
 
-/** A fast generator (xorshift32), so that it does not distort the measurement. */
+/**
+ * Returns a generator of random integers below `limit`. The algorithm (xorshift32) is fast enough not to distort the
+ * measurement.
+ */
 function randomBelow(limit: number): () => number {
   let x = 0x2545f491
   return () => {

@@ -1,6 +1,7 @@
 /**
- * Measures RSS per entry of a separate redis-server, filled over a unix socket with the same keys and sizes. Its speed
- * is not measured, because it would include the socket.
+ * Measures the resident memory (RSS) per entry of a separate redis-server, which is filled over a unix socket with the
+ * same keys and sizes as the other caches. The speed of Redis is not measured, because it would include the cost of the
+ * socket.
  */
 
 import { execFileSync } from 'node:child_process'
@@ -17,7 +18,7 @@ import { keyText, noise } from './subjects.ts'
 const BATCH = 1000
 const OK = '+OK\r\n'
 
-/** Its version, or undefined when it is not installed. */
+/** Returns the version of redis-server, or undefined if Redis is not installed. */
 export function redisVersion(): string | undefined {
   try {
     return /v=(\S+)/.exec(execFileSync('redis-server', ['--version'], { encoding: 'utf8' }))?.[1]

@@ -14,7 +14,7 @@ export type SubjectName = (typeof SUBJECT_NAMES)[number]
 
 export interface Subject {
   set(i: number, valueBytes: number): void
-  /** Reads the value; counts as a use for eviction. */
+  /** Reads entry `i` and returns whether it exists. The read counts as an access for the eviction policy. */
   get(i: number): boolean
   delete(i: number): void
 }
@@ -31,20 +31,20 @@ export function createSubject(name: SubjectName): Subject {
 }
 
 export interface EngineSubjectOptions {
-  /** The one tag of every entry. Default: none. */
+  /** A tag to attach to every entry. By default, entries have no tags. */
   readonly tag?: string | undefined
-  /** Share of the partitions of which the node is primary. Default: 1. */
+  /** The fraction of the partitions for which the node is the primary. The default is 1. */
   readonly primaryShare?: number
 }
 
 /**
- * The engine as a node uses it: 1024 partitions, partition and hash computed from the key's bytes, the value copied
- * out.
+ * Uses the storage engine as a node does. There are 1024 partitions, the partition and hash are computed from the key's
+ * bytes, and each read copies the value out.
  */
 export class EngineSubject implements Subject {
   readonly memory: MemoryAccount = new MemoryAccount(2 ** 34)
   readonly engine: Engine = new Engine({ hashKey: { low: 0x1234, high: 0x5678 }, memory: this.memory })
-  /** Expiry of entries set from now on; 0: never. */
+  /** The expiry time for subsequent `set` calls. The value 0 means that the entries never expire. */
   expiresAtMs = 0
   readonly #draft = new EntryDraft()
   readonly #key = Buffer.alloc(KEY_BYTES, 'key:')
@@ -65,7 +65,7 @@ export class EngineSubject implements Subject {
     draft.versionEpoch = 1
     draft.createdAtMs = CREATED_AT_MS
     if (tag === undefined) return
-    // Its length, then its bytes.
+    // A tag is encoded as its length followed by its bytes.
     draft.tags = Buffer.from(`${String.fromCharCode(tag.length)}${tag}`, 'latin1')
     draft.tagsEnd = draft.tags.length
     draft.tagCount = 1
@@ -128,7 +128,7 @@ class LruCacheSubject implements Subject {
 
   set(i: number, valueBytes: number): void {
     const start = i & 1023
-    // A separate copy, like a value received over the network.
+    // Store a separate copy, as if the value had been received over the network.
     this.#cache.set(keyText(i), Buffer.from(noise.subarray(start, start + valueBytes)))
   }
 

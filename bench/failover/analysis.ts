@@ -4,7 +4,7 @@ import type { Samples } from '../../scripts/harness/open-loop.ts'
 import { type Episode, type Span, windowIn } from '../../scripts/harness/outage-windows.ts'
 import { median, sum } from '../../scripts/harness/statistics.ts'
 
-/** One fault. Times are milliseconds of the run's clock. */
+/** One injected fault. Times are in milliseconds on the monotonic clock. */
 export interface Injection {
   readonly node: string
   readonly startMs: number
@@ -12,7 +12,7 @@ export interface Injection {
   readonly atMs: number
   /** When the cluster was healthy again. */
   readonly wholeMs: number
-  /** For each key, whether the node was its primary. */
+  /** Whether the faulty node was the primary of each key, by key index. */
   readonly isHit: readonly boolean[]
   /** Why the cluster did not become healthy in the allowed time. */
   readonly problem: string | undefined
@@ -22,11 +22,11 @@ export interface InjectionFigures {
   readonly node: string
   /** The longest period of failed or late calls, over all keys. */
   readonly windowMs: number
-  /** The total length of these periods. */
+  /** The total length of all periods of failed or late calls. */
   readonly badMs: number
-  /** Time from the fault to the first answer for a key of the node. */
+  /** The time from the fault to the first successful call on a key whose primary was the faulty node. */
   readonly noSuccessMs: number
-  /** The longest call on another key. */
+  /** The duration of the slowest call on a key whose primary was a different node. */
   readonly othersLongestMs: number
   readonly errors: number
   readonly unknown: number
@@ -77,7 +77,7 @@ function figuresOf(samples: Samples, injection: Injection, stallMs: number): Inj
   let firstSuccessMs = wholeMs
   for (let at = 0; at < samples.dueMs.length; at++) {
     const [due, end] = [samples.dueMs[at] as number, samples.endMs[at] as number]
-    // The node itself may still answer calls that were pending when the fault began.
+    // Ignore calls that were due before the fault began, because the faulty node itself may still have answered them.
     if (due < atMs || due > wholeMs || samples.outcome[at] !== 0) continue
     if (isHit[samples.group[at] as number] === true) firstSuccessMs = Math.min(firstSuccessMs, end)
   }

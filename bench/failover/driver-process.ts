@@ -1,6 +1,6 @@
 /**
- * The driver: sends sets and gets at a fixed rate (500 of each per second, for example), regardless of earlier calls,
- * through the client that an application would use, with its defaults.
+ * The load-generating process. It sends sets and gets at a fixed rate (for example 500 of each per second), without
+ * waiting for earlier calls. It uses the same client as an application would, with default options.
  */
 
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -22,12 +22,15 @@ const START_ATTEMPTS_MAX = 50
 const START_PAUSE_MS = 200
 const FILL_AT_ONCE = 4000
 const FILL_VALUE = 'v'.repeat(100)
-/** Each entry has one of them, and a tag that it shares with nine other entries. */
+/**
+ * The number of widely shared tags. Each entry has one such tag, and a second tag that it shares with only nine other
+ * entries.
+ */
 const WIDE_TAGS = 100
 
 interface Client {
   get(key: string): Promise<unknown>
-  /** Redis ignores the options. */
+  /** Stores a value. The Redis client ignores `options`. */
   set(key: string, value: string, options?: SetOptions): Promise<unknown>
 }
 
@@ -92,7 +95,8 @@ class Driver {
   #next(): OpenLoopCall {
     const { keys } = this.#require(this.#settings)
     const number = this.#calls++
-    // Each key is alternately set and read. Consecutive keys are far apart, by the golden section of their number.
+    // Each key is set and then read. The stride is about the golden section of the key count, so that consecutive keys
+    // are far apart.
     const at = (Math.floor(number / 2) * 127) % keys.length
     return { group: at, run: (note) => this.#call(number, keys[at] as string, note) }
   }
@@ -130,7 +134,7 @@ class RedisClient implements Client {
   }
 }
 
-/** Retries, because replicas may not be connected yet in a cluster that was just started. */
+/** Runs `call` with retries, because replicas may not be connected yet in a cluster that has just started. */
 async function patiently(call: () => Promise<unknown>): Promise<void> {
   for (let attempt = 1; ; attempt++) {
     try {
@@ -143,7 +147,10 @@ async function patiently(call: () => Promise<unknown>): Promise<void> {
   }
 }
 
-/** Removes slots and addresses from Redis errors. */
+/**
+ * Returns the code or text of an error, with Redis slot numbers and addresses masked so that similar errors are counted
+ * together.
+ */
 function kindOf(error: unknown): string {
   return codeOf(error).replaceAll(/\d[\d.:]*/g, '#')
 }

@@ -9,26 +9,26 @@ export interface DriverSettings {
   readonly addresses: readonly string[]
   /** The folder that contains dist. */
   readonly build: string
-  /** Per call; Redis clients use their own defaults. */
+  /** The timeout of each ringcache call. Redis clients use their own defaults. */
   readonly timeoutMs: number
   readonly keys: readonly string[]
-  /** The rate of sets, and also of gets. */
+  /** The number of sets per second. The driver sends the same number of gets. */
   readonly perSecond: number
 }
 
 /** The topology as the driver's client knows it. */
 export interface TopologyView {
-  /** Node of each key's primary. */
+  /** The node id of each key's primary. */
   readonly owners: readonly (string | undefined)[]
   readonly isWhole: boolean
 }
 
 export interface DriverMethods {
   connect: { params: DriverSettings; result: null }
-  /** Stores so many other entries. */
+  /** Fills the cluster with the given number of entries, in addition to the measured keys. */
   fill: { params: number; result: null }
   run: { params: null; result: null }
   view: { params: null; result: TopologyView }
-  /** The group of a sample is the index of its key. */
+  /** Stops the load and returns the samples. The `group` of each sample is the index of its key. */
   stop: { params: null; result: Samples }
 }

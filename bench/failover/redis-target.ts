@@ -146,7 +146,7 @@ export class RedisTarget implements FailoverTarget {
     await until('the cluster is whole', () => this.isWhole())
   }
 
-  /** The nodes of the cluster as reported by a running one. */
+  /** Returns the parsed CLUSTER NODES reply of the node `of`, or by default of the first node that answers. */
   async #nodes(of?: End): Promise<readonly NodeLine[]> {
     for (const end of of === undefined ? this.ends : [of]) {
       const text = await this.#ask(end, 'cluster', 'nodes')
@@ -192,7 +192,10 @@ function splitPort(address: string): readonly [host: string, port: number] {
   return [host as string, Number(port)]
 }
 
-/** Polls until the condition holds. @throws naming the condition after the timeout. */
+/**
+ * Returns a function that polls until a condition holds. After `timeoutMs`, the function throws an error that names the
+ * condition.
+ */
 export function waiter(timeoutMs: number): (what: string, isTrue: () => Promise<boolean>) => Promise<void> {
   return async (what, isTrue) => {
     const giveUpAt = nowMs() + timeoutMs

@@ -9,7 +9,7 @@ import type { FailoverOptions } from './options.ts'
 import type { FailoverTarget } from './target.ts'
 
 const NODES = 3
-/** So that the entries fill about half of a node. */
+/** The share of the memory limit per entry, chosen so that the entries fill about half of a node. */
 const MEMORY_PER_ENTRY_BYTES = 430
 const MEMORY_BYTES_MIN = 512 * 2 ** 20
 

@@ -6,20 +6,20 @@ import type { DriverKind } from './messages.ts'
 export const CLIENT: End = 'client1'
 
 export interface FailoverTarget extends AsyncDisposable {
-  /** For the report. */
+  /** The name of this cluster in the report. */
   readonly name: string
   readonly driver: DriverKind
   readonly network: Network
   readonly addresses: readonly string[]
-  /** Every process of the cluster. */
+  /** The network endpoints of all processes in the cluster. */
   readonly ends: readonly End[]
-  /** The primary of each of these keys; undefined: there is none. */
+  /** Returns the primary of each key, or undefined for a key that currently has no primary. */
   ownersOf(keys: readonly string[]): Promise<readonly (End | undefined)[]>
   /** Whether every key has all its replicas and no change is in progress. */
   isWhole(): Promise<boolean>
-  /** SIGKILL. */
+  /** Kills a node with SIGKILL. */
   kill(node: End): Promise<void>
-  /** SIGTERM. */
+  /** Stops a node gracefully with SIGTERM. */
   stop(node: End): Promise<void>
   restart(node: End): Promise<void>
   pause(node: End): void

@@ -1,6 +1,7 @@
 /**
- * Imports a client, connects and reads one value. Prints it with the CPU time in microseconds, of all threads: since just
- * before the import, and of the whole process. It is plain JavaScript, because a loader would be measured, too.
+ * Imports a client, connects and reads one value. Prints the value with two CPU times, in microseconds over all
+ * threads: the time since just before the import, and the time of the whole process. This file is plain JavaScript,
+ * because a TypeScript loader would be included in the measurement.
  */
 
 const [module, key, ...nodes] = process.argv.slice(2)

@@ -1,4 +1,7 @@
-/** Compares two builds on a full cache. Their clusters take turns, in which they read random keys and store the missing ones. */
+/**
+ * Compares two builds on a full cache. The two clusters are measured in alternating time slices, in which a client
+ * reads random keys and stores the missing keys.
+ */
 
 import { randomBytes, randomInt } from 'node:crypto'
 import { connectOf } from '../../scripts/harness/dist.ts'
@@ -58,7 +61,8 @@ async function fill(
     const begunMs = performance.now()
     await concurrently(async () => {
       for (let nowMs = begunMs; nowMs < begunMs + TURN_MS; nowMs = performance.now()) {
-        // Half of the reads miss, however much the build holds.
+        // The key range is twice the number of cached entries, so half of the reads miss, whatever the capacity of the
+        // build.
         const key = `page:${randomInt(2 * entries)}`
         if ((await cache.get(key)) === undefined) await cache.set(key, value)
         tally.calls++

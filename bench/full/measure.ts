@@ -10,7 +10,7 @@ import { startNodes } from './nodes.ts'
 import { PAGE_BYTES_MAX, Pages } from './pages.ts'
 
 export interface FullOptions {
-  /** By node. */
+  /** The memory limit of each node. */
   readonly limitsBytes: readonly number[]
   readonly valueBytes: number | 'pages'
   readonly build: string | undefined
@@ -23,12 +23,15 @@ const SESSIONS = 900
 const ROUNDS = 10
 const SAMPLE_MS = 100
 const UNEVEN = 1.25
-/** Calls under way: enough bytes to fill the frames, and no more than a node takes as uploads. */
+/**
+ * The total size of the values in flight, which determines the concurrency. The size is enough to fill the frames, but
+ * stays within a node's limit for uploads.
+ */
 const BYTES_UNDER_WAY = 1_000_000
 const CALLS_MIN = 8
 const CALLS_MAX = 512
 
-/** @returns the exit code */
+/** Runs the benchmark and returns the exit code. */
 export async function measure({ limitsBytes, valueBytes, fills, firstPort }: FullOptions): Promise<number> {
   const built = pathToFileURL(join(THIS_BUILD, 'dist', 'index.js')).href
   const { connect } = (await import(built)) as typeof Ringcache
@@ -40,7 +43,8 @@ export async function measure({ limitsBytes, valueBytes, fills, firstPort }: Ful
   await sessions.mset(ids.map((id) => [id, 'a session'] as const))
 
   const limitBytes = Math.min(...limitsBytes)
-  // What one copy of all entries could take if the smallest node held nothing else.
+  // The theoretical capacity of the cluster for one copy of all entries, if the smallest node used its whole limit for
+  // entries.
   const memoryBytes = (limitBytes * limitsBytes.length) / COPIES
   const pages = valueBytes === 'pages' ? new Pages(3 * memoryBytes) : undefined
   const value = randomBytes(valueBytes === 'pages' ? PAGE_BYTES_MAX : valueBytes)

@@ -26,7 +26,7 @@ export async function startNodes(
         const regions = { sessions: { size: '8mb' } }
         writeFileSync(file, JSON.stringify({ nodes, regions, memory: { limit }, log: { level: 'warn' } }))
         return [
-          // As the launcher and the container image.
+          // Use the same V8 flag as the launcher and the container image.
           '--max-semi-space-size=16',
           join(build, 'dist', 'cli', 'main.js'),
           'start',

@@ -1,4 +1,7 @@
-/** Pages of 2 to 60 kB with Zipf popularity, and what one ideal LRU would have made of the same requests. */
+/**
+ * A workload of pages of 2 to 60 kB with Zipf popularity. It also computes the hit ratio that an ideal single LRU cache
+ * would reach on the same requests.
+ */
 
 import { integerBetween, SeededRandom } from '../../src/kernel/random.ts'
 import { zipf } from '../peers/workload.ts'
@@ -33,11 +36,14 @@ export class Pages {
     return this.#sizeOf(page)
   }
 
-  /** Over the second half of the requests. */
+  /**
+   * Returns the measured hit ratio and the hit ratio of an ideal LRU cache, both over the second half of the requests.
+   */
   hitRatios(capacityBytes: number): { readonly measured: number; readonly ideal: number } {
     const from = this.#requests.length >> 1
     const cached = new Set<number>()
-    // A set is ordered by insertion, and its iterator sees what is added later.
+    // This iterator always yields the least recently used page, because a Set keeps insertion order and its iterator
+    // also sees later additions.
     const oldest = cached.values()
     let heldBytes = 0
     let hits = 0

@@ -11,9 +11,12 @@ import type { ApplicationMethods, ApplicationSettings, HitSamples, MissSamples }
 import { type GetOrSet, SUBJECTS } from './subjects.ts'
 
 const WARMUP_SHARE = 0.3
-/** Keys that are loaded at the same time before `hits`. */
+/** The number of keys that are loaded concurrently to fill the cache before hits are measured. */
 const FILL_AT_ONCE = 256
-/** Answers from memory may need no turn of the event loop, so each worker takes one after this many calls. */
+/**
+ * Each worker yields to the event loop after this many calls, because calls that are answered from memory may never
+ * yield.
+ */
 const TURN_CALLS = 100
 
 class Application {

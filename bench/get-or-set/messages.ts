@@ -9,7 +9,7 @@ export type SubjectName = (typeof SUBJECT_NAMES)[number]
 export interface ApplicationSettings {
   readonly subject: SubjectName
   readonly addresses: readonly string[]
-  /** Number of entries that are read in `hits`, and by the requests for known keys. */
+  /** The number of cached keys, which the methods `hits` and `serve` read. */
   readonly keys: number
   /** How long each load takes. */
   readonly loadMs: number
@@ -19,7 +19,7 @@ export interface HitSamples {
   readonly calls: number
   readonly seconds: number
   readonly latencies: SparseHistogram
-  /** Calls that failed, returned something else, or had to load. */
+  /** The number of calls that failed, returned a wrong value, or ran the loader. */
   readonly wrong: number
 }
 
@@ -30,14 +30,20 @@ export interface MissSamples {
 
 export interface ApplicationMethods {
   connect: { params: ApplicationSettings; result: null }
-  /** Calls for each of `misses` missing keys, all at once, one key every `everyMs` from `startMs` on (the clock of the machine). */
+  /**
+   * Requests `misses` missing keys, each with `callers` concurrent calls. A new key is requested every `everyMs`,
+   * beginning at `startMs` on the machine's monotonic clock.
+   */
   misses: {
     params: { startMs: number; everyMs: number; misses: number; callers: number }
     result: MissSamples
   }
   /** Reads known keys in a closed loop. */
   hits: { params: { seconds: number; concurrency: number }; result: HitSamples }
-  /** Starts requests at a steady rate: a share of `newShare` for new keys (group 1), the others for known ones (group 0). */
+  /**
+   * Starts sending requests at a steady rate. The fraction `newShare` asks for new keys (sample group 1), and the rest
+   * asks for cached keys (sample group 0).
+   */
   serve: { params: { perSecond: number; newShare: number }; result: null }
   stop: { params: null; result: Samples }
 }

@@ -9,13 +9,16 @@ export interface GetOrSetBenchOptions {
   readonly keys: number
   /** How long each load takes. */
   readonly loadMs: number
-  /** Missing keys, and how many callers in each process ask for one. */
+  /** The number of missing keys to request. In each process, `callers` callers ask for each of these keys. */
   readonly misses: number
   readonly callers: number
-  /** Closed loop in each process. */
+  /** The number of calls that each process keeps in flight while hits are measured. */
   readonly concurrency: number
   readonly seconds: number
-  /** Requests of all processes while the servers hang, and the share of them for new keys. */
+  /**
+   * The total request rate of all processes while the servers hang. `newShare` is the fraction of these requests that
+   * ask for new keys.
+   */
   readonly perSecond: number
   readonly newShare: number
   readonly hangSeconds: number
@@ -41,7 +44,7 @@ export const USAGE: string = `npm run bench -- get-or-set [options]
   --json FILE        also write the results there
 `
 
-/** @throws UsageError */
+/** @throws UsageError if an argument is invalid */
 export function parseOptions(given: CommandLine): GetOrSetBenchOptions {
   const isQuick = given.has('quick')
   return {

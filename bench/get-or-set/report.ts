@@ -1,4 +1,4 @@
-/** The figures of a run and their table. */
+/** Computes the results of the `get-or-set` benchmark, and formats them as tables. */
 
 import type { Samples } from '../../scripts/harness/open-loop.ts'
 import { quantile } from '../../scripts/harness/statistics.ts'
@@ -22,11 +22,13 @@ interface HitFigures {
   readonly p99Us: number
 }
 
-/** Requests that were due while the servers hung. */
+/**
+ * Statistics of the requests that were due while the servers hung, for cached keys (`known`) and new keys (`unknown`).
+ */
 interface HangFigures {
   readonly known: WaitFigures
   readonly unknown: WaitFigures
-  /** Messages of failed requests, over the whole phase. */
+  /** The number of failed requests for each error message, including the time just before and after the hang. */
   readonly errors: Readonly<Record<string, number>>
 }
 

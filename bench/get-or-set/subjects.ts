@@ -1,6 +1,6 @@
 /**
- * The caches that are compared, each as its documentation recommends for several processes, with its defaults and a
- * time to live of ten minutes. ringcache is loaded from dist, which is what users install.
+ * The caches that are compared. Each cache is set up as its documentation recommends for several processes, with
+ * default options and a time to live of ten minutes. ringcache is loaded from dist, which is what users install.
  */
 
 import KeyvRedis from '@keyv/redis'
@@ -17,7 +17,7 @@ import type { SubjectName } from './messages.ts'
 
 export type Load = () => Promise<UserRecord>
 
-/** `getOrSet` of one of them. */
+/** The `getOrSet` function of a cache under test. */
 export type GetOrSet = (key: string, load: Load) => Promise<UserRecord | undefined>
 
 export interface Subject {
@@ -30,7 +30,7 @@ export interface Subject {
 
 const TTL = '10m'
 const GRACE = '1h'
-/** Enough for every key, so that memory tiers evict nothing. */
+/** The capacity of in-process memory tiers, which is large enough that they evict nothing. */
 const MEMORY_ITEMS = 1_000_000
 
 export const SUBJECTS: Readonly<Record<SubjectName, Subject>> = {

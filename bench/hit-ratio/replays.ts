@@ -26,7 +26,7 @@ export function lastQuarterStart(keys: Uint32Array): number {
   return Math.floor(keys.length * 0.75)
 }
 
-/** Through the storage engine of one node. */
+/** Replays the trace directly on the storage engine of one node. */
 export function replayOnEngine({ keys, capacity, policy }: Replay): Hits {
   const engine = new Engine({ hashKey: { low: 1, high: 2 }, memory: new MemoryAccount(2 ** 31) })
   engine.addRegion(REGION, { policy })
@@ -63,7 +63,10 @@ export function replayOnEngine({ keys, capacity, policy }: Replay): Hits {
   return hits
 }
 
-/** Through a client and three nodes on virtual time. With `killsNode`, one of them dies after half of the trace. */
+/**
+ * Replays the trace through a client and three nodes on virtual time. With `killsNode`, one node is killed halfway
+ * through the trace.
+ */
 export async function replayOnCluster({ keys, capacity, policy }: Replay, killsNode: boolean): Promise<Hits> {
   const cluster = await createTestCluster({
     node: { partitionCount: 48 },
@@ -91,8 +94,9 @@ export async function replayOnCluster({ keys, capacity, policy }: Replay, killsN
 }
 
 /**
- * Sends each read with a write that applies only if the key is missing. A node executes them in this order, so the result
- * is that of one request after the other. @returns the hits
+ * Follows each read with a write that applies only if the key is missing. A node executes the calls in this order, so
+ * the batch gives the same result as sequential requests.
+ * @returns the number of hits
  */
 async function request(cache: Cache, ids: Uint32Array): Promise<number> {
   const reads: Promise<unknown>[] = []
