@@ -1,4 +1,4 @@
-/** A key is explained by the same hash that clients and nodes use. */
+/** Tests that `placementOf` locates a key with the same hash that clients and nodes use. */
 
 import { describe, expect, it } from 'vitest'
 import { placementOf } from '../../../src/admin/key-placement.ts'
@@ -13,7 +13,7 @@ const topology: Topology = {
 }
 
 describe('the placement of a key', () => {
-  it('names its copies, the primary first', () => {
+  it("lists the key's replicas, with the primary first", () => {
     const { partition, partitionCount, copies, isBlocked } = placementOf(topology, 'default', 'user:1')
     const { primary, inSync } = topology.partitions[partition] ?? {}
     expect(partitionCount).toBe(16)
@@ -28,7 +28,7 @@ describe('the placement of a key', () => {
     })
   })
 
-  it('is that of the part in braces', () => {
+  it('depends only on the part of the key in braces, if there is such a part', () => {
     const of = (key: string): object => {
       const { partition, hashed } = placementOf(topology, 'default', key)
       return { partition, hashed }
@@ -39,7 +39,7 @@ describe('the placement of a key', () => {
     expect(of('}{a}')).toMatchObject({ hashed: 'a' })
   })
 
-  it('needs a region and a key that can exist', () => {
+  it('is refused for an unknown region or an empty key', () => {
     expect(() => placementOf(topology, 'nope', 'a')).toThrow(
       expect.objectContaining({ code: 'UNKNOWN_REGION' }),
     )

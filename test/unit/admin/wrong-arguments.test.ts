@@ -1,6 +1,6 @@
 /**
- * Calls every method of the admin client with generated mistakes. Each call must be refused with INVALID_ARGUMENT before
- * it changes anything, or send the same requests as the call that was meant.
+ * Calls every method of the admin client with generated mistakes. Each call must be refused with INVALID_ARGUMENT
+ * before it changes anything, or send the same requests as the call that was meant.
  */
 
 import { isDeepStrictEqual } from 'node:util'
@@ -37,7 +37,10 @@ const JOB = {
   spec: '',
 }
 
-/** The correct arguments of each method. The flags are false, because a mistake must not switch one on. */
+/**
+ * The correct arguments of each method. Flags are set to false here, to check that a wrong value does not enable a
+ * flag.
+ */
 const ROWS: Record<string, readonly unknown[]> = {
   getMetrics: [{ node: NAME }],
   getMetricFamilies: [{ node: NAME }],
@@ -85,7 +88,7 @@ const ROWS: Record<string, readonly unknown[]> = {
 const WITHOUT_ARGUMENTS =
   `getDistribution getHealth getStatus check getNodes pauseRebalance resumeRebalance cancelRebalance
   close regions.list groups.list sites.list sites.status sites.emptied jobs.list alerts.list`.split(/\s+/)
-/** These are steps of `addSite` and `removeSite`. */
+/** The methods that are not tested here, because they are internal steps of `addSite` and `removeSite`. */
 const INTERNAL_METHODS = ['sites.change', 'sites.clear', 'sites.renumber']
 
 /** Every reply takes its fields from this object. */
@@ -102,7 +105,7 @@ const REPLY = {
 }
 const service = loadAdminService()
 
-/** Opens an admin client whose node records the requests, as Protocol Buffers deliver them. */
+/** Opens an admin client whose fake node records each request after a round trip through Protocol Buffers. */
 function openAdmin() {
   const requests: { method: keyof AdminApi; request: object }[] = []
   const call = async (method: keyof AdminApi, given: object): Promise<object> => {
@@ -128,7 +131,7 @@ async function attempt(path: string, args: readonly unknown[]) {
   }
 }
 
-it('every method of the admin client has a row', () => {
+it('the lists of this test cover every method of the admin client', () => {
   const { admin } = openAdmin()
   const paths = Object.entries(admin).flatMap(([name, part]) =>
     methodsOf(part).map((method) => `${name}.${method}`),
@@ -149,7 +152,7 @@ it('every method of the admin client refuses a wrong argument, or does what its 
       ...wrongArguments(args),
       ...wrongOptions(args, isRecord(last) ? last : {}),
     ]) {
-      // A number is a valid name, and a valid way to switch a flag on.
+      // Skips numbers that were accepted, because a number is a valid name and a valid way to enable a flag.
       if (
         (typeof wrong === 'number' || typeof wrong === 'bigint') &&
         (await attempt(path, wrongArgs)).error === undefined

@@ -1,4 +1,4 @@
-/** What a place holds, what retention takes away, and how places are named. */
+/** Tests listing the backups in a backup location, pruning them by retention rules, and parsing locations. */
 
 import { describe, expect, it } from 'vitest'
 import { deleteBackup, listBackups, pruneBackups } from '../../../src/backup/backup-catalog.ts'
@@ -13,7 +13,7 @@ async function names(world: BackupWorld): Promise<string[]> {
   return (await world.time.until(listBackups(world.store))).map(({ name }) => name)
 }
 
-/** One backup a day, the first of which was begun and never finished. */
+/** Creates one backup per day for `count` days. The first backup is left incomplete. */
 async function days(count: number): Promise<BackupWorld> {
   const world = new BackupWorld(1, { keys: 5, largePerMille: 0 })
   for (let day = 0; day < count; day++) {
@@ -24,28 +24,29 @@ async function days(count: number): Promise<BackupWorld> {
   return world
 }
 
-describe('the backups of a place', () => {
-  it('are listed, the newest first', async () => {
+describe('the backups in a location', () => {
+  it('are listed from newest to oldest', async () => {
     const world = await days(3)
     await world.store.put('readme', (async function* () {})())
     await world.store.put('other/file.txt', (async function* () {})())
     expect(await names(world)).toEqual(['day-2', 'day-1', 'day-0'])
   })
 
-  it('go when no rule keeps them: the newest one stays', async () => {
+  it('are pruned when no retention rule keeps them, except for the newest backup', async () => {
     const world = await days(6)
     const { host } = world.snapshots
     const prune = (retention: object): Promise<string[]> =>
       world.time.until(pruneBackups(world.store, CLUSTER_ID, retention, host))
     expect(await prune({ keep: 3, prefix: 'night-' })).toEqual([])
-    // An unfinished one is no backup to be kept; by its objects' times it is years old.
+    // The incomplete backup `day-0` does not count towards `keep`. It is pruned because its objects' timestamps are
+    // years old.
     expect(await prune({ keep: 3 })).toEqual(['day-2', 'day-1', 'day-0'])
     expect(await prune({ keepForMs: 1 })).toEqual(['day-4', 'day-3'])
     expect(await names(world)).toEqual(['day-5'])
     expect(await world.time.until(pruneBackups(world.store, 'another', { keep: 0 }, host))).toEqual([])
   })
 
-  it('are removed with the manifest first, and nothing but them', async () => {
+  it('are deleted starting with the manifest, and unrelated files are left in place', async () => {
     const world = await days(2)
     const order: string[] = []
     world.store.failing = (what, name) => {
@@ -66,7 +67,7 @@ describe('the backups of a place', () => {
   })
 })
 
-describe('a place', () => {
+describe('a backup location', () => {
   it.each<[string, Place]>([
     ['/var/backups', { kind: 'directory', path: '/var/backups' }],
     ['s3://bucket', { kind: 's3', bucket: 'bucket', prefix: '', region: undefined, endpoint: undefined }],
@@ -74,7 +75,7 @@ describe('a place', () => {
       's3://bucket/a/b/?endpoint=http://127.0.0.1:9000&region=eu-1',
       { kind: 's3', bucket: 'bucket', prefix: 'a/b/', region: 'eu-1', endpoint: 'http://127.0.0.1:9000' },
     ],
-  ])('is %s', (text, place) => {
+  ])('is parsed from %s', (text, place) => {
     expect(parsePlace(text)).toEqual(place)
   })
 
@@ -88,7 +89,7 @@ describe('a place', () => {
     's3://bucket?endpoint=http://user:secret@host',
     's3://bucket?endpoint=file:///etc',
     '/a\0b',
-  ])('is not %j', (text) => {
+  ])('is refused if it is %j', (text) => {
     expect(() => parsePlace(text)).toThrow(/not a valid backup location/)
   })
 })

@@ -1,4 +1,7 @@
-/** One backup of a whole cluster: what it holds, and what becomes of it when nodes, the run or its place fail. */
+/**
+ * Tests the content of a backup of a whole cluster, and how the backup handles failures of nodes, of the run itself and
+ * of the backup location.
+ */
 
 import { describe, expect, it } from 'vitest'
 import { listBackups, pruneBackups } from '../../../src/backup/backup-catalog.ts'
@@ -14,7 +17,7 @@ async function states(world: BackupWorld): Promise<Record<string, string>> {
   return Object.fromEntries(listings.map(({ name, state }) => [name, state]))
 }
 
-/** Changes entries now and then, while the nodes write. */
+/** Changes entries at random moments while the nodes write the backup. */
 function keepChanging(world: BackupWorld, changes = 300): void {
   let left = changes
   world.time.afterEvent = () => {
@@ -23,7 +26,7 @@ function keepChanging(world: BackupWorld, changes = 300): void {
 }
 
 describe('a backup of a cluster', () => {
-  it.each(SEEDS)('holds each partition as it was when it was sealed (seed %i)', async (seed) => {
+  it.each(SEEDS)('contains each partition as it was at the end of its scan, despite concurrent writes (seed %i)', async (seed) => {
     const world = new BackupWorld(seed)
     keepChanging(world)
     const manifest = await world.create()
@@ -37,7 +40,7 @@ describe('a backup of a cluster', () => {
     expect(await states(world)).toEqual({ one: 'complete' })
   })
 
-  it('tells how far it is', async () => {
+  it('reports its progress', async () => {
     const world = new BackupWorld(3)
     const seen: number[] = []
     await world.create(
@@ -48,7 +51,7 @@ describe('a backup of a cluster', () => {
     expect(seen).toEqual([...seen].sort((a, b) => a - b))
   })
 
-  it('goes on where a node ends whose partitions others take over', async () => {
+  it('continues when a node dies and another node takes over its partitions', async () => {
     const world = new BackupWorld(11)
     const run = world.begin({ bytesPerSecond: 100_000 })
     await world.time.advance(700)
@@ -58,7 +61,7 @@ describe('a backup of a cluster', () => {
     expect((await world.verify()).isGood).toBe(true)
   })
 
-  it('fails if a partition starts over before it is saved, and replaces no earlier backup', async () => {
+  it('fails if a partition loses its data before it is saved, and replaces no earlier backup', async () => {
     const world = new BackupWorld(11)
     const { clusterId } = await world.create({ name: 'earlier' })
     const run = world.begin({ bytesPerSecond: 100_000 })
@@ -74,7 +77,7 @@ describe('a backup of a cluster', () => {
     expect(await states(world)).toEqual({ earlier: 'complete', one: 'partial', later: 'complete' })
   })
 
-  it('waits for a node that starts again', async () => {
+  it('waits for a node that restarts', async () => {
     const world = new BackupWorld(12)
     const run = world.begin({ bytesPerSecond: 100_000 })
     await world.time.advance(700)
@@ -85,11 +88,12 @@ describe('a backup of a cluster', () => {
     expect((await world.verify()).isGood).toBe(true)
   })
 
-  it('takes no part of a primary that was none any more when the run began', async () => {
+  it('accepts no data from a node that was no longer the primary when the backup began', async () => {
     const world = new BackupWorld(13, sized({ keys: 10, largePerMille: 0 }, {}))
     const { snapshots } = world
     const run = world.begin({ bytesPerSecond: 100_000 })
-    // What it seals from now on it seals under the old epoch, as one that has not heard of the new one.
+    // Once the backup has begun, the nodes save their partitions under the previous epoch, like a former primary that
+    // has not learned the new epoch.
     while (!world.store.objects.has('one/begun.json')) await world.time.advance(1)
     const begun = snapshots.epoch
     snapshots.epoch = begun - 1
@@ -101,14 +105,14 @@ describe('a backup of a cluster', () => {
     expect((await world.verify()).isGood).toBe(true)
   })
 
-  it('is not begun by a node that may not know who is primary', async () => {
+  it('is not started by an isolated node, which may not know the current primaries', async () => {
     const world = new BackupWorld(15)
     world.isCutOff = true
     await expect(world.create()).rejects.toMatchObject({ code: 'UNAVAILABLE' })
     expect(world.store.objects.size).toBe(0)
   })
 
-  it('is gone on with by another run after the first was given up', async () => {
+  it('can be resumed by a second run after the first run was aborted', async () => {
     const world = new BackupWorld(14)
     const stop = new AbortController()
     const run = world.begin({ bytesPerSecond: 60_000 }, { signal: stop.signal })
@@ -129,7 +133,7 @@ describe('a backup of a cluster', () => {
     const used = manifest.parts.map(({ name }) => `one/parts/${name}.data`)
     expect(used).toEqual(expect.arrayContaining(before))
     expect((await world.verify()).isGood).toBe(true)
-    // Once more, it is as it is.
+    // Resuming a complete backup changes nothing.
     expect(await world.create({ resume: true })).toEqual(manifest)
     await expect(world.create()).rejects.toMatchObject({ code: 'INVALID_ARGUMENT', message: /already/ })
   })
@@ -139,7 +143,7 @@ describe('a backup of a cluster', () => {
       [0, 4, 9],
       Array.from({ length: 14 }, (_, i) => i),
     ),
-  )('is never listed as complete and isn’t, when everything ends at step %i', async (step) => {
+  )('is never falsely listed as complete when all nodes crash at step %i', async (step) => {
     const world = new BackupWorld(20 + step)
     let steps = 0
     const ended = new CacheError('ABORTED', 'the machine is gone')
@@ -157,7 +161,7 @@ describe('a backup of a cluster', () => {
     expect((await world.verify()).isGood).toBe(true)
   })
 
-  it('ends with an error that says so when its place hangs', async () => {
+  it('fails with "made no progress" when the backup location hangs', async () => {
     const world = new BackupWorld(40)
     world.store.failing = (what, name) => (what === 'put' && name.endsWith('.data') ? 'hang' : undefined)
     const begunMs = world.snapshots.host.monotonicMs()
@@ -166,13 +170,13 @@ describe('a backup of a cluster', () => {
       message: expect.stringContaining('made no progress'),
     })
     expect(world.snapshots.host.monotonicMs() - begunMs).toBeLessThan(5 * STALL_MS)
-    // No node works on it any more.
+    // No node is still working on the failed backup, so it can be resumed.
     world.store.failing = () => undefined
     await world.create({ resume: true })
     expect((await world.verify()).isGood).toBe(true)
   })
 
-  it('ends at once where trying again does not help', async () => {
+  it('fails at once on an error that retrying cannot fix', async () => {
     const world = new BackupWorld(41)
     const denied = new CacheError('PERMISSION_DENIED', 'the credentials are refused')
     world.store.failing = (what, name) => (what === 'put' && name.endsWith('.data') ? denied : undefined)
@@ -182,7 +186,7 @@ describe('a backup of a cluster', () => {
     })
   })
 
-  it('says that the nodes write into different folders', async () => {
+  it('reports a configuration error if the nodes write to different folders', async () => {
     const world = new BackupWorld(42)
     world.ownStores.set('b', new MemoryStore())
     await expect(world.create()).rejects.toMatchObject({
@@ -199,8 +203,8 @@ describe('a backup of a cluster', () => {
   })
 })
 
-describe('damage', () => {
-  it.each(SEEDS)('is found wherever one bit is another (seed %i)', async (seed) => {
+describe('damage to a backup', () => {
+  it.each(SEEDS)('is detected when a single bit is flipped (seed %i)', async (seed) => {
     const world = new BackupWorld(50 + seed)
     const manifest = await world.create()
     const names = [...world.store.objects.keys()]
@@ -217,7 +221,8 @@ describe('damage', () => {
         expect(await states(world)).toEqual({ one: 'unusable' })
       } else {
         const { isGood, problems } = await world.verify()
-        // Behind the last partition stands what the writer says of the part, which nobody reads.
+        // A data file ends with the writer's summary of the part, after the last partition. The summary is never read,
+        // so damage there is not detected.
         const isRead = name.endsWith('.json') || at < lastByte(world, name)
         expect([isGood, name, at]).toEqual([!isRead, name, at])
         if (isRead) expect(problems[0]).toContain(name.replace(/\.(data|json)$/, ''))
@@ -227,7 +232,7 @@ describe('damage', () => {
     expect((await world.verify()).isGood).toBe(true)
   })
 
-  it('is found where a part is cut off, or gone', async () => {
+  it('is detected when a data file is truncated or missing', async () => {
     const world = new BackupWorld(60)
     const { parts } = await world.create()
     const name = `one/parts/${parts[0]?.name}.data`
@@ -239,7 +244,7 @@ describe('damage', () => {
   })
 })
 
-/** Where the last partition of a part ends. */
+/** Returns the offset at which the last partition ends in the data file `name`. */
 function lastByte(world: BackupWorld, name: string): number {
   const json = Buffer.from(world.store.objects.get(name.replace('.data', '.json')) as Uint8Array).toString()
   const { partitions } = JSON.parse(json.slice(9)) as { partitions: { offsets: number[] }[] }

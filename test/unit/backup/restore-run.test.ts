@@ -1,4 +1,4 @@
-/** What a restore writes, leaves out and says, into a cluster that only takes notes. */
+/** Tests what a restore writes, skips and reports. The target is a fake cluster that only records the calls. */
 
 import { describe, expect, it } from 'vitest'
 import { BackupReader } from '../../../src/backup/backup-reader.ts'
@@ -16,7 +16,7 @@ import type { RegionRecord } from '../../../src/topology/topology.ts'
 import { BackupWorld } from '../../support/backup/backup-world.ts'
 import { sized } from '../../support/test-size.ts'
 
-/** A cluster that notes what it is asked for. */
+/** A fake cluster that records the regions and entries that a restore creates. */
 class Notes implements RestoreTarget {
   readonly security = {} as never
   readonly records: RegionRecord[]
@@ -25,7 +25,7 @@ class Notes implements RestoreTarget {
   losses = () => 0
   underWay = 0
   mostUnderWay = 0
-  /** What becomes of the n-th entry. */
+  /** Decides the result of writing the `n`th entry. */
   answer: (n: number) => Promise<'written' | 'kept'> = async () => 'written'
 
   constructor(records: RegionRecord[]) {
@@ -93,11 +93,11 @@ async function backedUp(seed: number): Promise<BackupWorld> {
 const keyOf = ({ key }: RestoredEntry): string => Buffer.from(key).toString()
 
 describe('a restore', () => {
-  it('writes each entry once, whole, into the region of its name, and creates what is missing', async () => {
+  it('writes each entry once and in full to the region of the same name, and creates missing regions', async () => {
     const world = await backedUp(1)
     const regions = [...world.snapshots.source.regions()]
     const first = regions[0] as RegionRecord
-    // The first is there, under another number.
+    // The first region already exists in the target, with a different id.
     const target = new Notes([{ ...first, regionId: 99 as RegionRecord['regionId'], ttlMs: 5 }])
     const report = await restore(world, target)
     expect(target.created).toEqual(['region-7'])
@@ -115,14 +115,14 @@ describe('a restore', () => {
     expect(target.written.some(({ entry }) => entry.value.length > 65_536)).toBe(true)
   })
 
-  it('fails if a partition starts over meanwhile', async () => {
+  it('fails if a partition loses its data during the restore', async () => {
     const world = await backedUp(2)
     const target = new Notes([...world.snapshots.source.regions()])
     target.losses = () => Number(target.written.length > 10)
     await expect(restore(world, target)).rejects.toMatchObject({ code: 'DATA_LOSS' })
   })
 
-  it('leaves out what has expired since', async () => {
+  it('skips entries that have expired since the backup', async () => {
     const world = await backedUp(2)
     await world.time.advance(200_000)
     const target = new Notes([...world.snapshots.source.regions()])
@@ -131,7 +131,7 @@ describe('a restore', () => {
     for (const { entry } of target.written) expect(entry.expiresAtMs).toBe(0)
   })
 
-  it('knows grace periods, and no entry that an invalidated tag hides', async () => {
+  it('restores grace periods, and skips entries whose tag was invalidated', async () => {
     const world = new BackupWorld(5)
     const { snapshots } = world
     expect((await world.create()).format).toBe(1)
@@ -152,7 +152,7 @@ describe('a restore', () => {
     expect(target.written.length).toBeLessThanOrEqual(snapshots.engine.stats.entries - hidden.length)
   })
 
-  it('keeps to regions and prefixes', async () => {
+  it('writes only the selected regions and key prefix', async () => {
     const world = await backedUp(3)
     const target = new Notes([...world.snapshots.source.regions()])
     const report = await restore(world, target, { regions: ['region-7'], prefix: 'key-1' })
@@ -167,7 +167,7 @@ describe('a restore', () => {
     })
   })
 
-  it('counts what is kept and what is refused, and goes on', async () => {
+  it('counts existing entries that are kept and entries that are refused, and continues', async () => {
     const world = await backedUp(4)
     const target = new Notes([...world.snapshots.source.regions()])
     target.answer = async (n) => {
@@ -185,7 +185,7 @@ describe('a restore', () => {
     expect(report.refusals).toEqual(['at most so many bytes'])
   })
 
-  it('ends with what keeps the cluster from taking entries', async () => {
+  it("fails with the cluster's error when the cluster cannot accept any more entries", async () => {
     const world = await backedUp(5)
     const target = new Notes([...world.snapshots.source.regions()])
     target.answer = async (n) => {
@@ -196,7 +196,7 @@ describe('a restore', () => {
     expect(target.underWay).toBe(0)
   })
 
-  it('waits for the cluster where that is slower', async () => {
+  it('limits its concurrent writes when the cluster is slow', async () => {
     const keys = sized(900, 2000)
     const world = new BackupWorld(6, { keys, valueBytesMax: 100, largePerMille: 0 })
     await world.create()
@@ -208,7 +208,7 @@ describe('a restore', () => {
     expect(target.mostUnderWay).toBeLessThanOrEqual(4096)
   })
 
-  it('ends at damage, and leaves only that out when told to', async () => {
+  it('fails on a damaged partition, or skips only that partition with `skipDamaged`', async () => {
     const world = await backedUp(7)
     const name = [...world.store.objects.keys()].find((one) => one.endsWith('.data')) as string
     world.store.damage(name, 200)
@@ -233,7 +233,7 @@ describe('a restore', () => {
     expect(report.regions.map(({ created }) => created)).toEqual([true, true])
   })
 
-  it('keeps to its rate', async () => {
+  it('respects its rate limit', async () => {
     const world = await backedUp(9)
     const { host } = world.snapshots
     const target = new Notes([...world.snapshots.source.regions()])

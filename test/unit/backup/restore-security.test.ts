@@ -1,4 +1,4 @@
-/** What a restore does with the access rules and the revocations of a backup. */
+/** Tests how a restore handles the access rules and the revoked credentials in a backup. */
 
 import { expect, it } from 'vitest'
 import { restoreSecurity, type SavedSecurity } from '../../../src/backup/restore-security.ts'
@@ -27,7 +27,7 @@ async function restore(
   return { ...(await restoreSecurity(BACKUP, target, { dryRun, nowMs: 10 })), given }
 }
 
-it('a cluster without rules gets both, unless it is a dry run or nobody could prove a role', async () => {
+it('a cluster without rules gets the rules and revocations, except in a dry run or without authentication', async () => {
   expect(await restore([])).toMatchObject({ given: { rules: [WEB], revoked: [MALLORY] }, differences: [] })
   expect(await restore([], { dryRun: true })).toMatchObject({ given: undefined, applied: { length: 2 } })
   const open = await restore([], { obstacle: 'it is open' })
@@ -35,7 +35,7 @@ it('a cluster without rules gets both, unless it is a dry run or nobody could pr
   expect(open.differences[0]).toBe('not applied, because it is open: access rules: 1')
 })
 
-it('a new cluster with the same rules gets the revocations, but not the cluster that has taken one back', async () => {
+it('a new cluster with the same rules gets the revocations, but the original cluster that undid one does not', async () => {
   expect((await restore([WEB])).given).toEqual({ rules: [], revoked: [MALLORY] })
   expect(await restore([WEB], { clusterId: 'old' })).toMatchObject({
     given: undefined,
@@ -43,7 +43,7 @@ it('a new cluster with the same rules gets the revocations, but not the cluster 
   })
 })
 
-it('other rules stay, and the differences are reported', async () => {
+it('a cluster with different rules keeps them, and the differences are reported', async () => {
   expect(await restore([OPS])).toEqual({
     given: undefined,
     applied: [],

@@ -54,7 +54,7 @@ function failures(change: Partial<RunRecord>): ChaosReport['failures'] {
 }
 
 describe('a chaos run', () => {
-  it('passes when nothing was lost and all could be decided', () => {
+  it('passes when no write was lost and every check reached a verdict', () => {
     const report = makeReport(clean)
     expect(report.failures).toEqual([])
     expect(renderReport(report)).toContain('PASSED')
@@ -83,7 +83,7 @@ describe('a chaos run', () => {
     expect(failures(change)).toHaveLength(1)
   })
 
-  it('fails on any error in a strict run only', () => {
+  it('fails on any client error, but only in strict mode', () => {
     const clients = [{ ...client, codes: { CLOSED: 1 } }]
     expect(failures({ clients })).toEqual([])
     expect(failures({ clients, strict: true })).toEqual(['clients saw 1 errors'])

@@ -22,15 +22,15 @@ const stale = history(
 )
 
 describe('the verdict on a history', () => {
-  it('counts a read of an overwritten value as stale where reads are linearizable', () => {
+  it('counts a read of an overwritten value as a violation in the read mode `linearizable`', () => {
     expect(judge(stale, 'linearizable')).toMatchObject({ verdict: 'violation', staleReads: 1 })
   })
 
-  it('lets primary reads be behind', () => {
+  it('allows stale reads in the read mode `primary`', () => {
     expect(judge(stale, 'primary').verdict).toBe('linearizable')
   })
 
-  it('refuses a primary read of what nobody had asked to write', () => {
+  it('reports a violation when a `primary` read returns a value that no client had written yet', () => {
     const invented = history(
       { op: 'set', input: { value: 'a' }, output: {}, at: 0 },
       { op: 'get', input: {}, output: { value: 'z' }, at: 20 },
@@ -43,7 +43,7 @@ describe('the verdict on a history', () => {
     expect(judge(early, 'primary').verdict).toBe('violation')
   })
 
-  it('holds writes to linearizability in both modes', () => {
+  it('requires writes to be linearizable in both read modes', () => {
     const twice = history(
       { op: 'set', input: { value: 'a', when: 'absent' }, output: { applied: true }, at: 0 },
       { op: 'set', input: { value: 'b', when: 'absent' }, output: { applied: true }, at: 10 },

@@ -42,7 +42,7 @@ describe('ringcache cert', () => {
   const certificate = (name: string): X509Certificate =>
     new X509Certificate(readFileSync(join(folder, 'certs', `${name}.crt`)))
 
-  it('takes PEM in the configuration for no path', async () => {
+  it('does not treat inline PEM data in the configuration as a file path', async () => {
     const pem = '-----BEGIN PRIVATE KEY-----\nMIGH//AgEA\n-----END PRIVATE KEY-----\n'
     for (const key of [pem, Buffer.from(pem).toString('base64'), 'MIGH/AgEA'.repeat(20)]) {
       writeFileSync(config, `${CONFIG}tls: { clients: required, key: ${JSON.stringify(key)} }\n`)
@@ -52,7 +52,7 @@ describe('ringcache cert', () => {
     }
   })
 
-  it('makes a cluster secure that could not listen beyond its machine before', async () => {
+  it('sets up TLS, so that a configuration with non-loopback addresses becomes valid', async () => {
     await expect(loadClusterConfig(config)).rejects.toThrow(/not a loopback address/)
     expect(await run('init')).toContain('Added a `tls` section at the end')
     const { tls, warnings } = await loadClusterConfig(config)
@@ -81,7 +81,7 @@ describe('ringcache cert', () => {
     expect(readFileSync(join(folder, 'certs', '.gitignore'), 'utf8')).toContain('*.key')
   })
 
-  it('replaces nothing without --force, and says so before it writes anything', async () => {
+  it('refuses to replace files without --force, before it writes anything', async () => {
     await run('issue', 'shop').catch(() => {})
     await run('init', '--no-config')
     expect(readFileSync(config, 'utf8')).toBe(CONFIG)
@@ -94,7 +94,7 @@ describe('ringcache cert', () => {
     expect(certificate('ca').serialNumber).not.toBe(before)
   })
 
-  it('issues certificates for clients with roles, and for servers with names', async () => {
+  it('issues client certificates with roles, and server certificates with host names', async () => {
     await run('init')
     expect(await run('issue', 'shop', '--role', 'reader,writer', '--days', '7')).toContain('RINGCACHE_CERT')
     const shop = certificate('shop')
@@ -108,7 +108,7 @@ describe('ringcache cert', () => {
       await expect(run('issue', name)).rejects.toThrow(/must consist of|authority/)
   })
 
-  it('replaces the authority in steps, between which both are trusted', async () => {
+  it('rotates the certificate authority in steps, during which the old and the new authority are trusted', async () => {
     await run('init')
     const former = certificate('ca')
     await run('rotate')
@@ -123,13 +123,13 @@ describe('ringcache cert', () => {
     expect(certificate('ca').serialNumber).toBe(next.serialNumber)
   })
 
-  it('covers the names and addresses of this machine for a node that listens at all of them', async () => {
+  it("issues a certificate for this machine's host name to a node that listens on 0.0.0.0", async () => {
     writeFileSync(config, "insecure: true\nnodes: [{ id: a, address: '0.0.0.0:7401' }]\n")
     expect(await run('init')).toContain('Remove `insecure: true`')
     expect(certificate('a').checkHost(hostname().toLowerCase())).toBeDefined()
   })
 
-  it('adds the section only where the end of the text is the end of the configuration', () => {
+  it('appends the `tls` section only if appended text becomes part of the YAML document', () => {
     expect(withTlsSection('name: a', 'required')).toMatch(/^name: a\n\n#.*\ntls:\n/)
     expect(withTlsSection('name: a\r\n', 'required')).toMatch(/^name: a\r\n\r\n#.*\r\ntls:\r\n/)
     expect(withTlsSection('{ "name": "a" }', 'required')).toBeUndefined()

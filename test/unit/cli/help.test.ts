@@ -51,7 +51,7 @@ function treeOf(command: Command): Command[] {
   return [command, ...command.commands.flatMap(treeOf)]
 }
 
-/** @param columns undefined for a pipe */
+/** @param columns the width of the terminal, or undefined if the output is a pipe */
 function helpOf(command: Command, columns: number | undefined): string[] {
   let text = ''
   command.configureOutput({
@@ -64,7 +64,7 @@ function helpOf(command: Command, columns: number | undefined): string[] {
   return text.split('\n')
 }
 
-/** Parses a command line with the real commands, and returns the name of the one that would run. */
+/** Parses a command line with the real command definitions, and returns the name of the command that would run. */
 async function commandRunBy(line: string): Promise<string> {
   const [first, ...args] = (line.match(/'[^']*'|\S+/g) ?? []).map((word) => {
     if (/^'.*'$/.test(word)) return word.slice(1, -1)

@@ -8,11 +8,11 @@ function parse(...words: string[]): { address: readonly string[] | undefined; ar
   return { address: command.opts<{ address?: readonly string[] }>().address, args: command.args }
 }
 
-it('reads values with commas, or given again', () => {
+it('a list option accepts comma-separated values and can be repeated', () => {
   expect(parse('-a', 'a:1,b:2', '-a', ' c:3 ').address).toEqual(['a:1', 'b:2', 'c:3'])
   expect(parse().address).toBeUndefined()
 })
 
-it('leaves the argument that follows alone', () => {
+it('a list option does not consume the positional argument after it', () => {
   expect(parse('-a', 'a:1', 'node1')).toEqual({ address: ['a:1'], args: ['node1'] })
 })

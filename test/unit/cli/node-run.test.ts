@@ -3,7 +3,7 @@ import { AGAIN_AFTER_MS, NodeRun, type RunningNode } from '../../../src/cli/node
 import { CacheError, type ErrorCode } from '../../../src/kernel/errors.ts'
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'
 
-/** A node whose every step waits for the test. */
+/** A fake node that fails or finishes closing only when the test triggers it. */
 class SteppedNode implements RunningNode {
   closes = 0
   fail: (code: ErrorCode) => void = () => {}
@@ -21,11 +21,11 @@ class SteppedNode implements RunningNode {
   }
 }
 
-describe('a node that is kept running', () => {
+describe('NodeRun, which keeps a node running,', () => {
   let time: VirtualTime
   let exits: number[]
   let nodes: SteppedNode[]
-  /** Lets the newest node have started. */
+  /** Completes the start of the most recently created node. */
   let started: () => void
   let run: NodeRun
 
@@ -48,12 +48,12 @@ describe('a node that is kept running', () => {
     await time.advance(1)
   })
 
-  it('ends at once when it is stopped while it starts', () => {
+  it('exits at once when it is stopped while the node starts', () => {
     run.stop()
     expect(exits).toEqual([0])
   })
 
-  it('ends when it has stopped in order, whatever further signals arrive', async () => {
+  it('exits only after the node has closed gracefully, even if more stop signals arrive', async () => {
     started()
     await time.advance(1)
     run.stop()
@@ -67,7 +67,7 @@ describe('a node that is kept running', () => {
     expect(nodes.map(({ closes }) => closes)).toEqual([1])
   })
 
-  it('is started again when it was held dead, and ends at once when it is stopped in between', async () => {
+  it('restarts a node that was declared dead, and exits at once if it is stopped before the restart', async () => {
     started()
     nodes[0]?.fail('CLOSED')
     nodes[0]?.closed()
@@ -86,7 +86,7 @@ describe('a node that is kept running', () => {
     expect(nodes.map(({ closes }) => closes)).toEqual([1, 1])
   })
 
-  it('ends when it is stopped while one that failed closes', async () => {
+  it('exits without a restart when it is stopped while a failed node closes', async () => {
     started()
     nodes[0]?.fail('CLOSED')
     await time.advance(1)
@@ -101,7 +101,7 @@ describe('a node that is kept running', () => {
   it.each([
     ['CONFIGURATION', 1],
     ['STORAGE_FAILED', 3],
-  ] as const)('is not started again after %s', async (code, exit) => {
+  ] as const)('does not restart the node after %s', async (code, exit) => {
     started()
     nodes[0]?.fail(code)
     await time.advance(2 * AGAIN_AFTER_MS)

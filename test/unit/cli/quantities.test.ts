@@ -1,4 +1,4 @@
-/** Durations and sizes are typed as in cluster.yaml and the client. */
+/** Tests that the command line accepts durations and sizes in the same syntax as cluster.yaml and the client. */
 
 import { InvalidArgumentError } from 'commander'
 import { describe, expect, it } from 'vitest'
@@ -21,19 +21,19 @@ describe('a duration', () => {
     expect(() => duration(text)).toThrow(InvalidArgumentError)
   })
 
-  it('in seconds without a unit is told what to write', () => {
+  it('that looks like seconds without a unit is refused with a suggestion', () => {
     expect(() => timeToLive('60')).toThrow('write 60s or 60ms')
   })
 
-  it.each(['0', 'none', 'never'])('%s is no time to live', (text) => {
+  it.each(['0', 'none', 'never'])('%s means that there is no time to live', (text) => {
     expect(timeToLive(text)).toBe(0)
   })
 
-  it.each(['0', '0s', '0.0h'])('%s does not make an entry last for ever', (text) => {
+  it.each(['0', '0s', '0.0h'])("%s is refused as an entry's time to live instead of meaning no expiry", (text) => {
     expect(() => entryTimeToLive(text)).toThrow('Write never')
   })
 
-  it('never does', () => {
+  it('"never" is accepted as an entry\'s time to live and means no expiry', () => {
     expect(entryTimeToLive('never')).toBe(0)
     expect(entryTimeToLive('30m')).toBe(1_800_000)
   })
@@ -55,7 +55,7 @@ describe('a size', () => {
   })
 })
 
-it('what is shown can be typed again', () => {
+it('printed durations and sizes can be parsed again', () => {
   for (const ms of [1, 999, 1000, 90_000, 3_600_000, 86_400_000]) expect(duration(typedDuration(ms))).toBe(ms)
   expect(typedDuration(5_400_000)).toBe('90m')
   for (const bytes of [0, 1, 1000, 1024, 1_610_612_736]) expect(size(typedSize(bytes))).toBe(bytes)

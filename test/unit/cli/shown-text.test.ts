@@ -1,4 +1,7 @@
-/** Users' texts reach the terminal as text: they neither act on it nor hide anything. */
+/**
+ * Tests that user-supplied text is escaped for the terminal, so that it can neither control the terminal nor hide
+ * characters.
+ */
 
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
@@ -28,7 +31,7 @@ describe('a key', () => {
     expect(shownText(key)).toBe(shown)
   })
 
-  it('can always be read back', () => {
+  it('can always be recovered from its displayed form', () => {
     fc.assert(
       fc.property(fc.string({ unit: 'binary' }), (key) => {
         const shown = shownText(key)
@@ -39,7 +42,7 @@ describe('a key', () => {
   })
 })
 
-it('JSON parses to the same value, and has no control characters but those of its layout', () => {
+it('displayed JSON parses to the same value, and has no control characters except line breaks', () => {
   fc.assert(
     fc.property(fc.jsonValue({ stringUnit: 'binary' }), (value) => {
       const text = shownJson(value, 2)
@@ -50,11 +53,11 @@ it('JSON parses to the same value, and has no control characters but those of it
   )
 })
 
-it('messages keep their lines, unless they have only one', () => {
+it('escaping keeps the line breaks of a multi-line message, but not of a single-line message', () => {
   expect(onItsLines('no key a\u001b[0m\u0007\nask b')).toBe('no key a\\u001b[0m\\u0007\nask b')
   expect(onOneLine('a\nb\tc')).toBe('a\\nb\\tc')
 })
 
-it('wide characters take two columns, combining ones none', () => {
+it('wide characters take two columns, and combining characters take none', () => {
   expect(['ab', '名前', 'ｱ', 'e\u0301', '🙂'].map(widthOf)).toEqual([2, 4, 1, 1, 2])
 })

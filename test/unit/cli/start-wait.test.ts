@@ -3,7 +3,7 @@ import { type LocalState, type StartingNode, untilStarted } from '../../../src/c
 import type { StartObstacle } from '../../../src/kernel/start-obstacle.ts'
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'
 
-/** Waits for one node, whose state and progress follow from the seconds that have passed. */
+/** Runs `untilStarted` for one fake node, whose state and progress are functions of the elapsed seconds. */
 async function waitFor(
   state: (seconds: number, probeMs: number) => LocalState,
   progress: (seconds: number) => number = () => 0,
@@ -28,14 +28,14 @@ async function waitFor(
   return ended
 }
 
-it('a quick start says nothing', async () => {
+it('a quick start prints no progress messages', async () => {
   expect(await waitFor((seconds) => (seconds < 2 ? 'starting' : 'serving'))).toMatchObject({
     end: 'serving',
     said: [],
   })
 })
 
-it('a slow start is awaited step by step, until the partitions serve', async () => {
+it('a slow start prints each phase, and is awaited until all partitions serve', async () => {
   const steps: LocalState[] = ['starting', 'waiting', 'joining', 'warming']
   expect(
     await waitFor(
@@ -61,14 +61,14 @@ it('a node that answers slowly gets more time for each probe', async () => {
 it.each([
   ['waiting', 2],
   ['joining', 15],
-] as const)('a node that stays %s without progress is given up after %i minutes', async (state, minutes) => {
+] as const)('the wait for a node that stays %s without progress fails after %i minutes', async (state, minutes) => {
   expect(await waitFor(() => state)).toMatchObject({
     end: expect.stringMatching(/^Gave up waiting for node1 to .*\nnode1: node1.log$/),
     minutes,
   })
 })
 
-it('a wait names the cause that a node gives, also when it gives up', async () => {
+it('the progress message and the final error include the cause that the node reports', async () => {
   const cause = expect.stringContaining('node1: no connection to node2')
   expect(
     await waitFor(() => 'waiting', undefined, { kind: 'passing', reason: 'no connection to node2' }),
@@ -79,7 +79,7 @@ it('a wait names the cause that a node gives, also when it gives up', async () =
 })
 
 it.each(['removed', 'refused', 'votes-lost'] as const)(
-  'the obstacle %s ends the wait at once',
+  'the wait ends at once when the node reports the obstacle %s',
   async (kind) => {
     expect(await waitFor(() => 'waiting', undefined, { kind, reason: 'why' })).toMatchObject({
       end: { id: 'node1', kind, reason: 'why' },

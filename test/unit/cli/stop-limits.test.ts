@@ -5,11 +5,11 @@ import { parseClusterConfigAt } from '../../../src/config/load.ts'
 const NODES = 'nodes: [{ id: node1, address: "127.0.0.1:7401", dataDir: data }]\n'
 const limitsOf = (text: string) => stopLimitsOf(parseClusterConfigAt(text, 'cluster.yaml'), 'node1')
 
-it('a node without snapshots is killed after 10 s', () => {
+it('a stopping node without snapshots is killed after 10 s', () => {
   expect(limitsOf(NODES)).toEqual({ limitMs: 10_000 })
 })
 
-it('a node with snapshots has 30 s more than its snapshot', () => {
+it('a stopping node with snapshots is killed 30 s after the timeout of its snapshot', () => {
   expect(limitsOf(`${NODES}snapshots: { stopTimeout: 5s }`)).toMatchObject({
     limitMs: 35_000,
     stillMs: 30_000,

@@ -19,7 +19,7 @@ describe('a table', () => {
     ])
   })
 
-  it('that is too wide goes without columns that say nothing unusual, the last first', () => {
+  it('that is too wide omits columns that hold only default values, starting with the last column', () => {
     const head = ['NAME', { title: 'KIND', usual: 'lru' }, { title: 'FAILED', usual: 0 }, 'END']
     const usual = [['a', 'lru', 0, 'z']]
     expect(lines(table(head, usual, 80))[0]).toBe('NAME  KIND  FAILED  END')
@@ -49,7 +49,7 @@ describe('a table', () => {
     ])
   })
 
-  it('of very many columns becomes a list for each row', () => {
+  it('with too many columns is printed as a list of names and values for each row', () => {
     const head = Array.from({ length: 8 }, (_, i) => `COLUMN ${i}`)
     const text = table(head, [head.map((_, i) => 'x'.repeat(20 + i)), head.map(() => 'y')], 60)
     expect(widest(text)).toBeLessThanOrEqual(60)
@@ -57,13 +57,13 @@ describe('a table', () => {
     expect(lines(text)[7]).toBe(`COLUMN 7  ${'x'.repeat(27)}`)
   })
 
-  it('has one line for each row and all columns where there is no terminal', () => {
+  it('has all columns and one line per row if the output is not a terminal', () => {
     const head = ['A', { title: 'B', usual: 0 }]
     expect(lines(table(head, [['x '.repeat(200), 0]], Number.POSITIVE_INFINITY))).toHaveLength(2)
     expect(table(head, [], Number.POSITIVE_INFINITY)).toBe('A  B')
   })
 
-  it('counts the columns that characters take, not their number', () => {
+  it('aligns cells by display width, not by the number of characters', () => {
     expect(
       lines(
         table(
@@ -83,7 +83,7 @@ describe('a table', () => {
   })
 })
 
-it('long values continue below themselves', () => {
+it('`namedValues` wraps a long value within the value column', () => {
   expect(
     namedValues(
       [

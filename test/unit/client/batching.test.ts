@@ -3,7 +3,7 @@ import { Opcode } from '../../../src/wire/operations.ts'
 import { openBench } from '../../support/client-on-loopback.ts'
 
 describe('batching', () => {
-  it('gathers what is issued while the answer of a node is overdue', async () => {
+  it("collects new calls in one frame while a node's response is overdue", async () => {
     const { cache, run, cluster, time } = await openBench({}, { nodes: 1 })
     const node = cluster.node(0)
     let release: (() => void) | undefined
@@ -28,7 +28,7 @@ describe('batching', () => {
     expect(node.frames).toEqual([1, 6])
   })
 
-  it('sends a read at once only while the application has long awaited one call after the other', async () => {
+  it('sends a read at once only after the application has made many calls one at a time', async () => {
     const { cache, run, cluster } = await openBench({}, { nodes: 1 })
     const { frames } = cluster.node(0)
     const framesOfBurstAfter = async (singleCalls: number) => {
@@ -42,7 +42,7 @@ describe('batching', () => {
     expect(await framesOfBurstAfter(10)).toEqual([3])
   })
 
-  it('never sends a write that is aborted in its turn, also after many single calls', async () => {
+  it('never sends a write that is aborted in the same event-loop turn, even after many single calls', async () => {
     const { cache, run, failure } = await openBench({}, { nodes: 1 })
     for (let i = 0; i < 20; i++) await run(cache.set('key', 'kept'))
     const controller = new AbortController()
@@ -68,7 +68,7 @@ describe('batching', () => {
     expect(written).toBe(false)
   })
 
-  it('closes a frame before it outgrows the window, and loses nothing', async () => {
+  it('starts a new frame before a frame exceeds the flow-control window, and loses no write', async () => {
     const { cache, run, cluster } = await openBench({ compression: false }, { nodes: 1 })
     const values = Array.from({ length: 40 }, (_, i) => Buffer.alloc(20_000, i))
     await run(Promise.all(values.map((value, i) => cache.set(`k${i}`, value))))
@@ -89,14 +89,14 @@ describe('batching', () => {
     node.behave = undefined
     await time.advance(2_500)
     for (const error of await Promise.all(held)) expect(error).toMatchObject({ code: 'TIMEOUT' })
-    // The places stay taken until the node has answered or the stream is given up.
+    // Timed-out calls count towards `maxPending` until the node answers or the stream is closed.
     await time.advance(6_000)
     for (const stream of node.streams) stream.close(true)
     await time.advance(1_000)
     expect(await run(cache.get('k0'))).toBeUndefined()
   })
 
-  it('respects the credit the node grants', async () => {
+  it('respects the flow-control credit that the node grants', async () => {
     const { cache, run, cluster, time } = await openBench(
       { compression: false },
       { nodes: 1, creditBytes: 100_000 },
@@ -107,7 +107,7 @@ describe('batching', () => {
     await time.advance(10)
     const other = cache.set('other', Buffer.alloc(30_000))
     await time.advance(10)
-    // Frames of up to two such values: the second is within the credit, a third is not.
+    // A frame holds up to two of these values. The credit allows a second frame, but not a third.
     expect(node.received.length).toBeLessThan(5)
     for (const stream of node.streams) stream.close(true)
     node.behave = undefined

@@ -3,7 +3,9 @@ import type { CacheClient } from '../../../src/client/cache-client.ts'
 import { CacheError } from '../../../src/kernel/errors.ts'
 import { openBench } from '../../support/client-on-loopback.ts'
 
-/** A call under the name of the method; its last function in the stack is the application's. */
+/**
+ * Maps each method name to a function that calls the method. In stack traces, that function represents the application.
+ */
 type Calls = Readonly<Record<string, (cache: CacheClient) => Promise<unknown>>>
 
 const ofOneKey: Calls = {
@@ -41,9 +43,9 @@ function leadsToCaller(error: unknown, name: string): boolean {
   return frames.some((frame) => frame.includes('call-errors.test.ts') && frame.includes(name))
 }
 
-describe('an error names its method and leads to the line that awaits it', () => {
+describe('an error names its method, and its stack includes the awaiting caller', () => {
   for (const [name, call] of Object.entries({ ...ofOneKey, ...ofMany })) {
-    it(`${name}: refused by a node, unanswered, or closed`, async () => {
+    it(`when ${name} is refused, times out, or is called on a closed client`, async () => {
       const { cache, failure, cluster } = await openBench()
       const expected = { operation: name, key: Object.hasOwn(ofOneKey, name) ? 'k' : undefined }
       for (const behaviour of ['PERMISSION_DENIED', 'hold'] as const) {
@@ -60,7 +62,7 @@ describe('an error names its method and leads to the line that awaits it', () =>
     })
   }
 
-  it('also when an argument is wrong', async () => {
+  it('when an argument is invalid', async () => {
     const { cache, failure } = await openBench()
     const wrong: Calls = {
       get: async () => await cache.get('k', { timeout: -1 }),
@@ -81,7 +83,7 @@ describe('an error names its method and leads to the line that awaits it', () =>
     }
   })
 
-  it('in the results of mset and of a batch, too', async () => {
+  it('when the error is one of the results of `mset` or a batch', async () => {
     const { cache, run, cluster } = await openBench()
     for (const node of cluster.nodes) node.behave = () => 'VALUE_TOO_LARGE'
     const calls = {
@@ -103,7 +105,7 @@ describe('an error names its method and leads to the line that awaits it', () =>
 })
 
 describe('an error', () => {
-  it('belongs to one call, even if one failure ended many', async () => {
+  it('is created separately for each call, even if one failure ended many calls', async () => {
     const { cache, run, cluster } = await openBench({}, { nodes: 1 })
     for (const node of cluster.nodes) node.behave = () => 'hold'
     const reads = ['a', 'b'].map((key) => cache.get(key).catch((error: unknown) => error))
@@ -112,7 +114,7 @@ describe('an error', () => {
     expect([a, b]).toMatchObject([{ key: 'a' }, { key: 'b' }])
   })
 
-  it('shows a key as it was given, cut if it is too long to be valid', async () => {
+  it('contains the key without `keyPrefix`, truncated if the key is too long to be valid', async () => {
     const { cache, failure } = await openBench({ keyPrefix: 'p:' })
     const error = (await failure(cache.get('x'.repeat(1e6)))) as CacheError
     expect(error.key).toBe(`${'x'.repeat(1024)}…`)
@@ -120,7 +122,7 @@ describe('an error', () => {
     expect(await failure(cache.get('k', { read: 'any' as never }))).toMatchObject({ key: 'k' })
   })
 
-  it('has no stack, but all the rest, where Error.stackTraceLimit is 0', async () => {
+  it('has its code and key but no stack frames if Error.stackTraceLimit is 0', async () => {
     const { cache, run, failure, cluster } = await openBench()
     for (const node of cluster.nodes) node.behave = () => 'PERMISSION_DENIED'
     const limit = Error.stackTraceLimit

@@ -49,15 +49,17 @@ function read(text: string): EntryLine {
   return line
 }
 
-/** Decompressed, since the same value may be compressed or not. */
+/**
+ * Returns the codec and the decompressed bytes for comparison, because equal values may be stored compressed or not.
+ */
 function plain({ codec, bytes }: RawValue): [number, unknown] {
   return codec & Codec.lz4
     ? [codec & ~Codec.lz4, loaded(new RawValue(Codec.bytes | Codec.lz4, bytes))]
     : [codec, new Uint8Array(bytes)]
 }
 
-describe('the line of an entry', () => {
-  it('is what the documents show', () => {
+describe('the export line of an entry', () => {
+  it('has the documented format', () => {
     const value = stored({ name: 'Ada' })
     expect(write(value)).toBe('{"region":"default","key":"k","value":{"name":"Ada"}}\n')
     const more = { expiresAt: 1.8e12, tags: ['users'] }
@@ -70,7 +72,7 @@ describe('the line of an entry', () => {
     expect(read(`${expected}}`)).toMatchObject({ expiresAtMs: 1.8e12, tags: ['users'], region: 'default' })
   })
 
-  it('shows counters and what other serializers stored', () => {
+  it('represents counters, JSON values and values of custom serializers', () => {
     const counter = new RawValue(Codec.counter, new Uint8Array(new Float64Array([7]).buffer).reverse())
     const five = read('{"key":"k","value":7,"form":"counter"}').value
     expect(five.codec).toBe(Codec.counter)
@@ -87,10 +89,11 @@ describe('the line of an entry', () => {
     expect(read(write(custom)).value).toEqual(new RawValue(Codec.custom, Buffer.from([1, 2, 255])))
   })
 
-  it('keeps bytes that no client of this kind would write', () => {
+  it('preserves the raw bytes of values that this client would never write', () => {
     const bytes = (...all: number[]): Uint8Array => new Uint8Array(all)
     const odd: readonly RawValue[] = [
-      // 1.0 as a float, and a string as MessagePack: others may tell them from 1 and a plain text.
+      // The first two values are 1.0 encoded as a float and a string encoded as MessagePack. Other clients may
+      // distinguish them from the integer 1 and from plain text.
       new RawValue(Codec.msgpack, bytes(0xcb, 0x3f, 0xf0, 0, 0, 0, 0, 0, 0)),
       new RawValue(Codec.msgpack, bytes(0xa1, 0x61)),
       new RawValue(Codec.json, Buffer.from('{ "a": 12345678901234567890 }')),
@@ -107,7 +110,7 @@ describe('the line of an entry', () => {
     }
   })
 
-  it('brings back any value that a client can store, byte for byte', () => {
+  it('round-trips any value that a client can store, byte for byte', () => {
     const anything = fc.anything({
       withBigInt: true,
       withMap: true,
@@ -129,7 +132,7 @@ describe('the line of an entry', () => {
     )
   })
 
-  it('brings back any bytes under any codec', () => {
+  it('round-trips any bytes with any codec', () => {
     fc.assert(
       fc.property(fc.nat(0xff), fc.uint8Array({ maxLength: 40 }), (codec, bytes) => {
         const again = read(write(new RawValue(codec, bytes))).value
@@ -139,7 +142,7 @@ describe('the line of an entry', () => {
     )
   })
 
-  it('keeps cycles, and nesting deeper than any stack', () => {
+  it('preserves cycles, and nesting that is too deep for recursion', () => {
     const cycle: { self?: unknown; list: unknown[] } = { list: [] }
     cycle.self = cycle
     const again = loaded(read(write(stored(cycle))).value) as typeof cycle
@@ -150,7 +153,7 @@ describe('the line of an entry', () => {
     expect(plain(read(write(raw)).value)).toEqual(plain(raw))
   })
 
-  it.runIf(isFull)('stays within 32 MiB, for the largest values there are', () => {
+  it.runIf(isFull)('stays below 32 MiB even for the largest values', () => {
     const worst: readonly unknown[] = [
       '\u0001'.repeat(4 * 1024 * 1024),
       '\u0001'.repeat(5 * 1024 * 1024),
@@ -165,7 +168,7 @@ describe('the line of an entry', () => {
     expect(write(noise).length).toBeLessThan(32 * 1024 * 1024)
   })
 
-  it('compresses again what was compressed', () => {
+  it('is compressed again on import if the value was compressed', () => {
     const raw = stored('x'.repeat(5000))
     expect(raw.codec & Codec.lz4).not.toBe(0)
     const { codec, bytes } = read(write(raw)).value
@@ -174,7 +177,7 @@ describe('the line of an entry', () => {
   })
 })
 
-describe('a line by hand', () => {
+describe('a hand-written import line', () => {
   it('needs a key and a value, and may give a ttl', () => {
     expect(read('{"key":"k","value":null}')).toMatchObject({ region: undefined, expiresAtMs: undefined })
     expect(read('{"key":"k","value":null,"ttl":"1m"}').expiresAtMs).toBe(65_000)
@@ -214,14 +217,14 @@ describe('a line by hand', () => {
     })
   }
 
-  it('is told from the first and the last line of an export', () => {
+  it('is distinguished from the header line and the end line of an export', () => {
     const region = { name: 'default', ttlMs: 5 } as never
     expect(lines.read(headLine('shop', 0, [region]), 0)).toMatchObject({ kind: 'head', regions: [region] })
     expect(lines.read(endLine(7), 0)).toEqual({ kind: 'end', entries: 7 })
   })
 })
 
-/** As it is, unless it is compressed and readable: then what it stands for. */
+/** Returns the codec and the bytes for comparison. The bytes are decompressed if possible, and otherwise unchanged. */
 function plain0(raw: RawValue): unknown {
   if ((raw.codec & Codec.lz4) === 0) return [raw.codec, new Uint8Array(raw.bytes)]
   try {

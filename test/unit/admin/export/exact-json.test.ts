@@ -5,7 +5,7 @@ import { parseExactJson } from '../../../../src/admin/export/exact-json.ts'
 const refuse = (text: string): unknown => parseExactJson(text, 'refuse', '').value
 
 describe('numbers in JSON', () => {
-  it('are read as JavaScript wrote them, whatever double it is', () => {
+  it('are parsed exactly for every double that `JSON.stringify` writes', () => {
     fc.assert(
       fc.property(fc.jsonValue(), fc.double({ noNaN: true, noDefaultInfinity: true }), (value, number) => {
         const text = JSON.stringify([value, number, 'id 1234567890123456789 \\"1e999'])
@@ -24,19 +24,19 @@ describe('numbers in JSON', () => {
     '0.1234567890123456789',
   ]
   for (const text of exact) {
-    it(`${text} is accepted`, () => {
+    it(`accepts the number ${text}`, () => {
       expect(refuse(text)).toBe(Number(text))
     })
   }
 
   const changed = ['9007199254740993', '-1234567890123456789', '12345678901234567890.5', '1e999', '1e-999']
   for (const number of changed) {
-    it(`${number} is refused with its column`, () => {
+    it(`refuses ${number}, which a double cannot represent, and reports its column`, () => {
       expect(() => refuse(`{"a\\\\":"]",\n "b":[1,${number}]}`)).toThrow(/^column 21: /)
     })
   }
 
-  it('beyond 2^53 become BigInt or text on request, all of them', () => {
+  it('are all converted to BigInt or text on request if they are 2^53 or more', () => {
     const text =
       '{"ids":[9007199254740992,1234567890123456789,-7],"1234567890123456789":"1234567890123456789"}'
     expect(parseExactJson(text, 'bigint', '')).toEqual({

@@ -12,8 +12,8 @@ async function linesOf(chunks: readonly Uint8Array[]): Promise<TextLine[]> {
   return lines
 }
 
-describe('lines', () => {
-  it('are the same however the bytes come', async () => {
+describe('readLines', () => {
+  it('returns the same lines however the input is split into chunks', async () => {
     await fc.assert(
       fc.asyncProperty(
         fc.array(fc.string({ unit: 'grapheme' }).map((text) => text.replace(/[\r\n]/g, ' '))),
@@ -38,7 +38,7 @@ describe('lines', () => {
     )
   })
 
-  it('byte order marks, empty lines and a missing last newline make no difference', async () => {
+  it('ignores byte order marks, empty lines and a missing final newline', async () => {
     const lines = await linesOf([Buffer.from('\ufeff1\r\n\n  \n\ufeff2')])
     expect(lines.map(({ number, text }) => [number, text?.trim()])).toEqual([
       [1, '1'],
@@ -46,7 +46,7 @@ describe('lines', () => {
     ])
   })
 
-  it('what is not a string, or too long, is a problem of its own line only', async () => {
+  it('reports a line that is invalid text or too long, and continues with the next line', async () => {
     const mib = Buffer.alloc(1024 * 1024, 0x61)
     const long = Array.from({ length: 33 }, () => mib)
     const lines = await linesOf([
@@ -66,7 +66,7 @@ describe('lines', () => {
     ])
   })
 
-  it('a line that is too long is reported at the limit, and not at its end', async () => {
+  it('reports an overlong line as soon as it exceeds the limit, without waiting for its end', async () => {
     let given = 0
     async function* endless(): AsyncGenerator<Uint8Array> {
       for (; ; given++) yield Buffer.alloc(1024 * 1024, 0x61)
@@ -79,7 +79,7 @@ describe('lines', () => {
   })
 })
 
-describe('the encoding', () => {
+describe('the encoding of an import file', () => {
   const text = '{"key":"grüße \u{1f600}"}\n{"key":"b"}\n'
   const little = Buffer.from(text, 'utf16le')
   const big = Buffer.from(little).swap16()
@@ -91,7 +91,7 @@ describe('the encoding', () => {
     ['UTF-8 with a mark', Buffer.from(`\ufeff${text}`)],
   ]
   for (const [name, bytes] of files) {
-    it(`${name} gives the same lines, however the bytes come`, async () => {
+    it(`${name} gives the same lines for every chunk size`, async () => {
       for (const size of [1, 3, 1000]) {
         const chunks: Uint8Array[] = []
         for (let at = 0; at < bytes.length; at += size) chunks.push(bytes.subarray(at, at + size))
@@ -107,7 +107,7 @@ describe('the encoding', () => {
     ['dump.jsonl begins in UTF-16 but continues in another', Buffer.concat([little, Buffer.from('{}\n')])],
   ]
   for (const [message, bytes] of refused) {
-    it(`an error names the cause: ${message}`, async () => {
+    it(`is refused with an error that names the cause: ${message}`, async () => {
       await expect(linesOf([bytes])).rejects.toThrow(message)
     })
   }

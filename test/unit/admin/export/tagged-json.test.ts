@@ -33,7 +33,7 @@ const forms: readonly (readonly [unknown, string])[] = [
   ['half \ud800', '"half \\ud800"'],
 ]
 
-/** Besides the scalars that a property names itself. */
+/** The basic scalar values. A property test can add its own scalars to this list. */
 const SCALARS: readonly fc.Arbitrary<unknown>[] = [
   fc.boolean(),
   fc.integer(),
@@ -42,36 +42,36 @@ const SCALARS: readonly fc.Arbitrary<unknown>[] = [
   fc.constantFrom(null, undefined, -0, Number.NaN),
 ]
 
-describe('values in JSON', () => {
+describe('JSON with type tags', () => {
   for (const [value, text] of forms) {
-    it(`${text} is written and read`, () => {
+    it(`round-trips the value that is written as ${text}`, () => {
       expect(textOf(value)).toBe(text)
       deepStrictEqual(fromTaggedJson(JSON.parse(text)), value)
     })
   }
 
-  it('keeps an invalid date', () => {
+  it('preserves an invalid date', () => {
     expect(textOf(new Date(Number.NaN))).toBe('{"$date":null}')
     expect(fromTaggedJson({ $date: null })).toEqual(new Date(Number.NaN))
   })
 
-  it('keeps a view aligned and within its buffer', () => {
+  it('round-trips a typed array that covers only a part of its buffer', () => {
     const view = new Float64Array(new Float64Array([1, 2, 3]).buffer, 8, 1)
     deepStrictEqual(fromTaggedJson(JSON.parse(textOf(view))), new Float64Array([2]))
   })
 
-  it('has no form for what JSON can not show', () => {
+  it('returns `NO_FORM` for values that it cannot represent, such as cycles and functions', () => {
     const shared = {}
     const cycle: unknown[] = []
     cycle.push(cycle)
     let deep: unknown[] = []
     for (let i = 0; i < 10_000; i++) deep = [deep]
-    // biome-ignore lint/suspicious/noSparseArray: it is the case
+    // biome-ignore lint/suspicious/noSparseArray: the sparse array is one of the tested values
     for (const value of [[shared, shared], cycle, deep, [1, , 3], /x/, new Error('x'), { f: () => {} }])
       expect(textOf(value)).toBe('no form')
   })
 
-  it('whatever has a form comes back from it', () => {
+  it('round-trips every value that it can represent', () => {
     const anything = fc.anything({
       withBigInt: true,
       withMap: true,
@@ -114,7 +114,7 @@ describe('values in JSON', () => {
     })
   }
 
-  it('refuses nesting that no export writes', () => {
+  it('refuses deeper nesting than any export contains', () => {
     expect(() => fromTaggedJson(JSON.parse(`${'['.repeat(5000)}${']'.repeat(5000)}`))).toThrow('deeper than')
   })
 })

@@ -5,7 +5,7 @@ import { parseExpiryMs, parseTimeMs, parseTtl } from '../../../../src/admin/expo
 const NOW_MS = Date.UTC(2026, 11, 19)
 
 describe('a time', () => {
-  it('is read as JavaScript prints it, any one', () => {
+  it('is parsed from the `toISOString` output of any date', () => {
     fc.assert(
       fc.property(fc.date({ noInvalidDate: true }), (date) => {
         expect(parseTimeMs(date.toISOString(), 'it')).toBe(date.getTime())
@@ -22,12 +22,12 @@ describe('a time', () => {
     '2027-01-31t04:30:00,000 -07:30',
   ]
   for (const text of same) {
-    it(`${text} is the same everywhere`, () => {
+    it(`written as ${text} is parsed as noon UTC`, () => {
       expect(parseTimeMs(text, 'it')).toBe(noon)
     })
   }
 
-  it('without hours is midnight in UTC', () => {
+  it('is midnight UTC if only the date is given', () => {
     expect(parseTimeMs('2027-01-31', 'it')).toBe(Date.UTC(2027, 0, 31))
   })
 
@@ -49,7 +49,7 @@ describe('a time', () => {
 })
 
 describe('an expiry', () => {
-  it('is a time, or milliseconds since 1970', () => {
+  it('is an ISO 8601 time or a number of milliseconds since 1970', () => {
     expect(parseExpiryMs('2027-01-31T12:00:00Z')).toBe(Date.UTC(2027, 0, 31, 12))
     expect(parseExpiryMs(1_700_000_000_000)).toBe(1_700_000_000_000)
   })
@@ -62,7 +62,7 @@ describe('an expiry', () => {
     [-1, 'omit it for an entry that does not expire'],
   ]
   for (const [value, message] of refused) {
-    it(`${value} is refused with the likely unit`, () => {
+    it(`of ${value} is refused with a hint at what was probably meant`, () => {
       expect(() => parseExpiryMs(value)).toThrow(message)
     })
   }
@@ -75,7 +75,7 @@ describe('a time to live', () => {
     expect(parseTtl('never', NOW_MS)).toEqual({ ms: undefined, warning: undefined })
   })
 
-  it('that seems to be in seconds is pointed out', () => {
+  it('causes a warning or an error if the number seems to be in seconds', () => {
     expect(parseTtl(3600, NOW_MS)).toEqual({
       ms: 3600,
       warning: expect.stringContaining('which is 3.6 s: a number is milliseconds. For seconds write "3600s"'),

@@ -1,4 +1,4 @@
-/** Values that no client of this release writes. */
+/** Tests decoding damaged values, which no client of this release writes. */
 
 import { describe, expect, it } from 'vitest'
 import { ValueCodec } from '../../../../src/client/codecs/value-codec.ts'
@@ -8,7 +8,7 @@ import { Codec } from '../../../../src/wire/operations.ts'
 const values = new ValueCodec({ serializer: 'msgpack', compressFromBytes: 1024, rawBytesMax: 1_000_000 })
 const read = (codec: number, bytes: Uint8Array): unknown => values.decode(codec, bytes, 0, bytes.length)
 
-/** A compressed value that says it has so many bytes. */
+/** Builds a compressed value whose header claims an uncompressed size of `rawBytes`. */
 function claiming(rawBytes: number, block: Uint8Array): Uint8Array {
   const w = new ByteWriter(16)
   w.varint(rawBytes)
@@ -24,7 +24,7 @@ describe('a damaged value', () => {
     ['that is shorter than it claims', claiming(200, Uint8Array.of(0x10, 0x61))],
     ['without its length', new Uint8Array(0)],
     ['whose length does not end', new Uint8Array(9).fill(0xff)],
-  ])('%s is refused and takes no memory', (_, bytes) => {
+  ])('%s is refused without a large allocation', (_, bytes) => {
     const before = process.memoryUsage().arrayBuffers
     expect(() => read(Codec.text | Codec.lz4, bytes)).toThrow(
       expect.objectContaining({ code: 'SERIALIZATION' }),
@@ -32,7 +32,7 @@ describe('a damaged value', () => {
     expect(process.memoryUsage().arrayBuffers - before).toBeLessThan(1_000_000)
   })
 
-  it('of arrays inside each other is read or refused, and never ends the process', () => {
+  it('with deeply nested arrays is decoded or refused, and never crashes the process', () => {
     for (const depth of [10, 1000, 1_000_000]) {
       const bytes = new Uint8Array(depth + 1).fill(0x91)
       bytes[depth] = 0xc0
@@ -44,14 +44,14 @@ describe('a damaged value', () => {
     }
   })
 
-  it('that claims many elements takes no memory for them', () => {
+  it('that claims billions of elements is refused without allocating them', () => {
     for (const start of [0xdd, 0xdf]) {
       const bytes = Uint8Array.of(start, 0x7f, 0xff, 0xff, 0xff, 0xc0)
       expect(() => read(Codec.msgpack, bytes)).toThrow(expect.objectContaining({ code: 'SERIALIZATION' }))
     }
   })
 
-  it('shares nothing with another one', () => {
+  it('shares no mutable object with another decoded value', () => {
     const unused = Uint8Array.of(0xc1)
     const first = read(Codec.msgpack, unused) as Record<string, unknown>
     expect(() => Object.assign(first, { secret: 1 })).toThrow(TypeError)
