@@ -12,7 +12,7 @@ function only(nodes: readonly FakeNode[]): FakeNode {
   return node
 }
 
-/** The next topology of two nodes and one partition: the second node leads it. */
+/** Returns the next topology for a cluster with two nodes and one partition, with the second node as the primary. */
 function withSecondPrimary(topology: Topology): Topology {
   return {
     ...topology,
@@ -30,7 +30,7 @@ function withSecondPrimary(topology: Topology): Topology {
   }
 }
 
-describe('retries', () => {
+describe('the retry logic of the client', () => {
   for (const code of [
     'NOT_PRIMARY',
     'NO_ROLE',
@@ -41,7 +41,7 @@ describe('retries', () => {
     'NOT_ENOUGH_REPLICAS',
     'CLOSED',
   ] as const) {
-    it(`repeats a write that was refused with ${code}, under its id`, async () => {
+    it(`retries a write that was refused with ${code}, with the same operation id`, async () => {
       const { cache, run, cluster } = await openBench({}, { nodes: 1 })
       const node = only(cluster.nodes)
       let refusals = 2
@@ -53,7 +53,7 @@ describe('retries', () => {
   }
 
   for (const code of ['INVALID_ARGUMENT', 'VALUE_TOO_LARGE', 'WRONG_TYPE'] as const) {
-    it(`does not repeat what was refused with ${code}`, async () => {
+    it(`does not retry a write that was refused with ${code}`, async () => {
       const { cache, failure, cluster } = await openBench({}, { nodes: 1 })
       const node = only(cluster.nodes)
       node.behave = () => code
@@ -62,7 +62,7 @@ describe('retries', () => {
     })
   }
 
-  it('repeats a write whose node was replaced before it could tell its outcome, and says so if nobody can', async () => {
+  it('retries a write after OUTCOME_UNKNOWN, and reports OUTCOME_UNKNOWN if no retry succeeds', async () => {
     const { cache, run, failure, cluster } = await openBench({}, { nodes: 1 })
     const node = only(cluster.nodes)
     let unknown = 1
@@ -74,7 +74,7 @@ describe('retries', () => {
     expect(await failure(cache.set('k', 2))).toMatchObject({ code: 'OUTCOME_UNKNOWN', retryable: false })
   })
 
-  it('repeats a write after the connection was lost, under its id, and reads too', async () => {
+  it('retries reads and writes after a lost connection, and keeps the operation id of a write', async () => {
     const { cache, run, cluster, time } = await openBench({}, { nodes: 1 })
     const node = only(cluster.nodes)
     node.behave = () => 'hold'
@@ -83,7 +83,7 @@ describe('retries', () => {
     await time.advance(5)
     node.behave = undefined
     for (const stream of node.streams) stream.close(true)
-    expect(await run(write)).toBe(10) // the fake node counts it twice; a real one knows the id
+    expect(await run(write)).toBe(10) // Only the fake node applies a retry twice.
     expect(await run(read)).toBeUndefined()
     const ids = node.received
       .filter((op) => op.opcode === Opcode.increment)
@@ -105,7 +105,7 @@ describe('retries', () => {
     expect(await read).toMatchObject({ code: 'UNAVAILABLE', retryable: true, node: 'node-1' })
   })
 
-  it('waits for another primary until the timeout of the call, then names the node; others are not affected', async () => {
+  it('waits for a new primary until the timeout and then names the dead node, while other keys still work', async () => {
     const { cache, run, failure, cluster, time } = await openBench({ timeout: 1_500 })
     const key = 'k0'
     const dead = cluster.nodes.indexOf(cluster.primaryOf(key))
@@ -126,7 +126,7 @@ describe('retries', () => {
     await run(cache.set(key, 1))
   })
 
-  it('goes on asking while nobody is responsible, and is answered once somebody is', async () => {
+  it('keeps retrying after NO_ROLE until the node serves the key or the call times out', async () => {
     const { cache, run, failure, cluster, time } = await openBench({}, { nodes: 1 })
     const node = only(cluster.nodes)
     node.behave = () => 'NO_ROLE'
@@ -138,7 +138,7 @@ describe('retries', () => {
     expect(await failure(cache.get('k'))).toMatchObject({ code: 'NO_ROLE' })
   })
 
-  it('asks another primary at once for what a node has not answered that the cluster holds dead', async () => {
+  it('resends unanswered calls to the new primary as soon as the old primary is marked as failed', async () => {
     const { cache, run, cluster, time } = await openBench({}, { nodes: 2, partitions: 1 })
     const [first, second] = cluster.nodes
     if (first === undefined || second === undefined) throw new Error('two nodes')
@@ -152,7 +152,7 @@ describe('retries', () => {
     const before = time.monotonicMs()
     await run(Promise.all([write, read, queued]))
     expect(time.monotonicMs() - before).toBeLessThan(30)
-    // Under the id it was first sent with.
+    // The retried write keeps its original operation id.
     const sent = first.received.find((op) => op.opcode === Opcode.set)
     expect(second.received.find((op) => op.opcode === Opcode.set)).toMatchObject({ counter: sent?.counter })
   })
@@ -170,7 +170,7 @@ describe('retries', () => {
     expect(second.received).toHaveLength(1)
   })
 
-  it('keeps the id of its first session when a write moves to another node', async () => {
+  it('keeps the original session id and counter of a write that is retried on another node', async () => {
     const { cache, run, cluster } = await openBench({}, { nodes: 2, partitions: 1 })
     const [first, second] = cluster.nodes
     if (first === undefined || second === undefined) throw new Error('two nodes')
@@ -187,7 +187,7 @@ describe('retries', () => {
     expect(retried?.session).not.toBe(second.hellos[0]?.session)
   })
 
-  it('asks the policy of the application', async () => {
+  it("asks the application's `retry` function before each retry", async () => {
     const asked: [number, string][] = []
     const { cache, failure, cluster } = await openBench(
       {
@@ -207,7 +207,7 @@ describe('retries', () => {
     ])
   })
 
-  it('ends the call when the policy of the application throws', async () => {
+  it("fails the call when the application's `retry` function throws", async () => {
     const retry = (): number => {
       throw new Error('mine')
     }
@@ -220,7 +220,7 @@ describe('retries', () => {
     expect(node.hellos).toHaveLength(1)
   })
 
-  it('raises the watermark as writes finish', async () => {
+  it('advances `firstIncomplete`, the id of the oldest unfinished write, as writes finish', async () => {
     const { cache, run, cluster } = await openBench({}, { nodes: 1 })
     const node = only(cluster.nodes)
     for (let i = 0; i < 5; i++) await run(cache.set('k', i))
@@ -230,7 +230,7 @@ describe('retries', () => {
   })
 })
 
-describe('a node that was started again', () => {
+describe('a restarted node', () => {
   const keys = Array.from({ length: 60 }, (_, i) => `k${i}`)
 
   async function restarted(): Promise<Bench & { node: FakeNode; own: string; other: string }> {
@@ -249,7 +249,7 @@ describe('a node that was started again', () => {
     return { ...bench, node, own, other }
   }
 
-  it('is not asked: what needs it as primary ends NO_ROLE when its time is up', async () => {
+  it('gets no requests, and calls that need it as primary fail with NO_ROLE at their timeout', async () => {
     const { cache, run, failure, node, own, other, time } = await restarted()
     const before = time.monotonicMs()
     const calls = [cache.get(own), cache.set(own, 1), cache.increment(own), cache.mget(keys), cache.keys()]
@@ -263,7 +263,7 @@ describe('a node that was started again', () => {
     expect(outcomes.get(other)).toMatchObject({ sequence: expect.any(Number) })
   })
 
-  it('is passed over by reads of replicas', async () => {
+  it('is skipped by replica reads', async () => {
     const { cache, run, node } = await restarted()
     for (const read of ['replica', 'nearest'] as const) {
       for (let round = 0; round < 3; round++) expect(await run(cache.mget(keys, { read }))).toEqual(keys)
@@ -271,7 +271,7 @@ describe('a node that was started again', () => {
     expect(node.received).toHaveLength(0)
   })
 
-  it('is asked again once a newer topology names its new process', async () => {
+  it('gets requests again once a newer topology lists its new incarnation', async () => {
     const { cache, run, cluster, node, own, time } = await restarted()
     const { topology } = cluster
     cluster.topology = {
@@ -287,12 +287,12 @@ describe('a node that was started again', () => {
     expect(node.received).toHaveLength(1)
   })
 
-  it('is dialed at once when a newer topology names its new process, however long it was away', async () => {
+  it('is dialed at once when a newer topology lists its new incarnation, however long it was down', async () => {
     const { cache, run, cluster, time } = await openBench()
     const node = cluster.node(0)
     const own = keys.find((key) => cluster.primaryOf(key) === node) as string
     cluster.kill(0)
-    // By now attempts are a second or two apart.
+    // Waits until the backoff between connection attempts has grown to one or two seconds.
     await time.advance(10_000)
     node.incarnation = 'feedfeedfeedfeed'
     cluster.revive(0)
@@ -311,12 +311,13 @@ describe('a node that was started again', () => {
     expect(time.monotonicMs() - before).toBeLessThan(50)
   })
 
-  it('is not asked again by what it refused when the client did not know yet', async () => {
+  it('gets no further retries of calls that it refused before the client noticed the restart', async () => {
     const { cache, cluster, failure, run, time } = await openBench()
     await run(cache.mset(keys.map((key) => [key, key] as const)))
     const node = cluster.node(0)
     const own = keys.filter((key) => cluster.primaryOf(key) === node)
-    // Queued behind a frame whose answer never comes, and sent to the new process.
+    // Drops the responses, so that the next calls queue behind an unanswered frame and are later sent to the restarted
+    // node.
     node.tamper = () => undefined
     void cache.get(own[0] as string).catch(() => {})
     await time.advance(60)
@@ -333,7 +334,7 @@ describe('a node that was started again', () => {
     expect(node.received.filter((op) => op.opcode === Opcode.set && op.key === own[1])).toHaveLength(2)
   })
 
-  it('may be one without a topology yet: then it is worth waiting for', async () => {
+  it('that has no topology yet makes calls wait until it is ready', async () => {
     const { cache, run, cluster, time } = await openBench({}, { nodes: 1 })
     const node = only(cluster.nodes)
     node.notReady = true
@@ -356,8 +357,8 @@ describe('a node that was started again', () => {
   })
 })
 
-describe('reads of replicas', () => {
-  it('that were queued for one that dies are answered by another', async () => {
+describe('replica reads', () => {
+  it('that were queued for a replica that dies are answered by another replica', async () => {
     const { cache, cluster, run, time } = await openBench()
     await run(cache.set('k', 'v'))
     const primary = cluster.primaryOf('k')
@@ -389,7 +390,7 @@ describe('connecting', () => {
     await bench.run(cache.set('a', 1))
   })
 
-  it('says why no node could be used', async () => {
+  it('reports why no node could be used', async () => {
     const bench = makeBench()
     bench.cluster.kill(0)
     const error = await bench.connect({ connectTimeout: '1s' }).catch((reason: unknown) => reason)
@@ -412,7 +413,7 @@ describe('connecting', () => {
     await bench.run(cache.set(alive as string, 1))
   })
 
-  it('refuses a cluster that was started anew, if it is told to', async () => {
+  it('refuses a recreated cluster if `newCluster` is "refuse"', async () => {
     const { cache, run, failure, cluster, time } = await openBench({ newCluster: 'refuse' }, { nodes: 1 })
     await run(cache.set('k', 1))
     cluster.topology = {
@@ -427,7 +428,7 @@ describe('connecting', () => {
   })
 
   for (const epoch of [1, 2]) {
-    it(`refuses one that says so only with a topology of epoch ${epoch}, after WELCOME`, async () => {
+    it(`refuses a recreated cluster whose id arrives only after WELCOME, in a topology of epoch ${epoch}`, async () => {
       const { cache, run, failure, cluster, time } = await openBench({ newCluster: 'refuse' }, { nodes: 1 })
       const node = only(cluster.nodes)
       await run(cache.set('k', 1))
@@ -448,7 +449,7 @@ describe('connecting', () => {
     })
   }
 
-  it('numbers its streams upwards within one session', async () => {
+  it('gives the streams of one session increasing numbers', async () => {
     const { cluster, time } = await openBench({}, { nodes: 1 })
     const node = only(cluster.nodes)
     for (let i = 0; i < 3; i++) {
@@ -461,7 +462,7 @@ describe('connecting', () => {
     expect(new Set(node.hellos.map((hello) => hello.session)).size).toBe(1)
   })
 
-  it('waits longer and longer between attempts, at most 2 s', async () => {
+  it('backs off between attempts, up to 2 s', async () => {
     const { cluster, network, time } = await openBench({}, { nodes: 1 })
     const attempts: number[] = []
     cluster.kill(0)
@@ -477,7 +478,7 @@ describe('connecting', () => {
     expect(attempts.length).toBeLessThan(30)
   })
 
-  it('sends nothing more to a node that goes away, and comes back to it', async () => {
+  it("stops using a stream after the node's GOAWAY, and opens a new stream", async () => {
     const { cache, run, cluster, time } = await openBench({}, { nodes: 1 })
     const node = only(cluster.nodes)
     node.goAway()
@@ -488,7 +489,7 @@ describe('connecting', () => {
 })
 
 describe('closing', () => {
-  it('rejects what is pending and all that follows, and leaves no timer behind', async () => {
+  it('rejects pending and later calls, and leaves no timer running', async () => {
     const { cache, run, failure, cluster, time } = await openBench()
     for (const node of cluster.nodes) node.behave = () => 'hold'
     const read = cache.get('a').catch((error: unknown) => error)
@@ -506,7 +507,7 @@ describe('closing', () => {
   })
 })
 
-/** The second of two nodes has taken over from the first. */
+/** Returns the next topology, in which the first of two nodes has failed and the second node is the primary. */
 function failedOver(topology: Topology): Topology {
   return {
     ...topology,

@@ -25,7 +25,7 @@ function databaseThatTakes(queryMs: number) {
   return { time, counts, request }
 }
 
-it('a request waits only a millisecond behind a single query', async () => {
+it('a request waits only one millisecond if just one other query is running', async () => {
   const { time, request } = databaseThatTakes(12)
   void request('other')
   await time.advance(1)
@@ -36,7 +36,7 @@ it.each([
   { queryMs: 0.5, runningMax: 1 },
   { queryMs: 10, runningMax: 5 },
   { queryMs: 100, runningMax: 15 },
-])('steady requests share at most $runningMax queries of $queryMs ms at a time', async (expected) => {
+])('a steady stream of requests needs at most $runningMax concurrent queries of $queryMs ms', async (expected) => {
   const { time, counts, request } = databaseThatTakes(expected.queryMs)
   const waits: Promise<number>[] = []
   for (let i = 0; i < 2000; i++) {

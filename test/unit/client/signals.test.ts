@@ -5,7 +5,7 @@ import { openBench } from '../../support/client-on-loopback.ts'
 const listeners = (signal: AbortSignal): number => getEventListeners(signal, 'abort').length
 
 describe('a signal that many calls share', () => {
-  it('gets one listener, and none once they are over', async () => {
+  it('has one abort listener while calls are pending, and none afterwards', async () => {
     const { cache, run, cluster, time } = await openBench()
     for (const node of cluster.nodes) node.behave = (op) => (op.key.startsWith('held') ? 'hold' : undefined)
     const controller = new AbortController()
@@ -25,7 +25,7 @@ describe('a signal that many calls share', () => {
     expect(listeners(later.signal)).toBe(0)
   })
 
-  it('ends only calls of its own', async () => {
+  it('aborts only the calls that it was passed to', async () => {
     const { cache, run, cluster, time } = await openBench({}, { nodes: 1 })
     const node = cluster.node(0)
     node.behave = (op) => (op.key === 'a' ? 'hold' : undefined)

@@ -9,13 +9,19 @@ class Node implements MonitoredNode {
   unansweredSinceMs = NONE
 }
 
-/** An event loop that checks when a check is due, and counts the time in which it turned. */
+/**
+ * A simulated event loop that runs the checks of a `SilenceMeter` when they are due, and records how long the loop was
+ * running rather than stalled.
+ */
 class Loop {
   readonly meter = new SilenceMeter<Node>(TIMEOUT_MS)
   readonly nodes: readonly Node[]
   nowMs = 0
   checked: () => void = () => {}
-  /** Time that a process can know of: of a stall only what a late check may take. */
+  /**
+   * The intervals between checks. `countedMs` is the part that counts as running time, which for a stall is the planned
+   * interval plus the 50 ms that a check may be late.
+   */
   readonly turned: { readonly fromMs: number; readonly toMs: number; readonly countedMs: number }[] = []
   #checkedMs = 0
   #dueMs = 0
@@ -26,7 +32,7 @@ class Loop {
     this.#dueMs = this.meter.intervalMs
   }
 
-  /** Lets time pass. A stalled loop checks once, at the end. */
+  /** Advances the time by `ms`. A stalled loop runs only one check, at the end. */
   pass(ms: number, isStalled: boolean): void {
     const endMs = this.nowMs + ms
     while (!isStalled && this.#dueMs <= endMs) this.#check(this.#dueMs)
@@ -78,8 +84,8 @@ function run(loop: Loop, step: Step): void {
   else if (node.unansweredSinceMs === NONE) node.unansweredSinceMs = loop.nowMs
 }
 
-describe('a node is silent', () => {
-  it('only if it has left a request unanswered for a whole timeout in which the event loop turned', () => {
+describe('SilenceMeter', () => {
+  it('reports a node as silent only after a request was unanswered for a whole timeout of event-loop running time', () => {
     let silences = 0
     fc.assert(
       fc.property(steps, (all: Step[]) => {
@@ -99,7 +105,7 @@ describe('a node is silent', () => {
     expect(silences).toBeGreaterThan(20)
   })
 
-  it('as soon as that time is over, whatever came before', () => {
+  it('reports a node as silent as soon as the timeout has passed, whatever happened before', () => {
     fc.assert(
       fc.property(steps, fc.nat(2), (all: Step[], index) => {
         const loop = new Loop(3)
@@ -117,7 +123,7 @@ describe('a node is silent', () => {
     )
   })
 
-  it('not after a stall of an hour, and not after several with an answer in between', () => {
+  it('does not report silence after hour-long event-loop stalls with answers in between', () => {
     const loop = new Loop(1)
     const [node] = loop.nodes as [Node]
     for (let round = 0; round < 20; round++) {
@@ -127,7 +133,7 @@ describe('a node is silent', () => {
     }
   })
 
-  it('a whole timeout later than the others, once the cluster is back', () => {
+  it('gives a silent node a whole new timeout once another node of the cluster answers again', () => {
     const loop = new Loop(2)
     const [first, second] = loop.nodes as [Node, Node]
     first.unansweredSinceMs = 0

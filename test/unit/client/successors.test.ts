@@ -1,4 +1,4 @@
-/** Calls that a node has not answered when another one becomes primary in its place. */
+/** Tests the calls that are still unanswered by a primary when another node replaces that primary. */
 
 import { describe, expect, it } from 'vitest'
 import type { ConnectOptions } from '../../../src/client/options/client-options.ts'
@@ -9,7 +9,10 @@ import type { FakeNode } from '../../support/fake-node.ts'
 
 const LARGE = 'x'.repeat(200_000)
 
-/** One partition, whose primary is the first node until `succeed` is called. */
+/**
+ * Sets up two nodes with one partition. The first node holds back its responses, and is the primary until `succeed` is
+ * called.
+ */
 async function hungPrimary(
   options: ConnectOptions = {},
 ): Promise<
@@ -55,12 +58,12 @@ async function hungPrimary(
   }
 }
 
-describe('what a hung primary has not answered', () => {
-  it('is sent to its successor at once: reads, and writes under their ids', async () => {
+describe('a call that a hung primary has not answered', () => {
+  it('is sent to the new primary at once, and a write keeps its operation id', async () => {
     const { cache, run, first, second, succeed, time } = await hungPrimary()
     const calls = [cache.set('k', 1), cache.get('k'), cache.mset({ a: 1, b: 2 }), cache.clear()]
     await time.advance(500)
-    // These wait behind a frame that is never answered.
+    // These calls are queued behind a frame that is never answered.
     const queued = [cache.increment('n'), cache.mget(['a', 'b'])]
     await time.advance(500)
     const before = time.monotonicMs()
@@ -75,7 +78,7 @@ describe('what a hung primary has not answered', () => {
     expect(first.received.some((op) => op.opcode === Opcode.increment)).toBe(false)
   })
 
-  it('does not ask the retry policy: nothing has failed', async () => {
+  it('is resent without consulting the retry policy, because the call has not failed', async () => {
     const { cache, run, succeed, time } = await hungPrimary({ retry: () => false })
     const write = cache.set('k', 1)
     await time.advance(100)
@@ -83,7 +86,7 @@ describe('what a hung primary has not answered', () => {
     expect(await run(write)).toMatchObject({ sequence: expect.any(Number) })
   })
 
-  it('counts as its successor answers it, whatever the hung node says later', async () => {
+  it('gets its result from the new primary, even if the hung node answers later', async () => {
     const { cache, run, second, succeed, answerLate, time } = await hungPrimary()
     const sum = cache.increment('n', 5)
     const read = cache.get('n')
@@ -97,9 +100,10 @@ describe('what a hung primary has not answered', () => {
     const settled = await Promise.race([sum, read, values, outcomes, group, time.advance(10)])
     expect(settled).toBeUndefined()
     second.behave = undefined
-    // It holds what it was asked to hold: the stream breaks, and all is asked again.
+    // The second node never answers the calls that it holds, so its streams are closed to make the client resend all
+    // calls.
     for (const stream of second.streams) stream.close(true)
-    // The fake node knows no ids, so it counts every attempt.
+    // The fake node does not deduplicate by operation id, so it applies all three attempts.
     expect(await run(sum)).toBe(15)
     expect(await run(read)).toBeTypeOf('number')
     expect((await run(values))[1]).toBeUndefined()
@@ -108,7 +112,7 @@ describe('what a hung primary has not answered', () => {
     expect(await run(cache.get('n'))).toBe(15)
   })
 
-  it('includes large values', async () => {
+  it('is also resent if it has a large value', async () => {
     const { cache, run, first, second, succeed, answerLate, time } = await hungPrimary()
     const write = cache.set('large', LARGE)
     await time.advance(100)
@@ -120,7 +124,7 @@ describe('what a hung primary has not answered', () => {
     expect(await run(cache.get('large'))).toBe(LARGE)
   })
 
-  it('still counts once against the number of pending calls', async () => {
+  it('counts only once towards `maxPending` when it is resent', async () => {
     const { cache, run, succeed, time } = await hungPrimary({ maxPending: 3 })
     const calls = [cache.get('a'), cache.get('b'), cache.get('c')]
     await time.advance(100)

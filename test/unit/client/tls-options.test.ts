@@ -5,7 +5,7 @@ const VARIABLES = { RINGCACHE_CA: 'ca.crt', RINGCACHE_CERT: 'own.crt', RINGCACHE
 const FILES = { ca: 'ca.crt', cert: 'own.crt', key: 'own.key' }
 
 describe('the option tls', () => {
-  it('is on if it is given or one of its variables is set', () => {
+  it('is enabled if it is given or one of its environment variables is set', () => {
     expect(resolveTls(undefined, {})).toBeUndefined()
     expect(resolveTls(undefined, { RINGCACHE_CA: '' })).toBeUndefined()
     expect(resolveTls(undefined, { RINGCACHE_CA: 'ca.crt' })).toEqual({ ca: 'ca.crt' })
@@ -15,12 +15,12 @@ describe('the option tls', () => {
     expect(resolveTls(false, VARIABLES)).toBeUndefined()
   })
 
-  it('takes its files from one place only', () => {
+  it('does not mix explicitly given files with files from environment variables', () => {
     expect(resolveTls({ ca: 'other.crt' }, VARIABLES)).toEqual({ ca: 'other.crt' })
     expect(resolveTls({ ca: Buffer.from('-----BEGIN …') }, {})).toEqual({ ca: '-----BEGIN …' })
   })
 
-  it('never shows a value that it refuses', () => {
+  it('never includes an invalid value in its error message', () => {
     for (const key of [{ secret: 'hunter2' }, ['hunter2'], '']) {
       const refused = (): unknown => resolveTls({ key } as unknown as TlsOptions, {})
       expect(refused).toThrow(/^tls\.key must be the path of a file in PEM, or its contents$/)

@@ -24,7 +24,7 @@ function encoded(epoch: number): Uint8Array {
   return encodeTopology(topology, 'client')
 }
 
-it('hears equal bytes as the same topology, others as another, also where the buffer is used again', () => {
+it('returns the cached topology for equal bytes, and decodes different bytes even in a reused buffer', () => {
   const topologies = new TopologyCache()
   const first = topologies.decode(encoded(1))
   expect(topologies.decode(encoded(1))).toBe(first)
@@ -34,13 +34,13 @@ it('hears equal bytes as the same topology, others as another, also where the bu
   expect(topologies.decode(buffer).epoch).toBe(3)
 })
 
-it('keeps nothing of bytes that are no topology', () => {
+it('does not cache bytes that are not a valid topology', () => {
   const topologies = new TopologyCache()
   for (let i = 0; i < 2; i++)
     expect(() => topologies.decode(new Uint8Array([99]))).toThrow('unknown topology format')
 })
 
-it('keeps partitions that are the same, and no others', () => {
+it('reuses the objects of unchanged partitions only', () => {
   const before = makeTopology({ nodes: 4, partitions: 16 })
   const after: Topology = {
     ...withPartition(before, 3, { partitionEpoch: 9 as PartitionEpoch }),

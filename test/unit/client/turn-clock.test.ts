@@ -16,7 +16,7 @@ function turning() {
   return { time, endTurn, clock: new TurnClock({ monotonicMs, wallMs: monotonicMs }, scheduler) }
 }
 
-it('a call that follows a long computation in the same turn has its whole timeout', () => {
+it('a call that follows a long computation in the same event-loop turn gets its full timeout', () => {
   const { time, clock, endTurn } = turning()
   for (let call = 0; call < 1000; call++) clock.nowMs()
   endTurn()
@@ -25,7 +25,7 @@ it('a call that follows a long computation in the same turn has its whole timeou
   expect(clock.nowMs()).toBe(3000)
 })
 
-it('the first 16 readings of a turn are exact, however many the turn before it had', () => {
+it('the first 16 clock readings of an event-loop turn are exact, however many the previous turn had', () => {
   for (let earlier = 0; earlier < 200; earlier++) {
     const { time, clock, endTurn } = turning()
     for (let call = 0; call < earlier; call++) clock.nowMs()
@@ -34,7 +34,7 @@ it('the first 16 readings of a turn are exact, however many the turn before it h
   }
 })
 
-it('a burst of calls shares readings, and renews them as it goes', () => {
+it('a burst of calls shares a cached clock reading, which is refreshed regularly', () => {
   const { time, clock } = turning()
   for (; time.nowMs < 10_000; time.nowMs++) expect(time.nowMs - clock.nowMs()).toBeLessThanOrEqual(64)
   expect(time.readings).toBeLessThan(200)

@@ -1,4 +1,4 @@
-/** What is said of a write that was sent, when its node cannot be asked again. */
+/** Tests which error a sent write gets when the write cannot be retried on its node. */
 
 import { expect, it } from 'vitest'
 import type { ErrorCode } from '../../../src/kernel/errors.ts'
@@ -13,7 +13,7 @@ const REFUSALS: readonly ErrorCode[] = [
 ]
 
 it.each(REFUSALS)(
-  'a write that was sent is OUTCOME_UNKNOWN, though the next stream to its node is refused with %s',
+  'a sent write fails with OUTCOME_UNKNOWN even if the next stream to its node is refused with %s',
   async (code) => {
     const { cache, cluster, network, failure, time } = await openBench({}, { nodes: 1 })
     const node = cluster.node(0)
@@ -21,7 +21,7 @@ it.each(REFUSALS)(
     const write = cache.set('k', 1).catch((error: unknown) => error)
     await time.advance(5)
     expect(node.received).toHaveLength(1)
-    // As a proxy does whose node is gone.
+    // Replaces the node with a listener that refuses every stream, like a proxy whose backend is gone.
     cluster.kill(0)
     network.listen(cluster.addresses[0] as string, (_service, stream) => {
       const refuse = (): void => void stream.send(encodeError(code, 'not here'))
@@ -29,7 +29,7 @@ it.each(REFUSALS)(
     })
     await time.advance(1000)
     expect(await write).toMatchObject({ code: 'OUTCOME_UNKNOWN', cause: { code } })
-    // What was never sent is reported as it is.
+    // A write that was never sent fails with the code of the refusal.
     expect(await failure(cache.set('other', 1))).toMatchObject({ code })
   },
 )

@@ -7,13 +7,13 @@ access: [{ pattern: 'a*', permissions: [read], roles: [web] }]
 `
 const SURROUNDINGS = { variables: {}, home: '/people/me', memoryBytes: 2 ** 40 }
 
-it('access rules need callers with credentials', () => {
+it('access rules are refused unless callers can authenticate', () => {
   expect(() => parseClusterConfig(RULES, 'c.yaml', SURROUNDINGS)).toThrow('would deny all callers')
   const config = parseClusterConfig(`${RULES}tls: {}\n`, 'c.yaml', SURROUNDINGS)
   expect(config.access).toHaveLength(1)
 })
 
-it('a rule takes roles as identity providers name them, and warns of an unknown region', () => {
+it('a rule accepts role names from identity providers, and warns about an unknown region', () => {
   const text = RULES.replace('[web]', "['system:serviceaccount:shop:web'], regions: [default, carts]")
   const { access, warnings } = parseClusterConfig(`${text}tls: {}\n`, 'c.yaml', SURROUNDINGS)
   expect(access[0]?.roles).toEqual(['system:serviceaccount:shop:web'])

@@ -31,7 +31,7 @@ describe('the plan for access rules', () => {
     )
   const applied = (access: readonly AccessRule[]): Applied => ({ access, regions: [], groups: [] })
 
-  it('makes the edits and keeps the rest, and no step takes or gives anything else', () => {
+  it("applies the file's edits and keeps all other grants, without wrong grants at any intermediate step", () => {
     fc.assert(
       fc.property(rules, rules, fc.option(rules, { nil: undefined }), (wanted, used, earlier) => {
         const [now, had, before] = [grantsOf(wanted), grantsOf(used), grantsOf(earlier ?? used)]
@@ -52,7 +52,7 @@ describe('the plan for access rules', () => {
     )
   })
 
-  it('does not open the cluster for a file without rules', () => {
+  it("does not remove the cluster's rules if the file has no rules", () => {
     const before = applied([
       { pattern: '*', regions: [], channels: [], permissions: ['read'], roles: ['web'] },
     ])
@@ -74,7 +74,7 @@ describe('the plan for regions', () => {
     ])
   })
 
-  it('undoes what commands have done only without an earlier file', () => {
+  it('reverts changes made by commands only if no earlier file is given for comparison', () => {
     const used = clusterOf(fileWith({ regions: { pages: { ttl: '1s', policy: 'fifo' } } }))
     const wanted = fileWith({ regions: { pages: {}, old: {} } })
     const altered = { kind: 'alter region', name: 'pages', group: 'default' }
@@ -85,7 +85,7 @@ describe('the plan for regions', () => {
     ])
   })
 
-  it('refuses to change what is fixed, or to require more replicas than there are', () => {
+  it('refuses to change an immutable setting, or to require more replicas than there are', () => {
     const used = clusterOf(fileWith({ replication: { factor: 1 }, regions: { pages: {} } }))
     const planFor = (pages: object) => () => planOf(fileWith({ regions: { pages } }), used)
     expect(planFor({ coherent: true })).toThrow('`coherent` of the region pages is fixed')

@@ -1,4 +1,7 @@
-/** cluster.yaml as editors save it and people write it: the same result, or a message that names the cause. */
+/**
+ * Tests cluster.yaml in the forms that editors save and people write. Each form must give the expected configuration,
+ * or an error that names the cause.
+ */
 
 import { writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -20,7 +23,7 @@ const SURROUNDINGS = {
 
 const parse = (text: string): ClusterConfig => parseClusterConfig(text, 'c.yaml', SURROUNDINGS)
 
-/** The path that a backup is written to. */
+/** Parses a configuration whose backup path is `written`, and returns the resolved path. */
 const path = (written: string): string => {
   const storage = parse(`${NODES}backup:\n  storage:\n    type: directory\n    path: ${written}\n`).backup
     ?.storage
@@ -28,7 +31,7 @@ const path = (written: string): string => {
   return storage.path
 }
 
-describe('a file of an editor', () => {
+describe('a file saved by a text editor', () => {
   const text = `${NODES}# Größe €\nregions: { sessions: { ttl: 5m } }\n`
   let folder = ''
   beforeEach(() => {
@@ -50,7 +53,7 @@ describe('a file of an editor', () => {
     ['lines of Windows', Buffer.from(text.replaceAll('\n', '\r\n'))],
     ['lines of old Macs', Buffer.from(text.replaceAll('\n', '\r'))],
     ['Windows-1252 in a comment', Buffer.from(text.replace('€', ''), 'latin1')],
-  ])('is read the same: %s', async (_, bytes) => {
+  ])('gives the same configuration in this format: %s', async (_, bytes) => {
     expect(await load(bytes)).toEqual(await load(Buffer.from(text)))
   })
 
@@ -61,15 +64,15 @@ describe('a file of an editor', () => {
       Buffer.concat([Buffer.from(`${NODES}name: Gr`), Buffer.from([0x94, 0xe1]), Buffer.from('e')]),
       'code page 850 or 437 (DOS)',
     ],
-  ])('has its encoding named where a value needs it: %s', async (_, bytes, encoding) => {
+  ])('is refused with its likely encoding if a value is not valid UTF-8: %s', async (_, bytes, encoding) => {
     await expect(load(bytes)).rejects.toThrow(
       `c.yaml:4:9: this character is not valid UTF-8. The file is probably in ${encoding}: save it as UTF-8`,
     )
   })
 })
 
-// biome-ignore-start lint/suspicious/noTemplateCurlyInString: variables of YAML, not of JavaScript
-describe('a variable of the environment', () => {
+// biome-ignore-start lint/suspicious/noTemplateCurlyInString: the placeholders are variables in cluster.yaml
+describe('an environment variable', () => {
   it.each([
     ['${DATA}/b', '/data/b'],
     ['"${DATA}/b"', '/data/b'],
@@ -78,7 +81,7 @@ describe('a variable of the environment', () => {
     ['/a${EMPTY-/other}/b', '/a/b'],
     ['/a/$${DATA}', '/a/${DATA}'],
     ['/a/$DATA', '/a/$DATA'],
-  ])('is put in: %s', (written, expected) => expect(path(written)).toBe(expected))
+  ])('is resolved correctly in %s', (written, expected) => expect(path(written)).toBe(expected))
 
   it('may be part of a number or an address', () => {
     const config = parse(
@@ -88,7 +91,7 @@ describe('a variable of the environment', () => {
     expect(config.replication.partitions).toBe(7500)
   })
 
-  it('changes a value and never the structure', () => {
+  it('changes only a value, never the structure of the YAML document', () => {
     expect(path('/${YAML}')).toBe('/x, name: y')
   })
 
@@ -100,7 +103,7 @@ describe('a variable of the environment', () => {
     expect(() => path(`/a/\${${name}}`)).toThrow(`c.yaml:7:11: ${said}`)
   })
 })
-// biome-ignore-end lint/suspicious/noTemplateCurlyInString: variables of YAML, not of JavaScript
+// biome-ignore-end lint/suspicious/noTemplateCurlyInString: the placeholders are variables in cluster.yaml
 
 it('replaces a leading ~/ with the home folder, and no other ~', () => {
   expect(path('~/b')).toBe('/users/me/b')
@@ -108,7 +111,7 @@ it('replaces a leading ~/ with the home folder, and no other ~', () => {
   expect(path('~b')).toBe('~b')
 })
 
-it('merges maps, of which the options of the map itself win', () => {
+it("supports YAML merge keys, and lets a map's own options override merged options", () => {
   const { nodes } = parse(`x-common: &common { zone: z1, weight: 2 }
 nodes:
   - { <<: *common, id: a, address: '127.0.0.1:7401' }
@@ -120,7 +123,7 @@ nodes:
   ])
 })
 
-describe('what YAML reads as something else', () => {
+describe('a common YAML pitfall', () => {
   const SPACE = '\u00a0'
   it.each([
     [
@@ -152,26 +155,26 @@ describe('what YAML reads as something else', () => {
     ],
     ['a unit in words', 'regions: { r: { ttl: 5 min } }', 'Write 5m'],
     ['a number that means two things', 'regions: { r: { ttl: 10.000 } }', 'Write 10000 or 10'],
-  ])('is named: %s', (_, text, said) => {
+  ])('gets a specific error message: %s', (_, text, said) => {
     expect(() => parse(NODES + text)).toThrow(said)
   })
 })
 
-describe('a valid value that is probably not meant', () => {
-  it('is more memory than the machine or container has', () => {
+describe('a valid value that is probably a mistake', () => {
+  it('causes a warning if it is more memory than the machine or container has', () => {
     expect(parse(`${NODES}memory: { limit: 2gb }`).warnings).toEqual([])
     expect(parse(`${NODES}memory: { limit: 3gb }`).warnings).toEqual([
       'c.yaml:4:18: memory.limit is 3072mb, but this machine or container has 2048mb: the system may kill the process before the limit is reached. Write 1536mb or less',
     ])
   })
 
-  it('is a time to live in seconds without its unit', () => {
+  it('causes a warning if it looks like a time to live in seconds without a unit', () => {
     expect(parse(`${NODES}regions: { a: { ttl: 60 }, b: { ttl: 60s }, c: { ttl: none } }`).warnings).toEqual([
       'c.yaml:4:22: regions.a.ttl is 60 milliseconds. Write 60s if you mean seconds',
     ])
   })
 
-  it.each(['0.0.0.0', '[::]'])('is %s as the address of a single node', (host) => {
+  it.each(['0.0.0.0', '[::]'])('causes a warning if it is %s as the address of a single node', (host) => {
     expect(parse(`insecure: true\nnodes: [{ id: a, address: '${host}:7401' }]`).warnings).toEqual([
       expect.stringContaining('insecure is true, and nodes listen on non-loopback addresses'),
       expect.stringContaining(
@@ -180,7 +183,7 @@ describe('a valid value that is probably not meant', () => {
     ])
   })
 
-  it.each(['0.0.0.0', '[::]'])('is refused if it is %s and others must reach the node', (host) => {
+  it.each(['0.0.0.0', '[::]'])('is refused if it is the address %s and other nodes must reach the node', (host) => {
     const text = `insecure: true\n${NODES.replace('127.0.0.1:7401', `${host}:7401`)}`
     expect(() => parse(text)).toThrow(
       /^c\.yaml:3:23: nodes\[0\]\.address is ".*:7401", but clients and other nodes cannot connect to a wildcard address/,

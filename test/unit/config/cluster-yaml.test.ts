@@ -1,4 +1,4 @@
-/** What cluster.yaml may hold, and what is said about each kind of mistake. */
+/** Tests the valid contents of cluster.yaml, and the error message for each kind of mistake. */
 
 import { readFileSync } from 'node:fs'
 import { writeFile } from 'node:fs/promises'
@@ -16,7 +16,7 @@ const NODES = `nodes:
   - { id: c, address: '127.0.0.1:7403' }
 `
 
-/** The lines of the error that `text` is refused with. */
+/** Parses `text`, which must be invalid, and returns the lines of the error message. */
 function mistakes(text: string): string[] {
   return messageOf('CONFIGURATION', () => parseClusterConfig(text, 'c.yaml')).split('\n')
 }
@@ -105,7 +105,7 @@ describe('a valid file', () => {
     })
   })
 
-  it('gives the cluster the jobs of its maintenance', () => {
+  it('turns its maintenance tasks into jobs', () => {
     const { jobs } = accepted(`
 regions: { sessions: {} }
 maintenance:
@@ -130,7 +130,7 @@ maintenance:
     ])
   })
 
-  it('is the cluster.yaml of the project', () => {
+  it('is provided as cluster.yaml in the repository root', () => {
     const root = resolve(import.meta.dirname, '../../..')
     const config = parseClusterConfig(readFileSync(join(root, 'cluster.yaml'), 'utf8'), 'cluster.yaml')
     expect(config.nodes.map(({ address }) => address)).toEqual([
@@ -154,7 +154,7 @@ regions:
     expect(config.regions[1]).toMatchObject({ sizeBytes: 64 * 1024 ** 2, ttlMs: 5_400_000, maxEntries: 0 })
   })
 
-  it('lets a region inherit what it does not say from replication', () => {
+  it('lets a region inherit omitted options from `replication`', () => {
     const config = accepted(`
 replication: { durability: all, read: nearest, minInSync: 2 }
 regions:
@@ -166,7 +166,7 @@ regions:
     expect(config.regions[0]).toMatchObject({ durability: 'all', read: 'nearest', minInSync: 2 })
   })
 
-  it('takes a policy as a word or as a map with maxItems', () => {
+  it('accepts an eviction policy as a name or as a map with maxItems', () => {
     const config = accepted(`
 regions:
   word: { policy: fifo, maxEntries: 7 }
@@ -180,7 +180,7 @@ regions:
     ])
   })
 
-  it('puts the default region first, wherever it stands', () => {
+  it('lists the default region first, wherever it appears in the file', () => {
     const config = accepted('regions: { z: {}, default: { ttl: 1m }, a: {} }')
     expect(config.regions.map(({ name, ttlMs }) => [name, ttlMs])).toEqual([
       ['default', 60_000],
@@ -204,7 +204,7 @@ regions:
     expect([1, 2, 3, 5].map(factor)).toEqual([1, 2, 3, 3])
   })
 
-  it('lets nodes listen beyond loopback only when told that this is insecure', () => {
+  it('lets nodes without TLS listen on non-loopback addresses only with `insecure: true`', () => {
     const nodes = 'nodes: [{ id: a, address: "10.0.0.1:7401" }]\n'
     expect(parseClusterConfig(`${nodes}insecure: true`, 'c.yaml').nodes[0]?.host).toBe('10.0.0.1')
     expect(mistakes(nodes)).toEqual([
@@ -212,7 +212,7 @@ regions:
     ])
   })
 
-  it('lets entries live as long as the protocol can say, and no longer', () => {
+  it("allows a time to live up to the protocol's maximum, and no longer", () => {
     const ttlMs = accepted('regions: { default: { ttl: 36525d } }').regions[0]?.ttlMs
     expect(ttlMs).toBe(TTL_MS_MAX)
     expect(mistakes(`${NODES}regions: { default: { ttl: 36526d } }`)).toHaveLength(1)
@@ -229,7 +229,8 @@ regions:
 })
 
 describe('a mistake', () => {
-  // [what, text below the nodes, where, what is said]
+  // Each case has a description, the YAML to append after the nodes, the expected line and column, and a part of the
+  // expected message.
   const cases: readonly (readonly [string, string, string, string])[] = [
     [
       'a number out of range',
@@ -416,14 +417,14 @@ describe('a mistake', () => {
     ],
   ]
 
-  it.each(cases)('%s', (_, text, where, said) => {
+  it.each(cases)('is reported with its line and column: %s', (_, text, where, said) => {
     const lines = mistakes(NODES + text)
     expect(lines).toHaveLength(1)
     expect(lines[0]).toContain(said)
     expect(lines[0]).toMatch(new RegExp(`^c\\.yaml:${where}: `))
   })
 
-  it('in the list of nodes is named by its position', () => {
+  it("in the list of nodes is reported with the node's index", () => {
     expect(
       mistakes('nodes:\n  - id: a\n    address: 127.0.0.1\n  - id: a b\n    address: 127.0.0.1:0'),
     ).toEqual([
@@ -433,7 +434,7 @@ describe('a mistake', () => {
     ])
   })
 
-  it('that is a missing option stands where its map stands', () => {
+  it('is reported at the enclosing map if it is a missing option', () => {
     expect(mistakes('nodes:\n  - id: a')).toEqual([
       expect.stringMatching(/^c\.yaml:2:5: nodes\[0\]\.address is missing; allowed: host:port/),
     ])
@@ -442,7 +443,7 @@ describe('a mistake', () => {
     ])
   })
 
-  it('such as a repeated id or address names the other node', () => {
+  it('is reported with the conflicting node if it is a duplicate id or address', () => {
     const text = NODES.replace('id: c', 'id: a').replace(':7403', ':7402')
     expect(mistakes(text)).toEqual([
       expect.stringMatching(/^c\.yaml:4:11: nodes\[2\]\.id is "a", but nodes\[0\] already has this id/),
@@ -467,11 +468,11 @@ describe('a mistake', () => {
     ['two documents', 'name: a\n---\nname: b\n', 'c.yaml:2:'],
     ['an unknown tag', 'name: !!js/function a\n', 'c.yaml:1:7: Unresolved tag'],
     ['an unknown anchor', 'name: *nothing\n', 'c.yaml:1:7: '],
-  ])('of YAML itself: %s', (_, text, said) => {
+  ])('in the syntax or structure of the YAML is reported: %s', (_, text, said) => {
     expect(mistakes(text).join('\n')).toContain(said)
   })
 
-  it('cannot hide behind aliases that grow without bound', () => {
+  it('is reported if YAML aliases expand exponentially', () => {
     const bomb = ['a: &a [x, x, x, x, x, x, x, x, x, x]']
     for (const [previous, next] of ['ab', 'bc', 'cd', 'de', 'ef'].map((pair) => [pair[0], pair[1]])) {
       bomb.push(`${next}: &${next} [${Array(10).fill(`*${previous}`).join(', ')}]`)
@@ -479,7 +480,7 @@ describe('a mistake', () => {
     expect(mistakes(bomb.join('\n'))[0]).toMatch(/alias/i)
   })
 
-  it('does not hide the others: all are reported at once, up to a bound', () => {
+  it('is reported together with all other mistakes, up to 20', () => {
     expect(mistakes(`${NODES}name: 1\nlog: { level: x }\nlimits: { key: 2kb }`)).toHaveLength(3)
     const many = Array.from({ length: 30 }, (_, i) => `  r${i}: { size: x }`).join('\n')
     const lines = mistakes(`${NODES}regions:\n${many}`)
@@ -487,7 +488,7 @@ describe('a mistake', () => {
     expect(lines[20]).toBe('… and 10 more')
   })
 
-  it('of a value made by a program is named without a line', () => {
+  it('in a configuration object is reported without a line number', () => {
     expect(() => resolveClusterConfig({ nodes: [] }, 'options')).toThrow(
       /^options: nodes is an empty list; allowed/,
     )
@@ -495,7 +496,7 @@ describe('a mistake', () => {
 })
 
 describe('a file on disk', () => {
-  it('starts relative data folders at its own folder', async () => {
+  it('resolves relative data folders against its own folder', async () => {
     const folder = folderForTest()
     const file = join(folder, 'my.yaml')
     await writeFile(
@@ -506,7 +507,7 @@ describe('a file on disk', () => {
     expect(config.nodes.map(({ dataDir }) => dataDir)).toEqual([join(folder, 'data/a'), '/var/b'])
   })
 
-  it('is named in full when it can not be read', async () => {
+  it('is reported with its absolute path when it cannot be read', async () => {
     await expect(loadClusterConfig('no-such-folder/c.yaml')).rejects.toThrow(
       new RegExp(`^the configuration ${resolve('no-such-folder/c.yaml')} cannot be read`),
     )
@@ -525,7 +526,7 @@ describe('the address that a node listens on', () => {
   const file = (...nodes: string[]) =>
     `nodes:\n${nodes.map((node, i) => `  - { id: n${i}, ${node} }\n`).join('')}`
 
-  it('may be the same in containers behind the ports of one machine', () => {
+  it('may be the same for containers that are mapped to different ports of one machine', () => {
     const nodes = [7401, 7402].map(
       (port) => `address: '10.0.0.1:${port}', listen: '0.0.0.0:7401', http: '0.0.0.0:7501'`,
     )
@@ -535,13 +536,13 @@ describe('the address that a node listens on', () => {
     ])
   })
 
-  it('needs protection beyond loopback, whatever the node advertises', () => {
+  it('needs TLS or `insecure: true` if it is not loopback, whatever address the node advertises', () => {
     const open = file("address: '127.0.0.1:7401', listen: '0.0.0.0:7401'")
     expect(mistakes(open).join()).toMatch(/listen.*not a loopback address/)
     expect(parseClusterConfig(`insecure: true\n${open}`, 'c.yaml').warnings.join()).toContain('non-loopback')
   })
 
-  it('is not that of another socket', () => {
+  it('must not be used by another node or by the HTTP server', () => {
     for (const nodes of [
       ["address: '127.0.0.1:1', listen: '127.0.0.1:2'", "address: '127.0.0.1:2'"],
       ["address: '127.0.0.1:1', listen: '127.0.0.1:2', http: '127.0.0.1:2'"],

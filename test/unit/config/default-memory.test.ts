@@ -22,7 +22,7 @@ describe('the default of memory.limit', () => {
     [1024, 3200, 3],
     [640, 2048, 3],
   ])(
-    'is %i MB where %i MB are there for %i nodes, as if it were written',
+    'is %i MB if %i MB are available for %i nodes, and acts like an explicit limit',
     (limitMib, memoryMib, nodeCount) => {
       const { memoryChoice, ...config } = read('', memoryMib, nodeCount)
       expect(config).toEqual(read(`memory: { limit: ${limitMib}mb }`, 8192))
@@ -34,7 +34,7 @@ describe('the default of memory.limit', () => {
     [100, 1, 256],
     [400, 3, 512],
   ])(
-    'is 128 MB with a warning where %i MB are too little for %i nodes',
+    'is 128 MB with a warning if %i MB are too little for %i nodes',
     (memoryMib, nodeCount, neededMib) => {
       expect(read('', memoryMib, nodeCount)).toMatchObject({
         memory: { limitBytes: 128 * MIB },
@@ -48,13 +48,13 @@ describe('the default of memory.limit', () => {
     expect(read('', 512).memory.limitBytes).toBe(1024 * MIB)
   })
 
-  it('does not replace a written limit, which gets a warning if it cannot fit', () => {
+  it("does not replace an explicit limit, which gets a warning if it exceeds the machine's memory", () => {
     const { memory, memoryChoice, warnings } = read('memory: { limit: 1gb }', 512, 1)
     expect([memory.limitBytes, memoryChoice]).toEqual([1024 * MIB, undefined])
     expect(warnings).toEqual([expect.stringContaining('is 1024mb, but this machine or container has 512mb')])
   })
 
-  it('shrinks a written backlog only if that would take more than half', () => {
+  it('shrinks an explicit backlog only if the backlog would take more than half of the limit', () => {
     expect(read('replication: { backlog: 150mb }', 512, 1).replication.backlogBytes).toBe(150 * MIB)
     expect(read('replication: { backlog: 512mb }', 512, 1)).toMatchObject({
       replication: { backlogBytes: 192 * MIB },
@@ -63,13 +63,13 @@ describe('the default of memory.limit', () => {
   })
 
   it.each(['', 'replication: { backlog: 512mb }'])(
-    'leaves a backlog for the largest value with "%s"',
+    'keeps the backlog large enough for the largest value, with the setting "%s"',
     (text) => {
       expect(read(`limits: { value: 64mb }\n${text}`, 100, 1).replication.backlogBytes).toBe(64 * MIB)
     },
   )
 
-  it.each([512, 8192])('does not change which files are valid with %i MB', (memoryMib) => {
+  it.each([512, 8192])('does not change which files are valid on a machine with %i MB', (memoryMib) => {
     expect(() => read('replication: { backlog: 513mb }', memoryMib, 1)).toThrow('more than half')
   })
 })

@@ -1,4 +1,4 @@
-/** Groups in cluster.yaml, and the differences between a file and a cluster. */
+/** Tests placement groups in cluster.yaml, and the report of differences between a file and a running cluster. */
 
 import { describe, expect, it } from 'vitest'
 import { differences, edits } from '../../../src/config/differences.ts'
@@ -27,8 +27,8 @@ function createdWith(more: object = {}): Topology {
   }
 }
 
-describe('groups', () => {
-  it('have the factor of the cluster as far as their nodes allow, and write-behind follows it', () => {
+describe('placement groups', () => {
+  it("default to the cluster's replication factor, capped by their node count, as does write-behind's `minInSync`", () => {
     const { groups, regions } = configOf({
       groups: { lone: { nodes: ['n1'] }, wide: { partitions: 7 }, default: { nodes: ['n0', 'n2'] } },
       regions: { carts: { group: 'lone', write: 'behind' } },
@@ -49,17 +49,17 @@ describe('groups', () => {
     [{ groups: { a: { partitions: 65_536 } } }, 'in all are allowed'],
     [{ regions: { r: { group: 'a' } } }, 'there is no such group'],
     [{ groups: { a: { factor: 1 } }, regions: { r: { group: 'a', minInSync: 2 } } }, 'always be rejected'],
-  ])('%j is refused', (more, reason) => {
+  ])('are refused if they are configured as %j', (more, reason) => {
     expect(() => configOf(more)).toThrow(reason)
   })
 })
 
-describe('differences', () => {
+describe('the differences between a file and a cluster', () => {
   const tls = { clients: 'certificate-or-token' }
   const maintenance = { tasks: [{ type: 'compact' }] }
   const access = [{ pattern: '*', permissions: ['read'], roles: ['web'] }]
 
-  it('are none in the cluster that the file created', () => {
+  it('are empty if the cluster was created from the file', () => {
     const regions = { r: { group: 'a', write: 'behind', size: '1mb' } }
     const more = { tls, access, maintenance, groups: { a: { nodes: ['n1', 'n0'] } }, regions }
     expect(differences(configOf(more), createdWith(more))).toEqual([])
@@ -103,7 +103,7 @@ describe('differences', () => {
     ],
     [{}, { maintenance }, 'info', 'ringcache jobs apply'],
     [{}, { tls, access }, 'info', 'ringcache access allow'],
-  ])('between %j and a cluster of %j name the next step', (file, cluster, severity, advice) => {
+  ])('include advice for the file %j and a cluster created with %j', (file, cluster, severity, advice) => {
     expect(differences(configOf(file), createdWith(cluster))).toEqual([
       { severity, text: expect.stringContaining(advice) },
     ])

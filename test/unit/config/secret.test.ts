@@ -26,7 +26,7 @@ function mistake(text: string, variables: Variables = {}): string {
 }
 
 describe('the secret of the cluster in the configuration', () => {
-  it('stands in the file or in the environment', () => {
+  it('can be set in the file or in an environment variable', () => {
     expect(peers('')).toEqual({ secrets: [], isOptional: false })
     expect(peers(`auth: { secret: ${GOOD} }`)).toEqual({ secrets: [GOOD], isOptional: false })
     expect(peers('auth: { mode: optional }', { RINGCACHE_SECRET: GOOD })).toEqual({
@@ -37,7 +37,7 @@ describe('the secret of the cluster in the configuration', () => {
     expect(peers(both, { NEW: `${GOOD}1\n` }).secrets).toEqual([`${GOOD}1`, GOOD])
   })
 
-  it('is in no message, however wrong it is', () => {
+  it('never appears in an error message, even if it is invalid', () => {
     const messages = [
       mistake(`auth: { secret: ${SHORT} }`),
       mistake(`auth: { previousSecret: ' ${SHORT} ' }`),
@@ -64,7 +64,7 @@ describe('a secret in the wrong place or form', () => {
     `auth: { jwt: ${KEY} }`,
     `auth: { secret: ab,${KEY} }`,
     ...['@', '*', '!', '|', '>', '%', 'a: ', '${'].map((start) => `auth:\n  secret: ${start}${KEY}`),
-  ])('is in no message: %j', (text) => {
+  ])('does not appear in the error message: %j', (text) => {
     expect(mistake(text)).toMatch(/^c\.yaml:\d+:\d+: /)
     expect(mistake(text)).not.toContain(KEY.slice(4, 12))
   })

@@ -8,7 +8,7 @@ const FAR = "nodes: [{ id: a, address: '10.0.0.1:7401' }]\n"
 const parse = (text: string): ReturnType<typeof parseClusterConfig> => parseClusterConfig(text, 'c.yaml')
 
 describe('the section tls', () => {
-  it('finds the files of each node in its folder, or where it says', () => {
+  it("takes each node's files from `folder`, or from explicit paths", () => {
     const inFolder = parse(`${LOCAL}tls: { folder: pki/ }`).tls as TlsConfig
     expect(certificatesOf(inFolder, 'a')).toEqual({ ca: 'pki/ca.crt', cert: 'pki/a.crt', key: 'pki/a.key' })
     const elsewhere = parse(
@@ -21,12 +21,12 @@ describe('the section tls', () => {
     })
   })
 
-  it('encrypts everything and asks clients for nothing, unless it says otherwise', () => {
+  it('requires encryption but no client certificates by default', () => {
     expect(parse(`${LOCAL}tls:`).tls).toMatchObject({ mode: 'required', clients: 'optional' })
     expect(parse(LOCAL).tls).toBeUndefined()
   })
 
-  it('lets nodes listen beyond loopback if clients need credentials, too', () => {
+  it('lets nodes listen on non-loopback addresses only if clients also need credentials', () => {
     expect(parse(`${FAR}tls: { clients: required }`).warnings).toEqual([])
     const refused: [string, RegExp][] = [
       ['', /neither encrypted nor authenticated\. Run `ringcache cert init`/],
@@ -35,7 +35,7 @@ describe('the section tls', () => {
     ]
     for (const [section, message] of refused) {
       expect(() => parse(FAR + section)).toThrow(message)
-      // What started before starts still.
+      // With `insecure: true`, the same configuration is accepted with a warning.
       const { warnings } = parse(`${FAR}insecure: true\n${section}`)
       expect(warnings).toEqual([
         expect.stringMatching(/^c\.yaml:2:11: insecure is true, and nodes listen on non-loopback/),
@@ -44,7 +44,7 @@ describe('the section tls', () => {
     }
   })
 
-  it('does not ask clients for certificates that they need not show', () => {
+  it('refuses to require client certificates while TLS itself is optional', () => {
     expect(() => parse(`${LOCAL}tls: { mode: optional, clients: required }`)).toThrow(
       /^c\.yaml:2:33: tls\.clients is "required", but `tls\.mode` is optional/,
     )

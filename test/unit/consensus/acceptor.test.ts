@@ -6,14 +6,14 @@ const high = { round: 1, proposer: 'b/1' }
 const value = new Uint8Array([1])
 
 describe('a voter', () => {
-  it('answers for the slot behind the epoch it knows, and says when it is behind or ahead', () => {
+  it('votes only on the slot after its known epoch, and reports when it is behind or ahead', () => {
     const voter = new Acceptor('v', 4)
     expect(voter.prepare(5, low)).toMatchObject({ vote: { kind: 'promised' }, persist: true })
     expect(voter.prepare(4, low)).toMatchObject({ vote: { kind: 'decided', epoch: 4 }, persist: false })
     expect(voter.prepare(6, low)).toMatchObject({ vote: { kind: 'behind', epoch: 4 }, persist: false })
   })
 
-  it('keeps its promise: nothing below it is promised or accepted', () => {
+  it('refuses to promise or accept a ballot below the ballot that it has promised', () => {
     const voter = new Acceptor('v', 0)
     voter.prepare(1, high)
     expect(voter.prepare(1, low)).toMatchObject({ vote: { kind: 'refused', promised: high } })

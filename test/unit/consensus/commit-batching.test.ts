@@ -13,8 +13,8 @@ const STEPS: readonly TopologyChange[] = [
 ]
 const HANDOVER: TopologyChange = { kind: 'PrimaryMoved', moves: [NODE_AT] }
 
-describe('patience', () => {
-  it('lets steps of moves wait, and nothing that an outage ends by', () => {
+describe('the delay for batching topology changes', () => {
+  it('applies to rebalancing steps, but not to changes that end an outage', () => {
     const topology = makeTopology({ nodes: 4, partitions: 1024 })
     for (const step of STEPS) expect(pauseMs(topology, step)).toBeGreaterThan(50)
     const urgent: readonly TopologyChange[] = [
@@ -27,7 +27,7 @@ describe('patience', () => {
     }
   })
 
-  it('lets handovers wait for each other a moment, and not those of a takeover that can not settle', () => {
+  it("is short for a primary handover, and zero if the partition's takeover is unfinished", () => {
     const settled = makeTopology({ nodes: 4, partitions: 1024 })
     expect(pauseMs(settled, HANDOVER)).toBeGreaterThan(0)
     expect(pauseMs(settled, HANDOVER)).toBeLessThan(100)
@@ -36,7 +36,7 @@ describe('patience', () => {
     expect(pauseMs(unsettled, HANDOVER)).toBe(0)
   })
 
-  it('grows with the record', () => {
+  it('grows with the number of partitions, up to 200 ms', () => {
     for (const step of STEPS) {
       const few = pauseMs(makeTopology({ nodes: 3, partitions: 8 }), step)
       const many = pauseMs(makeTopology({ nodes: 3, partitions: 4096 }), step)

@@ -12,8 +12,8 @@ import { makeTopology, withPartition } from '../../support/topologies.ts'
 
 const ballot = { round: 3, proposer: 'a/1' }
 
-describe('what a node keeps of the register', () => {
-  it('is there in its next life, under the same name of the disk', async () => {
+describe('ConsensusStore', () => {
+  it('restores the topology, acceptor state and disk id after a restart', async () => {
     const disk = new MemoryStore()
     const first = await ConsensusStore.open(disk, new SeededRandom(1))
     expect(first.kept).toEqual({ topology: undefined, acceptor: undefined })
@@ -27,7 +27,7 @@ describe('what a node keeps of the register', () => {
     expect(second.kept.topology).toEqual(topology)
   })
 
-  it('syncs a record that had to be synced with the next write, if its own write failed', async () => {
+  it('syncs the next write if a synced write of the topology has failed', async () => {
     const disk = new MemoryStore()
     const store = await ConsensusStore.open(disk, new SeededRandom(1))
     const write = vi.spyOn(disk, 'write').mockRejectedValueOnce(new Error('full'))
@@ -45,7 +45,7 @@ describe('what a node keeps of the register', () => {
     ])
   })
 
-  it('holds no later slot without the record before it, though the write of that failed', async () => {
+  it('saves the topology together with the next slot if the earlier write of the topology failed', async () => {
     const disk = new MemoryStore()
     let fails = true
     const store = await ConsensusStore.open(
@@ -71,7 +71,7 @@ describe('what a node keeps of the register', () => {
     expect(next.kept.acceptor?.promised).toEqual(ballot)
   })
 
-  it('is refused with what to do when it can not be read', async () => {
+  it('refuses to open unreadable data, and advises moving the directory away', async () => {
     const disk = new MemoryStore()
     await disk.write([{ key: 'register/record', value: Uint8Array.from([9, 9, 9]) }])
     await expect(ConsensusStore.open(disk, new SeededRandom(1))).rejects.toMatchObject({
@@ -81,11 +81,11 @@ describe('what a node keeps of the register', () => {
   })
 })
 
-describe('records of which only partitions changed', () => {
+describe('topology records in which only partitions changed', () => {
   const LEVEL = 4
   const encode = (topology: Topology) => () => encodeTopology(topology, 'node')
 
-  /** The successors of a record: each changes one partition, some the ring. */
+  /** Returns a sequence of topologies. Each topology changes one partition, and every 50th also changes the ring. */
   function history(length: number): readonly Topology[] {
     const records: Topology[] = [{ ...makeTopology({ nodes: 3, partitions: 64 }), featureLevel: LEVEL }]
     for (let i = 1; i < length; i++) {
@@ -102,7 +102,7 @@ describe('records of which only partitions changed', () => {
     return records
   }
 
-  it('are there in the next life, whatever writes failed and whenever it ends', async () => {
+  it('are restored after a restart at any point, whichever writes failed', async () => {
     const records = history(200)
     await fc.assert(
       fc.asyncProperty(
@@ -138,7 +138,7 @@ describe('records of which only partitions changed', () => {
           const found = next.kept.topology as Topology
           expect(found.epoch).toBeGreaterThanOrEqual(safe?.epoch ?? 0)
           expect(found).toEqual(records.find(({ epoch }) => epoch === found.epoch))
-          // A vote for the next slot brings the record with it.
+          // Saving a vote for the next slot also saves the newest topology.
           fate = 'kept'
           const newest = records[writes.length] as Topology
           await store.saveSlot({ slot: newest.epoch + 1, promised: ballot, accepted: undefined })
@@ -149,7 +149,7 @@ describe('records of which only partitions changed', () => {
     )
   })
 
-  it('take little space, and what is outdated is removed', async () => {
+  it('are stored as small changes, and outdated changes are removed', async () => {
     const disk = new MemoryStore()
     const store = await ConsensusStore.open(disk, new SeededRandom(1))
     for (const topology of history(200)) await store.saveRecord(topology, encode(topology), { sync: false })
