@@ -1,6 +1,6 @@
 /**
- * The register's acceptors and proposers on a network that loses, repeats and reorders messages, with voters that crash and come back
- * with what their disk kept: whatever happens, one value at most is decided for a slot.
+ * Runs the Paxos acceptors and proposers on a network that loses, duplicates and reorders messages. Voters crash and
+ * restart with the state on their disks. In every run, at most one value may be decided for a slot.
  */
 
 import fc from 'fast-check'
@@ -19,9 +19,9 @@ type Message =
 
 interface Voter {
   acceptor: Acceptor
-  /** What is on the disk. */
+  /** The acceptor state that has been synced to the disk. */
   disk: AcceptorState | undefined
-  /** Written, not yet on the disk: answers that wait for it. */
+  /** The writes that are not synced yet, each with a callback that sends the reply that waits for the write. */
   writing: { state: AcceptorState; synced: () => void }[]
 }
 
@@ -30,7 +30,7 @@ interface Desk {
   life: number
 }
 
-/** One run; @returns the values decided by anybody. */
+/** One random run of Paxos. `decided` collects the values that any proposer has decided. */
 class Run {
   readonly decided: string[] = []
   readonly #random: SeededRandom
@@ -52,7 +52,7 @@ class Run {
     for (let i = 0; i < steps; i++) this.#step()
   }
 
-  /** Without faults, with one proposer at a time: it ends in a decision. */
+  /** Continues the run without faults and with one proposer at a time, which must lead to a decision. */
   calm(): void {
     for (let round = 0; round < 50; round++) {
       for (const [i, desk] of this.#desks.entries()) {
@@ -79,7 +79,7 @@ class Run {
     if (roll < 0.6 && this.#messages.length > 0) {
       const at = integerBetween(random, 0, this.#messages.length - 1)
       const message = this.#messages[at] as Message
-      // One in ten is delivered twice, one in ten is lost.
+      // One message in ten is delivered twice, and one in ten is lost.
       const fate = uniform(random)
       if (fate > 0.1) this.#messages.splice(at, 1)
       if (fate < 0.9) this.#deliver(message)
@@ -92,7 +92,7 @@ class Run {
       const i = integerBetween(random, 0, this.#desks.length - 1)
       this.#perform(i, this.#desk(i).proposer.retry())
     } else {
-      // A process started again: its name is new, its rounds begin anew.
+      // Restarts a proposer, which gets a new name and begins at round 1 again.
       const i = integerBetween(random, 0, this.#desks.length - 1)
       const desk = this.#desk(i)
       desk.life++
@@ -110,7 +110,7 @@ class Run {
 
   #crashVoter(i: number): void {
     const voter = this.#voters[i] as Voter
-    // Some of what was being written may have reached the disk, though nobody heard.
+    // Some pending writes may have reached the disk before the crash, although their replies were never sent.
     const kept = integerBetween(this.#random, 0, voter.writing.length)
     if (kept > 0) voter.disk = voter.writing[kept - 1]?.state
     voter.writing = []
@@ -159,7 +159,7 @@ class Run {
 }
 
 describe('single-decree Paxos', () => {
-  it('decides one value at most for a slot, whatever is lost, repeated, reordered or crashes', () => {
+  it('decides at most one value per slot despite crashes and lost, duplicated or reordered messages', () => {
     let decisions = 0
     fc.assert(
       fc.property(
@@ -179,7 +179,7 @@ describe('single-decree Paxos', () => {
     expect(decisions).toBeGreaterThan(sized(100, 1000))
   })
 
-  it('decides something once faults stop', () => {
+  it('decides a value once faults stop', () => {
     fc.assert(
       fc.property(fc.integer({ min: 0, max: 2 ** 31 }), fc.integer({ min: 1, max: 5 }), (seed, voters) => {
         const run = new Run(seed, voters, 3)

@@ -8,7 +8,7 @@ import { makeTopology } from '../../support/topologies.ts'
 const pause: TopologyChange = { kind: 'RingPaused', paused: true }
 
 describe('proposals', () => {
-  it('are sent at once, and again to the next voter while nothing comes of them', () => {
+  it('are sent at once, and resent to the next voter until they have a result', () => {
     const proposals = new PendingProposals(new SeededRandom(1))
     proposals.add(pause, 0)
     proposals.add({ kind: 'RingPaused', paused: true }, 0)
@@ -19,7 +19,7 @@ describe('proposals', () => {
     expect([...proposals.due(310 + 610)]).toEqual([[2, [pause]]])
   })
 
-  it('wait longer before they ask the next voter when they can', () => {
+  it('wait longer before they are resent if they are allowed an extra delay', () => {
     const proposals = new PendingProposals(new SeededRandom(1))
     proposals.add(pause, 0, undefined, 400)
     expect([...proposals.due(0)]).toEqual([[0, [pause]]])
@@ -27,7 +27,7 @@ describe('proposals', () => {
     expect([...proposals.due(710)]).toEqual([[1, [pause]]])
   })
 
-  it('end when they are committed, refused by the topology, unwanted, or too old', () => {
+  it('end when they are committed, no longer apply, are dropped, or expire', () => {
     const topology = makeTopology({ nodes: 3 })
     const next = applyAll(topology, [pause]).topology
     const ends: ProposalEnd[] = []
@@ -40,7 +40,7 @@ describe('proposals', () => {
     expect(ends).toEqual([])
     proposals.adopted(next, [pause])
     add()
-    // Somebody else did it, in a commit this node did not see.
+    // Another node has made the same change, in a commit that this node did not see.
     proposals.adopted(next, undefined)
     add()
     proposals.drop((change) => change.kind === 'RingPaused')
@@ -50,7 +50,7 @@ describe('proposals', () => {
     expect(proposals.size).toBe(0)
   })
 
-  it('are bounded', () => {
+  it('are limited to 4,096 at a time', () => {
     const proposals = new PendingProposals(new SeededRandom(1))
     let taken = 0
     for (let regionId = 0; regionId < 5000; regionId++)

@@ -5,7 +5,7 @@ import { encodeTopology } from '../../../src/topology/codec.ts'
 import type { Topology } from '../../../src/topology/topology.ts'
 import { makeTopology } from '../../support/topologies.ts'
 
-/** The value that follows on what a chain knows. */
+/** Returns a consensus value that pauses or resumes the ring, based on the newest topology in `chain`. */
 function following(chain: TopologyLog, paused: boolean): Uint8Array {
   const { value } = draftValue(chain.topology as Topology, [{ kind: 'RingPaused', paused }])
   if (value === undefined) throw new Error('nothing applies')
@@ -18,8 +18,8 @@ function started(): TopologyLog {
   return chain
 }
 
-describe('the chain of topologies', () => {
-  it('leads all nodes to the same record, by values or as a whole', () => {
+describe('TopologyLog', () => {
+  it('reaches the same topology on all nodes, by applying decided values or by copying the whole topology', () => {
     const [proposer, learner, late] = [started(), started(), started()]
     for (let epoch = 2; epoch < 10; epoch++) {
       const value = following(proposer, epoch % 2 === 0)
@@ -38,7 +38,7 @@ describe('the chain of topologies', () => {
     expect(whole.since(3)).toBeUndefined()
   })
 
-  it('notices a value that leads elsewhere than at its proposer, and stays where it is', () => {
+  it('rejects a value that gives a different topology than on its proposer, and keeps its own topology', () => {
     const chain = started()
     const other = new TopologyLog()
     const topology = makeTopology({ nodes: 3 })

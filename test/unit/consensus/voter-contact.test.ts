@@ -10,13 +10,13 @@ function hear(contact: VoterContact, answer: Contacted, epoch: number, voters: s
 }
 
 describe('contact with the voters', () => {
-  it('is proven by a majority, and counts from the sending of the round', () => {
+  it('is confirmed by a majority of answers, and dates from when the round was sent', () => {
     const contact = new VoterContact()
     expect(contact.contactMs).toBe(Number.NEGATIVE_INFINITY)
     const round = contact.begin(100)
     hear(contact, { round, voter: 'a', epoch: 5, accepted: 5 }, 5, VOTERS)
     expect(contact.contactMs).toBe(Number.NEGATIVE_INFINITY)
-    // The same voter twice is no majority, nor is a stranger.
+    // Neither a second answer from the same voter nor an answer from a non-voter makes a majority.
     hear(contact, { round, voter: 'a', epoch: 5, accepted: 5 }, 5, VOTERS)
     hear(contact, { round, voter: 'x', epoch: 5, accepted: 5 }, 5, VOTERS)
     expect(contact.contactMs).toBe(Number.NEGATIVE_INFINITY)
@@ -24,7 +24,7 @@ describe('contact with the voters', () => {
     expect(contact.contactMs).toBe(100)
   })
 
-  it('is void with voters that have accepted a later epoch', () => {
+  it('is not confirmed by voters that have accepted a later epoch', () => {
     const contact = new VoterContact()
     const round = contact.begin(100)
     hear(contact, { round, voter: 'a', epoch: 5, accepted: 5 }, 5, VOTERS)
@@ -32,7 +32,7 @@ describe('contact with the voters', () => {
     expect(contact.contactMs).toBe(Number.NEGATIVE_INFINITY)
   })
 
-  it('holds while epochs follow each other without a pause', () => {
+  it('is still confirmed while new epochs are committed continuously', () => {
     const contact = new VoterContact()
     for (let epoch = 5; epoch < 20; epoch++) {
       const round = contact.begin(100 * epoch)
@@ -51,7 +51,7 @@ describe('contact with the voters', () => {
     expect(contact.contactMs).toBe(100)
   })
 
-  it('does not go back when an earlier round is answered late', () => {
+  it('does not move back in time when an earlier round is answered late', () => {
     const contact = new VoterContact()
     const early = contact.begin(100)
     const late = contact.begin(200)
@@ -60,7 +60,7 @@ describe('contact with the voters', () => {
     expect(contact.contactMs).toBe(200)
   })
 
-  it('confirms a request by a round that begins after it, one such round at a time', () => {
+  it('confirms a request only with a round that begins after it, and runs one such round at a time', () => {
     const contact = new VoterContact()
     const answer = (round: number): void => {
       for (const voter of VOTERS) hear(contact, { round, voter, epoch: 5, accepted: 5 }, 5, VOTERS)
@@ -81,7 +81,7 @@ describe('contact with the voters', () => {
     expect(contact.isDue).toBe(true)
   })
 
-  it('confirms a request whose round went unanswered by the next one', () => {
+  it("confirms a request with the next round if the request's own round was not answered", () => {
     const contact = new VoterContact()
     const requested = contact.request()
     contact.begin(100)

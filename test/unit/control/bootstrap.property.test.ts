@@ -1,6 +1,7 @@
 /**
- * Three nodes that meet, lose each other and restart in every order a seed draws, with messages under way: each takes up at
- * most one topology in its life, and a topology is founded only while all it names have accepted it.
+ * Simulates three nodes that connect, disconnect and restart in random order while messages are in flight. Each process
+ * must adopt at most one topology. A cluster may be founded only if every process in its topology has accepted that
+ * topology.
  */
 
 import { describe, expect, it } from 'vitest'
@@ -19,7 +20,10 @@ type Message =
   | { kind: 'commit'; topology: Topology }
   | { kind: 'welcome'; process: Process; topology: Topology | undefined }
 
-/** A stream from one process to another, as the first sees it: requests go out, answers come back, in order. */
+/**
+ * A stream from one process to another. `out` holds the requests of `from`, and `back` holds the answers, both in
+ * order.
+ */
 interface Link {
   readonly from: Process
   readonly to: Process
@@ -34,7 +38,7 @@ class Process {
   readonly diskId: string
   readonly bootstrap: Bootstrap
   topology: Topology | undefined
-  /** Proposals it said yes to. */
+  /** The cluster ids of the proposals that this process has accepted. */
   readonly accepted = new Set<string>()
   alive = true
 
@@ -63,7 +67,7 @@ class World {
     this.processes = IDS.map((id) => new Process(id, this.random))
   }
 
-  /** One thing happens. */
+  /** Performs one random event: a restart, a broken link, a new connection or the delivery of a message. */
   step(faults: boolean): void {
     const dice = uniform(this.random)
     if (faults && dice < 0.03) this.#restart()
@@ -139,7 +143,7 @@ class World {
     this.commits++
     for (const { nodeId, incarnation, diskId } of effect.topology.nodes) {
       const named = this.processes.find((one) => one.id === nodeId)
-      // Named as it is now, and it said yes.
+      // The topology must list the node's current process, and that process must have accepted the proposal.
       expect(named?.incarnation).toBe(incarnation)
       expect(named?.diskId).toBe(diskId)
       if (named !== process) expect(named?.accepted.has(effect.topology.clusterId)).toBe(true)
@@ -147,7 +151,9 @@ class World {
     this.#learn(process, effect.topology)
   }
 
-  /** As the control plane does: the first topology is taken up, and told to those that are linked. */
+  /**
+   * Adopts the first topology that a process learns, and sends it to the connected peers, as the control plane does.
+   */
   #learn(process: Process, topology: Topology): void {
     if (process.topology !== undefined) return
     process.topology = topology
@@ -160,15 +166,16 @@ class World {
 
 const founder = (digit: string): Founder => ({ incarnation: digit.repeat(16), diskId: digit.repeat(32) })
 
-describe('the beginning of a cluster', () => {
-  it('has each process take up one topology at most, that all it names accepted, whatever happens', () => {
+describe('bootstrapping a cluster', () => {
+  it('gives each process at most one topology, which all its nodes have accepted, despite faults', () => {
     let commits = 0
     let settled = 0
     for (let seed = 0; seed < sized(30, 800); seed++) {
       const world = new World(seed)
       for (let i = 0; i < 60; i++) world.step(true)
       for (let i = 0; i < 400; i++) world.step(false)
-      // Without faults all end up with a topology; the same one, unless two were decided before and after restarts.
+      // Once the faults stop, every process gets a topology. The topologies could differ only if one was decided before
+      // restarts and another after them.
       expect(world.processes.every((one) => one.topology !== undefined)).toBe(true)
       const ids = new Set(world.processes.map((one) => one.topology?.clusterId))
       expect(ids.size).toBe(1)
@@ -178,7 +185,7 @@ describe('the beginning of a cluster', () => {
     expect(commits).toBeGreaterThanOrEqual(settled)
   })
 
-  it('waits for every node of the list, and says for whom', () => {
+  it('waits for every configured node, and lists the missing nodes', () => {
     const random = new SeededRandom(1)
     const a = new Process('a', random).bootstrap
     expect(a.start()).toBeUndefined()
@@ -189,7 +196,7 @@ describe('the beginning of a cluster', () => {
     expect(effect?.kind).toBe('propose')
     const { clusterId } = effect?.topology ?? { clusterId: '' }
     expect(a.accepted('b', clusterId)).toBeUndefined()
-    // What a process accepted counts no more once its stream is gone.
+    // A process's acceptance no longer counts once its stream is closed.
     a.onDisconnected('b')
     expect(a.accepted('c', clusterId)).toBeUndefined()
     const anew = a.onConnected('b', founder('3'))
@@ -203,7 +210,7 @@ describe('the beginning of a cluster', () => {
     expect(a.onConnected('b', founder('4'))).toBeUndefined()
   })
 
-  it('leaves proposing to the node with the lowest name, and refuses a proposal that names another process', () => {
+  it('lets only the node with the lowest id propose, and refuses a proposal that lists the wrong incarnation', () => {
     const random = new SeededRandom(1)
     const b = new Process('b', random)
     expect(b.bootstrap.onConnected('a', founder('1'))).toBeUndefined()
@@ -219,7 +226,7 @@ describe('the beginning of a cluster', () => {
     expect(right?.kind).toBe('propose')
   })
 
-  it('of a cluster of one is at once', () => {
+  it('completes at once for a single node', () => {
     const bootstrap = new Bootstrap(SINGLE_NODE, founder('a'), new SeededRandom(1), new VirtualTime())
     expect(bootstrap.start()?.kind).toBe('found')
     expect(bootstrap.start()).toBeUndefined()

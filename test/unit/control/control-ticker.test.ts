@@ -1,4 +1,4 @@
-/** When a node looks at what is to be done for its topology. */
+/** Tests when `ControlTicker` ticks, which makes a node check for pending work on its topology. */
 
 import { expect, it } from 'vitest'
 import { ControlTicker } from '../../../src/control/control-ticker.ts'
@@ -15,14 +15,14 @@ class Bench {
   })
 }
 
-it('beats ten times a second while there may be something to do', async () => {
+it('ticks ten times a second while there may be work', async () => {
   const { time, beats, pulse } = new Bench()
   pulse.start()
   await time.advance(1050)
   expect(beats).toHaveLength(10)
 })
 
-it('falls quiet after a beat that found all at rest, until it is stirred', async () => {
+it('pauses after a tick that found no work, until it is woken', async () => {
   const bench = new Bench()
   const { time, beats, pulse } = bench
   bench.restMs = 5000
@@ -35,7 +35,7 @@ it('falls quiet after a beat that found all at rest, until it is stirred', async
   expect(beats).toHaveLength(5)
 })
 
-it('does not beat later for being stirred again and again', async () => {
+it('does not postpone its ticks when it is woken repeatedly', async () => {
   const { time, beats, pulse } = new Bench()
   pulse.start()
   for (let i = 0; i < 20; i++) {
@@ -45,7 +45,7 @@ it('does not beat later for being stirred again and again', async () => {
   expect(beats.length).toBeGreaterThanOrEqual(9)
 })
 
-it('beats once at the end of a turn, however often it was asked to', async () => {
+it('ticks once at the end of an event-loop turn, however often `tickSoon` was called', async () => {
   const { time, beats, pulse } = new Bench()
   pulse.tickSoon()
   pulse.tickSoon()
@@ -53,7 +53,7 @@ it('beats once at the end of a turn, however often it was asked to', async () =>
   expect(beats).toHaveLength(1)
 })
 
-it('does nothing any more once closed, even what was planned', async () => {
+it('does not tick after it is closed, even if a tick was scheduled', async () => {
   const { time, beats, pulse } = new Bench()
   pulse.start()
   pulse.tickSoon()

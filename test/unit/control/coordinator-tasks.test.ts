@@ -1,4 +1,4 @@
-/** What the coordinator proposes on its own. */
+/** Tests the topology changes that the coordinator proposes on its own initiative. */
 
 import { expect, it } from 'vitest'
 import { CoordinatorTasks, chooseStartOver } from '../../../src/control/coordinator-tasks.ts'
@@ -8,10 +8,10 @@ import type { Liveness } from '../../../src/membership/liveness.ts'
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'
 import { makeTopology, withPartition } from '../../support/topologies.ts'
 
-it('a silent node gets no copies, even if nobody suspects it yet', async () => {
+it('a hung node gets no new replicas, even if no node suspects it yet', async () => {
   const time = new VirtualTime()
   const liveness: Liveness = { verdict: () => 'alive', isProvenDead: () => false }
-  // Node 2 has left the set of the first partition, and its copy is missed there.
+  // Node 2 has left the in-sync set of the first partition, which now lacks a replica.
   const topology = withPartition(makeTopology({ nodes: 3 }), 0, { inSync: [0, 1] })
   let isHung = true
   const tasks = new CoordinatorTasks(
@@ -32,7 +32,7 @@ it('a silent node gets no copies, even if nobody suspects it yet', async () => {
   expect(await copies()).toEqual([{ kind: 'LearnerAdded', learners: [expect.objectContaining({ node: 2 })] }])
 })
 
-it('with snapshots, no partition starts over at a process that only the record says is up', async () => {
+it('with snapshots, a lost partition is recovered only on a node that is confirmed to be running', async () => {
   const time = new VirtualTime()
   const before = withPartition(makeTopology({ nodes: 3 }), 0, { primary: 0, inSync: [0, 1, 2] })
   const nodes = before.nodes.map((node, i) => (i < 2 ? { ...node, state: 'gone' as const } : node))
@@ -54,7 +54,7 @@ it('with snapshots, no partition starts over at a process that only the record s
   expect(await startsOver()).toBe(true)
 })
 
-it('a partition starts over on a node that was wrongly declared failed, rather than on an empty one', () => {
+it('a lost partition is recovered on a node that was wrongly declared failed, rather than on an empty node', () => {
   // Node 0 is back, but node 2, which took over from it, has died since.
   const before = withPartition(makeTopology({ nodes: 3 }), 0, {
     primary: 2,

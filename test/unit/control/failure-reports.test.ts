@@ -20,10 +20,10 @@ class Verdicts implements Liveness {
 const failed = (changes: readonly TopologyChange[]): string[] =>
   changes.map((change) => (change.kind === 'NodeFailed' ? change.process.nodeId : change.kind))
 
-describe('deaths worth reporting', () => {
+describe('FailureReports', () => {
   const topology = makeTopology({ nodes: 3 })
 
-  /** The watch of node n0 after so long in contact. */
+  /** Returns the `FailureReports` of node n0 after it has been in contact with the voters for `contactForMs`. */
   function watching(contactForMs: number): { watch: FailureReports; liveness: Verdicts; nowMs: number } {
     const liveness = new Verdicts()
     const watch = new FailureReports(liveness, 500)
@@ -31,14 +31,14 @@ describe('deaths worth reporting', () => {
     return { watch, liveness, nowMs: contactForMs }
   }
 
-  it('are certain ones and goodbyes, at once', () => {
+  it('reports a node at once if it is proven dead or has left', () => {
     const { watch, liveness } = watching(0)
     liveness.verdicts.set('n1', 'dead').set('n2', 'left')
     liveness.proven.add('n1')
     expect(failed(watch.reports(topology, 0, 0))).toEqual(['n1', 'n2'])
   })
 
-  it('are others only after steady contact, and when nothing contradicted for a moment', () => {
+  it('reports an unproven death only after steady contact with the voters and a short wait for a refutation', () => {
     const { watch, liveness, nowMs } = watching(2000)
     liveness.verdicts.set('n1', 'dead')
     expect(watch.reports(topology, 0, nowMs)).toEqual([])
@@ -49,10 +49,10 @@ describe('deaths worth reporting', () => {
     expect(watch.reports(topology, 0, nowMs + 800)).toEqual([])
   })
 
-  it('are not those that a node holds which was cut off, in the moment it is back', () => {
+  it('reports no deaths while this node is isolated, or right after it reconnects', () => {
     const { watch, liveness } = watching(2000)
     liveness.verdicts.set('n1', 'dead').set('n2', 'dead')
-    // Contact was last proven at 2 s.
+    // The last confirmed contact with the voters was at 2 s.
     for (let ms = 2000; ms <= 8000; ms += 100) {
       watch.observe(2000, ms)
       if (ms > 4100) expect(watch.reports(topology, 0, ms)).toEqual([])
@@ -63,7 +63,7 @@ describe('deaths worth reporting', () => {
     expect(failed(watch.reports(topology, 0, 9700))).toEqual(['n1', 'n2'])
   })
 
-  it('are none to a node that is not up itself, and none of nodes that are failed already', () => {
+  it('reports nothing if this node is not up, or if the dead node is already marked as failed', () => {
     const { watch, liveness } = watching(5000)
     liveness.verdicts.set('n1', 'left')
     expect(watch.reports(topology, -1, 5000)).toEqual([])
@@ -74,7 +74,7 @@ describe('deaths worth reporting', () => {
     expect(watch.reports(after, 0, 5000)).toEqual([])
   })
 
-  it('are made by no voter that holds the process alive', () => {
+  it('does not approve marking a node as failed while this voter considers it alive', () => {
     const { watch, liveness } = watching(0)
     const [, node] = topology.nodes
     if (node === undefined) throw new Error('no node')
@@ -85,14 +85,17 @@ describe('deaths worth reporting', () => {
     expect(watch.approves({ kind: 'RingPaused', paused: true })).toBe(true)
   })
 
-  describe('of a process that the topology took back', () => {
+  describe('for a failed process that was readmitted to the topology', () => {
     const failedTopology = {
       ...topology,
       nodes: topology.nodes.map((node, i) => (i === 1 ? { ...node, state: 'failed' as const } : node)),
     }
     const change = { kind: 'NodeFailed', process: topology.nodes[1] } as TopologyChange
 
-    /** Held dead for long, failed, and taken back 2 s later; the verdict stands. */
+    /**
+     * Sets up a node n1 that was declared dead, marked as failed, and readmitted 2 s later. Its liveness verdict is
+     * still `dead`.
+     */
     function takenBack(): { watch: FailureReports; liveness: Verdicts; nowMs: number } {
       const { watch, liveness, nowMs } = watching(5000)
       liveness.verdicts.set('n1', 'dead')
@@ -103,7 +106,7 @@ describe('deaths worth reporting', () => {
       return { watch, liveness, nowMs: nowMs + 2700 }
     }
 
-    it('are none by a verdict from before, however long that stands', () => {
+    it('ignores the "dead" verdict from before the readmission, however long the verdict lasts', () => {
       const { watch, nowMs } = takenBack()
       for (let ms = 0; ms <= 5000; ms += 100) {
         watch.observe(nowMs + ms, nowMs + ms)
@@ -112,7 +115,7 @@ describe('deaths worth reporting', () => {
       }
     })
 
-    it.each<LivenessVerdict>(['alive', 'suspect'])('are those by a new one, after it was %s', (between) => {
+    it.each<LivenessVerdict>(['alive', 'suspect'])('reports a new "dead" verdict after the process was %s in between', (between) => {
       const { watch, liveness, nowMs } = takenBack()
       watch.reports(topology, 0, nowMs)
       liveness.verdicts.set('n1', between)
@@ -124,7 +127,7 @@ describe('deaths worth reporting', () => {
       expect(failed(watch.reports(topology, 0, nowMs + 800))).toEqual(['n1'])
     })
 
-    it('are proven ones, at once', () => {
+    it('reports a proven death at once', () => {
       const { watch, liveness, nowMs } = takenBack()
       watch.reports(topology, 0, nowMs)
       liveness.proven.add('n1')

@@ -1,4 +1,4 @@
-/** The placement of the next ring, computed before the ring changes. */
+/** Tests that the placement for the next hash ring is computed before the ring changes. */
 
 import { expect, it } from 'vitest'
 import { ForeseenRing } from '../../../src/control/foreseen-ring.ts'
@@ -8,7 +8,7 @@ import { nextPlacement, placeOnRing } from '../../../src/topology/placement/plac
 import type { RingNode, Topology } from '../../../src/topology/topology.ts'
 import { makeTopology } from '../../support/topologies.ts'
 
-/** A fourth node has joined, and is not on the ring yet. */
+/** Returns a topology in which a fourth node has joined but is not on the ring yet. */
 function joined(): Topology {
   const { ring, ...topology } = makeTopology({ nodes: 4, partitions: 60 })
   const nodes = ring.nodes.slice(0, 3)
@@ -20,7 +20,7 @@ function computed({ ring, groups }: Topology, nodes: readonly RingNode[]): numbe
   return placeOnRing(nodes, groups, { nodes: ring.nodes, placement: ring.placement })
 }
 
-it('is the same as if computed when the ring changes, at every node', async () => {
+it('the precomputed placement equals the placement computed at the ring change, on every node', async () => {
   for (const self of [0, 1, 2, 3]) {
     const time = new VirtualTime()
     const topology = joined()
@@ -35,7 +35,7 @@ it('is the same as if computed when the ring changes, at every node', async () =
   }
 })
 
-it('is computed again for other nodes, weights and groups than foreseen', () => {
+it('the placement is recomputed if the nodes, weights or groups differ from the prediction', () => {
   const topology = joined()
   const nodes = fullRing(topology, 'keep')
   nextPlacement(topology, nodes)

@@ -1,4 +1,4 @@
-/** When a primary hands over what the ring wants led elsewhere. */
+/** Tests when a primary hands over the partitions for which the hash ring chooses another primary. */
 
 import { expect, it } from 'vitest'
 import { Handovers } from '../../../src/control/handovers.ts'
@@ -8,7 +8,7 @@ import { wantedPlacement } from '../../../src/topology/placement/placement.ts'
 import type { PartitionRecord, Topology } from '../../../src/topology/topology.ts'
 import { makeTopology, withPartition } from '../../support/topologies.ts'
 
-/** Node 0 leads all sixty partitions; the ring wants each node to lead twenty. */
+/** A topology in which node 0 is the primary of all 60 partitions, although the ring assigns 20 to each node. */
 const LED_BY_ONE: Topology = (() => {
   const topology = makeTopology({ nodes: 3, partitions: 60 })
   return {
@@ -57,7 +57,7 @@ async function run(
   return { moved, topology, most }
 }
 
-it('hands over a few at a time until the ring has what it wants, in a second or two', async () => {
+it('hands over 8 partitions at a time until the primaries match the ring, within 1.5 s', async () => {
   const { moved, topology, most } = await run(LED_BY_ONE, 1500)
   expect(new Set(moved).size).toBe(40)
   expect(most).toBe(8)
@@ -66,23 +66,23 @@ it('hands over a few at a time until the ring has what it wants, in a second or 
   )
 })
 
-it('does not wait for the copies of other partitions', async () => {
+it('does not wait for the missing replicas of other partitions', async () => {
   const lacking = withPartition(LED_BY_ONE, 11, { inSync: [0, 1] })
   expect((await run(lacking, 1500)).moved.length).toBeGreaterThanOrEqual(39)
 })
 
-it('hands over one at a time while its event loop is busy', async () => {
+it('hands over one partition at a time while the event loop is busy', async () => {
   const { moved } = await run(LED_BY_ONE, 2000, 0, 20)
   expect(moved.length).toBeGreaterThan(8 + 3)
   expect(moved.length).toBeLessThanOrEqual(8 + 7)
 })
 
-it('hands over nothing where it leads nothing, or has no role', async () => {
+it('hands over nothing if the node is the primary of no partition, or is not in the topology', async () => {
   expect((await run(LED_BY_ONE, 5000, 1)).moved).toEqual([])
   expect((await run(LED_BY_ONE, 5000, -1)).moved).toEqual([])
 })
 
-it('hands over more at a time while no client is served', async () => {
+it('hands over 32 partitions at a time while no client is served', async () => {
   const { moved, most } = await run(LED_BY_ONE, 500, 0, 0, false)
   expect(most).toBe(32)
   expect(new Set(moved).size).toBe(40)

@@ -1,4 +1,7 @@
-/** Calls between nodes: each ends once, with what the other said, in time, or with the stream. */
+/**
+ * Tests calls between nodes. Each call ends exactly once: with the other node's answer, at its timeout, or when the
+ * stream is lost.
+ */
 
 import { describe, expect, it } from 'vitest'
 import { type CallLink, NodeCalls } from '../../../src/control/node-calls.ts'
@@ -8,7 +11,7 @@ import type { ControlMessage } from '../../../src/wire/control-frames.ts'
 
 type Call = Extract<ControlMessage, { kind: 'call' }>
 
-/** Two nodes; frames take a millisecond each way. */
+/** Connects two nodes with a link on which frames take one millisecond each way. */
 function pair(): { time: VirtualTime; a: NodeCalls; b: NodeCalls; link: CallLink; cut(): void } {
   const time = new VirtualTime()
   let isUp = true
@@ -37,7 +40,7 @@ function pair(): { time: VirtualTime; a: NodeCalls; b: NodeCalls; link: CallLink
 const limits = { timeoutMs: 100 }
 
 describe('a call', () => {
-  it('is answered by the other node, and by this one', async () => {
+  it('can be sent to another node or to the calling node itself', async () => {
     const { time, a, b } = pair()
     b.serve('add', async (request) => ({ sum: (request as { x: number }).x + 1 }))
     a.serve('add', async () => ({ sum: -1 }))
@@ -45,7 +48,7 @@ describe('a call', () => {
     expect(await time.until(a.call('a', 'add', {}, limits))).toEqual({ sum: -1 })
   })
 
-  it('ends with the error that the other says, under its name', async () => {
+  it('fails with the error code and message of the other node', async () => {
     const { time, a, b } = pair()
     b.serve('fail', async () => {
       throw new CacheError('STORAGE_FAILED', 'the disk is full')
@@ -58,7 +61,7 @@ describe('a call', () => {
     await expect(time.until(a.call('c', 'add', {}, limits))).rejects.toMatchObject({ code: 'UNAVAILABLE' })
   })
 
-  it('ends in time, which the other is told, and with the stream', async () => {
+  it('fails at its timeout, which also aborts the remote handler, or when the stream is lost', async () => {
     const { time, a, b, cut } = pair()
     let gaveUp = 0
     b.serve('wait', (_, signal) => {
@@ -74,7 +77,7 @@ describe('a call', () => {
     await expect(time.until(call)).rejects.toMatchObject({ code: 'UNAVAILABLE' })
   })
 
-  it('ends when whoever asked gives it up, and when the node closes', async () => {
+  it('fails when the caller aborts it, and when the node closes', async () => {
     const { time, a, b } = pair()
     b.serve('wait', () => new Promise(() => {}))
     const abort = new AbortController()
@@ -86,14 +89,14 @@ describe('a call', () => {
     await expect(time.until(other)).rejects.toMatchObject({ code: 'CLOSED' })
   })
 
-  it('is refused when too many are under way', async () => {
+  it('is refused when too many calls are pending', async () => {
     const { time, a, b } = pair()
     b.serve('wait', () => new Promise(() => {}))
     const calls = Array.from({ length: 1024 }, () => a.call('b', 'wait', {}, { timeoutMs: 1000 }))
     for (const call of calls) call.catch(() => {})
     await expect(a.call('b', 'wait', {}, limits)).rejects.toMatchObject({ code: 'OVERLOADED' })
     await time.advance(10)
-    // Of those that the other took on, no more than it may have.
+    // The receiving node runs at most 64 calls at a time, and refuses the rest.
     const ends = await Promise.allSettled(calls.slice(64).map((call) => time.until(call)))
     expect(
       ends.every((end) => end.status === 'rejected' && (end.reason as CacheError).code === 'OVERLOADED'),

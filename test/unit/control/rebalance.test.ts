@@ -1,4 +1,7 @@
-/** Nodes that come, go, fail and return: the table follows the ring, and never has fewer copies than before. */
+/**
+ * Tests rebalancing when nodes join, leave, fail and return. The partition table must follow the hash ring, and
+ * rebalancing must never reduce the number of replicas.
+ */
 
 import { describe, expect, it } from 'vitest'
 import { EtaEstimator, progressOf } from '../../../src/control/rebalance/progress.ts'
@@ -19,7 +22,10 @@ function setRing(cluster: RebalanceCluster, nodes: readonly RingNode[]): void {
   cluster.commit(change)
 }
 
-/** Looks at every step that nothing is overdone. */
+/**
+ * Asserts after every step that each partition has at least `copies` in-sync replicas, and that no node receives more
+ * than `movesMax` partitions at once.
+ */
 function watch(cluster: RebalanceCluster, copies: number, movesMax: number): void {
   const step = cluster.step.bind(cluster)
   cluster.step = () => {
@@ -35,7 +41,7 @@ function watch(cluster: RebalanceCluster, copies: number, movesMax: number): voi
 }
 
 describe('a new cluster', () => {
-  it('has nothing to do', () => {
+  it('needs no rebalancing', () => {
     const cluster = new RebalanceCluster({ nodes: 3, partitions: 60 })
     cluster.run(10_000)
     expect(cluster.topology.epoch).toBe(1)
@@ -44,7 +50,7 @@ describe('a new cluster', () => {
 })
 
 describe('nodes that join', () => {
-  it('get their share, a few partitions at a time and without a copy less in between', () => {
+  it('get their share of partitions a few at a time, while every partition keeps all its replicas', () => {
     const cluster = new RebalanceCluster({ nodes: 3, partitions: 120 })
     watch(cluster, 3, 2)
     cluster.join('n3')
@@ -52,16 +58,16 @@ describe('nodes that join', () => {
     cluster.join('n4')
     cluster.run()
     expect(cluster.isDone).toBe(true)
-    // 360 copies over 5 nodes.
+    // The 360 replicas are spread over 5 nodes, which makes about 72 per node.
     for (const name of ['n0', 'n1', 'n2', 'n3', 'n4'])
       expect(Math.abs(cluster.held(name) - 72)).toBeLessThan(5)
     expect(cluster.copies).toBeLessThanOrEqual(1.1 * 144)
     expect(progressOf(cluster.topology)).toMatchObject({ state: 'idle', copiesLeft: 0, handoversLeft: 0 })
-    // Both at once: one change of the ring.
+    // Both new nodes were added in a single change of the ring.
     expect(names(cluster.topology.ring.previous)).toEqual(['n0', 'n1', 'n2'])
   })
 
-  it('get it whoever drives, each for a moment only', () => {
+  it('get their share even if the rebalance driver is replaced at every step', () => {
     const cluster = new RebalanceCluster({ nodes: 3, partitions: 40 }, { joinSettleMs: 0 })
     watch(cluster, 3, 2)
     cluster.join('n3')
@@ -73,7 +79,7 @@ describe('nodes that join', () => {
     expect(cluster.held('n3')).toBeGreaterThan(25)
   })
 
-  it('wait while the rebalance is paused, and what is cancelled goes back to what it was', () => {
+  it('get no more partitions while the rebalance is paused, and cancelling restores the old placement', () => {
     const cluster = new RebalanceCluster({ nodes: 3, partitions: 120 })
     const before = cluster.topology.partitions.map(({ inSync }) => [...inSync].sort())
     cluster.join('n3')
@@ -92,7 +98,7 @@ describe('nodes that join', () => {
     expect(cluster.held('n3')).toBe(0)
     expect(cluster.isDone).toBe(true)
     expect(cluster.topology.partitions.map(({ inSync }) => [...inSync].sort())).toEqual(before)
-    // It holds nothing until it is taken back.
+    // Node n3 holds no partitions until it is put back on the ring.
     setRing(cluster, fullRing(cluster.topology, 'take back'))
     cluster.run()
     expect(cluster.held('n3')).toBeGreaterThan(80)
@@ -100,7 +106,7 @@ describe('nodes that join', () => {
 })
 
 describe('a node that leaves', () => {
-  it('is emptied first, and then is a member no more', () => {
+  it('hands over its data first, and is then removed from the cluster', () => {
     const cluster = new RebalanceCluster({ nodes: 5, partitions: 60 })
     watch(cluster, 3, 2)
     cluster.commit({ kind: 'NodeLeaving', process: cluster.process('n4'), leaving: true })
@@ -110,7 +116,7 @@ describe('a node that leaves', () => {
     expect(cluster.isDone).toBe(true)
   })
 
-  it('stays a member without data when it is drained, until it is taken back', () => {
+  it('stays a member without data when it is drained, until the drain is undone', () => {
     const cluster = new RebalanceCluster({ nodes: 4, partitions: 60 })
     const held = cluster.held('n1')
     setRing(cluster, drainedRing(cluster.topology, cluster.node('n1'), true))
@@ -126,7 +132,7 @@ describe('a node that leaves', () => {
 })
 
 describe('a node that fails', () => {
-  it('is replaced after a while, and gets back what it had when it returns', () => {
+  it('is taken off the ring after 30 s, and gets its share of partitions back when it returns', () => {
     const cluster = new RebalanceCluster({ nodes: 5, partitions: 60 })
     const held = cluster.held('n2')
     cluster.fail('n2')
@@ -142,7 +148,7 @@ describe('a node that fails', () => {
     expect(cluster.isDone).toBe(true)
   })
 
-  it('that restarts in time is brought up again for what it had', () => {
+  it('and restarts in time gets the same partitions back', () => {
     const cluster = new RebalanceCluster({ nodes: 4, partitions: 60 })
     const wanted = cluster.topology.ring.placement
     const held = cluster.held('n2')
@@ -154,11 +160,11 @@ describe('a node that fails', () => {
     expect(cluster.topology.ring.placement).toBe(wanted)
     expect(cluster.held('n2')).toBe(held)
     expect(cluster.isDone).toBe(true)
-    // More at a time than a move.
+    // Restoring replicas copies more partitions at a time than an ordinary move, so it finishes quickly.
     expect(tookMs).toBeLessThan(6000)
   })
 
-  it('is waited for twice as long when it fails again soon', () => {
+  it('gets twice as long before it is replaced if it fails again soon', () => {
     const waits = { replaceAfterMs: 3000, replaceAfterMaxMs: 60_000 }
     const cluster = new RebalanceCluster({ nodes: 5, partitions: 30 }, waits)
     const replacedAfter = (): number => {
@@ -176,14 +182,14 @@ describe('a node that fails', () => {
     expect(Math.round(replacedAfter() / 1000)).toBe(3)
   })
 
-  it('is not replaced where too few are left to hold its copies', () => {
+  it('is not replaced if too few nodes remain to hold its replicas', () => {
     const cluster = new RebalanceCluster({ nodes: 3, partitions: 30 })
     cluster.fail('n1')
     cluster.run(120_000)
     expect(names(cluster.topology.ring.nodes)).toContain('n1')
   })
 
-  it('while it was being brought up is brought up anew', () => {
+  it('while it receives partitions starts copying them again', () => {
     const cluster = new RebalanceCluster({ nodes: 3, partitions: 30 }, { joinSettleMs: 0 })
     cluster.stalled = true
     cluster.join('n3')
@@ -198,8 +204,8 @@ describe('a node that fails', () => {
   })
 })
 
-describe('a pace', () => {
-  it('counts a few more steps as part of the work', () => {
+describe('EtaEstimator', () => {
+  it('adds a small increase in the remaining steps to the total of the current rebalance', () => {
     const pace = new EtaEstimator()
     pace.observe(100, 0)
     pace.observe(40, 6000)
@@ -210,7 +216,7 @@ describe('a pace', () => {
     expect([pace.total, pace.etaMs(12_000)]).toEqual([0, undefined])
   })
 
-  it('says how long the rest takes, and begins anew with another rebalance', () => {
+  it('estimates the remaining time, and starts over for a new rebalance', () => {
     const pace = new EtaEstimator()
     for (let s = 0; s <= 10; s++) pace.observe(100 - 5 * s, s * 1000)
     expect(pace.etaMs(10_000)).toBe(10_000)

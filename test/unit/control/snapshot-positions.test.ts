@@ -1,4 +1,7 @@
-/** Who starts a lost partition over, by what nodes say that their snapshots brought back. */
+/**
+ * Tests the choice of the node on which a lost partition is recovered. The choice uses the log positions that nodes
+ * report after loading their snapshots.
+ */
 
 import { describe, expect, it } from 'vitest'
 import { CopyPositions } from '../../../src/control/copy-positions.ts'
@@ -8,15 +11,15 @@ import { makeTopology } from '../../support/topologies.ts'
 
 function topologyOf(...states: NodeState[]): Topology {
   const nodes = states.map((state, i) => ({ nodeId: `node-${i}`, incarnation: `process-${i}`, state }))
-  return { nodes, partitions: [] } as unknown as Topology // Memories look at nothing else.
+  return { nodes, partitions: [] } as unknown as Topology // `CopyPositions` reads no other field.
 }
 
 const all = [0, 1, 2]
 const linked = (): boolean => true
 const away = (): boolean => false
 
-describe('memories of snapshots', () => {
-  it('name those whose log ends last: by epoch, then by sequence', () => {
+describe('CopyPositions', () => {
+  it('returns the nodes with the newest log position, compared by epoch and then by sequence', () => {
     const memories = new CopyPositions({ call: async () => ({}) })
     const topology = topologyOf('active', 'active', 'active')
     memories.recordReport('node-0', 'process-0', [{ partition: 7, epoch: 2, sequence: 900 }])
@@ -29,7 +32,7 @@ describe('memories of snapshots', () => {
     expect(memories.newestHolders(topology, 7, all)).toEqual([1, 2])
   })
 
-  it('are surveyed with more time after a timeout', async () => {
+  it('queries the nodes with a longer timeout after a query has timed out', async () => {
     const memories = new CopyPositions({
       async call(_nodeId, _topic, _request, { timeoutMs }) {
         if (timeoutMs < 3000) throw new CacheError('TIMEOUT', 'too slow')
@@ -42,13 +45,13 @@ describe('memories of snapshots', () => {
     expect(await memories.survey(topology)).toEqual([])
   })
 
-  it('count only of the process that the topology names', () => {
+  it('uses only reports from the incarnation that the topology lists', () => {
     const memories = new CopyPositions({ call: async () => ({}) })
     memories.recordReport('node-0', 'an earlier process', [{ partition: 7, epoch: 9, sequence: 9 }])
     expect(memories.newestHolders(topologyOf('active'), 7, [0])).toEqual([])
   })
 
-  it('are waited for, longer from whom a link leads to', () => {
+  it('waits for missing reports, and waits longer for a connected node', () => {
     const memories = new CopyPositions({ call: async () => ({}) })
     const topology = topologyOf('active', 'active')
     expect(memories.waitMs(topology, away)).toBe(10_000)
@@ -60,7 +63,7 @@ describe('memories of snapshots', () => {
     expect(memories.waitMs(topologyOf('active', 'active', 'gone'), linked)).toBe(0)
   })
 
-  it('of the latest 100 nodes that have yet to join are kept', () => {
+  it('keeps the reports of the latest 100 nodes that have not joined yet', () => {
     const memories = new CopyPositions({ call: async () => ({}) })
     for (let i = 0; i <= 100; i++)
       memories.recordReport(`node-${i}`, `process-${i}`, [{ partition: 7, epoch: 1, sequence: 1 }])
@@ -68,7 +71,7 @@ describe('memories of snapshots', () => {
     expect(memories.newestHolders(topologyOf('active', 'active'), 7, [0, 1])).toEqual([1])
   })
 
-  it('of nodes that are gone are forgotten', () => {
+  it('forgets the reports of nodes that are gone', () => {
     const memories = new CopyPositions({ call: async () => ({}) })
     memories.recordReport('node-0', 'process-0', [{ partition: 7, epoch: 1, sequence: 1 }])
     memories.dropDeparted(topologyOf('gone'))

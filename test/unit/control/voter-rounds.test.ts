@@ -5,7 +5,7 @@ import type { Topology } from '../../../src/topology/topology.ts'
 import { voterNames } from '../../../src/topology/voters.ts'
 import { makeTopology } from '../../support/topologies.ts'
 
-/** Node n0 of three voters, of which the test plays the other two. */
+/** Sets up `VoterRounds` for n0, which is one of three voters. The test answers for the other voters. */
 function setUp() {
   const time = new VirtualTime()
   const nodes = makeTopology({ nodes: 3 })
@@ -27,7 +27,7 @@ function setUp() {
   return {
     time,
     rounds,
-    /** Rounds that were begun. */
+    /** The numbers of the contact rounds that were sent. */
     sent,
     tick: () => rounds.tick(topology, time.monotonicMs()),
     answer: (round: number) =>
@@ -35,7 +35,7 @@ function setUp() {
   }
 }
 
-it('a round is begun every 500 ms, and at once when a voter may have come back', async () => {
+it('a contact round starts every 500 ms, and at once when a voter may have come back', async () => {
   const { time, rounds, sent, tick, answer } = setUp()
   tick()
   await time.advance(499)
@@ -51,7 +51,7 @@ it('a round is begun every 500 ms, and at once when a voter may have come back',
   expect([rounds.contactMs, rounds.isOverdue(1500), rounds.isOverdue(1501)]).toEqual([500, false, true])
 })
 
-it('requests of one turn share a round, and the next round waits for its answer', async () => {
+it('requests in one event-loop turn share a round, and the next round waits until that round is answered', async () => {
   const { time, rounds, sent, answer } = setUp()
   const answered: number[] = []
   const request = () => rounds.request((round) => answered.push(round))

@@ -1,4 +1,4 @@
-/** Compares everything an engine holds, and every figure it keeps, with a naive cache. */
+/** Compares all entries and statistics of an engine with `NaiveCache`, a simple reference model. */
 
 import assert from 'node:assert/strict'
 import { toggleDigest } from '../../../src/engine/digest.ts'
@@ -76,7 +76,7 @@ function auditRegion(engine: Engine, model: NaiveCache, regionId: number): void 
   assert.deepEqual(linked.slice(inherited.size), used, `eviction order of region ${regionId}`)
 }
 
-/** Everything that can be asked of one entry. */
+/** Asserts that every property of entry `e` matches the model's entry. */
 export function auditEntry(engine: Engine, e: number, entry: NaiveEntry): void {
   assert.equal(e, entry.number, 'number')
   assert.equal(engine.find(entry.partition, entry.regionId, entry.hash, entry.key, 0, entry.key.length), e)

@@ -1,4 +1,4 @@
-/** The engine does what a Map of objects would do, through millions of random operations on virtual time. */
+/** Tests that the engine behaves like a `Map` of objects, through millions of random operations on virtual time. */
 
 import assert from 'node:assert/strict'
 import { describe, it } from 'vitest'
@@ -21,7 +21,7 @@ interface Profile {
   readonly largeShare: number
 }
 
-/** One engine and its model, and the operations that are drawn. */
+/** Applies random operations to one engine and to its reference model. */
 class Run {
   readonly random: SeededRandom
   readonly memory: MemoryAccount
@@ -81,7 +81,7 @@ class Run {
     assert.equal(this.engine.isPrimary(partition), primary)
   }
 
-  /** A key, its place, and what the model holds there. */
+  /** Picks a random key, and returns it with its partition, its region and the model's entry for it. */
   target(): {
     id: string
     partition: number
@@ -157,7 +157,7 @@ class Run {
       this.epoch++
       this.sequence += this.below(2) * 2 ** 40
     }
-    // The operations of a batch share a sequence.
+    // The sequence number sometimes stays the same, as it does for the operations of one batch.
     if (this.below(10) > 0) this.sequence = (this.sequence + 1) % 2 ** 48
     const entry: NaiveEntry = {
       id,
@@ -196,7 +196,7 @@ class Run {
     draft.tagCount = entry.tagCount
     try {
       if (large && held !== undefined && held.value.length > 65_536 && this.below(3) === 0) {
-        // The value it has already.
+        // Stores the large value that the entry already has.
         draft.large = this.engine.largeValue(held.number)?.retain()
         entry.value = held.value
       } else if (large) {
@@ -266,7 +266,7 @@ class Run {
   expire(): void {
     const due = new Map(this.model.due(this.nowMs).map((entry) => [entry.number, entry]))
     const limit = this.below(3) === 0 ? this.below(20) : Number.POSITIVE_INFINITY
-    // A clock set back finds nothing that is not due by it.
+    // Sometimes sets the clock back. Only entries that are due at that earlier time may then expire.
     const nowMs = this.below(10) === 0 ? this.nowMs - this.below(1000) : this.nowMs
     let given = 0
     const count = this.engine.expireDue(nowMs, limit, (e) => {
@@ -369,7 +369,9 @@ class Run {
     this.addPartition(partition)
   }
 
-  /** What was pinned is whole, whatever became of its entry. */
+  /**
+   * Releases a pinned large value, after checking that its bytes are intact even if its entry was changed or removed.
+   */
   unpin(): void {
     const pin = this.pinned.pop()
     if (pin === undefined) return
@@ -387,7 +389,7 @@ class Run {
     assert.ok(this.memory.held('engine') >= idleBytes + columnBytes + indexBytes, 'what is held is reported')
   }
 
-  /** After everything is removed nothing is left behind. */
+  /** Drops all partitions, and asserts that no entries, large values, timers or index pages remain. */
   finish(): void {
     assert.ok(this.profile.keys < 1000 || this.engine.stats.compactedBytes > 0, 'records were compacted')
     while (this.pinned.length > 0) this.unpin()

@@ -68,7 +68,7 @@ function keyOf(engine: Engine, e: number): string {
   return Buffer.from(writer.toBytes()).toString()
 }
 
-/** Keys in the order they would be evicted. */
+/** Evicts all entries, and returns their keys in the order of eviction. */
 function evictionOrder(engine: Engine, partitions?: ReadonlySet<number>): string[] {
   const keys: string[] = []
   for (let e = engine.victim(REGION, partitions); e !== NO_ENTRY; e = engine.victim(REGION, partitions)) {
@@ -88,7 +88,7 @@ describe('eviction order', () => {
     expect(engine.regionStats(REGION).evicted).toBe(4)
   })
 
-  it('FIFO: only writes count', () => {
+  it('FIFO: only writes move an entry to the back of the queue', () => {
     const engine = engineWith({ policy: 'fifo' })
     for (const key of ['a', 'b', 'c', 'd']) put(engine, key)
     engine.touch(find(engine, 'a'))
@@ -96,7 +96,7 @@ describe('eviction order', () => {
     expect(evictionOrder(engine)).toEqual(['a', 'c', 'd', 'b'])
   })
 
-  it('a new primary begins in the order of the writes', () => {
+  it('a new primary initially evicts entries in the order in which they were written', () => {
     const engine = engineWith()
     engine.addPartition(9)
     const at = (epoch: number, sequence: number): Partial<EntryDraft> => ({
@@ -117,7 +117,7 @@ describe('eviction order', () => {
     ['lru', ['own', 'b1', 'a3', 'b4', 'a2', 'later']],
     ['fifo', ['b1', 'a2', 'a3', 'b4', 'own', 'later']],
   ] as const)(
-    '%s evicts the old entries of all partitions that it took over before their new ones',
+    '%s evicts the entries of all partitions that it took over in one order, oldest first',
     (policy, order) => {
       const engine = engineWith({ policy })
       for (const partition of [1, 2]) engine.addPartition(partition)
@@ -142,7 +142,7 @@ describe('eviction order', () => {
       ['own1', 'own4', 'own6', 'a2', 'b3', 'a5', 'a7'],
     ],
   ])(
-    'LRU does not empty other partitions first when %j have to shrink after a takeover',
+    'LRU does not empty other partitions first when the partitions %j have to shrink after a takeover',
     (partitions, order) => {
       const engine = engineWith()
       for (const partition of [1, 2]) engine.addPartition(partition)
@@ -161,8 +161,8 @@ describe('eviction order', () => {
   )
 })
 
-describe('memory', () => {
-  it('refuses what does not fit, and has changed nothing then', () => {
+describe('the memory management of the engine', () => {
+  it('refuses a write that does not fit, without changing any state', () => {
     const engine = engineWith({ memoryBytes: 3_000_000 })
     let stored = 0
     while (codeOf(() => put(engine, `key${stored}`, 'v'.repeat(500))) === 'ok') stored++
@@ -175,12 +175,12 @@ describe('memory', () => {
     expect(engine.stats).toEqual(stats)
     expect(engine.digest(0)).toEqual(digest)
     expect(textOf(engine, find(engine, 'key7'))).toBe('v'.repeat(500))
-    // What is evicted makes room.
+    // Evicting entries makes room for new writes.
     for (let i = 0; i < 600; i++) engine.remove(engine.victim(REGION))
     for (let i = 0; i < 300; i++) put(engine, `new${i}`, 'w'.repeat(500))
   })
 
-  it('keeps nine tenths of the log alive while values of all sizes are overwritten', () => {
+  it('keeps about 90 % of the log filled with live records while values of varying size are overwritten', () => {
     const engine = engineWith()
     const random = new SeededRandom(5)
     for (let i = 0; i < sized(60_000, 200_000); i++) {
@@ -191,7 +191,7 @@ describe('memory', () => {
     expect(liveBytes / (logBytes - 4 * 128 * 1024)).toBeGreaterThan(0.88)
   })
 
-  it('compacts in slices and gives segments back after a mass removal', () => {
+  it('compacts in small steps and frees segments after a mass removal', () => {
     const engine = engineWith()
     for (let i = 0; i < 50_000; i++) put(engine, `key${i}`, noise.subarray(0, 100))
     const full = engine.stats.logBytes
@@ -235,7 +235,7 @@ describe('large values', () => {
     expect(engine.stats.largeBytes).toBe(0)
   })
 
-  it('keep the blocks when a value is put again for the same key', () => {
+  it('keep their blocks when the same value is stored again under the same key', () => {
     const engine = engineWith()
     const value = upload(engine)
     put(engine, 'big', '', { large: value })
@@ -246,7 +246,7 @@ describe('large values', () => {
     expect(engine.stats.largeBytes).toBe(0)
   })
 
-  it('waste little: at most 8 KiB each', () => {
+  it('waste at most 8 KiB each', () => {
     const engine = engineWith()
     for (const size of [65_537, 70_000, 100_000, 122_881, 131_072, 1_000_000]) {
       const value = engine.newLargeValue(size)
@@ -257,7 +257,7 @@ describe('large values', () => {
     }
   })
 
-  it('take the blocks that others left before new memory', () => {
+  it('reuse freed blocks before allocating new memory', () => {
     const memory = new MemoryAccount(2 ** 30)
     const engine = new Engine({ hashKey: HASH_KEY, memory, segmentBytes: 128 * 1024 })
     const values = Array.from({ length: 20 }, () => engine.newLargeValue(131_072 - 8192))
@@ -269,7 +269,7 @@ describe('large values', () => {
     expect(engine.stats.largeBytes).toBe(0)
   })
 
-  it('are refused half uploaded, and counted as bugs when misused', () => {
+  it('throw INTERNAL when they are stored incomplete or otherwise misused', () => {
     const engine = engineWith()
     const value = engine.newLargeValue(100_000)
     value.append(bytes, 0, 1000)
@@ -282,8 +282,8 @@ describe('large values', () => {
   })
 })
 
-describe('limits', () => {
-  it('takes keys of 1 to 1024 bytes, values up to the inline limit, empty values', () => {
+describe('the engine at its limits', () => {
+  it('accepts keys of 1 to 1024 bytes, empty values, and values up to the inline limit', () => {
     const engine = engineWith()
     const longest = 'k'.repeat(1024)
     put(engine, longest, noise.subarray(0, INLINE_VALUE_BYTES_MAX))
@@ -293,7 +293,7 @@ describe('limits', () => {
     expect(find(engine, 'k'.repeat(1023))).toBe(NO_ENTRY)
   })
 
-  it('says so when the caller is wrong', () => {
+  it('throws INTERNAL for invalid arguments', () => {
     const engine = engineWith()
     expect(codeOf(() => put(engine, ''))).toBe('INTERNAL')
     expect(codeOf(() => put(engine, 'k', noise.subarray(0, INLINE_VALUE_BYTES_MAX + 1)))).toBe('INTERNAL')
@@ -309,7 +309,7 @@ describe('limits', () => {
     expect(engine.stats.entries).toBe(0)
   })
 
-  it('keeps keys apart whose hashes are equal, and refuses more of them than a page holds', () => {
+  it('distinguishes keys with equal hashes, and refuses more such keys than an index page holds', () => {
     const engine = engineWith()
     let stored = 0
     while (
@@ -329,7 +329,7 @@ describe('limits', () => {
 })
 
 describe('enumeration', () => {
-  it('gives each entry of a large partition in its bucket, once, growing and shrinking', () => {
+  it('visits each entry of a large partition once and in its bucket, after the index grows and shrinks', () => {
     const engine = engineWith()
     const count = 30_000
     for (let i = 0; i < count; i++) put(engine, `k${i}`, '')
@@ -372,7 +372,7 @@ describe('digests', () => {
     expect(two.digest(0)).toEqual(one.digest(0))
   })
 
-  it('tell apart every part of a version', () => {
+  it('differ if the epoch or any part of the sequence number differs', () => {
     const seen = new Set<string>()
     for (const versionEpoch of [1, 2, 2 ** 32 - 1]) {
       for (const versionSequence of [1, 2, 2 ** 32, 2 ** 32 + 1, 2 ** 47]) {

@@ -1,4 +1,7 @@
-/** An engine without room for one more segment compacts garbage that it otherwise tolerates, since no eviction would free it. */
+/**
+ * Tests that an engine without room for another segment compacts garbage that it would normally tolerate, because
+ * eviction would not free that memory.
+ */
 
 import { expect, it } from 'vitest'
 import { Engine, EntryDraft, type EntryIndex } from '../../../src/engine/engine.ts'
