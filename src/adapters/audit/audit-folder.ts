@@ -1,9 +1,10 @@
 /**
- * Keeps the audit log in the files of a folder, which only the node's user can read. When one file is full the next one
- * begins, and the oldest is removed if there are too many.
+ * Stores the audit log as files in a folder that only the node's user can read. When a file is full, a new file is
+ * started, and the oldest file is removed if there are too many.
  *
- * Lines are written at the known end of the file, not appended, so that another attempt replaces what a failed one left
- * behind. If somebody else changed, moved or removed the file meanwhile, it is left alone and another one begins.
+ * Lines are written at the known end of the file instead of being appended, so that a retry overwrites whatever a
+ * failed attempt left behind. If another program has changed, moved or removed the file meanwhile, that file is left
+ * alone and a new file is started.
  */
 
 import { type FileHandle, open, stat, unlink } from 'node:fs/promises'
@@ -15,9 +16,9 @@ import { auditFiles, fileName, firstSequenceOf, linesOf } from './audit-lines.ts
 
 export interface AuditFolderOptions {
   readonly path: string
-  /** A file that is larger is followed by another one. */
+  /** The size limit of a file. A new file is started when a write would exceed this size. */
   readonly fileBytes: number
-  /** Files to keep. */
+  /** The number of files to keep. */
   readonly files: number
 }
 
@@ -28,9 +29,9 @@ interface OpenFile {
   readonly path: string
   readonly handle: FileHandle
   readonly inode: number
-  /** Bytes of whole lines. */
+  /** The total size of the complete lines in the file. */
   bytes: number
-  /** Bytes of a failed attempt, which may or may not be in the file. */
+  /** The size of a failed write, whose bytes may or may not be in the file. */
   attemptedBytes: number
 }
 
@@ -87,13 +88,16 @@ export class AuditFolder implements AuditMedium {
     return bytes > 0 && bytes + more > this.#options.fileBytes
   }
 
-  /** Continues a file. @returns how many bytes of an incomplete line it removed */
+  /**
+   * Reopens a file for writing, and cuts off an incomplete last line.
+   * @returns the number of bytes removed
+   */
   async #resume(path: string, wholeBytes: number): Promise<number> {
     const handle = await open(path, 'r+')
     try {
       const { size, ino, mode } = await handle.stat()
       if (size > wholeBytes) await handle.truncate(wholeBytes)
-      // Some file systems have no modes.
+      // A failure of `chmod` is ignored, because some file systems do not support file modes.
       if ((mode & 0o777) !== FILE_MODE) await handle.chmod(FILE_MODE).catch(() => {})
       this.#file = { path, handle, inode: ino, bytes: wholeBytes, attemptedBytes: 0 }
       return size - wholeBytes
@@ -130,7 +134,7 @@ async function isUntouched({ path, inode, bytes, attemptedBytes }: OpenFile): Pr
   }
 }
 
-/** The last entry of a file. Its end is undefined if the file has no whole line. */
+/** Reads the sequence number and hash of a file's last entry. `end` is undefined if the file has no complete line. */
 async function endingOf(folder: string, name: string): Promise<Ending> {
   let last: Uint8Array | undefined
   let count = 0

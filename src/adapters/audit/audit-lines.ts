@@ -4,23 +4,26 @@ import { createReadStream } from 'node:fs'
 import { readdir } from 'node:fs/promises'
 
 const LINE_FEED = 10
-/** No line of the log is longer. */
+/** The maximum length of a line in the audit log. */
 const LINE_BYTES_MAX = 1024 * 1024
 
 const FILE_NAME = /^audit-(\d{12,})\.jsonl$/
 
-/** The number of its first entry makes a file's name, so names sort by age. */
+/** Builds a file's name from the sequence number of its first entry, so that names sort by age. */
 export function fileName(firstSequence: number): string {
   return `audit-${String(firstSequence).padStart(12, '0')}.jsonl`
 }
 
-/** Undefined: the file is no part of an audit log. */
+/** Returns the sequence number in a file name, or undefined if the file is not part of an audit log. */
 export function firstSequenceOf(name: string): number | undefined {
   const [, digits] = FILE_NAME.exec(name) ?? []
   return digits === undefined ? undefined : Number(digits)
 }
 
-/** Names, oldest first. @throws the system's error */
+/**
+ * Returns the names of the audit files in a folder, oldest first.
+ * @throws the file system's error
+ */
 export async function auditFiles(folder: string): Promise<string[]> {
   const names = await readdir(folder)
   return names
@@ -29,13 +32,16 @@ export async function auditFiles(folder: string): Promise<string[]> {
 }
 
 export interface FileLine {
-  /** Without its line feed. */
+  /** The content of the line, without its line feed. */
   readonly bytes: Uint8Array
-  /** False for the last one if its line feed is missing. */
+  /** Whether the line is complete. This is false for a file's last line if its line feed is missing. */
   readonly isWhole: boolean
 }
 
-/** Overlong lines come in pieces. @throws the system's error */
+/**
+ * Yields the lines of a file. An overlong line is yielded in several pieces.
+ * @throws the file system's error
+ */
 export async function* linesOf(path: string): AsyncGenerator<FileLine> {
   let rest: Buffer = Buffer.alloc(0)
   for await (const chunk of createReadStream(path) as AsyncIterable<Buffer>) {

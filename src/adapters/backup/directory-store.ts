@@ -1,13 +1,13 @@
 /**
- * Stores backups in a folder: a local one, or one on a file server that all nodes mount at the same path.
+ * Stores backups in a folder, which is either local or on a file server that all nodes mount at the same path.
  *
- * A separate process does the file work (folder-process.ts, folder-files.ts), so that a hanging file server blocks no
- * thread of the node. folder-worker.ts defines when the process starts and ends.
+ * A child process performs the file operations (folder-process.ts, folder-files.ts), so that a hanging file server
+ * blocks no thread of the node. folder-worker.ts defines when the process starts and ends.
  *
- * A step that exceeds `timeoutMs` fails, and so do all other operations in progress in the folder: the process is
- * killed, and the next call starts another one. The file server may still complete the requested operation.
+ * If a file operation exceeds `timeoutMs`, the process is killed, and all operations in progress in the folder fail.
+ * The next call starts a new process. The file server may still complete the requested operation.
  *
- * Bound: at most PIECES_AHEAD pieces of PIECE_BYTES are in memory for each object that is written or read.
+ * At most PIECES_AHEAD pieces of PIECE_BYTES are in memory for each object that is written or read.
  */
 
 import { resolve } from 'node:path'
@@ -29,17 +29,23 @@ export interface DirectoryStoreOptions {
   readonly path: string
   /** Time limit of one step (opening, reading or writing a piece), in milliseconds. Default 30,000. */
   readonly timeoutMs?: number
-  /** Used if it serves this folder; the caller must close it. Default: the open stores of a folder share one. */
+  /**
+   * An existing worker, which the store uses if the worker serves this folder. The caller must close the worker. By
+   * default, the open stores of a folder share one worker.
+   */
   readonly worker?: FolderWorker | undefined
 }
 
 const TIMEOUT_MS = 30_000
 const PIECE_BYTES = 256 * 1024
 const PIECES_AHEAD = 4
-/** Files whose sizes are requested in one step. */
+/** The number of files whose sizes are fetched with one request to the child process. */
 const SIZES_AT_A_TIME = 256
 
-/** Runs one step of the file work. @throws CacheError for any failure or timeout */
+/**
+ * Runs one file operation in the child process.
+ * @throws CacheError for any failure or timeout
+ */
 type Step = <Call extends FolderCall>(
   what: string,
   call: Call,
@@ -59,7 +65,10 @@ export class DirectoryStore implements BackupStore {
     this.where = this.#worker.folder
   }
 
-  /** Creates the folder if necessary. @throws CacheError CONFIGURATION when it cannot be written. */
+  /**
+   * Opens the store, and creates the folder if necessary.
+   * @throws CacheError CONFIGURATION if the folder is not writable
+   */
   static async open(options: DirectoryStoreOptions): Promise<DirectoryStore> {
     const store = new DirectoryStore(options)
     try {
@@ -129,7 +138,7 @@ export class DirectoryStore implements BackupStore {
           length -= piece.length
           yield piece
         }
-        // The end of the object.
+        // A short read means that the end of the object has been reached.
         if (length > 0) return
       }
     } finally {
@@ -166,7 +175,10 @@ export class DirectoryStore implements BackupStore {
     if (this.#ownsWorker) await this.#worker.unshare(this)
   }
 
-  /** Begins a call, with a number for the file that it opens. The worker must be notified of its end. */
+  /**
+   * Begins a call of the store. Returns a function that runs file operations, and a number for the file that the call
+   * opens. The caller must call `#worker.end()` afterwards.
+   */
   async #begin(): Promise<{ readonly step: Step; readonly file: number }> {
     const process = await this.#worker.begin()
     const step: Step = async (what, call, ...args) => {

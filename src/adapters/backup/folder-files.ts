@@ -1,9 +1,10 @@
 /**
- * The file operations of a backup folder, run by a separate process (folder-program.ts). One call is one step.
+ * The file operations of a backup folder, which run in a child process (folder-program.ts). Each request from the node
+ * calls one method.
  *
  * An object is written to a temporary file, synced and renamed, and its parent folders are synced up to the backup
- * folder. So after a crash it exists completely or not at all. Unfinished files stay in `.partial` and are deleted
- * after a day.
+ * folder. After a crash, the object therefore exists completely or not at all. Unfinished files stay in `.partial` and
+ * are deleted after a day.
  */
 
 import { randomUUID } from 'node:crypto'
@@ -24,7 +25,7 @@ interface OpenFile {
 
 export class FolderFiles {
   readonly #root: string
-  /** By the caller's number. */
+  /** The open files, keyed by the file number that the caller has chosen. */
   readonly #files = new Map<number, OpenFile>()
 
   /** @param root the absolute path of the backup folder */
@@ -36,7 +37,8 @@ export class FolderFiles {
   async prepare(): Promise<void> {
     const partial = join(this.#root, PARTIAL)
     await makeFolder(partial).catch(async (error: unknown) => {
-      // A recursive mkdir reports a read-only file system as a missing folder. A plain one throws the real cause.
+      // A recursive `mkdir` reports a read-only file system as a missing folder. Retry without recursion to get the
+      // real cause.
       if (codeOf(error) === 'ENOENT') await mkdir(await highestMissing(partial))
       throw error
     })
@@ -70,7 +72,7 @@ export class FolderFiles {
     await handle.close()
     const place = this.#placeOf(name)
     await moveTo(place, partial)
-    // Another process may have created a folder and not synced it yet, so all of them are synced.
+    // Sync all parent folders, because another process may have created a folder and not synced it yet.
     await syncFolders(dirname(place), this.#root)
     this.#files.delete(file)
   }
@@ -101,7 +103,7 @@ export class FolderFiles {
     if (found.partial !== undefined) await rm(found.partial, { force: true })
   }
 
-  /** The names in a folder, and whether each is a folder. */
+  /** Returns the names of a folder's entries, and whether each entry is itself a folder. */
   async entries(folder: string): Promise<(readonly [name: string, isFolder: boolean])[]> {
     try {
       const entries = await readdir(join(this.#root, folder), { withFileTypes: true })
@@ -112,7 +114,7 @@ export class FolderFiles {
     }
   }
 
-  /** Sizes and times; null for objects that no longer exist. */
+  /** Returns the size and modification time of each object, or null for an object that no longer exists. */
   async sizes(names: readonly string[]): Promise<(readonly [bytes: number, modifiedMs: number] | null)[]> {
     const found = await Promise.all(names.map((name) => statOf(join(this.#root, name))))
     return found.map((one) => (one === undefined ? null : [one.size, one.mtimeMs]))
@@ -127,7 +129,8 @@ export class FolderFiles {
     const folders = new Set(names.map((name) => dirname(name)).filter((folder) => folder !== '.'))
     for (const folder of folders) {
       for (let at = folder; at !== '.'; at = dirname(at)) {
-        // rmdir fails for a folder that is not empty, including new files of other processes.
+        // `rmdir` is safe here: it fails if the folder is not empty, even if another process has only just added a
+        // file.
         const isGone = await rmdir(join(this.#root, at)).then(
           () => true,
           () => false,
@@ -148,7 +151,10 @@ export class FolderFiles {
   }
 }
 
-/** Another process may delete the still empty folder between its creation and the rename. */
+/**
+ * Moves the file `partial` to `place`, creating the target folder. The move is retried, because another process may
+ * delete the still empty folder before the rename.
+ */
 async function moveTo(place: string, partial: string): Promise<void> {
   for (let attempt = 1; ; attempt++) {
     try {
@@ -169,13 +175,13 @@ async function statOf(file: string): Promise<{ size: number; mtimeMs: number } |
   try {
     return await stat(file)
   } catch (error) {
-    // Deleted in the meantime.
+    // The file may have been deleted in the meantime.
     if (codeOf(error) === 'ENOENT') return undefined
     throw error
   }
 }
 
-/** The part of `pieces` after the first `bytes`. */
+/** Returns the data that remains of `pieces` after the first `bytes` bytes are skipped. */
 function behind(pieces: readonly Uint8Array[], bytes: number): Uint8Array[] {
   let skip = bytes
   const left: Uint8Array[] = []

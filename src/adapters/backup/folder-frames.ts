@@ -19,7 +19,7 @@ export type FolderCall = keyof FolderFiles
 
 /** A request to the process. The last argument may be sent as the body. */
 export interface FolderRequest {
-  /** From 1. */
+  /** The id that matches the request to its answer. Ids start at 1. */
   readonly id: number
   readonly call: FolderCall
   readonly args: readonly unknown[]
@@ -27,7 +27,7 @@ export interface FolderRequest {
 
 /** An answer of the process. The result is in `value`, or in the body if it is bytes. */
 export interface FolderAnswer {
-  /** 0: the process has started. */
+  /** The id of the answered request. An id of 0 announces that the process has started. */
   readonly id: number
   readonly value?: unknown
   readonly error?: { readonly message: string; readonly code?: string; readonly path?: string }
@@ -55,7 +55,7 @@ export function writeFrame(pipe: Writable, head: unknown, body: readonly Uint8Ar
 export class FrameReader {
   readonly #onFrame: (head: unknown, body: readonly Uint8Array[]) => void
   #part: 'sizes' | 'head' | 'body' = 'sizes'
-  /** Bytes missing from the current part. */
+  /** The number of bytes still needed to complete the current part of the frame. */
   #missing = SIZES_BYTES
   #pieces: Uint8Array[] = []
   #bodyBytes = 0
@@ -76,7 +76,7 @@ export class FrameReader {
     }
   }
 
-  /** The current part is complete. */
+  /** Processes the part of the frame that has just been completed, and advances to the next part. */
   #next(): void {
     const pieces = this.#pieces
     this.#pieces = []

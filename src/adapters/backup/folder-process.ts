@@ -1,11 +1,11 @@
 /**
- * The node's handle for the process that does the file work of one backup folder.
+ * The node's handle for the child process that performs the file operations of one backup folder.
  *
  * A hanging file server blocks a thread in the system call, even after the caller has timed out. libuv has few threads
- * for files, and the node needs them for its own store and for name lookups. Therefore the blocked thread is one of
- * another process, which can be killed.
+ * for files, and the node needs them for its own store and for name lookups. The operations therefore run in a child
+ * process, which can be killed.
  *
- * The process keeps the node alive only while a call waits for it, and ends with the node.
+ * The child process keeps the node alive only while a call waits for it, and ends with the node.
  */
 
 import { type ChildProcess, spawn } from 'node:child_process'
@@ -27,7 +27,10 @@ import {
 } from './folder-frames.ts'
 
 const PROGRAM = new URL('./folder-program.js', import.meta.url)
-/** The process counts towards `memory.limit`. It collects its buffers early, and needs no optimizing compiler. */
+/**
+ * Node.js flags that keep the child process small, because its memory counts towards `memory.limit`. The process
+ * garbage-collects its buffers early, and needs no optimizing compiler.
+ */
 const SMALL_PROCESS = [
   '--expose-gc',
   '--max-semi-space-size=1',
@@ -35,15 +38,18 @@ const SMALL_PROCESS = [
   '--no-opt',
   '--no-maglev',
 ]
-/** Time limit for starting, in milliseconds, for a busy machine. */
+/** The time limit for starting the process, in milliseconds. The limit allows for a busy machine. */
 const START_MS = 30_000
-/** Length of the error output that is kept. */
+/** The number of characters that are kept from the end of the process's stderr output. */
 const LAST_WORDS_CHARS = 2000
-/** Most killed processes that may still exist, because some system calls cannot be interrupted. */
+/**
+ * The maximum number of processes that were killed but have not exited. A killed process can linger, because some
+ * system calls cannot be interrupted.
+ */
 const STUCK_MAX = 8
 
 type Gives<Call extends FolderCall> = Awaited<ReturnType<FolderFiles[Call]>>
-/** Bytes are returned in the pieces in which they arrive. */
+/** The result type of a call. Binary results are returned as the list of pieces in which they arrived. */
 export type Answered<Call extends FolderCall> =
   Gives<Call> extends Uint8Array ? readonly Uint8Array[] : Gives<Call>
 
@@ -57,7 +63,7 @@ export class FolderProcess {
   static readonly #stuck: Set<ChildProcess> = new Set()
   readonly #folder: string
   readonly #child: ChildProcess
-  /** Undefined when the process could not be started. */
+  /** The pipe to the child process, or undefined if the process could not be started. */
   readonly #pipe: Socket | undefined
   readonly #waiting = new Map<number, Waiting>()
   #lastId = 0
@@ -69,7 +75,7 @@ export class FolderProcess {
     this.#folder = folder
     const { program, options } = programOf()
     this.#child = spawn(process.execPath, [...(IS_NODE ? SMALL_PROCESS : []), ...options, program, folder], {
-      // The current directory may have been deleted.
+      // Run in the program's folder, because the node's current directory may have been deleted.
       cwd: dirname(program),
       env: ownEnvironment(),
       stdio: ['ignore', 'ignore', 'pipe', 'pipe'],
@@ -85,9 +91,9 @@ export class FolderProcess {
     this.#pipe = this.#child.stdio?.[PIPE_FD] as Socket | undefined
     const reader = new FrameReader((head, body) => this.#answered(head as FolderAnswer, body))
     this.#pipe?.on('data', (chunk: Buffer) => reader.push(chunk))
-    // The error is reported when the process has exited.
+    // Ignore errors of the pipe. The failure is reported once the process has exited.
     this.#pipe?.on('error', () => {})
-    // Only the timers of pending calls keep the node alive.
+    // Unref the child and its pipes, so that only the timers of pending calls keep the node alive.
     this.#child.unref()
     this.#pipe?.unref()
     ;(this.#child.stderr as Socket | null)?.unref()
@@ -124,10 +130,10 @@ export class FolderProcess {
   }
 
   /**
-   * Runs one step. If it exceeds `timeoutMs`, the process is killed, and other pending calls fail with an error that
-   * asks to retry.
-   * @param what the operation, for messages: `reading the backup folder /x`
-   * @throws the system's error, or CacheError UNAVAILABLE
+   * Runs one file operation. If the operation exceeds `timeoutMs`, the process is killed, and the other pending calls
+   * fail with an error that advises a retry.
+   * @param what a description of the operation for error messages, such as `reading the backup folder /x`
+   * @throws the file system's error, or CacheError UNAVAILABLE
    */
   call<Call extends FolderCall>(
     call: Call,
@@ -151,7 +157,8 @@ export class FolderProcess {
 
   #answerTo(id: number, timeoutMs: number, what: string): Promise<unknown> {
     return new Promise((resolve, reject) => {
-      // If this process was busy, the answer may already be waiting. Read it before the timeout counts.
+      // Defer the timeout with `setImmediate`, so that an answer which arrived while this process was busy is read
+      // first.
       const timer = setTimeout(() => setImmediate(() => this.#late(id, timeoutMs, what)), timeoutMs)
       this.#waiting.set(id, { timer, resolve, reject })
     })
@@ -219,7 +226,7 @@ function notStarted(folder: string, cause: unknown): CacheError {
 function programOf(): { readonly program: string; readonly options: readonly string[] } {
   const program = fileURLToPath(PROGRAM)
   if (existsSync(program)) return { program, options: [] }
-  // When run from source, the tool that does so has a loader for TypeScript.
+  // When ringcache runs from source, start the TypeScript file with the `tsx` loader.
   const source = program.replace(/js$/, 'ts')
   if (existsSync(source)) return { program: source, options: ['--import', 'tsx'] }
   throw new CacheError(
@@ -228,13 +235,16 @@ function programOf(): { readonly program: string; readonly options: readonly str
   )
 }
 
-/** The environment without settings meant only for this process, such as an inspector's port or a small thread pool. */
+/**
+ * Returns the child's environment. Settings meant only for the parent, such as an inspector port or a small thread
+ * pool, are left out.
+ */
 function ownEnvironment(): NodeJS.ProcessEnv {
   const isOwn = ([name]: [string, unknown]): boolean => !/^(NODE_|UV_THREADPOOL_SIZE$)/i.test(name)
   return Object.fromEntries(Object.entries(process.env).filter(isOwn))
 }
 
-/** The bytes of a call, which are its last argument. */
+/** Returns a call's last argument if it is binary data, and otherwise undefined. */
 function bytesOf(argument: unknown): readonly Uint8Array[] | undefined {
   return Array.isArray(argument) && argument[0] instanceof Uint8Array ? argument : undefined
 }

@@ -30,16 +30,17 @@ async function answer({ id, call, args }: FolderRequest, body: readonly Uint8Arr
   }
 }
 
-/** A normal exit would wait for threads that may hang in a file server. */
+/** Kills this process, because a normal exit would wait for threads that may be blocked on a hanging file server. */
 function end(): void {
   process.kill(process.pid, 'SIGKILL')
 }
 
-// Terminals and services send signals to the whole process group. The node decides when to stop, as it may still have
-// work to finish.
+// Ignore the signals that terminals and service managers send to the whole process group. The node decides when this
+// process stops, because the node may still have work to finish.
 for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGQUIT'] as const) process.on(signal, () => {})
 
-// Buffers that outlive two young collections are freed only by a full one.
+// Run a full garbage collection when buffers pile up, because a minor collection cannot free buffers that have already
+// survived two minor collections.
 allocationListeners.add(() => {
   if (process.memoryUsage().arrayBuffers > BUFFER_BYTES_MAX) globalThis.gc?.()
   else globalThis.gc?.({ type: 'minor' })

@@ -1,9 +1,9 @@
 /**
- * Keeps the process for a backup folder running while it is needed. The first call starts it, and so does the next call
- * after it has ended.
+ * Keeps the child process for a backup folder running while it is needed. A call starts the process if it is not
+ * running.
  *
- * Starting a process stops the node for some milliseconds. A node with a configured folder therefore starts the process
- * early and keeps it (`idleMs: Infinity`).
+ * Starting a process blocks the node for some milliseconds. A node with a configured folder therefore starts the
+ * process early and keeps it (`idleMs: Infinity`).
  */
 
 import { resolve } from 'node:path'
@@ -20,13 +20,13 @@ const CLOSE_MS = 2000
 
 export class FolderWorker {
   static readonly #shared: Map<string, FolderWorker> = new Map()
-  /** An absolute path. */
+  /** The absolute path of the backup folder. */
   readonly folder: string
   readonly #idleMs: number
   readonly #users = new Set<object>()
   #process: FolderProcess | undefined
   #starting: Promise<FolderProcess> | undefined
-  /** Calls in progress. */
+  /** The number of calls in progress. */
   #calls = 0
   #idleTimer: NodeJS.Timeout | undefined
   #onIdle: (() => void) | undefined
@@ -52,16 +52,19 @@ export class FolderWorker {
     await this.close()
   }
 
-  /** Starts the process before it is needed, without accessing the folder. @throws CacheError as `begin` */
+  /**
+   * Starts the process before it is needed, without accessing the folder.
+   * @throws CacheError in the same cases as `begin`
+   */
   async start(): Promise<void> {
     await this.begin()
     this.end()
   }
 
   /**
-   * Begins a call. `end` must follow, unless this throws. All steps of a call use the same process, which has the files
-   * open.
-   * @throws CacheError UNAVAILABLE, CONFIGURATION when no process can be started
+   * Begins a call, and returns the process to use. Call `end` afterwards, unless this method throws. All steps of a
+   * call must use the same process, because that process has the files open.
+   * @throws CacheError UNAVAILABLE or CONFIGURATION if no process can be started
    */
   async begin(): Promise<FolderProcess> {
     clearTimeout(this.#idleTimer)

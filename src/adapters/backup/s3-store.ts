@@ -1,6 +1,6 @@
 /**
- * Stores backups in a bucket of Amazon S3 or of a compatible server, through the AWS SDK, which is loaded when the first
- * store is opened. Credentials come from where the AWS tools look for them, never from cluster.yaml.
+ * Stores backups in a bucket of Amazon S3 or of a compatible server, through the AWS SDK, which is loaded when the
+ * first store is opened. Credentials come from where the AWS tools look for them, never from cluster.yaml.
  */
 
 import { CacheError, throwIfAborted } from '../../kernel/errors.ts'
@@ -19,7 +19,7 @@ import { upload } from './s3/upload.ts'
 
 export interface S3StoreOptions extends ClientOptions {
   readonly bucket: string
-  /** Prepended to all names; a missing `/` at its end is added. Default: none. */
+  /** The prefix of all object names. A trailing `/` is added if it is missing. By default, there is no prefix. */
   readonly prefix?: string
   /** Names per page when listing. Default 1000, which is S3's maximum. */
   readonly pageSize?: number
@@ -161,7 +161,10 @@ export class S3Store implements BackupStore {
   }
 }
 
-/** A signal for one call, so that concurrent calls do not exceed the listener limit of a shared one. */
+/**
+ * Derives a separate abort signal for one call, so that concurrent calls do not exceed the listener limit of a shared
+ * signal.
+ */
 function signalOf({ signal }: BackupCallOptions = {}): AbortSignal {
   throwIfAborted(signal)
   return AbortSignal.any(signal === undefined ? [] : [signal])

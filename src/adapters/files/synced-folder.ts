@@ -7,8 +7,8 @@ import { type FileHandle, mkdir, open } from 'node:fs/promises'
 import { dirname, resolve } from 'node:path'
 
 /**
- * Errors of folders that cannot be synced: some systems and file systems do not support it, and it requires read
- * permission.
+ * The error codes which mean that a folder cannot be synced. Some operating systems and file systems do not support
+ * syncing a folder, and syncing requires read permission.
  */
 const NO_SYNC: ReadonlySet<string | undefined> = new Set([
   'EACCES',
@@ -19,13 +19,20 @@ const NO_SYNC: ReadonlySet<string | undefined> = new Set([
   'EPERM',
 ])
 
-/** Creates a folder and its missing parents. @param mode of those that it creates @throws the system's error */
+/**
+ * Creates a folder and its missing parents.
+ * @param mode the file mode of the newly created folders
+ * @throws the file system's error
+ */
 export async function makeFolder(path: string, mode = 0o777): Promise<void> {
   const highest = await mkdir(path, { recursive: true, mode })
   if (highest !== undefined) await syncFolders(dirname(resolve(path)), dirname(resolve(highest)))
 }
 
-/** Syncs the folders from `lowest` up to `highest`, both included and absolute. @throws the system's error */
+/**
+ * Syncs every folder from `lowest` up to and including `highest`. Both paths must be absolute.
+ * @throws the file system's error
+ */
 export async function syncFolders(lowest: string, highest: string): Promise<void> {
   for (let folder = lowest; ; folder = dirname(folder)) {
     await syncFolder(folder)

@@ -7,17 +7,20 @@ import { Http2Carrier } from './http2-carrier.ts'
 import { Status } from './status.ts'
 
 const RESPONSE_HEADERS = { ':status': 200, 'content-type': 'application/grpc' }
-/** Well within the time that the dialling end waits for the answer to a ping. */
+/**
+ * The interval for sending a pong while data keeps arriving. The interval is much shorter than the ping timeout of the
+ * dialling end.
+ */
 const PONG_AFTER_MS = 1_000
 
-/** The window of each connection that was widened, in bytes. */
+/** The flow-control window size in bytes of each connection whose window was widened. */
 const windows = new WeakMap<Http2Session, number>()
 
 export class AcceptedHttp2 extends Http2Carrier implements AcceptedCarrier {
   readonly #stream: ServerHttp2Stream
 
   /**
-   * @param isAlone whether this is the only stream that its connection has had
+   * @param isAlone returns whether this stream is the only stream that its connection has ever had
    * @param knowsPings whether the peer has sent PINGS_HEADER
    */
   constructor(stream: ServerHttp2Stream, isAlone: () => boolean, knowsPings: boolean) {
@@ -29,8 +32,9 @@ export class AcceptedHttp2 extends Http2Carrier implements AcceptedCarrier {
   }
 
   /**
-   * Widens the windows of the connection and of all its streams, because node:http2 has no way to widen a single one. A proxy
-   * may carry many clients on the connection, so the widest window that any of them was given holds.
+   * Widens the flow-control windows of the connection and of all its streams, because node:http2 cannot widen the
+   * window of a single stream. A proxy may carry many clients on one connection, so the widest window given to any of
+   * these clients applies.
    */
   widen(windowBytes: number): void {
     const { session } = this.#stream

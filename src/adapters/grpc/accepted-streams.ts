@@ -1,4 +1,7 @@
-/** Admits the Exchange streams of a node, on either path, and gives out their flow-control windows (channel-options.ts). */
+/**
+ * Admits a node's incoming Exchange streams, whether they use node:http2 or the direct HTTP/2 implementation, and
+ * assigns their flow-control windows (channel-options.ts).
+ */
 
 import type { ReportRefusal } from '../../kernel/refusal-log.ts'
 import { encodeError } from '../../wire/handshake.ts'
@@ -28,7 +31,7 @@ export class AcceptedStreams {
   readonly #admission: Admission
   readonly #accept: Accept
   readonly #refused: ReportRefusal | undefined
-  /** Clients' streams with a wide window. */
+  /** The number of client streams that have a widened flow-control window, by kind of stream. */
   readonly #wideStreams: Record<WideStream, number> = { operations: 0, bulk: 0, far: 0 }
 
   constructor(admission: Admission, accept: Accept, refused?: ReportRefusal) {
@@ -66,7 +69,8 @@ export class AcceptedStreams {
         this.#admission.closed(service, connection)
       },
     })
-    // Other nodes are few and trusted with memory, so their large values need no round trip per 64 KiB.
+    // Always give other nodes a wide window, so that their large values need no round trip per 64 KiB. Nodes are few,
+    // and are trusted not to abuse the buffer memory.
     if (service === 'cluster') carrier.widen(WINDOW_BYTES)
     stream.start(this.#accept(service, stream, remote))
   }

@@ -2,8 +2,9 @@
  * Calls the Admin service of one node (proto/admin.proto). There is one connection per address, opened by the first
  * call.
  *
- * grpc-js keeps a connection that was lost without a sign until TCP gives up, which takes many minutes. So after a call has timed
- * out on it, later calls get a new one. Pings would not do: they would end long calls to a node that stalls.
+ * After a call has timed out, later calls get a new connection, because grpc-js keeps a silently lost connection until
+ * TCP gives up, which takes many minutes. Keepalive pings are not used, because they would abort long calls to a node
+ * that stalls.
  */
 
 import {
@@ -39,10 +40,10 @@ export class AdminChannel {
   readonly #token: (() => string | Promise<string>) | undefined
 
   /**
-   * @param address `host:port`
-   * @param definition of `ringcache.v1.Admin`
-   * @param tls makes encrypted connections. Default: nothing is encrypted.
-   * @param token returns what proves who calls. Default: nothing does.
+   * @param address the node's address, as `host:port`
+   * @param definition the service definition of `ringcache.v1.Admin`
+   * @param tls the connector for encrypted connections. By default, connections are not encrypted.
+   * @param token returns the bearer token that authenticates the caller. By default, no token is sent.
    */
   constructor(
     address: string,
@@ -96,7 +97,8 @@ export class AdminChannel {
     const client = new Client(this.address, this.#credentials ?? credentials.createInsecure(), {
       'grpc.enable_http_proxy': 0,
       'grpc.use_local_subchannel_pool': 1,
-      // By default, a node that was away for long would count as silent for two more minutes.
+      // Cap the reconnect backoff. With the default, a node that returns after a long outage would seem unreachable for
+      // two more minutes.
       'grpc.max_reconnect_backoff_ms': 1000,
     })
     return { client, calls: 0 }
@@ -105,20 +107,26 @@ export class AdminChannel {
   #ended(line: Line, error: ServiceError | null): void {
     line.calls--
     if (line === this.#line && error?.code === Status.DEADLINE_EXCEEDED) {
-      // A connection that is slow to open is left to go on.
+      // Replace only an established connection. A connection that is slow to open may keep trying.
       const state = line.client.getChannel().getConnectivityState(false)
       if (state === connectivityState.READY) this.#line = this.#newLine()
     }
     if (line !== this.#line && line.calls === 0) line.client.close()
   }
 
-  /** Why there was no safe connection. grpc-js reports such a failure as a string. */
+  /**
+   * Returns the TLS error that prevented the connection, if any. grpc-js itself reports such a failure only as a
+   * string.
+   */
   #unsafe(error: ServiceError | null): CacheError | undefined {
     return error?.code === Status.UNAVAILABLE ? this.#credentials?.failure : undefined
   }
 }
 
-/** @param type the `content-type` of the response headers; '' when there were none, or nothing else */
+/**
+ * Converts the error of a gRPC call into a `CacheError`.
+ * @param type the `content-type` of the response headers, or '' if there was no response or a trailers-only response
+ */
 function errorOf(error: ServiceError | null, type: string, address: string): CacheError {
   const named = codeIn(error?.metadata)
   const said = statusText(error?.details ?? 'no answer')

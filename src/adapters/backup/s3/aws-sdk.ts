@@ -1,4 +1,4 @@
-/** All that ringcache uses of the AWS SDK. The build bundles this module into dist/lib/aws-sdk.cjs. */
+/** Re-exports the parts of the AWS SDK that ringcache uses. The build bundles this module into dist/lib/aws-sdk.cjs. */
 
 export { type CompletedPart, S3 } from '@aws-sdk/client-s3'
 export { state as nodeVersionCheck } from '@aws-sdk/core/client'

@@ -12,34 +12,46 @@ import { orAborted } from './or-aborted.ts'
 import { regionIn, type SdkError } from './store-error.ts'
 
 export interface ClientOptions {
-  /** Default: AWS_REGION, AWS_DEFAULT_REGION, the region of the profile, or us-east-1. */
+  /**
+   * The AWS region. The default is AWS_REGION, AWS_DEFAULT_REGION, the region of the profile, or us-east-1, in that
+   * order.
+   */
   readonly region?: string
   /** The URL of a server other than Amazon's. Requests then name the bucket in the path, not in the host name. */
   readonly endpoint?: string
   /** Attempts per request. Default 5. */
   readonly attempts?: number
-  /** Time limits for connecting, and for silence within a request, in milliseconds. Default 5,000 and 30,000. */
+  /**
+   * The time limits for connecting and for inactivity during a request, in milliseconds. The defaults are 5,000 and
+   * 30,000.
+   */
   readonly connectTimeoutMs?: number
   readonly silenceTimeoutMs?: number
 }
 
-/** What the client has learned from the server's refusals. */
+/** The settings that the client has learned from the server's error responses. */
 interface Learned {
   region: string
   needsMd5: boolean
 }
 
-/** The first retry waits for up to this long; the limit doubles with each further one. */
+/** The maximum delay before the first retry. The maximum doubles with each further retry. */
 const RETRY_DELAY_MS = 300
 const HASHED_BYTES_PER_TURN = 256 * 1024
-/** One each for the region, the checksum and the credentials. */
+/**
+ * The maximum number of times that a refused request is corrected and sent again: once each for the region, the
+ * checksum and the credentials.
+ */
 const CORRECTIONS_MAX = 3
 const HOST_LABEL = /^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/i
 const RENEWAL_PAUSE_MS = 10_000
 const EXPIRED = /^(ExpiredToken|TokenRefreshRequired)/
-/** Without a logger, the SDK writes its warnings to the console. */
+/** A logger that discards everything. Without a logger, the SDK writes its warnings to the console. */
 const logger = { debug() {}, info() {}, warn() {}, error() {} }
-/** Many S3-compatible servers reject the CRC-32 checksums, and none has Amazon's FIPS or dual-stack hosts. */
+/**
+ * The client settings for S3-compatible servers. Many such servers reject CRC-32 checksums, and they all lack Amazon's
+ * FIPS and dual-stack hosts.
+ */
 const COMPATIBLE = {
   forcePathStyle: true,
   requestChecksumCalculation: 'WHEN_REQUIRED',
@@ -49,15 +61,18 @@ const COMPATIBLE = {
 
 export async function createClient(options: ClientOptions): Promise<sdk.S3> {
   const { endpoint, attempts = 5, connectTimeoutMs = 5000, silenceTimeoutMs = 30_000 } = options
-  // The warning is about future versions of the SDK, and users cannot change the bundled one.
+  // Suppress the SDK's warning about the Node.js version. The warning concerns future versions of the SDK, and users
+  // cannot change the bundled version.
   sdk.nodeVersionCheck.warningEmitted = true
-  // This also refreshes the SDK's cache of the files, which would otherwise last as long as the process.
+  // Reading with `ignoreCache` also refreshes the SDK's cache of the AWS configuration files, which would otherwise
+  // last as long as the process.
   const { configFile } = await sdk.loadSharedConfigFiles({ ignoreCache: true })
   const { AWS_REGION, AWS_DEFAULT_REGION } = process.env
   const ambientRegion = AWS_REGION || AWS_DEFAULT_REGION || configFile[sdk.getProfileName({})]?.['region']
   const learned = { region: options.region || ambientRegion || 'us-east-1', needsMd5: false }
   const requestHandler = { connectionTimeout: connectTimeoutMs, socketTimeout: silenceTimeoutMs }
-  // Other servers may have regions such as `eu_1`. The SDK refuses what is not a host label, but signs with any name.
+  // Detect region names of non-Amazon servers, such as `eu_1`, that are not valid host labels. The SDK refuses such a
+  // name as its region, but can still sign requests with it.
   const hasOwnRegionName = (): boolean =>
     endpoint !== undefined && /^[\w.-]+$/.test(learned.region) && !HOST_LABEL.test(learned.region)
   const client = new sdk.S3({
@@ -67,7 +82,7 @@ export async function createClient(options: ClientOptions): Promise<sdk.S3> {
     ),
     maxAttempts: attempts,
     retryStrategy: new sdk.StandardRetryStrategy({ maxAttempts: attempts, baseDelay: RETRY_DELAY_MS }),
-    // Backups have checksums of their own.
+    // Skip optional response checksums, because backups have checksums of their own.
     responseChecksumValidation: 'WHEN_REQUIRED',
     requestHandler,
     logger,
@@ -88,7 +103,11 @@ export async function createClient(options: ClientOptions): Promise<sdk.S3> {
 
 type CredentialSource = ReturnType<typeof sdk.defaultProvider>
 
-/** The SDK asks the source for each request in the last minutes of its credentials, and fails if the source does. */
+/**
+ * Wraps a credential source to limit how often it is asked, and to keep using unexpired credentials if it fails. In the
+ * last minutes before credentials expire, the SDK would otherwise ask the source for each request, and fail whenever
+ * the source fails.
+ */
 function withPause(source: CredentialSource): CredentialSource {
   let last: Awaited<ReturnType<CredentialSource>> | undefined
   let askedMs = 0
@@ -100,13 +119,13 @@ function withPause(source: CredentialSource): CredentialSource {
     last = await source(options).catch((error) => usable ?? Promise.reject<never>(error))
     return last
   }
-  // Otherwise the SDK adds a second cache, which would hide the source's own renewals.
+  // Mark the source as memoized. Otherwise the SDK adds a second cache, which would hide the source's own renewals.
   return Object.assign(paused, { memoized: true } as const)
 }
 
 /** Repeats a request that was refused for its region, for lack of Content-MD5, or for expired credentials. */
 function addCorrections(client: sdk.S3, learned: Learned, credentialsTimeoutMs: number): void {
-  // The SDK would wait forever for a `credential_process`.
+  // Fetch the credentials with a timeout, because the SDK would wait forever for a `credential_process`.
   const accessKeyId = async (forceRefresh: boolean): Promise<string> => {
     const deadline = AbortSignal.timeout(credentialsTimeoutMs)
     try {
@@ -121,7 +140,8 @@ function addCorrections(client: sdk.S3, learned: Learned, credentialsTimeoutMs: 
   }
   client.middlewareStack.add((next) => async (args) => {
     for (let corrections = 0; ; corrections++) {
-      // A concurrent request may learn the same first, so each compares with what it has used itself.
+      // Remember the settings of this attempt for the comparison below, because a concurrent request may correct
+      // `learned` first.
       const used = { accessKeyId: await accessKeyId(false), ...learned }
       try {
         return await next(args)
@@ -140,7 +160,10 @@ function addCorrections(client: sdk.S3, learned: Learned, credentialsTimeoutMs: 
   })
 }
 
-/** Hashes in slices. The SDK would block the event loop for a whole part, and Web Crypto would copy the part. */
+/**
+ * Computes a SHA-256 hash in slices, yielding to the event loop between them. The SDK would block the event loop for a
+ * whole upload part, and Web Crypto would copy the part.
+ */
 async function sha256(bytes: Uint8Array): Promise<string> {
   const hash = createHash('sha256')
   for (let at = 0; at < bytes.length; at += HASHED_BYTES_PER_TURN) {
@@ -175,7 +198,10 @@ function addDigests(client: sdk.S3, learned: Learned): void {
   )
 }
 
-/** The SDK takes any successful response, such as the page of a web server, for the listing of an empty bucket. */
+/**
+ * Rejects responses to a list request that are not bucket listings. The SDK would treat any successful response, such
+ * as a web server's page, as the listing of an empty bucket.
+ */
 function addListingCheck(client: sdk.S3): void {
   client.middlewareStack.add(
     (next, { commandName }) =>
@@ -184,11 +210,13 @@ function addListingCheck(client: sdk.S3): void {
         const { response } = result
         const isListing = commandName === 'ListObjectsV2Command' && sdk.HttpResponse.isInstance(response)
         if (!isListing || response.statusCode !== 200) return result
-        // `buffer` of node:stream/consumers would detach a buffer, which makes V8 discard most of its optimized code.
+        // Avoid `buffer` from node:stream/consumers here. That function detaches an ArrayBuffer, which makes V8 discard
+        // most of its optimized code.
         const body = Buffer.concat(await response.body.toArray())
         response.body = Readable.from(body)
         if (body.includes('ListBucketResult') || body.includes('</Error>')) return result
-        // An empty response means that the server gave up halfway, which is worth a retry.
+        // Report an empty response as status 503, so that the SDK retries. An empty response means that the server gave
+        // up halfway.
         throw Object.assign(new Error('the response is not a listing'), {
           $metadata: { httpStatusCode: body.length === 0 ? 503 : 200 },
         })

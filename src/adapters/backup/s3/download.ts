@@ -1,6 +1,6 @@
 /**
- * Reads an object or a range of it. The SDK does not retry a response that breaks off, so this module requests the
- * rest, of the same version of the object.
+ * Reads an object or a range of it. The SDK does not retry an interrupted response, so this module requests the
+ * remaining bytes from the same version of the object.
  */
 
 import { type Backoff, backoffMs } from '../../../kernel/backoff.ts'
@@ -13,7 +13,11 @@ import { statusOf } from './store-error.ts'
 
 const RESUME: Backoff = { firstMs: 200, maxMs: 5000 }
 
-/** @param to the end of the range (exclusive), or Infinity @returns fewer bytes if the object is shorter */
+/**
+ * Downloads a byte range of an object.
+ * @param to the end of the range (exclusive), or Infinity
+ * @returns the bytes of the range, or fewer bytes if the object is shorter
+ */
 export async function* download(
   client: S3,
   object: { readonly Bucket: string; readonly Key: string },

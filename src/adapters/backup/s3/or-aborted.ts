@@ -1,4 +1,4 @@
-/** Waits for work that ignores `signal`. Rejects with the signal's reason as soon as it fires. */
+/** Awaits work that cannot itself be aborted, but rejects with the abort reason as soon as `signal` is aborted. */
 export function orAborted<T>(work: Promise<T>, signal: AbortSignal): Promise<T> {
   return new Promise((resolve, reject) => {
     const abort = (): void => reject(signal.reason)

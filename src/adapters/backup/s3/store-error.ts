@@ -5,7 +5,7 @@
 
 import { CacheError, type ErrorCode } from '../../../kernel/errors.ts'
 
-/** `name` is the error code of the service, `code` that of the operating system. */
+/** An error from the AWS SDK. `name` is the service's error code, and `code` is the operating system's error code. */
 export interface SdkError extends NodeJS.ErrnoException {
   readonly $metadata?: { readonly httpStatusCode?: number; readonly attempts?: number }
   readonly $response?: { readonly headers: Readonly<Record<string, string>> }
@@ -16,10 +16,13 @@ const WRONG_REGION = /^((Permanent|Temporary)Redirect|AuthorizationHeaderMalform
 const BAD_CREDENTIALS = /^(ExpiredToken|InvalidAccessKeyId|InvalidToken|SignatureDoesNotMatch)/
 const MESSAGE_LENGTH_MAX = 300
 
-/** @param doing such as `writing s3://bucket/` */
+/**
+ * Converts an SDK error into a `CacheError`.
+ * @param doing a description of the failed operation, such as `writing s3://bucket/`
+ */
 export function storeError(doing: string, bucket: string, error: SdkError): CacheError {
   if (error instanceof CacheError) return error
-  // A syntax error quotes its input, which may be a file of tokens.
+  // Strip syntax errors from the message, because they quote their input, which may be a file with secret tokens.
   const plain = error.message
     .replace(/(SyntaxError|Deserialization error).*/s, '')
     .replace(/[\p{Cc}\s]+/gu, ' ')
@@ -32,7 +35,7 @@ export function statusOf(error: unknown): number | undefined {
   return (error as SdkError).$metadata?.httpStatusCode
 }
 
-/** The region of the bucket, if the error says that the request went to another one. */
+/** Returns the bucket's region, if the error says that the request went to the wrong region. */
 export function regionIn(error: SdkError): string | undefined {
   if (!WRONG_REGION.test(error.name) && statusOf(error) !== 301) return undefined
   return /^[a-z0-9-]{1,63}$/i.exec(error.$response?.headers['x-amz-bucket-region'] ?? error.Region ?? '')?.[0]

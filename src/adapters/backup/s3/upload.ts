@@ -15,7 +15,10 @@ const CONCURRENT_PARTS = 2
 /** How long aborting the multipart upload may delay the error. */
 const CLEANUP_MS_MAX = 5000
 
-/** The buffers of finished uploads, until the next object of a backup or the garbage collector takes them. */
+/**
+ * The buffers of finished uploads, kept for reuse by the next upload. The references are weak, so the garbage collector
+ * can free unused buffers.
+ */
 const spareBuffers: WeakRef<Buffer>[] = []
 
 /** @returns the number of bytes stored */
@@ -25,7 +28,8 @@ export async function upload(
   content: AsyncIterable<Uint8Array>,
   signal: AbortSignal,
 ): Promise<number> {
-  // The first failure cancels everything else, and is the reason of this signal.
+  // The first failure aborts this controller, which cancels all other requests. The error becomes the signal's
+  // `reason`.
   const failure = new AbortController()
   const abortSignal = AbortSignal.any([signal, failure.signal])
   const buffers: Buffer[] = []
@@ -66,7 +70,7 @@ export async function upload(
     return bytes
   } catch (error) {
     failure.abort(error)
-    // The content may hang, so nothing waits for it to end.
+    // Close the iterator without awaiting it, because the source of `content` may hang.
     parts.return(Buffer.alloc(0)).catch(() => {})
     await Promise.allSettled(uploads)
     if (UploadId !== undefined)
@@ -77,7 +81,10 @@ export async function upload(
   }
 }
 
-/** Only a successful upload passes its buffers on, because a failed request may still be sending them. */
+/**
+ * Saves buffers for the next upload. Call this function only after a successful upload, because a failed request may
+ * still be sending from its buffers.
+ */
 function keepForReuse(buffers: readonly Buffer[]): void {
   spareBuffers.push(...buffers.slice(-CONCURRENT_PARTS).map((buffer) => new WeakRef(buffer)))
 }
