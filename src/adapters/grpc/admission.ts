@@ -1,11 +1,12 @@
 /**
  * Decides which connections and Exchange streams a node accepts.
  *
- * One address may take all that there is, because a whole data centre may be behind it. Others still get some
- * (kernel/shares.ts). A refused connection is told why in an HTTP/2 GOAWAY, and a refused stream in an ERROR frame.
+ * One address may use up the whole limit, because an entire data centre may be behind that address. Other addresses
+ * still get a small share (kernel/shares.ts). The reason for a refusal is sent in an HTTP/2 GOAWAY for a connection,
+ * and in an ERROR frame for a stream.
  *
- * Clients never get the last files that the process may open. Half of those are for the connections of other nodes and
- * operators, and half for the node's own files and the connections that it opens.
+ * Some of the process's file descriptors are reserved, and clients never get them. Half of the reserve is for
+ * connections from other nodes and operators, and half is for the node's own files and outgoing connections.
  */
 
 import type { Socket } from 'node:net'
@@ -13,36 +14,47 @@ import { callerOf, Shares } from '../../kernel/shares.ts'
 import type { StreamService } from '../../wire/transport.ts'
 
 export interface AdmissionOptions {
-  /** Most open Exchange streams per service, so that clients cannot crowd out other nodes. */
+  /**
+   * The maximum number of open Exchange streams for each service. The limits are separate so that clients cannot crowd
+   * out other nodes.
+   */
   readonly streamsMax: Readonly<Record<StreamService, number>>
-  /** Most open Exchange streams on one connection. Default: as many as HTTP/2 announces. */
+  /**
+   * The maximum number of open Exchange streams on one connection. The default is the limit that the node announces in
+   * its HTTP/2 settings.
+   */
   readonly streamsPerConnectionMax?: number
-  /** Most open connections. Default 4,096, or four for each stream of clients if that is more. */
+  /**
+   * The maximum number of open connections. The default is 4,096 or four times the limit on client streams, whichever
+   * is greater.
+   */
   readonly connectionsMax?: number
-  /** Most open files of the process. Default: no limit. */
+  /** The process's limit on open files. By default, there is no limit. */
   readonly filesMax?: number
-  /** Most open connections from one address. Default: all. */
+  /** The maximum number of open connections from one address. By default, only the overall limit applies. */
   readonly connectionsPerAddressMax?: number | undefined
 }
 
 const CONNECTIONS_MAX = 4096
 const CONNECTIONS_PER_STREAM = 4
 /**
- * A proxy may carry the streams of many clients on one connection, up to the number that the node announces. A gRPC client
- * holds back its calls beyond it, also the one that would release a lock. So it exceeds the sum of the node's bounds on
- * calls that wait for locks, other unary calls, and streams of Subscribe and Watch.
+ * The limit on concurrent streams per connection that the node announces. A proxy may carry the streams of many clients
+ * on one connection, up to this limit.
+ *
+ * A gRPC client queues its calls beyond the limit, even a call that would release a lock. The limit therefore exceeds
+ * the sum of the node's limits on calls that wait for locks, on other unary calls, and on Subscribe and Watch streams.
  */
 export const STREAMS_PER_CONNECTION_MAX = 4096
 
 const SPARE_FILES = 1024
 const RAISE_FILES = 'raise the limit of open files (`ulimit -n`, or LimitNOFILE of systemd)'
 
-/** The connections up to which clients are accepted. */
+/** Returns the number of open connections up to which clients are accepted, given the limit on open files. */
 function clientFiles(filesMax: number): number {
   return filesMax - Math.min(SPARE_FILES, Math.floor(filesMax / 4))
 }
 
-/** What a node says at its start if it can't have as many clients as its configuration allows. */
+/** Returns a startup warning if the limit on open files is too low for the configured number of client streams. */
 export function filesWarning(streamsMax: number, filesMax: number): string | undefined {
   if (clientFiles(filesMax) >= streamsMax) return undefined
   return `this process may open ${filesMax} files, which is enough for ${clientFiles(filesMax)} of the ${streamsMax} client streams that limits.streams allows: ${RAISE_FILES} to at least ${streamsMax + SPARE_FILES}`
@@ -65,18 +77,21 @@ export class Admission {
     this.#streams = { cache: new Shares(streamsMax.cache), cluster: new Shares(streamsMax.cluster) }
   }
 
-  /** Open Exchange streams. */
+  /** The number of open Exchange streams. */
   get streams(): number {
     return this.#streams.cache.used + this.#streams.cluster.used
   }
 
-  /** Whether clients have more than half of the streams or files that they can get. */
+  /** Whether clients use more than half of the streams or file descriptors that are available to them. */
   get isCrowded(): boolean {
     const { used, max } = this.#streams.cache
     return 2 * used > max || 2 * this.#connections.used > clientFiles(this.#filesMax)
   }
 
-  /** Counts a new connection until it ends. @returns why it is refused, if it is */
+  /**
+   * Admits a new connection, and counts it until it closes.
+   * @returns the reason for refusing the connection, or undefined if it is admitted
+   */
   connected(socket: Socket): string | undefined {
     const caller = callerOf(`${socket.remoteAddress}:${socket.remotePort}`)
     const own = this.#connections.of(caller)
@@ -89,7 +104,10 @@ export class Admission {
     return undefined
   }
 
-  /** @param connection `host:port` of the other end. @returns the reason for refusing another stream, if any */
+  /**
+   * Returns the reason for refusing another stream on a connection, or undefined if the stream is allowed.
+   * @param connection the peer's address, as `host:port`
+   */
   refusal(service: StreamService, connection: string): string | undefined {
     const onConnection = this.#streamsByConnection.get(connection) ?? 0
     if (onConnection >= (this.#options.streamsPerConnectionMax ?? STREAMS_PER_CONNECTION_MAX)) {

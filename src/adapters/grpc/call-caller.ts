@@ -1,6 +1,6 @@
 /**
- * Who makes an ordinary gRPC call: the owner of the token in its metadata (`authorization: Bearer TOKEN`, RFC 6750), or
- * of the certificate of its connection.
+ * Identifies the caller of an ordinary gRPC call, by the token in the call's metadata (`authorization: Bearer TOKEN`,
+ * RFC 6750) or by the connection's client certificate.
  */
 
 import { X509Certificate } from 'node:crypto'
@@ -15,7 +15,7 @@ import { bearerTokenOf } from '../../security/tokens.ts'
 import type { Remote } from '../../wire/transport.ts'
 import { remoteCertificate } from '../tls/remote-certificate.ts'
 
-/** What this needs of a call, unary or not. */
+/** The members of a unary or streaming call that are needed to identify the caller. */
 export type CalledBy = Pick<ServerUnaryCall<unknown, unknown>, 'metadata' | 'getPeer' | 'getAuthContext'>
 
 export interface CallPorts {
@@ -24,7 +24,10 @@ export interface CallPorts {
   readonly refused: ReportRefusal
 }
 
-/** @throws CacheError UNAUTHENTICATED, which is recorded as a refusal of `action` */
+/**
+ * Authenticates the caller.
+ * @throws CacheError UNAUTHENTICATED, which is recorded in the audit log as a refusal of `action`
+ */
 export async function callerOf(
   call: CalledBy,
   action: AuditAction,
@@ -42,7 +45,10 @@ export async function callerOf(
   }
 }
 
-/** grpc-js shows certificates that a trusted authority signed, and no others. */
+/**
+ * Returns the caller's certificate unless it has expired. grpc-js exposes only certificates that a trusted authority
+ * has signed.
+ */
 function certificateOf(call: CalledBy): Remote['tls'] & object {
   const { sslPeerCertificate } = call.getAuthContext()
   if (sslPeerCertificate === undefined) return {}

@@ -1,6 +1,7 @@
 /**
- * What carries the gRPC messages of one Exchange stream over HTTP/2: node:http2 (http2-carrier.ts), or the direct path between
- * two of our own ends (direct/). exchange-stream.ts is the same on both.
+ * A carrier transports the gRPC messages of one Exchange stream over HTTP/2. One implementation uses node:http2
+ * (http2-carrier.ts). The other is the direct path (direct/), a minimal HTTP/2 implementation for connections with
+ * ringcache at both ends. exchange-stream.ts works the same way on both carriers.
  */
 
 import type { CacheError } from '../../kernel/errors.ts'
@@ -8,59 +9,77 @@ import type { StreamPings } from './stream-pings.ts'
 
 export interface CarrierEvents {
   /**
-   * Receives the bytes from `start` to `end`. They are valid until it returns, unless `keep` was asked for them.
-   * @returns up to where it took them. It takes less than all only after `pause`, and gets the rest again after `resume`.
+   * Receives the bytes from `start` to `end`. The bytes are valid only until this method returns, unless they are
+   * retained with `keep`.
+   * @returns the position up to which the bytes were consumed. The position is below `end` only after `pause`, and the
+   * remaining bytes are delivered again after `resume`.
    */
   data(bytes: Uint8Array, start: number, end: number): number
-  /** The queue is empty. */
+  /** Called when the send queue has become empty. */
   drained(): void
-  /** The peer has ended its direction, and all its data is delivered. */
+  /** Called when the peer has finished sending, and all its data has been delivered. */
   ended(): void
-  /** Nothing more can be sent or received. */
+  /** Called when the stream has closed, so that nothing more can be sent or received. */
   closed(): void
 }
 
 export interface Outlet {
-  /** Bytes that are not yet passed to the network. */
+  /** The number of bytes that have not been passed to the network yet. */
   readonly queuedBytes: number
   /** Sends a copy of the message. */
   send(message: Uint8Array): void
-  /** Sends a copy of `head` and then the parts themselves, of which there is at least one, as one message. */
+  /**
+   * Sends `head` followed by `parts` as one message. `head` is copied, but the parts are not. `parts` must not be
+   * empty.
+   */
   sendParts(head: Uint8Array, parts: readonly Uint8Array[], sent: () => void): void
-  /** As `FrameStream.join`. node:http2 does that by itself. */
+  /**
+   * Combines the sends of the current tick into one socket write (see `FrameStream.join`). node:http2 combines writes
+   * by itself, so its carrier omits this method.
+   */
   join?(): void
-  /** Ends this direction after what is queued. */
+  /** Ends the sending direction once the queued data has been sent. */
   end(): void
-  /** Drops what is queued, and ends both directions. */
+  /** Drops the queued data, and ends both directions of the stream. */
   abort(): void
 }
 
 export interface Carrier extends Outlet {
-  /** Absent on the direct path, and for an accepted peer that does not know them. */
+  /**
+   * The pings that travel inside the stream. The field is undefined on the direct path, and on an accepted stream whose
+   * peer does not support such pings.
+   */
   readonly pings?: StreamPings | undefined
-  /** May deliver what has already arrived. */
+  /** Starts reporting to `events`. Data that has already arrived may be delivered during this call. */
   start(events: CarrierEvents): void
-  /** Returns bytes that stay valid, for a view of those that `data` is receiving. */
+  /**
+   * Retains a part of the bytes that `CarrierEvents.data` is receiving. The returned bytes stay valid after `data`
+   * returns.
+   */
   keep(view: Uint8Array): Uint8Array
   pause(): void
-  /** May deliver what has arrived meanwhile. */
+  /** Resumes delivery. Data that arrived during the pause may be delivered during this call. */
   resume(): void
 }
 
 export interface AcceptedCarrier extends Carrier {
-  /** Lets the peer send so many bytes ahead. */
+  /** Widens the flow-control window, so that the peer may have `windowBytes` bytes in flight. */
   widen(windowBytes: number): void
 }
 
 export interface DialledCarrier extends Carrier {
-  /** Called once, when the node has accepted the stream, or with the error if something else has answered. */
+  /**
+   * Called once when the response arrives: without an argument if the node has accepted the stream, or with an error if
+   * something other than a node has answered.
+   */
   onAnswer: (refusal?: CacheError) => void
   /**
-   * Sends a ping of HTTP/2, which a proxy answers itself. On the direct path, anything that arrives counts as its answer.
-   * @param mustReturn only the ping's own answer counts, because other bytes may have waited to be read for a long time
+   * Sends an HTTP/2 PING, which a proxy answers itself. On the direct path, any incoming data counts as the answer.
+   * @param mustReturn whether only the ping's own acknowledgement counts, because other data may have been waiting
+   * unread for a long time
    */
   ping(answered: () => void, mustReturn?: boolean): void
-  /** Why the stream has ended. Undefined if the node has ended it in an orderly way. */
+  /** Returns the error that ended the stream, or undefined if the node ended the stream normally. */
   failure(): CacheError | undefined
   /** Closes the connection. */
   destroy(): void

@@ -1,12 +1,12 @@
 /**
  * HTTP/2 settings shared by both ends of an Exchange stream.
  *
- * - The dialling end has a wide flow-control window, so that a batch or a medium value needs no round trip for window
- *   updates. The accepting end opens the same window for other nodes, for the operations of each client once it is
- *   authenticated, and for the first BULK_STREAMS_WIDE bulk streams. The first FAR_STREAMS_WIDE streams from other sites
- *   get 4 MiB. All other streams keep HTTP/2's 64 KiB, unless they share a connection with a wider one. A node holds at most
- *   a window of a stream that it does not read.
- * - Keepalive pings detect a peer that hangs or is unreachable within `KEEPALIVE_TIME_MS + KEEPALIVE_TIMEOUT_MS`. Unused
+ * - The dialling end has a wide flow-control window, so that a batch or a medium-sized value needs no round trip for
+ *   window updates. The accepting end opens a wide window for other nodes, for the operations stream of each
+ *   authenticated client, and for the first BULK_STREAMS_WIDE bulk streams. The first FAR_STREAMS_WIDE streams from
+ *   other sites get 4 MiB. All other streams keep HTTP/2's 64 KiB, unless they share a connection with a stream that
+ *   has a wider window. A node buffers at most one window of data for a stream that it is not reading.
+ * - Keepalive pings detect a hanging or unreachable peer within `KEEPALIVE_TIME_MS + KEEPALIVE_TIMEOUT_MS`. Unused
  *   streams between nodes are pinged less often (keepalive.ts).
  */
 
@@ -18,22 +18,34 @@ export const EXCHANGE_PATHS: Readonly<Record<StreamService, string>> = {
   cluster: '/ringcache.v1.Cluster/Exchange',
 }
 
-/** Largest gRPC message of an Exchange stream that the accepting end takes, and the dialling end, in bytes. */
+/**
+ * The size limits in bytes for a gRPC message on an Exchange stream. The accepting end receives up to
+ * MESSAGE_BYTES_MAX, and the dialling end up to ANSWER_BYTES_MAX.
+ */
 export const MESSAGE_BYTES_MAX: number = FRAME_BYTES_MAX + FRAME_HEADROOM
 export const ANSWER_BYTES_MAX: number = RESPONSE_BYTES_MAX + FRAME_HEADROOM
 /**
- * Bytes that may be in flight or unread. nghttp2 renews a window when half of it is used, so only the other half is
- * always there: it holds 1 MiB of values with their keys. A wider one is slower on loopback, because waiting data costs
- * memory and garbage collection.
+ * The size of a wide flow-control window, which limits the bytes that are in flight or unread. nghttp2 renews a window
+ * once half of it is used, so only half is always available. That half fits 1 MiB of values with their keys. A wider
+ * window is slower on loopback, because buffered data costs memory and garbage collection.
  */
 export const WINDOW_BYTES: number = 2304 * 1024
-/** The window of a client's bulk stream at a node, and how many streams have it at a time. */
+/**
+ * The flow-control window that a node gives to a client's bulk stream (the stream for large values), and the number of
+ * streams that may have this window at a time.
+ */
 export const BULK_WINDOW_BYTES: number = 1024 * 1024
 export const BULK_STREAMS_WIDE = 64
-/** The same for streams that import from another site. Enough for 10 MB/s and more at a round trip of 200 ms. */
+/**
+ * The flow-control window for streams that import from another site, and the number of streams that may have this
+ * window at a time. The window allows at least 10 MB/s at a round-trip time of 200 ms.
+ */
 export const FAR_WINDOW_BYTES: number = 4 * 1024 * 1024
 export const FAR_STREAMS_WIDE = 16
-/** HTTP/2's default of 16 KiB would split a large value into many small pieces, each with its own event. */
+/**
+ * The maximum size of an HTTP/2 DATA frame. The default of 16 KiB would split a large value into many small pieces,
+ * each with its own event.
+ */
 export const DATA_FRAME_BYTES_MAX: number = 256 * 1024
 export const KEEPALIVE_TIME_MS = 2_000
 export const KEEPALIVE_TIMEOUT_MS = 3_000

@@ -1,9 +1,10 @@
 /**
- * The dialling end of an Exchange stream. Each stream has its own connection, opened and closed with it. That separates
- * lanes and services, reports a refused connection at once, and releases everything on abort.
+ * The dialling end of an Exchange stream. Each stream has its own connection, which is opened and closed with the
+ * stream. This keeps the traffic of different lanes and services apart, reports a refused connection at once, and
+ * releases all resources on abort.
  *
- * Pings detect a node that hangs or is unreachable (keepalive.ts). They travel inside the stream where a proxy may be on the
- * way and the node knows such pings (stream-pings.ts).
+ * Pings detect a node that hangs or is unreachable (keepalive.ts). If a proxy may sit between the two ends, the pings
+ * travel inside the stream, provided that the node supports such pings (stream-pings.ts).
  */
 
 import { CacheError } from '../../kernel/errors.ts'
@@ -17,7 +18,10 @@ import { ExchangeStream } from './exchange-stream.ts'
 import type { Watched } from './keepalive.ts'
 
 const CONNECT_TIMEOUT_MS = 1_000
-/** Leaves the first call after a freeze enough of its default timeout to connect again. */
+/**
+ * The ping timeout after the process was frozen. The timeout is short, so that the first call after the freeze can
+ * still reconnect within its default timeout.
+ */
 const THAWED_PING_MS = 500
 const PINGS_UNTIL_REST = 2
 
@@ -29,7 +33,7 @@ export class GrpcClientStream extends ExchangeStream implements Watched {
   #carrier: DialledCarrier | undefined
   #pingDeadline: NodeJS.Timeout | undefined
   #isPingAnswered = false
-  /** Pings that were answered since data last arrived. */
+  /** The number of pings that were answered since data last arrived. */
   #idlePings = 0
 
   constructor(
@@ -66,14 +70,18 @@ export class GrpcClientStream extends ExchangeStream implements Watched {
     return this.#isOfClient && this.#idlePings >= PINGS_UNTIL_REST
   }
 
-  /** A client may be sent something at any time. A node expects answers, and that the peer takes what is queued. */
+  /**
+   * Whether activity from the peer is expected. An active client may receive data at any time. A node expects activity
+   * only while it awaits an answer or has data queued.
+   */
   get expectsData(): boolean {
     return (this.#isOfClient && !this.isResting) || this.isUnanswered || this.queuedBytes > 0
   }
 
   /**
-   * Checks only the connection to the next hop: a proxy ends the stream if the node has dropped it, and a busy node behind it
-   * may need longer. Nodes judge each other by gossip, which allows for their own pauses.
+   * Checks a client's connection after the process was frozen. The ping goes only to the next hop, because a proxy ends
+   * the stream if the node has dropped it, and a busy node behind the proxy may need longer to answer. Nodes skip this
+   * check: they monitor each other by gossip, which allows for their own pauses.
    */
   thawed(): void {
     if (!this.#isOfClient) return
@@ -94,7 +102,8 @@ export class GrpcClientStream extends ExchangeStream implements Watched {
       const message = `${this.#address} did not answer a ping within ${timeoutMs} ms`
       this.abort(new CacheError('UNAVAILABLE', message, { node: this.#address, failure: 'timeout' }))
     }
-    // After a stall of the event loop, timers run before pending input is read. Read it first.
+    // Defer the timeout with `setImmediate`, so that pending input is read first. After a stall of the event loop,
+    // timers run before input is read.
     const deadline: NodeJS.Timeout = setTimeout(() => setImmediate(giveUp), timeoutMs)
     this.#pingDeadline = deadline
     way.ping(() => {
@@ -128,7 +137,8 @@ export class GrpcClientStream extends ExchangeStream implements Watched {
 
   #opened(carrier: DialledCarrier, early: EarlyFrames): void {
     this.#carrier = carrier
-    // The handler is about to be told of the abort, and the carrier is destroyed then.
+    // An aborted stream needs no cleanup here. The handler is about to be notified, and `released` destroys the carrier
+    // at that point.
     if (this.state === 'aborted') return
     carrier.onAnswer = (refusal) => {
       if (this.state !== 'connecting') return

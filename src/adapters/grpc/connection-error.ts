@@ -15,7 +15,10 @@ const NO_WAY: ReadonlySet<string> = new Set([
   'ENFILE',
 ])
 
-/** @param cause undefined if the peer closed the connection */
+/**
+ * Builds the error for a failed connection.
+ * @param cause the underlying error, or undefined if the peer closed the connection
+ */
 export function errorOfConnection(cause: Error | undefined, address: string): CacheError {
   if (cause instanceof CacheError) return cause
   const what = statusText(messageOf(cause))
@@ -25,22 +28,27 @@ export function errorOfConnection(cause: Error | undefined, address: string): Ca
   })
 }
 
-/** If all addresses of a host name fail, their error has no message of its own. */
+/**
+ * Returns an error's message. If all addresses of a host name fail, the resulting `AggregateError` has no message, so
+ * the messages of its inner errors are joined.
+ */
 function messageOf(error: Error | undefined): string {
   if (error instanceof AggregateError) return error.errors.map(messageOf).join('; ')
   return error?.message ?? 'the connection was lost'
 }
 
-/** Classifies a system error. Without one the result is `reset`, because the peer closed the connection. */
+/** Classifies a system error. If there is no error, the peer closed the connection, and the result is `reset`. */
 function failureOf(error: Error | undefined): { failure?: ConnectionFailure } {
-  // A host name may have several addresses: the connection was refused only if each of them refused. A stream opened
-  // before the connection was established is cancelled, with the connection's error as its cause.
+  // Unwrap the underlying errors. A stream that was opened before the connection was established is cancelled with the
+  // connection's error as its `cause`. A host name may have several addresses, and the connection counts as refused
+  // only if every address refused it.
   const reason = error?.cause instanceof Error ? error.cause : error
   const errors: readonly Error[] = reason instanceof AggregateError ? reason.errors : reason ? [reason] : []
   const codes = errors.map(codeOf)
   if (codes.length > 0 && codes.every((code) => code === 'ECONNREFUSED')) return { failure: 'refused' }
   if (codes.includes('ETIMEDOUT')) return { failure: 'timeout' }
-  // An unresolved name or an unreachable network says nothing about the process.
+  // Leave the failure unclassified, because an unresolved name or an unreachable network says nothing about the peer's
+  // process.
   if (codes.some((code) => code !== undefined && NO_WAY.has(code))) return {}
   return { failure: 'reset' }
 }

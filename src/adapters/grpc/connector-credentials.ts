@@ -1,7 +1,7 @@
 /**
- * Lets grpc-js use the connections of TlsConnector, so that every connection is made and checked in the same way. The
- * methods that begin with an underscore are grpc-js's own: the release is pinned, and the tests of administration over
- * TLS fail if they change.
+ * Lets grpc-js connect through `TlsConnector`, so that every connection is made and checked in the same way. The
+ * methods that begin with an underscore are internals of grpc-js. Its version is pinned, and the tests of admin calls
+ * over TLS fail if these methods change.
  */
 
 import type { Socket } from 'node:net'
@@ -13,12 +13,12 @@ import type { TlsConnector } from '../tls/tls-connector.ts'
 type Connector = ReturnType<ChannelCredentials['_createSecureConnector']>
 
 export class ConnectorCredentials extends ChannelCredentials {
-  /** Why the last connection was not safe, if so. */
+  /** The TLS error of the last connection attempt, if there was such an error. */
   failure: CacheError | undefined
   readonly #tls: TlsConnector
   readonly #address: Address | undefined
 
-  /** @param address `host:port` */
+  /** @param address the node's address, as `host:port` */
   constructor(tls: TlsConnector, address: string) {
     super()
     this.#tls = tls

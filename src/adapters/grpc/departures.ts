@@ -1,11 +1,12 @@
 /**
- * Handles clients that die, however many do so together.
+ * Cleans up after clients that die, even when many die at once.
  *
- * The system reports all closed sockets in one turn of the event loop, and thousands of them would stall the node until
- * the others replace it. So they are released over several turns.
+ * The operating system reports all closed sockets in one event-loop turn. Releasing thousands of sockets at once would
+ * stall the node until the other nodes replace it, so the sockets are released over several turns.
  *
- * A client whose machine or network is gone closes nothing, and keeps its place until a ping finds out. In a crowded node
- * each newcomer has some others pinged ahead of time, so that the dead leave faster than the places run out.
+ * A client whose machine or network is gone does not close its connection, and occupies a slot until a ping fails. When
+ * a node is short of slots, each new connection triggers early pings on a few existing connections, so that dead
+ * connections are removed faster than the slots run out.
  */
 
 import type { Socket } from 'node:net'
@@ -20,16 +21,21 @@ export interface Connection {
   once(event: 'close', listener: () => void): unknown
 }
 
-/** Releasing a connection takes up to 0.5 ms. */
+/**
+ * The maximum number of connections that are released per event-loop turn. Releasing a connection takes up to 0.5 ms.
+ */
 export const RELEASES_PER_TURN = 64
 const PROBES_PER_NEWCOMER = 4
-/** A connection that is younger, or was probed since, is taken to be alive. */
+/** A connection that was opened or successfully probed within this time is assumed to be alive. */
 const PROBE_AFTER_MS = 1000
 
 export class Departures {
   readonly #pingTimeoutMs: number
   readonly #releases = new TaskQueue(systemScheduler, RELEASES_PER_TURN)
-  /** When each was last known to be alive, the earliest first. Those that are being probed are missing. */
+  /**
+   * The time at which each connection was last known to be alive, earliest first. A connection is removed from the map
+   * while it is being probed.
+   */
   readonly #aliveMs = new Map<Connection, number>()
 
   constructor(pingTimeoutMs: number) {
@@ -37,28 +43,31 @@ export class Departures {
   }
 
   /**
-   * Makes the socket wait in the queue when it is destroyed. Its `close` event, and all that follows, comes after that.
+   * Routes the socket's destruction through the release queue. The `close` event, and all cleanup that it triggers, is
+   * delayed until the queued task has run.
    */
   pace(socket: Socket): void {
     const destroy = socket._destroy
     socket._destroy = (error, done) => {
-      // Node.js throws if a destroyed socket still reads. Its own `_destroy` prevents that in the same way.
+      // Discard further reads, because Node.js throws if a destroyed socket still reads. The original `_destroy` does
+      // the same.
       const handle: { onread?: () => void } | null = Reflect.get(socket, '_handle')
       if (handle) handle.onread = () => {}
       this.#releases.await(() => destroy.call(socket, error, done))
     }
-    // Otherwise Node.js would end this direction first, with a system call in the turn in which the other one ends.
+    // Queue the call of `end` too. Without `allowHalfOpen`, Node.js would make that system call in the same event-loop
+    // turn in which the peer ends its side.
     socket.allowHalfOpen = true
     socket.once('end', () => this.#releases.await(() => socket.destroyed || socket.end()))
   }
 
-  /** Includes a client's connection in the probes. */
+  /** Registers a client's connection, so that `probe` may ping it. */
   watch(connection: Connection): void {
     this.#aliveMs.set(connection, performance.now())
     connection.once('close', () => this.#aliveMs.delete(connection))
   }
 
-  /** Pings the connections that were not checked for the longest time, and ends those that do not answer. */
+  /** Pings the connections that have gone unchecked the longest, and destroys any connection that does not answer. */
   probe(): void {
     const beforeMs = performance.now() - PROBE_AFTER_MS
     let left = PROBES_PER_NEWCOMER
@@ -71,9 +80,9 @@ export class Departures {
   }
 
   /**
-   * Pings the connection whenever nothing has arrived for the time limit of a ping, and ends it if it does not answer. grpc-js
-   * does the like for its own connections.
-   * @param takeActivity whether anything has arrived since its last call
+   * Pings the connection whenever it has been silent for the length of the ping timeout, and destroys the connection if
+   * no answer arrives. grpc-js has a similar keepalive for its own connections.
+   * @param takeActivity returns whether any data has arrived since the function was last called
    */
   keepAlive(connection: Connection, takeActivity: () => boolean): void {
     const check = (): unknown => takeActivity() || connection.destroyed || this.#ping(connection)
@@ -83,7 +92,8 @@ export class Departures {
 
   #ping(connection: Connection, answered?: () => void): void {
     let isAnswered = false
-    // After a stall of the event loop, timers run before pending input is read. Read it first.
+    // Defer the timeout with `setImmediate`, so that pending input is read first. After a stall of the event loop,
+    // timers run before input is read.
     const giveUp = (): unknown => setImmediate(() => isAnswered || connection.destroy())
     const deadline = setTimeout(giveUp, this.#pingTimeoutMs).unref()
     connection.ping(() => {

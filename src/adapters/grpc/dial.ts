@@ -1,8 +1,10 @@
 /**
- * Makes the connection of an Exchange stream, and chooses its path.
+ * Opens the connection of an Exchange stream, and chooses between the direct path (ringcache's own minimal HTTP/2) and
+ * node:http2.
  *
- * The direct path is tried first on every connection, and a failure is not remembered. Streams live long, so the second
- * connection costs little, and a node that has been upgraded gets the direct path at once.
+ * The direct path is tried first on every connection, and a failure is not remembered, so an upgraded node gets the
+ * direct path at once. Falling back to node:http2 takes a second connection, which costs little because streams are
+ * long-lived.
  */
 
 import type { Socket } from 'node:net'
@@ -17,14 +19,14 @@ import { DialledDirect } from './direct/direct-ends.ts'
 import { offerDirect } from './direct/opening.ts'
 
 export interface DialSettings {
-  /** Makes encrypted connections. Undefined: nothing is encrypted. */
+  /** The connector for encrypted connections, or undefined if connections are not encrypted. */
   readonly tls: TlsConnector | undefined
   readonly isDirect: boolean
 }
 
 /**
- * Calls `opened` with the carrier, unless the signal has ended the attempt.
- * @throws CacheError when the address is invalid or the connection is not safe; an error of Node.js when there is no connection
+ * Connects to `address` and calls `opened` with the carrier, unless `signal` has aborted the attempt.
+ * @throws CacheError if the address is invalid or the TLS checks fail, or a Node.js error if no connection can be made
  */
 export async function dial(
   address: string,

@@ -9,14 +9,15 @@ import { isDirectPathOn } from './direct/opening.ts'
 import { Keepalive } from './keepalive.ts'
 
 export class GrpcDialer implements Dialer {
-  /** Each with the promise of its end. */
+  /** The open streams, each with a promise that resolves when the stream has closed. */
   readonly #streams: Map<GrpcClientStream, Promise<void>> = new Map()
   readonly #keepalive = new Keepalive()
   readonly #settings: DialSettings
 
   /**
-   * @param tls makes encrypted connections. Default: nothing is encrypted.
-   * @param isDirect whether to try the direct path. Default: as RINGCACHE_DIRECT says.
+   * @param tls the connector for encrypted connections. By default, connections are not encrypted.
+   * @param isDirect whether to try the direct path before node:http2. The default comes from the environment variable
+   * RINGCACHE_DIRECT.
    */
   constructor(tls?: TlsConnector, isDirect: boolean = isDirectPathOn(process.env)) {
     this.#settings = { tls, isDirect }

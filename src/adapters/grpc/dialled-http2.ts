@@ -1,4 +1,7 @@
-/** The dialling end of an Exchange stream on node:http2. Anything may answer there: a node, a proxy or a web server. */
+/**
+ * The dialling end of an Exchange stream on node:http2. The peer may turn out to be a node, a proxy or an unrelated web
+ * server.
+ */
 
 import { type ClientHttp2Session, connect, type IncomingHttpHeaders } from 'node:http2'
 import type { Socket } from 'node:net'
@@ -12,7 +15,10 @@ import { Http2Carrier } from './http2-carrier.ts'
 import { errorOfStatus, Status } from './status.ts'
 import { PINGS_HEADER } from './stream-pings.ts'
 
-/** Later than the ping that follows data (keepalive.ts), which makes the PONG needless. */
+/**
+ * The delay before received data is acknowledged with a PONG. The keepalive ping that follows data (keepalive.ts) comes
+ * earlier, and then makes the PONG unnecessary.
+ */
 const PONG_AFTER_MS = 2_500
 
 export class DialledHttp2 extends Http2Carrier implements DialledCarrier {
@@ -21,7 +27,7 @@ export class DialledHttp2 extends Http2Carrier implements DialledCarrier {
   readonly #session: ClientHttp2Session
   /** The status with which the node ended the stream. */
   #status: { readonly code: number; readonly details: string } | undefined
-  /** The first error, which is the cause of later ones. */
+  /** The first error on the connection. Later errors are only its consequences. */
   #broken: NodeJS.ErrnoException | undefined
   /** Whether the peer's first HTTP/2 frame has arrived. */
   #speaksHttp2 = false
@@ -46,7 +52,7 @@ export class DialledHttp2 extends Http2Carrier implements DialledCarrier {
       this.#broken ??= error
     }
     session.on('error', broke)
-    // A node that refuses a connection says why.
+    // A node that refuses a connection gives the reason in its GOAWAY frame.
     session.once('goaway', (_code, _lastStream, reason) => {
       const text = reason?.toString() ?? ''
       if (text !== '') this.#broken = new Error(text)
@@ -79,7 +85,7 @@ export class DialledHttp2 extends Http2Carrier implements DialledCarrier {
     this.#session.destroy()
   }
 
-  /** The node accepts a stream by sending its headers. */
+  /** Handles the response headers, with which a node accepts the stream. */
   #responded(headers: IncomingHttpHeaders & { ':status'?: number | undefined }): void {
     this.#note(headers)
     const httpStatus = headers[':status'] ?? 0
@@ -88,7 +94,7 @@ export class DialledHttp2 extends Http2Carrier implements DialledCarrier {
     if (httpStatus === 200 && isGrpc(type)) this.onAnswer()
     else if (status !== undefined && status.code !== Status.OK)
       this.onAnswer(errorOfStatus(status, this.#address))
-    // The body is a page for humans, not frames.
+    // Report an HTTP error, because the body of this response is a web page and holds no frames.
     else this.onAnswer(errorOfHttp(httpStatus, type, this.#address))
   }
 
@@ -103,7 +109,7 @@ export class DialledHttp2 extends Http2Carrier implements DialledCarrier {
   }
 }
 
-/** gRPC percent-encodes its messages. */
+/** Decodes the `grpc-message` header, which gRPC percent-encodes. */
 function decodeDetails(text: string): string {
   try {
     return decodeURIComponent(text)

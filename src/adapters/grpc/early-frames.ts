@@ -1,11 +1,14 @@
-/** Keeps what is sent on a stream until it has a carrier. */
+/** Buffers the messages that are sent on a stream before its connection is ready. */
 
 import type { Outlet } from './carrier.ts'
 
 export class EarlyFrames implements Outlet {
   queuedBytes = 0
   #calls: ((outlet: Outlet) => void)[] = []
-  /** For senders who wait to reuse their bytes. */
+  /**
+   * The `sent` callbacks of the buffered messages. `abort` calls them, because the senders are waiting to reuse their
+   * buffers.
+   */
   #drops: (() => void)[] = []
 
   send(message: Uint8Array): void {

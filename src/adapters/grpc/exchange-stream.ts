@@ -21,8 +21,11 @@ import { PING_BYTES } from './stream-pings.ts'
 const CLOSE_TIMEOUT_MS = 2_000
 
 /**
- * `connecting`: the peer has not accepted yet. `closing`: our end is queued after our frames. `aborted`: the stream was
- * reset and the handler will be notified. `closed`: the handler was notified.
+ * The state of a stream:
+ * - `connecting`: the peer has not accepted the stream yet.
+ * - `closing`: the end of the stream is queued behind the outgoing frames.
+ * - `aborted`: the stream was reset, and the handler will be notified.
+ * - `closed`: the handler has been notified.
  */
 type State = 'connecting' | 'open' | 'closing' | 'aborted' | 'closed'
 
@@ -36,13 +39,13 @@ export abstract class ExchangeStream extends MessageReader implements FrameStrea
   protected isUnanswered = false
   /** The reason why this side aborted; reported instead of the resulting errors. */
   protected failure: CacheError | undefined
-  /** The carrier, or what keeps the frames until there is one. */
+  /** The destination of outgoing frames: the carrier, or a buffer that holds the frames until a carrier is attached. */
   #outlet: Outlet
   #carrier: Carrier | undefined
   #timer: NodeJS.Timeout | undefined
   #paused = false
   #aboveMark = false
-  /** The peer has ended its direction. Takes effect once the stream is not paused. */
+  /** Whether the peer has finished sending. The end is handled only while the stream is not paused. */
   #remoteEnded = false
 
   protected constructor(state: 'connecting' | 'open', outlet: Outlet, messageBytesMax: number) {
@@ -93,7 +96,7 @@ export abstract class ExchangeStream extends MessageReader implements FrameStrea
   resume(): void {
     if (!this.#paused) return
     this.#paused = false
-    // Nothing is delivered from inside this call.
+    // Resume on the next tick, so that no frame is delivered synchronously from inside this call.
     process.nextTick(() => {
       if (!this.#paused) this.#carrier?.resume()
       this.#checkRemoteEnd()
@@ -132,13 +135,13 @@ export abstract class ExchangeStream extends MessageReader implements FrameStrea
     this.finish()
   }
 
-  /** The peer has ended its direction normally. */
+  /** Called when the peer has ended its side of the stream normally. */
   protected abstract remoteEnded(): void
-  /** The stream has ended. Returns the error for the handler, if any. */
+  /** Returns the error to report to the handler, if any, after the stream has ended. */
   protected abstract reason(): CacheError | undefined
   /** Called just before the handler is notified, to release resources. */
   protected abstract released(): void
-  /** The frame is malformed or the handler failed. */
+  /** Called when a received frame is malformed, or when the handler has thrown an error. */
   protected abstract rejected(error: CacheError): void
 
   protected isReading(): boolean {
@@ -157,7 +160,10 @@ export abstract class ExchangeStream extends MessageReader implements FrameStrea
     this.handler?.frame(isKept && isInChunk ? carrier.keep(body) : body)
   }
 
-  /** Sends on the carrier, and delivers its frames to the handler from now on. */
+  /**
+   * Attaches the carrier. From now on, the stream sends through the carrier and delivers incoming frames to the
+   * handler.
+   */
   protected attach(carrier: Carrier): void {
     this.#outlet = carrier
     this.#carrier = carrier
@@ -169,7 +175,7 @@ export abstract class ExchangeStream extends MessageReader implements FrameStrea
     this.state = 'closing'
     this.startTimer(CLOSE_TIMEOUT_MS, () => this.abort(this.failure))
     this.#outlet.end()
-    // Further data is discarded, but must be read to reach the end.
+    // Resume reading. Further data is discarded, but must be read to reach the end of the stream.
     this.resume()
   }
 
@@ -182,7 +188,7 @@ export abstract class ExchangeStream extends MessageReader implements FrameStrea
     process.nextTick(() => this.finish())
   }
 
-  /** Notifies the handler, once. */
+  /** Marks the stream as closed and notifies the handler. Further calls do nothing. */
   protected finish(): void {
     if (this.state === 'closed') return
     const error = this.reason()
@@ -208,7 +214,7 @@ export abstract class ExchangeStream extends MessageReader implements FrameStrea
     return this.state === 'open' || this.state === 'connecting'
   }
 
-  /** To be called after each write. */
+  /** Returns whether the send queue has room for more data. Call this method after each write. */
   #mayGoOn(): boolean {
     this.isUnanswered = true
     if (this.#outlet.queuedBytes <= QUEUE_HIGH_BYTES) return true

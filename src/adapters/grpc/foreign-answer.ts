@@ -54,7 +54,7 @@ export function errorOfHttp(httpStatus: number, type: string, address: string): 
   )
 }
 
-/** The first bytes received were not HTTP/2. */
+/** Builds the error for a peer whose first bytes were not HTTP/2. */
 export function errorOfOtherProtocol(address: string): CacheError {
   return new CacheError(
     'UNAVAILABLE',

@@ -1,17 +1,19 @@
-/** Asks a node's health service (health.ts). Nodes answer it without TLS and without credentials. */
+/** Queries a node's health service (health.ts). Nodes answer health checks without TLS and without credentials. */
 
 import { Client, credentials, Metadata } from '@grpc/grpc-js'
 
 export type Health = 'serving' | 'not serving' | 'unreachable'
 
 const METHOD = '/grpc.health.v1.Health/Check'
-/** HealthCheckResponse { status: SERVING }. */
+/** The protobuf encoding of `HealthCheckResponse { status: SERVING }`. */
 const SERVING = Buffer.from([0x08, 0x01])
 
-/** @param service a name that the health service knows, of less than 128 bytes; default: the node as a whole */
+/**
+ * @param service the name of the service to check, shorter than 128 bytes. By default, the node as a whole is checked.
+ */
 export function checkHealth(address: string, timeoutMs: number, service = ''): Promise<Health> {
   const name = Buffer.from(service)
-  // HealthCheckRequest { service: name }
+  // Encode `HealthCheckRequest { service: name }` as protobuf.
   const request = Buffer.concat([Buffer.from([0x0a, name.length]), name])
   const client = new Client(address, credentials.createInsecure(), {
     'grpc.enable_http_proxy': 0,

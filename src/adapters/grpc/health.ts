@@ -6,32 +6,38 @@
 import type { HealthImplementation } from 'grpc-health-check'
 import type { GrpcService, LateService } from './server.ts'
 
-/** Serving while calls succeed. This is also the health of the server as a whole. */
+/** The health check that reports SERVING while calls succeed. Its empty name also denotes the server as a whole. */
 export const READINESS = ''
-/** Serving while the node holds replicas. A node without replicas still answers calls, by forwarding them. */
+/**
+ * The health check that reports SERVING while the node holds replicas. A node without replicas still answers calls, by
+ * forwarding them.
+ */
 export const REPLICAS = 'ringcache.replicas'
-/** Serving while the node reaches a majority of the voters. */
+/** The health check that reports SERVING while the node can reach a majority of the voters. */
 export const MAJORITY = 'ringcache.majority'
-/** Serving unless some partitions wait for an operator to recover them. */
+/** The health check that reports SERVING unless some partitions need an operator to recover them. */
 export const INTACT = 'ringcache.intact'
-/** Serving unless the process must be restarted. A restart would cost a node without a majority its entries. */
+/**
+ * The health check that reports SERVING unless the process must be restarted. A node that cannot reach a majority still
+ * passes, because a restart would lose its entries.
+ */
 export const LIVENESS = 'ringcache.liveness'
-/** Serving while the node's cluster has never had another member. */
+/** The health check that reports SERVING as long as the node's cluster has never had another member. */
 export const ALONE = 'ringcache.alone'
-/** Another name of `READINESS`. */
+/** An alias of the `READINESS` health check. */
 const CACHE = 'ringcache.v1.Cache'
 
 const NAMES = [READINESS, CACHE, REPLICAS, MAJORITY, INTACT, LIVENESS, ALONE]
 
-/** Every service starts as NOT_SERVING. */
+/** Tracks and serves the status of each health check. Every status starts as NOT_SERVING. */
 export class HealthService {
   readonly service: LateService = { path: '/grpc.health.', isUsual: true, load: () => this.#load() }
-  /** Undefined until it is loaded. */
+  /** The implementation from `grpc-health-check`, or undefined until that package has been loaded. */
   #health: HealthImplementation | undefined
   readonly #serving = new Set<string>()
 
   set(name: string, isServing: boolean): void {
-    // Every report is sent to all watchers, so only changes are reported.
+    // Skip an unchanged status, because every call of `setStatus` notifies all watchers.
     if (isServing === this.#serving.has(name)) return
     if (isServing) this.#serving.add(name)
     else this.#serving.delete(name)

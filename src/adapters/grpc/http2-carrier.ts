@@ -1,4 +1,7 @@
-/** Carries an Exchange stream on node:http2, for peers that do not take the direct path: proxies, other languages, earlier releases. */
+/**
+ * Carries an Exchange stream on node:http2. This carrier serves peers that do not support the direct path (direct/):
+ * proxies, clients in other languages and earlier releases.
+ */
 
 import type { Http2Stream } from 'node:http2'
 import type { Carrier, CarrierEvents } from './carrier.ts'
@@ -14,7 +17,10 @@ export class Http2Carrier implements Carrier {
   readonly #stream: Http2Stream
   readonly #reads: SpentReads
   readonly #writer = new MessageWriter()
-  /** A destroyed stream reports writes whose bytes its socket may still send. No other stream must get their memory. */
+  /**
+   * Releases a written message's buffer for reuse, unless the stream is destroyed. A destroyed stream reports writes as
+   * done while its socket may still send their bytes, so no other stream may get that memory.
+   */
   readonly #written = (): void => {
     if (!this.#stream.destroyed) this.#writer.written()
     this.#checkDrained()
@@ -22,8 +28,8 @@ export class Http2Carrier implements Carrier {
   #events: CarrierEvents | undefined
 
   /**
-   * @param isAlone whether this is the only stream that its connection has had
-   * @param pongAfterMs as for `StreamPings`. Undefined: there are none.
+   * @param isAlone returns whether this stream is the only stream that its connection has ever had
+   * @param pongAfterMs the PONG delay for `StreamPings`, or undefined to disable pings inside the stream
    */
   constructor(stream: Http2Stream, isAlone: () => boolean, pongAfterMs: number | undefined) {
     this.pings = pongAfterMs === undefined ? undefined : new StreamPings(this, pongAfterMs)
@@ -49,7 +55,7 @@ export class Http2Carrier implements Carrier {
     })
     this.#events = events
     stream.on('end', () => events.ended())
-    // The close event follows and reports the error.
+    // Ignore the error here, because the `close` event follows and reports it.
     stream.on('error', () => {})
     stream.on('close', () => events.closed())
   }
@@ -102,7 +108,10 @@ export class Http2Carrier implements Carrier {
     if (!this.#stream.destroyed) this.#stream.close(CANCEL)
   }
 
-  /** The stream's own `drain` event comes only after its queue has exceeded a mark. */
+  /**
+   * Reports `drained` if the send queue is empty. The stream's own `drain` event is not enough, because it fires only
+   * after the queue has exceeded the high-water mark.
+   */
   #checkDrained(): void {
     if (!this.#stream.destroyed && this.#stream.writableLength === 0) this.#events?.drained()
   }

@@ -14,11 +14,11 @@ export const CODE_TRAILER = 'ringcache-code'
 type StreamListener = (stream: ServerHttp2Stream, headers: IncomingHttpHeaders, ...rest: unknown[]) => void
 
 /**
- * Passes each new HTTP/2 stream to `take` first; grpc-js gets the streams that it does not take. `isAlone` tells
- * whether a taken stream is the only one that its connection has had.
- * @param ready called for each stream before grpc-js gets it: undefined, or a promise to wait for. If that rejects, the
- *    call fails.
- * @throws CacheError INTERNAL when this release of grpc-js has other internals.
+ * Offers each new HTTP/2 stream to `take` first, and passes the stream to grpc-js if `take` returns false. `isAlone`
+ * returns whether a stream is the only stream that its connection has ever had.
+ * @param ready called for each stream before grpc-js gets it. If `ready` returns a promise, the stream waits for the
+ * promise, and the call fails if the promise rejects.
+ * @throws CacheError INTERNAL if the internals of grpc-js have changed
  */
 export function takeStreams(
   server: Server,
@@ -53,9 +53,10 @@ export function takeStreams(
   }
 }
 
-/** Node.js keeps what arrives on the stream until somebody reads it. */
+/** Passes the stream to grpc-js once `waiting` resolves. Node.js buffers the stream's incoming data in the meantime. */
 function passLater(stream: ServerHttp2Stream, waiting: Promise<void>, pass: () => void): void {
-  // The client may cancel meanwhile. Without a listener that would be an uncaught error.
+  // Ignore stream errors. The client may cancel during the wait, which would raise an uncaught error without a
+  // listener.
   stream.on('error', () => {})
   waiting.then(
     () => {
@@ -64,13 +65,13 @@ function passLater(stream: ServerHttp2Stream, waiting: Promise<void>, pass: () =
     (error: unknown) => {
       const message = error instanceof Error ? error.message : String(error)
       refuse(stream, error instanceof CacheError ? error : new CacheError('INTERNAL', message))
-      // The unread part of the request would keep the stream open.
+      // Discard the rest of the request, because unread data would keep the stream open.
       stream.resume().close()
     },
   )
 }
 
-/** Answers a call with an error alone. */
+/** Answers a call with an error status and no response body. */
 export function refuse(stream: ServerHttp2Stream, { code, message }: CacheError): void {
   if (stream.destroyed) return
   stream.respond(
@@ -85,7 +86,10 @@ export function refuse(stream: ServerHttp2Stream, { code, message }: CacheError)
   )
 }
 
-/** https://github.com/grpc/grpc/blob/master/doc/PROTOCOL-HTTP2.md, "Status-Message" */
+/**
+ * Percent-encodes a status message. See "Status-Message" in
+ * https://github.com/grpc/grpc/blob/master/doc/PROTOCOL-HTTP2.md.
+ */
 function encodeMessage(text: string): string {
   return text.replaceAll(/[^ -$&-~]+/g, (others) => encodeURIComponent(others))
 }

@@ -1,13 +1,15 @@
 /**
- * Sends pings on silent connections, to detect a node that hangs or is unreachable within `KEEPALIVE_TIME_MS +
+ * Sends pings on silent connections. A hanging or unreachable node is detected within `KEEPALIVE_TIME_MS +
  * KEEPALIVE_TIMEOUT_MS` of its last data. One timer serves all connections of a dialer, so that an idle process wakes
- * up only once for all of them. Connections with other traffic need no pings. Those on which nothing is expected get one
- * every 30 s: a node has several to each other node, and most of them are rarely used. Those of a client that rests get
- * one every 6 s, because pings are nearly all that an idle fleet costs a node.
+ * up only once per check.
  *
- * A process that was frozen, such as a serverless function between two requests, may have lost its connections without a
- * sign. So when the timer is far too late, all of them are checked at once. The wall clock tells that, because the
- * monotonic one may stand still with the machine.
+ * Connections with other traffic need no pings. A connection on which no data is expected is pinged every 30 s, because
+ * a node has several connections to each other node, and most are rarely used. An idle client's connections are pinged
+ * only every 6 s, because pings are nearly all the load that idle clients put on a node.
+ *
+ * A process that was frozen, such as a serverless function between two requests, may have silently lost its
+ * connections. When the timer fires far too late, all connections are therefore checked at once. The delay is measured
+ * with the wall clock, because the monotonic clock may stop while the machine is suspended.
  */
 
 import { KEEPALIVE_TIME_MS } from './channel-options.ts'
@@ -15,24 +17,27 @@ import { KEEPALIVE_TIME_MS } from './channel-options.ts'
 export interface Watched {
   /** Whether data has arrived since the last call. */
   takeActivity(): boolean
-  /** Whether silence means that the peer may hang. */
+  /** Whether data is expected from the peer, so that silence may mean that the peer hangs. */
   readonly expectsData: boolean
-  /** Whether it is a client's, and has carried nothing but pings for a while. */
+  /** Whether the connection belongs to a client and has carried nothing but pings for a while. */
   readonly isResting?: boolean
   ping(): void
-  /** The process has not run for a while. */
+  /** Called when the process resumes after having been frozen for a while. */
   thawed(): void
 }
 
 const CHECKS = 4
-/** Checks until a connection on which nothing is expected is pinged. */
+/** The number of silent checks after which a connection is pinged even though no data is expected. */
 const UNUSED_CHECKS = 60
 const RESTING_CHECKS = 11
 /** Checks that are further apart than this, in milliseconds, show that the process was frozen. */
 const FROZEN_MS = 5_000
 
 export class Keepalive {
-  /** The number of checks for which each connection has been silent, and in how many of them data was expected. */
+  /**
+   * Two counters per connection: the number of consecutive checks without activity, and the number of these checks at
+   * which data was expected.
+   */
   readonly #silent = new Map<Watched, { checks: number; expected: number }>()
   #timer: NodeJS.Timeout | undefined
   #checkedAtMs = 0
@@ -61,7 +66,8 @@ export class Keepalive {
       silent.expected = hasActivity || !connection.expectsData ? 0 : silent.expected + 1
       if (wasFrozen) connection.thawed()
       const checksMax = connection.isResting === true ? RESTING_CHECKS : UNUSED_CHECKS
-      // The last data may have arrived right after a check.
+      // Ping one check early, because the last data may have arrived right after a check, almost a whole interval
+      // before it was noticed.
       if (silent.expected === CHECKS - 1 || silent.checks === checksMax) connection.ping()
     }
   }

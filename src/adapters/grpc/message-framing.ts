@@ -6,14 +6,15 @@
 export const PREFIX_BYTES: number = 5
 
 /**
- * Initial size. Buffers double until they have room for several messages of the size that did not fit. So the one large
- * message of an idle client, its topology, does not leave a large buffer behind.
+ * The initial size of a write buffer. Buffers grow by doubling, until they have room for several messages of the size
+ * that did not fit. The growth is gradual so that a single large message, such as the topology sent to an idle client,
+ * does not leave a large buffer behind.
  */
 const BUFFER_BYTES_MIN = 4 * 1024
 const BUFFER_BYTES_MAX = 128 * 1024
 const MESSAGES_PER_BUFFER = 8
 
-/** Unused buffers of one size. All streams share them, so that an idle stream holds none. */
+/** A pool of unused buffers of one size. All streams share the pool, so that an idle stream holds no such buffer. */
 class Spares {
   readonly bytes: number
   readonly #countMax: number
@@ -28,7 +29,10 @@ class Spares {
     return this.#free.pop() ?? emptyBuffer(this.bytes)
   }
 
-  /** @returns false if the buffer has another size */
+  /**
+   * Returns a buffer to the pool.
+   * @returns false if the buffer's size does not match the pool
+   */
   give(buffer: OutBuffer): boolean {
     if (buffer.bytes.length !== this.bytes) return false
     if (this.#free.length < this.#countMax) this.#free.push(buffer)
@@ -36,7 +40,10 @@ class Spares {
   }
 }
 
-/** For a burst of frames, and for a full response with its last value. */
+/**
+ * The shared buffer pools. A BURSTS buffer fits a burst of frames, and a RESPONSES buffer fits a full response
+ * including its last value.
+ */
 const BURSTS = new Spares(BUFFER_BYTES_MAX, 16)
 const RESPONSES = new Spares(336 * 1024, 8)
 /** Marks a writer that has returned its buffer to BURSTS. */
@@ -46,20 +53,24 @@ const RETURNED = emptyBuffer(0)
 interface OutBuffer {
   readonly bytes: Uint8Array
   used: number
-  /** Messages in it that are not written yet. */
+  /** The number of messages in this buffer that have not been written yet. */
   unwritten: number
 }
 
 /**
- * Writes messages with their prefixes into reusable memory. New memory for each message would be outside V8's young
- * generation, where every 8 MiB starts a collection of the whole heap, several times a second on a busy node.
+ * Writes messages with their gRPC prefixes into reusable buffers. A new buffer for each message would be allocated
+ * outside V8's young generation. Every 8 MiB of such memory triggers a full garbage collection, which would happen
+ * several times a second on a busy node.
  */
 export class MessageWriter {
   #buffer: OutBuffer = emptyBuffer(0)
   #spare: OutBuffer | undefined
   /** The buffers of unwritten messages, in order. */
   readonly #queue: OutBuffer[] = []
-  /** Must be called once per message, in order, when its bytes are no longer needed. */
+  /**
+   * Releases the memory of the oldest message. Call this function once per message, in order, when the message's bytes
+   * are no longer needed.
+   */
   readonly written = (): void => {
     const buffer = this.#queue.shift()
     if (buffer === undefined || --buffer.unwritten > 0) return
@@ -70,8 +81,9 @@ export class MessageWriter {
   }
 
   /**
-   * Returns a copy of the message with its prefix, or the start of a message of which `moreBytes` follow.
-   * @param headroom bytes that are left free before the prefix
+   * Returns a copy of `message` with its gRPC prefix. The length in the prefix includes `moreBytes` further bytes,
+   * which the caller sends separately.
+   * @param headroom the number of bytes to leave free before the prefix
    */
   frame(message: Uint8Array, moreBytes = 0, headroom = 0): Uint8Array {
     const framed = this.#take(headroom + PREFIX_BYTES + message.length)
@@ -118,7 +130,7 @@ export function writeMessage(target: Uint8Array, at: number, message: Uint8Array
   target.set(message, at + PREFIX_BYTES)
 }
 
-/** The unsigned 32-bit integer at `at`. The caller has checked that its four bytes are there. */
+/** Reads the big-endian unsigned 32-bit integer at `at`. The caller must ensure that all four bytes exist. */
 export function bigEndianAt(bytes: Uint8Array, at: number): number {
   let value = 0
   for (let i = 0; i < 4; i++) value = (value << 8) | (bytes[at + i] as number)

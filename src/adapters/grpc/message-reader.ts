@@ -1,6 +1,7 @@
 /**
- * Splits received chunks into gRPC messages (message-framing.ts). A message that lies within one chunk is passed on in place.
- * The stream extends this class, so that such a message touches no further object.
+ * Splits received chunks into gRPC messages (message-framing.ts). A message that lies within one chunk is delivered
+ * without being copied. The stream extends this class, so that handling such a message needs no access to a separate
+ * reader object.
  */
 
 import { CacheError } from '../../kernel/errors.ts'
@@ -11,21 +12,25 @@ const SPARES = new SpareBuffers()
 
 export abstract class MessageReader {
   readonly #messageBytesMax: number
-  /** How much has arrived of a message that spans chunks, including its prefix. */
+  /** The number of bytes received so far of a message that spans chunks, including its prefix. */
   #partialBytes = 0
   readonly #prefix = new Uint8Array(PREFIX_BYTES)
-  /** Collects such a message. It is reused, because large values arrive in thousands of them a second. */
+  /**
+   * The buffer that assembles a message that spans chunks. The buffer is reused, because large values produce thousands
+   * of such messages per second.
+   */
   #buffer: Uint8Array | undefined
 
   constructor(messageBytesMax: number) {
     this.#messageBytesMax = messageBytesMax
   }
 
-  /** Whether the next message may be passed on. */
+  /** Returns whether the next message may be delivered. */
   protected abstract isReading(): boolean
   /**
-   * Receives a message, whose bytes are valid until this returns.
-   * @param isInChunk false if the bytes are in the reader's buffer, which `giveUpBuffer` lets the receiver keep
+   * Receives a message, whose bytes are valid only until this method returns.
+   * @param isInChunk false if the bytes are in the reader's own buffer. The receiver may keep that buffer by calling
+   * `giveUpBuffer`.
    */
   protected abstract receiveMessage(bytes: Uint8Array, start: number, end: number, isInChunk: boolean): void
 
@@ -34,11 +39,13 @@ export abstract class MessageReader {
   }
 
   /**
+   * Delivers the messages in a chunk.
    * @returns the position up to which the chunk was read
-   * @throws CacheError PROTOCOL_ERROR if a message is compressed or too large, and what `receiveMessage` throws
+   * @throws CacheError PROTOCOL_ERROR if a message is compressed or too large, or any error from `receiveMessage`
    */
   protected readMessages(chunk: Uint8Array, start: number, end: number): number {
-    // The `slice` of a Buffer would give those who keep a part of a message no copy.
+    // Convert a Buffer to a plain Uint8Array. Receivers call `slice` to copy a part of a message, but a Buffer's
+    // `slice` does not copy.
     const bytes =
       chunk.constructor === Uint8Array ? chunk : new Uint8Array(chunk.buffer, chunk.byteOffset, chunk.length)
     let at = start

@@ -1,9 +1,11 @@
 /**
- * Carries an Exchange stream on a socket, once both ends have recognised each other (opening.ts). It knows only the frames that our
- * own ends send. Any other frame ends the connection, and so does an abort: with one stream, there is nothing else to reset.
+ * Carries an Exchange stream directly on a socket, once both ends have recognised each other as ringcache (opening.ts).
+ * The carrier supports only the HTTP/2 frames that ringcache sends, and any other frame closes the connection. An abort
+ * also closes the connection, because the connection has only this one stream.
  *
- * Bounds: received data by the window (inflow.ts), a frame other than DATA by CONTROL_BYTES_MAX, and the answers to a peer that
- * does not read by UNSENT_CONTROL_MAX. The owner bounds the data that it sends by `queuedBytes`.
+ * Memory is bounded: received data by the flow-control window (inflow.ts), a frame other than DATA by
+ * CONTROL_BYTES_MAX, and the answers queued for a peer that does not read by UNSENT_CONTROL_MAX. The carrier's owner
+ * limits outgoing data by watching `queuedBytes`.
  */
 
 import type { Socket } from 'node:net'
@@ -26,15 +28,18 @@ import { Inflow } from './inflow.ts'
 import { Outflow } from './outflow.ts'
 import { copyOfRead, readInto } from './socket-reads.ts'
 
-/** Our ends bound their unanswered pings, and wait for room in the window, so fewer such frames are ever under way. */
+/**
+ * The maximum number of control frames that may wait to be written. A ringcache peer never causes this many, because it
+ * limits its unanswered pings and respects the flow-control window.
+ */
 const UNSENT_CONTROL_MAX = 64
 
 export abstract class DirectCarrier extends FrameParser implements Carrier {
-  /** The first error, which is the cause of later ones. */
+  /** The first error on the connection. Later errors are only its consequences. */
   protected broken: Error | undefined
-  /** Whether the peer's direction has ended, and all its data is delivered. */
+  /** Whether the peer has finished sending, and all its data has been delivered. */
   protected hasPeerEnded = false
-  /** The last stream that the peer has opened, for GOAWAY. */
+  /** The id of the last stream that the peer has opened, which is reported in a GOAWAY frame. */
   protected abstract readonly lastPeerStream: number
   protected readonly socket: Socket
   protected readonly inflow: Inflow
@@ -46,7 +51,7 @@ export abstract class DirectCarrier extends FrameParser implements Carrier {
   #hasEnded = false
   #hasActivity = true
 
-  /** @param lastFrame ends the direction of this end */
+  /** @param lastFrame the frame with which this end signals that it has finished sending */
   protected constructor(socket: Socket, lastFrame: Buffer, isAccepted = false) {
     super()
     this.socket = socket
@@ -141,7 +146,7 @@ export abstract class DirectCarrier extends FrameParser implements Carrier {
   }
 
   protected receiveData(bytes: Uint8Array, start: number, end: number): void {
-    // The connection may end in the middle of a read.
+    // Skip the data if the socket was destroyed while an earlier part of the same read was being handled.
     if (!this.socket.destroyed) this.inflow.receive(bytes, start, end)
   }
 
@@ -151,7 +156,7 @@ export abstract class DirectCarrier extends FrameParser implements Carrier {
     if (frame[3] === Type.windowUpdate && frame.length === HEADER_BYTES + 4 && id <= STREAM) {
       if (id === STREAM) this.#outflow.widen(frame.readUInt32BE(HEADER_BYTES))
     } else if (frame[3] === Type.goAway && frame.length >= HEADER_BYTES + 8 && id === CONNECTION) {
-      // The peer says why it refuses the connection.
+      // The GOAWAY frame holds the peer's reason for refusing the connection.
       this.broken ??= new Error(frame.toString('utf8', HEADER_BYTES + 8))
       this.destroy()
     } else if (frame.equals(PING)) this.sendControl(PING_ACK)
@@ -159,10 +164,13 @@ export abstract class DirectCarrier extends FrameParser implements Carrier {
       throw unexpected(frame)
   }
 
-  /** Handles a frame that only the other end sends. @returns false if it is none of those */
+  /**
+   * Handles a frame that is specific to the peer's role as the dialling or the accepting end.
+   * @returns false if the frame is not expected
+   */
   protected abstract receiveFrame(frame: Buffer): boolean
 
-  /** Sends a frame ahead of the data that waits for the window. */
+  /** Sends a control frame at once, ahead of any data that waits for the flow-control window. */
   protected sendControl(frame: Buffer): void {
     if (this.socket.destroyed) return
     if (++this.#unsentControlCount > UNSENT_CONTROL_MAX) {

@@ -1,4 +1,7 @@
-/** What differs between the two ends of a direct connection: the frames with which they begin and finish the stream. */
+/**
+ * The dialling and the accepting end of a direct connection. The two ends differ in the frames with which they begin
+ * and finish the stream.
+ */
 
 import type { Socket } from 'node:net'
 import type { CacheError } from '../../../kernel/errors.ts'
@@ -14,7 +17,10 @@ export class DialledDirect extends DirectCarrier implements DialledCarrier {
   onAnswer: () => void = () => {}
   protected override readonly lastPeerStream: number = 0
   readonly #address: string
-  /** The next frame of the node. It accepts the stream with SETTINGS_ACK and RESPONSE, and ends it with TRAILERS. */
+  /**
+   * The next control frame expected from the node. The node accepts the stream with SETTINGS_ACK and RESPONSE, and ends
+   * it with TRAILERS.
+   */
   #awaited: Buffer = SETTINGS_ACK
 
   constructor(socket: Socket, address: string, service: StreamService) {

@@ -1,16 +1,24 @@
 /**
- * The pings of a direct connection. A PING can't overtake the bytes that TCP has taken, so on a slow link it waits behind data.
- * Anything that arrives therefore counts as its answer, and an end that receives and has nothing to send shows that it is alive.
- * It does so with a PING of its own, since released ends refuse an answer that they have not asked for.
+ * Manages the pings of a direct connection. A PING cannot overtake bytes that TCP has already buffered, so on a slow
+ * link the PING waits behind data. Any incoming bytes therefore count as the answer.
+ *
+ * An end that keeps receiving but has nothing to send shows that it is alive by sending a PING of its own. An
+ * unsolicited acknowledgement would not work, because released versions reject it.
  */
 
-/** An end that keeps receiving is never silent for more than two such intervals. The peer waits longer than that for a ping. */
+/**
+ * The interval at which a receiving end checks whether it must send a sign of life. An end that keeps receiving is
+ * never silent for more than two intervals, which is less than the peer's ping timeout.
+ */
 const CHECK_MS = 1000
-/** Their answers wait behind the peer's data, and the peer ends the connection when 64 of them wait. */
+/**
+ * The maximum number of unanswered PINGs. The acknowledgements queue up behind the peer's data, and the peer closes the
+ * connection once 64 are queued.
+ */
 const UNANSWERED_MAX = 56
 
 export interface PingedSocket {
-  /** Includes the bytes that wait to be written. */
+  /** The total number of bytes passed to the socket, including bytes that are still queued. */
   readonly bytesWritten: number
   readonly writableLength: number
 }
@@ -18,9 +26,9 @@ export interface PingedSocket {
 export class DirectPings {
   readonly #socket: PingedSocket
   readonly #send: () => void
-  /** For each PING that is not answered yet, in order, who waits for just that answer. */
+  /** One element per unanswered PING, in order: the callback that waits for that PING's acknowledgement, if any. */
   readonly #unanswered: ((() => void) | undefined)[] = []
-  /** Those who wait for any bytes. */
+  /** The callbacks to run as soon as any bytes arrive. */
   #listeners: (() => void)[] | undefined
   #checkedMs = 0
   #writtenAtCheck = 0
@@ -31,27 +39,36 @@ export class DirectPings {
     this.#send = send
   }
 
-  /** Calls `onActivity` when anything arrives, and asks the peer for that unless it has been asked. */
+  /**
+   * Calls `onActivity` when any bytes arrive. Sends a PING to prompt the peer, unless an earlier PING is still
+   * unanswered.
+   */
   listen(onActivity: () => void): void {
     this.#listeners ??= []
     this.#listeners.push(onActivity)
     if (this.#unanswered.length === 0) this.ping(undefined)
   }
 
-  /** Calls `answered` when the answer to this very PING arrives. */
+  /** Sends a PING, and calls `answered` when the acknowledgement of this particular PING arrives. */
   ping(answered: (() => void) | undefined): void {
     this.#unanswered.push(answered)
     this.#send()
   }
 
-  /** @returns false if no PING waits for this answer */
+  /**
+   * Handles the acknowledgement of the oldest unanswered PING.
+   * @returns false if no PING was unanswered
+   */
   takeAnswer(): boolean {
     if (this.#unanswered.length === 0) return false
     this.#unanswered.shift()?.()
     return true
   }
 
-  /** To be called after the bytes of each read have been handled. */
+  /**
+   * Notifies the listeners, and sends a PING if this end has been silent. Call this method after handling the bytes of
+   * each read.
+   */
   arrived(): void {
     const listeners = this.#listeners
     this.#listeners = undefined

@@ -1,6 +1,7 @@
 /**
- * Splits the bytes of a direct connection into frames, wherever the reads cut them. It keeps at most one short frame.
- * The carrier extends this class, so that a whole frame touches no further object.
+ * Splits the bytes of a direct connection into HTTP/2 frames, regardless of where the reads begin and end. The parser
+ * buffers at most one short frame. The carrier extends this class, so that handling a complete frame needs no access to
+ * a separate parser object.
  */
 
 import { CacheError } from '../../../kernel/errors.ts'
@@ -9,18 +10,27 @@ import { CONTROL_BYTES_MAX, HEADER_BYTES, STREAM, Type } from './frames.ts'
 
 export abstract class FrameParser {
   readonly #header: Buffer = Buffer.alloc(HEADER_BYTES)
-  /** The header, or the control frame that it began, and how much of that has arrived. */
+  /** The header or control frame that is being assembled, and the number of its bytes that have arrived. */
   #partial: Buffer = this.#header
   #partialBytes = 0
-  /** What is missing of the current DATA frame. */
+  /** The number of payload bytes of the current DATA frame that have not arrived yet. */
   #dataBytes = 0
 
-  /** Receives a piece of the payload of a DATA frame. It is not empty, and valid until this returns. */
+  /**
+   * Receives a piece of the payload of a DATA frame. The piece is never empty, and is valid only until this method
+   * returns.
+   */
   protected abstract receiveData(bytes: Uint8Array, start: number, end: number): void
-  /** Receives any other frame, with its header. That includes a DATA frame that has flags or no payload. */
+  /**
+   * Receives a control frame, including its header. A DATA frame that has flags or no payload also counts as a control
+   * frame.
+   */
   protected abstract receiveControl(frame: Buffer): void
 
-  /** Reads the first `end` bytes. @throws CacheError PROTOCOL_ERROR, or what a subclass throws. The parser is then of no use. */
+  /**
+   * Parses the first `end` bytes. After an error, the parser must not be used again.
+   * @throws CacheError PROTOCOL_ERROR, or any error that the subclass throws
+   */
   protected readFrames(bytes: Uint8Array, end: number): void {
     let at = 0
     while (at < end) {
@@ -71,13 +81,19 @@ export abstract class FrameParser {
   }
 }
 
-/** The length in the header at `at`, if that is a DATA frame of the stream without flags. Otherwise 0. */
+/**
+ * Returns the payload length from the frame header at `at`, or 0 unless the frame is a DATA frame of this stream
+ * without flags.
+ */
 function lengthOfData(bytes: Uint8Array, at: number): number {
   const isData = bytes[at + 3] === Type.data && bytes[at + 4] === 0 && bigEndianAt(bytes, at + 5) === STREAM
   return isData ? bigEndianAt(bytes, at) >>> 8 : 0
 }
 
-/** @param frame at least its header */
+/**
+ * Builds the error for an unexpected frame.
+ * @param frame the whole frame, or at least its header
+ */
 export function unexpected(frame: Buffer): CacheError {
   const header = frame.toString('hex', 0, HEADER_BYTES)
   return violation(`the frame with the header ${header} is not allowed here`)

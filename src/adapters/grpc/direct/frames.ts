@@ -1,6 +1,7 @@
 /**
- * The HTTP/2 frames of the direct path (RFC 9113). A connection has one stream, so its header blocks are constants, which the
- * receiver compares and never decodes. Released ends depend on these bytes: other bytes need another value of the setting DIRECT.
+ * The HTTP/2 frames of the direct path (RFC 9113). A connection has only one stream, so its header blocks are
+ * constants, which the receiver compares without decoding them. Released versions depend on these exact bytes, so any
+ * change requires a new value for `Setting.direct`.
  */
 
 import type { StreamService } from '../../../wire/transport.ts'
@@ -19,14 +20,20 @@ const Flag = { endStream: 0x1, ack: 0x1, endHeaders: 0x4 } as const
 /** The identifiers of the connection and of its one stream. */
 export const CONNECTION: number = 0
 export const STREAM: number = 1
-/** The window with which each direction begins. */
+/** The initial flow-control window of each direction. */
 export const INITIAL_WINDOW_BYTES: number = 65_535
-/** The most that HTTP/2 allows. The receiver does not collect DATA frames, so their size costs no memory. */
+/**
+ * The largest frame size that HTTP/2 allows. The receiver does not buffer whole DATA frames, so a large size costs no
+ * memory.
+ */
 export const FRAME_BYTES_MAX: number = 2 ** 24 - 1
 /** The longest payload of a frame other than DATA. */
 export const CONTROL_BYTES_MAX: number = 1024
 
-/** DIRECT is our own setting. Other implementations ignore it (section 6.5.2), and proxies do not pass it on. */
+/**
+ * The identifiers of HTTP/2 settings. `direct` is specific to ringcache: other implementations ignore it (RFC 9113,
+ * section 6.5.2), and proxies do not forward it.
+ */
 const Setting = { enablePush: 0x2, maxFrameSize: 0x5, direct: 0xf0ca } as const
 export const ErrorCode = { protocolError: 0x1, enhanceYourCalm: 0xb } as const
 
@@ -39,13 +46,16 @@ export const SETTINGS: Buffer = settings(
 export const SETTINGS_ACK: Buffer = frame(Type.settings, Flag.ack, CONNECTION)
 export const OFFER: Buffer = Buffer.concat([Buffer.from('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n'), SETTINGS])
 export const RESPONSE: Buffer = headers(0, { ':status': '200', 'content-type': 'application/grpc' })
-/** How the accepting end and the dialling end finish their directions. */
+/** The frames that finish a stream. The accepting end sends TRAILERS, and the dialling end sends END_OF_DATA. */
 export const TRAILERS: Buffer = headers(Flag.endStream, { 'grpc-status': '0' })
 export const END_OF_DATA: Buffer = frame(Type.data, Flag.endStream, STREAM)
 export const PING: Buffer = frame(Type.ping, 0, CONNECTION, Buffer.alloc(8))
 export const PING_ACK: Buffer = frame(Type.ping, Flag.ack, CONNECTION, Buffer.alloc(8))
 
-/** What a dialler sends once it has the node's settings. Only nodes get it, and they have no use for the scheme or the host. */
+/**
+ * Builds the request that the dialling end sends once it has the node's settings. The scheme and host are constants,
+ * because only nodes receive this request, and they use neither field.
+ */
 export function request(service: StreamService): Buffer {
   const fields = {
     ':method': 'POST',
@@ -58,7 +68,7 @@ export function request(service: StreamService): Buffer {
   return Buffer.concat([SETTINGS_ACK, headers(0, fields)])
 }
 
-/** The windows of the connection and of the stream always grow together. */
+/** Builds WINDOW_UPDATE frames for the connection and for its stream, whose windows always grow together. */
 export function windowUpdates(bytes: number): Buffer {
   const increment = Buffer.alloc(4)
   increment.writeUInt32BE(bytes)
@@ -72,12 +82,14 @@ export function goAway(code: number, lastStream: number, reason: string): Buffer
   return frame(Type.goAway, 0, CONNECTION, payload)
 }
 
-/** All that a refused connection is sent. Both paths understand it. */
+/**
+ * Builds the complete response to a refused connection. Both node:http2 and the direct path understand this response.
+ */
 export function refusalOfConnection(reason: string): Buffer {
   return Buffer.concat([SETTINGS, goAway(ErrorCode.enhanceYourCalm, 0, reason)])
 }
 
-/** Fills the first HEADER_BYTES of `target`. */
+/** Writes a frame header into the first HEADER_BYTES of `target`. */
 export function writeHeader(
   target: Uint8Array,
   length: number,
@@ -108,7 +120,10 @@ function settings(...pairs: readonly (readonly [id: number, value: number])[]): 
   return frame(Type.settings, 0, CONNECTION, payload)
 }
 
-/** Literal fields without indexing or Huffman coding (RFC 7541, section 6.2.2). Each text is shorter than 127 bytes. */
+/**
+ * Builds a HEADERS frame of literal fields without indexing or Huffman coding (RFC 7541, section 6.2.2). Each name and
+ * value must be shorter than 127 bytes.
+ */
 function headers(flags: number, fields: Readonly<Record<string, string>>): Buffer {
   const sized = (text: string): string => String.fromCharCode(text.length) + text
   const block = Object.entries(fields).map(([name, value]) => `\0${sized(name)}${sized(value)}`)

@@ -1,19 +1,26 @@
 /**
- * The receiving direction of a direct connection: flow control, and the data that waits while the stream is paused.
+ * The receiving side of a direct connection, which handles flow control and buffers data while the stream is paused.
  *
- * The socket is always read, so that a paused stream still answers pings. The window is renewed only for delivered bytes, and a
- * peer that exceeds it is refused. So no more than a window ever waits here.
+ * The socket is always read, so that a paused stream still answers pings. The flow-control window is renewed only for
+ * delivered bytes, and a peer that exceeds the window is rejected. At most one window of data is therefore ever
+ * buffered here.
  */
 
 import type { CarrierEvents } from '../carrier.ts'
 import { violation } from './frame-parser.ts'
 import { INITIAL_WINDOW_BYTES } from './frames.ts'
 
-/** The window is renewed when this part of it has been delivered. */
+/** The flow-control window is renewed once this fraction of it has been delivered. */
 const RENEW_SHARE = 1 / 4
-/** Our ends never renew by less. Tiny steps would make the sender queue a write for every few bytes. */
+/**
+ * The smallest window increment that ringcache sends. Tiny increments would make the sender queue a write for every few
+ * bytes.
+ */
 export const INCREMENT_BYTES_MIN: number = Math.floor(INITIAL_WINDOW_BYTES * RENEW_SHARE)
-/** Waiting bytes are packed into blocks, so that many short frames take no more memory than a long one. */
+/**
+ * The minimum size of a buffer block. Buffered bytes are packed into blocks, so that many short frames take no more
+ * memory than one long frame.
+ */
 const BLOCK_BYTES = 16 * 1024
 
 interface Block {
@@ -23,26 +30,29 @@ interface Block {
 }
 
 export class Inflow {
-  /** Set before the socket is read. */
+  /** The consumer of the data. The carrier sets this field before it reads the socket. */
   receiver: Pick<CarrierEvents, 'data'> | undefined
   readonly #ended: () => void
   readonly #grant: (bytes: number) => void
   readonly #waiting: Block[] = []
   #windowBytes = INITIAL_WINDOW_BYTES
-  /** What the peer may still send, and what has been delivered since the last renewal. */
+  /** The number of bytes that the peer may still send, and the number delivered since the window was last renewed. */
   #allowedBytes = INITIAL_WINDOW_BYTES
   #deliveredBytes = 0
   #isPaused = false
-  /** `ending`: the end has arrived, and data before it waits. */
+  /** The state `ending` means that the end of the stream has arrived, but buffered data has yet to be delivered. */
   #state: 'open' | 'ending' | 'ended' = 'open'
 
-  /** @param grant lets the peer send so many more bytes */
+  /** @param grant sends a window update that lets the peer send `bytes` more bytes */
   constructor(grant: (bytes: number) => void, ended: () => void) {
     this.#ended = ended
     this.#grant = grant
   }
 
-  /** @throws CacheError PROTOCOL_ERROR if the peer may not send these bytes. */
+  /**
+   * Delivers incoming bytes, or buffers them while the stream is paused.
+   * @throws CacheError PROTOCOL_ERROR if the bytes exceed the window or follow the end of the stream
+   */
   receive(bytes: Uint8Array, start: number, end: number): void {
     this.#allowedBytes -= end - start
     if (this.#allowedBytes < 0) throw violation('the peer has exceeded its flow-control window')
@@ -51,7 +61,10 @@ export class Inflow {
     if (taken < end) this.#hold(bytes.subarray(taken, end))
   }
 
-  /** @throws CacheError PROTOCOL_ERROR the second time. */
+  /**
+   * Records that the peer has ended the stream.
+   * @throws CacheError PROTOCOL_ERROR if the stream has already ended
+   */
   receiveEnd(): void {
     if (this.#state !== 'open') throw violation('the stream has ended twice')
     this.#state = 'ending'

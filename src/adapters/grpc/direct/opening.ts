@@ -1,13 +1,14 @@
 /**
- * How two of our own ends recognise each other (docs/internals/decisions/0038-the-direct-path.md).
+ * The handshake with which both ends of a connection recognise each other as ringcache
+ * (docs/internals/decisions/0038-the-direct-path.md).
  *
- *     dialler   the preface of HTTP/2, and SETTINGS with our own setting
+ *     dialler   the HTTP/2 preface, and SETTINGS with ringcache's own setting
  *     node      the same SETTINGS
  *     dialler   the acknowledgement, HEADERS with the path of the service, and DATA
  *     node      the acknowledgement, HEADERS with the status 200, and DATA
  *
- * The dialler opens no stream until the node has answered in this way. So a proxy or an earlier release never sees a request on
- * the connection that is given up, and no operation can run twice.
+ * The dialler opens no stream until the node has answered with the same SETTINGS. A proxy or a node of an earlier
+ * release therefore never sees a request on the abandoned connection, and no operation can run twice.
  */
 
 import type { Socket } from 'node:net'
@@ -28,8 +29,9 @@ export function isDirectPathOn({
 }
 
 /**
- * @returns whether the other end takes the direct path. If not, the connection is of no further use.
- * @throws when the connection ends first
+ * Offers the direct path to the peer.
+ * @returns whether the peer accepts the offer. If the peer does not, the connection cannot be used any further.
+ * @throws if the connection ends before the peer answers
  */
 export async function offerDirect(socket: Socket): Promise<boolean> {
   socket.write(OFFER)
@@ -37,8 +39,11 @@ export async function offerDirect(socket: Socket): Promise<boolean> {
 }
 
 /**
- * @returns the service that the other end asks for. Undefined if it opens in another way; its bytes can then be read again.
- * @throws when the connection ends first, or if it offers the direct path and then asks for no service
+ * Accepts the peer's offer of the direct path.
+ * @returns the service that the peer requests, or undefined if the peer makes no offer. In that case, the received
+ * bytes can be read from the socket again.
+ * @throws if the connection ends during the handshake, or if the peer offers the direct path and then requests no known
+ * service
  */
 export async function acceptDirect(socket: Socket): Promise<StreamService | undefined> {
   if ((await readOneOf(socket, [OFFER])) < 0) return undefined
@@ -49,7 +54,10 @@ export async function acceptDirect(socket: Socket): Promise<StreamService | unde
   return service
 }
 
-/** Consumes the expected bytes, which may arrive in pieces. @returns their index, or -1 as soon as other bytes have arrived */
+/**
+ * Consumes one of the `expected` byte sequences, which may arrive in pieces.
+ * @returns the index of the sequence, or -1 as soon as the received bytes match no sequence
+ */
 function readOneOf(socket: Socket, expected: readonly Buffer[]): Promise<number> {
   return new Promise((resolve, reject) => {
     let seen = Buffer.alloc(0)
@@ -75,7 +83,7 @@ function readOneOf(socket: Socket, expected: readonly Buffer[]): Promise<number>
   })
 }
 
-/** Whether one begins with the other. */
+/** Returns whether either buffer is a prefix of the other buffer. */
 function agree(a: Buffer, b: Buffer): boolean {
   const length = Math.min(a.length, b.length)
   return a.compare(b, 0, length, 0, length) === 0

@@ -1,11 +1,13 @@
 /**
- * The sending direction of a direct connection: messages in DATA frames, as far as the peer's window allows.
+ * The sending side of a direct connection, which writes messages in DATA frames as far as the peer's flow-control
+ * window allows.
  *
- * A message that fits the window is one frame and one write. Others wait here, in order. Our ends renew the windows of the
- * connection and of its stream together, so one number stands for both.
+ * A message that fits the window takes one frame and one write. Other messages are queued here, in order. ringcache
+ * always renews the connection's window and the stream's window together, so one number tracks both windows.
  *
- * The kernel usually takes a small frame during the write. So all connections write those from one buffer, which stays in the
- * CPU's cache, and need no callback. A socket that still needs the bytes after the write keeps that buffer for itself.
+ * The kernel usually accepts a small frame synchronously. All connections therefore write small frames from one shared
+ * buffer, which stays in the CPU's cache, and need no write callback. If a socket still needs the bytes after the
+ * write, that socket keeps the buffer, and a new shared buffer is allocated.
  */
 
 import type { Socket } from 'node:net'
@@ -20,8 +22,8 @@ const SHARED_BYTES = 64 * 1024
 const NOTHING = Buffer.alloc(0)
 
 /**
- * A TLS socket keeps buffers of the size of its largest write for as long as it lives. So the sockets that a process has
- * accepted share this many bytes, and write larger responses in portions.
+ * The write budget that all accepted TLS sockets of a process share. A response larger than a socket's share is written
+ * in portions, because a TLS socket permanently keeps buffers as large as its largest write.
  */
 const TLS_SHARED_BYTES = 4 * 1024 * 1024
 const TLS_PORTION_BYTES_MIN = 32 * 1024
@@ -38,16 +40,22 @@ interface Piece {
 export class Outflow {
   readonly #socket: Socket
   readonly #drained: () => void
-  /** TLS completes every write later, and other runtimes may keep the bytes without saying so. */
+  /**
+   * Whether a write can complete synchronously, so that the shared buffer may be used. TLS completes every write later,
+   * and runtimes other than Node.js may keep the bytes without reporting that.
+   */
   readonly #writesAtOnce: boolean
   readonly #writesPortions: boolean
   readonly #writer = new MessageWriter()
   readonly #waiting: Piece[] = []
   #waitingBytes = 0
   #windowBytes = INITIAL_WINDOW_BYTES
-  /** The last frame, while data before it waits. */
+  /** The frame that ends the stream. The frame is held here until all queued data has been sent. */
   #end: Piece | undefined
-  /** A destroyed socket reports writes whose bytes it may still send. No other stream must get their memory. */
+  /**
+   * Releases a written message's buffer for reuse, unless the socket is destroyed. A destroyed socket reports writes as
+   * done while it may still send their bytes, so no other stream may get that memory.
+   */
   readonly #written = (): void => {
     if (this.#socket.destroyed) return
     this.#writer.written()
@@ -97,13 +105,16 @@ export class Outflow {
     this.#sendWaiting()
   }
 
-  /** Sends the frame that ends this direction, after all data. */
+  /** Sends the end-of-stream frame once all queued data has been sent. */
   end(frame: Uint8Array, done: () => void): void {
     this.#end = { bytes: frame, done }
     this.#sendWaiting()
   }
 
-  /** @throws CacheError PROTOCOL_ERROR for an increment that our ends do not send. */
+  /**
+   * Applies a window update from the peer.
+   * @throws CacheError PROTOCOL_ERROR for an increment that a ringcache peer would never send
+   */
   widen(bytes: number): void {
     this.#windowBytes += bytes
     if (bytes < INCREMENT_BYTES_MIN || this.#windowBytes > WINDOW_BYTES_MAX)
@@ -111,14 +122,17 @@ export class Outflow {
     this.#sendWaiting()
   }
 
-  /** To be called when any write to the socket has completed. */
+  /**
+   * Reports an empty queue, or sends the next portion of data. Call this method whenever a write to the socket has
+   * completed.
+   */
   checkDrained(): void {
     if (this.queuedBytes === 0) this.#drained()
     else if (this.#writesPortions && !this.#socket.destroyed && this.#socket.writableLength === 0)
       this.#sendWaiting()
   }
 
-  /** Releases what waits, once the socket is destroyed. */
+  /** Discards the queued data and runs its callbacks, after the socket has been destroyed. */
   drop(): void {
     acceptedTlsFlows.delete(this)
     this.#end = undefined

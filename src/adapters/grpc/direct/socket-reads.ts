@@ -1,20 +1,24 @@
 /**
- * Reads all direct connections of the process into one buffer. Node.js otherwise allocates memory outside the heap for each read,
- * which costs as much as the read itself.
+ * Reads all direct connections of the process into one shared buffer. Node.js would otherwise allocate memory outside
+ * the heap for each read, which costs as much as the read itself.
  *
- * Node.js offers this as the option `onread`, but not for sockets that a server has accepted. So this module sets the members that
- * the option sets. They are private: where they are missing, and on other runtimes, it uses `data` events.
+ * Node.js offers this feature as the option `onread`, but not for sockets that a server has accepted. This module
+ * therefore sets the private socket members that the option would set. If these members are missing, and on other
+ * runtimes, the module falls back to `data` events.
  */
 
 import type { Socket } from 'node:net'
 import { readTasks } from '../../system/read-tasks.ts'
 import { IS_NODE } from '../../system/runtime.ts'
 
-/** The bytes up to `end` are valid until it returns. */
+/** The callback for a socket read. The bytes up to `end` are valid only until the callback returns. */
 export type OnRead = (end: number, bytes: Uint8Array) => void
 
 const BUFFER_BYTES = 256 * 1024
-/** Kept messages are cut from slabs. One that is kept for long holds its whole slab, so slabs are small. */
+/**
+ * The size of the slabs from which copies of small messages are allocated. Slabs are small, because a long-lived
+ * message keeps its whole slab in memory.
+ */
 const SLAB_BYTES = 32 * 1024
 const IN_SLAB_BYTES_MAX = SLAB_BYTES / 8
 
@@ -22,20 +26,21 @@ let shared: Uint8Array | undefined
 let slab: ArrayBufferLike = new ArrayBuffer(0)
 let slabBytes = 0
 
-/** Passes on what the socket has already read, and all that follows. */
+/** Passes the socket's buffered data, and all data that arrives later, to `onRead`. */
 export function readInto(socket: Socket, onRead: OnRead): void {
   if (IS_NODE) useSharedBuffer(socket, readTasks.around(onRead))
   for (let early = socket.read(); early !== null; early = socket.read()) onRead(early.length, early)
   socket.on('data', (bytes: Buffer) => onRead(bytes.length, bytes)).resume()
 }
 
-/** Returns a copy that outlives the read. */
+/** Copies bytes out of the shared read buffer, so that they stay valid after the read. */
 export function copyOfRead(view: Uint8Array): Uint8Array {
   const { length } = view
   let copy: Uint8Array
   if (length > IN_SLAB_BYTES_MAX) copy = new Uint8Array(Buffer.allocUnsafeSlow(length).buffer, 0, length)
   else {
-    // A slab that somebody has transferred has no bytes left.
+    // Start a new slab if the copy does not fit. This also replaces a transferred (detached) slab, whose `byteLength`
+    // is 0.
     if (slabBytes + length > slab.byteLength) {
       slab = Buffer.allocUnsafeSlow(SLAB_BYTES).buffer
       slabBytes = 0
