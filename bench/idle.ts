@@ -1,6 +1,7 @@
 /**
- * `npm run bench -- idle`: measures the cost of an idle cluster: user and system time of each node, as a share of one
- * core. With `--build`, the nodes of both builds run at the same time, so that both meet the same machine.
+ * `npm run bench -- idle` measures the cost of an idle cluster as the user and system time of each node, in percent of
+ * one core. With `--build`, the nodes of both builds run at the same time, so that other load on the machine affects
+ * them equally.
  */
 
 import { writeFileSync } from 'node:fs'
@@ -30,7 +31,7 @@ const usage = `npm run bench -- idle [options]
 
 type Options = ReturnType<typeof parse>
 
-/** @returns the exit code: 0; 2 for invalid arguments or when there is nothing to measure. */
+/** Runs the benchmark and returns the exit code: 0 on success, or 2 for invalid arguments or a missing build. */
 export function run(args: readonly string[]): Promise<number> {
   return runCommand(args, { usage, parse, run: measure })
 }
@@ -93,7 +94,10 @@ async function measure(options: Options): Promise<number> {
   return 0
 }
 
-/** Percent of a core for each node, and the writes to sockets and files per node and second. */
+/**
+ * Watches the nodes for `seconds`. Returns each node's CPU usage in percent of a core, and the number of writes to
+ * sockets and files per node and second.
+ */
 async function watch({ pids }: Servers, seconds: number) {
   const before = pids.map((pid) => cpuUsOf([pid]))
   const writesBefore = writesOf(pids)

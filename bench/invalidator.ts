@@ -1,9 +1,11 @@
 /**
- * `npm run bench -- invalidator`: how long an invalidation takes from its commit, and what the trigger costs.
+ * `npm run bench -- invalidator` measures the lag from a PostgreSQL commit to the cache invalidation, and the cost of
+ * the database trigger.
  *
- * One process updates single rows at a steady rate, and runs an invalidator against three nodes. Each commit changes another
- * row, whose page is cached. Its lag lasts from sending the UPDATE until the cluster has acknowledged the row's tag, so it
- * includes the commit. For the cost, the same statements run in turn on a table with the trigger and on one without.
+ * One process updates single rows at a steady rate, and runs an invalidator against three nodes. Each commit changes a
+ * different row, whose page is cached. The lag lasts from sending the UPDATE until the cluster has acknowledged the
+ * invalidation of the row's tag, so it includes the commit. To measure the trigger's cost, the same statements run
+ * alternately on a table with the trigger and on a table without it.
  */
 
 import pg from 'pg'
@@ -28,7 +30,7 @@ const USAGE = `npm run bench -- invalidator [options]
 
   --seconds N   of commits, after 5 of warm-up (20)`
 
-/** @returns the exit code */
+/** Runs the benchmark and returns the exit code. */
 export function run(args: readonly string[]): Promise<number> {
   return runCommand(args, { usage: USAGE, parse: optionsOf, run: measure })
 }
@@ -91,7 +93,7 @@ async function lagsOf(cache: Cache, pool: pg.Pool, commits: number): Promise<num
   return lags
 }
 
-/** Tells of the tags of each `invalidateTags` that has succeeded on a region of the cache. */
+/** Patches `cache` so that `listener` receives the tags of each successful `invalidateTags` call on any region. */
 function afterInvalidations(cache: Cache, listener: (tags: readonly string[]) => void): void {
   const regionOf = cache.region.bind(cache)
   const observed = (name: string): Cache => {

@@ -1,11 +1,13 @@
 /**
- * `npm run bench -- like-for-like`: the table of the README. It compares three nodes with Redis in the same layout: three
- * primaries that divide the keys and have two replicas each, with `WAIT 1` after each write. One Redis without replicas, which many
- * users have, and three empty Node.js servers, which are the limit, run beside them.
+ * `npm run bench -- like-for-like` produces the performance table of the README. It compares three nodes with Redis in
+ * the same layout: three primaries that divide the keys and have two replicas each, with `WAIT 1` after each write. It
+ * also measures a single Redis without replicas, which many users have, and three empty Node.js servers as an upper
+ * bound.
  *
- * The clients of a subject are in one process, on loopback, and each has its own connections. CPU time is that of all threads, in
- * user and kernel mode. Writes are the system calls of the servers that write, to sockets or to wake a thread. Both come from
- * Linux's /proc. Servers share more work among calls the busier they are, so compare only runs on the same machine.
+ * All clients of one system under test run in one process, and each client has its own loopback connections. CPU time
+ * covers all threads, in user and kernel mode. "Writes" counts the servers' write system calls, which send to sockets
+ * or wake a thread. Both figures come from Linux's /proc. Compare only runs on the same machine, because the busier a
+ * server is, the more work it shares among calls.
  */
 
 import { writeFileSync } from 'node:fs'
@@ -26,9 +28,9 @@ export interface Cell {
   readonly row: string
   readonly subject: string
   readonly callsPerSecond: number
-  /** Its calls per second divided by those of Redis in the same layout. */
+  /** `callsPerSecond` divided by the call rate of Redis in the same layout. */
   readonly ratio: number
-  /** These three are for one call. */
+  /** The CPU time of the clients per call. `serversCpuUs` and `serversWrites` are also averages per call. */
   readonly clientsCpuUs: number
   readonly serversCpuUs: number
   readonly serversWrites: number
@@ -40,7 +42,7 @@ const REDIS: Record<string, Layout> = {
   'one Redis': { kind: 'redis', primaries: 1, copies: 1 },
 }
 
-/** The first row shows how soon new servers are fast, so its warm-up has this fixed length. */
+/** The fixed warm-up time of the row `set-early`, which shows how fast the servers are soon after they start. */
 const EARLY_SECONDS = 7
 const ONE = { clients: 'one' } as const
 const BUSY = { clients: 'pipelined', pace: { kind: 'closed', calls: 256 } } as const
@@ -64,7 +66,7 @@ const USAGE = `npm run bench -- like-for-like [options]
   --tls            encrypt all connections, also those between servers, and leave out the empty server
 ${sharedUsage(OWN)}`
 
-/** @returns the exit code */
+/** Runs the benchmark and returns the exit code. */
 export function run(args: readonly string[]): Promise<number> {
   return runCommand(args, { usage: USAGE, parse: optionsOf, run: compare })
 }
@@ -112,7 +114,7 @@ function cellsOf(row: string, tallies: readonly Tally[]): Cell[] {
   }))
 }
 
-/** The columns have fixed widths, so that each row can be shown as soon as it is measured. */
+/** Prints one table row. The columns have fixed widths, so that each row can be shown as soon as it is measured. */
 function print(title: string, columns: readonly string[]): void {
   console.log(title.padEnd(34) + columns.map((text) => text.padStart(13)).join(''))
 }

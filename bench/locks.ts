@@ -1,6 +1,7 @@
 /**
- * `npm run bench -- locks`: what a lock that nobody else wants costs, compared with a write. One client of three ringcache nodes
- * makes one call at a time, in turns, so that both meet the same machine.
+ * `npm run bench -- locks` compares the cost of an uncontended lock with the cost of a write. One client makes one call
+ * at a time to a three-node cluster. Rounds of locks and writes alternate, so that other load on the machine affects
+ * both equally.
  */
 
 import { parseArgs } from 'node:util'
@@ -17,7 +18,7 @@ const HELP = `npm run bench -- locks [options]
 `
 const KEYS = 100
 
-/** @returns the exit code: 0; 2 for invalid arguments or when there is nothing to measure. */
+/** Runs the benchmark and returns the exit code: 0 on success, or 2 for invalid arguments or a missing build. */
 export async function run(args: readonly string[]): Promise<number> {
   const text = { type: 'string' } as const
   const { values } = parseArgs({

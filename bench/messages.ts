@@ -1,9 +1,10 @@
 /**
- * `npm run bench -- messages`: how many messages per second reach ten subscribers, on three ringcache nodes and on one
- * redis-server. One process holds the publisher and the subscribers, each with connections of its own. The publisher has a
- * fixed number of messages under way, so the rate is what the whole takes without losing any.
+ * `npm run bench -- messages` measures how many messages per second reach ten subscribers, on three ringcache nodes and
+ * on one redis-server. One process holds the publisher and the subscribers, each with its own connections. The
+ * publisher keeps a fixed number of messages in flight, so the result is the rate that the system sustains without
+ * losing messages.
  *
- * Both are measured in turns, several times, because a busy machine slows them down at different times.
+ * The two systems are measured alternately over several rounds, because the load on the machine varies over time.
  */
 
 import { writeFileSync } from 'node:fs'
@@ -31,14 +32,14 @@ const HELP = `npm run bench -- messages [options]
 
 const CHANNELS = Array.from({ length: 12 }, (_, i) => `channel:${i}`)
 const UNDER_WAY = 512
-/** After the last message, the others have this long to arrive. */
+/** How long to wait for outstanding deliveries after the last message is published. */
 const REST_MS = 500
 
 interface System {
   readonly name: string
   readonly pids: readonly number[]
   publish(channel: string, message: Buffer): Promise<unknown>
-  /** Calls `received` for each message of each subscriber. */
+  /** Subscribes all subscribers to all channels. `received` is called whenever any subscriber receives a message. */
   subscribe(received: () => void): Promise<void>
   close(): Promise<void>
 }
@@ -51,7 +52,7 @@ interface Figures {
   readonly serverCores: number
 }
 
-/** @returns the exit code: 0; 2 for invalid arguments or when there is nothing to measure. */
+/** Runs the benchmark and returns the exit code: 0 on success, or 2 for invalid arguments or a missing build. */
 export async function run(args: readonly string[]): Promise<number> {
   const text = { type: 'string' } as const
   const { values } = parseArgs({
@@ -105,7 +106,8 @@ async function measure(
   const lane = async (): Promise<void> => {
     while (performance.now() < endMs) {
       await system.publish(CHANNELS[sent++ % CHANNELS.length] as string, message)
-      // A publisher that has more to send than its subscribers take would measure how much is lost.
+      // Pause while the subscribers lag far behind. Otherwise the benchmark would measure message loss instead of
+      // throughput.
       while (sent * subscribers - received() > 20 * UNDER_WAY * subscribers) await sleep(1)
     }
   }
@@ -163,7 +165,7 @@ async function openRedis(firstPort: number, subscribers: number): Promise<System
   }
 }
 
-/** The median of the rounds. */
+/** Formats the results as a table, with the median rate and CPU usage of all rounds, and the highest loss. */
 function render(figures: readonly Figures[]): string[] {
   const names = [...new Set(figures.map(({ system }) => system))]
   return table([

@@ -1,8 +1,8 @@
 /**
- * `npm run bench -- near-cache`: how fast one process reads what it keeps, beside other caches of a process, and how soon
- * a write is out of the near caches of other processes.
+ * `npm run bench -- near-cache` compares the speed of near-cache reads with other in-process caches. It also measures
+ * how soon a write invalidates the near cache of another client.
  *
- * All subjects hold the same records. Each is read in turn, several times, and the median counts.
+ * All caches hold the same records. They are read alternately over several rounds, and the median is reported.
  */
 
 import type { CommandLine } from '../scripts/harness/command-line.ts'
@@ -34,7 +34,7 @@ const USAGE = `npm run bench -- near-cache [options]
   --writes N         whose way into another process is timed (500)
   --port-base N      first of the loopback ports used (7500)
 `
-/** Reads between two looks at the clock. */
+/** The number of reads between two checks of the clock. */
 const BURST = 2000
 
 interface Figures {
@@ -42,7 +42,10 @@ interface Figures {
   readonly gets: number[]
 }
 
-/** @returns the exit code: 0; 1 when a cache gave wrong values; 2 for invalid arguments. */
+/**
+ * Runs the benchmark and returns the exit code: 0 on success, 1 if a cache returned wrong values, or 2 for invalid
+ * arguments.
+ */
 export function run(args: readonly string[]): Promise<number> {
   return runCommand(args, { usage: USAGE, parse, run: measure })
 }
@@ -92,7 +95,7 @@ async function measure(options: Options): Promise<number> {
         const one = figures.get(name) ?? { peeks: [], gets: [] }
         const peeks = reader.peek === undefined ? undefined : peekFor(reader.peek, data.keys, ms)
         const gets = await getFor(reader.get, data.keys, ms)
-        // The first round is there to compile the code.
+        // Discard the first round, which only warms up the JIT compiler.
         if (round === 0) continue
         if (peeks !== undefined) one.peeks.push(peeks)
         one.gets.push(gets)
@@ -143,13 +146,16 @@ async function getFor(
       if (++at === keys.length) at = 0
     }
     count += BURST
-    // Heartbeats need the event loop.
+    // Yield to the event loop, so that the clients can process their heartbeats.
     await new Promise((resolve) => setImmediate(resolve))
   }
   return (count / (performance.now() - beganMs)) * 1000
 }
 
-/** From the start of a write until it is out of the near cache of another client. */
+/**
+ * Measures and prints the time from the start of a write until the old value is removed from another client's near
+ * cache.
+ */
 async function timeWrites(addresses: readonly string[], writes: number): Promise<void> {
   const connect = await connectOf(THIS_BUILD)
   const [near, other] = await Promise.all([

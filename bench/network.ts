@@ -1,15 +1,18 @@
 /**
- * `npm run bench -- network`: how long calls take when the application and the three nodes are a round trip apart. The
- * peer is ioredis on a Redis with two replicas, where each write is followed by `WAIT 1` on a connection of its own.
+ * `npm run bench -- network` measures call latency when there is a network delay between the application and the three
+ * nodes. The reference is ioredis on a Redis with two replicas, where each write has its own connection and is followed
+ * by `WAIT 1`.
  *
- * Every connection, from the application to a server and between servers, goes through a TCP proxy in this process, which
- * holds the bytes of each direction for half the round trip. Forwarding takes time too, so the delay is then shortened by
- * what a PING takes longer than it should. The report has the round trip as measured before and after the rows.
+ * Every connection, from the application to a server and between servers, goes through a TCP proxy in this process. The
+ * proxy delays each direction by half the round-trip time. Forwarding takes time too, so the benchmark measures that
+ * overhead with a PING and subtracts it from the delay. The report shows the round-trip time as measured before and
+ * after the workloads.
  *
- * A figure is the median time of a row's calls. The last line is the geometric mean of the ratios to Redis.
+ * Each figure is the median duration of a workload's calls. The last line is the geometric mean of the ratios to Redis.
  *
- * The proxy loses nothing and has no limit of bandwidth. It acknowledges bytes at once, so TCP's own windows cost no
- * round trip, while those of HTTP/2 do. It shares the cores with the subjects, which adds to the rows that move many bytes.
+ * The proxy has no packet loss and no bandwidth limit. Bytes are acknowledged at once, so TCP windows cost no extra
+ * round trips, while HTTP/2 flow-control windows do. The proxy shares the cores with the measured processes, which
+ * slows the workloads that move many bytes.
  */
 
 import { writeFileSync } from 'node:fs'
@@ -30,16 +33,16 @@ interface Cell {
   readonly row: string
   readonly subject: string
   readonly medianMs: number
-  /** To the median of Redis. */
+  /** `medianMs` divided by the median latency of Redis. */
   readonly ratio: number
 }
 
 export interface NetworkReport {
   readonly node: string
-  /** Measured before the rows, and after them. */
+  /** The round-trip times measured before the first workload and after the last workload. */
   readonly roundTripsMs: readonly [number, number]
   readonly cells: readonly Cell[]
-  /** Of the ratios, by subject. */
+  /** The geometric mean of the latency ratios to Redis, for each ringcache build. */
   readonly geometricMeans: Readonly<Record<string, number>>
 }
 
@@ -67,7 +70,10 @@ const ROWS = {
   miss: rowOf('getOrSet miss, 10 kB', 'miss', 10, ALONE),
 }
 const WARMUP_ROWS = [rowOf('warm-up', 'set', 1, MANY), rowOf('warm-up', 'get', 1, MANY)]
-/** A PING that is later than this has waited for a core, which says nothing about the proxy. */
+/**
+ * The largest correction for the proxy's forwarding overhead. A PING with more overhead than this has waited for a
+ * core, which says nothing about the proxy.
+ */
 const FORWARDING_MS_MAX = 0.35
 
 const OWN: OwnSettings = { rows: ROWS, seconds: 1.5, portBase: 8700 }
@@ -76,7 +82,7 @@ const USAGE = `npm run bench -- network [options]
   --round-trip MS  between any two processes (2)
 ${sharedUsage(OWN)}`
 
-/** @returns the exit code */
+/** Runs the benchmark and returns the exit code. */
 export function run(args: readonly string[]): Promise<number> {
   return runCommand(args, { usage: USAGE, parse: optionsOf, run: compare })
 }
@@ -87,7 +93,8 @@ async function compare(options: Options): Promise<number> {
   await using subjects = new Subjects()
   await subjects.start(options, { Redis: { kind: 'redis', primaries: 1, copies: 3 } }, 1, (firstPort) => {
     const network = new ProxyNetwork(firstPort, timer)
-    // From the first byte on: a stream that has once been fast counts as near (src/kernel/round-trips.ts).
+    // Apply the delay before any connection is made, because a stream that has seen one fast round trip treats its peer
+    // as nearby (src/kernel/round-trips.ts).
     void network.delayAll(options.roundTripMs / 2)
     networks.push(network)
     return network
@@ -152,7 +159,7 @@ function geometricMeanOf(cells: readonly Cell[], build: string): number {
   return Math.exp(mean(cells.filter(({ subject }) => subject === build).map(({ ratio }) => Math.log(ratio))))
 }
 
-/** The columns have fixed widths, so that each row can be shown as soon as it is measured. */
+/** Prints one table row. The columns have fixed widths, so that each row can be shown as soon as it is measured. */
 function print(title: string, times: readonly string[], ratios: readonly string[]): void {
   console.log(title.padEnd(40) + [...times, ...ratios].map((text) => text.padStart(11)).join(''))
 }

@@ -1,7 +1,8 @@
 /**
- * `npm run bench -- overhead --build DIR`: what this build costs more than another, to within a percent. The speed of a shared
- * machine changes by more than that from second to second, so the two take turns ten times a second. Each pass has new
- * processes, since V8 does not compile the same code equally well each time. Exit code 1: a limit is exceeded.
+ * `npm run bench -- overhead --build DIR` measures the overhead of this build relative to another build, to within a
+ * percent. The two builds alternate ten times a second, because the speed of a shared machine changes by more than a
+ * percent from second to second. Each pass starts new processes, since V8 does not optimize the same code equally well
+ * each time. The exit code is 1 if the overhead exceeds a limit.
  */
 
 import { fork } from 'node:child_process'
@@ -35,7 +36,7 @@ interface Figures {
 }
 
 const TURN_MS: Ask = 100
-/** Four processes on two cores take so long to compile their code. */
+/** The time that V8 needs to optimize the code of four processes on two cores. */
 const WARMUP_SECONDS = 10
 const PORTS_APART = 10
 
@@ -53,7 +54,7 @@ const USAGE = `npm run bench -- overhead --build DIR [options]
   --port-base N  first of the loopback ports used (8560)
 `
 
-/** @returns the exit code */
+/** Runs the benchmark and returns the exit code. */
 export function run(args: readonly string[]): Promise<number> {
   return runCommand(args, { usage: USAGE, parse: optionsOf, run: compare })
 }
@@ -63,7 +64,8 @@ async function compare(options: Options): Promise<number> {
   if (problem !== undefined) throw new Error(problem)
   const passes: [Figures, Figures][] = []
   for (let pass = 0; pass < options.passes; pass++) {
-    // The processes that start first wait for the others, and V8 shrinks an idle heap.
+    // Alternate which build starts first. That build is at a disadvantage, because V8 shrinks its idle heaps while the
+    // other build starts.
     const isOwnFirst = pass % 2 === 0
     await using first = await start(isOwnFirst ? THIS_BUILD : options.build, options.portBase)
     await using second = await start(isOwnFirst ? options.build : THIS_BUILD, options.portBase + PORTS_APART)

@@ -1,7 +1,7 @@
 /**
- * `npm run bench -- pages`: `get` and `set` of query results and pages, beside ioredis with JSON on a Redis with two
- * replicas. The speed of a shared machine changes from second to second, so the subjects take short turns. A wrong value
- * ends the run with an error.
+ * `npm run bench -- pages` measures `get` and `set` of query results and HTML pages, and compares them with ioredis and
+ * JSON on a Redis with two replicas. The systems run in alternating short time slices, because the speed of a shared
+ * machine changes from second to second. A wrong value ends the run with an error.
  */
 
 import { writeFileSync } from 'node:fs'
@@ -41,7 +41,7 @@ export interface Cell {
   readonly call: Call
   readonly subject: string
   readonly callsPerSecond: number
-  /** Of the calls per second to those of ioredis. */
+  /** `callsPerSecond` divided by the call rate of ioredis. */
   readonly ratio: number
   /** CPU time per call. */
   readonly clientUs: number
@@ -67,7 +67,7 @@ const USAGE = `npm run bench -- pages [options]
   --port-base N  first of the 30 loopback ports used (8660)
 `
 
-/** @returns the exit code */
+/** Runs the benchmark and returns the exit code. */
 export function run(args: readonly string[]): Promise<number> {
   return runCommand(args, { usage: USAGE, parse: optionsOf, run: compare })
 }
@@ -130,7 +130,10 @@ async function measure(
   return cells
 }
 
-/** V8 compiles a function after a number of calls, so a row with large values needs longer to warm up. */
+/**
+ * Warms up for a fixed number of calls rather than a fixed time. V8 optimizes a function after a number of calls, so a
+ * workload with large values needs longer to warm up.
+ */
 async function warmUp(
   subjects: readonly Subject[],
   value: ValueName,
@@ -144,7 +147,7 @@ async function warmUp(
   }
 }
 
-/** The last subject is the peer. */
+/** Measures the subjects in alternating time slices. The last subject, ioredis, is the baseline for the ratios. */
 async function inTurns(
   subjects: readonly Subject[],
   value: ValueName,
@@ -154,7 +157,8 @@ async function inTurns(
   const tallies = subjects.map((subject) => ({ subject, calls: 0, ms: 0, clientUs: 0, serversUs: 0 }))
   const rounds = Math.ceil((1000 * seconds) / TURN_MS)
   for (let round = 0; round < rounds; round++) {
-    // Servers finish their work in the next turn, so no subject always has the same predecessor.
+    // The order is reversed in every other round, so that no subject always follows the same subject. The leftover work
+    // of one subject's servers spills into the next time slice.
     for (const tally of round % 2 === 0 ? tallies : tallies.toReversed()) {
       const { client, pids } = tally.subject
       const beforeUs = cpuUsOf(pids)

@@ -1,9 +1,11 @@
 /**
- * `npm run bench -- peers`: compares ringcache with Redis and memcached, using the clients of Node.js applications, the
- * same work and the same values, one peer at a time (bench/README.md describes the method and the rows).
+ * `npm run bench -- peers` compares ringcache with Redis and memcached, through their Node.js clients. A "peer" is one
+ * combination of client and servers. All peers get the same work and the same values, one peer at a time
+ * (bench/README.md describes the method and the rows).
  *
- * The servers of all peers start once, and are idle while others are measured. Within a cell (workload, concurrency)
- * the peers take short turns, so that drift of the machine affects all alike.
+ * The servers of each peer start once, and are idle while other peers are measured. For each combination of workload
+ * and concurrency (a "cell"), the peers alternate in short time slices, so that drift in the machine's speed affects
+ * them equally.
  */
 
 import { writeFileSync } from 'node:fs'
@@ -27,17 +29,20 @@ import { Turns } from './peers/turns.ts'
 import { isBatch } from './peers/workload.ts'
 import { isYcsbPeer, ycsbTable } from './peers/ycsb.ts'
 
-/** The load that warms up the servers, in concurrent calls and batches. */
+/** The concurrency during the servers' warm-up, for single-key and for batch workloads. */
 const WARMUP_CONCURRENCY = { single: 256, batch: 8 } as const
 
-/** Time limit in addition to the job itself, for starting a process, generating the data and connecting. */
+/** The extra time in a job's timeout for starting the process, generating the data and connecting. */
 const JOB_MARGIN_MS = 60_000
 
 /** How long the load of the machine is measured before anything is started. */
 const BUSY_LOOK_MS = 500
 const BUSY_CORES_MAX = 0.2
 
-/** @returns the exit code: 0; 1 when a cell failed or a value was wrong; 2 for invalid arguments. */
+/**
+ * Runs the benchmark and returns the exit code: 0 on success, 1 if a measurement failed or a value was wrong, or 2 for
+ * invalid arguments.
+ */
 export function run(args: readonly string[]): Promise<number> {
   return runCommand(args, {
     usage: USAGE,
@@ -115,8 +120,8 @@ class PeersBench {
   }
 
   /**
-   * Starts and loads the servers. All get the same load first, so that servers that compile code at run time are warm
-   * before they are measured.
+   * Starts the servers and fills them with data. All servers then get the same warm-up load, so that servers with a JIT
+   * compiler are warm before they are measured.
    */
   async #startAndLoad(peers: readonly PeerName[], workload: WorkloadName): Promise<void> {
     const { keys, portBase, profileFolder, copies, durability } = this.#options
@@ -218,7 +223,7 @@ class PeersBench {
     }
   }
 
-  /** Uses separate nodes, whose region is smaller than the data written. */
+  /** Runs the soak test on new nodes, whose region is smaller than the data written. */
   async #soak(): Promise<SoakResult | undefined> {
     const { special, portBase, soakSeconds } = this.#options
     if (!special.includes('soak')) return undefined

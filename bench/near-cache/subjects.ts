@@ -11,7 +11,7 @@ import type { ServerKind } from '../peers/peer.ts'
 import type { DataSet, UserRecord } from '../peers/records.ts'
 
 export interface Reader {
-  /** Returns the value at once, where the cache can do that. */
+  /** Reads a value synchronously. Caches without synchronous reads omit this function. */
   readonly peek?: (key: string) => unknown
   readonly get: (key: string) => Promise<unknown>
   close(): Promise<void>
@@ -19,7 +19,7 @@ export interface Reader {
 
 export interface Subject {
   readonly about: string
-  /** Undefined: none. */
+  /** The kind of servers that the cache needs, or undefined for a purely in-process cache. */
   readonly servers?: ServerKind
   /** Stores all entries, and reads them once. */
   connect(addresses: readonly string[], data: DataSet): Promise<Reader>

@@ -1,4 +1,7 @@
-/** The application of `bench overhead`: a process for each build, so that V8 compiles the calls for that build alone. */
+/**
+ * The client application of `bench overhead`. Each build gets a separate process, so that V8 optimizes the calls for
+ * that build alone.
+ */
 
 import { nowMs } from '../../scripts/harness/monotonic.ts'
 import { SeededRandom } from '../../src/kernel/random.ts'
@@ -6,7 +9,7 @@ import { connectRingcache } from '../peers/clients/ringcache.ts'
 import { makeDataSet, type UserRecord } from '../peers/records.ts'
 import { zipf } from '../peers/workload.ts'
 
-/** Sent for each turn, which lasts so many milliseconds. */
+/** The parent's request to run one time slice. The number is the slice's length in milliseconds. */
 export type Ask = number
 export interface Turn {
   readonly calls: number
@@ -18,14 +21,15 @@ const KEYS = 20_000
 const CONCURRENCY = 256
 const LOAD_ATTEMPTS = 5
 const DRAWS = 2 ** 18
-/** YCSB's B: one call of so many is an update. */
+/** One call in this many is an update, as in YCSB workload B. */
 const UPDATE_EVERY = 20
 
 const [build = '', ...addresses] = process.argv.slice(2)
 const { keys, records } = makeDataSet(KEYS)
 const draws = Uint32Array.from({ length: DRAWS }, zipf(KEYS, new SeededRandom(1)))
 const cache = await connectRingcache<UserRecord>(addresses, build)
-// A cluster that has just started may refuse writes, and `mset` reports that by key.
+// The entries that are not stored yet. A cluster that has just started may refuse writes, so the keys for which `mset`
+// reports an error are retried.
 let missing = keys.map((key, at) => [key, records[at] as UserRecord] as const)
 for (let attempt = 1; missing.length > 0; attempt++) {
   const results = await cache.mset(missing)

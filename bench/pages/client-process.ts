@@ -1,4 +1,7 @@
-/** The application of `bench pages`: a process for each subject, so that each has its own heap and compiled code. */
+/**
+ * The client application of `bench pages`. Each system under test gets a separate process, with its own heap and
+ * compiled code.
+ */
 
 import { isDeepStrictEqual } from 'node:util'
 import { Redis } from 'ioredis'
@@ -17,10 +20,10 @@ export interface Turn {
 }
 
 export interface Methods {
-  /** Without a build, the client is ioredis. */
+  /** Connects the ringcache client of `build`, or ioredis if `build` is undefined. */
   connect: { params: { build: string | undefined; addresses: readonly string[] }; result: undefined }
   turn: { params: { value: ValueName; call: Call; ms: number }; result: Turn }
-  /** Ends the CPU profile under way, and starts one if a file is given. */
+  /** Ends the running CPU profile, and starts a new profile if a file is given. */
   profile: { params: string | undefined; result: undefined }
 }
 
@@ -48,7 +51,10 @@ serveMethods<Methods>({
   },
 })
 
-/** Visits every key at least once. The length of each value read is checked, and all of the last one. */
+/**
+ * Makes calls for `ms`, and at least one call for every key. The length of each value read is checked, and the last
+ * value is compared in full.
+ */
 async function turn(value: Value, call: Call, ms: number): Promise<Turn> {
   const [startMs, cpu] = [nowMs(), process.cpuUsage()]
   let calls = 0
@@ -76,7 +82,7 @@ async function ringcacheClient(addresses: readonly string[], build: string): Pro
   return { set: (key, value) => cache.set(key, value), get: (key) => cache.get(key) }
 }
 
-/** JSON for rows, and `WAIT 1` after each write. */
+/** Creates an ioredis client that stores query rows as JSON and sends `WAIT 1` after each write. */
 function redisClient(address: string): Client {
   const redis = new Redis(`redis://${address}`, { enableAutoPipelining: true })
   return {

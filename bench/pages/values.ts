@@ -1,4 +1,4 @@
-/** What applications cache: the rows of a query, as a JSON API returns them, and a rendered page. */
+/** Typical values that applications cache: the rows of a query, as a JSON API returns them, and a rendered page. */
 
 interface Row {
   readonly sku: string

@@ -1,4 +1,6 @@
-/** Determines which peers can be measured here, and for the others the reason and a remedy. */
+/**
+ * Determines which peers can be measured on this machine, and gives a reason and a remedy for each peer that cannot.
+ */
 
 import { existsSync } from 'node:fs'
 import { delimiter, join } from 'node:path'
@@ -10,7 +12,7 @@ import { missingRingcache } from './servers/ringcache.ts'
 
 export interface Availability {
   readonly available: readonly PeerName[]
-  /** Peer → reason and remedy, one line each. */
+  /** Maps each skipped peer to one line with the reason and a remedy. */
   readonly skipped: Readonly<Record<string, string>>
 }
 

@@ -1,11 +1,18 @@
-/** The checkouts whose `dist` is measured: this one, and with `--build` another. */
+/**
+ * Locates the checkouts whose `dist` is measured: this checkout, and optionally a second checkout given by `--build`.
+ */
 
 export { THIS_BUILD } from '../../scripts/harness/launch.ts'
 
-/** Set by `--build`, for the processes that measure, too. */
+/**
+ * The environment variable that holds the folder given by `--build`, so that the measuring child processes inherit it.
+ */
 export const BUILD_VARIABLE = 'RINGCACHE_BENCH_BUILD'
 
-/** @throws Error when no other build was named */
+/**
+ * Returns the folder given by `--build`.
+ * @throws Error if that option was not given
+ */
 export function otherBuild(): string {
   const folder = process.env[BUILD_VARIABLE]
   if (folder === undefined) throw new Error('no other build: name its folder with --build')

@@ -9,7 +9,7 @@ import type { UserRecord } from './records.ts'
 const codec = new MsgpackCodec()
 const encoded: ByteRange = { bytes: new Uint8Array(0), start: 0, end: 0 }
 
-/** The caller owns the returned bytes. */
+/** Encodes a record into a new buffer, which the caller owns. */
 export function encode(value: UserRecord): Buffer {
   codec.encode(value, encoded)
   return Buffer.from(encoded.bytes.subarray(encoded.start, encoded.end))
@@ -19,7 +19,7 @@ export function decode(bytes: Uint8Array): UserRecord {
   return codec.decode(bytes, 0, bytes.length) as UserRecord
 }
 
-/** Decodes the result of a get: nothing, or a record. */
+/** Decodes the result of a get, or returns undefined for a miss. */
 export function decodeFound(bytes: Uint8Array | null | undefined): UserRecord | undefined {
   return bytes === null || bytes === undefined ? undefined : decode(bytes)
 }

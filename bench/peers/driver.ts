@@ -14,7 +14,7 @@ import { TURN_SECONDS } from './turns.ts'
 import { BATCH_KEYS, makeOperations } from './workload.ts'
 
 const LOAD_BATCHES_AT_ONCE = 8
-/** Not counted at the start of a turn, while the calls fill the pipelines. */
+/** The unmeasured time at the start of each time slice, during which the calls fill the pipelines. */
 const RAMP_SECONDS = 0.02
 
 process.once('message', (job: Job) => void answer(job))

@@ -1,12 +1,12 @@
 /**
- * ioredis on a Redis Cluster with one replica per master, where a write counts once a replica has it: `WAIT 1` on the
- * connection of the write. (With automatic pipelining, the cluster client could send WAIT, which has no key, to any
- * master.)
+ * ioredis on a Redis Cluster with one replica per master. A write completes once a replica has it, which `WAIT 1` on
+ * the write's connection confirms. (With automatic pipelining, the cluster client could send WAIT, which has no key, to
+ * any master.)
  *
- * There are two connections per master, chosen by the key's slot: one for writes and one for reads, because WAIT blocks
- * its connection. Writes have two forms: every SET followed by its own WAIT, or all SETs of an event-loop turn followed
- * by one WAIT. Of the arrangements tried, this one took the least client time per call; a cluster client with automatic
- * pipelining for the reads took more.
+ * The key's slot selects the master. Each master has one connection for writes and another for reads, because WAIT
+ * blocks its connection. There are two variants: every SET is followed by its own WAIT, or all SETs of an event-loop
+ * turn share one WAIT. This arrangement took the least client time per call of all that were tried, including a cluster
+ * client with automatic pipelining for the reads.
  */
 
 import { decode, encode } from '../codec.ts'
@@ -44,7 +44,7 @@ interface MasterWriter {
 
 type SlotOf = (key: string) => number
 
-/** `addresses` are the masters, in the order of their evenly distributed slots. */
+/** Connects to the masters at `addresses`, which must be in the order of their equally large slot ranges. */
 async function connectWaiting(
   addresses: readonly string[],
   makeWriter: (connection: IoredisConnection) => MasterWriter,
@@ -113,7 +113,7 @@ class WaitEach implements MasterWriter {
     this.#connection = connection
   }
 
-  /** On a connection to a single server, automatic pipelining keeps the order, so the WAIT follows its SET. */
+  /** Sends SET and then WAIT. Automatic pipelining keeps that order on a connection to a single server. */
   async set(key: string, value: Buffer): Promise<void> {
     const written = this.#connection.set(key, value)
     const replicated = this.#connection.wait(REPLICAS, WAIT_TIMEOUT_MS)
@@ -129,7 +129,10 @@ interface PendingSet {
   readonly reject: (error: unknown) => void
 }
 
-/** Like automatic pipelining: one pipeline is in flight, and calls made in the meantime form the next one. */
+/**
+ * Sends writes in pipelines that each end with one WAIT. As with automatic pipelining, one pipeline is in flight, and
+ * calls made in the meantime form the next pipeline.
+ */
 class WaitBatch implements MasterWriter {
   readonly #connection: IoredisConnection
   #pending: PendingSet[] = []

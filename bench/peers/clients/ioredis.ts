@@ -1,6 +1,6 @@
 /**
- * ioredis with automatic pipelining, as its documentation recommends for many small calls: on a cluster (100 keys of
- * many slots are 100 calls, which it pipelines) and on one server (where MGET and MSET accept any keys).
+ * ioredis with automatic pipelining, as its documentation recommends for many small calls. On a cluster, a batch of 100
+ * keys in different slots becomes 100 pipelined calls. On a single server, a batch is one MGET or MSET.
  */
 
 import { decode, decodeFound, encode } from '../codec.ts'

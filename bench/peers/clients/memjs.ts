@@ -1,4 +1,7 @@
-/** memjs on one memcached. It has no call for many keys, so 100 keys are 100 concurrent calls. */
+/**
+ * The memjs client on one memcached server. memjs has no multi-key call, so a batch of 100 keys becomes 100 concurrent
+ * calls.
+ */
 
 import { decode, encode } from '../codec.ts'
 import { loadLibrary } from '../library.ts'

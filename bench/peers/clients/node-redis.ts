@@ -1,4 +1,7 @@
-/** node-redis on a cluster. It pipelines the calls of one event-loop turn; 100 keys of many slots are 100 calls. */
+/**
+ * The node-redis client on a Redis Cluster. The client pipelines the calls of one event-loop turn. A batch of 100 keys
+ * in different slots becomes 100 calls.
+ */
 
 import { decode, encode } from '../codec.ts'
 import { loadLibrary } from '../library.ts'

@@ -1,6 +1,6 @@
 /**
- * Writes to a Redis with replicas that count once one replica has them, as a quorum write of ringcache does. `WAIT 1` goes
- * out in one pipeline with the write. It blocks its connection, so each write under way has a connection of its own.
+ * Sends Redis writes that complete once one replica has them, like a quorum write of ringcache. `WAIT 1` is sent in the
+ * same pipeline as the write. WAIT blocks its connection, so each write in flight has its own connection.
  */
 
 import { Redis } from 'ioredis'
@@ -16,7 +16,7 @@ const WAIT_TIMEOUT_MS = 20_000
 export class ReplicatedWrites {
   readonly #address: string
   readonly #options: RedisOptions
-  /** As many as there have been writes under way at once. */
+  /** The pool of idle connections, which grows to the highest number of concurrent writes. */
   readonly #idle: Redis[] = []
 
   constructor(address: string, options: RedisOptions = {}) {
@@ -24,7 +24,10 @@ export class ReplicatedWrites {
     this.#options = options
   }
 
-  /** @returns the reply to the first command */
+  /**
+   * Sends the commands and waits until a replica has them.
+   * @returns the reply to the first command
+   */
   async write(...commands: readonly RedisCommand[]): Promise<unknown> {
     const connection = this.#idle.pop() ?? new Redis(`redis://${this.#address}`, this.#options)
     const pipeline = connection.pipeline()
@@ -36,7 +39,7 @@ export class ReplicatedWrites {
     return replies[0]?.[1]
   }
 
-  /** Call it when no write is under way. */
+  /** Closes the connections. No write may be in flight. */
   close(): void {
     for (const connection of this.#idle.splice(0)) connection.disconnect()
   }

@@ -37,7 +37,7 @@ export const ringcache: Peer = {
   connect: async (addresses) => new RingcachePeer(await connectRingcache<UserRecord>(addresses)),
 }
 
-/** Another build of ringcache (`--build`), client and nodes. */
+/** The peer that runs the client and nodes of the ringcache build given by `--build`. */
 export const ringcacheBuild: Peer = {
   ...ringcache,
   name: 'ringcache-build',
@@ -48,10 +48,10 @@ export const ringcacheBuild: Peer = {
 }
 
 const WITH_NEAR = { ...ringcache, workloads: ['A', 'B', 'C'] } as const
-/** A tenth of the keys that the workloads have by default. */
+/** The near-cache options. The capacity is a tenth of the workloads' default number of keys. */
 const NEAR = { maxEntries: 10_000, values: 'frozen' } as const
 
-/** Each client keeps a tenth of the keys. */
+/** The peer in which each client has a near cache that holds a tenth of the keys. */
 export const ringcacheNear: Peer = {
   ...WITH_NEAR,
   name: 'ringcache-near',
@@ -69,7 +69,10 @@ export const ringcacheNearCoherent: Peer = {
     new RingcachePeer(await connectRingcache<UserRecord>(addresses, THIS_BUILD, { nearCache: NEAR })),
 }
 
-/** The nodes note every reader, and the client keeps next to nothing. */
+/**
+ * The peer that measures the cost of tracking near caches. The nodes track the reader of every key, but the client's
+ * near cache holds only one entry.
+ */
 export const ringcacheTracked: Peer = {
   ...WITH_NEAR,
   name: 'ringcache-tracked',
@@ -86,7 +89,8 @@ export async function connectRingcache<V>(
   options: RingcacheOptions = {},
 ): Promise<RingcacheClient<V>> {
   const exports: unknown = await import(pathToFileURL(join(build, 'dist', 'index.js')).href)
-  // dist is not there when this file is checked; the members used are described above.
+  // The cast is needed because dist does not exist when types are checked. `RingcacheLibrary` describes the members
+  // that are used.
   return (exports as RingcacheLibrary).connect<V>({ nodes: addresses, timeout: '10s', ...options })
 }
 

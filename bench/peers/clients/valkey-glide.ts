@@ -23,7 +23,8 @@ interface GlideCluster {
 }
 
 /**
- * The client rejects further concurrent calls. Its default of 1,000 is below the highest concurrency of the benchmark.
+ * The number of concurrent calls above which valkey-glide rejects calls. The default of 1,000 is below the highest
+ * concurrency of the benchmark.
  */
 const IN_FLIGHT_MAX = 8_192
 
