@@ -1,11 +1,12 @@
 /**
- * Runs the cases of a target. Case `n` of a run with seed `s` is case 0 of a run with seed `s + n`, so one number repeats it.
+ * Runs the fuzz cases of one target parser. Case `n` of a run with seed `s` equals case 0 of a run with seed `s + n`,
+ * so a single seed is enough to reproduce a case.
  *
  * A case fails if the parser
  * - throws anything but a CacheError with a documented code,
- * - takes more steps than its input allows (calls of a ByteReader, which is how every binary format is read),
- * - takes more memory than its input allows, or
- * - returns something that changes when it is written and read again.
+ * - takes too many steps for the size of its input (a step is a call of a ByteReader, which reads every binary format),
+ * - uses too much memory for the size of its input, or
+ * - returns a value that changes when it is encoded and parsed again.
  */
 
 import { inspect, isDeepStrictEqual } from 'node:util'
@@ -18,28 +19,31 @@ import type { Target } from './target.ts'
 
 export interface Finding {
   readonly target: string
-  /** Repeats the case: `--seed`, with `--cases 1`. */
+  /** The seed that reproduces the case when it is passed to `--seed` together with `--cases 1`. */
   readonly seed: number
   readonly problem: string
-  /** As short as it could be made. */
+  /** The failing input, shrunk as far as possible. */
   readonly input: Uint8Array
 }
 
 export interface Counts {
   cases: number
-  /** Inputs that were read; the others were refused. */
+  /** The number of inputs that the parser accepted. All other inputs were rejected. */
   read: number
 }
 
 const STEPS_PER_BYTE = 8
 const STEPS_MIN = 4096
-/** An LZ4 block grows up to 255 times. */
+/**
+ * The bytes of memory that a parser may use per byte of input. The limit is high because an LZ4 block can expand up to
+ * 255 times.
+ */
 const MEMORY_PER_BYTE = 2048
 const MEMORY_MIN = 16 * 1024 * 1024
-/** Time for making an input shorter. */
+/** The time limit for shrinking a failing input. */
 const SHRINKING_MS = 5000
 
-/** Ends a parser that does not end. */
+/** Thrown to stop a parser that has exceeded its step limit, for example in an endless loop. */
 class TooManySteps extends Error {}
 
 let stepsLeft = Number.POSITIVE_INFINITY
@@ -71,7 +75,8 @@ export class Fuzzer {
 
   /** @throws Error if a sample is not valid */
   static async of(target: Target): Promise<Fuzzer> {
-    // `slice` of a Buffer is no copy, and mutations would change the samples.
+    // Convert the samples to plain Uint8Arrays. `slice` does not copy a Buffer, so mutations would otherwise change the
+    // samples.
     const samples = target.samples().map((sample) => new Uint8Array(sample))
     if (samples.length === 0) throw new Error(`${target.name} has no samples`)
     const counts = { cases: 0, read: 0 }
@@ -87,7 +92,7 @@ export class Fuzzer {
     return hostileInput(new SeededRandom(seed), this.target, this.#samples)
   }
 
-  /** Runs one case. */
+  /** Runs the case with the given seed, and returns a finding if the case fails. */
   async run(seed: number): Promise<Finding | undefined> {
     const input = this.inputOf(seed)
     this.counts.cases++
@@ -102,7 +107,7 @@ export class Fuzzer {
   }
 }
 
-/** What is wrong with how the target takes the input; undefined: nothing. */
+/** Parses the input, and returns a description of how the parser misbehaved, or undefined if it behaved correctly. */
 export async function problemOf(
   target: Target,
   input: Uint8Array,
@@ -152,9 +157,10 @@ function isSame(a: unknown, b: unknown): boolean {
   try {
     if (isDeepStrictEqual(a, b)) return true
   } catch {
-    // It recurses, and some values are deep.
+    // `isDeepStrictEqual` is recursive and can overflow the stack on deeply nested values. Fall back to the comparison
+    // below.
   }
-  // Two invalid dates are not equal, but look the same.
+  // Compare the printed forms, because two invalid dates print identically although they are not deeply equal.
   const options = { depth: 30, maxArrayLength: 1000, maxStringLength: 1000 }
   return inspect(a, options) === inspect(b, options)
 }
@@ -163,12 +169,15 @@ function stackOf(error: unknown): string {
   return error instanceof Error ? String(error.stack ?? error.message).slice(0, 1200) : String(error)
 }
 
-/** Shorter inputs with the same kind of problem are the same finding. */
+/**
+ * Returns the category of a problem, which is its text up to the colon. A shrunk input counts as the same finding if
+ * its category is the same.
+ */
 function kindOf(problem: string): string {
   return problem.slice(0, problem.indexOf(':'))
 }
 
-/** Cuts pieces out as long as the input still fails, first large ones, then small ones. */
+/** Shrinks a failing input by removing ever smaller pieces for as long as the input still fails. */
 async function shorter(
   input: Uint8Array,
   fails: (candidate: Uint8Array) => Promise<boolean>,

@@ -1,12 +1,18 @@
-/** Makes hostile inputs from valid ones (test/support/hostile-bytes.ts), and joins parts of several. */
+/**
+ * Generates hostile inputs by mutating valid samples (see test/support/hostile-bytes.ts) and by splicing several
+ * samples together.
+ */
 
 import { integerBetween, type Random, uniform } from '../../src/kernel/random.ts'
 import { mutated, noise } from '../support/hostile-bytes.ts'
 import { bytesOfText, type Target } from './target.ts'
 
-/** Largest input. */
+/** The maximum size of a generated input. */
 const INPUT_BYTES_MAX = 64 * 1024
-/** Lengths and counts at the edges of what a varint holds: 127, 128, 2^31 − 1, 2^32 − 1, 2^32, 2^53 − 1, and longer. */
+/**
+ * Encoded boundary values for lengths and counts: 127, 128, 2^31 − 1, 2^32 − 1, 2^32, 2^53 − 1, and varints that are
+ * too large.
+ */
 const EXTREME_VARINTS: readonly Uint8Array[] = [
   Uint8Array.of(0x7f),
   Uint8Array.of(0x80, 0x01),
@@ -43,7 +49,7 @@ function changed(
   const end = integerBetween(random, at, Math.min(input.length, at + 16))
   switch (integerBetween(random, 0, words === undefined ? 7 : 11)) {
     case 0: {
-      // The beginning of one and the end of another.
+      // Join the beginning of this input to the end of another sample.
       const other = pick()
       return join(input.subarray(0, at), other.subarray(integerBetween(random, 0, other.length)))
     }
@@ -52,7 +58,7 @@ function changed(
     case 2:
       return join(input.subarray(0, at), extreme(random), input.subarray(end))
     case 3: {
-      // Deep nesting, or many of one thing.
+      // Repeat a piece many times, which produces deep nesting or a very long list.
       const piece = input.subarray(at, end)
       const times = 2 ** integerBetween(random, 1, 12)
       const repeated = new Uint8Array(piece.length * times)

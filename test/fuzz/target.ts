@@ -1,30 +1,39 @@
-/** What the fuzzer tries: one parser of the product each, with valid inputs from which it makes others. */
+/**
+ * Defines a fuzz target: one parser of the product, together with valid samples from which the fuzzer derives its
+ * inputs.
+ */
 
 import type { ErrorCode } from '../../src/kernel/errors.ts'
 
 export interface Target<Meaning = unknown> {
   readonly name: string
-  /** Valid inputs. */
+  /** Returns the valid inputs that the fuzzer mutates. */
   samples(): readonly Uint8Array[]
-  /** Pieces with a meaning in this format, which are put into inputs. */
+  /** Tokens of this format that the fuzzer inserts into inputs. */
   readonly words?: readonly string[]
-  /** Bytes at the beginning that are mostly left alone, so that more than the first check is reached. */
+  /** The number of leading bytes that are usually not mutated, so that inputs get past the parser's first check. */
   readonly headBytes?: number
   /** Gives a changed input a valid checksum, if the format has one. */
   seal?(input: Uint8Array): Uint8Array
   /** @throws CacheError with one of `refusals` when the input is malformed */
   read(input: Uint8Array): Meaning | Promise<Meaning>
-  /** What `read` returned, in the same format. Its meaning must be the same. Undefined: nothing writes it. */
+  /**
+   * Encodes a result of `read` again. Parsing the returned bytes must give the same result. Returns undefined if the
+   * product never writes such a value.
+   */
   write?(meaning: Meaning): Uint8Array | undefined
-  /** Others may write what this release never does. What it makes of that must stay the same from then on. */
+  /**
+   * Whether the first round trip may change a value, because other writers can produce forms that this release never
+   * writes. Later round trips must leave the value unchanged.
+   */
   readonly settles?: boolean
-  /** The documented codes of refusals. */
+  /** The documented error codes with which the parser may reject an input. */
   readonly refusals: readonly ErrorCode[]
-  /** Most calls of a ByteReader for each byte of input. Default 8. */
+  /** The maximum number of ByteReader calls per byte of input. The default is 8. */
   readonly stepsPerByte?: number
 }
 
-/** Fixes the type of a target's meaning. */
+/** Type-checks a target against the result type of its parser, and returns it as a general `Target`. */
 export function target<Meaning>(described: Target<Meaning>): Target {
   return described as Target
 }
@@ -33,7 +42,7 @@ export function bytesOfText(text: string): Uint8Array {
   return new TextEncoder().encode(text)
 }
 
-/** Malformed UTF-8 becomes U+FFFD. */
+/** Decodes UTF-8, and replaces malformed sequences with U+FFFD. */
 export function textOfBytes(bytes: Uint8Array): string {
   return new TextDecoder('utf-8', { ignoreBOM: true }).decode(bytes)
 }

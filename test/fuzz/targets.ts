@@ -1,4 +1,4 @@
-/** All parsers that the fuzzer tries. */
+/** Lists all parsers that the fuzzer tests. */
 
 import type { Target } from './target.ts'
 import { clientFrames } from './targets/client-frames.ts'

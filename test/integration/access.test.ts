@@ -1,4 +1,7 @@
-/** Rules of access on real sockets: for streams, unary calls and administration, and their change through the admin API. */
+/**
+ * Tests access rules on real sockets: how they apply to streams, unary calls and admin calls, and how the admin API
+ * changes them.
+ */
 
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, it } from 'vitest'
@@ -45,7 +48,7 @@ function adminAs(role: string): AdminApi {
   return adminClient([channel], PATIENT.timeout)
 }
 
-it('rules of cluster.yaml hold for clients and operators, and change while they are connected', async () => {
+it('the access rules of cluster.yaml apply to clients and operators, and can change while these are connected', async () => {
   await using web = await connect({ ...PATIENT, nodes: cluster.addresses, auth: { token: tokenOf('web') } })
   await web.set('user:1', 'Ada')
   await expect(web.get('order:1')).rejects.toMatchObject({ code: 'PERMISSION_DENIED' })
@@ -54,7 +57,7 @@ it('rules of cluster.yaml hold for clients and operators, and change while they 
   await expect(support.dropRegion({ name: 'x' })).rejects.toMatchObject({ code: 'PERMISSION_DENIED' })
   await expect(support.listAccess({})).rejects.toMatchObject({ code: 'PERMISSION_DENIED' })
 
-  // Once every node has announced its release.
+  // Retry the change, because it is accepted only once every node has announced which release it runs.
   const rule = { pattern: 'order:*', regions: [], channels: [], permissions: ['read'], roles: ['web'] }
   await expect
     .poll(() => admin.changeAccess({ action: 'ALLOW', rule, open: false }).then(({ rules }) => rules.length))
@@ -69,7 +72,7 @@ const commandAs = (role: string, ...args: string[]) =>
     RINGCACHE_TOKEN: tokenOf(role),
   })
 
-it('the command gives and takes permissions, for administrators only', async () => {
+it('`ringcache access` grants and revokes permissions, but only for administrators', async () => {
   const rule = ['cart:*', '--role', 'web', '--may', 'read']
   const question = ['access', 'test', 'web', 'read', 'cart:1']
   expect(await commandAs('web', 'access', 'allow', ...rule)).toMatchObject({ code: 3, stdout: '' })
@@ -94,7 +97,7 @@ it.each([
     ['export', '--file', join(folder, 'entries.jsonl')],
     ['import', '--file', join(folder, 'entries.jsonl')],
   ],
-])('an entry for one role stays hidden from others after %j', async (save, load) => {
+])('an entry restricted to one role stays hidden from other roles after it is saved with %j and reloaded', async (save, load) => {
   await using admin = await connect({
     ...PATIENT,
     nodes: cluster.addresses,

@@ -1,4 +1,4 @@
-/** Real nodes and clients with forwarded ports between them. */
+/** Tests real nodes and clients that reach each other through forwarded ports. */
 
 import { expect, it, onTestFinished, vi } from 'vitest'
 import { PairProxy } from '../../scripts/harness/network/pair-proxy.ts'
@@ -21,7 +21,7 @@ function forward(port: number, to: number): PairProxy {
   return proxy
 }
 
-it('a node listens on one address and advertises another, and clients use the one that they were given', async () => {
+it('a client keeps using the address that it was given when the node advertises a different address', async () => {
   // Nothing listens on the advertised port.
   const [listen, advertised] = [`127.0.0.1:${PORT}`, `127.0.0.1:${PORT + 1}`]
   await using _ = await startNodeCluster(PORT, 1, {
@@ -51,7 +51,7 @@ it('nodes reach each other through the ports that they advertise', async () => {
   await expect.poll(() => cache.get('k', { read: 'replica' })).toBe(1)
 })
 
-it('a client whose machine stood still checks its connections with a short limit', async () => {
+it('a client whose machine was suspended pings its connections with a short timeout', async () => {
   const proxy = forward(PORT + 31, PORT + 30)
   await using _ = await startNodeCluster(PORT + 30, 1)
   const dialer = new GrpcDialer()
@@ -64,7 +64,7 @@ it('a client whose machine stood still checks its connections with a short limit
     { service: 'cache', connectTimeoutMs: 60_000 },
     { frame() {}, drained() {}, closed: (error) => void ends.push(error) },
   )
-  // The stream has a connection once more than its offer has passed.
+  // Wait until the connection is established, which is the case once more than the opening bytes (`OFFER`) have passed.
   await until(() => proxy.bytes('forth') > OFFER.length)
   proxy.setCut('back', true)
   vi.setSystemTime(Date.now() + 600_000)

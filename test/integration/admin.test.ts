@@ -1,4 +1,4 @@
-/** `ringcache/admin` on four node processes. Each partition has three copies, so every node lacks some. */
+/** Tests `ringcache/admin` on four node processes. Each partition has three copies, so no node holds all partitions. */
 
 import { appendFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -50,7 +50,7 @@ async function primaries(): Promise<Record<string, number>> {
 }
 
 describe('the admin client', () => {
-  it('sums up the metrics, and shows how keys are spread', async () => {
+  it('aggregates the metrics of all nodes, and reports how keys are distributed', async () => {
     const before = await admin.getMetrics()
     await cache.mset(Array.from({ length: 90 }, (_, i) => [`key:${i}`, i] as const))
     await cache.mget(Array.from({ length: 100 }, (_, i) => `key:${i}`))
@@ -71,7 +71,7 @@ describe('the admin client', () => {
     await expect.poll(() => admin.getHealth()).toMatchObject({ status: 'healthy', safe: true, missing: [] })
   })
 
-  it('names hot keys, big keys and clients', async () => {
+  it('lists hot keys, big keys and connected clients', async () => {
     await cache.set('big', Buffer.alloc(300_000))
     await until(async () => {
       await Promise.all(Array.from({ length: 2000 }, () => cache.get('key:7')))
@@ -111,7 +111,7 @@ describe('the admin client', () => {
     expect(await admin.jobs.run('cleanup', { dryRun: true })).toMatchObject({ outcome: 'done', dryRun: true })
   })
 
-  it('changes alerts, also by command', async () => {
+  it('sets and removes an alert, which the command line can change too', async () => {
     await admin.alerts.set('slow', { metric: 'replicationLag', threshold: '500ms', for: '5m' })
     expect(await command('alert', 'set', 'slow', '--threshold', '2s')).toMatch(/slow +replicationLag +2s +5m/)
     expect((await admin.alerts.remove('slow')).map(({ name }) => name)).not.toContain('slow')
@@ -142,7 +142,7 @@ describe('the admin client', () => {
       const { gained, ...result } = await admin.failoverNode('node1', processes.addresses[1] as string)
       expect(result).toEqual({ from: 'node1', to: 'node2', primaries: 0, handoversLeft: 0 })
       expect(gained['node2']).toBeGreaterThan(0)
-      // The rebalancer wants nothing back, and no copy has moved.
+      // The rebalancer plans to give no primaries back to node1, and node1 still has all its copies.
       expect((await admin.rebalance({ wait: true })).loads[0]).toMatchObject({
         primaries: 0,
         primariesWanted: 0,
@@ -157,7 +157,7 @@ describe('the admin client', () => {
     await expect.poll(primaries).toEqual(before)
   })
 
-  it('tells once that its only given node went down and came back, still failed over', async () => {
+  it('emits nodeDown and nodeRecovered once each for its only seed node, which stays failed over', async () => {
     await untilBalanced(processes.addresses)
     const seen: string[] = []
     admin.on('nodeDown', (nodeId) => seen.push(`${nodeId} down`))
@@ -177,7 +177,8 @@ describe('the admin client', () => {
     ).toMatchObject({ primaries: 0, copies: 24 })
     expect(seen).toEqual(['node1 down', 'node1 recovered'])
 
-    // Without a majority nothing is committed, and at last nobody answers.
+    // Dead nodes must also be reported when no majority can commit their failure, and even when no node is left to
+    // answer.
     await Promise.all(['node1', 'node2', 'node3'].map((nodeId) => processes.kill(nodeId)))
     await until(() => seen.length >= 5)
     await processes.kill('node4')

@@ -1,4 +1,4 @@
-/** Events of the cluster and alerts, on node processes that are killed, with a webhook. */
+/** Tests cluster events and alerts, including their delivery to a webhook, while node processes are killed. */
 
 import { once } from 'node:events'
 import { createServer } from 'node:http'
@@ -39,7 +39,7 @@ it('reports a lost node once, as events and by webhook', async () => {
   await second.admin.removeAlert({ name: 'nodesDown' })
 
   await untilBalanced(cluster.addresses)
-  // node1 is the coordinator, before and after.
+  // Kill node1, which is the coordinator both before it dies and after it returns.
   await cluster.kill('node1')
   await expect.poll(() => notices).toMatchObject([{ status: 'firing', alert: 'lost', value: 1 }])
   await expect.poll(() => third.figure('ringcache_alert_firing', { alert: 'lost' })).toBe(1)

@@ -1,4 +1,7 @@
-/** The audit log of a real node: what operators do, a crash, and the commands that check and show it. */
+/**
+ * Tests the audit log of a real node: the recording of operator actions, recovery from a crash, and the commands that
+ * verify and show the log.
+ */
 
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -52,7 +55,7 @@ it('the audit log of a node survives its crash, and names who did what', async (
   await expect.poll(text).toContain('lock.broken')
   first.child.kill('SIGKILL')
   await first.ended
-  // What a crash in the middle of a write leaves behind.
+  // Append a truncated line, as a crash in the middle of a write would.
   const [file = ''] = files()
   writeFileSync(file, '{"sequence":4,"time":"20', { flag: 'a' })
 
@@ -85,7 +88,7 @@ it('the audit log of a node survives its crash, and names who did what', async (
   })
   expect(text()).not.toContain('secret value')
 
-  // Somebody hides who created the region.
+  // Tamper with the log entry that records who created the region.
   writeFileSync(file, readFileSync(file, 'utf8').replace('"sessions"', '"sessionz"'))
   const changed = await audit('verify', '--config', join(config.folder, 'cluster.yaml'))
   expect(changed.code).toBe(4)

@@ -1,6 +1,7 @@
 /**
- * Nodes are killed at random moments while a backup is made and brought back: nothing that is listed as complete is not whole, every
- * acknowledged write is in it, and a restore that was cut off comes to its end. `RINGCACHE_KILLS=100` for more of them.
+ * Kills nodes at random moments during backups and restores. Every backup that is listed as complete must be intact and
+ * contain all acknowledged writes, and an interrupted restore must still finish. Set `RINGCACHE_KILLS=100` for more
+ * kills.
  */
 
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -22,7 +23,7 @@ const SEED = Number(process.env['RINGCACHE_SEED'] ?? 1)
 const REGIONS = { sessions: {}, products: {} }
 
 it(
-  `kill -9 at ${KILLS} random moments (seed ${SEED})`,
+  `backups and restores survive kill -9 of a node at ${KILLS} random moments (seed ${SEED})`,
   async () => {
     const random = new SeededRandom(SEED)
     const folder = folderForTest()

@@ -1,6 +1,6 @@
 /**
- * An open cluster of the release before TLS becomes a secure one, as docs/reference/security.md says, while applications use
- * it.
+ * Migrates an unsecured cluster from the release before TLS to TLS while applications use it, following
+ * docs/reference/security.md.
  */
 
 import { join } from 'node:path'
@@ -18,7 +18,7 @@ import { WriteLoad } from '../support/write-load.ts'
 
 const MORE = { replication: { partitions: 64 } }
 
-describe('an open cluster', () => {
+describe('a cluster without TLS', () => {
   let folder: string
 
   beforeEach(() => {
@@ -26,7 +26,7 @@ describe('an open cluster', () => {
   })
 
   it.runIf(hasCommit(RELEASES.first))(
-    'becomes a secure one node by node, without a failed call or a lost write',
+    'switches to TLS node by node, without a failed call or a lost write',
     async () => {
       const earlier = buildRelease(RELEASES.first)
       const files = {

@@ -1,4 +1,7 @@
-/** The chaos runner itself: short, on faults that any cluster survives. Long runs are `npm run chaos`. */
+/**
+ * Tests the chaos runner itself with a short run, using faults that any cluster should survive. Use `npm run chaos` for
+ * long runs.
+ */
 
 import { readFileSync } from 'node:fs'
 import { createConnection, createServer, type Server, type Socket } from 'node:net'
@@ -18,7 +21,7 @@ const NODE_PORT = 7890
 const PROXY_PORT = 7891
 
 describe('a chaos run of a few seconds', () => {
-  it('injects faults, checks what clients were told, and passes', async () => {
+  it('injects faults, checks the results that clients received, and passes', async () => {
     const folder = folderForTest()
     const words =
       '--minutes 0.1 --faults stall,client-cut,kill --quiet 1 --clients 1 --seed 5 --port-base 8300'
@@ -46,7 +49,7 @@ describe('a proxy between two processes', () => {
     server = undefined
   })
 
-  /** Echoes in capitals. */
+  /** Starts a server that echoes its input in upper case, and returns a proxy in front of that server. */
   async function open(timer?: DelayTimer): Promise<PairProxy> {
     const listening = createServer((socket) => {
       sockets.add(socket)
@@ -87,7 +90,7 @@ describe('a proxy between two processes', () => {
     await until(() => received() === 'A')
   })
 
-  it('keeps bytes back while cut, in each direction by itself, and delivers them after', async () => {
+  it('holds back bytes while either direction is cut, and delivers them once the link is restored', async () => {
     const between = await open()
     const { socket, received } = await dial()
     socket.write('a')
@@ -103,7 +106,7 @@ describe('a proxy between two processes', () => {
     }
   })
 
-  it('lets new connections hang while cut', async () => {
+  it('makes new connections hang while the link is cut', async () => {
     const between = await open()
     between.setCut('back', true)
     const { socket, received } = await dial()
@@ -114,8 +117,8 @@ describe('a proxy between two processes', () => {
     await until(() => received() === 'A')
   })
 
-  it('delivers late, and in order, what is delayed', async () => {
-    // The delay does not end before the test lets it.
+  it('delivers delayed bytes late, and does not let later bytes overtake them', async () => {
+    // Capture the proxy's timers, so that the delay ends only when the test releases them.
     const held: Parameters<DelayTimer['at']>[] = []
     let at: DelayTimer['at'] = (...wait) => void held.push(wait)
     const between = await open({ arrivalMs: () => COARSE_TIMER.arrivalMs(), at: (...wait) => at(...wait) })

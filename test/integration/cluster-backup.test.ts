@@ -1,4 +1,4 @@
-/** Backups of a cluster of real processes, by the commands of operators, brought back into another cluster. */
+/** Backs up a cluster of real processes with the `backup` commands, and restores the backup into another cluster. */
 
 import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -26,14 +26,15 @@ const FAST = {
 
 const folder = folderForSuite()
 
-it('a backup of three nodes comes back into another number of nodes and partitions', async () => {
+it('a backup of three nodes is restored into a cluster with different numbers of nodes and partitions', async () => {
   const to = ['--to', join(folder, 'first')]
   await using three = await startNodeProcesses(PORT, 3, { ...FAST, regions: REGIONS })
   await using from = await connect({ ...PATIENT, nodes: three.addresses })
   const known = await writeVaried(from, sized(100, 1000))
-  // Only primaries write parts, so a node that stalls from here on may write none.
+  // Wait until the primaries are spread over all nodes. Only primaries write parts of the backup, so a node that stalls
+  // later may still write no part.
   await untilBalanced(three.addresses)
-  // Others write meanwhile.
+  // Keep writing while the backup is created.
   let isStopped = false
   const load = (async () => {
     for (let i = 0; !isStopped; i++) {
@@ -41,7 +42,10 @@ it('a backup of three nodes comes back into another number of nodes and partitio
       await sleep(10)
     }
   })()
-  /** With an entry that outlives the making of the backup, but not by much. */
+  /**
+   * Creates the backup with an entry that expires shortly afterwards. Retries with a longer time to live if the entry
+   * expires too early.
+   */
   const create = async (ttl: number): Promise<BackupManifest> => {
     await from.set('gone', 'soon', { ttl })
     const manifest = await resultOf<BackupManifest>(three.addresses, 'backup', 'create', 'monday', ...to)
@@ -55,7 +59,7 @@ it('a backup of three nodes comes back into another number of nodes and partitio
   expect(made.nodes).not.toEqual([])
   expect(['node1', 'node2', 'node3']).toEqual(expect.arrayContaining([...made.nodes]))
   expect(made.entries).toBeGreaterThanOrEqual(known.length)
-  // Any node knows it.
+  // The other nodes can list, show and verify the backup too.
   const others = three.addresses.slice(1)
   const [listed] = await resultOf<BackupListing[]>(others, 'backup', 'list', ...to)
   expect(listed).toMatchObject({ name: 'monday', state: 'complete', entries: made.entries })
@@ -88,12 +92,12 @@ it('a backup of three nodes comes back into another number of nodes and partitio
     'region sessions: ttlMs is 7200000 here, 3600000 in the backup',
   )
   expect(report.regions.find(({ name }) => name === 'products')).toMatchObject({ created: true })
-  // An expiry moves by the time that its entry was under way.
+  // Compare with a tolerance, because a restored entry's expiry shifts by the time that the entry spent in transit.
   await expectVaried(into, known, sized(PATIENT.timeout, 3000))
   expect(await into.has('gone')).toBe(false)
-  // Counters count on.
+  // A restored counter can still be incremented.
   expect(await into.increment('count:3', 1)).toBe(9)
-  // Nobody who writes there is set back.
+  // A second restore must not overwrite the newer writes in the target cluster.
   const again = await resultOf<RestoreReport>(target.addresses, 'backup', 'restore', 'monday', ...to)
   expect(again).toMatchObject({ written: 0 })
   expect(await into.get('count:3')).toBe(9)
@@ -102,7 +106,7 @@ it('a backup of three nodes comes back into another number of nodes and partitio
   expect(await resultOf(target.addresses, 'backup', 'list', ...to)).toEqual([])
 })
 
-it.runIf(isFull)('a restore writes what it is told to, and no more', async () => {
+it.runIf(isFull)('a restore writes only the entries that its options select', async () => {
   const to = ['--to', join(folder, 'second')]
   await using nodes = await startNodeProcesses(PORT + 20, 1, { ...FAST, regions: { other: {} } })
   const { addresses } = nodes
@@ -125,7 +129,7 @@ it.runIf(isFull)('a restore writes what it is told to, and no more', async () =>
     false,
   ])
   expect(await other.has('a:4')).toBe(false)
-  // What was written after the backup is newer.
+  // With `--if-newer`, an entry that was written after the backup is kept.
   expect(await restore('--if-newer', '--region', 'default')).toMatchObject({ written: 1, kept: 49 })
   expect(await cache.get('a:0')).toBe('new')
   expect(await restore('--overwrite', '--region', 'default', '--dry-run')).toMatchObject({ written: 50 })
@@ -134,7 +138,7 @@ it.runIf(isFull)('a restore writes what it is told to, and no more', async () =>
   expect([await cache.get('a:0'), await other.get('b:7')]).toEqual(['old 0', 'old 7'])
   await expect(restore('--region', 'nowhere')).rejects.toThrow('the backup has no region nowhere')
 
-  // One bit of a part is another.
+  // Damage the backup by flipping one bit in a part file.
   const parts = join(folder, 'second', 'x', 'parts')
   const data = join(parts, readdirSync(parts).find((name) => name.endsWith('.data')) as string)
   const bytes = readFileSync(data)
@@ -154,7 +158,7 @@ it.runIf(isFull)('a restore writes what it is told to, and no more', async () =>
 })
 
 it.runIf(isFull)(
-  'kill -9 of the node that sees to a backup, and of another, leaves nothing that is listed and is not whole',
+  'a backup is listed as incomplete and then finishes intact when its node and another node are killed',
   async () => {
     const to = ['--to', join(folder, 'third')]
     await using nodes = await startNodeProcesses(PORT + 30, 3, { ...FAST, regions: REGIONS })
@@ -162,7 +166,8 @@ it.runIf(isFull)(
     await using cache = await connect({ ...PATIENT, nodes: addresses })
     const known = await writeVaried(cache, 600)
     const [first = '', second = '', third = ''] = addresses
-    // Slow, so that it is under way when its node ends; the command asks the next one.
+    // Throttle the backup, so that it is still running when its node is killed. The command then turns to the next
+    // node.
     const create = startCommand([first, second, third], 'backup', 'create', 'x', '--rate', '800kb', ...to)
     await until(() => existsSync(join(folder, 'third', 'x', 'parts')))
     await nodes.kill('node1')
@@ -170,7 +175,7 @@ it.runIf(isFull)(
     const [listed] = await list()
     expect(listed).toMatchObject({ name: 'x', state: 'incomplete' })
     nodes.start('node1')
-    // The next node has continued the backup once it has written another part.
+    // Wait until another part is written, which shows that the next node has resumed the backup.
     await expect.poll(async () => (await list())[0]?.finishedMs).toBeGreaterThan(listed?.finishedMs ?? 0)
     await nodes.kill('node3')
     nodes.start('node3')

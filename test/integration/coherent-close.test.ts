@@ -1,4 +1,4 @@
-/** A client with leases in a coherent region that closes its real connections. */
+/** Tests, on real connections, closing a client whose near cache holds leases in a coherent region. */
 
 import { expect, it, onTestFinished, vi } from 'vitest'
 import { connect } from '../../src/index.ts'
@@ -9,7 +9,7 @@ import { PATIENT, until } from '../support/patience.ts'
 
 const PORT = 21_350
 
-it('tells the node that writes need not wait for it', async () => {
+it('a closing client notifies the node that writes no longer need to wait for its near cache', async () => {
   await using _cluster = await startNodeCluster(PORT, 1, { regions: { default: { coherent: true } } })
   const acknowledged = vi.spyOn(NearFeed.prototype, 'onAcknowledgement')
   const ended = vi.spyOn(NearFeed.prototype, 'close')

@@ -1,4 +1,4 @@
-/** The commands of operators, against real nodes: a cluster grows, shrinks and says how it is. */
+/** Tests the operator commands against real nodes, while a cluster grows, shrinks and reports its state. */
 
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -36,7 +36,7 @@ const nodes = (count: number): object[] =>
     dataDir: 'none',
   }))
 
-/** A process of its own: its limit holds for all that its process holds. */
+/** Starts node4 in a separate process, because a node's memory limit counts all memory of its process. */
 function startNode4(config: object): { stop(): Promise<void> } {
   const folder = mkdtempSync(path.join(tmpdir(), 'ringcache-commands-'))
   const file = path.join(folder, 'cluster.yaml')
@@ -50,7 +50,7 @@ function startNode4(config: object): { stop(): Promise<void> } {
   }
 }
 
-it('a cluster grows by a node and gives it up again under load, without an error', async () => {
+it('a node joins and is decommissioned under load, without a failed write', async () => {
   const more = { replication: { partitions: 32, backlog: '16mb' } }
   await using cluster = await startNodeCluster(PORT, 3, more)
   expect(await ringcache('cluster', 'safe', '--wait')).toMatchObject({ code: 0, stdout: 'safe\n' })
@@ -74,7 +74,7 @@ it('a cluster grows by a node and gives it up again under load, without an error
   const fourth = startNode4(config)
   try {
     using observed = new ObservedNode(ASKED[0] as string)
-    // Its share comes by itself.
+    // Returns the number of replicas on node4. The new node should receive its share without any command.
     const holds = async (): Promise<number> => {
       const { nodes: list } = await observed.admin.listNodes({})
       const node = list.find(({ nodeId }) => nodeId === 'node4')
@@ -96,7 +96,7 @@ it('a cluster grows by a node and gives it up again under load, without an error
   expect(failures).toEqual([])
 })
 
-it('commands say what is wrong, by words and by exit code', async () => {
+it('commands report problems through their message and their exit code', async () => {
   await using cluster = await startNodeCluster(PORT, 3, { replication: { partitions: 8, backlog: '16mb' } })
   const drained = await ringcache('node', 'drain', 'node2')
   expect(drained).toMatchObject({ code: 1, stdout: '' })
@@ -119,7 +119,7 @@ it('commands say what is wrong, by words and by exit code', async () => {
   expect(await ringcache('status')).toMatchObject({ code: 2, stdout: '' })
 })
 
-it('status --watch shows the versions and each change, and goes on while no node answers', async () => {
+it('status --watch shows the versions and each change, and keeps running while no node answers', async () => {
   await using cluster = await startNodeCluster(PORT, 3, { replication: { partitions: 8 } })
   const { child, ended } = startCommand(ASKED, 'status', '--watch')
   try {
@@ -167,7 +167,10 @@ it('cluster verify names the node that reads a value differently, and exits with
   expect(code).toBe(4)
 })
 
-/** After the rebalance for node4 has ended. */
+/**
+ * Asserts that `cluster cancel` drains node4, unless the prompt is declined. Call this after the rebalance for node4
+ * has ended.
+ */
 async function cancelsTheJoin(): Promise<void> {
   const isDrained = async (): Promise<boolean> =>
     (await json<NodeViewMessage>('node', 'info', 'node4')).drained

@@ -1,6 +1,6 @@
 /**
- * Whole backups, as a restore reads them. An input is the objects of one, one after the other. Changed ones get the checksums that
- * belong to them, or nothing behind those would be tried.
+ * The fuzz target for whole backups, as a restore reads them. An input is the concatenation of the objects of one
+ * backup. Mutated objects get matching checksums, because otherwise no code after the checksum test would run.
  */
 
 import { crc32 } from 'node:zlib'
@@ -20,7 +20,7 @@ const NAMES = [`parts/${PART}.json`, 'manifest.json', `parts/${PART}.data`] as c
 const IN_MANIFEST = `("name":"${PART}","bytes":)\\d+(,"crc":)\\d+`
 const CRC_LINE_BYTES = 9
 
-/** `length:u32 bytes` for each object. */
+/** Concatenates the objects, each preceded by its length as a 32-bit integer. */
 function joined(objects: readonly Uint8Array[]): Uint8Array {
   return join(...objects.flatMap((bytes) => [new Uint8Array(Uint32Array.of(bytes.length).buffer), bytes]))
 }
@@ -41,7 +41,10 @@ function described(text: string): Uint8Array {
   return new Uint8Array(Buffer.concat([Buffer.from(`${crc32(body).toString(16).padStart(8, '0')}\n`), body]))
 }
 
-/** The part's checksum and size stand in the manifest. */
+/**
+ * Recomputes the checksums of a mutated backup, including the part's checksum and size that are recorded in the
+ * manifest.
+ */
 function seal(input: Uint8Array): Uint8Array {
   const [part, manifest, data] = apart(input) as [Uint8Array, Uint8Array, Uint8Array]
   const textOf = (object: Uint8Array): string => Buffer.from(object.subarray(CRC_LINE_BYTES)).toString()

@@ -1,4 +1,7 @@
-/** Frames between clients and nodes besides REQUEST, and the envelope of all frames. */
+/**
+ * Fuzz targets for the frames between clients and nodes other than REQUEST, and for the envelope that wraps every
+ * frame.
+ */
 
 import { MessageWriter } from '../../../src/adapters/grpc/message-framing.ts'
 import { readAttachedEntry } from '../../../src/client/calls/shown-entry.ts'
@@ -22,10 +25,10 @@ import type { Target } from '../target.ts'
 import { target } from '../target.ts'
 import { golden } from './golden.ts'
 
-/** Of the entries. */
+/** The region to which the decoded entries belong. */
 const REGION = new RegionHandle('default', '')
 
-/** Behind the type byte. */
+/** Returns a reader that starts after the frame's type byte. */
 const behindType = (body: Uint8Array): ByteReader => new ByteReader(body, Math.min(1, body.length))
 
 const hello = target({
@@ -116,7 +119,7 @@ const messages = target({
   },
 })
 
-/** What a write that failed shows of the present entry. */
+/** The fuzz target for the current entry that a node attaches to its response when a write's condition fails. */
 const shown = target({
   name: 'shown entries',
   samples: () =>
@@ -151,7 +154,10 @@ const envelope = target({
   },
 })
 
-/** gRPC's framing. The first byte of an input says in how large pieces the rest arrives. */
+/**
+ * The fuzz target for gRPC's message framing. The first byte of an input sets the size of the chunks in which the rest
+ * arrives.
+ */
 const framing = target<readonly Uint8Array[]>({
   name: 'gRPC messages',
   samples: () => {

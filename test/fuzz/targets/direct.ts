@@ -1,4 +1,7 @@
-/** The frames of the direct path, as each end reads them. Wherever the bytes are cut, the outcome must be the same. */
+/**
+ * Fuzz targets for the HTTP/2 frames of the direct path, as the node and the dialler read them. The outcome must be the
+ * same however the input is split into chunks.
+ */
 
 import { deepStrictEqual } from 'node:assert'
 import { EventEmitter } from 'node:events'
@@ -11,10 +14,13 @@ import { type Target, target } from '../target.ts'
 
 type End = 'node' | 'dialler'
 
-/** More than any control frame, and less than the bytes after which a window is renewed, because that depends on the cuts. */
+/**
+ * The length to which inputs are truncated. The limit exceeds any control frame, but is too small to trigger a window
+ * update, whose timing would depend on how the input is split.
+ */
 const INPUT_BYTES_MAX = 2048
 
-/** Takes every write at once. */
+/** A fake socket that records every write and completes it immediately. */
 class InstantSocket extends EventEmitter {
   readonly writableLength = 0
   destroyed = false
@@ -34,7 +40,10 @@ class InstantSocket extends EventEmitter {
   }
 }
 
-/** All that an end does with an input that arrives in pieces of this size. */
+/**
+ * Feeds the input to one end of a connection in chunks of `pieceBytes`. Returns the data that the end delivers, the
+ * bytes that it writes, and its error.
+ */
 function outcomeOf(end: End, input: Uint8Array, pieceBytes: number): { effects: string[]; error: unknown } {
   const fake = new InstantSocket()
   const socket = fake as unknown as Socket
@@ -71,7 +80,7 @@ function directTarget(end: End, first: readonly Buffer[], last: Buffer): Target 
     read: (whole) => {
       const input = whole.subarray(0, INPUT_BYTES_MAX)
       const { effects, error } = outcomeOf(end, input, INPUT_BYTES_MAX)
-      // Single bytes cut the input at every position.
+      // A chunk size of 1 splits the input at every possible position.
       for (const pieceBytes of [1, 7]) deepStrictEqual(outcomeOf(end, input, pieceBytes).effects, effects)
       if (error instanceof CacheError) throw error
       return effects

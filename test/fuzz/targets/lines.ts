@@ -1,4 +1,7 @@
-/** Lines of exports. An entry that was read is written again, and must stay the same. */
+/**
+ * The fuzz target for the lines of an export file. A parsed entry must stay the same when it is written and parsed
+ * again.
+ */
 
 import { type EntryLine, EntryLines } from '../../../src/admin/export/entry-line.ts'
 import { RawValue } from '../../../src/client/codecs/raw-value.ts'

@@ -1,4 +1,4 @@
-/** Frames between nodes: handshake, replication, takeover, catch-up, control and gossip. */
+/** Fuzz targets for the frames between nodes: handshake, replication, takeover, catch-up, control and gossip. */
 
 import { TagInvalidations } from '../../../src/engine/tag-invalidations.ts'
 import { ByteReader, ByteWriter } from '../../../src/kernel/bytes.ts'
@@ -44,7 +44,7 @@ import { decodeSilence, encodeSilence } from '../../../src/wire/silence-frames.t
 import { type Target, target } from '../target.ts'
 import { golden } from './golden.ts'
 
-/** A frame with an encoder and a decoder of its own. */
+/** Builds the fuzz target for a frame type that has its own decoder and, optionally, its own encoder. */
 function frame<T>(name: string, decode: (r: ByteReader) => T, encode?: (message: T) => Uint8Array): Target {
   return target<T>({
     name,
@@ -74,7 +74,7 @@ const gossip = target({
   write: ({ topology, message }) => openFrame(encodeGossip(topology, message)),
 })
 
-/** Records of the log, each with its head. */
+/** The fuzz target for replication log records. Each sample begins with the record's header. */
 const log = target({
   name: 'log',
   headBytes: 10,

@@ -1,4 +1,7 @@
-/** The commands that reach the Redis proxy. Each input is read whole and in small chunks, with the same result. */
+/**
+ * The fuzz target for the Redis proxy's command parser. Each input is parsed both in one piece and in small chunks, and
+ * the results must match.
+ */
 
 import { deepStrictEqual } from 'node:assert'
 import { CacheError } from '../../../src/kernel/errors.ts'

@@ -1,6 +1,6 @@
 /**
- * REQUEST frames, as a node reads them. They are written again from a table of the fields of each operation, which is that of
- * docs/internals/wire-format.md.
+ * The fuzz target for REQUEST frames, as a node parses them. Parsed operations are encoded again from a table of their
+ * fields, which mirrors the table in docs/internals/wire-format.md.
  */
 
 import { ByteReader, ByteWriter } from '../../../src/kernel/bytes.ts'
@@ -117,11 +117,11 @@ const PARTS: Readonly<Record<number, readonly Part[]>> = {
 interface ReadFrame {
   readonly frameNumber: number
   readonly firstIncomplete: number
-  /** In the form in which they are written again. */
+  /** The operations of the frame, encoded again after parsing. */
   readonly operations: readonly Uint8Array[]
 }
 
-/** Writes an operation from what was read of it. */
+/** Encodes an operation again from its parsed fields. */
 function written(op: Operation, body: Uint8Array): Uint8Array {
   const w = new ByteWriter(64)
   w.uint8(op.opcode)
@@ -214,7 +214,8 @@ export const requests: Target = target<ReadFrame>({
   headBytes: 10,
   samples,
   refusals: ['PROTOCOL_ERROR'],
-  // Members of atomic groups are read twice, and what is read here is written and compared.
+  // Allow twice the default number of steps, because members of atomic groups are parsed twice, and each parsed
+  // operation is encoded again for comparison.
   stepsPerByte: 16,
   read(body) {
     if (body[0] !== 0x02) return { frameNumber: 0, firstIncomplete: 0, operations: [] }

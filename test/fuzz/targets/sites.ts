@@ -1,4 +1,4 @@
-/** What travels between sites, and between a synchronizer and its nodes. */
+/** Fuzz targets for the messages between sites, and between a synchronizer and the nodes of its cluster. */
 
 import { decode, encode } from '../../../src/wire/site-requests.ts'
 import { SITE_LAYOUTS } from '../../unit/golden/site-samples.ts'

@@ -1,4 +1,7 @@
-/** Records of snapshots. A changed record gets a valid checksum, or nothing behind that would be tried. */
+/**
+ * The fuzz target for snapshot records. A mutated record gets a valid checksum, because otherwise no code after the
+ * checksum test would run.
+ */
 
 import { ByteReader } from '../../../src/kernel/bytes.ts'
 import { readStoredEntry, StoredEntry } from '../../../src/snapshot/entry-record.ts'

@@ -1,4 +1,4 @@
-/** Texts that people, applications and other programs write. */
+/** Fuzz targets for the parsers of text that comes from people, applications and other programs. */
 
 import { readFileSync } from 'node:fs'
 import { parsePlace } from '../../../src/backup/backup-location.ts'

@@ -1,4 +1,6 @@
-/** The topology record, its changes, and what the voters decide on. */
+/**
+ * Fuzz targets for the topology record, for topology changes, and for the values on which the voters reach consensus.
+ */
 
 import { decodeValue } from '../../../src/consensus/decided-value.ts'
 import { ByteReader, ByteWriter } from '../../../src/kernel/bytes.ts'

@@ -1,4 +1,4 @@
-/** Values as clients store them: formats, compression, value graphs. */
+/** Fuzz targets for the values that clients store: serialization formats, compression and object graphs. */
 
 import { deepStrictEqual } from 'node:assert'
 import { compress, decompress } from '../../../src/client/codecs/compression.ts'
@@ -17,14 +17,14 @@ const codec = new ValueCodec({
   rawBytesMax: RAW_BYTES_MAX,
 })
 
-/** The codec byte, then the value. */
+/** The fuzz target for encoded values. An input is the codec byte followed by the bytes of the value. */
 const values = target<{ readonly value: unknown }>({
   name: 'values',
   settles: true,
   samples: () => golden('values.txt', 'value').filter((bytes) => ((bytes[0] as number) & 7) !== 5),
   refusals: ['SERIALIZATION'],
   read: (input) => {
-    // Own formats are those of applications.
+    // Skip empty inputs and codec 5, which marks a format that the application decodes itself.
     if (input.length === 0 || ((input[0] as number) & 7) === 5) return { value: undefined }
     return { value: codec.decode(input[0] as number, input, 1, input.length) }
   },
@@ -36,7 +36,10 @@ const values = target<{ readonly value: unknown }>({
 
 const plainReader = new PlainReader((bytes, start, end) => packr.unpack(bytes, { start, end }))
 
-/** One reader for all inputs, so that it predicts shapes and generates functions. It must agree with msgpackr. */
+/**
+ * The fuzz target for `PlainReader`, whose results must match msgpackr's. All inputs share one reader, so that its
+ * prediction of object shapes and its generated functions are exercised.
+ */
 const rows = target<void>({
   name: 'rows',
   words: ['__proto__', 'constructor', '"', '\\'],
