@@ -1,4 +1,7 @@
-/** Commands that take their cluster from a configuration: they check its name, and `cluster apply` makes it follow the file. */
+/**
+ * Tests commands that find their cluster through a configuration file. These commands check the cluster's name, and
+ * `cluster apply` changes the cluster to match the file.
+ */
 
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -74,13 +77,13 @@ describe('with the configuration of another cluster', () => {
   })
 })
 
-it('a configuration without a name fits any cluster, and one with the default name does not', async () => {
+it('a configuration without a name matches any cluster, but an explicit default name is checked', async () => {
   expect((await ringcache('status', {})).code).toBe(0)
   expect((await ringcache('status', { name: 'ringcache' })).code).toBe(1)
 })
 
 it.each(['region clear default', 'key delete --match *'])(
-  '%s names the cluster when it asks',
+  '%s names the cluster when it asks for confirmation',
   async (line) => {
     const { stderr } = await ringcache(line, SHOP)
     expect(stderr).toContain('delete 1 entry from the region default of the cluster shop')
@@ -97,7 +100,7 @@ describe('cluster apply', () => {
     }
     const steps =
       'deny web to write, keys *\ncreate group small\nalter region default: ttlMs\ncreate region carts\n'
-    // Its variable is not set any more.
+    // The earlier file refers to an environment variable that is no longer set.
     const earlier = fileWith('earlier', { ...SHOP, log: { level: `\${GONE}` } })
     expect((await ringcache('cluster apply --dry-run', edited)).stdout).toBe(`${steps}nothing was changed\n`)
     await web.set('cart', 1)
@@ -111,14 +114,14 @@ describe('cluster apply', () => {
     expect((await ringcache('cluster apply', edited)).stdout).toBe('there is nothing to apply\n')
   })
 
-  it('needs no cluster if only nodes were added', async () => {
+  it('does not contact the cluster if the only change is added nodes', async () => {
     const nodes = [1, 2, 3].map((n) => ({ id: `node${n}`, address: `127.0.0.1:${PORT + n}` }))
     const regions = { carts: { write: 'behind' } }
     const line = `cluster apply --since ${fileWith('earlier', { regions })}`
     expect(await ringcache(line, { nodes, regions })).toMatchObject({ code: 0, stderr: '' })
   })
 
-  it('refuses an earlier file that is no configuration', async () => {
+  it('refuses a --since path that is not a configuration file', async () => {
     expect(await ringcache(`cluster apply --since ${folder}`, SHOP)).toMatchObject({
       code: 1,
       stderr: expect.stringContaining('leave out --since'),

@@ -1,6 +1,7 @@
 /**
- * A cluster that wants credentials, on real sockets: tokens that change under load, expire or are revoked. That each token is
- * replaced before it expires is asserted in simulation/tokens.test.ts, because a stall of the machine can outlast a token.
+ * Tests a cluster that requires credentials, on real sockets, with tokens that are renewed under load, expire or are
+ * revoked. The check that each token is replaced before it expires is in simulation/tokens.test.ts, because a real
+ * machine can stall for longer than a token's lifetime.
  */
 
 import { writeFileSync } from 'node:fs'
@@ -43,7 +44,7 @@ beforeAll(async () => {
 })
 afterAll(() => cluster?.close())
 
-it('tokens change under load without one failed call, and a subscription and a lock go on', async () => {
+it('tokens are renewed under load without failing a call or interrupting a subscription or a lock', async () => {
   let issued = 0
   // The client replaces each token after a second, and the nodes accept it for ten minutes.
   const token = async (): Promise<{ token: string; expiresAt: number }> => ({
@@ -69,7 +70,7 @@ it('tokens change under load without one failed call, and a subscription and a l
       await sleep(100)
     }
   })()
-  // Rejects if the lock is lost.
+  // `withLock` rejects if the lock is lost, which fails the test.
   const locked = client.withLock('work', () => until(isOver, 50), { ttl: '30s' })
   await Promise.all([...Array.from({ length: 8 }, (_, i) => work(`counter-${i}`)), ticking, locked])
   const hearsMore = async (): Promise<boolean> => {
@@ -79,7 +80,7 @@ it('tokens change under load without one failed call, and a subscription and a l
   await expect.poll(hearsMore).toBe(true)
 })
 
-it('a client whose token can not be renewed fails clearly once it has expired, and returns with the next one', async () => {
+it('a client that cannot renew its token gets UNAUTHENTICATED after expiry, and recovers with a new token', async () => {
   let isDown = false
   const token = async (): Promise<string> => {
     if (isDown) throw new Error('the issuer is down')
@@ -101,10 +102,10 @@ it('a client whose token can not be renewed fails clearly once it has expired, a
   await expect.poll(() => end(PATIENT.timeout)).toBeUndefined()
 })
 
-it('a revocation ends open streams on every node, until it is taken back', async () => {
+it('revoking a credential ends its streams on every node, and restoring the credential readmits its clients', async () => {
   const admin = new AdminChannel(address, adminServiceOf(loadProtos()), undefined, () => TOKEN)
   const auth = { token: await signed(600, 'mallory') }
-  // Each has streams to all nodes.
+  // Each of these clients opens streams to all nodes.
   const clients = await Promise.all(
     cluster.addresses.map((one) => connect({ nodes: [one], auth, connectTimeout: PATIENT.connectTimeout })),
   )
@@ -138,7 +139,7 @@ it('a revocation ends open streams on every node, until it is taken back', async
   }
 })
 
-it('a member in the process of an application needs no token, and asks other clients for theirs', async () => {
+it('an embedded member needs no token itself, but requires tokens from other clients', async () => {
   const own = `127.0.0.1:${FIRST_PORT + 9}`
   const auth = { jwt: { secret: SECRET } }
   await using member = await connect<number>({
@@ -168,7 +169,7 @@ it('a token in a file is read again when it changes', async () => {
     delete process.env['RINGCACHE_TOKEN_FILE']
     await issuing
     writeFileSync(path, await signed(600))
-    // Until the short-lived tokens have expired, and the nodes have noticed.
+    // Wait until the short-lived tokens have expired and the nodes have noticed.
     await sleep(6000)
     await expect.poll(() => client.has('file').catch(String)).toBe(false)
   } finally {

@@ -1,5 +1,6 @@
 /**
- * The image: its own build steps give a folder in which a node runs, healthy by its own health check.
+ * Tests the Docker image by running the Dockerfile's build steps in a folder. A node must run from that folder and pass
+ * the image's health check.
  */
 
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process'
@@ -23,7 +24,7 @@ describe('Dockerfile', () => {
 
   beforeAll(() => {
     folder = mkdtempSync(path.join(tmpdir(), 'ringcache-image-'))
-    // A clean checkout: the files under version control, and those about to be.
+    // Use a clean checkout as the build context: the tracked files, plus new files that are not ignored.
     const context = path.join(folder, 'context')
     const files = execFileSync('git', ['ls-files', '-co', '--exclude-standard'], {
       cwd: ROOT,
@@ -46,13 +47,13 @@ describe('Dockerfile', () => {
     expect(image.user).toBe('1000:1000')
   })
 
-  it('holds what a node needs and nothing else', () => {
+  it('puts only the files that a node needs into the image', () => {
     expect(readdirSync(app).sort()).toEqual(
       ['LICENSE', 'bin', 'data', 'dist', 'node_modules', 'package.json', 'proto', 'scripts'].sort(),
     )
   })
 
-  it('has the packages that the program needs, and no tools', () => {
+  it('installs the runtime dependencies, but no development tools', () => {
     const packages = readdirSync(path.join(app, 'node_modules'))
     expect(packages).toEqual(expect.arrayContaining(['pino', 'yaml', '@platformatic']))
     for (const name of ['typescript', 'vitest', 'tsx', 'knip']) expect(packages).not.toContain(name)
@@ -76,9 +77,9 @@ describe('Dockerfile', () => {
     expect(execFileSync(process.execPath, ['--input-type=module', '-e', program], options)).toBe('traced\n')
   })
 
-  it('runs a node that its health check finds healthy, and that SIGTERM stops in order', async () => {
+  it('runs a node that passes the health check and shuts down cleanly on SIGTERM', async () => {
     const config = path.join(folder, 'cluster.yaml')
-    // Such a node needs the package jose.
+    // Enable JWT authentication to check that the image contains the package `jose`.
     const auth = `auth: { jwt: { secret: ${'s'.repeat(32)} } }`
     writeFileSync(config, `nodes:\n  - { id: node1, address: '127.0.0.1:${PORT}' }\n${auth}\n`)
     const [command = '', ...args] = image.entrypoint.map((word) => inImage(image, word))
@@ -127,7 +128,7 @@ describe('compose.yaml', () => {
         config.snapshots?.stopTimeoutMs ?? Number.NaN,
       )
       expect(dashboardUrl(node, config)).toBe(`http://${service.ports[1].replace(/:\d+$/, '')}/`)
-      // Published for this machine only, since nothing is encrypted.
+      // The ports must be published on loopback only, because the traffic is not encrypted.
       expect(service.ports).toEqual([
         expect.stringMatching(new RegExp(`^127\\.0\\.0\\.1:74\\d\\d:${port}$`)),
         expect.stringMatching(/^127\.0\.0\.1:75\d\d:7501$/),
@@ -137,7 +138,7 @@ describe('compose.yaml', () => {
 })
 
 describe('the systemd unit', () => {
-  it('waits for the last snapshot, and allows a file for each stream of the largest node', () => {
+  it('allows enough time for the final snapshot, and a file descriptor for each stream of the largest node', () => {
     const unit = readFileSync(path.join(ROOT, 'deploy/ringcache@.service'), 'utf8')
     const setting = (name: string): number => Number(new RegExp(`^${name}=(.*)`, 'm').exec(unit)?.[1])
     const text = "{ nodes: [{ id: a, address: '127.0.0.1:1' }], snapshots: {}, memory: { limit: 1024gb } }"
@@ -147,11 +148,11 @@ describe('the systemd unit', () => {
   })
 })
 
-/** test/services/kubernetes.test.ts installs it. */
+/** This suite only checks the chart's files. test/services/kubernetes.test.ts installs the chart. */
 describe('the Helm chart', () => {
   const read = (file: string) => parse(readFileSync(path.join(ROOT, file), 'utf8'))
 
-  it('is for this release, and its default configuration is valid', () => {
+  it('has the version of this release, and a valid default configuration', () => {
     expect(read('deploy/helm/Chart.yaml').appVersion).toBe(read('package.json').version)
     const rest = { nodes: [{ id: 'a', address: 'a:7401' }], tls: { clients: 'certificate-or-token' } }
     const text = JSON.stringify({ ...read('deploy/helm/values.yaml').config, ...rest })

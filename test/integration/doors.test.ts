@@ -1,6 +1,6 @@
 /**
- * Every way into a node, with every kind of credentials, for every permission: who gets in, and with what error the others
- * are refused. Nodes, certificates, tokens and clients are real.
+ * Tests every entry point of a node with every kind of credentials and every permission. The tests check which callers
+ * are admitted, and which error the other callers get. The nodes, certificates, tokens and clients are real.
  */
 
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -63,7 +63,10 @@ function token(
     .sign(Buffer.from(key))
 }
 
-/** The token of such a caller; the role that has a permission is called like it. */
+/**
+ * Returns a token of the given kind for a caller that needs `permission`. Each role is named after the permission that
+ * it grants.
+ */
 async function tokenOf(kind: Credentials, permission: Permission): Promise<string | undefined> {
   switch (kind) {
     case 'none':
@@ -89,12 +92,15 @@ const reflectionProto = loadSync(
   PROTOS,
 )
 
-describe('every way into a node', () => {
+describe('every entry point of a node', () => {
   const folder = new CertificateFolder()
   let authority: TestAuthority
   let cluster: NodeCluster
   let members: readonly Cache[] = []
-  /** A node of its own, and two inside the processes of applications: one with the section `auth` of the cluster, one without. */
+  /**
+   * The addresses of one standalone node and two embedded members. Only the first member is configured with the
+   * cluster's `auth` section.
+   */
   let all: readonly string[]
 
   beforeAll(async () => {
@@ -143,8 +149,8 @@ describe('every way into a node', () => {
     return new (at as ServiceClientConstructor)(address, ssl) as unknown as Stub
   }
 
-  // Side by side, because a node delays its refusals.
-  describe.concurrent('is open to clients with the right credentials only', () => {
+  // These tests run concurrently to save time, because a node delays its refusals.
+  describe.concurrent('admits only clients with the right credentials', () => {
     const OPERATIONS: Partial<Record<Permission, (cache: Cache) => Promise<unknown>>> = {
       read: (cache) => cache.get('key'),
       write: (cache) => cache.set('key', 1),
@@ -152,7 +158,7 @@ describe('every way into a node', () => {
       monitor: (cache) => cache.stats(),
     }
     for (const [permission, run] of Object.entries(OPERATIONS)) {
-      it.each(KINDS)(`streams, ${permission}: %s`, async (kind) => {
+      it.each(KINDS)(`for a stream operation that needs ${permission} (credentials: %s)`, async (kind) => {
         for (const address of all) {
           const shown = await tokenOf(kind, permission as Permission)
           const open = async (): Promise<void> => {
@@ -171,7 +177,7 @@ describe('every way into a node', () => {
     }
   })
 
-  describe.concurrent('is open to unary calls with the right credentials only', () => {
+  describe.concurrent('checks the credentials of unary calls', () => {
     const value = { data: Buffer.from('x'), encoding: 'TEXT' }
     const CALLS: readonly [Permission, ReturnType<typeof loadSync>, string, string, object][] = [
       ['read', cacheProto, 'Cache', 'Get', { key: 'key' }],
@@ -184,7 +190,7 @@ describe('every way into a node', () => {
       ['admin', adminProto, 'Admin', 'AlterRegion', { name: 'default', settings: { ttlMs: 0 } }],
     ]
     for (const [permission, proto, service, method, request] of CALLS) {
-      it.each(KINDS)(`${method}, ${permission}: %s`, async (kind) => {
+      it.each(KINDS)(`requires for ${method} the permission ${permission} (credentials: %s)`, async (kind) => {
         for (const address of all) {
           const stub = stubOf(address, proto, service)
           const answer = call(stub, method, request, await tokenOf(kind, permission))
@@ -195,7 +201,7 @@ describe('every way into a node', () => {
       })
     }
 
-    it.each(KINDS)('reflection: %s', async (kind) => {
+    it.each(KINDS)('offers gRPC reflection only to authenticated callers (credentials: %s)', async (kind) => {
       for (const address of all) {
         const stub = stubOf(address, reflectionProto, 'grpc', 'reflection', 'v1', 'ServerReflection')
         const shown = await tokenOf(kind, 'read')
@@ -203,14 +209,14 @@ describe('every way into a node', () => {
         const answer = new Promise((resolve, reject) => stream.on('data', resolve).on('error', reject))
         stream.write({ listServices: '' })
         stream.end()
-        // What the protocol is like is told to everybody who is known.
+        // Reflection describes the protocol to any authenticated caller, regardless of role.
         if (kind === 'right' || kind === 'other role') await answer
         else expect(await codeOf(answer as Promise<Reply>)).toBe('UNAUTHENTICATED')
         stub.close()
       }
     })
 
-    it.each(KINDS)('health, which load balancers ask without credentials: %s', async (kind) => {
+    it.each(KINDS)('answers health checks from anyone, since load balancers have no credentials (credentials: %s)', async (kind) => {
       for (const address of all) {
         const stub = stubOf(address, loadSync(healthProto, PROTOS), 'grpc', 'health', 'v1', 'Health')
         expect(await call(stub, 'Check', {}, await tokenOf(kind, 'read'))).toEqual({ status: 'SERVING' })
@@ -219,12 +225,12 @@ describe('every way into a node', () => {
     })
   })
 
-  describe('is closed to everybody who poses as a node', () => {
+  describe('refuses every peer that impersonates a node', () => {
     const LANES: readonly Lane[] = ['operations', 'bulk', 'gossip', 'control']
     const POSES = ['no certificate', 'a client', 'another authority', 'a node elsewhere', 'the node'] as const
 
     it.each(LANES.flatMap((lane) => POSES.map((pose) => [lane, pose] as const)))(
-      '%s: %s',
+      'on the %s lane (certificate: %s)',
       async (lane, pose) => {
         const own = await {
           'no certificate': () => undefined,
@@ -236,7 +242,7 @@ describe('every way into a node', () => {
         for (const address of all) {
           const dialer = new GrpcDialer(new TlsConnector(await authority.files(own)))
           const answer = greet(dialer, address, lane)
-          // A node that says nothing on the lane for gossip has taken it.
+          // Treat silence as success, because a node sends no reply when it accepts a stream on the gossip lane.
           const outcome = await (pose === 'the node' ? Promise.race([answer, sleep(1000, 'taken')]) : answer)
           dialer.close()
           if (pose === 'the node') expect(outcome).not.toBe('UNAUTHENTICATED')
@@ -247,7 +253,7 @@ describe('every way into a node', () => {
   })
 })
 
-describe('a member without TLS and without settings for callers', () => {
+describe('an embedded member without its own TLS or authentication settings', () => {
   const address = `127.0.0.1:${PORT + 15}`
   const tokens = ['reader', 'nobody', 'leaver', 'admin'].map((name) => ({
     name,
@@ -284,7 +290,8 @@ describe('a member without TLS and without settings for callers', () => {
       access: [{ pattern: '*', permissions: ['read'], roles: ['reader', 'leaver'] }],
     })
     member = await connect({ ...PATIENT, embedded: { join: cluster.addresses, address, nodeId: 'app' } })
-    // What the other nodes said of the token is remembered for a while, and must not outlive the credential.
+    // Use the token once before revoking it. The member caches the other nodes' verdict on a token, and that cached
+    // verdict must not outlive the revocation.
     await using leaver = await openWith(tokenNamed('leaver'))
     expect(await leaver.get('key')).toBeUndefined()
     await revoke('leaver')
@@ -294,7 +301,7 @@ describe('a member without TLS and without settings for callers', () => {
     await cluster?.close()
   })
 
-  it.concurrent.each(SHOWN)('asks clients for the credentials of its cluster: %s', async (kind, shown) => {
+  it.concurrent.each(SHOWN)("requires the cluster's credentials from clients (credentials: %s)", async (kind, shown) => {
     const open = async (): Promise<unknown> => {
       await using cache = await openWith(shown)
       return await cache.mget(Array.from({ length: 50 }, (_, i) => `key${i}`))
@@ -303,7 +310,7 @@ describe('a member without TLS and without settings for callers', () => {
     else await expect(open()).rejects.toMatchObject({ code: REFUSED[kind] })
   })
 
-  it.concurrent.each(SHOWN)('asks unary calls for them: %s', async (kind, shown) => {
+  it.concurrent.each(SHOWN)("requires the cluster's credentials for unary calls (credentials: %s)", async (kind, shown) => {
     const cache = stub(cacheProto, 'Cache')
     const answer = call(cache, 'Get', { key: 'key' }, shown)
     if (kind === 'right') await answer
@@ -311,10 +318,10 @@ describe('a member without TLS and without settings for callers', () => {
     cache.close()
   })
 
-  it.concurrent.each(SHOWN)('asks administrators for them: %s', async (kind, shown) => {
+  it.concurrent.each(SHOWN)("requires the cluster's credentials for admin calls (credentials: %s)", async (kind, shown) => {
     const admin = stub(adminProto, 'Admin')
     const answer = call(admin, 'Status', {}, shown)
-    // The rules give nobody the permission to monitor.
+    // Even the valid token is denied, because no access rule grants the permission `monitor`.
     expect(await codeOf(answer)).toBe(kind === 'right' ? 'PERMISSION_DENIED' : REFUSED[kind])
     await call(admin, 'Status', {}, tokenNamed('admin'))
     admin.close()
@@ -326,7 +333,7 @@ describe('a member without TLS and without settings for callers', () => {
   })
 })
 
-/** What a node answers to the greeting of another one: the type of its frame, or the code of its refusal. */
+/** Sends a peer's greeting to a node. Resolves to 'answered', to the error code of a refusal, or to 'closed'. */
 function greet(dialer: GrpcDialer, address: string, lane: Lane): Promise<string> {
   return new Promise((resolve) => {
     const stream = dialer.open(
@@ -377,7 +384,7 @@ function call(stub: Stub, method: string, request: object, shown: string | undef
   })
 }
 
-/** The name of the error, or of its gRPC status. */
+/** Returns the ringcache error code with which a call fails, or the gRPC status if the error has no such code. */
 async function codeOf(answer: Promise<Reply>): Promise<string> {
   const error: ServiceError = await answer.then(
     () => expect.fail('it was answered'),

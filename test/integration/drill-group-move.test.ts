@@ -1,4 +1,4 @@
-/** The guide's steps for placement groups, under the running shop. */
+/** Follows the guide's steps for placement groups while the example shop application is running. */
 
 import { expect, it } from 'vitest'
 import { connect } from '../../src/index.ts'
@@ -8,7 +8,7 @@ import { PATIENT } from '../support/patience.ts'
 it('a group moves to other nodes, and loses no acknowledged write', async () => {
   await using drill = await Drill.start(22_610, {
     nodes: 4,
-    // On a busy machine, only the node that is killed may be declared dead.
+    // Use the tolerant `wan` timeouts, so that a busy test machine does not cause live nodes to be declared dead.
     replication: { partitions: 16, network: 'wan' },
     groups: { customers: { nodes: ['node1', 'node2'], factor: 2, partitions: 16 } },
     regions: { pages: { coherent: true }, limits: {}, sessions: { group: 'customers' } },

@@ -1,13 +1,16 @@
-/** The guide's steps from one node to three with three copies, under the running shop. */
+/**
+ * Follows the guide's steps for growing from one node to three nodes with three copies, while the example shop
+ * application is running.
+ */
 
 import { expect, it } from 'vitest'
 import { Drill } from '../support/drill.ts'
 
-/** On a busy machine, only the node that is killed may be declared dead. */
+/** Uses the tolerant `wan` timeouts, so that a busy test machine does not cause live nodes to be declared dead. */
 const replication = { partitions: 16, network: 'wan' }
 const ADVICE = 'ringcache group alter default --factor 3'
 
-it('one node grows to three with three copies, and its death then loses no acknowledged write', async () => {
+it('after a cluster grows from one to three nodes and copies, killing its first node loses no acknowledged write', async () => {
   await using drill = await Drill.start(22_600, { nodes: 1, replication })
 
   drill.configure({ nodes: 3, replication })
@@ -24,7 +27,8 @@ it('one node grows to three with three copies, and its death then loses no ackno
   await expect.poll(() => drill.log('node2')).toContain(ADVICE)
 
   await drill.follow('placement: Changing the replication factor 2')
-  // node1 answers, and was started with a file of one node.
+  // The advice must be gone, although the command is answered by node1, which was started with a single-node
+  // configuration.
   expect((await drill.run('ringcache cluster check')).stdout).not.toContain('group alter')
 
   await drill.kill('node1')

@@ -1,4 +1,7 @@
-/** Two of three disks are lost under the running shop, and an operator follows the guide. */
+/**
+ * Destroys the disks of two out of three nodes while the example shop application is running, and then follows the
+ * guide's recovery steps.
+ */
 
 import { renameSync } from 'node:fs'
 import { join } from 'node:path'
@@ -9,16 +12,16 @@ import { until } from '../support/patience.ts'
 const PORT = 22_000
 const SECTION = 'operation: Recovering from a lost majority'
 
-it('the survivor tells the truth, is recovered with its entries, and shuts out a former member', async () => {
+it('the surviving node reports the lost majority, is recovered with its entries, and rejects a former member', async () => {
   await using drill = await Drill.start(PORT, { nodes: 3 })
   const carts = [...drill.customers.carts]
-  // Meanwhile these carts reach node1, too.
+  // Wait until the cluster is safe, which also gives these carts time to reach node1.
   expect((await drill.run('ringcache cluster safe --wait')).code).toBe(0)
   await Promise.all([drill.loseDisk('node2'), drill.kill('node3')])
   const data = join(drill.folder, 'data')
   renameSync(join(data, 'node3'), join(data, 'former'))
 
-  // The log may say so from a slow start, too.
+  // Wait for both the log and the status, because the same log message can also come from a slow start.
   await until(() => drill.log('node1').includes('no majority of the voters answers'), 50)
   await until(async () => /1 of 3 up.*no majority/.test((await drill.run('ringcache status')).stdout), 100)
   const [status, check, refused] = await Promise.all([

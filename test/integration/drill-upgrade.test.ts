@@ -1,4 +1,4 @@
-/** A rolling upgrade from each of the last two releases, under the running shop. */
+/** Tests a rolling upgrade from recent releases while the example shop application is running. */
 
 import { join } from 'node:path'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -16,7 +16,7 @@ const PORT = 22_680
 const NODES = ['node1', 'node2', 'node3']
 
 it.runIf(hasCommit(RELEASES.atLevel7)).each([RELEASES.atLevel7, RELEASES.withoutDirectPath, RELEASES.last])(
-  'from %s loses no cart and no cold entry, serves the clients of both releases, and leaves all replicas equal',
+  'an upgrade from %s loses no data, serves the clients of both releases, and leaves all replicas equal',
   async (release) => {
     const earlier = buildRelease(release)
     const before: { connect: typeof connect } = await import(
@@ -57,7 +57,7 @@ it.runIf(hasCommit(RELEASES.atLevel7)).each([RELEASES.atLevel7, RELEASES.without
       expect(outOfOrder).toEqual([])
       expect(overlapping.answers).toBeGreaterThan(0)
       await drill.succeed('ringcache cluster safe --wait')
-      // It is refused until the feature level has risen.
+      // Retry `cluster verify`, because it is refused until the cluster's feature level has risen.
       await expect
         .poll(() => drill.run('ringcache cluster verify'), { interval: 1000 })
         .toMatchObject({
@@ -70,7 +70,7 @@ it.runIf(hasCommit(RELEASES.atLevel7)).each([RELEASES.atLevel7, RELEASES.without
       for (const nodeId of NODES) expect(drill.log(nodeId)).not.toContain('please report')
     } finally {
       isUpgraded = true
-      // The cold rows cannot be flushed.
+      // Ignore errors from `close`, which cannot flush the write-behind rows of `ColdEntries`.
       await cache.close().catch(() => {})
     }
   },

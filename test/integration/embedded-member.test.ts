@@ -1,4 +1,4 @@
-/** An application's process that is a member of a cluster on real sockets. */
+/** Tests an application process that joins a cluster as an embedded member, on real sockets. */
 
 import { afterEach, describe, expect, it } from 'vitest'
 import { connect } from '../../src/client/connect.ts'
@@ -11,7 +11,7 @@ describe('connect({ ...PATIENT, embedded: { join } })', () => {
   let cluster: NodeCluster | undefined
   afterEach(() => cluster?.close())
 
-  it('makes the process a member that holds a share of the data, and says goodbye when it closes', async () => {
+  it('makes the process a member that holds a share of the data, and leaves the cluster on close', async () => {
     cluster = await startNodeCluster(PORT, 3)
     await using client = await connect<number>({ ...PATIENT, nodes: cluster.addresses })
     const keys = Array.from({ length: 200 }, (_, i) => `k${i}`)
@@ -23,7 +23,7 @@ describe('connect({ ...PATIENT, embedded: { join } })', () => {
     expect(await member.mget(keys)).toEqual(keys.map((_, i) => i))
     await member.set('from the member', 1)
     expect(await client.get('from the member')).toBe(1)
-    // The others send it what they order, for it is given copies.
+    // Returns whether the member follows the logs of all other nodes, as it does once it has been assigned replicas.
     const follows = (): boolean =>
       cluster?.nodes.every((node) =>
         node.status().peers.some((peer) => peer.nodeId === 'app' && peer.following),
@@ -36,7 +36,7 @@ describe('connect({ ...PATIENT, embedded: { join } })', () => {
     await expect.poll(follows).toBe(false)
   })
 
-  it('refuses options that do not fit', async () => {
+  it('refuses invalid or contradictory options', async () => {
     cluster = await startNodeCluster(PORT, 1)
     const join = cluster.addresses
     const address = `127.0.0.1:${PORT + 9}`

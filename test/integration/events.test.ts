@@ -1,4 +1,4 @@
-/** `ringcache events` and `ringcache metrics`, as processes, against real nodes of which one goes away. */
+/** Runs `ringcache events` and `ringcache metrics` as processes against real nodes, one of which is stopped. */
 
 import { expect, it } from 'vitest'
 import { MAIN, type Printed } from '../../scripts/harness/launch.ts'
@@ -11,7 +11,7 @@ import { atLeast, PATIENT } from '../support/patience.ts'
 
 const PORT = 9120
 const ASKED = [`127.0.0.1:${PORT}`, `127.0.0.1:${PORT + 1}`]
-/** Files, and so no folders for backups. */
+/** Paths of regular files, which make a backup fail when they are given as its folder. */
 const FILE = MAIN
 const OTHER_FILE = import.meta.filename
 
@@ -33,7 +33,7 @@ const startCluster = (): Promise<NodeCluster> =>
 const badBackup = (place: string): Promise<Printed> =>
   ringcache('snapshot', 'create', 'monday', '--to', place)
 
-it('shows what happened on all nodes, and their figures', async () => {
+it('shows the events and metrics of all nodes', async () => {
   await using cluster = await startCluster()
   await using cache = await connect({ ...PATIENT, nodes: cluster.addresses })
   for (let i = 0; i < 100; i++) await cache.set(`key-${i}`, i)
@@ -60,7 +60,8 @@ it('shows what happened on all nodes, and their figures', async () => {
     [...text.matchAll(new RegExp(`^${name}\\{node="node\\d",region="default"\\} (\\d+)$`, 'gm'))]
       .map(([, value]) => Number(value))
       .reduce((a, b) => a + b, 0)
-  // Entries count at their primaries, which change for a while after a stall.
+  // Poll the total, because entries are counted at their primaries, and primaries keep moving for a while after a
+  // stall.
   const entries = async (): Promise<number> => {
     text = outputOf(await ringcache('metrics', 'show'))
     return sum('ringcache_region_entries')
@@ -75,7 +76,7 @@ it('shows what happened on all nodes, and their figures', async () => {
   expect(text).toMatch(/^ringcache_backup_runs_total\{node="node\d",action="create",result="failed"\} 2$/m)
 })
 
-it('chooses among events and nodes, and names a node that is away', async () => {
+it('filters events and metrics, and names a node that does not answer', async () => {
   await using cluster = await startCluster()
   for (let i = 0; i < 2; i++) await badBackup(FILE)
   const tail = await ringcache('cluster', 'events', '--kind', 'backup', '--since', '10m')
@@ -108,7 +109,7 @@ it('chooses among events and nodes, and names a node that is away', async () => 
   expect(figures.stdout).toContain('ringcache_node_serving{node="node1"} 1')
 })
 
-it('follows events as they come, and names a node that goes once', async () => {
+it('follows events as they occur, and reports a stopped node only once', async () => {
   await using cluster = await startCluster()
   const { child: tail, ended } = startCommand(ASKED, 'events', 'tail', '--follow', '-o', 'json')
   try {

@@ -1,4 +1,4 @@
-/** The examples, run as they are written. */
+/** Runs the example programs unmodified. */
 
 import type { Server } from 'node:http'
 import type { AddressInfo } from 'node:net'
@@ -17,7 +17,7 @@ const REGIONS = ['products', 'views', 'limits']
 
 const run = (...args: string[]) => launchScript(args).finished
 
-describe.each(['in this process', 'on three nodes'])('the catalogue, its cache %s', (where) => {
+describe.each(['in this process', 'on three nodes'])('the catalogue example with its cache %s', (where) => {
   let cluster: NodeCluster | undefined
   let caches: Cache[]
   let sources: ProductSource[]
@@ -28,7 +28,7 @@ describe.each(['in this process', 'on three nodes'])('the catalogue, its cache %
     if (where === 'on three nodes') {
       const regions = Object.fromEntries(REGIONS.map((name) => [name, {}]))
       cluster = await startNodeCluster(FIRST_PORT, 3, { regions })
-      // Two application processes, each with its own client and an entry of its own into the cluster.
+      // Model two application processes, each with its own client that connects through a different node.
       caches = await Promise.all(
         cluster.addresses.slice(0, 2).map((address) => connect({ ...PATIENT, nodes: [address] })),
       )
@@ -53,7 +53,7 @@ describe.each(['in this process', 'on three nodes'])('the catalogue, its cache %
     await cluster?.close()
   })
 
-  it('asks the source once, whichever server is asked', async () => {
+  it('queries the database only once for a product, whichever server gets the request', async () => {
     const [source] = sources as [ProductSource]
     const first = await fetch(`${urls[0]}/products/7`)
     const queries = source.queries
@@ -63,14 +63,14 @@ describe.each(['in this process', 'on three nodes'])('the catalogue, its cache %
     expect(source.queries).toBe(queries)
   })
 
-  it('remembers what does not exist', async () => {
+  it('caches the fact that a product does not exist', async () => {
     const first = await fetch(`${urls[0]}/products/none`)
     const second = await fetch(`${urls[1]}/products/none`)
     expect([first.status, second.status]).toEqual([404, 404])
     expect(second.headers.get('x-from')).toBe('cache')
   })
 
-  it('fills the cache for many with one query', async () => {
+  it('loads many products into the cache with one query', async () => {
     const [source] = sources as [ProductSource]
     const before = source.queries
     const ids = Array.from({ length: 50 }, (_, index) => String(50 + index))

@@ -1,4 +1,4 @@
-/** `ringcache backup export` and `import` against real nodes. */
+/** Tests `ringcache backup export` and `import` against real nodes. */
 
 import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -19,7 +19,7 @@ const folder = folderForSuite()
 const settings = {
   regions: { default: {}, sessions: { ttl: '30m', size: '64mb' } },
   replication: { partitions: 32, backlog: '16mb' },
-  // All nodes count the whole process, which runs the test, too.
+  // The limit is high because every node counts the memory of the whole process, which also runs the test.
   memory: { limit: '2gb' },
 }
 
@@ -27,13 +27,13 @@ const ADDRESSES = [`127.0.0.1:${PORT}`]
 const start = (...args: string[]) => startCommand(ADDRESSES, 'backup', ...args)
 const snapshot = (...args: string[]) => ask(ADDRESSES, 'backup', ...args)
 
-/** All of them are there afterwards, or it throws. */
+/** Writes `count` entries, and throws if any write fails. */
 async function fill(cache: Cache, count: number, make: (i: number) => unknown): Promise<void> {
   const results = await cache.mset(Array.from({ length: count }, (_, i) => [`key:${i}`, make(i)] as const))
   for (const result of results.values()) if (result instanceof Error) throw result
 }
 
-it('what one cluster exports another imports, with the regions it had', async () => {
+it('an export from one cluster can be imported into another cluster, including its regions', async () => {
   const file = join(folder, 'all.jsonl')
   {
     await using cluster = await startNodeCluster(PORT, 3, settings)
@@ -89,7 +89,7 @@ it('what one cluster exports another imports, with the regions it had', async ()
   expect(await foreign.get('foreign')).toEqual([0xff, 0])
 })
 
-it('Ctrl-C, a full disk, a reader that goes away and bad lines end with a word and a code', async () => {
+it('Ctrl-C, a full disk, a closed pipe and bad lines each end the command with a message and an exit code', async () => {
   await using cluster = await startNodeCluster(PORT, 1, settings)
   await using cache = await connect({ ...PATIENT, nodes: cluster.addresses })
   await fill(cache, 3000, () => 'x'.repeat(200))

@@ -1,4 +1,4 @@
-/** The help, the suggestions and the names of options and columns lead users to what they look for. */
+/** Tests that the help text, the suggestions, and the names of options and columns lead users to the right command. */
 
 import { expect, it } from 'vitest'
 import { silentLog } from '../../src/kernel/log.ts'
@@ -46,7 +46,7 @@ it('the commands that read backups accept either --from or --to', async () => {
   expect(await ask([ADDRESS], 'backup', 'list', '--from', folder, '--to', folder)).toMatchObject({ code: 1 })
 })
 
-it('each column of `region list` has a name of its own', async () => {
+it('the columns of `region list` have distinct titles', async () => {
   await using _node = await startNode()
   const titles = (await ask([ADDRESS], 'region', 'list')).stdout.split('\n')[0]?.split(/ {2,}/)
   expect(titles).toContain('REGION')

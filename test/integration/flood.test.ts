@@ -1,6 +1,7 @@
 /**
- * A real node that one address floods: with connections, with streams, with requests whose answers nobody reads, and with scans whose
- * patterns take long. Clients at other addresses connect, and each of their operations is carried out, long before the flood is.
+ * Floods a real node from one address with connections, streams, requests whose responses are never read, and scans
+ * with slow patterns. Clients at other addresses must be able to connect and finish their operations long before the
+ * node has worked through the flood.
  */
 
 import { platform } from 'node:os'
@@ -21,15 +22,18 @@ const PORT = 7980
 const PARTITIONS = 64
 const STREAMS = 64
 const FLOODER = '127.0.0.2'
-/** In one partition, so that each scan has to look at them. */
+/** Long keys that share one partition, so that each scan has to examine every key. */
 const KEYS = Array.from({ length: 1000 }, (_, i) => `{flood}${'a'.repeat(900)}${i}`)
 const HEAVY_PATTERN = `*${'a?'.repeat(400)}b`
-/** As much as fits into a DATA frame, and as many of these as a stream may send before it gets an answer. */
+/**
+ * The numbers of operations that fit into one DATA frame, and the number of such frames that a stream may send before
+ * it gets an answer.
+ */
 const SCANS_PER_FRAME = 18
 const READS_PER_FRAME = 900
 const FRAMES = 4
 
-// Other systems have one address for this machine.
+// This suite runs only on Linux, because other systems have a single loopback address.
 describe.runIf(platform() === 'linux')('a node that one address floods', () => {
   let cluster: NodeCluster
   const dialer = new GrpcDialer()
@@ -37,7 +41,8 @@ describe.runIf(platform() === 'linux')('a node that one address floods', () => {
   let sessions = 0
 
   beforeAll(async () => {
-    // The node shares this process with the flood. A client would take a stall of both for a hung node, and end its stream.
+    // Disable the keepalive. The node shares this process with the flood, so a client would mistake a stall of the
+    // process for a hung node and end its stream.
     vi.spyOn(Keepalive.prototype, 'watch').mockImplementation(() => {})
     cluster = await startNodeCluster(PORT, 1, {
       memory: { limit: '1gb' },
@@ -59,7 +64,7 @@ describe.runIf(platform() === 'linux')('a node that one address floods', () => {
     return client
   }
 
-  /** Each operation is carried out. */
+  /** Asserts that the client can write and read back `operations` keys. */
   async function expectServed(client: RawClient, operations: number): Promise<void> {
     for (let i = 0; i < operations; i++) {
       const result = await inContact(() => client.set(`honest-${i}`, text('v')))
@@ -68,7 +73,7 @@ describe.runIf(platform() === 'linux')('a node that one address floods', () => {
     }
   }
 
-  /** A stream of the flooder. */
+  /** Opens a connection with one stream from the flooding address. */
   async function flooding(): Promise<RawHttp2> {
     const connection = await RawHttp2.open(PORT, FLOODER)
     connection.answersPings = true
@@ -78,13 +83,13 @@ describe.runIf(platform() === 'linux')('a node that one address floods', () => {
     return connection
   }
 
-  it('goes on serving others', async () => {
+  it('keeps serving clients at other addresses', async () => {
     const early = await honest()
     for (const key of KEYS)
       expect(written(await inContact(() => early.set(key, text('v'))))).toBeGreaterThan(0)
     expect(written(await inContact(() => early.set('large', new Uint8Array(60_000))))).toBeGreaterThan(0)
 
-    // More connections than an address may have, and each wants a stream.
+    // Open more connections than one address is allowed, each of which requests a stream.
     for (let i = 0; i < 600; i++) await flooding()
     await until(() => flood.filter(({ goAway }) => goAway !== undefined).length >= 100)
     expect(flood.filter(({ goAway }) => goAway !== undefined)).toHaveLength(100)
@@ -95,7 +100,7 @@ describe.runIf(platform() === 'linux')('a node that one address floods', () => {
     expect(cluster.nodes[0]?.status().sessions).toBe(STREAMS)
     const late = await honest()
 
-    // Half of the streams read values and never the answers, the other half scans.
+    // Half of the streams request values but never read the responses. The other half sends scans.
     const open = flood.filter(({ goAway, closed }) => goAway === undefined && !closed).slice(0, STREAMS)
     const scanning = open.filter((_, i) => i % 2 === 1)
     for (const connection of open) {
@@ -107,7 +112,8 @@ describe.runIf(platform() === 'linux')('a node that one address floods', () => {
     await expectServed(early, 50)
     await expectServed(late, 50)
     await expectServed(await honest(), 10)
-    // The flood is far from its end: each frame of scans has one answer, or several.
+    // Check that most scanning streams are still waiting. A finished stream would have at least one response for each
+    // frame of scans.
     const answered = scanning.filter(
       ({ received }) => received.filter((type) => type === Http2Frame.data).length > FRAMES,
     )
@@ -116,8 +122,9 @@ describe.runIf(platform() === 'linux')('a node that one address floods', () => {
 })
 
 /**
- * A node that has stood still for three seconds refuses all calls until it has contact with the voters again, even if it is the only
- * one. This waits for that state, as a real client does. Any other error is returned.
+ * Repeats the call while the node reports that it has lost contact with the cluster, as a real client does. Any other
+ * error is returned. A node that has stalled for three seconds refuses all calls until it reaches the voters again,
+ * even if it is the only voter.
  */
 async function inContact(call: () => Promise<RawResult>): Promise<RawResult> {
   let result: RawResult | undefined
@@ -128,7 +135,7 @@ async function inContact(call: () => Promise<RawResult>): Promise<RawResult> {
   return result as RawResult
 }
 
-/** A gRPC message in a DATA frame of the first stream. */
+/** Wraps a gRPC message in an HTTP/2 DATA frame for stream 1. */
 function data(message: Uint8Array): Buffer {
   const prefix = Buffer.alloc(5)
   prefix.writeUInt32BE(message.length, 1)

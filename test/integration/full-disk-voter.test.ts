@@ -1,4 +1,7 @@
-/** Real disks that are full for a while, below a voter that is killed later: it must know every round that it said it had written. */
+/**
+ * Tests a Paxos voter whose real disk is full for a while, and which is killed later. The voter must still have every
+ * round that it reported as written.
+ */
 
 import { type ChildProcess, execFileSync, fork } from 'node:child_process'
 import { once } from 'node:events'
@@ -13,10 +16,10 @@ import { ConsensusStore } from '../../src/consensus/consensus-store.ts'
 import { folderForTest } from '../support/temporary-folder.ts'
 
 const PROGRAM = fileURLToPath(new URL('../support/voter-process.ts', import.meta.url))
-/** Of util-linux. */
+/** The command from util-linux that sets the resource limits of a running process. */
 const PRLIMIT = 'prlimit'
 const ROUNDS_MAX = 5000
-/** Room for some rounds and a half. */
+/** A file size limit that admits a few rounds, and is then reached in the middle of a write. */
 const FILE_BYTES_MAX = 20_500
 
 let folder: string
@@ -44,7 +47,8 @@ async function roundAfterKill(dataDir: string): Promise<number | undefined> {
   const ended = once(voter, 'exit')
   voter.kill('SIGKILL')
   await ended
-  // LevelDB alone reads the log first, and drops what is behind a hole: LevelStore would bring it back.
+  // Open the database with plain LevelDB first, which discards the log records after a hole. `LevelStore` would recover
+  // those records.
   const level = new Level(dataDir)
   await level.open()
   await level.close()
@@ -54,13 +58,16 @@ async function roundAfterKill(dataDir: string): Promise<number | undefined> {
   return kept.acceptor?.promised?.round
 }
 
-/** Fills and frees the disk again and again. @returns the last round that was said to be written. */
+/**
+ * Makes the voter write rounds while the disk is repeatedly filled and freed.
+ * @returns the last round that the voter reported as written
+ */
 async function voteOn(disk: { fill(): unknown; free(): unknown }): Promise<number> {
   let round = 1
   for (let times = 0; times < 3; times++) {
     await disk.fill()
     while (await isKept(round)) expect(++round).toBeLessThan(ROUNDS_MAX)
-    // Some more while it is full: what is said of them is not looked at.
+    // Send a few more rounds while the disk is full, and ignore their results.
     for (let i = 0; i < 3; i++) await isKept(++round)
     await disk.free()
     for (let i = 0; i < 30; i++) expect(await isKept(++round)).toBe(true)
@@ -70,7 +77,7 @@ async function voteOn(disk: { fill(): unknown; free(): unknown }): Promise<numbe
 }
 
 describe('a voter that is killed some time after its disk was full', () => {
-  it('knows its last promise (a small file system)', async ({ skip }) => {
+  it('remembers its last Paxos promise (on a small file system)', async ({ skip }) => {
     const problem = SmallDisk.problem()
     if (problem !== undefined) skip(problem)
     const disk = await SmallDisk.mount(join(folder, 'disk'), 16)
@@ -84,7 +91,7 @@ describe('a voter that is killed some time after its disk was full', () => {
     }
   })
 
-  it('knows its last promise (files that may not grow)', async ({ skip }) => {
+  it('remembers its last Paxos promise (under a file size limit)', async ({ skip }) => {
     if (process.platform !== 'linux') skip('the size of files is limited by prlimit, which is on Linux only')
     await start(folder)
     const limit = (bytes: number | 'unlimited'): void =>

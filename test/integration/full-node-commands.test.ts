@@ -1,6 +1,7 @@
 /**
- * Every command that talks to a cluster works on full nodes with the smallest `memory.limit`. The nodes are processes, so
- * that each counts only its own memory. The steps build on each other.
+ * Tests that every command that talks to a cluster works when the nodes are full and have the smallest `memory.limit`.
+ * The nodes are separate processes, so that each node counts only its own memory. Each step depends on the earlier
+ * steps.
  */
 
 import { randomBytes } from 'node:crypto'
@@ -26,14 +27,17 @@ import { fillNodes } from '../support/full-nodes.ts'
 import { PATIENT, PATIENT_COMMAND, PATIENT_REPLICATION } from '../support/patience.ts'
 import { folderForSuite } from '../support/temporary-folder.ts'
 
-/** A command line, and either what it prints or a function that runs it. `DIR` stands for the folder of the test. */
+/**
+ * A command line, paired with either its expected output or a function that runs and checks it. `DIR` in the line is
+ * replaced by the test's folder.
+ */
 type Step = readonly [line: string, check: RegExp | ((line: string) => Promise<unknown>)]
 
 const PORTS = { eu: 24_070, us: 24_075, proxy: 24_076 }
 const TOKEN = newToken(new SeededRandom(1))
 const CLIENT = { ...PATIENT, nodes: [`127.0.0.1:${PORTS.eu}`], auth: { token: TOKEN } }
 const FILLER_BYTES = 30_000
-/** These only write files. */
+/** The commands that only write files, and so need no cluster. */
 const OFFLINE = ['init', 'cert init', 'cert issue', 'cert rotate', 'token create']
 
 const folder = folderForSuite()
@@ -63,7 +67,7 @@ async function startFull(site: 'eu' | 'us', count: number): Promise<Cache> {
     snapshots: {},
     auth: { secret: 's'.repeat(32), tokens: [{ name: 'ops', hash: hashOfToken(TOKEN), roles: ['admin'] }] },
     maintenance: { tasks: [{ type: 'cleanup', olderThan: '7d', regions: ['filler'] }] },
-    // At this rate, the backup job runs until it is cancelled.
+    // The rate is so low that the backup job runs until it is cancelled.
     backup: { bytesPerSecond: '64kb', storage: { type: 'directory', path: join(folder, 'backups') } },
   }
   writeFileSync(configOf(site), stringify(config))
@@ -73,7 +77,7 @@ async function startFull(site: 'eu' | 'us', count: number): Promise<Cache> {
   return cache
 }
 
-/** Fills the room that the last step has freed. */
+/** Writes entries until the nodes evict again, to fill any memory that the previous step has freed. */
 async function refill(): Promise<void> {
   const filler = eu.region('filler')
   const { evictions } = await filler.stats()
@@ -103,19 +107,19 @@ async function runAsProcess(line: string, site?: string): Promise<void> {
   expect(code, stderr).toBe(0)
 }
 
-/** For a command that runs until it gets a signal. */
+/** Returns a step for a long-running command. The step starts the command, runs `check`, and then sends SIGTERM. */
 function whileItRuns(check: (output: () => string) => Promise<unknown>): (line: string) => Promise<void> {
   return async (line) => {
     const command = launchScript([MAIN, ...wordsOf(line)])
     onTestFinished(async () => void (await command.end('SIGKILL')))
     await check(() => command.output)
     await command.end('SIGTERM')
-    // A command that has nothing to finish does not handle the signal, and has no exit code.
+    // Accept a missing exit code, because a command that needs no cleanup does not handle the signal.
     expect((await command.finished).code ?? 0, command.output).toBe(0)
   }
 }
 
-/** Runs the command while the database of `carts` has refused one write. */
+/** Returns a step that runs the command after the database of the region `carts` has refused one write. */
 function withFailedWrite(printed: RegExp): (line: string) => Promise<void> {
   return async (line) => {
     await using cache = await connect(CLIENT)
@@ -330,7 +334,7 @@ afterAll(async () => {
   await Promise.all([stopCluster(configOf('eu')), stopCluster(configOf('us'))])
 })
 
-it('each command has a step, unless it needs no cluster', async () => {
+it('STEPS covers every command that needs a cluster', async () => {
   const namesOf = ({ commands, fullName }: Command): string[] =>
     commands.length === 0 ? [fullName.replace('ringcache ', '')] : commands.flatMap(namesOf)
   const hasStep = (name: string): boolean => STEPS.some(([line]) => `${line} `.startsWith(`${name} `))
