@@ -1,6 +1,7 @@
 /**
- * One run: a cluster under faults, the real client on it, invariants after every event, and at the end, once everything has
- * healed, the histories of all keys. The seed decides everything, so a failing run is replayed by its seed alone.
+ * Runs one simulation: a cluster under random faults, used by real clients. Invariants are checked after every event,
+ * and the histories of all keys are checked once the cluster has healed. The seed determines everything, so a failing
+ * run can be replayed from its seed alone.
  */
 
 import type { Cache } from '../../../src/client/cache.ts'
@@ -57,21 +58,24 @@ export interface SimulationReport {
   readonly coverage: Coverage
   readonly errors: ReadonlyMap<string, number>
   readonly history: readonly HistoryOperation[]
-  /** Equal for two runs of one seed. */
+  /** A hash of the run's trace. Two runs with the same seed have the same hash. */
   readonly traceHash: string
 }
 
-/** All faults are over after this much virtual time, whatever is left to do. */
+/** The virtual time after which fault injection ends, even if the clients have not made all their calls. */
 const RUN_MS_MAX = 60_000
-/** Within this time after the last fault everything is replicated, settled and served again. */
+/** How soon after the last fault all partitions must be replicated, settled and served again. */
 const HEAL_MS_MAX = 60_000
-/** No route is cut for longer. */
+/** The longest time for which a fault cuts a network route. */
 const CUT_MS_MAX = 6000
-/** Writing a cluster over takes minutes on the slowest network. */
+/** The time limit for filling or rewriting all data of a cluster, which takes minutes on the slowest network. */
 const FILL_MS_MAX = 900_000
-/** From the loss of the majority until the lost nodes are replaced. */
+/** The time allowed from the loss of the voter majority until the lost nodes are replaced. */
 const RECOVERY_MS_MAX = 120_000
-/** Applications need many times as long on slow machines, and so does the run. */
+/**
+ * How long the machines stay slow. This is limited because slow machines make the applications, and thus the run, take
+ * many times as long.
+ */
 const SLOW_MS_MAX = 6000
 const CHECK_STEPS_MAX = 400_000
 
@@ -101,14 +105,16 @@ class Run {
   readonly #locks = new LockWitness((what) => this.#log.violation(what))
   readonly #messages = new MessageWitness(() => this.#cluster.time.monotonicMs())
   readonly #coherentRecorder: HistoryRecorder
-  /** The application in the group that is created under faults, with its history. */
+  /**
+   * The application that uses the placement group created during the faults. `#groupedRecorder` records its history.
+   */
   #grouped: Application | undefined
   readonly #groupedRecorder = new HistoryRecorder(() => this.#cluster.time.monotonicMs() * 1e6)
   #pressure: MemoryPressure | undefined
   #lostMajority: LostMajority | undefined
   #coherentValue = 0
   #primitiveValue = 0
-  /** When a node was first suspended. */
+  /** The time at which a node was first suspended, after which leases cannot be trusted. */
   #doubtfulMs = Number.POSITIVE_INFINITY
   #checkedMs = 0
   readonly #witness = new ChangeWitness(() => this.#cluster.time.monotonicMs())
@@ -164,7 +170,8 @@ class Run {
       if (removedNode !== undefined) await addRemovedNode(this.#cluster, removedNode)
       await this.#cluster.run(this.#data.write(), FILL_MS_MAX)
       time.afterEvent = () => {
-        // First, since the invariants reset the marks of the nodes on which something ran.
+        // This check must run first, because `Invariants.check` resets the `active` flags that mark the nodes on which
+        // code has run.
         this.#pressure?.check()
         this.#invariants.check()
         this.#lostMajority?.check()
@@ -298,7 +305,10 @@ class Run {
     return faults
   }
 
-  /** After some more faults, of which not all end. The applications are over, since minutes with them take too long. */
+  /**
+   * Injects some more faults and then keeps the cluster only partly healed for minutes. The applications are stopped
+   * first, because simulating them for minutes would take too long.
+   */
   async #healPartly(faults: Faults): Promise<void> {
     const cluster = this.#cluster
     const { seed, speeds } = this.#scenario
@@ -342,7 +352,10 @@ class Run {
     })
   }
 
-  /** Changes groups until `enough` says so, and uses the new group as soon as its client knows it. */
+  /**
+   * Changes placement groups until `enough` returns true, and runs an application in the new group as soon as `client`
+   * knows that group.
+   */
   async #regroup(client: Cache, enough: () => boolean): Promise<void> {
     const { seed, minInSync, timeoutMs, thinkMaxMs, keys } = this.#scenario
     const cluster = this.#cluster
@@ -444,7 +457,7 @@ class Run {
     })
   }
 
-  /** Every other one has a near cache. */
+  /** Creates an application for the coherent region. Every second such application has a near cache. */
   async #coherent(process: number): Promise<CoherentApplication> {
     const { timeoutMs, thinkMaxMs } = this.#scenario
     const name = `coherent-${process}`
@@ -477,7 +490,7 @@ class Run {
     const name = `primitives-${process}`
     const cache = await this.#cluster.connect({ timeout: timeoutMs, connectTimeout: 20_000 }, name)
     return new PrimitivesApplication({
-      // The one before reads each key at the end.
+      // Skip the process number `clients`, which belongs to the application that reads every key at the end.
       process: clients + 1 + process,
       cache,
       host: this.#cluster.clientHost(name),
@@ -489,7 +502,10 @@ class Run {
     })
   }
 
-  /** Leases rely on clocks. What happened after a machine was suspended with its clocks is left out. */
+  /**
+   * Records when a machine was first suspended, which stops its clocks. Leases rely on clocks, so the later history of
+   * the coherent region is not checked.
+   */
   #watchClocks(): void {
     if (this.#doubtfulMs < Number.POSITIVE_INFINITY) return
     const hosts = this.#cluster.nodes.map((node) => node.host)
@@ -541,7 +557,7 @@ class Run {
       name,
       cache: await this.#cluster.connect({ timeout: timeoutMs, connectTimeout: 20_000 }, name),
       host: this.#cluster.clientHost(name),
-      // Drawn apart, so that the faults of a seed are the same without watchers.
+      // Watchers have a separate random generator, so that a seed produces the same faults with and without them.
       random: new SeededRandom(seed ^ (0x3a7c_11e5 + i)),
       witness: this.#changes,
       thinkMaxMs,
@@ -550,7 +566,7 @@ class Run {
     })
   }
 
-  /** Whether a machine was suspended with its clocks while a lock may have been held. */
+  /** Returns whether a machine was suspended, which stops its clocks, while a lock may have been held. */
   readonly #areLocksDoubtful = (): boolean =>
     [
       ...this.#cluster.nodes.map(({ host }) => host),
@@ -594,7 +610,10 @@ class Run {
     )
   }
 
-  /** Invariant 7: everything is replicated, settled and served again, within a bound; then each key is read once more. */
+  /**
+   * Checks invariant 7: all partitions are replicated, settled and served again within a time limit. Then reads each
+   * key once more.
+   */
   async #heal(): Promise<void> {
     const startMs = this.#cluster.time.monotonicMs()
     let problems = this.#unhealed()
@@ -624,7 +643,8 @@ class Run {
     const others =
       this.#loaders.length + this.#messengers.length + this.#lockers.length + this.#watchers.length
     if (problems.length > 0 || others === 0) return
-    // Streams are still reset where a route was cut before; a right to load ends with its stream.
+    // Wait until all earlier cuts have expired. The end of a cut may still reset a stream, which ends the fill leases
+    // granted on that stream.
     await this.#cluster.time.advance(CUT_MS_MAX)
     if (this.#loaders.length > 0) await this.#cluster.run(this.#rush(), 120_000)
     for (const one of this.#messengers) await this.#cluster.run(one.finish(this.#messengers), 120_000)
@@ -635,7 +655,7 @@ class Run {
     for (const one of this.#watchers) await this.#cluster.run(one.finish(), 120_000)
   }
 
-  /** Where nothing fails, an entry is loaded once for all clients. */
+  /** Checks that, without faults, concurrent requests of all clients for a missing entry cause only one load. */
   async #rush(): Promise<void> {
     const key = 'rush'
     await Promise.all(this.#loaders.map((one) => one.waitFor(key)))
@@ -654,7 +674,8 @@ class Run {
 
   #checkHistory(): void {
     const { partitions } = this.#scenario
-    // What was acknowledged before a partition started over may be lost then; until then it holds.
+    // Check each key's history only up to the time when its partition started over, because acknowledged writes may be
+    // lost at that point.
     const kept = this.#recorder.operations.flatMap((operation) => {
       const recoveredMs = this.#watch.recovered.get(partitionOfKey(operation.key, partitions))
       return recoveredMs === undefined ? [operation] : before(operation, recoveredMs * 1e6)

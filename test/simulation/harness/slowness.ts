@@ -1,4 +1,4 @@
-/** How slow the machines of a run are, for as long as it lasts: their connections, their disks and their event loops. */
+/** Slows down the connections, disks and event loops of a run's machines for a period of time. */
 
 import { integerBetween, type SeededRandom, uniform } from '../../../src/kernel/random.ts'
 import type { Timer } from '../../../src/kernel/scheduler.ts'
@@ -6,17 +6,17 @@ import type { TestCluster, TestNode } from '../../../src/testing/test-cluster.ts
 import type { RunLog } from './run-log.ts'
 
 export interface Speeds {
-  /** A new connection takes so long. */
+  /** The time that it takes to open a new connection. */
   readonly openingMs: number
-  /** By this factor a disk is slower than one that syncs in 0.5 to 4 ms. */
+  /** The factor by which disks are slower than a normal disk, which syncs in 0.5 to 4 ms. */
   readonly diskSlowness: number
-  /** An event loop stands still for the first time, and then runs for the second, again and again. */
+  /** If set, each event loop alternates between stalling for `stillMs` and running for `runsMs`. */
   readonly stalls: readonly [stillMs: number, runsMs: number] | undefined
 }
 
 export const FAST: Speeds = { openingMs: 0, diskSlowness: 1, stalls: undefined }
 
-/** A tenth of a core, a busy machine, and long collections of garbage. */
+/** Stall patterns that model a tenth of a CPU core, a busy machine, and long garbage collection pauses. */
 const STALLS = [
   [90, 10],
   [300, 200],
@@ -34,7 +34,7 @@ export function drawSpeeds(random: SeededRandom): Speeds {
 }
 
 export class Slowness {
-  /** Their event loops are left alone. */
+  /** The nodes that another fault keeps paused. The end of a stall does not resume them. */
   readonly spared: Set<TestNode> = new Set()
   readonly #cluster: TestCluster
   readonly #random: SeededRandom
@@ -42,7 +42,7 @@ export class Slowness {
   readonly #log: RunLog
   #speeds = FAST
   #limit: Timer | undefined
-  /** Rises with each end. */
+  /** Identifies the current slow period. `end` increments it, which disables the timers of that period. */
   #spell = 0
 
   constructor(cluster: TestCluster, random: SeededRandom, log: RunLog) {
@@ -55,7 +55,7 @@ export class Slowness {
     return this.#speeds.diskSlowness
   }
 
-  /** Nodes that join later have fast event loops. */
+  /** Applies `speeds` to the current nodes. The event loops of nodes that join later do not stall. */
   begin(speeds: Speeds, forMs?: number): void {
     this.#log.say(`SLOWNESS ${JSON.stringify(speeds)}`)
     if (forMs !== undefined) this.#limit = this.#cluster.time.after(forMs, () => this.end())

@@ -1,4 +1,7 @@
-/** Writes while nodes stop, and knows what each key may hold afterwards. No write of a key follows one that has failed. */
+/**
+ * Writes entries while nodes stop, and tracks which values each key may hold afterwards. A key is not written again
+ * once a write of it has failed.
+ */
 
 import type { Cache } from '../../../src/client/cache.ts'
 import { integerBetween, type Random } from '../../../src/kernel/random.ts'
@@ -7,7 +10,10 @@ export class StopLedger {
   readonly #cache: Cache
   readonly #name: string
   readonly #random: Random
-  /** The acknowledged value first, then the one of a write that failed. Undefined: no entry. */
+  /**
+   * The possible values of each key: the acknowledged value, followed by the value of a failed write if there is one.
+   * `undefined` means that the key has no entry.
+   */
   readonly #possible = new Map<string, (number | undefined)[]>()
   /** Keys whose last write was acknowledged. */
   readonly #idle: string[] = []
@@ -38,7 +44,7 @@ export class StopLedger {
     this.acknowledged++
   }
 
-  /** Describes the entries that `reader` finds in a state which they cannot have. */
+  /** Reads all keys through `reader`, and describes each entry that has none of its possible values. */
   async losses(reader: Cache): Promise<string[]> {
     const values = await reader.mget([...this.#possible.keys()])
     return [...this.#possible].flatMap(([key, possible], i) =>

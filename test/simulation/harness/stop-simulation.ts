@@ -1,8 +1,9 @@
 /**
- * One run in which all nodes of a cluster with snapshots stop in order and start together. The seed draws the number of nodes
- * and copies, their sequence, the pauses, the speed of each disk, and whether the nodes are full. Applications write all the time, and nothing fails.
+ * Simulates a run in which all nodes of a cluster with snapshots stop gracefully and then start together. The seed
+ * determines the number of nodes and copies, the order of the stops, the pauses between them, the speed of each disk,
+ * and whether the nodes are full. Applications write all the time, and no faults are injected.
  *
- * Invariants: every node saves its data, every acknowledged write is there afterwards, and no site is emptied.
+ * Invariants: every node saves its data, every acknowledged write exists afterwards, and no site is emptied.
  */
 
 import type { Cache } from '../../../src/client/cache.ts'
@@ -29,23 +30,34 @@ interface Site {
   readonly ledger: StopLedger
 }
 
-/** One of so many seeds is such a run. No other choice depends on this remainder. */
+/**
+ * One in `EVERY` seeds runs the stop simulation. No other parameter of a run depends on the seed modulo this number.
+ */
 const EVERY = 11
-/** The slowest disk saves and loads the most data within this time. */
+/** A timeout that is long enough for the slowest disk to save or load the largest data set. */
 const STOP_TIMEOUT_MS = 600_000
-/** The longest pause between two stops in a run. After 30 s the cluster replaces a node. */
+/**
+ * The choices for the longest pause between two stops in a run. Some exceed the 30 s after which the cluster replaces a
+ * node.
+ */
 const PAUSES_MAX_MS = [0, 30, 300, 3000, 12_000, 12_000, 45_000, 150_000]
-/** A disk that needs more than 5 s for one write of up to 700 kB may count as hanging. */
+/**
+ * The choices for the speed of a disk. None is slower, because a disk that needs more than 5 s for one write of up to
+ * 700 kB may count as hanging.
+ */
 const BYTES_PER_SECOND = [150e3, 600e3, 4e6, 40e6, 500e6]
 const PAGE_BYTES = 16_000
 const MIB = 2 ** 20
-/** Such a node has room for 2 MiB of entries. */
+/** Memory options that leave a node room for 2 MiB of entries. */
 const SMALL_MEMORY = { memoryLimitBytes: 16 * MIB, memoryHighShare: 0.25, backlogBytes: MIB }
-/** Applications write often for so long after a stop has begun or ended, and seldom in the rest of a pause. */
+/**
+ * How long applications write at a high rate after a stop has begun or ended. They write rarely during the rest of a
+ * pause.
+ */
 const BUSY_MS = 300
 const DELIVERY_MS = 20_000
 
-/** Gives some seeds of a simulation to runs of this kind. */
+/** Wraps a simulation function so that some of the seeds run the stop simulation instead. */
 export function withOrderlyStops(others: typeof simulate, kind: Kind): typeof simulate {
   return (seed, options) => (seed % EVERY === 0 ? simulateStops(seed, kind, options) : others(seed, options))
 }
@@ -58,10 +70,10 @@ class StopRun {
   readonly #seed: number
   readonly #random: SeededRandom
   readonly #log: RunLog
-  /** The one that stops. */
+  /** The cluster whose nodes are stopped. */
   readonly #cluster: TestCluster
   readonly #other: TestCluster | undefined
-  /** Whether the nodes have so little memory that they evict pages. */
+  /** Whether the nodes have so little memory that they evict filler entries from the region `pages`. */
   readonly #isFull: boolean
   #busyUntilMs = 0
   #isWriting = false
@@ -84,7 +96,7 @@ class StopRun {
     }
     this.#isFull = seed % 3 === 0
     const shared: TestClusterOptions = {
-      // The budget protects the entries of the ledger from eviction.
+      // On full nodes, the default region gets a budget, which protects the entries of the `StopLedger` from eviction.
       regions: [this.#isFull ? { sizeBytes: MIB } : {}, { name: 'pages' }],
       log: (nodeId) => this.#log.of(nodeId),
       ...(brokenRules && { brokenRules }),
@@ -148,7 +160,7 @@ class StopRun {
     }
     for (const { ledger } of sites)
       await eu.run(Promise.all(Array.from({ length: 60 }, () => ledger.write())))
-    // They give the disks work, and no other site gets them.
+    // Write filler entries so that the disks have data to save. They are not replicated to the other site.
     const pages = (await eu.connect({ timeout: 30_000, compression: false }, 'pages')).region('pages')
     const page = Uint32Array.from({ length: PAGE_BYTES / 4 }, () => this.#random.uint32())
     const keys = Array.from({ length: this.#pick([0, 20, 100]) }, (_, i) => `page:${i}`)
@@ -185,7 +197,7 @@ class StopRun {
         })
         stops.push(stop)
         if (uniform(this.#random) >= overlapShare) await cluster.run(stop, 2 * STOP_TIMEOUT_MS)
-        // Cubed, so that a run with long pauses has short ones too.
+        // The random factor is cubed, so that a run with long pauses also has short ones.
         await time.advance(pauseMaxMs * uniform(this.#random) ** 3)
       }
     }
@@ -233,7 +245,8 @@ class StopRun {
       return found
     }
     if (this.#other !== undefined) {
-      // A gap shows only once the streams go on.
+      // Wait for the replication between the sites, because missing changes are only detected once its streams have
+      // resumed.
       const untilMs = time.monotonicMs() + DELIVERY_MS
       do await time.advance(4000)
       while ((await problems()).length > 0 && time.monotonicMs() < untilMs)

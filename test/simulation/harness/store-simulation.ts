@@ -1,7 +1,10 @@
 /**
- * One run of a region with a database behind it. The nodes suffer the faults of every simulation. Applications are killed and
- * paused, and the database is slow, down, or refuses rows. In some runs all nodes lose their memory, or the region is created
- * again. store-witness.ts has the invariants. At rest, cache and rows must also agree, and nothing may be pending.
+ * Simulates a region that is backed by a database. The nodes suffer the same faults as in every simulation. In
+ * addition, applications are killed and paused, and the database is slow, down, or refuses rows. In some runs all nodes
+ * lose their memory, or the region is dropped and created again.
+ *
+ * store-witness.ts lists the invariants. At the end, the cache and the rows must also agree, and no write may be
+ * pending.
  */
 
 import type { StoredCache } from '../../../src/client/cache.ts'
@@ -31,7 +34,10 @@ const APPLICATIONS = ['app-0', 'app-1', 'app-near']
 const TTL_MS = 20_000
 const STORE_TIMEOUT_MS = 1500
 const LARGE_BYTES = 70_000
-/** Longer than any statement, cut route and refused stream. */
+/**
+ * How long to wait for the faults to wear off. It is longer than any database statement, route cut or stream refusal
+ * lasts.
+ */
 const CALM_MS = 8500
 const EXPECTED = new Set(['INVALID_ARGUMENT', 'OUTCOME_UNKNOWN', 'UNKNOWN_REGION'])
 
@@ -59,7 +65,7 @@ class StoreRun {
   readonly #hasLoss: boolean
   readonly #keys: readonly string[]
   readonly #applications = new Map<string, Application>()
-  /** What happened, and the errors that applications got. */
+  /** Counts the events of the run and the errors that applications got, by name. */
   readonly #counts = new Map<string, number>()
   #isBusy = true
   #isLosing = false
@@ -116,7 +122,7 @@ class StoreRun {
       cluster.time.afterEvent = () => {
         const { recovered } = this.#coverage
         invariants.check()
-        // Two faults at once can make a partition start over.
+        // Allow unflushed writes to be lost when a partition starts over, which two simultaneous faults can cause.
         if (!this.#isThrough && (this.#isLosing || this.#coverage.recovered > recovered))
           this.#witness.excuseAll()
       }
@@ -207,7 +213,7 @@ class StoreRun {
   async #heal(): Promise<void> {
     for (let waitedMs = 0; unhealed(this.#cluster).length > 0; waitedMs += 100) {
       if (waitedMs > 120_000) throw new Error(`not healed: ${unhealed(this.#cluster)[0]}`)
-      // A cluster under writes is never level.
+      // Pause the applications after at most 3 s, because followers never fully catch up while writes continue.
       this.#isBusy = waitedMs < 3000 && this.#hasLoss
       await this.#cluster.time.advance(100)
     }
@@ -224,7 +230,8 @@ class StoreRun {
     for (const { host } of this.#applications.values()) host.resume()
     await cluster.time.advance(CALM_MS)
     const { rows, copies } = this.#applications.get('app-0') as Application
-    // Nobody asks for a flush. Locks wait 30 s after a loss, and 10 s after the death of their holder.
+    // Waits until the pending records are flushed without an explicit `flush` call. This can be slow, because the
+    // flusher's lock is unavailable for 30 s after a data loss, and for 10 s after its holder has died.
     const settle = async (): Promise<void> => {
       for (let waitedMs = 0; (await this.#records(copies, 'pending')).length > 0; waitedMs += 1000) {
         if (waitedMs > 50_000) throw new Error('a record is never flushed')
@@ -236,7 +243,8 @@ class StoreRun {
     await settle()
     const failed = new Set((await this.#records(copies, 'failed')).map(({ key }) => key))
     const hasLost = this.#hasLoss || this.#coverage.recovered > 0
-    // A write whose record was lost may reach the database unnoticed. The time to live ends that difference.
+    // After a data loss, let the cached entries expire. A write whose pending record was lost may have reached the
+    // database without the cache knowing.
     await cluster.time.advance(hasLost ? TTL_MS : 100)
     for (const key of this.#keys) {
       const value = await cluster.run(rows.get(key))
@@ -251,7 +259,7 @@ class StoreRun {
           )
       }
     }
-    // A loss may bring back a record that was dropped.
+    // Skip the check of refused writes after a data loss, which may bring back a pending record that had been dropped.
     if (!hasLost) witness.finish()
   }
 
@@ -307,7 +315,8 @@ class StoreRun {
     else if (dice < 0.85) {
       const value = await rows.get(key)
       this.#count('reads', `${name} ${key} ${value?.id}`)
-      // Near caches may lag, and leases rely on clocks.
+      // Check the result only without a near cache, which may lag, and only if no node's clock has stopped, because
+      // leases rely on clocks.
       const spanMs = time.monotonicMs() - sinceMs + LEASE_MAX_MS
       if (name !== 'app-near' && !nodes.some(({ host }) => host.lostTimeWithin(spanMs)))
         witness.found('a read', key, value, sinceMs, this.#isThrough)

@@ -1,11 +1,12 @@
 /**
- * The database of a simulation, and the judge of what applications see of it. Every write has a number of its own as value.
+ * Simulates a database, and checks what applications read from it. Every write has a unique number as its value.
  *
- * A write is *superseded* at a moment if a write that began after its acknowledgement was itself acknowledged by then.
+ * A write is *superseded* once another write that began after its acknowledgement has been acknowledged. The invariants
+ * are:
  *
  * - No row is replaced by a write that was acknowledged before the row's write began.
- * - No read returns a superseded write. In write-through, none returns a write that the database never had.
- * - After `flush`, and at the end, no row is superseded.
+ * - No read returns a superseded write. With write-through, no read returns a write that the database never had.
+ * - After `flush`, and at the end, no row holds a superseded write.
  * - A write that was reported as refused is never stored.
  */
 
@@ -23,11 +24,11 @@ export interface Write {
   readonly id: number
   readonly key: string
   readonly isDeletion: boolean
-  /** The database always refuses it. */
+  /** Whether the database always refuses this write. */
   readonly isPoison: boolean
   readonly begunMs: number
   acknowledgedMs: number
-  /** A loss of data may have taken it. */
+  /** Whether the write is allowed to be missing, because the cluster has lost data since it began. */
   isExcused: boolean
   isReportedRefused: boolean
   wasStored: boolean
@@ -37,7 +38,7 @@ const NEVER = Number.POSITIVE_INFINITY
 
 export class StoreWitness {
   isDown = false
-  /** Whether statements may be slow, and refuse a sound row once. */
+  /** Whether the database is unreliable: statements may be slow, and may occasionally refuse a valid row. */
   isMoody = true
   readonly counts = { rows: 0, fenced: 0, refused: 0 }
   readonly #time: VirtualTime
@@ -61,7 +62,7 @@ export class StoreWitness {
     return write
   }
 
-  /** Unflushed writes may be lost from now on. */
+  /** Marks all writes so far as possibly lost, because a data loss may have destroyed them before they were flushed. */
   excuseAll(): void {
     for (const write of this.#writes) write.isExcused = true
   }
@@ -70,7 +71,7 @@ export class StoreWitness {
     return this.#rows.get(key)?.value
   }
 
-  /** Checks what was found by something that began at `sinceMs`. */
+  /** Checks the value of `key` that was observed by a read or flush which began at `sinceMs`. */
   found(what: string, key: string, value: Value | undefined, sinceMs: number, mustBeStored: boolean): void {
     const ofKey = this.#writes.filter((write) => write.key === key)
     const newest = ofKey.findLast((write) => write.acknowledgedMs < sinceMs && !write.isExcused)
@@ -92,12 +93,12 @@ export class StoreWitness {
       if (isReportedRefused && wasStored) this.#violation(`write ${id} was stored, but reported as refused`)
   }
 
-  /** The database as the present process of this machine reaches it. */
+  /** Returns a store through which the current process on `host` accesses the database. */
   storeOf(host: SimulatedHost): DataStore<Value> {
     const { life } = host
     const call = <T>(execute: () => T): Promise<T> =>
       new Promise((resolve, reject) => {
-        // A statement goes on when its caller has died or stopped waiting.
+        // Use the global timer, so that the statement still executes if its caller has died or stopped waiting.
         this.#time.after(this.#delayMs(), () => {
           let answer: () => void
           try {

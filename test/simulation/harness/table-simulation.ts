@@ -1,9 +1,10 @@
 /**
- * One run of a region over a table (R150). Applications write single members of few rows, delete rows, read and flush. Nodes
- * suffer the faults of every simulation, applications are killed and paused, and the table is slow, down or has locked rows.
+ * Simulates a region that is backed by a database table (R150). Applications write single fields ("members") of a few
+ * rows, delete rows, read and flush. The nodes suffer the same faults as in every simulation, applications are killed
+ * and paused, and the table is slow, down or has locked rows.
  *
- * Each member is a register: nothing shows a value that an acknowledged write or deletion had replaced before the look began.
- * At rest, each copy equals its row.
+ * Each member is checked as a register: no read may return a value that an acknowledged write or deletion had replaced
+ * before the read began. At the end, each cached copy must equal its row.
  */
 
 import { isDeepStrictEqual } from 'node:util'
@@ -29,16 +30,19 @@ import { TopologyWatch } from './topology-watch.ts'
 const REGION = 'rows'
 const APPLICATIONS = ['app-0', 'app-1', 'app-near']
 const MEMBERS = ['a', 'b', 'c']
-/** Longer than any statement, pause, cut route and refused stream. */
+/**
+ * How long to wait for the faults to wear off. It is longer than any database statement, pause, route cut or stream
+ * refusal lasts.
+ */
 const CALM_MS = 8500
 
-/** Of one member. A deletion is a change of each member to `null`. */
+/** A change of one member (field) of a row. Deleting a row counts as changing each of its members to `null`. */
 interface Change {
   readonly key: string
   readonly member: string
   readonly value: number | null
   readonly begunMs: number
-  /** Infinite while the outcome is unknown. */
+  /** When the change was acknowledged, or Infinity while its outcome is unknown. */
   endedMs: number
   hasFailed?: boolean
 }
@@ -165,7 +169,8 @@ class TableRun {
   }
 
   #found(what: string, key: string, row: Row | undefined, sinceMs: number): void {
-    // Two faults at once can make a partition start over.
+    // Skip the check once a partition has started over and may have lost writes. Two simultaneous faults can cause
+    // that.
     if (this.#coverage.recovered > 0) return
     this.#count('checks')
     for (const member of MEMBERS) {
@@ -197,7 +202,8 @@ class TableRun {
     )
     cache.on('storeError', () => {})
     cache.on('loaderError', () => {})
-    // A process that is paused or dead gets no answer.
+    // Delivers the result of a database call through the host's event loop, so that a paused or dead process does not
+    // receive it.
     const answered = async <T>(call: Promise<T>): Promise<T> => {
       try {
         return await call
@@ -230,7 +236,8 @@ class TableRun {
     if (dice < 0.5) await this.#write(name, rows, key)
     else if (dice < 0.85) {
       const row = await rows.get(key)
-      // Near caches may lag, and leases rely on clocks. Without the table, a read shows only the pending members.
+      // Skip the check in three cases: a near cache may lag, leases are unreliable after a clock has stopped, and a
+      // read that cannot reach the table returns only the members with pending writes.
       const spanMs = this.#nowMs() - sinceMs + LEASE_MAX_MS
       const isExact =
         name !== 'app-near' && !this.#cluster.nodes.some(({ host }) => host.lostTimeWithin(spanMs))

@@ -1,4 +1,7 @@
-/** For scenarios about how long calls wait: a cluster with a known round trip, and calls that arrive at a steady rate. */
+/**
+ * Helpers for tests of how long calls wait: a cluster with a known round-trip time, and calls that arrive at a steady
+ * rate.
+ */
 
 import type { Cache } from '../../../src/client/cache.ts'
 import type { ConnectOptions } from '../../../src/client/options/client-options.ts'
@@ -6,7 +9,7 @@ import type { CacheError } from '../../../src/kernel/errors.ts'
 import type { TestClusterOptions } from '../../../src/testing/test-cluster.ts'
 import { ScriptedCluster } from './scripted-cluster.ts'
 
-/** Of a write: from the client to the primary, to a follower, and back. */
+/** The round-trip time of a write: from the client to the primary, on to a follower, and back. */
 export const ROUND_TRIP_MS = 20
 
 export interface TimedCall<T = unknown> {

@@ -1,5 +1,6 @@
 /**
- * Watches the topologies that nodes take up: that all agree on each epoch, and what changed from one to the next.
+ * Watches the topologies that nodes adopt. It checks that all nodes have the same topology at each epoch, and counts
+ * the changes between epochs.
  */
 
 import type { NodeCore } from '../../../src/node/node-core.ts'
@@ -11,11 +12,14 @@ import type { RunLog } from './run-log.ts'
 export class TopologyWatch {
   readonly #coverage: Coverage
   readonly #log: RunLog
-  /** By epoch: what the first node that had it held. */
+  /** The hash of the topology at each epoch, taken from the first node that reached the epoch. */
   readonly #known = new Map<number, string>()
   readonly #heldBy = new WeakMap<NodeCore, number>()
   #newest: Topology | undefined
-  /** Partitions that started over, and when first: what was acknowledged there before may be lost. */
+  /**
+   * The time at which each partition first started over. Writes that the partition acknowledged before then may be
+   * lost.
+   */
   readonly recovered: Map<number, number> = new Map()
   readonly lastRecovered: Map<number, number> = new Map()
   readonly #nowMs: () => number
@@ -68,7 +72,10 @@ export class TopologyWatch {
     this.#log.say(`epoch ${after.epoch}: ${nodes}; ${changes.join('; ')}`)
   }
 
-  /** Below three, a voter goes only if an operator has its node leave or forces a recovery, or if its node has another disk. */
+  /**
+   * Checks that the number of voters does not fall below three without cause. The allowed causes are that an operator
+   * makes a voter leave or forces a recovery, or that a voter's disk was replaced.
+   */
   #compareVoters(before: Topology, after: Topology): void {
     if (after.voters.length >= 3 || after.recovery !== before.recovery) return
     for (const { nodeId, diskId } of before.voters) {

@@ -1,7 +1,9 @@
 /**
- * An application that changes entries of its own and watches those of all, by key and by pattern. Now and then it ends a watch and
- * goes on from its cursor. Each change that was acknowledged since the watch first began is delivered once and in the
- * order of its key, or `missed` follows what was delivered before it.
+ * Simulates an application that changes its own entries and watches the entries of all applications, by key and by
+ * pattern. Occasionally it closes a watch and resumes from the watch's cursor.
+ *
+ * Each change that was acknowledged since the watch first began must be delivered exactly once, in order per key. If a
+ * change is not delivered, a `missed` event must follow the changes delivered before it.
  */
 
 import type { Cache } from '../../../src/client/cache.ts'
@@ -15,21 +17,24 @@ import { EXPECTED } from './application.ts'
 const PATTERN = 'watched-*'
 const KEYS = 2
 const TRAILS_MAX = 3
-/** What was written is delivered within this time where nothing fails. */
+/** The time within which a change must be delivered when there are no faults. */
 const NOTIFICATION_MS_MAX = 30_000
 
 interface Written {
-  /** Rises with each write of the key. A set stores it. */
+  /** The number of this write, which increases with each write of the key. A set stores this number as its value. */
   readonly n: number
   readonly type: 'set' | 'delete'
   readonly beganMs: number
-  /** `none`: there was nothing to delete. */
+  /** The state of the call. `none` means that a delete found no entry. */
   outcome: 'open' | 'done' | 'none' | 'failed' | 'unknown'
 }
 
-/** What one application learns of a key or of all, by one watch after the other. */
+/**
+ * The changes that one application receives for one key or for the pattern, through a series of watches that each
+ * resume the previous one.
+ */
 interface Trail {
-  /** Undefined for the pattern. */
+  /** The watched key, or undefined for a watch on `PATTERN`. */
   readonly key: string | undefined
   readonly liveMs: number
   readonly received: ReceivedChange[]
@@ -74,7 +79,10 @@ export interface WatchingPorts {
 export class WatchingApplication {
   readonly #ports: WatchingPorts
   readonly #trails: Trail[] = []
-  /** Changes that it was told of, watches that went on from a cursor, and how often changes were missing. */
+  /**
+   * The number of received changes. `resumed` counts the watches that resumed from a cursor, and `missed` counts the
+   * reports of missed changes.
+   */
   received = 0
   resumed = 0
   missed = 0
@@ -94,15 +102,15 @@ export class WatchingApplication {
     }
   }
 
-  /** Everything works again: each watch goes on. */
+  /** Resumes every closed watch. Call this once the cluster has healed. */
   async goOnAll(): Promise<void> {
     for (const trail of this.#trails)
       for (let left = 10; trail.watch === undefined && left > 0; left--) await this.#resume(trail)
   }
 
   /**
-   * To be called once all have gone on and written for the last time, which reaches each watch. Then what was delivered
-   * is compared.
+   * Waits until the last writes have reached each watch, and compares the delivered changes with the writes. Call this
+   * after `goOnAll` and `writeLast` of all applications.
    */
   async finish(): Promise<void> {
     const { witness, violation, name } = this.#ports
@@ -124,7 +132,7 @@ export class WatchingApplication {
     }
   }
 
-  /** A last set of each own key. */
+  /** Sets each of this application's keys one last time. */
   async writeLast(): Promise<void> {
     for (let i = 0; i < KEYS; i++) {
       const key = this.#key(i)
@@ -133,7 +141,10 @@ export class WatchingApplication {
     }
   }
 
-  /** One process writes the key, and waits for each answer. What it does not know may have happened later, or never. */
+  /**
+   * Checks the delivered changes of one key against its writes. The writes are ordered, because a single process makes
+   * them and awaits each one. A write with an unknown outcome may have taken effect later, or never.
+   */
   #check(trail: Trail, key: string, all: readonly Written[]): void {
     const { name, violation } = this.#ports
     const what = `${name}, which watches ${trail.key ?? PATTERN},`
@@ -171,7 +182,7 @@ export class WatchingApplication {
     return `watched-${this.#ports.name}-${i}`
   }
 
-  /** @returns whether it was acknowledged */
+  /** @returns whether the change was acknowledged */
   async #change(key: string, type: Written['type']): Promise<boolean> {
     const { cache, witness } = this.#ports
     const one = witness.add(key, type)
@@ -202,7 +213,7 @@ export class WatchingApplication {
     })
   }
 
-  /** Ends a watch, or goes on with one that has ended. */
+  /** Picks a random watch, and closes it if it is open or resumes it if it is closed. */
   async #goOn(): Promise<void> {
     const { random } = this.#ports
     const trail = this.#trails[integerBetween(random, 0, Math.max(0, this.#trails.length - 1))]
@@ -214,7 +225,7 @@ export class WatchingApplication {
     }
     trail.watch = undefined
     await watch.close()
-    // What was read is noted by now.
+    // Yield once, so that `#follow` has recorded every change that it has read before the cursor is saved.
     await sleep(this.#ports.host, 0)
     trail.cursor = watch.cursor
   }

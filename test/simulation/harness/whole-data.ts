@@ -1,10 +1,10 @@
 /**
- * The whole-data check. After a cluster has healed:
+ * Checks all data of a cluster after it has healed:
  *
- * - every cold entry is as the model says (test/support/cold-entries.ts);
- * - every replica equals its primary in all entries of all regions, byte for byte;
- * - every replica can answer the retries of a client that has gone quiet;
- * - no copy is under way, and no large value is staged for one.
+ * - Every cold (rarely written) entry matches the model in test/support/cold-entries.ts.
+ * - Every replica equals its primary in all entries of all regions, byte for byte.
+ * - Every replica can answer the retries of a client that has stopped sending.
+ * - No partition is being copied, and no large value is staged for a copy.
  */
 
 import type { Cache } from '../../../src/client/cache.ts'
@@ -20,25 +20,33 @@ import { contentOf } from '../../support/version-witness.ts'
 import { unhealed } from './healing.ts'
 import { partitionOfKey } from './partition-history.ts'
 
-/** The budgets protect them in a cluster that is full. */
+/**
+ * The regions of the cold (rarely written) entries. Their budgets protect the entries from eviction in a full cluster.
+ */
 export const COLD_REGIONS: readonly Partial<BootstrapRegion>[] = [
   { name: COLD, sizeBytes: 64 * 2 ** 20 },
   { name: COLD_ROWS, write: 'behind', sizeBytes: 64 * 2 ** 20, maxPendingBytes: 64 * 2 ** 20, minInSync: 1 },
 ]
 
 const REST_MS_MAX = 60_000
-/** Less than nodes keep the outcomes of an idle session. */
+/**
+ * How long after the writes their stored results are still expected. Nodes keep the results of an idle session for
+ * longer than this.
+ */
 const OUTCOMES_MS = 50_000
 const SHOWN = 3
 
-/** Its methods need somebody else to advance the time. */
+/** Writes, changes and checks the cold entries. The caller must advance the virtual time while a method runs. */
 export class WholeData {
   readonly #cluster: TestCluster
   readonly #entries: ColdEntries
   readonly #random: SeededRandom
-  /** By partition: the last start-over that is accounted for. */
+  /**
+   * The `recoveredAt` of each partition at the previous check, which shows whether the partition has started over
+   * since.
+   */
   #recoveredAt: readonly number[] = []
-  /** By partition: the outcomes that the writer never confirmed. */
+  /** The stored operation results of each partition whose receipt the writing client never confirmed. */
   #outcomes: readonly (readonly string[])[] = []
   #writtenMs = 0
   #clients = 0
@@ -49,7 +57,7 @@ export class WholeData {
     this.#random = new SeededRandom(cluster.random.uint32())
   }
 
-  /** Must run before the faults, and before other clients write. */
+  /** Writes the cold entries. Call this before the faults, and before other clients write. */
   async write(): Promise<void> {
     await this.#withClient(30_000, async (client) => {
       await this.#entries.write(client)
@@ -61,7 +69,7 @@ export class WholeData {
     this.#outcomes = this.#replicas().map(([primary], partition) => outcomesOf(primary, partition))
   }
 
-  /** Changes some entries every `everyMs`, while `goesOn`. */
+  /** Changes some entries every `everyMs` for as long as `goesOn` returns true. */
   change(everyMs: number, goesOn: () => boolean): Promise<void> {
     return this.#withClient(5000, async (client) => {
       while (goesOn()) await Promise.all([this.#entries.change(client), sleep(this.#cluster.time, everyMs)])
@@ -69,8 +77,9 @@ export class WholeData {
   }
 
   /**
-   * Waits until the cluster has healed. @returns what is wrong
+   * Waits until the cluster has healed, and checks all data.
    * @param mayLose whether partitions that have started over since the last check may have lost writes
+   * @returns the problems found
    */
   async check(mayLose = true): Promise<string[]> {
     const unrest = await this.#rest()
@@ -108,7 +117,7 @@ export class WholeData {
     return problems
   }
 
-  /** @returns what has not come to rest in time */
+  /** @returns the problems that remain if the cluster does not heal and finish its copies in time */
   async #rest(): Promise<string[]> {
     for (let waitedMs = 0; ; waitedMs += 100) {
       const nodes = this.#cluster.nodes.filter(({ core }) => core !== undefined)
@@ -122,7 +131,7 @@ export class WholeData {
     return this.#cluster.nodes.flatMap(({ core }) => core?.dataPlane ?? [])
   }
 
-  /** By partition, the primary first. */
+  /** Returns the data planes of each partition's in-sync replicas, with the primary first. */
   #replicas(): DataPlane[][] {
     const planes = this.#planes()
     return (planes[0]?.topology.partitions ?? []).map(({ inSync }) =>
@@ -130,7 +139,10 @@ export class WholeData {
     )
   }
 
-  /** The client's process crashes afterwards. So it flushes nothing, and confirms no outcome. */
+  /**
+   * Runs `use` with a new client, and then crashes the client's process. The client therefore flushes nothing, and
+   * never confirms that it has received its last results.
+   */
   async #withClient<T>(timeout: number, use: (client: Cache) => Promise<T>): Promise<T> {
     const { network, nodes } = this.#cluster
     const host = this.#cluster.clientHost(`cold-${this.#clients++}`)
