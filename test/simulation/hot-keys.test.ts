@@ -1,4 +1,7 @@
-/** Hot keys and their mitigation, big keys, slow calls, clients and lock holders, on real nodes in virtual time. */
+/**
+ * Tests the detection and mitigation of hot keys, and the listings of big keys, slow calls, clients and lock holders,
+ * on real nodes in virtual time.
+ */
 
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { hotKeysOf, mitigate, topKeysFound } from '../../scripts/harness/hot-keys.ts'
@@ -35,7 +38,7 @@ async function slowCalls(cluster: TestCluster, caller = as('admin')) {
   return mergedSlowCalls(await askAll(cluster, (admin) => admin.listSlowCalls(ALL, caller)))
 }
 
-/** 100 reads a second. */
+/** Reads the key 100 times per second for the given number of seconds. */
 async function keepReading(cluster: TestCluster, cache: Cache, key: string, seconds: number): Promise<void> {
   for (let i = 0; i < 10 * seconds; i++) {
     await cluster.run(Promise.all(Array.from({ length: 10 }, () => cache.get(key))))
@@ -44,7 +47,7 @@ async function keepReading(cluster: TestCluster, cache: Cache, key: string, seco
 }
 
 describe('hot keys', () => {
-  it('19 of the top 20 are found under Zipf 0.99', { timeout: 120_000 }, async () => {
+  it('at least 19 of the 20 hottest keys are detected under a Zipf distribution with exponent 0.99', { timeout: 120_000 }, async () => {
     expect(await topKeysFound(sized(10_000, 1_000_000), sized(2000, 10_000), 1)).toBeGreaterThanOrEqual(19)
   })
 
@@ -57,7 +60,7 @@ describe('hot keys', () => {
     expect(behindMax).toBeLessThanOrEqual(given.coherent ? 0 : 1)
   })
 
-  it('a key stays hot by its near hits, and leaves the near cache when it has cooled down', async () => {
+  it('near cache hits keep a key hot, and the key leaves the near cache once it is rarely read', async () => {
     const { cluster, cache, run, time } = await openOwnCluster({
       nearCache: 'hot',
       name: 'web',
@@ -80,7 +83,7 @@ describe('hot keys', () => {
     await run(cache.get('hot'))
     expect(cache.peek('hot')).toBeUndefined()
     expect((await hotKeysOf(cluster, 10_000))[0]?.perMinute).toBeLessThan(10)
-    // The node is less than a minute old, and the key had 2,500 reads.
+    // Expect 2,500 reads per minute, because the key had 2,500 reads and the node is less than a minute old.
     expect(((await hotKeysOf(cluster, 300_000))[0]?.perMinute ?? 0) / 2500).toBeCloseTo(1, 1)
   })
 
@@ -93,7 +96,7 @@ describe('hot keys', () => {
   })
 })
 
-it('big keys are listed once, by size and region, and deleted ones are not', async () => {
+it('big keys are listed once each, sorted by size and filtered by region, without deleted keys', async () => {
   const { cluster, cache, run } = await openOwnCluster({ compression: false })
   await run(
     cache.mset(Array.from({ length: sized(200, 7000) }, (_, i) => [`k${i}`, Buffer.alloc(i % 100)] as const)),
@@ -116,7 +119,7 @@ it('big keys are listed once, by size and region, and deleted ones are not', asy
 describe('slow calls', () => {
   const FAR = { network: { latencyMinMs: 10, latencyMaxMs: 10 } }
 
-  it('every slow write is counted, also when few are sampled, and waits on purpose are not', async () => {
+  it('every slow write is counted even if few calls are sampled, but waiting for a lock is not counted', async () => {
     const { cluster, cache, run } = await openOwnCluster({ name: 'web' }, FAR)
     await run(Promise.all(Array.from({ length: 3000 }, (_, i) => cache.set(`k${i}`, Buffer.alloc(7)))))
     await run(cache.lock('job', { ttl: '2s' }))
@@ -141,7 +144,7 @@ describe('slow calls', () => {
     ])
   })
 
-  it('a read that waited in the socket of a stalled node is found', async () => {
+  it('a read that waited in the socket of a stalled node is reported as slow', async () => {
     const { cluster, cache, run } = await openOwnCluster({}, { nodes: 1 })
     await run(cache.set('k', 'value'))
     const { host } = cluster.nodes[0] as TestNode
@@ -156,7 +159,7 @@ describe('slow calls', () => {
   })
 })
 
-it('a client is listed once, with its rate on all nodes', async () => {
+it('a client is listed once, with its request rate summed over all nodes', async () => {
   const { cluster, cache, connect } = await openOwnCluster({ name: 'web' })
   await connect({ name: 'idle' })
   await keepReading(cluster, cache, 'k', 3)

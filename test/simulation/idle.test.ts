@@ -1,4 +1,7 @@
-/** What a cluster does that nobody asks anything: each timer that fires and each message wakes a process, all day long. */
+/**
+ * Tests how much work an idle cluster does. This matters because every timer and every message wakes a process, all day
+ * long.
+ */
 
 import { afterEach, expect, test } from 'vitest'
 import { alignedTo } from '../../src/adapters/system/scheduler.ts'
@@ -6,7 +9,10 @@ import { TestCluster, type TestNode } from '../../src/testing/test-cluster.ts'
 import { FrameType } from '../../src/wire/frames.ts'
 
 const SECONDS = 30
-/** Most of them are frames that show the other nodes four times a second that this one is there, and their ACKs. */
+/**
+ * The limit on the messages that an idle node sends per second. Most are the heartbeats that tell the other nodes four
+ * times a second that this node is alive, and their ACKs.
+ */
 const MESSAGES_MAX = 18
 let cluster: TestCluster
 
@@ -19,7 +25,9 @@ interface Figures {
   readonly messages: number
 }
 
-/** A cluster whose nodes' timers and messages are counted; `counts` gives the sums so far. */
+/**
+ * Starts a cluster and counts the timers and messages of its nodes. Returns a function that gives the totals so far.
+ */
 async function counted(): Promise<() => Figures> {
   cluster = new TestCluster({ nodes: 3, node: { partitionCount: 1024 } })
   let timers = 0
@@ -43,7 +51,7 @@ async function counted(): Promise<() => Figures> {
   return () => ({ timers, messages })
 }
 
-/** Per node and second, once all that follows a start is over. */
+/** Measures the timers and messages per node and second, after the activity of startup has ended. */
 async function perSecond(counts: () => Figures): Promise<Figures> {
   await cluster.time.advance(20_000)
   const before = counts()
@@ -62,7 +70,7 @@ test('a node that has nothing to do runs few timers and sends few messages', asy
   expect.soft(messages).toBeLessThan(MESSAGES_MAX)
 })
 
-test('a client that asks nothing costs a node nothing', async () => {
+test('an idle client causes no extra timers or messages on a node', async () => {
   const counts = await counted()
   const cache = await cluster.connect()
   await cluster.run(cache.set('a key', 'a value'))
@@ -72,7 +80,10 @@ test('a client that asks nothing costs a node nothing', async () => {
   await cluster.run(cache.close())
 })
 
-/** Moments within the two heartbeats after which the pattern repeats. */
+/**
+ * The offsets at which a test pauses a node. They span two heartbeat intervals, after which the heartbeat pattern
+ * repeats.
+ */
 const PHASES_MS = [0, 120, 240, 260, 380, 495]
 
 async function idleCluster(nodes = 3): Promise<[TestNode, TestNode, ...TestNode[]]> {
@@ -84,7 +95,7 @@ async function idleCluster(nodes = 3): Promise<[TestNode, TestNode, ...TestNode[
   return [first, second, ...others]
 }
 
-/** To whom the node sends frames of the type while `work` runs. */
+/** Returns the receiver of each frame of the given type that `node` sends while `work` runs. */
 async function receiversOf(node: TestNode, type: number, work: () => Promise<unknown>): Promise<string[]> {
   const receivers: string[] = []
   cluster.network.onDelivery = (from, to, body) => {
@@ -95,7 +106,7 @@ async function receiversOf(node: TestNode, type: number, work: () => Promise<unk
   return receivers
 }
 
-test('idle nodes alternate in sending heartbeats and keep their leases; a node with clients sends all', async () => {
+test('idle nodes take turns sending heartbeats and keep their leases, but a node with clients skips no heartbeat', async () => {
   const [first] = await idleCluster()
   const replicator = first.core?.dataPlane?.replicator
   const idle = await receiversOf(first, FrameType.replicate, async () => {
@@ -112,7 +123,7 @@ test('idle nodes alternate in sending heartbeats and keep their leases; a node w
   expect(await receiversOf(first, FrameType.replicate, () => cluster.time.advance(2000))).toHaveLength(2 * 8)
 })
 
-test('idle nodes whose heartbeats do not coincide send all of them', async () => {
+test('idle nodes whose heartbeat timers are out of phase skip no heartbeat', async () => {
   const [first, second] = await idleCluster()
   first.host.suspend()
   await cluster.time.advance(100)
@@ -122,7 +133,7 @@ test('idle nodes whose heartbeats do not coincide send all of them', async () =>
   expect(receivers.filter((nodeId) => nodeId === first.nodeId)).toHaveLength(8)
 })
 
-test('timers that are aligned to the wall clock keep leases and partitions while it jumps', async () => {
+test('nodes with timers aligned to the wall clock keep their leases and partitions when that clock jumps', async () => {
   const [first, second] = await idleCluster()
   for (const { host } of cluster.nodes)
     Object.assign(host, { alignedMs: (delayMs: number) => alignedTo(Math.floor(host.wallMs()), delayMs) })
@@ -131,7 +142,7 @@ test('timers that are aligned to the wall clock keep leases and partitions while
   const hasLeases = () => replicator?.primaries.every((replica) => replicator.reads.hasLease(replica))
   for (const jumpMs of [20, -40, 140, -120, -3_600_010, 3_600_010]) {
     second.host.jumpWallClock(jumpMs)
-    // A long jump voids the leases until the next heartbeat (R24).
+    // After a long jump, wait for the next heartbeat, because the jump invalidates the leases until then (R24).
     if (Math.abs(jumpMs) > 500) await cluster.waitFor(() => hasLeases() === true, 600)
     for (let ms = 0; ms < 2000; ms += 20) {
       await cluster.time.advance(20)
@@ -139,11 +150,11 @@ test('timers that are aligned to the wall clock keep leases and partitions while
     }
   }
   expect(first.core?.control.epoch).toBe(epoch)
-  // The clocks agree again, so the nodes alternate again.
+  // The clocks agree again, so the nodes again take turns sending heartbeats.
   expect(await receiversOf(first, FrameType.replicate, () => cluster.time.advance(2000))).toHaveLength(2 * 4)
 })
 
-test.each(PHASES_MS)('a stall of 0.8 s costs an idle node no partition (at %i ms)', async (phaseMs) => {
+test.each(PHASES_MS)('an idle node that stalls for 0.8 s loses no partition (at %i ms)', async (phaseMs) => {
   const [first, second] = await idleCluster()
   const epoch = first.core?.control.epoch
   await cluster.time.advance(phaseMs)
@@ -164,7 +175,7 @@ test.each(PHASES_MS)('an idle node that hangs is replaced after 1.1 s (at %i ms)
   expect(primaries).toHaveLength(8)
 })
 
-test('a node contacts only the voters, and all nodes while it reaches no majority of them', async () => {
+test('a node contacts only the voters, but contacts all nodes while it cannot reach a majority of the voters', async () => {
   const [first] = await idleCluster(8)
   const voters: string[] = first.core?.control.topology?.voters.map(({ nodeId }) => nodeId) ?? []
   const [node = first, ...others] = cluster.nodes.filter(({ nodeId }) => !voters.includes(nodeId))

@@ -1,4 +1,4 @@
-/** Operators change and drop a job through different nodes, and one of the nodes learns of commits late. */
+/** Tests changing and dropping a job through different nodes, while one of the nodes learns of commits late. */
 
 import { describe, expect, it, onTestFinished } from 'vitest'
 import type { NodeJobs } from '../../src/node/jobs/node-jobs.ts'

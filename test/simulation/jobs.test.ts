@@ -1,4 +1,7 @@
-/** Jobs of whole nodes on virtual time: who runs what while nodes die, hang, are cut off and return at the moment of the schedule. */
+/**
+ * Tests scheduled jobs on complete nodes in virtual time. It checks which node runs each job when nodes die, hang, are
+ * cut off or return just as a job is due.
+ */
 
 import { describe, expect, it } from 'vitest'
 import type { NodeOptions } from '../../src/control/node-options.ts'
@@ -21,7 +24,7 @@ const PROBE: JobDefinition = {
 const SLOW: JobDefinition = { ...PROBE, name: 'slow', schedule: '*/5 * * * * *' }
 
 const STEP_MS = 150
-/** Up to 1.5 s. */
+/** Returns the number of steps of a short run, which takes up to 1.5 s. */
 const short = ({ atMs }: RunName): number => 1 + ((atMs / 1000) % 10)
 
 interface Bench {
@@ -48,7 +51,7 @@ async function openBench(
   return { cluster, ledger, start }
 }
 
-/** After faults: all return, and time is given to come to rest. */
+/** Ends all faults, restarts the dead nodes, and gives the cluster time to settle. */
 async function heal({ cluster, start }: Bench): Promise<void> {
   cluster.network.healAll()
   for (const node of cluster.nodes) {
@@ -75,7 +78,7 @@ async function sinceOf({ cluster, ledger }: Bench): Promise<number> {
 }
 
 describe('a cluster with jobs', () => {
-  it('runs each at its times, once, and keeps how it ended', async () => {
+  it('runs each job once at each scheduled time, and records the outcome', async () => {
     const bench = await openBench(1)
     const sinceMs = await sinceOf(bench)
     await bench.cluster.time.advance(30_000)
@@ -88,7 +91,7 @@ describe('a cluster with jobs', () => {
     bench.cluster.close()
   })
 
-  it('costs nothing where there are none', async () => {
+  it('commits no topology change if no job is defined', async () => {
     const bench = await openBench(2, [])
     const epoch = bench.cluster.nodes[0]?.core?.control.epoch
     await bench.cluster.time.advance(60_000)
@@ -98,7 +101,7 @@ describe('a cluster with jobs', () => {
   })
 
   it.each(sized([0], [0, 1, 2, 3, 4, 5, 6, 7, 8]))(
-    'goes on elsewhere when the owner dies in the middle (seed %i)',
+    'repeats a run on another node when its owner dies during the run (seed %i)',
     async (seed) => {
       const bench = await openBench(100 + seed)
       const { cluster, ledger } = bench
@@ -128,7 +131,7 @@ describe('a cluster with jobs', () => {
       [5],
       Array.from({ length: 12 }, (_, i) => i),
     ),
-  )('gives the scheduled time to one run when the driver dies at that moment (seed %i)', async (seed) => {
+  )('starts exactly one run when the coordinator dies just as the job is due (seed %i)', async (seed) => {
     const bench = await openBench(200 + seed)
     const { cluster } = bench
     const sinceMs = await sinceOf(bench)
@@ -145,16 +148,16 @@ describe('a cluster with jobs', () => {
   })
 
   it.each(sized([0], [0, 1, 2, 3, 4, 5]))(
-    'has one owner at a time when the owner is cut off (seed %i)',
+    'lets only one node at a time execute a run when its owner is cut off (seed %i)',
     async (seed) => {
-      // The others notice sooner than its work would end by itself.
+      // Speed up failure detection, so that the other nodes notice the cut before the owner would finish its run.
       const membership = { probeIntervalMs: 100, probeTimeoutMs: 50, suspicionMultiplier: 4 }
       const bench = await openBench(
         400 + seed,
         [{ ...SLOW, name: 'tick', schedule: '*/30 * * * * *' }, SLOW],
         {
           membership,
-          // 9 s.
+          // Each run takes 9 s.
           stepsOf: () => 60,
         },
       )
@@ -179,7 +182,7 @@ describe('a cluster with jobs', () => {
     },
   )
 
-  it('reports what was due while nobody was up', async () => {
+  it('reports runs as missed if they were due while all nodes were down', async () => {
     const bench = await openBench(300)
     const { cluster, ledger } = bench
     const sinceMs = await sinceOf(bench)
@@ -193,7 +196,7 @@ describe('a cluster with jobs', () => {
     cluster.close()
   })
 
-  it('reports what was due while the run before went on', async () => {
+  it('reports runs as missed if they were due while the previous run was still in progress', async () => {
     const bench = await openBench(301, [{ ...PROBE, schedule: '* * * * * *' }, SLOW])
     await bench.cluster.time.advance(20_000)
     const missed = bench.ledger.record?.history.filter(({ outcome }) => outcome === 'missed') ?? []
@@ -206,7 +209,7 @@ describe('a cluster with jobs', () => {
   })
 
   it.runIf(isFull).each(Array.from({ length: 12 }, (_, i) => i))(
-    'keeps its promises under faults (seed %i)',
+    'keeps the job invariants under random faults (seed %i)',
     async (seed) => {
       const bench = await openBench(1000 + seed)
       const { cluster, start } = bench
@@ -214,7 +217,7 @@ describe('a cluster with jobs', () => {
       const random = new SeededRandom(5000 + seed)
       const pick = <T>(list: readonly T[]): T => list[Math.floor(uniform(random) * list.length)] as T
       for (let fault = 0; fault < 14; fault++) {
-        // Often right at a scheduled time.
+        // Time many of the faults to occur just as a job is due.
         const beforeDue = 2000 - (cluster.time.wallMs() % 2000)
         await cluster.time.advance(beforeDue - 20 + uniform(random) * (uniform(random) < 0.5 ? 60 : 3000))
         const node = pick(cluster.nodes)

@@ -1,4 +1,7 @@
-/** A full node with the only copy of some partitions stops in order. They wait for it, but not for ever. */
+/**
+ * Tests the graceful stop of a full node that has the only copy of some partitions. These partitions wait for the node
+ * to return, but only for a limited time.
+ */
 
 import { describe, expect, it, onTestFinished } from 'vitest'
 import type { NodeOptions } from '../../src/control/node-options.ts'
@@ -15,7 +18,7 @@ const snapshots = { intervalMs: 600_000, onStop: true, keepFulls: 2, bytesPerSec
 
 type Nodes = readonly [TestNode, TestNode, TestNode, ...TestNode[]]
 
-/** @param options are read at each start of a node */
+/** @param options node options, which are read again whenever a node starts */
 async function full(options: Partial<NodeOptions> = {}, count = 3) {
   const cluster = await createTestCluster({
     ...SMALL_NODE,
@@ -43,8 +46,8 @@ async function start(cluster: TestCluster, node: TestNode): Promise<void> {
 
 const entriesOf = (nodes: readonly TestNode[]) => nodes.map(({ core }) => core?.status().entries)
 
-describe('the partitions that a node has kept', () => {
-  it('return with it, and no other node evicts for them', async () => {
+describe('partitions whose only copy stays on a stopped node', () => {
+  it('are restored when the node returns, and cause no evictions on other nodes', async () => {
     const { cluster, read, nodes } = await full()
     const before = entriesOf(nodes.slice(1))
     await stop(cluster, nodes[0])
@@ -58,7 +61,7 @@ describe('the partitions that a node has kept', () => {
     expect(heldBytes / roomBytes).toBeGreaterThan(0.99)
   })
 
-  it('are all loaded although the next process has a little less room', async () => {
+  it('are all loaded even if the restarted node has slightly less memory', async () => {
     const options = { memoryHighShare: 0.65 }
     const { cluster, read, nodes } = await full(options)
     await stop(cluster, nodes[0])
@@ -67,7 +70,7 @@ describe('the partitions that a node has kept', () => {
     expect(await read()).toEqual(ALL)
   })
 
-  it('do not wait for a snapshot that could not be saved', async () => {
+  it('do not wait for the node if its snapshot could not be saved', async () => {
     const { cluster, read, nodes } = await full()
     Object.assign(nodes[2].snapshotDisk ?? {}, { full: true })
     expect(await cluster.run(cluster.stopNode(nodes[2]))).toMatchObject({ code: 'STORAGE_FAILED' })
@@ -88,7 +91,7 @@ describe('the partitions that a node has kept', () => {
     }
   })
 
-  it('wait five minutes whoever coordinates, and no deleted entry returns afterwards', async () => {
+  it('wait five minutes even if the coordinator changes, and no deleted entry reappears afterwards', async () => {
     const { cluster, cache, read, nodes } = await full({}, 5)
     const [coordinator, , stopped] = nodes
     await stop(cluster, stopped)
@@ -104,7 +107,7 @@ describe('the partitions that a node has kept', () => {
     expect(await read()).toEqual(KEYS.map(() => undefined))
   })
 
-  it.each(['recover', 'remove'])('start over when an operator says %s', async (command) => {
+  it.each(['recover', 'remove'])('start over empty when an operator runs the command %s', async (command) => {
     const { cluster, read, nodes } = await full()
     await stop(cluster, nodes[0])
     const admin = adminOf(cluster)
@@ -118,7 +121,7 @@ describe('the partitions that a node has kept', () => {
     expect(await read()).toEqual(values)
   })
 
-  it('wait even if the majority ended with its stop, and keep no other node from getting ready', async () => {
+  it('wait even if the stop ended the voter majority, and do not keep other nodes from becoming ready', async () => {
     const { cluster, read, nodes } = await full()
     const [first, second] = nodes
     await stop(cluster, first)
@@ -132,7 +135,7 @@ describe('the partitions that a node has kept', () => {
   })
 
   it.each(sized([1], [0, 1]))(
-    'wait for both nodes that have stopped with them at once (%i returns first)',
+    'wait for both of their replicas if these stopped at the same time (replica %i returns first)',
     async (first) => {
       const { cluster, read, nodes } = await full({ replicationFactor: 2 }, 5)
       const inSync = nodes[0].core?.control.topology?.partitions[0]?.inSync ?? []
@@ -147,7 +150,7 @@ describe('the partitions that a node has kept', () => {
     },
   )
 
-  it('wait again if its next process fails as soon as it has joined', async () => {
+  it('wait again if the restarted node crashes right after joining', async () => {
     const { cluster, read, nodes } = await full()
     const [coordinator, , stopped] = nodes
     await stop(cluster, stopped)
@@ -163,7 +166,7 @@ describe('the partitions that a node has kept', () => {
     expect(await read()).toEqual(ALL)
   })
 
-  it('cannot wait before all nodes are upgraded, and the node says so', async () => {
+  it('cannot wait until all nodes are upgraded, and the stopping node reports this as an error', async () => {
     const { cluster, read, nodes } = await full({ featureLevels: { min: 1, max: 8 } })
     const error = await cluster.run(cluster.stopNode(nodes[0]))
     expect(error?.message).toMatch(/no other node has room.*back within 10 s.*all nodes are upgraded/)
@@ -173,7 +176,7 @@ describe('the partitions that a node has kept', () => {
 })
 
 it.each(sized([4], [3, 4, 8, 10, 14, 17, 19, 20, 24]))(
-  'a random restart keeps its invariants (seed %i)',
+  'a random restart simulation violates no invariant (seed %i)',
   async (seed) => {
     expect((await simulateRestart(seed)).violations).toEqual([])
   },

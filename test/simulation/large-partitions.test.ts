@@ -1,4 +1,7 @@
-/** The work of one event-loop turn does not grow with a partition. All keys here have one hash tag. */
+/**
+ * Tests that the work done in one event-loop turn does not grow with the size of a partition. The keys share one hash
+ * tag, which puts them in the same partition.
+ */
 
 import { afterEach, describe, expect, it } from 'vitest'
 import type { Cache } from '../../src/client/cache.ts'
@@ -36,7 +39,10 @@ async function fill(cache: Cache, count: number, prefix = '{a}', ttl?: number): 
   await run(cache.mset(entries, ttl === undefined ? {} : { ttl }))
 }
 
-/** @returns the most entries that one of these nodes has taken from its index in one turn, since this call */
+/**
+ * @returns a function that gives the most entries that any of the nodes has read from its index in one event-loop turn
+ * since this call
+ */
 function meter(nodes: readonly TestNode[] = running()): () => number {
   let most = 0
   for (const node of nodes) {
@@ -59,10 +65,13 @@ function meter(nodes: readonly TestNode[] = running()): () => number {
 
 describe('a clear', () => {
   const COUNT = sized(1000, 5000)
-  /** Each step waits for its followers, so a clear takes seconds. */
+  /**
+   * Options that make a clear take seconds, because it removes one entry per step and each step waits for the
+   * followers.
+   */
   const SLOW = { node: { clearedPerTurn: 1 }, network: { latencyMaxMs: 40 } }
 
-  it('removes a few entries in each turn on every replica, and counts all', async () => {
+  it('removes a limited number of entries per event-loop turn on every replica, and returns the full count', async () => {
     const cache = await start()
     await fill(cache, COUNT, 'x:{a}')
     await fill(cache, COUNT, 'y:{a}')
@@ -75,7 +84,7 @@ describe('a clear', () => {
     expect(most()).toBeLessThan(600)
   })
 
-  it('takes effect at one moment for the calls after it, near caches and watches', async () => {
+  it('takes effect atomically for later calls, near caches and watches', async () => {
     const cache = await start(SLOW)
     await fill(cache, COUNT)
     await run(cache.increment('{a}counter', 5))
@@ -124,7 +133,7 @@ describe('a clear', () => {
     expect(await run(cache.keys('y:*'))).toHaveLength(100)
   })
 
-  it('is finished by the next primary, and its repetition keeps newer entries', async () => {
+  it('is finished by the next primary, and its retry keeps entries that were written after it', async () => {
     const cache = await start(SLOW)
     await fill(cache, COUNT)
     const cleared = cache.clear()
@@ -136,12 +145,12 @@ describe('a clear', () => {
     await cluster.waitFor(() => stored().every((entries) => entries === 1), 60_000)
   })
 
-  it('is in the snapshots that are taken meanwhile', async () => {
+  it('is preserved by snapshots that are taken while its entries are still being removed', async () => {
     const snapshots = { intervalMs: 100, onStop: false, keepFulls: 2, bytesPerSecond: 0 }
     const cache = await start({ nodes: 1, node: { snapshots, replicationFactor: 1 } })
     await fill(cache, 600)
     const [node] = cluster.nodes as [TestNode]
-    // No step is taken in this process.
+    // Keep this process from removing any cleared entry, so that the clear is still pending in the snapshot.
     engineOf(node).clears.pending = () => []
     await run(cache.clear({ timeout: 100 }))
     await run(cache.set('{a}2', 'new'))
@@ -154,7 +163,7 @@ describe('a clear', () => {
     await cluster.waitFor(() => stored()[0] === 1)
   })
 
-  it('is one record while nodes of an earlier release may be there', async () => {
+  it('is applied in a single step while the cluster may have nodes of an earlier release', async () => {
     const cache = await start({ node: { featureLevels: { min: 1, max: 7 } } })
     await fill(cache, 600)
     const most = meter()
@@ -163,7 +172,7 @@ describe('a clear', () => {
   })
 })
 
-it('a dropped region leaves all partitions, a few entries in each turn', async () => {
+it('a dropped region is removed from all partitions, a limited number of entries per event-loop turn', async () => {
   const options = { nodes: 1, node: { partitionCount: 128, replicationFactor: 1 } }
   const cache = await start({ ...options, regions: [{}, { name: 'short' }] })
   await fill(cache.region('short'), 1000)
@@ -174,7 +183,7 @@ it('a dropped region leaves all partitions, a few entries in each turn', async (
   expect(most()).toBeLessThan(600)
 })
 
-it('entries that expire together are removed in one run of slices', async () => {
+it('entries that expire together are removed in consecutive time slices without pauses in between', async () => {
   const cache = await start({ nodes: 1, node: { replicationFactor: 1 } })
   await fill(cache, sized(12_000, 60_000), '{a}', 100_000)
   await cluster.time.advance(99_000)
@@ -192,7 +201,7 @@ it('entries that expire together are removed in one run of slices', async () => 
   expect(new Set(behindMs.map((ms) => Math.floor(ms / 50))).size).toBeLessThanOrEqual(3)
 })
 
-it('a node that returns with many outdated entries lists and removes a few thousand in each turn', async () => {
+it('a node that returns with many outdated entries removes only a few thousand per event-loop turn', async () => {
   const snapshots = { intervalMs: 3_600_000, onStop: true, keepFulls: 1, bytesPerSecond: 0 }
   const cache = await start({ node: { snapshots, clearedPerTurn: 8192 } })
   await fill(cache, sized(10_000, 50_000))
@@ -207,7 +216,7 @@ it('a node that returns with many outdated entries lists and removes a few thous
   expect(most()).toBeLessThan(sized(9000, 20_000))
 })
 
-it.runIf(isFull)('a page of pending records looks at a few thousand, and a flush finds all', async () => {
+it.runIf(isFull)('listing a page of pending records visits only a few thousand entries, and a flush still finds all', async () => {
   const cache = await start({
     nodes: 1,
     node: { replicationFactor: 1 },

@@ -1,4 +1,7 @@
-/** A full node evicts for a large value only if it can keep that, and never at the cost of a region with a budget. */
+/**
+ * Tests that a full node evicts entries for a large value only if it can keep that value, and never evicts them from a
+ * region with a budget.
+ */
 
 import { randomBytes } from 'node:crypto'
 import { expect, it, onTestFinished } from 'vitest'
@@ -29,6 +32,6 @@ it('evicts nothing for a value above the budget of its region', async () => {
   expect((await afterLargeWrite('default')).share).toBeGreaterThan(0.95)
 })
 
-it('keeps the entries of a region with a budget', async () => {
+it('does not evict from a region with a budget to make room for a large value', async () => {
   expect((await afterLargeWrite('pages')).budgeted).toEqual(KEYS.map(() => 1))
 })

@@ -1,4 +1,7 @@
-/** `cluster cancel` undoes the last change of the nodes, so it must tell the moves of that change from other ones. */
+/**
+ * Tests that `cluster cancel` can distinguish the partition moves of the last membership change from other moves. The
+ * command needs this because it undoes that last change.
+ */
 
 import { expect, it, onTestFinished } from 'vitest'
 import { mayBeOver } from '../../src/cli/commands/cancel.ts'
@@ -8,7 +11,7 @@ import { AdminService } from '../../src/node/admin/admin-service.ts'
 import type { NodeCore } from '../../src/node/node-core.ts'
 import { createTestCluster, type TestNode } from '../../src/testing/test-cluster.ts'
 
-it('a hand-over and the way back do not pass for the rebalance of an earlier join', async () => {
+it("moves caused by a node's stop and return are not mistaken for the rebalance of an earlier join", async () => {
   const snapshots = { intervalMs: 600_000, onStop: true, keepFulls: 2, bytesPerSecond: 0 }
   const cluster = await createTestCluster({ nodes: 3, node: { snapshots, replicationFactor: 1 } })
   onTestFinished(() => cluster.close())

@@ -1,4 +1,4 @@
-/** What changes and crashes do to entries that are being loaded, or are stale. */
+/** Tests how changes and crashes affect entries that are being loaded or are stale. */
 
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import type { Cache } from '../../src/client/cache.ts'
@@ -26,7 +26,7 @@ const CHANGES: Readonly<Record<string, () => Promise<unknown>>> = {
 }
 
 it.each(Object.keys(CHANGES))(
-  '%s keeps out what was loaded before, though nothing is stored',
+  '%s keeps a load that began earlier from storing its value, even though the key has no entry',
   async (name) => {
     let finish = (_value: string): void => {}
     const loaded = new Promise<string>((resolve) => {
@@ -35,7 +35,7 @@ it.each(Object.keys(CHANGES))(
     const caller = cache.getOrSet('k', () => loaded, { tags: 't', grace: '1m' })
     await cluster.time.advance(20)
     await cluster.run(CHANGES[name]?.() ?? Promise.reject(new Error(name)))
-    // Whoever comes later may have to wait for the old load, whose tags are not known yet, but does not get its value.
+    // A later caller may have to wait for the old load, whose tags are not known yet, but must not get the old value.
     const later = cache.getOrSet('k', () => 'new', { tags: 't' })
     await cluster.time.advance(20)
     finish('old')
@@ -80,7 +80,7 @@ it('callers get copies of a value that can not be stored', async () => {
 it.each([
   ['t', 'new'],
   ['other', undefined],
-])('that a load found nothing is not shared once its tag is invalidated (%s)', async (tag, expected) => {
+])('the empty result of a load is shared with a later caller unless its tag is invalidated (%s)', async (tag, expected) => {
   void cache.getOrSet('k', () => after(400, undefined), { tags: 't' })
   await cluster.time.advance(100)
   await cluster.run(cache.invalidateTags(tag))
@@ -95,7 +95,7 @@ it('a load may take its whole hardTimeout', async () => {
   expect(load).toHaveBeenCalledOnce()
 })
 
-it('with a short cacheTimeout, others wait, and one late renewal costs no lease', async () => {
+it('with a short cacheTimeout, other callers still wait for a load, and one late renewal keeps the lease', async () => {
   cluster.close()
   cluster = await createTestCluster({ network: { slowShare: 0 } })
   cache = await cluster.connect()
@@ -111,7 +111,7 @@ it('with a short cacheTimeout, others wait, and one late renewal costs no lease'
   expect(await cluster.run(cache.get('k'))).toBe(1)
 })
 
-it('an entry that never expires has its grace', async () => {
+it('an entry without expiry stays readable for its grace period after it is marked stale', async () => {
   await cluster.run(cache.set('k', 'old', { ttl: 'never', grace: '2s' }))
   await cluster.run(cache.delete('k', { mode: 'stale' }))
   expect(await cluster.run(cache.getEntry('k', { allowStale: true }))).toMatchObject({ stale: true })
@@ -119,7 +119,7 @@ it('an entry that never expires has its grace', async () => {
   expect(await cluster.run(cache.get('k', { allowStale: true }))).toBeUndefined()
 })
 
-it('a tag that a read names makes an entry stale now, and absent after expireAfter', async () => {
+it('a read that passes an invalidated tag sees the entry as stale, and as absent after expireAfter', async () => {
   const read = () => cluster.run(cache.getEntry('k', { tags: 't', allowStale: true }))
   await cluster.run(cache.set('k', 'old'))
   await cluster.run(cache.invalidateTags('t', { mode: 'stale', expireAfter: '2s' }))
@@ -131,7 +131,7 @@ it('a tag that a read names makes an entry stale now, and absent after expireAft
   expect(await read()).toBeUndefined()
 })
 
-it('the breaker counts a load of many keys once', async () => {
+it('the circuit breaker counts a failed load of many keys as one failure', async () => {
   const guarded = await cluster.connect({ circuitBreaker: { failures: 2, retryAfter: '1s' } })
   const keys = ['a', 'b', 'c']
   for (const message of ['is down', 'is down', 'last 2 loads']) {
@@ -142,7 +142,7 @@ it('the breaker counts a load of many keys once', async () => {
   expect(await cluster.run(guarded.getOrSetMany(keys, (missing) => missing))).toEqual(keys)
 })
 
-it('a refresh that failed waits for graceBackoff, and an aborted call loads nothing', async () => {
+it('a failed refresh is not retried before graceBackoff, and an aborted call runs no loader', async () => {
   cache.on('loaderError', () => {})
   await cluster.run(cache.set('k', 1, { ttl: '10s' }))
   const load = vi.fn(down)
@@ -156,7 +156,7 @@ it('a refresh that failed waits for graceBackoff, and an aborted call loads noth
   expect(load).toHaveBeenCalledOnce()
 })
 
-it('without cluster and database, a near cache serves its stale value for maxStaleness', async () => {
+it('a near cache serves its stale value for up to maxStaleness while cluster and database are down', async () => {
   const near = await cluster.connect({ nearCache: { maxStaleness: '10s' } })
   near.on('loaderError', () => {})
   await cluster.run(cache.set('k', 'old', { ttl: '1s', grace: '1h' }))
@@ -170,7 +170,7 @@ it('without cluster and database, a near cache serves its stale value for maxSta
   await expect(cluster.run(near.getOrSet('k', down, { grace: '1h' }))).rejects.toThrow('is down')
 })
 
-it('getOrSet fills no near cache of a region with linearizable reads', async () => {
+it('getOrSet does not fill the near cache in a region with linearizable reads', async () => {
   cluster.close()
   cluster = await createTestCluster({ regions: [{ read: 'linearizable' }] })
   const near = await cluster.connect({ nearCache: true })
@@ -178,7 +178,7 @@ it('getOrSet fills no near cache of a region with linearizable reads', async () 
   expect(near.peek('k')).toBeUndefined()
 })
 
-it('an atomic group that is given a grace fails no other call', async () => {
+it('an atomic group with the grace option does not make a concurrent call fail', async () => {
   const options = { ttl: '1m', grace: '1h' } as const
   await cluster.run(Promise.all([cache.atomic().set('{a}1', 1, options).execute(), cache.set('{a}2', 2)]))
   expect(await cluster.run(cache.mget(['{a}1', '{a}2']))).toEqual([1, 2])
@@ -190,7 +190,10 @@ const HARD_TIMEOUT_MS = 5_000
 describe('callers in 4 processes that ask for one missing key', () => {
   const NAMES = ['app1', 'app2', 'app3', 'app4']
 
-  /** Returns the process of each load so far, and for each process the different values that its callers get. */
+  /**
+   * Requests the key from all processes. Returns the name of the process that ran each load so far, and for each
+   * process the distinct values that its callers get.
+   */
   async function askAll(): Promise<{ loaders: string[]; answers: Map<string, Promise<unknown[]>> }> {
     const clients = new Map<string, Cache>()
     for (const name of NAMES) clients.set(name, await cluster.connect({ timeout: TIMEOUT_MS }, name))
@@ -226,14 +229,14 @@ describe('callers in 4 processes that ask for one missing key', () => {
     expect(loaders).toHaveLength(1)
   })
 
-  it('get the value of a second load if the process of the first is killed', async () => {
+  it('get the value of a second load if the process that runs the first load is killed', async () => {
     const { loaders, answers } = await askAll()
     killApplication(loaders[0] as string, answers)
     expect(await cluster.run(Promise.all(answers.values()))).toEqual(NAMES.slice(1).map(() => ['answer 2']))
     expect(loaders).toHaveLength(2)
   })
 
-  it('cause at most three loads if the primary of the key is killed, too, and wait no longer than promised', async () => {
+  it('cause at most three loads and keep their time limit if the loader and then the primary are killed', async () => {
     const startMs = cluster.time.monotonicMs()
     const { loaders, answers } = await askAll()
     killApplication(loaders[0] as string, answers)

@@ -1,4 +1,4 @@
-/** Locks on a cluster whose nodes and clients fail. */
+/** Tests locks on a cluster whose nodes and clients fail. */
 
 import { afterEach, beforeEach, expect, it, vi } from 'vitest'
 import type { Cache } from '../../src/client/cache.ts'
@@ -23,7 +23,7 @@ function primary(): TestNode {
   return found
 }
 
-it('one client at a time has a lock, with a higher token each time', async () => {
+it('one client at a time holds a lock, and each holder gets a higher fencing token', async () => {
   const [one, other] = clients()
   const first = await cluster.run(one.lock('k'))
   expect(await cluster.run(other.tryLock('k'))).toBeUndefined()
@@ -34,7 +34,7 @@ it('one client at a time has a lock, with a higher token each time', async () =>
   await expect(cluster.run(first.extend())).rejects.toMatchObject({ code: 'LOCK_LOST' })
 })
 
-it('locks are apart from entries, regions and other keys', async () => {
+it('a lock is independent of entries, of clearing its region, and of the locks on other keys', async () => {
   const [one, other] = clients()
   await cluster.run(one.lock('k'))
   await cluster.run(other.set('k', 1))
@@ -45,7 +45,7 @@ it('locks are apart from entries, regions and other keys', async () => {
   expect((await cluster.run(other.stats())).entries).toBe(0)
 })
 
-it('those who wait get the lock in the order in which they asked', async () => {
+it('waiting clients get the lock in the order of their requests', async () => {
   const [one] = clients()
   const first = await cluster.run(one.lock('k'))
   const order: number[] = []
@@ -64,7 +64,7 @@ it('those who wait get the lock in the order in which they asked', async () => {
   expect(order).toEqual(Array.from({ length: 20 }, (_, i) => i))
 })
 
-it('a request that is overtaken on its way waits behind the other', async () => {
+it('a lock request that is overtaken in the network queues behind the request that arrived first', async () => {
   const [one, other] = clients()
   const third = await cluster.connect({}, 'c')
   const first = await cluster.run(third.lock('k'))
@@ -79,7 +79,7 @@ it('a request that is overtaken on its way waits behind the other', async () => 
   expect(order).toEqual(['other', 'one'])
 })
 
-it('a release whose answer comes after the timeout passes the lock on', async () => {
+it('a release whose response arrives after the timeout still passes the lock to the next client', async () => {
   const [one, other] = clients()
   const first = await cluster.run(one.lock('k', { ttl: '30s' }))
   const next = other.lock('k')
@@ -98,7 +98,7 @@ it('a release whose answer comes after the timeout passes the lock on', async ()
   await cluster.run(second.extend())
 })
 
-it('a release that was not answered can be repeated, and says until when the lock may last', async () => {
+it('an unanswered release can be retried, and its error says how long the lock may still be held', async () => {
   const [one, other] = clients()
   const first = await cluster.run(one.lock('k', { ttl: '30s' }))
   const { nodeId } = primary()
@@ -110,7 +110,7 @@ it('a release that was not answered can be repeated, and says until when the loc
   expect(await cluster.run(other.tryLock('k'))).toBeDefined()
 })
 
-it('an extension whose answer is missing may have taken effect, and leaves the lock with its holder', async () => {
+it('an unanswered extend fails with OUTCOME_UNKNOWN, and the holder keeps the lock', async () => {
   const [one] = clients()
   const lock = await cluster.run(one.lock('k', { ttl: 3000 }))
   cluster.network.delay(primary().nodeId, 'a', 600)
@@ -120,7 +120,7 @@ it('an extension whose answer is missing may have taken effect, and leaves the l
   await cluster.run(lock.extend())
 })
 
-it('a lock that was not granted in time changes nothing for long: it is given back', async () => {
+it('a lock whose grant arrives after the timeout is released automatically', async () => {
   const [one, other] = clients()
   cluster.network.delay(primary().nodeId, 'a', 600)
   const refused = one.tryLock('k', { timeout: 450 })
@@ -130,12 +130,12 @@ it('a lock that was not granted in time changes nothing for long: it is given ba
   expect(await cluster.run(other.tryLock('k'))).toBeDefined()
 })
 
-it('a hundred clients that wait for a minute send one frame each', async () => {
+it('a hundred clients that wait a minute for a lock send only one frame each', async () => {
   const [one] = clients()
   const first = await cluster.run(one.lock('k', { ttl: 30_000 }))
   const names = Array.from({ length: 100 }, (_, i) => `waiter-${i}`)
   const waiters = await Promise.all(names.map((name) => cluster.connect({}, name)))
-  // The last streams are opened, and nodes tell of each other.
+  // Before counting frames, wait until the clients have opened all streams and learned about all nodes.
   await cluster.time.advance(10_000)
   await cluster.run(first.extend())
   const frames = { sent: 0, received: 0 }
@@ -151,7 +151,7 @@ it('a hundred clients that wait for a minute send one frame each', async () => {
     await cluster.time.advance(10_000)
     await cluster.run(first.extend())
   }
-  // Each request has a response, which says that it has arrived.
+  // Each client receives one frame, which confirms that its request has arrived.
   expect(frames).toEqual({ sent: 100, received: 100 })
   expect(count).toBe(0)
   await cluster.run(first.release())
@@ -159,14 +159,14 @@ it('a hundred clients that wait for a minute send one frame each', async () => {
   expect(count).toBe(100)
 })
 
-it('who waits at a node of an earlier release asks again, and keeps its place', async () => {
+it('a client that waits on a node of an earlier release repeats its request and keeps its queue position', async () => {
   const [one, other] = clients()
   const first = await cluster.run(one.lock('k', { ttl: 30_000 }))
   const { locks } = primary().core?.dataPlane ?? {}
   if (locks === undefined) throw new Error('no locks')
   const execute = locks.execute.bind(locks)
   const asked = vi.spyOn(locks, 'execute').mockImplementation((context) => {
-    // Operations last for half a minute at most there, also those that wait for a lock.
+    // Imitate an earlier release, which limits every operation to 30 s, including a wait for a lock.
     context.op.timeoutMs = Math.min(context.op.timeoutMs, 30_000)
     return execute(context)
   })
@@ -182,7 +182,7 @@ it('who waits at a node of an earlier release asks again, and keeps its place', 
   expect(order).toEqual(['other', 'one'])
 })
 
-it('who has waited for a minute learns of a takeover and gets the lock', async () => {
+it('a client that has waited for a minute gets the lock from the new primary after a crash', async () => {
   const [one, other] = clients()
   const first = await cluster.run(one.lock('k', { ttl: 30_000 }))
   const next = other.lock('k', { waitTimeout: '1h' })
@@ -198,7 +198,7 @@ it('who has waited for a minute learns of a takeover and gets the lock', async (
   expect(second.fencingToken).toBeGreaterThan(first.fencingToken)
 })
 
-it('who has waited for a minute learns of a primary that hangs', async () => {
+it('a client that has waited for a minute gets the lock even if the primary hangs', async () => {
   const [one, other] = clients()
   const first = await cluster.run(one.lock('k', { ttl: 30_000 }))
   const next = other.lock('k', { waitTimeout: '1h' })
@@ -212,7 +212,7 @@ it('who has waited for a minute learns of a primary that hangs', async () => {
   expect((await cluster.run(next, 1000)).fencingToken).toBeGreaterThan(first.fencingToken)
 })
 
-it('rejects with LOCK_TIMEOUT after the time to wait', async () => {
+it('lock rejects with LOCK_TIMEOUT after waitTimeout', async () => {
   const [one, other] = clients()
   await cluster.run(one.lock('k', { ttl: '30s' }))
   const beganMs = cluster.time.monotonicMs()
@@ -226,7 +226,7 @@ it('rejects with LOCK_TIMEOUT after the time to wait', async () => {
   expect(cluster.time.monotonicMs() - beganMs).toBeLessThan(800)
 })
 
-it('passes a lock on once its holder is silent for its ttl', async () => {
+it('a lock passes to the next client if its holder does not extend it within its ttl', async () => {
   const [one, other] = clients()
   const first = await cluster.run(one.lock('k', { ttl: 1000 }))
   const beganMs = cluster.time.monotonicMs()
@@ -235,12 +235,12 @@ it('passes a lock on once its holder is silent for its ttl', async () => {
   expect(first.signal.aborted).toBe(true)
   expect(first.signal.reason).toMatchObject({ code: 'LOCK_LOST' })
   expect(second.fencingToken).toBeGreaterThan(first.fencingToken)
-  // A late release takes nothing from the next holder.
+  // A late release by the former holder must not free the lock of the new holder.
   await cluster.run(first.release())
   expect(await cluster.run(one.tryLock('k'))).toBeUndefined()
 })
 
-it('withLock holds the lock for as long as it runs, also across the death of its node', async () => {
+it('withLock holds the lock for as long as its callback runs, even if the primary dies', async () => {
   const [one, other] = clients()
   let isOver = false
   const run = one.withLock(
@@ -260,7 +260,7 @@ it('withLock holds the lock for as long as it runs, also across the death of its
   expect(wasOver).toBe(true)
 })
 
-it('a client that gives up leaves the queue', async () => {
+it('a client that aborts its lock request leaves the queue', async () => {
   const [one, other] = clients()
   const third = await cluster.connect({}, 'c')
   const first = await cluster.run(one.lock('k', { ttl: '30s' }))
@@ -276,7 +276,7 @@ it('a client that gives up leaves the queue', async () => {
   await cluster.run(next, 500)
 })
 
-it('tools list and break locks', async () => {
+it('the lock inspector lists locks and releases them by force', async () => {
   const [one] = clients()
   const lock = await cluster.run(one.lock('k', { ttl: 5000 }))
   const { locks } = one as unknown as {
@@ -298,7 +298,7 @@ it('tools list and break locks', async () => {
 })
 
 it.each([7000, 12_000])(
-  'after a wait of %i ms, a lock of 1 s has its whole time and its place in the queue',
+  'a request for a 1 s lock that has waited %i ms keeps its queue position and gets the full ttl',
   async (waitMs) => {
     const [one, other] = clients()
     const first = await cluster.run(one.lock('k', { ttl: '30s' }))
@@ -318,7 +318,7 @@ it.each([7000, 12_000])(
   },
 )
 
-it.runIf(isFull)('a node takes over all locks of a failed one, even beyond its limit of 65,536', async () => {
+it.runIf(isFull)('a node takes over all locks of a failed node, even beyond its limit of 65,536 locks', async () => {
   await cluster.close()
   cluster = await createTestCluster({ nodes: 3, seed: 5, node: { partitionCount: 3 } })
   const cache = await cluster.connect({ timeout: 20_000 })

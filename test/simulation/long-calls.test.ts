@@ -1,4 +1,7 @@
-/** A call of many keys holds up neither short calls on its keys nor invalidations, and keeps its place in the order. */
+/**
+ * Tests that a call with many keys (a "long call") delays neither short calls on its keys nor invalidations, and still
+ * takes effect in the order in which the calls were made.
+ */
 
 import { describe, expect, it } from 'vitest'
 import type { Cache } from '../../src/client/cache.ts'
@@ -9,7 +12,7 @@ import { Warmer, type WarmerOptions } from '../../src/warming/index.ts'
 import { keysOf } from './harness/scripted-cluster.ts'
 import { ROUND_TRIP_MS, timedCluster } from './harness/timed-calls.ts'
 
-/** With 1,024 operations under way, a call of these keys takes a dozen round trips. */
+/** Enough keys that a call with all of them takes a dozen round trips, at 1,024 operations in flight. */
 const KEYS = keysOf(12_000)
 const LAST = KEYS.at(-1) as string
 const LARGE = Buffer.alloc(1_100_000)
@@ -35,14 +38,14 @@ function batch(cache: Cache, add: (steps: ReturnType<Cache['batch']>, key: strin
   return steps.execute()
 }
 
-describe('calls on the last key of a long call', () => {
+describe('calls on the last key of a long multi-key call', () => {
   it.each<[string, (cache: Cache) => Promise<unknown>, unknown]>([
     ['mset', (cache) => mset(cache, 'new'), 'new'],
     ['mset of a map', (cache) => cache.mset(new Map(KEYS.map((key) => [key, 'new']))), 'new'],
     ['mdelete', (cache) => cache.mdelete(KEYS), undefined],
     ['batch', (cache) => batch(cache, (steps, key) => steps.set(key, 'new')), 'new'],
     ['mget', (cache) => cache.mget(KEYS).then((values) => expect(values.at(-1)).toBe('old')), 'old'],
-  ])('come after it, and do not wait for its other keys: %s', async (_, long, expected) => {
+  ])('are ordered after the long call, but do not wait for its other keys: %s', async (_, long, expected) => {
     const { cache, timed, run } = await start()
     await run(cache.set(LAST, 'old'))
     const [whole, read, write] = await run(
@@ -74,7 +77,7 @@ describe('calls on the last key of a long call', () => {
   })
 
   it.each(['behind', 'through'])(
-    'do not wait for its other keys in a region that writes %s',
+    'do not wait for its other keys in a write-%s region',
     async (write) => {
       const { cache, timed, run } = await start([{ name: 'rows', write }])
       const store = memoryStore()
@@ -88,7 +91,7 @@ describe('calls on the last key of a long call', () => {
     },
   )
 
-  it('come after it although an earlier read has answered the near cache meanwhile', async () => {
+  it('are ordered after the long call even if an earlier read has filled the near cache meanwhile', async () => {
     const { cluster, cache } = await timedCluster({}, { nearCache: true })
     await cluster.run(cache.set(LAST, 'old').then(() => cache.get('other')))
     await cluster.time.advance(500)
@@ -99,7 +102,7 @@ describe('calls on the last key of a long call', () => {
     await cluster.run(writing)
   })
 
-  it('leave the results in the order of the list', async () => {
+  it("do not change the order of the long call's results", async () => {
     const { cache, run } = await start()
     const [outcomes] = await run(Promise.all([mset(cache, 1), cache.has(LAST)]))
     expect([...outcomes.keys()]).toEqual(KEYS)
@@ -107,7 +110,7 @@ describe('calls on the last key of a long call', () => {
     expect((await run(Promise.all([cache.mdelete(KEYS), cache.has(LAST)])))[0]).toBe(KEYS.length)
   })
 
-  it('send nothing of a list that has an invalid member', async () => {
+  it('do not cause any part of the long call to be sent if its list has an invalid key', async () => {
     const { cache, run, timed } = await start()
     await run(cache.set(LAST, 'old'))
     const [{ error }, found] = await run(Promise.all([timed(cache.mdelete([...KEYS, ''])), cache.get(LAST)]))
@@ -115,11 +118,11 @@ describe('calls on the last key of a long call', () => {
   })
 })
 
-describe('an invalidation that does not concern a long mset', () => {
+describe('an invalidation that matches no entry of a long mset', () => {
   it.each<[string, (cache: Cache) => Promise<unknown>]>([
     ['invalidateTags', (cache) => cache.invalidateTags('ada')],
     ['a pattern', (cache) => cache.invalidate('pattern', 'cart:*')],
-  ])('does not wait for it, and takes effect once: %s', async (_, invalidate) => {
+  ])('does not wait for the mset, and takes effect once: %s', async (_, invalidate) => {
     const { cache, other, timed, run } = await start()
     await run(other.set('cart:ada', 'old', { tags: 'ada' }))
     const writing = timed(mset(cache, 1, { tags: 'products' }))
@@ -130,7 +133,7 @@ describe('an invalidation that does not concern a long mset', () => {
     expect(await run(other.mget(['cart:ada', LAST]))).toEqual(['new', 1])
   })
 
-  it('hides its entries from reads that name the tag, but not from those that name an older one', async () => {
+  it("hides the mset's entries from reads that pass its tag, but not from reads with a tag invalidated earlier", async () => {
     const { cache, other, run } = await start()
     await run(other.invalidateTags('older'))
     const writing = mset(cache, 1)
@@ -148,7 +151,7 @@ describe.each<[string, (cache: Cache) => Promise<unknown>]>([
   ['a pattern', (cache) => cache.invalidate('pattern', 'key:*')],
   ['clear', (cache) => cache.clear()],
 ])('%s', (_, invalidate) => {
-  it('drops the rest of an mset that it concerns, and spares what others write afterwards', async () => {
+  it('drops the unsent entries of a matching mset, and keeps entries that other clients write afterwards', async () => {
     const { cache, other, run } = await start()
     const keys = keysOf(30_000)
     const [replaced, rewritten] = keys.slice(-2) as [string, string]
@@ -173,7 +176,7 @@ describe.each<[string, (cache: Cache) => Promise<unknown>]>([
     expect(await run(other.get(LAST))).toBeUndefined()
   })
 
-  it('removes an overtaken upload by its version, and nothing else', async () => {
+  it('removes an earlier large value whose upload it overtook, but no entry written later', async () => {
     const { cluster, cache, other, run } = await start()
     await run(cache.set('opens the stream', LARGE))
     const release = cluster.network.hold(({ from, lane }) => from === 'client' && lane === 'bulk')
@@ -195,7 +198,7 @@ it('clear removes the counters of a long batch', async () => {
   expect(await run(cache.keys())).toEqual([])
 })
 
-it('an invalidation does not wait for a stalled upload without its tag', async () => {
+it('a tag invalidation does not wait for a stalled upload of a value that lacks the tag', async () => {
   const { cluster, cache, timed, run } = await start()
   const release = cluster.network.hold(({ from, lane }) => from === 'client' && lane === 'bulk')
   const writing = cache.set('k', LARGE, { tags: 'another' })

@@ -1,4 +1,4 @@
-/** The work of maintenance jobs, on whole nodes. */
+/** Tests the maintenance jobs on complete nodes. */
 
 import { afterEach, describe, expect, it } from 'vitest'
 import { SeededRandom } from '../../src/kernel/random.ts'
@@ -24,7 +24,7 @@ async function run(kind: string, spec: object, isDryRun = false): Promise<EndedR
 }
 
 describe('cleanup', () => {
-  it('removes what was not written for long, in the regions it is told of, on all copies', async () => {
+  it('removes entries that were not written recently from all replicas of the given regions', async () => {
     cluster = await createTestCluster({ nodes: 3, seed: 1, regions: [{}, { name: 'kept' }] })
     const cache = await cluster.connect()
     const kept = cache.region('kept')
@@ -48,7 +48,7 @@ describe('cleanup', () => {
     expect(await run('cleanup', spec)).toMatchObject({ result: 'removed 0 of 400 entries on 3 nodes' })
   })
 
-  it('names a region that is not there', async () => {
+  it('fails with an error that names an unknown region', async () => {
     cluster = await createTestCluster({ nodes: 1, seed: 2 })
     const ended = await run('cleanup', { olderThanMs: DAY, regions: ['nowhere'] })
     expect(ended).toMatchObject({
@@ -57,7 +57,7 @@ describe('cleanup', () => {
     })
   })
 
-  it('is done again from the start when its owner dies', async () => {
+  it('is repeated from the start when the node that owns the run dies', async () => {
     cluster = await createTestCluster({ nodes: 3, seed: 3 })
     const cache = await cluster.connect()
     const keys = Array.from({ length: 2000 }, (_, i) => `k${i}`)
@@ -76,8 +76,8 @@ describe('cleanup', () => {
   })
 })
 
-describe('work that all nodes share', () => {
-  it('is done by those that are left when one dies in the middle of it', async () => {
+describe('a job whose work is spread over all nodes', () => {
+  it('is finished by the remaining nodes when a node dies during the run', async () => {
     cluster = await createTestCluster({ nodes: 3, seed: 10 })
     const cache = await cluster.connect()
     const keys = Array.from({ length: 2000 }, (_, i) => `k${i}`)
@@ -96,12 +96,12 @@ describe('work that all nodes share', () => {
 })
 
 describe('compact', () => {
-  it('gives back what is dead above the threshold', async () => {
+  it('frees the memory of dead records if their share exceeds the threshold', async () => {
     cluster = await createTestCluster({ nodes: 1, seed: 4 })
     const cache = await cluster.connect()
     const keys = Array.from({ length: 6000 }, (_, i) => `k${i}`)
     const random = new SeededRandom(9)
-    // That no compression makes smaller.
+    // Use random bytes, so that compression cannot shrink the value.
     const value = Uint8Array.from({ length: 2000 }, () => random.uint32() & 0xff)
     for (let at = 0; at < keys.length; at += 500)
       await cluster.run(cache.mset(keys.slice(at, at + 500).map((key) => [key, value] as const)))
@@ -122,7 +122,7 @@ describe('compact', () => {
 })
 
 describe('rebalance', () => {
-  it('is started when a node holds more than its share, and left alone else', async () => {
+  it('starts only when a node holds more than its share of the partitions', async () => {
     cluster = await createTestCluster({ nodes: 3, seed: 5, node: { partitionCount: 32 } })
     expect((await run('rebalance', { threshold: 0.2 })).result).toMatch(/nothing to do$/)
     const node = cluster.addNode()
@@ -131,7 +131,7 @@ describe('rebalance', () => {
     expect((await run('rebalance', { threshold: 0.2 })).outcome).toBe('done')
   })
 
-  it('says what is wrong with its settings', async () => {
+  it('fails with an explanation if its threshold is missing', async () => {
     cluster = await createTestCluster({ nodes: 1, seed: 6 })
     expect(await run('rebalance', {})).toMatchObject({
       outcome: 'failed',
@@ -140,8 +140,8 @@ describe('rebalance', () => {
   })
 })
 
-describe('a run that somebody asks for', () => {
-  it('is refused while one of that name goes on, and can be ended', async () => {
+describe('a manually started run', () => {
+  it('is refused while a run of the same job is in progress, and can be cancelled', async () => {
     cluster = await createTestCluster({ nodes: 3, seed: 7 })
     const { jobs } = first()
     jobs.register({
@@ -163,7 +163,7 @@ describe('a run that somebody asks for', () => {
     await expect(cluster.run(jobs.run({ job: 'y' }))).rejects.toThrow('there is no job y')
   })
 
-  it('is ended at its time limit', async () => {
+  it('fails when it exceeds its time limit', async () => {
     cluster = await createTestCluster({ nodes: 1, seed: 8 })
     const { jobs } = first()
     jobs.register({
