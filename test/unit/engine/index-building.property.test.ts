@@ -1,6 +1,6 @@
 /**
- * Partitions that change their role while they are written, read, expired and evicted, at any point of building their
- * indexes.
+ * Tests partitions that switch between primary and follower at any stage of building their indexes, while their entries
+ * are written, read, expired and evicted.
  */
 
 import assert from 'node:assert/strict'
@@ -20,7 +20,7 @@ const tagOf = (number: number): Buffer => Buffer.from(`t${number}`)
 class World {
   readonly memory = new MemoryAccount(2 ** 30)
   readonly engine = new Engine({ hashKey: { low: 3, high: 4 }, memory: this.memory })
-  /** By entry. */
+  /** Maps the index of each stored entry to its key, tag and expiry. */
   readonly held = new Map<number, { key: number; tag: number; expiresAtMs: number }>()
   nowMs = 0
   #sequence = 0
@@ -47,7 +47,7 @@ class World {
     assert.ok(this.held.delete(e))
   }
 
-  /** The entries of the partitions that this node leads. */
+  /** Returns the entries of the partitions for which this node is the primary. */
   led(regionId?: number): number[] {
     return [...this.held]
       .filter(
@@ -57,7 +57,7 @@ class World {
       .map(([e]) => e)
   }
 
-  /** @param isListed whether the entries of the tag are listed, too */
+  /** @param isListed whether to also check that the tag index lists exactly the entries with the tag */
   checkTag(partition: number, regionId: number, tag: number, isListed: boolean): void {
     const { engine } = this
     const expected = [...this.held]
@@ -75,9 +75,9 @@ class World {
 const partitionOf = (key: number): number => key % PARTITIONS.length
 const regionOf = (key: number): number => (key % 100 === 0 ? PINNED : REGION)
 
-describe.each(EVICTION_POLICIES)('with %s, while roles change', (policy) => {
+describe.each(EVICTION_POLICIES)('with the policy %s, while partitions change their roles', (policy) => {
   it.each(sized([1], [1, 2, 3, 4]))(
-    'only entries of primaries count, expire and are evicted (seed %i)',
+    'only entries of primary partitions are counted, expired and evicted (seed %i)',
     (seed) => {
       const world = new World(policy)
       const { engine, held } = world
@@ -90,7 +90,7 @@ describe.each(EVICTION_POLICIES)('with %s, while roles change', (policy) => {
       for (let step = 0; step < 4000; step++) {
         const [draw, partition] = [below(1000), below(PARTITIONS.length)]
         if (draw < 8) {
-          // The clock of a partition may be another one in each term.
+          // A partition's clock may have a different offset each time this node becomes its primary.
           if (!engine.isPrimary(partition)) engine.clock(partition).guess(below(200), 0)
           engine.setPrimary(partition, !engine.isPrimary(partition))
           assert.equal(engine.regionStats(REGION).entries, world.led(REGION).length)
@@ -147,7 +147,7 @@ describe('a large partition', () => {
     return world
   }
 
-  it('changes its role without a look at its entries, and is linked and unlinked in slices', () => {
+  it('changes its role without visiting its entries, which are then indexed or unindexed in small steps', () => {
     const { engine } = filled()
     for (const isPrimary of [true, false]) {
       let before = engine.stats.scheduled
@@ -161,14 +161,14 @@ describe('a large partition', () => {
     }
   })
 
-  it('evicts an old entry, not the one that was just written', () => {
+  it('evicts an old entry right after becoming primary, not the entry that was just written', () => {
     const world = filled()
     world.engine.setPrimary(0, true)
     const written = world.put(3, 0, 0)
     expect(world.engine.victim(REGION)).not.toBe(written)
   })
 
-  it('rules out most tags that it does not have, also as a follower, with few bytes for each', () => {
+  it('has a tag filter that rules out most absent tags with about 5 bytes per tag, even as a follower', () => {
     const { engine, memory } = filled()
     const before = memory.held('engine')
     while (engine.maintain(1000));
@@ -179,7 +179,7 @@ describe('a large partition', () => {
     expect((memory.held('engine') - before) / KEYS).toBeLessThan(5.1)
   })
 
-  it('leaves the filter of its successor alone when it is discarded while it renews its own', () => {
+  it("does not affect its replacement's tag filter when it is discarded while rebuilding its own filter", () => {
     const world = filled()
     const { engine } = world
     engine.maintain(1000)
@@ -191,7 +191,7 @@ describe('a large partition', () => {
     expect(engine.tags.mayHave(0, engine.hashTag(REGION, tag, 0, tag.length))).toBe(true)
   })
 
-  it('is discarded in slices, while its number is in use again', () => {
+  it('is discarded in small steps, while a new partition with the same number is already in use', () => {
     const world = filled()
     const { engine } = world
     engine.setPrimary(0, true)

@@ -1,4 +1,7 @@
-/** Tables of invalidation stamps, against a list of all invalidations. */
+/**
+ * Compares tables of invalidation stamps (logical times at which tags were invalidated) with a plain list of all
+ * invalidations.
+ */
 
 import { describe, expect, it } from 'vitest'
 import { Freshness } from '../../../src/engine/freshness.ts'
@@ -21,13 +24,13 @@ function freshness(table: InvalidationStamps, hash: number, stamp: number, nowMs
   return table.freshness(hash, stamp, key, 0, key.length, nowMs)
 }
 
-describe('tables that stamp tags and exchange their changes', () => {
+describe('tables of invalidation stamps that exchange their changes', () => {
   const seeds = Array.from({ length: sized(2, 200) }, (_, i) => i + 1)
 
-  it.each(seeds)('forget no invalidation, and invent none while there is room: seed %i', (seed) => {
+  it.each(seeds)('lose no invalidation, and report no false invalidation unless a bucket overflows (seed %i)', (seed) => {
     const random = new SeededRandom(seed)
     const pick = <T>(list: readonly T[]): T => list[integerBetween(random, 0, list.length - 1)] as T
-    // Crowded tags all fall into one bucket.
+    // With an even seed, all tag hashes fall into one bucket.
     const isCrowded = seed % 2 === 0
     const hashes = Array.from({ length: 40 }, () => random.uint32() >>> (isCrowded ? 14 : 0))
     const nodes = [0, 1, 2].map(() => ({
@@ -63,7 +66,7 @@ describe('tables that stamp tags and exchange their changes', () => {
   })
 })
 
-it('a table stays within 7.2 MiB, and hides 1 % for no reason after 140,000 other tags', () => {
+it('a table with 140,000 invalidated tags stays within 7.2 MiB and has under 1 % false positives', () => {
   const memory = new MemoryAccount(2 ** 30)
   const [table, far] = [newTable(memory), newTable()]
   const random = new SeededRandom(1)
@@ -71,7 +74,7 @@ it('a table stays within 7.2 MiB, and hides 1 % for no reason after 140,000 othe
   for (const hash of hashes) table.stampTags([hash], 0, 0)
   expect(memory.totalBytes).toBe(table.bytes)
   expect(table.bytes).toBeLessThan(7.2 * 2 ** 20)
-  // It is further behind than the table remembers its changes.
+  // The table `far` is further behind than the change history of `table` reaches.
   copy(table, far, 0)
   for (const one of [table, far]) {
     expect(hashes.every((hash, i) => freshness(one, hash, i) === Freshness.gone)).toBe(true)
@@ -80,7 +83,7 @@ it('a table stays within 7.2 MiB, and hides 1 % for no reason after 140,000 othe
   }
 })
 
-it('an invalidation stamp with scopes concerns their keys only, in each table', () => {
+it('a scoped invalidation stamp affects only the keys in its scopes, also in a copy of the table', () => {
   const [table, other] = [newTable(), newTable()]
   const scopes = [
     { bytes: Buffer.from('product:'), isPrefix: true },
@@ -94,7 +97,7 @@ it('an invalidation stamp with scopes concerns their keys only, in each table', 
   )
 })
 
-it('the time since a section was written counts towards the end of stale entries', () => {
+it('the time since a table was serialized is deducted from how long stale entries remain readable', () => {
   const [table, restarted] = [newTable(), newTable()]
   table.stampTags([7], 1000, 5000)
   for (const section of table.sections(WHOLE_TABLE, () => 5100))

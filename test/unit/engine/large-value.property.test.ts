@@ -16,7 +16,7 @@ const step = fc.record({
   bytes: fc.integer({ min: 65_537, max: 200_000 }),
 })
 
-it('compaction changes no value and no view, and leaves few free blocks', () => {
+it('compaction leaves large values and their open views intact, and leaves few free blocks', () => {
   fc.assert(
     fc.property(fc.array(step, { minLength: 50, maxLength: 200 }), (steps) => {
       const values = new LargeValues(new SegmentPool(new MemoryAccount(LIMIT_BYTES), SEGMENT_BYTES))

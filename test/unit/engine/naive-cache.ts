@@ -1,6 +1,6 @@
 /**
- * The engine's behaviour, as plainly as it can be said: a Map of objects, an ordered Map per region, and a scan for
- * everything else. The property test holds the engine against it.
+ * A simple reference model of the engine, with which the property test compares the real engine. The model uses a `Map`
+ * of objects, an ordered `Map` per region, and linear scans for everything else.
  */
 
 export interface NaiveEntry {
@@ -9,20 +9,20 @@ export interface NaiveEntry {
   readonly regionId: number
   readonly key: Buffer
   readonly hash: number
-  /** The engine's number for it. */
+  /** The index of this entry in the real engine. */
   number: number
   value: Buffer
   codec: number
   epoch: number
   sequence: number
-  /** Epoch and sequence that it had when its value was written. */
+  /** The entry's epoch and sequence at the time when its value was written. */
   readonly valueVersion?: readonly [number, number]
   createdAtMs: number
   expiresAtMs: number
   graceMs: number
   tags: Buffer
   tagCount: number
-  /** Whether the engine must hand it over when it is due. */
+  /** Whether the engine must report the entry once it has expired. */
   scheduled: boolean
 }
 
@@ -31,11 +31,11 @@ export interface NaiveRegion {
   budgetBytes: number
   budgetEntries: number
   bytes: number
-  /** In the order in which they were linked or used. */
+  /** The region's entries in primary partitions, in the order in which they were added or last used. */
   order: Map<string, NaiveEntry>
-  /** Those that came with their partition and were not used since. */
+  /** The ids of the entries that were added when their partition became primary, and have not been used since. */
   readonly inherited: Set<string>
-  /** Those that were last used before the first of these came. */
+  /** The ids of the entries that were last used before the first entry of `inherited` was added. */
   earlier: Set<string>
 }
 
@@ -43,7 +43,7 @@ export class NaiveCache {
   readonly entries: Map<string, NaiveEntry> = new Map()
   readonly regions: Map<number, NaiveRegion> = new Map()
   readonly #byPartition: Map<number, Set<NaiveEntry>> = new Map()
-  /** Partition to whether it is primary. */
+  /** Maps each partition number to whether this node is its primary. */
   readonly partitions: Map<number, boolean> = new Map()
 
   region(id: number): NaiveRegion {
@@ -140,7 +140,7 @@ function forget({ order, inherited, earlier }: NaiveRegion, { id }: NaiveEntry):
   earlier.delete(id)
 }
 
-/** What an entry counts for in a budget, from the documented layout. */
+/** Returns the bytes that an entry counts towards a budget, computed from the documented memory layout. */
 export function costOf(entry: NaiveEntry): number {
   return recordBytesOf(entry) + 24 + heldBytesOf(entry.value.length)
 }
@@ -151,7 +151,7 @@ export function recordBytesOf(entry: NaiveEntry): number {
   return 32 + (entry.graceMs === 0 ? 0 : 8) + Math.ceil(body / 4) * 4
 }
 
-/** Whole blocks of 64 KiB, the rest in blocks of 8 KiB. */
+/** Returns the memory that a large value occupies: whole blocks of 64 KiB, plus blocks of 8 KiB for the remainder. */
 function heldBytesOf(valueBytes: number): number {
   if (valueBytes <= 65_536) return 0
   const full = Math.floor(valueBytes / 65_536)

@@ -1,4 +1,7 @@
-/** S3-FIFO and W-TinyLFU as their papers state them, on arrays. `request` returns whether it was a hit. */
+/**
+ * Simple array-based implementations of S3-FIFO and W-TinyLFU, as their papers describe them. `request` returns whether
+ * the key was a hit.
+ */
 
 export interface NaivePolicy {
   request(key: number): boolean
@@ -53,7 +56,10 @@ export function naiveS3Fifo(capacity: number): NaivePolicy {
   }
 }
 
-/** It starts full, with `keys` in the order of their insertion. The caller counts the uses of keys. */
+/**
+ * Creates a W-TinyLFU model that starts full, with `keys` in insertion order. The caller counts how often each key is
+ * used, and supplies the counts through `frequency`.
+ */
 export function naiveWTinyLfu(keys: readonly number[], frequency: (key: number) => number): NaivePolicy {
   const windowMax = Math.max(1, Math.floor(keys.length * 0.01))
   const protectedMax = Math.floor(keys.length * 0.99 * 0.8)

@@ -4,14 +4,14 @@ import { PartitionClock } from '../../../src/engine/partition-clock.ts'
 const HOUR_MS = 3_600_000
 
 describe('the clock of a partition', () => {
-  it('counts on with monotonic time', () => {
+  it('advances with monotonic time', () => {
     const clock = new PartitionClock()
     clock.guess(5000, 100)
     expect(clock.nowMs(100)).toBe(5000)
     expect(clock.nowMs(350)).toBe(5250)
   })
 
-  it('has reached no time while it is a guess', () => {
+  it('keeps `reachedMs` at 0 while its time is only a guess', () => {
     const clock = new PartitionClock()
     clock.guess(5000, 100)
     expect(clock.reachedMs).toBe(0)
@@ -19,14 +19,14 @@ describe('the clock of a partition', () => {
     expect(clock.reachedMs).toBe(7000)
   })
 
-  it.each(['follow', 'observeTime', 'reach'] as const)('gives up a guess that was ahead (%s)', (how) => {
+  it.each(['follow', 'observeTime', 'reach'] as const)('discards a guess that was ahead when it learns the real time through %s', (how) => {
     const clock = new PartitionClock()
     clock.guess(2 * HOUR_MS, 100)
     clock[how](HOUR_MS, 200)
     expect(clock.nowMs(200)).toBe(HOUR_MS)
   })
 
-  it('falls back towards an earlier time by no more than clocks drift', () => {
+  it('moves back towards an earlier observed time by at most the possible clock drift', () => {
     const clock = new PartitionClock()
     clock.follow(2 * HOUR_MS, 0)
     clock.observeTime(HOUR_MS, 10_000)
@@ -42,7 +42,7 @@ describe('the clock of a partition', () => {
     expect(clock.nowMs(0)).toBe(HOUR_MS + 1000)
   })
 
-  it('stays as it is when those it takes over from know no time', () => {
+  it('is unchanged by a takeover in which no replica knows the time', () => {
     const clock = new PartitionClock()
     clock.guess(HOUR_MS, 0)
     clock.reach(0, 0)

@@ -1,4 +1,7 @@
-/** S3-FIFO and W-TinyLFU against naive versions of them, and all policies through changes and takeovers. */
+/**
+ * Compares S3-FIFO and W-TinyLFU with simple reference implementations, and tests all eviction policies across policy
+ * changes and takeovers.
+ */
 
 import assert from 'node:assert/strict'
 import { describe, expect, it } from 'vitest'
@@ -26,7 +29,7 @@ class Keys {
     memory: this.memory,
     segmentBytes: SEGMENT_BYTES,
   })
-  /** By entry. */
+  /** Maps the index of each stored entry to its key. */
   readonly held = new Map<number, number>()
   readonly #key = Buffer.alloc(4)
   #sequence = 0
@@ -40,7 +43,10 @@ class Keys {
     }
   }
 
-  /** The memory that is not that of entries. The log may hold a segment in reserve, which is larger than all this. */
+  /**
+   * The memory that the eviction policy uses, computed as the engine's memory minus the memory for entries. The modulo
+   * removes a segment that the log may hold in reserve, and works because the policy uses less than a segment.
+   */
   get policyBytes(): number {
     const { logBytes, idleBytes, columnBytes, indexBytes } = this.engine.stats
     return (this.memory.held('engine') - logBytes - idleBytes - columnBytes - indexBytes) % SEGMENT_BYTES
@@ -96,14 +102,14 @@ function compare(keys: Keys, naive: NaivePolicy, next: () => number): void {
 }
 
 describe.each(SEEDS)('seed %i', (seed) => {
-  it('s3-fifo hits and evicts as the naive version does', () => {
+  it('s3-fifo has the same hits and evictions as the reference implementation', () => {
     const random = new SeededRandom(seed)
     const capacity = integerBetween(random, 20, 300)
     const keys = new Keys('s3-fifo', 0, capacity)
     compare(keys, naiveS3Fifo(capacity), () => skewed(random, 10 * capacity))
   })
 
-  it('w-tinylfu hits and evicts as the naive version does', () => {
+  it('w-tinylfu has the same hits and evictions as the reference implementation', () => {
     const random = new SeededRandom(seed)
     const capacity = integerBetween(random, 70, 400)
     const keys = new Keys('w-tinylfu', 0, capacity)
@@ -115,7 +121,8 @@ describe.each(SEEDS)('seed %i', (seed) => {
     }
     const first = range(1_000_000, capacity)
     for (const key of first) keys.request(count(key))
-    // The last entry to leave the window of a region that had room is compared with none.
+    // Frees one place and fills it before the comparison starts. An entry that leaves the window while the region has
+    // room is admitted without a frequency comparison.
     keys.remove(keys.find(first.shift() as number))
     keys.request(count(2_000_000))
     const naive = naiveWTinyLfu([...first, 2_000_000], (key) => sketch.estimate(keys.hash(key)))
@@ -155,7 +162,7 @@ describe.each(SEEDS)('seed %i', (seed) => {
     expect(keys.policyBytes).toBe(0)
   })
 
-  it('the ghost queue holds the last hashes that were not taken', () => {
+  it('the ghost queue holds the most recently added hashes, except those removed by `take`', () => {
     const random = new SeededRandom(seed)
     const countMax = integerBetween(random, 1, 200)
     const ghosts = new GhostQueue(new MemoryAccount(2 ** 30))
@@ -172,7 +179,7 @@ describe.each(SEEDS)('seed %i', (seed) => {
 })
 
 describe('the frequency sketch', () => {
-  it('never estimates too low, seldom too high, halves its counts, and keeps them when it grows', () => {
+  it('never underestimates, rarely overestimates, halves its counts over time, and keeps them when it grows', () => {
     const random = new SeededRandom(1)
     const sketch = new FrequencySketch(new MemoryAccount(2 ** 30))
     sketch.fit(4096)
@@ -189,7 +196,7 @@ describe('the frequency sketch', () => {
     expect(hashes.map((hash) => sketch.estimate(hash))).toEqual(halved)
   })
 
-  it('and the ghost queue take no memory that the node lacks', () => {
+  it("and the ghost queue do not grow beyond the node's free memory", () => {
     const memory = new MemoryAccount(2000)
     const [sketch, ghosts] = [new FrequencySketch(memory), new GhostQueue(memory)]
     for (const entries of [10, 1000]) {
@@ -201,7 +208,7 @@ describe('the frequency sketch', () => {
     expect([sketch.estimate(7), ghosts.take(7), memory.totalBytes]).toEqual([1, true, 512 + 640])
   })
 
-  it('and the ghost queue get their memory once the node has it', () => {
+  it('and the ghost queue grow to their full size once memory becomes free', () => {
     const memory = new MemoryAccount(100_000)
     const [sketch, ghosts] = [new FrequencySketch(memory), new GhostQueue(memory)]
     for (const restBytes of [100_000, -100_000]) {
@@ -214,7 +221,7 @@ describe('the frequency sketch', () => {
     expect(memory.totalBytes).toBe(8 * 1024 + 20 * 1000)
   })
 
-  it('is smaller than it should be rather than missing, since no key would be admitted', () => {
+  it('falls back to a smaller size if memory is short, because no key would be admitted without a sketch', () => {
     const sketch = new FrequencySketch(new MemoryAccount(5000))
     sketch.fit(1000)
     sketch.count(7)
@@ -233,14 +240,14 @@ describe.each(ADMITTING)('%s', (policy) => {
     for (const key of range(10_000, 500)) keys.request(key, 2000)
   }
 
-  it('keeps used entries through a scan of larger values, which empties an LRU region', () => {
+  it('keeps hot entries during a scan of larger values, which evicts them all under LRU', () => {
     const [keys, lru] = [warmed(policy), warmed('lru')]
     scan(keys)
     scan(lru)
     expect([keys.kept(hot), lru.kept(hot)]).toEqual([300, 0])
   })
 
-  it('does so after a takeover, and after a change from another policy', () => {
+  it('keeps hot entries during a scan after a takeover, and after a change from another policy', () => {
     const [inherited, changed] = [warmed(policy), warmed('lru')]
     for (const isPrimary of [false, true]) {
       for (const partition of range(0, PARTITIONS)) inherited.engine.setPrimary(partition, isPrimary)
@@ -254,7 +261,7 @@ describe.each(ADMITTING)('%s', (policy) => {
     }
   })
 
-  it('never evicts the entry that was just written, and counts new values as uses', () => {
+  it('never evicts the entry that was just written, and counts overwrites as uses', () => {
     const keys = new Keys(policy, 0, 50)
     for (let round = 0; round < 4; round++) for (const key of range(0, 40)) keys.put(key)
     for (const key of range(100, 200)) {
@@ -264,7 +271,7 @@ describe.each(ADMITTING)('%s', (policy) => {
     expect(keys.kept(range(0, 40))).toBe(40)
   })
 
-  it('counts at most 18 bytes for each entry in the memory of the node, and LRU and FIFO count none', () => {
+  it('uses at most 18 extra bytes per entry, while LRU and FIFO use none', () => {
     const [own, lru, fifo] = [policy, 'lru' as const, 'fifo' as const].map((name) => {
       const keys = new Keys(name, 0, 3000)
       for (const key of range(0, 6000)) keys.put(key)
@@ -276,7 +283,7 @@ describe.each(ADMITTING)('%s', (policy) => {
     expect(own).toBeLessThanOrEqual(18 * 3000)
   })
 
-  it('takes over a region in slices', () => {
+  it('migrates a region from another policy in small steps', () => {
     const keys = new Keys('lru', 0, 0)
     for (const key of range(0, 7000)) keys.put(key)
     keys.engine.setPolicy(REGION, policy)

@@ -9,8 +9,8 @@ function take(pool: SegmentPool, count: number): Segment[] {
   return Array.from({ length: count }, () => pool.take() as Segment)
 }
 
-describe('segments that were given back', () => {
-  it('are kept while large values turn over, and let go once they do not', () => {
+describe('segments that were returned to the pool', () => {
+  it('are reused while large values are being replaced, and freed when that stops', () => {
     const memory = new MemoryAccount(1024 * MIB)
     const pool = new SegmentPool(memory, MIB)
     const seen = new Set<Segment>()
@@ -26,19 +26,19 @@ describe('segments that were given back', () => {
     expect(memory.held('engine')).toBe(4 * MIB)
   })
 
-  it('are at most 64 MiB beyond the ordinary share', () => {
+  it('are kept up to 64 MiB if they came from large values', () => {
     const pool = new SegmentPool(new MemoryAccount(1024 * MIB), MIB)
     for (const segment of take(pool, 200)) pool.giveTurnover(segment)
     expect(pool.idleCount).toBe(64)
   })
 
-  it('are few when those of the log are given back', () => {
+  it('are freed except for four if they came from the log', () => {
     const pool = new SegmentPool(new MemoryAccount(1024 * MIB), MIB)
     for (const segment of take(pool, 200)) pool.give(segment)
     expect(pool.idleCount).toBe(4)
   })
 
-  it('are kept at the watermark, and given up near the limit', () => {
+  it('are kept at the high watermark, and freed near the memory limit', () => {
     const memory = new MemoryAccount(200 * MIB)
     const pool = new SegmentPool(memory, MIB)
     for (const segment of take(pool, 16)) pool.giveTurnover(segment)
@@ -52,7 +52,7 @@ describe('segments that were given back', () => {
   })
 })
 
-describe('an account that is 1 MiB below its limit, with two idle segments', () => {
+describe('a memory account that is 1 MiB below its limit, with two idle segments', () => {
   function nearlyFull(): { memory: MemoryAccount; pool: SegmentPool; used: Segment[] } {
     const memory = new MemoryAccount(16 * MIB)
     const pool = new SegmentPool(memory, MIB)
@@ -67,19 +67,19 @@ describe('an account that is 1 MiB below its limit, with two idle segments', () 
     expect([memory.level, memory.totalBytes, pool.idleCount]).toEqual(['high', 15 * MIB, 1])
   })
 
-  it('has room for a table that needs them', () => {
+  it('frees the idle segments to make room for an allocation', () => {
     const { memory, pool } = nearlyFull()
     chargeMemory(memory, 2.5 * MIB)
     expect([memory.totalBytes, pool.idleCount]).toEqual([15.5 * MIB, 0])
   })
 
-  it('keeps them while it would be full without them, too', () => {
+  it('keeps the idle segments if freeing them would still leave it full', () => {
     const { memory, pool } = nearlyFull()
     memory.add('rest', 3.5 * MIB)
     expect([memory.level, pool.idleCount]).toEqual(['full', 2])
   })
 
-  it('is full only until enough segments are given back', () => {
+  it('is full only until enough segments are returned to the pool', () => {
     const { memory, pool, used } = nearlyFull()
     memory.add('rest', 3.5 * MIB)
     pool.give(used[0] as Segment)
@@ -87,7 +87,7 @@ describe('an account that is 1 MiB below its limit, with two idle segments', () 
   })
 })
 
-it('a pool asks for compaction while its idle segments cannot make up for what the process needs', () => {
+it('a pool requests compaction while its idle segments cannot cover the memory that the process lacks', () => {
   const memory = new MemoryAccount(1024 * MIB, 0.9, HEAP_ALLOCATOR)
   const pool = new SegmentPool(memory, MIB)
   for (const segment of take(pool, 2)) pool.give(segment)

@@ -5,11 +5,11 @@ import { SeededRandom, uniform } from '../../../src/kernel/random.ts'
 
 const HASH_STEP = 64
 
-describe('the index by tag', () => {
-  it('finds the entries of each tag, whatever was removed or repeated', () => {
+describe('the tag index', () => {
+  it('finds the entries of each tag after random removals and repeated additions', () => {
     const random = new SeededRandom(7)
     const below = (limit: number): number => Math.floor(uniform(random) * limit)
-    /** Entry → its tag. */
+    /** Maps each entry to its tag. */
     const held = new Map<number, number>()
     const memory = new MemoryAccount(2 ** 30)
     const index = new TagIndex(
@@ -21,7 +21,7 @@ describe('the index by tag', () => {
       const e = below(30_000)
       if (held.delete(e)) index.removed(1)
       if (below(3) === 0) continue
-      // Few tags have many entries, and many have few. The last ones have the highest hashes.
+      // Two tags have many entries, and 1,000 rare tags have few entries. The rare tags have the highest hashes.
       const tag = (below(3) > 0 ? below(2) : 2 ** 26 - 1 - below(1000)) * HASH_STEP
       held.set(e, tag)
       index.add(tag, e)

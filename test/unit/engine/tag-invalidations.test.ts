@@ -4,7 +4,10 @@ import { ByteReader, ByteWriter } from '../../../src/kernel/bytes.ts'
 
 const HASH = 7
 
-/** A tag that was invalidated at 1,000 ms, and leaves stale entries until 1,500 ms. */
+/**
+ * Returns the serialized state for one tag that was invalidated at 1,000 ms, and whose entries may be read as stale
+ * until 1,500 ms.
+ */
 function written() {
   const tags = new TagInvalidations()
   tags.add({ regionId: 0, tag: Uint8Array.of(1), sequence: 1, timeMs: 1000, graceMaxMs: 500 }, HASH, 0)
@@ -13,13 +16,13 @@ function written() {
   return w.toBytes()
 }
 
-it('a copy knows when the stale entries of a tag end', () => {
+it("deserialized invalidations keep the time at which a tag's stale entries expire", () => {
   const copy = TagInvalidations.read(new ByteReader(written()))
   expect(copy.invalidatedMs(HASH, true, 1499)).toBe(0)
   expect(copy.invalidatedMs(HASH, true, 1500)).toBe(1000)
 })
 
-it('stale entries stay if their end was not stored', () => {
+it('stale entries stay readable if the serialized invalidations lack their expiry time', () => {
   const copy = TagInvalidations.read(new ByteReader(written().subarray(0, -8)))
   expect(copy.invalidatedMs(HASH, true, 1e12)).toBe(0)
   expect(copy.invalidatedMs(HASH, false, 1001)).toBe(1000)

@@ -1,9 +1,10 @@
 /**
- * Invalidated tags hide older entries, and the index finds entries by tag, as a naive model does. After every step:
+ * Compares tag invalidation and the tag index with a simple model. An invalidated tag must hide older entries. The test
+ * checks these properties between steps:
  *
- * 1. An entry is fresh, stale or gone as the model says, also after its partition was copied or changed its role.
- * 2. The index gives exactly the entries that carry a tag.
- * 3. A read that names a further tag never sees an entry that was created before an invalidation of it.
+ * 1. An entry is fresh, stale or gone as in the model, also after its partition was copied or changed its role.
+ * 2. The index returns exactly the entries that carry a tag.
+ * 3. A read that passes an additional tag never sees an entry that was created before that tag was invalidated.
  */
 
 import assert from 'node:assert/strict'
@@ -18,7 +19,10 @@ const REGIONS = [1, 2]
 const PARTITIONS = [0, 7]
 const KEYS = 60
 const TAGS = 12
-/** More than the history holds, so that some are forgotten. */
+/**
+ * The number of rarely used tags. It exceeds the size of the invalidation history, so some tags drop out of the
+ * history.
+ */
 const RARE_TAGS = 3000
 
 const bytesOf = (text: string): Uint8Array => new TextEncoder().encode(text)
@@ -50,14 +54,17 @@ class Run {
   readonly engine: Engine
   nowMs = 1_700_000_000_000
   sequence = 0
-  /** By region, partition and key. */
+  /** The model's entries, by region, partition and key. */
   readonly entries = new Map<string, TaggedEntry>()
-  /** Those that may hide entries, whose memory is not reclaimed yet. */
+  /** The pending invalidations, which may hide entries that have not been removed yet. */
   invalidations: Invalidation[] = []
   invalidated = 0
-  /** By partition, region and tag: when it was last invalidated, also for readers that accept stale entries. */
+  /**
+   * The time of the last invalidation, by partition, region and tag. `stale` counts only the invalidations that also
+   * hide entries from readers that accept stale entries.
+   */
   readonly lastMs = new Map<string, { any: number; stale: number }>()
-  /** By partition: the invalidation up to which hidden entries were removed. */
+  /** Maps each partition to the sequence of the last invalidation whose hidden entries were removed. */
   readonly settled = new Map(PARTITIONS.map((partition) => [partition, 0]))
 
   constructor(seed: number) {
@@ -149,7 +156,7 @@ class Run {
     return this.settled.get(partition) ?? 0
   }
 
-  /** Removes what the oldest invalidation hides, as the primary does. */
+  /** Removes the entries that the oldest pending invalidation hides, as the primary does. */
   settle(): void {
     const partition = this.pick(PARTITIONS)
     const oldest = this.engine.tags.invalidations(partition)?.pending[0]
@@ -176,7 +183,7 @@ class Run {
     this.engine.tags.invalidations(partition)?.settle(oldest.sequence)
   }
 
-  /** The invalidations travel to another node with the data. */
+  /** Serializes and deserializes a partition's invalidations, as when the partition is copied to another node. */
   copy(): void {
     const partition = this.pick(PARTITIONS)
     const w = new ByteWriter(64)
@@ -193,7 +200,10 @@ class Run {
     this.engine.setPrimary(partition, !this.engine.isPrimary(partition))
   }
 
-  /** When the entry ends because of a tag of its own that was invalidated, 0: at once; undefined: it was not. */
+  /**
+   * Returns the time at which the entry expires because one of its tags was invalidated. Returns 0 if it expires at
+   * once, and undefined if none of its tags was invalidated.
+   */
   hiddenEndMs({ partition, regionId, tags, sequence, graceMs }: TaggedEntry): number | undefined {
     const ends = this.invalidations
       .filter((one) => one.partition === partition && one.regionId === regionId)
@@ -206,7 +216,7 @@ class Run {
     return ends.length === 0 ? undefined : Math.min(...ends)
   }
 
-  /** Looks at a quarter of the entries: each is looked at again and again. */
+  /** Compares a quarter of the entries with the model. Over many calls, each entry is checked repeatedly. */
   check(): void {
     let turn = this.below(4)
     for (const entry of this.entries.values()) {
@@ -248,7 +258,7 @@ class Run {
 
 describe('tags', () => {
   it.each(Array.from({ length: sized(1, 30) }, (_, i) => i + 1))(
-    'hide and find entries as a model: %i',
+    'hide and find the same entries as the model (seed %i)',
     (seed) => {
       const run = new Run(seed)
       for (let i = 0; i < sized(3000, 30_000); i++) {
@@ -261,7 +271,7 @@ describe('tags', () => {
     },
   )
 
-  it('are forgotten in favour of newer ones, and never show an entry that should be absent', () => {
+  it('still hide old entries after newer invalidations have pushed them out of the history', () => {
     const run = new Run(1)
     run.put()
     const [entry] = run.entries.values()
@@ -282,7 +292,7 @@ describe('tags', () => {
     assert.ok((run.engine.tags.invalidations(entry.partition)?.bytes ?? 0) <= 2 * 1024 * 4 * 8)
   })
 
-  it('cost nothing where none are used', () => {
+  it('need no invalidation state in a partition that uses no tags', () => {
     const run = new Run(1)
     const key = bytesOf('k')
     const draft = new EntryDraft()

@@ -5,7 +5,7 @@ import { TimingWheel } from '../../../src/engine/timing-wheel.ts'
 import { MemoryAccount } from '../../../src/kernel/memory-account.ts'
 import { sized } from '../../support/test-size.ts'
 
-/** A wheel, and entries that are only times. */
+/** Creates a timing wheel with one entry for each expiry time. The entries have no keys or values. */
 function wheelWith(timesMs: readonly number[]): { wheel: TimingWheel; table: EntryTable; entries: number[] } {
   const table = new EntryTable(new MemoryAccount(2 ** 30))
   const wheel = new TimingWheel(table)
@@ -29,7 +29,7 @@ function advance(wheel: TimingWheel, nowMs: number, limit = 1e9): number[] {
 }
 
 describe('TimingWheel', () => {
-  it('hands over an entry at its millisecond, not before', () => {
+  it('reports an entry as due at its exact millisecond, not before', () => {
     for (const timeMs of [
       1,
       255,
@@ -49,7 +49,7 @@ describe('TimingWheel', () => {
     }
   })
 
-  it('hands over in the order of time, whatever the jumps', () => {
+  it('reports entries in order of expiry, however far the time jumps', () => {
     const boundary = fc.tuple(fc.nat(5), fc.nat(255)).map(([level, byte]) => 256 ** level * byte)
     const time = fc.oneof(
       boundary,
@@ -72,7 +72,7 @@ describe('TimingWheel', () => {
     )
   })
 
-  it('hands over at once what was already due when it was scheduled', () => {
+  it('reports an entry at once if it was already due when it was scheduled', () => {
     const { wheel, table } = wheelWith([])
     advance(wheel, 10_000)
     const early = add(table, wheel, 5000)
@@ -82,7 +82,7 @@ describe('TimingWheel', () => {
     expect(wheel.isBehind(10_000)).toBe(false)
   })
 
-  it('does a bounded part of the work per call and the rest in later ones', () => {
+  it('does a limited amount of work per call, and continues in later calls', () => {
     const { wheel } = wheelWith(Array.from({ length: 5000 }, () => 1_800_000_000_000))
     const seen = new Set<number>()
     let calls = 0
@@ -93,11 +93,11 @@ describe('TimingWheel', () => {
       calls++
     }
     expect(seen.size).toBe(5000)
-    // 50 calls hand over; five levels of moves at 656 a call.
+    // Reporting the entries takes 50 calls. The other calls move the entries down five levels, at 656 moves per call.
     expect(calls).toBeLessThan(100)
   })
 
-  it('stops in the midst of moving entries down and takes in new ones', () => {
+  it('accepts new entries while it is paused in the middle of moving entries to a lower level', () => {
     const { wheel, table } = wheelWith(Array.from({ length: 2000 }, (_, i) => 70_000 + i))
     advance(wheel, 65_536, 1)
     const late = add(table, wheel, 65_537)
@@ -111,7 +111,7 @@ describe('TimingWheel', () => {
     expect(times).toEqual([...times].sort((a, b) => a - b))
   })
 
-  it('forgets what is cancelled, also from within the callback', () => {
+  it('does not report cancelled entries, even if the callback cancels them', () => {
     const { wheel, entries } = wheelWith([10, 10, 10, 500])
     const [a, b, c, d] = entries as [number, number, number, number]
     wheel.cancel(d)
@@ -125,7 +125,7 @@ describe('TimingWheel', () => {
     expect(wheel.count).toBe(0)
   })
 
-  it('hands over nothing that is not due by a clock that was set back', () => {
+  it('reports no entry early when the clock is set back', () => {
     const { wheel, table } = wheelWith([])
     advance(wheel, 10_000)
     const e = add(table, wheel, 9000)

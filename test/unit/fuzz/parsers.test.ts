@@ -1,4 +1,7 @@
-/** The fuzzer (`npm run fuzz`) for a few seconds, always with the same inputs, and what it has found before. */
+/**
+ * Runs the fuzzer (`npm run fuzz`) for a few seconds with a fixed seed, and replays the inputs that revealed bugs
+ * before.
+ */
 
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { parseClusterConfig } from '../../../src/config/load.ts'
@@ -18,13 +21,13 @@ beforeAll(() => {
 })
 afterAll(() => restore())
 
-describe('hostile input', () => {
-  it('has a name for each parser', () => {
+describe('fuzzing the parsers', () => {
+  it('uses a unique name for each target', () => {
     expect(new Set(TARGETS.map(({ name }) => name)).size).toBe(TARGETS.length)
   })
 
   it.each(TARGETS.map((target) => [target.name, target] as const))(
-    'is read or refused: %s',
+    'finds that every input is either parsed or cleanly refused: %s',
     async (_, target) => {
       const fuzzer = await Fuzzer.of(target)
       for (let i = 0; i < CASES; i++) {
@@ -46,18 +49,18 @@ function named(name: string): Target {
   return found
 }
 
-describe('what the fuzzer found', () => {
+describe('regressions found by the fuzzer', () => {
   it.each([
     ['values', 'ff'],
     ['values', '01c1'],
     ['values', '01c709ffffff00c03f000000c0'],
     ['LZ4', 'ffffffffffffffff7f'],
     ['topology changes', '0128020873657373696f6e730764656661756c742007010001011001'],
-  ])('stays mended in %s: %s', async (name, hex) => {
+  ])('the parser of %s handles the input %s', async (name, hex) => {
     expect(await problemOf(named(name), new Uint8Array(Buffer.from(hex, 'hex')))).toBeUndefined()
   })
 
-  it('a manifest that is no JSON, or lacks what belongs there, is damage', async () => {
+  it('a snapshot manifest with invalid JSON or missing fields causes DATA_LOSS', async () => {
     const target = named('records of snapshots')
     for (const text of [
       '{"format":1',
@@ -93,7 +96,7 @@ describe('what the fuzzer found', () => {
     ]).toEqual([500, 900, 0])
   })
 
-  it('a cluster.yaml with thousands of mistakes, or of values inside each other, is refused', () => {
+  it('a cluster.yaml with thousands of mistakes or nesting levels is refused', () => {
     const surroundings = { variables: {}, home: '/', memoryBytes: 2 ** 33 }
     for (const text of [
       `nodes:\n  - id: a${'\u001e  address: 1'.repeat(3000)}`,

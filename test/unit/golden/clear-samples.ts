@@ -1,4 +1,4 @@
-/** The log records of a clear in steps: feature level 8. */
+/** Golden samples of the log records for a `clear` that runs in steps, which feature level 8 adds. */
 
 import { ByteReader, ByteWriter } from '../../../src/kernel/bytes.ts'
 import {

@@ -1,9 +1,10 @@
 /**
- * A client, a node and its peer that talk, on virtual time: frames that have no encoder of their own, as the product writes them.
+ * Records a conversation between a client, a node and its peer on virtual time. This yields golden samples of the
+ * frames that have no standalone encoder.
  *
- * The client and the node are the product; the peer is the test. Node b leads both partitions: of the first the peer has a copy, in the
- * second it is brought up. While the client works no time passes, and all that is random is one number, so that the frames depend on
- * neither. Numbers that only count frames are set to zero.
+ * The client and node b run the real code, and the test plays the peer. Node b is the primary of both partitions. The
+ * peer is a follower of the first partition and a learner of the second. To make the frames reproducible, no time
+ * passes while the client works, and the random source returns a constant. Frame counters are set to zero.
  */
 
 import { type CacheClient, openClient } from '../../../src/client/cache-client.ts'
@@ -41,16 +42,25 @@ import type { Sample } from './golden-file.ts'
 
 const ADDRESS_B = '10.0.0.2:7401'
 const ADDRESS_C = '10.0.0.3:7401'
-/** When the client begins, on the clock of the run. Nobody confirms to the node that it may serve: soon it would not. */
+/**
+ * The virtual time at which the client starts. It is early, because the node would soon stop serving without a
+ * confirmation that it may serve.
+ */
 const BEGIN_MS = 10
 const INCARNATION_C = 'aaaaaaaaaaaaaaaa'
 const PARTITIONS = 2
-/** Ever the same bytes, which do not get smaller when they are compressed. */
+/** A large value with fixed, incompressible bytes. */
 export const LARGE: Uint8Array = Uint8Array.from({ length: 70_000 }, (_, i) => (i * i * 31 + (i >> 8)) >>> 3)
-/** How much is kept of a frame that carries a piece of a large value: the size of pieces may change. */
+/**
+ * The number of leading bytes that are kept of a frame with a chunk of a large value. The rest is dropped because the
+ * chunk size may change.
+ */
 const PIECE_HEAD_BYTES = 32
 
-/** Node b, in partitions that `leader` leads: of the first `peer` has a copy, in the second it is brought up. */
+/**
+ * Opens node b with two partitions whose primary is `leader`. `peer` is a follower of the first partition and a learner
+ * of the second.
+ */
 export async function openNode(
   leader: number,
   peer: number,
@@ -82,7 +92,7 @@ export async function openNode(
   return { node, topology }
 }
 
-/** A key of partition `partition`. */
+/** Returns a key that begins with `name` and hashes to `partition`. */
 export function keyIn(partition: number, name: string, regionId = 0): string {
   for (let i = 0; ; i++) {
     const key = `${name}-${i}`
@@ -90,7 +100,7 @@ export function keyIn(partition: number, name: string, regionId = 0): string {
   }
 }
 
-/** Node c as the only voter: a node serves while it is in contact with a majority of them. */
+/** Plays node c as the only voter, because a node serves only while it is in contact with a majority of the voters. */
 class Voter {
   constructor(node: LoneNode) {
     const { clusterId } = node.topology
@@ -115,13 +125,13 @@ class Voter {
   }
 }
 
-/** Answers the node as node c would, without delay. */
+/** Plays the replica on node c, and answers the tested node's replication frames without delay. */
 class Peer {
   readonly #node: LoneNode
   readonly #met = new Set<DirectStream>()
-  /** What it was sent, but for greetings and questions. */
+  /** The frames that the peer has received, except PEER_HELLO and ASK. */
   readonly received: Uint8Array[] = []
-  /** Whether it lets itself be brought up. */
+  /** Whether the peer answers as a learner, so that the node can copy a partition to it. */
   learns = false
 
   constructor(node: LoneNode) {
@@ -129,7 +139,7 @@ class Peer {
     this.#meet()
   }
 
-  /** Streams that the node has opened since. */
+  /** Starts listening on the streams that the node has opened since the last call. */
   #meet(): void {
     for (const { address, lane, stream } of this.#node.dialed) {
       if (address !== ADDRESS_C || (lane !== 'operations' && lane !== 'bulk') || this.#met.has(stream))
@@ -204,11 +214,11 @@ class Peer {
   }
 }
 
-/** The client's streams, with all that goes through them. */
+/** Wraps the client's dialer, and records the frames in both directions of its streams. */
 export class Ear {
   readonly dialer: Dialer
   received: Uint8Array[] = []
-  /** Called once a frame of this type was sent, before anyone receives it. */
+  /** A one-time hook that runs after the client has sent a frame of this type, and before the node receives it. */
   after: { readonly type: FrameType; readonly run: () => void } | undefined
 
   /** The highest protocol version that the node is offered. */
@@ -272,12 +282,15 @@ const NAMES: ReadonlyMap<number, string> = new Map<number, string>([
 ])
 
 export const conversationSamples = (): Promise<Sample[]> => converse(steps, 1)
-/** What protocol version 2 and feature level 3 add. */
+/** Returns the samples of the frames that protocol version 2 and feature level 3 add. */
 export const loadingSamples = (): Promise<Sample[]> => converse(loadingSteps, 3)
-/** Messages of channels, which protocol version 4 adds. */
+/** Returns the samples of the publish/subscribe frames, which protocol version 4 adds. */
 export const messageSamples = (): Promise<Sample[]> => converse(messageSteps, 3)
 
-/** Has the client take the steps, and returns what went to and fro. Below feature level 7 it speaks version 6. */
+/**
+ * Runs the steps on a client, and returns the exchanged frames as samples. Below feature level 7, the client uses
+ * protocol version 6.
+ */
 export async function converse(
   make: (client: CacheClient, ear: Ear) => Step[],
   featureLevel: number,
@@ -301,7 +314,10 @@ export async function converse(
   const samples: Sample[] = []
 
   const isWhole = (type: number): boolean => type === FrameType.response && featureLevel > 1
-  /** What goes to and fro meanwhile; of each type the longest, since a result that had to wait follows in a frame of its own. */
+  /**
+   * Runs one step and records its frames. Normally only the longest frame of each type is kept, because a delayed
+   * result follows in a separate frame.
+   */
   const hear = async (name: string, what: () => Promise<unknown>): Promise<void> => {
     ear.received = []
     await time.until(what())
@@ -339,14 +355,22 @@ const SYNC_NAMES: ReadonlyMap<number, string> = new Map<number, string>([
 const EFFECTS: ReadonlyMap<number, string> = new Map(
   Object.entries(EffectKind).map(([name, kind]) => [kind, name]),
 )
-/** Type, number and time, and the first session without its watermark. */
+/**
+ * The size of the start of a REPLICATE frame: its type, number and time, and the first session without its watermark.
+ */
 const LOG_HEAD_BYTES = 22
-/** What all releases read of it. frames.txt has the rest. */
+/** The size of the part of a SYNC_END frame that all releases read. frames.txt covers the rest of the frame. */
 const SYNC_END_BYTES = 11
-/** Those of the first partition; what follows them only makes the node evict. */
+/**
+ * The most log records of one kind to keep. This covers the sets in the first partition, and later sets only make the
+ * node evict.
+ */
 const SETS_MAX = 6
 
-/** The log is taken apart: how many records share a frame depends on the moment in which they are sent. */
+/**
+ * Converts the frames that the peer received into samples. REPLICATE frames are split into log records, because the
+ * number of records per frame depends on timing.
+ */
 function peerSamples(received: readonly Uint8Array[]): Sample[] {
   const samples: Sample[] = []
   const counts = new Map<string, number>()
@@ -358,7 +382,7 @@ function peerSamples(received: readonly Uint8Array[]): Sample[] {
     const r = new ByteReader(body, 13)
     for (let sessions = r.varint(); sessions > 0; sessions--) {
       r.skip(8)
-      // The marker of an idle time, and that time.
+      // Skips the session's optional idle time, which follows a two-byte marker.
       if (body[r.at] === 0x80 && body[r.at + 1] === 0) r.reset(body, r.at + 2).varint()
       r.varint()
     }
@@ -375,7 +399,8 @@ function peerSamples(received: readonly Uint8Array[]): Sample[] {
       const count = (counts.get(kind) ?? 0) + 1
       counts.set(kind, count)
       const record = body.slice(start, r.at)
-      // The node does these by itself: when is its own affair, and so is their sequence.
+      // The node decides by itself when to evict and expire entries, so the sequence numbers of these records are set
+      // to zero.
       const isOwn = effect[0] === EffectKind.evicted || effect[0] === EffectKind.expired
       if (isOwn) record.fill(0, 2, 8)
       if (count <= (isOwn ? 1 : SETS_MAX)) samples.push({ name: `log ${kind} ${count}`, bytes: record })
@@ -384,7 +409,7 @@ function peerSamples(received: readonly Uint8Array[]): Sample[] {
   return samples
 }
 
-/** Steps that are answered with texts for people, or with figures. */
+/** The steps whose responses are not recorded, because they contain human-readable text or statistics. */
 const TEXTS: ReadonlySet<string> = new Set(['stats', 'increment of a text'])
 
 export type Step = readonly [name: string, run: () => Promise<unknown>]
@@ -412,7 +437,7 @@ function steps(client: CacheClient, ear: Ear): Step[] {
   const other = keyIn(1, 'key')
   const small = client.region('small')
   const abort = new Error('given up')
-  /** Gives a call up, as soon as a frame of this type is on its way. */
+  /** Makes a call, and aborts it as soon as a frame of the given type has been sent. */
   const givenUp = (type: FrameType, call: (signal: AbortSignal) => Promise<unknown>): Promise<unknown> => {
     const controller = new AbortController()
     ear.after = { type, run: () => controller.abort(abort) }
@@ -508,7 +533,7 @@ function loadingSteps(client: CacheClient): Step[] {
       'getOrSet beside another',
       async () => {
         const first = client.getOrSet(key, slow, graceful)
-        // The first is asked for in a frame of its own.
+        // Awaits another call, so that the two `getOrSet` requests are sent in separate frames.
         await client.has(keyIn(1, 'none'))
         await client.getOrSet(key, slow, graceful)
         finish()
@@ -543,7 +568,7 @@ function loadingSteps(client: CacheClient): Step[] {
   ]
 }
 
-/** The numbers of frames and requests say how many there were before. */
+/** Sets the frame and request numbers to zero, because they depend on how many frames came before. */
 function withoutCounts(body: Uint8Array): Uint8Array {
   switch (body[0]) {
     case FrameType.request:
@@ -560,7 +585,7 @@ function withoutCounts(body: Uint8Array): Uint8Array {
   }
 }
 
-/** Drawn anew by each process. */
+/** Replaces the node's incarnation with a constant, because each process chooses a new random incarnation. */
 function withoutIncarnation(bytes: Uint8Array, incarnation: string): Uint8Array {
   const at = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.length).indexOf(incarnation)
   if (at >= 0) bytes.fill('b'.charCodeAt(0), at, at + incarnation.length)

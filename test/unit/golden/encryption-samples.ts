@@ -1,4 +1,4 @@
-/** What is stored with encryption. Keys and random numbers are fixed, so the bytes are the same each time. */
+/** Golden samples of encrypted data. Keys and random numbers are fixed, so the bytes are the same in every run. */
 
 import { RegionHandle } from '../../../src/client/calls/target.ts'
 import { EncryptingCodec } from '../../../src/client/codecs/encrypting-codec.ts'
@@ -28,7 +28,10 @@ async function codecOf(): Promise<EncryptingCodec> {
   )
 }
 
-/** The codec byte, then the value. */
+/**
+ * Returns samples of encrypted values and of an encrypted snapshot. Each value sample is the codec byte followed by the
+ * value.
+ */
 export async function encryptionSamples(): Promise<Sample[]> {
   const codec = await codecOf()
   const reader = await codecOf()

@@ -1,9 +1,9 @@
 /**
- * Bytes as they were when they were written down, in text files beside the tests: a line `name: bytes` for each sample, in the order of
- * their names. Bytes stand there in hexadecimal digits, or as JSON text where they are readable; of long ones the beginning, the length
- * and the SHA-256.
+ * Reads golden files, which are text files beside the tests with recorded bytes. Each sample is a line `name: bytes`,
+ * sorted by name. The bytes are written in hexadecimal, or as a JSON string if they are printable. A long sample is
+ * recorded as its first bytes, its length and its SHA-256.
  *
- * A line that is there is never changed: data in that form lies on disks, and other releases send it.
+ * Never change an existing line. Data in that format is stored on disks, and other releases send it.
  */
 
 import { createHash } from 'node:crypto'
@@ -11,18 +11,18 @@ import { readFileSync } from 'node:fs'
 
 export interface Sample {
   readonly name: string
-  /** As the product writes them now. */
+  /** The bytes that the current code produces. */
   readonly bytes: Uint8Array
-  /** Reads bytes that were written down; what it returns must equal `value`. */
+  /** Decodes the bytes from the golden file. The result must equal `value`. */
   readonly read?: (bytes: Uint8Array) => unknown
   readonly value?: unknown
 }
 
-/** Longer ones are not written down in full. */
+/** Samples above this size are not recorded in full. */
 const BYTES_MAX = 1400
 const HEAD_BYTES = 64
 
-/** The lines of a file, by name. */
+/** Reads a golden file, and returns the recorded text of each sample by name. */
 export function readGolden(file: string): Map<string, string> {
   const text = readFileSync(new URL(file, import.meta.url), 'utf8')
   const lines = text.split('\n').filter((line) => line !== '' && !line.startsWith('#'))
@@ -44,7 +44,7 @@ export function describeBytes(bytes: Uint8Array): string {
   return isText ? JSON.stringify(buffer.toString('latin1')) : buffer.toString('hex')
 }
 
-/** The bytes of a line; undefined when they are not there in full. */
+/** Returns the bytes of a recorded sample, or undefined if the sample was not recorded in full. */
 export function bytesOf(line: string): Uint8Array | undefined {
   if (line.startsWith('"')) return new Uint8Array(Buffer.from(JSON.parse(line) as string, 'latin1'))
   return line.includes('…') ? undefined : new Uint8Array(Buffer.from(line, 'hex'))

@@ -1,4 +1,7 @@
-/** What is on the wire and on disks stays as it was written down: new bytes are the old ones, and old ones can be read. */
+/**
+ * Tests that the wire and disk formats do not change. The current code must produce the bytes in the golden files, and
+ * must be able to read them.
+ */
 
 import { beforeAll, describe, expect, it } from 'vitest'
 import { ByteReader } from '../../../src/kernel/bytes.ts'
@@ -72,7 +75,10 @@ const FILES: Readonly<Record<string, () => readonly Sample[] | Promise<readonly 
   'snapshots-6.txt': () => snapshotSamples(6),
 }
 
-/** Files with samples that are written with a further field, and where that form is. The shorter form is still read. */
+/**
+ * Some samples are now written with an additional field. This maps their golden file to the file with the extended
+ * form. The shorter form must still be readable.
+ */
 const EXTENDED: Readonly<Record<string, string>> = {
   'loading.txt': 'tag-ends.txt',
   'snapshots-2.txt': 'tag-ends.txt',
@@ -85,7 +91,7 @@ describe.each(Object.entries(FILES))('%s', (file, make) => {
     samples = await make()
   })
 
-  it('holds what is written now, and nothing else', () => {
+  it('contains exactly the samples that the current code writes', () => {
     const names = samples.map(({ name }) => name)
     expect(new Set(names).size).toBe(names.length)
     const lines = samples.map(({ name, bytes }) => [name, describeBytes(bytes)] as const)
@@ -95,7 +101,7 @@ describe.each(Object.entries(FILES))('%s', (file, make) => {
     expect(Object.fromEntries(lines)).toEqual(Object.fromEntries([...golden, ...extended]))
   })
 
-  it('can be read', async () => {
+  it('can be decoded by the current code', async () => {
     for (const { name, bytes, read, value } of samples) {
       if (read === undefined) continue
       const found = await read(bytesOf(golden.get(name) ?? '') ?? bytes)
@@ -104,7 +110,7 @@ describe.each(Object.entries(FILES))('%s', (file, make) => {
   })
 })
 
-describe('nothing is missing', () => {
+describe('the golden files', () => {
   const frames = [
     ...bodies('frames.txt'),
     ...bodies('conversation.txt'),
@@ -127,14 +133,14 @@ describe('nothing is missing', () => {
   const named = (prefix: string): Uint8Array[] =>
     frames.filter(([name]) => name.startsWith(prefix)).map(([, bytes]) => bytes)
 
-  it('of the frames', () => {
+  it('cover every frame type', () => {
     const met = new Set(
       frames.filter(([name]) => !/^(log|envelope|result)/.test(name)).map(([, bytes]) => bytes[0]),
     )
     expect(sorted(met)).toEqual(sorted(Object.values(FrameType)))
   })
 
-  it('of the operations and their results', () => {
+  it('cover every opcode and result status', () => {
     const opcodes = new Set<number>()
     const operation = new Operation()
     for (const body of named('REQUEST')) {
@@ -147,17 +153,18 @@ describe('nothing is missing', () => {
     expect(sorted(opcodes)).toEqual(sorted(Object.values(Opcode)))
     const results = named('RESPONSE').filter((body) => body.length > 9)
     const statuses = new Set(results.map((body) => body[9]))
-    // PASSED follows the ABSENT of the refused load, which has no payload.
+    // The status PASSED is in the second result of this frame. The first result is the ABSENT of the refused load,
+    // which has no payload.
     statuses.add(named('RESPONSE passes a value 3')[0]?.[14])
     expect(sorted([...statuses, Status.error])).toEqual(sorted(Object.values(Status)))
   })
 
-  it('of the log', () => {
+  it('cover every kind of log record', () => {
     const kinds = new Set(named('log').map((record) => record[10]))
     expect(sorted(kinds)).toEqual(sorted(Object.values(EffectKind)))
   })
 
-  it('of the changes to the topology', () => {
+  it('cover every kind of topology change', () => {
     const numbers = bodies('topology.txt')
       .filter(([name]) => name.startsWith('change '))
       .map(([, bytes]) => bytes[1])
@@ -165,7 +172,7 @@ describe('nothing is missing', () => {
     expect(() => decodeChanges(Uint8Array.of(1, TRANSFORM_COUNT))).toThrow('unknown kind')
   })
 
-  it('of the records of a snapshot', () => {
+  it('cover every kind of snapshot record', () => {
     const lines = [...readGolden('snapshots-5.txt').values()]
     const kinds = new Set(lines.map((line) => Number.parseInt(line.slice(8, 10), 16)))
     expect(sorted(kinds)).toEqual(sorted(Object.values(RecordKind)))
@@ -178,7 +185,7 @@ it.each([
   [5, 'snapshots-5.txt', 3],
   [6, 'snapshots-6.txt', 2],
 ] as const)(
-  'a snapshot of format %i that was written down is loaded as it was',
+  'a recorded snapshot of format %i loads with its original entries',
   async (format, file, entries) => {
     const now = await snapshotSamples(format)
     const golden = readGolden(file)
@@ -192,10 +199,13 @@ it.each([
   },
 )
 
-describe('a node that follows another', () => {
+describe('a replica of another node', () => {
   const frames = new Map(bodies('conversation.txt'))
 
-  /** Node b, and what it answers to node a. */
+  /**
+   * Opens node b as a replica of node a. Returns a function that delivers frames from node a and resolves to node b's
+   * answers.
+   */
   async function follower(): Promise<(...frames: readonly Uint8Array[]) => Promise<readonly Uint8Array[]>> {
     const { node } = await openNode(0, 1)
     node.fromA('bulk').handler?.frame(stageBody(1, LARGE.length, 0, LARGE))
@@ -209,10 +219,10 @@ describe('a node that follows another', () => {
     }
   }
 
-  it('takes the log that was written down, and hands it on', async () => {
+  it('accepts the recorded log records, and returns them for FETCH_TAIL', async () => {
     const ask = await follower()
     const records = [...frames].filter(([name]) => name.startsWith('log ')).map(([, record]) => record)
-    // What the leader does by itself has no sequence of its own there.
+    // Evictions and expiries were recorded with sequence 0, so they are sorted last before all records are renumbered.
     records.sort((a, b) => (a[2] || 255) - (b[2] || 255))
     for (const [i, record] of records.entries()) record[2] = i + 1
     const head = frames.get('REPLICATE head') ?? new Uint8Array(0)
@@ -222,7 +232,8 @@ describe('a node that follows another', () => {
     const [tail] = await ask(encodeFetchTail(fetch).slice(FRAME_HEADROOM))
     const r = new ByteReader(tail as Uint8Array, 1)
     expect([tail?.[0], decodeTailHead(r).status]).toEqual([FrameType.tail, TailStatus.entries])
-    // Up to the large value, which has to be sent before. Its place is that of the leader: partition and epoch are left out.
+    // The tail ends before the large value, which would have to be sent first. Its records equal the primary's records
+    // without the partition and the epoch.
     const entries = Buffer.concat(records.map((record) => record.subarray(2)))
     expect(r.remaining).toBeGreaterThan(200)
     expect(
@@ -230,7 +241,7 @@ describe('a node that follows another', () => {
     ).toBe(true)
   })
 
-  it('is brought up by what was written down', async () => {
+  it('catches up as a learner from the recorded SYNC frames', async () => {
     const ask = await follower()
     const names = ['SYNC_BEGIN of entries', 'SYNC_IDS', 'SYNC_RANGE', 'SYNC_END']
     const answers = await ask(...names.map((name) => frames.get(name) as Uint8Array))
@@ -239,7 +250,7 @@ describe('a node that follows another', () => {
   })
 })
 
-/** What a file holds in full. */
+/** Returns the names and bytes of the samples that a golden file records in full. */
 function bodies(file: string): (readonly [string, Uint8Array])[] {
   return [...readGolden(file)].flatMap(([name, line]) => {
     const bytes = bytesOf(line)

@@ -1,4 +1,4 @@
-/** What clients and nodes send of locks: protocol version 4, feature level 5. */
+/** Golden samples of the frames for locks, at protocol version 4 and feature level 5. */
 
 import type { CacheClient } from '../../../src/client/cache-client.ts'
 import type { Lock } from '../../../src/client/locks/lock.ts'

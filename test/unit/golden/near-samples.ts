@@ -1,4 +1,4 @@
-/** What nodes and clients tell each other of answers in near caches. */
+/** Golden samples of the frames that nodes and clients exchange to keep near caches up to date. */
 
 import { NearStream } from '../../../src/client/near/near-stream.ts'
 import { TaggedEntries } from '../../../src/client/near/tagged-entries.ts'
@@ -59,7 +59,7 @@ export function nearSamples(): readonly Sample[] {
   draft.tagCount = 1
   const entry = engine.put(draft)
 
-  /** One RESPONSE with what is written meanwhile. */
+  /** Builds a sample of a RESPONSE frame that contains the output of `write`. */
   const response = (name: string, write: () => void): Sample => {
     results.clear()
     results.uint8(FrameType.response)
@@ -78,12 +78,12 @@ export function nearSamples(): readonly Sample[] {
     response('kept in a coherent region', () => feed.track(replica, draft.hash, REQUEST_ID, entry, 0, 1)),
   ]
   unacknowledged.close()
-  // Like these notices, it follows a result.
+  // The timings of a traced operation are included here because they follow a result, as the notices above do.
   const times = response('times of a traced operation', () => writeTimes(results, REQUEST_ID, 0.25, 1.5))
   return [...samples, ...clientSamples(samples), times]
 }
 
-/** What a client answers that has read this. */
+/** Returns the frames that a client sends after it has processed `notices`. */
 function clientSamples(notices: readonly Sample[]): Sample[] {
   const stream = new NearStream({
     sentMs: (atMs) => atMs,

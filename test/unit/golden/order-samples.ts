@@ -1,4 +1,4 @@
-/** What protocol version 9 adds. */
+/** Golden samples of the frames that protocol version 9 adds. */
 
 import { ByteReader } from '../../../src/kernel/bytes.ts'
 import { openFrame } from '../../../src/wire/frames.ts'
