@@ -1,6 +1,6 @@
 /**
- * Static tokens: 256 random bits each, of which the configuration holds the SHA-256. Nobody can guess so many bits, so
- * a slow hash, as passwords need it, would only cost time.
+ * Creates and verifies static tokens. A token has 256 random bits, and the configuration holds only its SHA-256 hash.
+ * Nobody can guess that many bits, so a slow password hash would only cost time.
  */
 
 import { createHash, timingSafeEqual } from 'node:crypto'
@@ -8,7 +8,7 @@ import { CacheError } from '../kernel/errors.ts'
 import { type Random, randomHex } from '../kernel/random.ts'
 import type { Identity } from './identity.ts'
 
-/** Tells secret scanners and people what a string is. */
+/** The prefix by which secret scanners and people recognize a string as a token. */
 const TOKEN_PREFIX = 'rct_'
 const TOKEN_DIGITS = 64
 const HASH_PREFIX = 'sha256:'
@@ -16,9 +16,9 @@ const BEARER = /^bearer +([\x21-\x7e]+) *$/i
 const HASH: RegExp = /^sha256:[0-9a-f]{64}$/
 
 export interface StaticToken {
-  /** Of the caller. Several tokens may have the same name, while one replaces the other. */
+  /** The caller's name. Several tokens may share a name, which allows a new token to replace an old token gradually. */
   readonly name: string
-  /** `sha256:` and 64 hexadecimal digits. */
+  /** The hash of the token, written as `sha256:` followed by 64 hexadecimal digits. */
   readonly hash: string
   readonly roles: readonly string[]
 }
@@ -35,7 +35,7 @@ export function isTokenHash(text: string): boolean {
   return HASH.test(text)
 }
 
-/** Whether the text is a token, and not a name for one. */
+/** Returns whether the text looks like an actual token (static or JWT), as opposed to the name of a token. */
 export function isSecret(text: string): boolean {
   return text.startsWith(TOKEN_PREFIX) || /^eyJ[\w-]*\.[\w-]+\.[\w-]*$/.test(text)
 }
@@ -50,7 +50,10 @@ export class StaticTokens {
     }))
   }
 
-  /** Compares with every hash, so that the time says nothing about them. */
+  /**
+   * Returns the identity that belongs to a token. All configured hashes are compared, so that the timing reveals
+   * nothing about them.
+   */
   find(token: string): Identity | undefined {
     const hash = createHash('sha256').update(token).digest()
     let found: Identity | undefined
@@ -59,7 +62,10 @@ export class StaticTokens {
   }
 }
 
-/** The token in `authorization: Bearer TOKEN` (RFC 6750); empty if there is none. @throws CacheError UNAUTHENTICATED */
+/**
+ * Extracts the token from `authorization: Bearer TOKEN` (RFC 6750). Returns an empty string if `values` is empty.
+ * @throws CacheError UNAUTHENTICATED if the value is malformed
+ */
 export function bearerTokenOf(values: readonly string[], place: 'metadata' | 'header'): string {
   if (values.length === 0) return ''
   const token = values.length === 1 ? BEARER.exec(values[0] ?? '')?.[1] : undefined

@@ -1,17 +1,21 @@
 /**
- * The tag invalidations that a cluster has announced, as an importer has read them. They give each value its stamps without a
- * round trip (X12).
+ * The importer's local copy of the tag invalidations that the receiving cluster has announced. With this copy, the
+ * importer computes the write stamps of each value without a round trip (X12).
  *
- * Invariant: every announcement with an invalidation stamp up to `#highest` is here, or is covered by a later one for
- * ANY tag. So write stamps are safe however old this copy is: what it lacks has higher invalidation stamps.
+ * Invariant: every announcement with an invalidation stamp up to `#highest` is in the copy, or is covered by a later
+ * announcement for the wildcard tag ANY. Write stamps are therefore safe however old the copy is, because all missing
+ * announcements have higher invalidation stamps.
  */
 
 import { type Cursor, cursorOf, hasSeen, isAfter, type Position, START } from '../wire/site-changes.ts'
 import type { AnnouncementsAnswer, AnnouncementsPlace, Stamps } from '../wire/site-requests.ts'
 
-/** No tag is empty. */
+/** The wildcard that matches every tag. It cannot collide with a real tag, because tags are never empty. */
 export const ANY = ''
-/** Of one site. The older half then becomes one announcement for any tag. */
+/**
+ * The maximum number of announcements kept per site. Beyond it, the older half is merged into one announcement for the
+ * wildcard tag ANY.
+ */
 const TAGS_MAX = 16_384
 
 interface Announced {
@@ -21,24 +25,30 @@ interface Announced {
 }
 
 interface OfSite {
-  /** Positions ascend. */
+  /** The site's announcements, in ascending order of log position. */
   readonly all: Announced[]
   readonly lastOfTag: Map<string, Announced>
 }
 
 export class Announcements {
-  /** How far they have been read. */
+  /** The position up to which the cluster's announcements have been read. */
   place: AnnouncementsPlace = { generation: 0, record: 0 }
   readonly #sites = new Map<number, OfSite>()
-  /** Undefined until they have been read to the end once. */
+  /**
+   * The highest invalidation stamp that the cluster has reported, or undefined until the announcements have been read
+   * to the end once.
+   */
   #highest: number | undefined
 
-  /** The last announcement of each site. */
+  /** The log position of each site's latest announcement. */
   get cursors(): readonly Cursor[] {
     return [...this.#sites].map(([site, { all }]) => ({ ...(all.at(-1)?.position ?? START), site }))
   }
 
-  /** Answers may come in any order. @returns whether nothing is left to read */
+  /**
+   * Merges an answer of the cluster into this copy. Answers may arrive in any order.
+   * @returns whether all announcements have been read
+   */
   add(asked: AnnouncementsPlace, { place, lost, announced, highest }: AnnouncementsAnswer): boolean {
     const isSame = place.generation === this.place.generation
     if (place.generation === asked.generation && (!isSame || asked.record > this.place.record)) return false
@@ -58,7 +68,11 @@ export class Announcements {
     return highest !== undefined
   }
 
-  /** For a value with these tags that had seen so much. @returns undefined until they have been read */
+  /**
+   * Computes the write stamps of an imported value that has `tags`.
+   * @param seen the positions up to which the value's site knew the announcements when it wrote the value
+   * @returns undefined until the announcements have been read once
+   */
   stampsOf(seen: readonly Cursor[], tags: readonly string[]): Stamps | undefined {
     if (this.#highest === undefined) return undefined
     let ofOthers = this.#highest
@@ -76,7 +90,7 @@ export class Announcements {
     const known: OfSite = this.#sites.get(site) ?? { all: [], lastOfTag: new Map() }
     this.#sites.set(site, known)
     const { all, lastOfTag } = known
-    // A repeat.
+    // An announcement that is older than the site's latest announcement is a duplicate, and is ignored.
     if (isAfter(all.at(-1)?.position ?? START, one.position)) return
     lastOfTag.set(one.tag, one)
     if (all.push(one) <= TAGS_MAX) return
@@ -92,7 +106,7 @@ export class Announcements {
   }
 }
 
-/** The bytes of a tag as the key of a map. */
+/** Converts the bytes of a tag to a string that can be used as a map key. */
 export function nameOf(tag: Uint8Array): string {
   return Buffer.from(tag.buffer, tag.byteOffset, tag.length).toString('latin1')
 }

@@ -1,22 +1,25 @@
 /**
- * A bus takes the messages of a site to the other sites. To it they are opaque bytes.
+ * A bus carries the messages of one site to the other sites, and treats them as opaque bytes.
  *
- * It must keep the order of the messages that one site sends to another. It may repeat messages, and it may lose some: each
- * names the range of the log that it covers, and a heartbeat follows every second, so the receiver finds every gap. The
- * sender keeps its position in its own cluster, and moves it when `send` has resolved.
+ * The bus must preserve the order of the messages that one site sends to another. It may duplicate or lose messages.
+ * The receiver detects every gap, because each message names the log range that it covers and a heartbeat follows every
+ * second. The sender stores its log position in its own cluster, and advances it when `send` has resolved.
  */
 
 import type { Cache } from '../client/cache.ts'
 
 export interface Bus {
-  /** Called when this process is elected to synchronize the region. If it rejects, it is called again after a pause. */
+  /** Opens the bus when this process is elected to synchronize the region. A failed call is retried after a pause. */
   open(context: BusContext): Promise<BusConnection>
-  /** Of a bus that reaches the other clusters. `syncAcrossRegions` asks them what has arrived. */
+  /**
+   * Returns clients of the other sites' clusters, if this bus can reach them directly. `syncAcrossRegions` uses the
+   * clients to check which entries have arrived.
+   */
   clients?(region: string, site: string): SiteClients
 }
 
 export interface SiteClients {
-  /** Connects at the first call for a site. */
+  /** Returns the client for a site. The first call for each site creates the connection. */
   of(peer: BusContext['peers'][number]): Promise<Cache>
   close(): Promise<void>
 }
@@ -25,30 +28,41 @@ export interface BusContext {
   readonly region: string
   /** The name of this site. */
   readonly site: string
-  /** The other sites, with the addresses that `ringcache site add` has recorded. The bus is opened again when they change. */
+  /**
+   * The other sites, with the addresses that `ringcache site add` has recorded. The bus is opened again when they
+   * change.
+   */
   readonly peers: readonly { readonly name: string; readonly address: string }[]
-  /** Fires before `close` is called, also during `open`. */
+  /** Aborts before `BusConnection.close` is called. The signal can also abort while `Bus.open` is still running. */
   readonly signal: AbortSignal
   /**
-   * Imports a message into this site. Call it in the order of the messages; it need not be awaited before the next call.
-   * It retries for as long as it takes, and rejects only once `signal` has fired. Messages of this site itself, of other
-   * regions and of strangers are passed over.
+   * Imports a message into this site. Call this method in the order of the messages, with or without awaiting earlier
+   * calls. The import is retried until it succeeds, and rejects only after `signal` has aborted. Messages from this
+   * site itself, from unknown sites or for other regions are ignored.
    */
   receive(message: Uint8Array): Promise<void>
-  /** Makes a function like `receive` for the cluster of another site. */
+  /**
+   * Returns a function that works like `receive`, but imports into another site's cluster through the client `cache`.
+   */
   receiverAt(site: string, cache: Cache): (message: Uint8Array) => Promise<void>
-  /** Reports a failure that the bus gets over by itself. */
+  /** Reports a failure from which the bus recovers by itself. */
   report(error: unknown): void
 }
 
 export interface BusConnection {
-  /** Larger messages are sent in parts. */
+  /** The maximum size of a message on this bus. The sender splits larger messages into parts. */
   readonly messageBytesMax: number
-  /** How many calls of `send` may be under way for one site. With more than 1, a call must not fail while later ones succeed. */
+  /**
+   * The maximum number of concurrent `send` calls per site. If this is above 1, a call must not fail while later calls
+   * succeed.
+   */
   readonly inFlightMax: number
-  /** True: each message reaches all sites, and `send` gets no `site`. */
+  /** Whether every message reaches all sites. In that case, `send` is called with an undefined `site`. */
   readonly isBroadcast: boolean
-  /** Resolves once the site or the broker holds the message. If it rejects, the message is sent again after a pause. */
+  /**
+   * Sends a message, and resolves once the target site or the broker has it. After a rejection, the sender retries
+   * following a pause.
+   */
   send(message: Uint8Array, site: string | undefined): Promise<void>
   close(): Promise<void>
 }

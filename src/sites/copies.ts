@@ -1,7 +1,9 @@
 /**
- * `syncAcrossRegions`: has present entries sent again, a batch at a time, so that no queue overflows (X16).
+ * Implements `syncAcrossRegions`, which resends existing entries to the other sites. It works one batch at a time, so
+ * that no queue overflows (X16).
  *
- * The stream tells only that a site has got beyond a copy, which it may have dropped. So the sites are asked afterwards.
+ * The replication stream shows only that a site has processed an entry, not whether the site stored or dropped it. Each
+ * site is therefore asked afterwards whether it has the entry.
  */
 
 import type { Cache } from '../client/cache.ts'
@@ -27,13 +29,18 @@ import { missingSynchronizer } from './election.ts'
 import { clientOf, FAR, type Membership, SiteClient } from './site-client.ts'
 import type { SyncOptions, SyncProgress, SyncSelection } from './synchronizer-types.ts'
 
-/** At most 16 MiB of values. Larger ones go one by one. */
+/**
+ * The number of keys per batch, which amounts to at most 16 MiB of values. Large values are sent one at a time instead.
+ */
 const BATCH_KEYS = 256
 const DELIVERY_MS = 30_000
 
-/** It takes no part in the election: the active synchronizer sends. */
+/**
+ * Requests that entries be resent to other sites. The elected synchronizer does the sending, so this class takes no
+ * part in the election.
+ */
 export class Copies {
-  /** It has the prefix of the application's keys. */
+  /** The application's client. Unlike `#client`, it applies the application's key prefix. */
   readonly #cache: CacheClient<unknown>
   readonly #client: SiteClient
   readonly #bus: Bus
@@ -90,7 +97,7 @@ export class Copies {
     return progress
   }
 
-  /** What keeps all entries from being sent, if that is known. Never rejects. */
+  /** Returns the reason why no entries can be sent, or undefined if no reason is known. Never rejects. */
   obstacle(): Promise<string | undefined> {
     return missingSynchronizer(this.#client)
   }
@@ -123,7 +130,10 @@ export class Copies {
     throw new CacheError('TIMEOUT', text, { cause })
   }
 
-  /** True, too, if the site can't be asked: the bus does not reach it, or this caller may not read there. */
+  /**
+   * Returns whether a site has the key. Also returns true if the site cannot be asked, because the bus does not reach
+   * its cluster or the caller may not read there.
+   */
   async #holds(site: SiteMember, key: string, options: CallOptions): Promise<boolean> {
     if (this.#others === undefined) return true
     try {
@@ -139,7 +149,10 @@ export class Copies {
   }
 }
 
-/** The own site may be among the names, so that all sites can use one list. */
+/**
+ * Resolves site names to the sites to send to. The local site's name is accepted and skipped, so that all sites can use
+ * the same list.
+ */
 function targetsOf({ sites, self }: Membership, names: readonly string[] | undefined): SiteMember[] {
   const others = sites.members.filter((member) => member !== self)
   if (names === undefined) return others

@@ -7,14 +7,22 @@ import { CacheError, invalidArgument } from '../kernel/errors.ts'
 import { ignoredArguments } from '../kernel/option-checks.ts'
 import type { Bus, BusConnection, BusContext, SiteClients } from './bus.ts'
 
-/** `host:port,host:port`, with or without `ringcache://` before it; the options of `connect`; or a client, which stays open. */
+/**
+ * How to reach another site: addresses as `host:port,host:port` with an optional `ringcache://` prefix, options for
+ * `connect`, or an existing client, which the bus never closes.
+ */
 export type DirectSite = string | ConnectOptions | Cache
 
-/** Enough for a message every few milliseconds across the globe. */
+/**
+ * The maximum number of unacknowledged messages per site. It allows a message every few milliseconds even on
+ * intercontinental links.
+ */
 const IN_FLIGHT_MAX = 128
 
 /**
- * @param sites by name. One that is left out is reached at the address that `ringcache site add` has recorded
+ * Creates a bus that connects directly to the clusters of the other sites.
+ * @param sites how to reach each site, by name. An omitted site is reached at the address that `ringcache site add` has
+ * recorded.
  * @param shared options of `connect` for all sites, such as `tls` and `auth`
  */
 export function direct(sites: Readonly<Record<string, DirectSite>> = {}, shared: ConnectOptions = {}): Bus {
@@ -64,7 +72,10 @@ class DirectClients implements SiteClients {
   readonly #given: ReadonlyMap<string, DirectSite>
   readonly #shared: ConnectOptions
   readonly #region: string
-  /** By name and address. A failure is final: the options are wrong. */
+  /**
+   * The opened clients, by site name and address. Failures are cached too, because a lazy `connect` fails only for
+   * invalid options.
+   */
   readonly #opened = new Map<string, Promise<Cache>>()
 
   constructor(given: ReadonlyMap<string, DirectSite>, shared: ConnectOptions, region: string) {

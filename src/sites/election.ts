@@ -1,6 +1,7 @@
 /**
- * Elects one synchronizer in a site by a lock (X4). Two at a time do no harm, and one that stops loses its queues. So the
- * elected one goes on while its cluster does not answer, and stops only once another has the lock.
+ * Elects one synchronizer per site by means of a lock (X4). Two active synchronizers do no harm, whereas a synchronizer
+ * that stops loses its queues. The elected synchronizer therefore keeps running while its cluster does not answer, and
+ * stops only once another process holds the lock.
  */
 
 import { CacheClient } from '../client/cache-client.ts'
@@ -10,7 +11,10 @@ import { rest, type Services, type SiteClient } from './site-client.ts'
 const LOCK_KEY = 'ringcache:sites'
 const LOCK_MS = 2000
 const STEP_MS = 500
-/** A lock that this process has lost ends at the node within this time. */
+/**
+ * How long the lock must appear taken before this process steps down. Until then, the node may just still hold this
+ * process's own lost lock.
+ */
 const TAKEN_MS = 1.5 * LOCK_MS
 
 export class Election {
@@ -19,7 +23,7 @@ export class Election {
   readonly #services: Services
   readonly #changed: () => void
   #lock: Lock | undefined
-  /** Since when the lock has been in other hands. */
+  /** The time since which the lock has appeared to be held by another process. */
   #takenMs: number | undefined
 
   constructor(client: SiteClient, services: Services, changed: () => void) {
@@ -28,7 +32,10 @@ export class Election {
     this.#changed = changed
   }
 
-  /** Runs until the signal fires. `changed` is called after each step. */
+  /**
+   * Takes part in the election until the signal aborts. Calls `changed` after each attempt to acquire or extend the
+   * lock.
+   */
   async run(): Promise<void> {
     const { signal, report } = this.#services
     while (!signal.aborted) {
@@ -38,7 +45,7 @@ export class Election {
       this.#changed()
       await rest(this.#services, STEP_MS)
     }
-    // It runs out otherwise.
+    // A failure to release the lock is ignored, because the lock then expires by itself.
     await this.#lock?.release({ timeout: STEP_MS }).catch(() => {})
   }
 
@@ -50,7 +57,8 @@ export class Election {
     if (membership === undefined) return
     const cache = new CacheClient(core, calls.region)
     this.#lock = await cache.tryLock(LOCK_KEY, { ttl: LOCK_MS })
-    // A partition that has started over grants no lock for half a minute. Changes can't wait so long.
+    // If the lock is refused but nobody holds it, this process counts as elected. A partition that has lost its data
+    // grants no lock for 30 s, and changes cannot wait that long.
     const isTaken = this.#lock === undefined && (await cache.locks.find(LOCK_KEY)) !== undefined
     const nowMs = core.clock.nowMs()
     this.#takenMs = isTaken ? (this.#takenMs ?? nowMs) : undefined
@@ -58,7 +66,10 @@ export class Election {
   }
 }
 
-/** Says so if no synchronizer has the lock. Returns undefined if one has it, or if the cluster does not tell. */
+/**
+ * Returns a message for the operator if no synchronizer holds the lock. Returns undefined if the lock is held or the
+ * query fails.
+ */
 export function missingSynchronizer({ core, calls }: SiteClient): Promise<string | undefined> {
   const text = `no synchronizer of the region ${calls.region.name} is active in this site: start one with \`ringcache site sync\``
   return new CacheClient(core, calls.region).locks.find(LOCK_KEY).then(

@@ -1,11 +1,12 @@
 /**
- * Imports the sections of one site into another cluster, without waiting for one call before the next (X4).
+ * Imports the changes of one site into another cluster, with pipelined calls (X4). Changes arrive in sections, each of
+ * which covers a range of one partition's stream of changes.
  *
- * Invariant: a section is called *first* only if all earlier ones of its stream are imported. So one that overtakes
- * another, as after a retry, is sent again and never taken for a gap.
+ * Invariant: a section is sent with `isFirst` only if all earlier sections of its stream have been imported. A section
+ * that overtakes another, for example after a retry, is therefore sent again and never mistaken for a gap.
  *
- * The bytes under way are limited by a window that follows the speed of the link. With more, calls would time out while they
- * wait behind each other, and their retries would take the link from the rest.
+ * The bytes in flight are limited by a window that adapts to the speed of the link. Without the window, queued calls
+ * would time out, and their retries would take bandwidth from the other calls.
  */
 
 import { Mutation } from '../client/calls/mutation.ts'
@@ -20,11 +21,13 @@ import { encode, IMPORT_REQUEST, type ImportedSection, NO_STAMPS } from '../wire
 import { FAR, rest, restAfter, type Services, type SiteClient } from './site-client.ts'
 import { TagImporter } from './tag-importer.ts'
 
-/** A call ends before the section with which it would exceed this. */
+/**
+ * The size limit for the sections that share one import call. A section that would exceed the limit starts a new call.
+ */
 const CALL_BYTES = 128 * 1024
 const WINDOW_BYTES_MIN = 2 * CALL_BYTES
 const WINDOW_BYTES_MAX = 8 * 1024 * 1024
-/** A call that fails, or takes longer, halves the window. */
+/** An import call that fails, or takes longer than this, halves the window of bytes in flight. */
 const SLOW_CALL_MS = 2000
 const RETRY_MS = 10
 const UPLOAD_OPTIONS = { timeout: 30_000 }
@@ -39,7 +42,9 @@ interface Item {
 
 interface Stream {
   readonly items: Item[]
-  /** After a failure nothing is sent until all calls are back. */
+  /**
+   * Set after a failed import. No further section of this stream is sent until all its outstanding calls have returned.
+   */
   isBlocked: boolean
 }
 
@@ -51,7 +56,7 @@ export class Importer {
   readonly #origin: Origin
   readonly #tags: TagImporter
   readonly #streams = new Map<number, Stream>()
-  /** Those that may have something to send. */
+  /** The streams that may have sections ready to send. */
   readonly #due = new Set<Stream>()
   #failures = 0
   #windowBytes = 4 * WINDOW_BYTES_MIN
@@ -64,7 +69,7 @@ export class Importer {
     this.#tags = new TagImporter(client, services, origin, () => this.flush())
   }
 
-  /** @param done called once it is imported */
+  /** Queues a section for import. @param done called once the section has been imported */
   add(section: Section, bytes: number, done: () => void): void {
     if (section.stream === this.#origin.partitionCount) {
       this.#tags.add(section, done)
@@ -108,12 +113,13 @@ export class Importer {
     try {
       return this.#client.byPrimary(ready, ({ section }) => section.stream)
     } catch {
-      // The cluster lacks the region. The call fails, and says so.
+      // Grouping fails if the cluster lacks the region. The sections are then sent as one group, so that the import
+      // call reports the error.
       return [ready]
     }
   }
 
-  /** The sections of the stream that can be sent now. */
+  /** Returns the sections of the stream that can be sent now, and marks them as sent. */
   #ready(stream: Stream): Ready[] {
     const ready: Ready[] = []
     this.#due.delete(stream)
@@ -128,10 +134,12 @@ export class Importer {
         this.#due.add(stream)
         break
       }
-      // An upload takes its own time, so nothing shares the way with it.
+      // A section with a large value is never in flight together with another section of its stream, because its upload
+      // travels separately and at a different speed.
       const before = stream.items[i - 1]
       if (before !== undefined && (isLarge(item.section) || isLarge(before.section))) break
-      // Only a first section may show a gap. Sent with those before it, all of them would be refused again and again.
+      // A section after a gap waits until it is the first of its stream, because only a first section may reveal a gap.
+      // Sending it with earlier sections would get all of them refused repeatedly.
       if (before !== undefined && isAfter(item.section.from, before.section.to)) break
       item.isSent = true
       this.#sentBytes += item.bytes
@@ -141,7 +149,10 @@ export class Importer {
     return ready
   }
 
-  /** @param call resolves to the streams whose sections are imported */
+  /**
+   * Runs one import call, and queues the sections that were not imported for a retry.
+   * @param call resolves to the streams whose sections were imported
+   */
   async #carryOut(sections: readonly Ready[], call: () => Promise<ReadonlySet<number>>): Promise<void> {
     let imported: ReadonlySet<number> = new Set()
     let failure: { readonly error: unknown } | undefined
@@ -217,7 +228,7 @@ export class Importer {
   }
 }
 
-/** IMPORT_UPLOADED */
+/** The operation IMPORT_UPLOADED, which imports a change whose large value is uploaded separately. */
 class UploadedImport extends Mutation {
   readonly #request: Uint8Array
 
@@ -232,7 +243,7 @@ class UploadedImport extends Mutation {
   }
 }
 
-/** Joins sections that follow each other in a stream, since a primary reads its backlog once for each. */
+/** Merges consecutive sections of the same stream, because the receiving primary scans its backlog once per section. */
 function joined(sections: readonly ImportedSection[]): ImportedSection[] {
   const all: ImportedSection[] = []
   for (const next of sections) {
@@ -251,7 +262,11 @@ function joined(sections: readonly ImportedSection[]): ImportedSection[] {
   return all
 }
 
-/** In a new epoch the partition may have started over, and then its changes have seen less than earlier ones. */
+/**
+ * Returns whether a section directly follows `last` in the same stream and epoch. Sections of different epochs are not
+ * merged: the partition may have restarted its log, and its new changes then know of fewer remote changes than its
+ * earlier changes did.
+ */
 function continues(last: Section, { stream, from, to }: Section): boolean {
   return (
     stream === last.stream && to.epoch === last.to.epoch && !isAfter(from, last.to) && !isAfter(last.to, from)

@@ -1,4 +1,4 @@
-/** ringcache/sites: keeps a region alike in independent clusters. */
+/** The entry point `ringcache/sites`, which keeps a region synchronized across independent clusters. */
 
 export type { SiteLinkStatus } from '../wire/site-status.ts'
 export type { Bus, BusConnection, BusContext, SiteClients } from './bus.ts'

@@ -1,8 +1,9 @@
 /**
- * The sections that wait for one site, or for the broker (X8).
+ * Queues the sections (ranges of changes) that wait to be sent to one site or to the broker (X8).
  *
- * The queue is bounded. Beyond its bound, streams *collapse* one by one: all their sections become one that removes the names
- * which they had. A stream with too many names is given up, and its next section shows the receiver a gap.
+ * When the queue exceeds its size limit, its streams are *collapsed* one by one: all sections of a stream are replaced
+ * by a single section that only removes the affected keys and tags. If even that section is too large, it is discarded,
+ * and the receiver detects a gap at the stream's next section.
  */
 
 import { ByteWriter } from '../kernel/bytes.ts'
@@ -23,20 +24,26 @@ import {
 import { decode, encode } from '../wire/site-requests.ts'
 import { persist, type Services } from './site-client.ts'
 
-/** The names of one stream are imported as one record. */
+/**
+ * The maximum size of a stream's queue after it has been reduced to removals. The receiver imports these removals as
+ * one log record.
+ */
 const NAMES_BYTES_MAX = 128 * 1024
 const NAMES_BYTES_MIN = 1024
-/** The stream of tags may keep more, since a gap in it clears the whole region. */
+/**
+ * The stream of tag invalidations has a higher limit than NAMES_BYTES_MAX, because a gap in this stream clears the
+ * whole region.
+ */
 const TAGS_BYTES_MAX = 1024 * 1024
-/** The memory of a queued section, besides its bytes. */
+/** The memory overhead of a queued section, in addition to its encoded bytes. */
 const OVERHEAD_BYTES = 256
 
-/** An encoded section. */
+/** An encoded section of changes that waits to be sent. */
 export interface Queued {
   readonly stream: number
   readonly to: Position
   readonly bytes: Uint8Array
-  /** When it began to wait. */
+  /** The time at which the section was queued. */
   readonly sinceMs: number
 }
 
@@ -50,9 +57,9 @@ export interface OutboxOptions {
   readonly streams: number
   readonly bytesMax: number
   readonly inFlightMax: number
-  /** A message ends before the section with which it would exceed this. */
+  /** The size limit of a message. A section that would exceed the limit starts the next message. */
   readonly messageBytes: number
-  /** Resolves once the list of sections has arrived. */
+  /** Sends a list of encoded sections, and resolves once they have been delivered. */
   send(sections: Uint8Array): Promise<void>
 }
 
@@ -63,12 +70,12 @@ export function queued(section: Section, sinceMs: number): Queued {
 export class Outbox {
   readonly #services: Services
   readonly #options: OutboxOptions
-  /** By stream, in the order in which they began to wait. */
+  /** The queued sections by stream number. The stream that has waited longest comes first. */
   readonly #queues = new Map<number, Queued[]>()
   readonly #delivered: Position[] = []
   #bytes = 0
   readonly #inFlight = new Set<Message>()
-  /** The stream that has collapsed last. */
+  /** The stream that was last passed to `#collapse`. Streams are collapsed in round-robin order. */
   #collapsed = 0
 
   constructor(services: Services, options: OutboxOptions) {
@@ -80,7 +87,7 @@ export class Outbox {
     return this.#bytes
   }
 
-  /** The age of the oldest section that has not arrived. */
+  /** The age of the oldest section that has not been delivered yet. */
   get waitedMs(): number {
     const nowMs = this.#services.core.clock.nowMs()
     let oldestMs = nowMs
@@ -106,7 +113,7 @@ export class Outbox {
     }
   }
 
-  /** Sends as much as may be under way. */
+  /** Sends queued sections until `inFlightMax` messages are in flight. */
   flush(): void {
     while (
       this.#queues.size > 0 &&
@@ -125,7 +132,8 @@ export class Outbox {
   #take(): Queued[] {
     const taken: Queued[] = []
     let bytes = 0
-    // Values wait at the receiver for the tag invalidations that they have seen, so those go first.
+    // The stream of tag invalidations, which has the last number, is sent first. The receiver holds values back until
+    // it has the invalidations that preceded them.
     for (const stream of [this.#options.streams - 1, ...this.#queues.keys()]) {
       const queue = this.#queues.get(stream) ?? []
       let count = 0
@@ -168,14 +176,15 @@ export class Outbox {
       ),
       queue[0]?.sinceMs ?? 0,
     )
-    // All keys together take at most half of the queue, so that collapsing frees much.
+    // The collapsed streams of keys may together fill at most half of the queue, so that collapsing frees a substantial
+    // amount.
     const share = Math.min(NAMES_BYTES_MAX, Math.max(NAMES_BYTES_MIN, bytesMax / 2 / streams))
     const ofTags = stream === streams - 1 ? Math.min(TAGS_BYTES_MAX, bytesMax / 8) : 0
     if (names.bytes.length <= Math.max(share, ofTags)) this.#push(names)
   }
 }
 
-/** It keeps none of the sections in memory. */
+/** Copies the sections into one message. The message keeps no reference to them, so their memory can be freed. */
 function messageOf(sections: readonly Queued[]): Message {
   const w = new ByteWriter(sections.reduce((bytes, section) => bytes + section.bytes.length, 0))
   for (const { bytes } of sections) w.raw(bytes)
@@ -194,12 +203,15 @@ function costOf({ bytes }: Queued): number {
   return bytes.length + OVERHEAD_BYTES
 }
 
-/** One section that removes whatever these concern. What precedes a gap among them is left out: the gap removes it. */
+/**
+ * Builds one section that removes everything that the given sections change. Sections before a gap are omitted, because
+ * the receiver clears that data when it detects the gap.
+ */
 function namesOf(all: readonly Section[], keepsNames: boolean): Section {
   const sections = all.slice(
     all.findLastIndex(({ from }, i) => i === 0 || isAfter(from, all[i - 1]?.to ?? START)),
   )
-  // The last section always qualifies or follows one that does, so there is at least one.
+  // `sections` is never empty, because `findLastIndex` above matches at least index 0.
   const [first, last] = [sections[0] as Section, sections.at(-1) as Section]
   const removals = new Map<string, SiteChange>()
   for (const change of sections.flatMap(({ changes }) => changes)) {

@@ -1,4 +1,7 @@
-/** Turns the messages of a bus into imports: joins their parts, and passes over those that are not for this cluster. */
+/**
+ * Turns the messages of a bus into imports. It reassembles multi-part messages, and ignores messages that are not meant
+ * for this cluster.
+ */
 
 import { ByteReader } from '../kernel/bytes.ts'
 import { abortedError, CacheError } from '../kernel/errors.ts'
@@ -7,12 +10,14 @@ import { decode } from '../wire/site-requests.ts'
 import { Importer } from './importer.ts'
 import type { Services, SiteClient } from './site-client.ts'
 
-/** More than the largest value that a cluster can be configured for. */
+/**
+ * The maximum size of a reassembled message. It exceeds the largest value size that a cluster can be configured for.
+ */
 const MESSAGE_BYTES_MAX = 512 * 1024 * 1024
 
 interface Source {
   readonly importer: Importer
-  /** The parts of a message so far. */
+  /** The parts received so far of a multi-part message. */
   parts: SiteMessage[]
 }
 
@@ -20,7 +25,7 @@ export class Receiver {
   readonly #client: SiteClient
   readonly #services: Services
   readonly #takes: (message: SiteMessage) => boolean
-  /** By the id of the site. */
+  /** The import state of each sending site, by site id. */
   readonly #sources = new Map<number, Source>()
   readonly #waiting = new Set<(error: unknown) => void>()
 
@@ -35,7 +40,10 @@ export class Receiver {
     signal.addEventListener('abort', stop, { once: true })
   }
 
-  /** Resolves once the message is imported. One that can't be read is reported, and leaves a gap. */
+  /**
+   * Imports a message, and resolves once that is done. A malformed message is reported and skipped, which leaves a gap
+   * in its streams.
+   */
   async receive(bytes: Uint8Array): Promise<void> {
     const { signal, report } = this.#services
     if (signal.aborted) throw abortedError(signal)
@@ -60,7 +68,11 @@ export class Receiver {
     })
   }
 
-  /** @returns undefined if it is passed over, or more parts follow. @throws CacheError PROTOCOL_ERROR */
+  /**
+   * Decodes a message into its sections.
+   * @returns undefined if the message is ignored, or if more of its parts are still to come
+   * @throws CacheError PROTOCOL_ERROR
+   */
   #read(bytes: Uint8Array): Read | undefined {
     const message = decode(SITE_MESSAGE, bytes)
     if (!this.#takes(message)) return undefined
@@ -88,7 +100,7 @@ export class Receiver {
           'PROTOCOL_ERROR',
           `a message has the stream ${section.stream}, which does not exist`,
         )
-      // Malformed tags would stop the importer.
+      // The tags are parsed here only to validate them, because malformed tags would later stop the importer.
       for (const { value } of section.changes) if (value !== undefined) tagsOf(value)
       sections.push({ section, bytes: r.at - start })
     }

@@ -2,10 +2,11 @@
  * Reads the changes of this site from its nodes, and queues them for the other sites (X2, X4, X8).
  *
  * Invariants:
- * - Each stream is asked for by one request at a time, and its sections follow each other without a gap, unless the nodes
- *   have lost changes.
- * - Reading never waits for the link.
- * - All sites are sent the same positions. So whatever one of them logs with a position, the others will have seen.
+ * - Each stream of changes is read by one request at a time. Its sections follow each other without a gap, unless the
+ *   nodes have lost changes.
+ * - Reading never waits for the link to another site.
+ * - All sites are sent the same log positions. Any position that one site records in its log will therefore also reach
+ *   the other sites.
  */
 
 import type { Link } from '../client/calls/pending.ts'
@@ -54,26 +55,32 @@ import {
 } from './site-client.ts'
 
 const HEARTBEAT_MS = 1000
-/** So long a node may wait for a change before it answers. */
+/** How long a node may wait for a change before it answers a FEED request. */
 const WAIT_MS = 250
-/** Between two requests, so that changes share messages. */
+/** The pause between two FEED requests, which lets several changes share a message. */
 const PAUSE_MS = 20
-/** So long values wait for the stream of tags to be read. */
+/** The maximum time for which values are held back until the tag invalidations that precede them have been read. */
 const TAGS_WAIT_MS = 100
 const FEED_TIMEOUT: Backoff = { firstMs: 1500, maxMs: 12_000 }
-/** Room in a message for all but its sections. */
+/** The bytes that each message reserves for its header, that is, everything except its sections. */
 const ENVELOPE_BYTES = 512
-/** A bus that takes one message at a time gets larger ones, since each costs a round trip. */
+/**
+ * The usual size limit of a message. A bus that sends one message at a time gets up to LONE_MESSAGE_BYTES_MAX instead,
+ * because each message costs a round trip.
+ */
 const MESSAGE_BYTES = 128 * 1024
 const LONE_MESSAGE_BYTES_MAX = 1024 * 1024
 
 interface Stream {
   place: FeedPlace
-  /** The end of its last section. */
+  /** The log position at which the stream's last queued section ends. */
   sent: Position
-  /** 0: it has not been read yet. */
+  /** The wall-clock time up to which the stream's changes have been read, or 0 before the first read. */
   asOfMs: number
-  /** For reading it. Its primary may be slower than others. */
+  /**
+   * The adaptive timeout for reading this stream. Each stream has its own timeout, because its primary may be slower
+   * than other nodes.
+   */
   readonly limit: GrowingLimit
 }
 
@@ -89,9 +96,9 @@ export class Sender {
   readonly #services: Services
   readonly #options: SenderOptions
   readonly #streams: readonly Stream[]
-  /** By site; `*` for a broadcast. */
+  /** The outgoing queues by site name. A broadcast bus has a single queue named `*`. */
   readonly outboxes: ReadonlyMap<string, Outbox>
-  /** Those that no request is under way for. */
+  /** The streams that have no read request in flight. */
   readonly #idle: Set<Stream>
   #tagsSeen: readonly Cursor[] = []
 
@@ -126,7 +133,7 @@ export class Sender {
     )
   }
 
-  /** Runs until the signal fires. */
+  /** Reads changes and sends heartbeats until the signal aborts. */
   async run(): Promise<void> {
     while (!this.#services.signal.aborted) {
       this.#goOn(0)
@@ -142,7 +149,7 @@ export class Sender {
   }
 
   #goOn(failures: number): void {
-    // The region may be gone. This sender is stopped in a moment then.
+    // `membership` is undefined if the region no longer exists. In that case, this sender is about to be stopped.
     if (this.#services.signal.aborted || this.#idle.size === 0 || this.#client.membership === undefined)
       return
     const groups = this.#client.byPrimary(this.#idle, ({ place }) => place.stream)
@@ -163,7 +170,7 @@ export class Sender {
       if (!answer.parts.some(({ state }) => state === 'behind')) await rest(this.#services, PAUSE_MS)
     } catch (error) {
       if (toCacheError(error).code === 'TIMEOUT') for (const { limit } of group) limit.timedOut(limitMs)
-      // The nodes keep changes for a short time only, so the pause stays short.
+      // The backoff is capped early, because the nodes keep changes only for a short time.
       await restAfter(this.#services, error, Math.min(failures, 3))
       failed = failures + 1
     }
@@ -209,7 +216,7 @@ export class Sender {
   }
 
   async #take(group: readonly Stream[], { wallMs, parts, tagsSeen, conflicts }: FeedAnswer): Promise<void> {
-    // The answer of a cluster that has replaced this one says nothing about these streams.
+    // The answer is ignored if the cluster has been replaced by a new cluster, whose log is unrelated to these streams.
     if (this.#client.membership?.origin.clusterId !== this.#options.membership.origin.clusterId) return
     await this.#afterInvalidations(group, parts)
     const byStream = new Map(parts.map((part) => [part.place.stream, part]))
@@ -235,7 +242,10 @@ export class Sender {
     for (const conflict of conflicts) this.#options.conflict(conflict)
   }
 
-  /** An invalidation that arrived after a value which follows it would remove that value. Another node may have it to tell. */
+  /**
+   * Waits briefly until the tag invalidations that precede these values have been queued, since they may be read from a
+   * different node. An invalidation that arrived after a newer value would remove that value.
+   */
   async #afterInvalidations(group: readonly Stream[], parts: readonly FeedPart[]): Promise<void> {
     const { site, partitionCount } = this.#options.membership.origin
     const tags = this.#streams[partitionCount]
@@ -263,7 +273,7 @@ export class Sender {
     for (const outbox of this.outboxes.values()) outbox.add(bytes)
   }
 
-  /** A large value gets a section of its own. */
+  /** Queues changes that include large values. Each large value is fetched and put into a separate section. */
   async #addWithLarge(stream: Stream, part: FeedPart): Promise<void> {
     let { from } = part
     let small: SiteChange[] = []
@@ -281,7 +291,10 @@ export class Sender {
     this.#add(stream, undefined, part.to, small)
   }
 
-  /** @returns undefined if the entry has another value by now */
+  /**
+   * Fetches the large value of a change.
+   * @returns the change with its value, or undefined if the entry no longer has that value
+   */
   async #withValue(change: SiteChange, version: Position): Promise<SiteChange | undefined> {
     const { core, calls } = this.#client
     const { router, clock, signals } = core
@@ -297,7 +310,7 @@ export class Sender {
       core.deadline(FAR),
       undefined,
     )
-    // The opcode and the codec determine the type of the result.
+    // The cast is safe, because `getEntry` with a `RawValueCodec` returns an `Entry<RawValue>`.
     const entry = (await calls.send(read, undefined)) as Entry<RawValue> | undefined
     if (entry === undefined || change.value === undefined) return undefined
     const { partitionEpoch, sequence } = entry.valueVersion

@@ -1,4 +1,7 @@
-/** A region in one cluster, as a synchronizer uses it: all its keys, whatever the prefix and format of the client. */
+/**
+ * Gives a synchronizer access to all keys of a region in one cluster, ignoring the key prefix and value format of the
+ * application's client.
+ */
 
 import type { Cache } from '../client/cache.ts'
 import { CacheClient } from '../client/cache-client.ts'
@@ -13,23 +16,23 @@ import { sleep } from '../kernel/sleep.ts'
 import { isLinked, type RegionSites, type SiteMember } from '../topology/sites.ts'
 import type { Origin } from '../wire/site-changes.ts'
 
-/** For calls that may cross the link. */
+/** The options for calls that may go to another site, and therefore need a long timeout. */
 export const FAR: CallOptions = { timeout: 10_000 }
 const RETRY: Backoff = { firstMs: 20, maxMs: 1000 }
 
-/** The place of a cluster among the sites of a region. */
+/** The sites that share a region, and which of these sites this cluster is. */
 export interface Membership {
   readonly sites: RegionSites
   readonly self: SiteMember
   readonly origin: Origin
 }
 
-/** What the parts of a running synchronizer share. */
+/** The services that all components of a running synchronizer share. */
 export interface Services {
-  /** Of the own site. Its clock and timers are used for everything. */
+  /** The core of the local site's client. The synchronizer uses its clock and timers for all work. */
   readonly core: ClientCore
   readonly signal: AbortSignal
-  /** Never throws. */
+  /** Reports an error to the application. Never throws. */
   report(error: unknown): void
 }
 
@@ -37,13 +40,16 @@ export class SiteClient {
   readonly core: ClientCore
   readonly calls: RegionCalls
 
-  /** @throws CacheError INVALID_ARGUMENT unless it is a client of ringcache */
+  /** @throws CacheError INVALID_ARGUMENT if `cache` is not a ringcache client */
   constructor(cache: Cache, region: string) {
     this.core = clientOf(cache).core
     this.calls = new RegionCalls(this.core, new RegionHandle(region, ''))
   }
 
-  /** Undefined while the region is unknown, or has no other sites. */
+  /**
+   * This cluster's membership in the region's list of sites, or undefined while the region is unknown or has no other
+   * sites.
+   */
   get membership(): Membership | undefined {
     const { router } = this.core
     const { region } = this.calls
@@ -66,7 +72,7 @@ export class SiteClient {
     return calls.send(call, options)
   }
 
-  /** Groups things by the primary of their stream. */
+  /** Groups items by the node that is the primary of their stream's partition. */
   byPrimary<T>(items: Iterable<T>, streamOf: (item: T) => number): T[][] {
     const { router } = this.core
     if (!router.hasTopology) return [[...items]]
@@ -80,13 +86,13 @@ export class SiteClient {
   }
 }
 
-/** @throws CacheError INVALID_ARGUMENT */
+/** Narrows `cache` to `CacheClient`. @throws CacheError INVALID_ARGUMENT for any other object */
 export function clientOf<V>(cache: Cache<V>): CacheClient<V> {
   if (cache instanceof CacheClient) return cache
   throw invalidArgument('give a client that `connect` has returned, or one of its regions')
 }
 
-/** Waits, but no longer than until the signal fires. */
+/** Sleeps for `ms`, but resolves early if the signal aborts. */
 export function rest({ core, signal }: Pick<Services, 'core' | 'signal'>, ms: number): Promise<void> {
   return sleep(core.scheduler, ms, signal).catch(() => {})
 }
@@ -97,7 +103,7 @@ export function restAfter(services: Services, error: unknown, failures: number):
   return rest(services, backoffMs(RETRY, failures, services.core.random))
 }
 
-/** Tries until it succeeds. @returns undefined once the signal has fired */
+/** Retries `attempt` with backoff until it succeeds. @returns its result, or undefined once the signal has aborted */
 export async function persist<T>(services: Services, attempt: () => Promise<T>): Promise<T | undefined> {
   for (let failures = 0; !services.signal.aborted; failures++) {
     try {

@@ -5,35 +5,47 @@ import type { SiteLinkStatus } from '../wire/site-status.ts'
 import type { Bus } from './bus.ts'
 
 export interface SynchronizerOptions {
-  /** The name of this site. If it is given, a cluster with another name in the region's list of sites is refused. */
+  /**
+   * The expected name of this site. If this is set, the synchronizer refuses a cluster that has a different name in the
+   * region's list of sites.
+   */
   readonly site?: string
-  /** Default `direct()`: to the addresses that `ringcache site add` has recorded. */
+  /**
+   * The transport between the sites. The default is `direct()`, which connects to the addresses that `ringcache site
+   * add` has recorded.
+   */
   readonly bus?: Bus
-  /** Gets the failures that the synchronizer gets over by retrying. Default: each becomes a warning of the process. */
+  /**
+   * Receives the errors from which the synchronizer recovers by retrying. By default, each error is emitted as a
+   * process warning.
+   */
   readonly onError?: (error: unknown) => void
-  /** Most bytes of changes that wait for one site. Beyond it only their keys are kept, and sent as deletes. Default 64 MiB. */
+  /**
+   * The maximum bytes of changes that are queued for one site. Beyond this limit, only the keys are kept, and they are
+   * sent as deletes. Default 64 MiB.
+   */
   readonly queueBytes?: number
 }
 
-/** One of two sets that did not know of each other. */
+/** One of two values that different sites wrote to the same key concurrently. */
 export interface ConflictingValue<V = unknown> {
   readonly site: string
   readonly value: V
-  /** Milliseconds since the Unix epoch, by the clock of its site. */
+  /** The time of the write in milliseconds since the Unix epoch, by the clock of the writing site. */
   readonly writtenAt: number
 }
 
-/** The winner, which all sites hold by now, and the loser. */
+/** The two values of a conflict: the winner, which all sites now hold, and the loser. */
 export type ConflictVersions<V = unknown> = readonly [
   winner: ConflictingValue<V>,
   loser: ConflictingValue<V>,
 ] & {
-  /** Of the entry in this site, after the conflict was decided. */
+  /** The version of the entry in this site after the conflict was decided. */
   readonly version: Version
 }
 
 export interface SyncOptions {
-  /** The names of the sites that get the entries. Default: all. */
+  /** The names of the sites that get the entries. By default, all other sites get them. */
   readonly regions?: readonly string[]
   /** Stops the call with ABORTED. */
   readonly signal?: AbortSignal
@@ -49,26 +61,36 @@ export type SyncSelection =
 
 export interface SyncProgress {
   /**
-   * Entries that have arrived: each of the sites holds the entry, or a newer one. A site that can't be asked, as behind Kafka or
-   * without the permission `read` there, counts once it or the broker has taken the message.
+   * The number of entries that have arrived, meaning that every target site holds the entry or a newer version. Some
+   * sites cannot be queried, for example behind Kafka or without the `read` permission there. An entry counts as
+   * arrived at such a site once the site or the broker has accepted the message.
    */
   readonly sent: number
-  /** Entries that a site does not hold afterwards: it had no room, or the key was removed meanwhile. */
+  /**
+   * The number of sent entries that a target site does not hold afterwards, because the site had no room or the key was
+   * removed meanwhile.
+   */
   readonly dropped: number
-  /** Keys without a fresh entry. */
+  /** The number of keys that were not sent because they have no fresh entry. */
   readonly skipped: number
-  /** Of the values that have arrived. */
+  /** The total size of the values that have arrived. */
   readonly bytes: number
 }
 
 export interface SynchronizerStatus {
   /** The name of this site. Empty while the region has no other sites. */
   readonly site: string
-  /** Whether this process is the one that sends and receives at present. */
+  /** Whether this process is currently the elected synchronizer, which sends and receives. */
   readonly isActive: boolean
-  /** For each site that sends to this one: the highest lag and the sum of the counts of all nodes that answer. */
+  /**
+   * The status of the link from each site that sends to this site. The lag is the maximum, and the counts are the sums,
+   * over all nodes that answer.
+   */
   readonly incoming: readonly SiteLinkStatus[]
-  /** What waits in this process, for each site, and the age of the oldest of it. A broadcast bus has one queue, named `*`. */
+  /**
+   * The size of this process's queue for each site, and the age of its oldest change. A broadcast bus has one queue,
+   * named `*`.
+   */
   readonly outgoing: readonly {
     readonly site: string
     readonly queuedBytes: number
@@ -76,21 +98,28 @@ export interface SynchronizerStatus {
   }[]
 }
 
-/** Sends the changes of a region to its other sites. Any number may run in a site: a lock elects one of them. */
+/**
+ * Sends the changes of a region to its other sites. Any number of synchronizers may run in a site, and a lock elects
+ * the active synchronizer.
+ */
 export interface Synchronizer<V = unknown> extends AsyncDisposable {
   /**
-   * Two sites have set a key without knowing of each other. The later set has won already. Only the active synchronizer of
-   * the site whose name sorts first is told. Returns the function that removes the listener.
+   * Listens for conflicts, in which two sites have set the same key concurrently. The later write has already won when
+   * the listener runs. The event is emitted only by the active synchronizer of the site whose name sorts first. Returns
+   * a function that removes the listener.
    */
   on(event: 'conflict', listener: (key: string, versions: ConflictVersions<V>) => unknown): () => void
-  /** Sets a merged value, with the tags and expiry of the winner. Resolves to false if the entry has changed since. */
+  /**
+   * Stores a merged value, with the tags and expiry of the conflict's winner. Resolves to false if the entry has
+   * changed since the conflict.
+   */
   resolveConflict(key: string, value: V, versions: ConflictVersions<V>): Promise<boolean>
   /**
-   * Sends present entries to the other sites, whatever their size. They replace no newer value and undo no delete. It works in
-   * any process, and resolves once the active synchronizer has delivered them.
+   * Sends existing entries of any size to the other sites, without replacing a newer value or undoing a delete there.
+   * This method works in any process, and resolves once the active synchronizer has delivered the entries.
    */
   syncAcrossRegions(what: SyncSelection, options?: SyncOptions): Promise<SyncProgress>
   status(): Promise<SynchronizerStatus>
-  /** Stops, and lets another process take over. Closing the client does the same. */
+  /** Stops this synchronizer, and lets another process take over. Closing the client has the same effect. */
   close(): Promise<void>
 }

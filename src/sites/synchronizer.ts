@@ -1,6 +1,7 @@
 /**
- * The synchronizer of a region. While it is elected and the region has other sites, it runs a *session*: the bus is open, a
- * sender reads, and receivers import. When the sites change, a new session begins where the nodes say that delivery had got to.
+ * The synchronizer of a region. While it is elected and the region has other sites, it runs a *session*, in which the
+ * bus is open, a sender reads changes, and receivers import changes. When the list of sites changes, a new session
+ * resumes from the positions that the nodes have recorded as delivered.
  */
 
 import { setMaxListeners } from 'node:events'
@@ -34,21 +35,22 @@ import type {
 } from './synchronizer-types.ts'
 
 const QUEUE_BYTES = 64 * 1024 * 1024
-/** Failures with the same code are reported so often at most. */
+/** The minimum interval between two reports of errors with the same code. */
 const REPORT_MS = 10_000
 
 type Listener<V> = (key: string, versions: ConflictVersions<V>) => unknown
 
 interface Session {
-  /** Of the membership. */
+  /** Identifies the cluster and the version of the site list for which the session was started. */
   readonly name: string
   readonly stop: AbortController
   readonly ended: Promise<void>
 }
 
 /**
- * Starts a synchronizer for the region of this client. It may start before the region has other sites.
- * @throws CacheError INVALID_ARGUMENT for a wrong option or region, UNKNOWN_REGION, and what keeps the client from its cluster
+ * Starts a synchronizer for the region of this client. The region need not have other sites yet.
+ * @throws CacheError INVALID_ARGUMENT for an invalid option or region, UNKNOWN_REGION, or the error that prevents the
+ * client from reaching its cluster
  */
 export async function synchronizer<V = unknown>(
   region: Cache<V>,
@@ -88,12 +90,12 @@ class RegionSynchronizer<V> implements Synchronizer<V> {
   readonly #election: Election
   readonly #elections: Promise<void>
   readonly #listeners = new Set<Listener<V>>()
-  /** By error code. */
+  /** The time at which each error code was last reported. */
   readonly #reportedMs = new Map<string, number>()
   readonly #forget: () => void
   #session: Session | undefined
   #sender: Sender | undefined
-  /** Of all earlier sessions. */
+  /** Resolves once all earlier sessions have ended. */
   #ended: Promise<unknown> = Promise.resolve()
 
   constructor(cache: CacheClient<V>, client: SiteClient, settings: Settings) {
@@ -140,7 +142,8 @@ class RegionSynchronizer<V> implements Synchronizer<V> {
     const answers = await Promise.allSettled(client.core.router.nodes.map((at) => client.ask({ ...ask, at })))
     const [first] = answers
     if (first?.status === 'rejected' && answers.every(({ status }) => status === 'rejected')) {
-      // The connections to a cluster that was replaced are closed, while the client goes on.
+      // CLOSED from a client that is still open means that the cluster was replaced, which closes the connections to
+      // the old cluster.
       if (toCacheError(first.reason).code === 'CLOSED' && client.core.status.state !== 'closed')
         throw new CacheError('UNAVAILABLE', 'the cluster was created anew during this call: try again')
       throw first.reason
@@ -176,17 +179,18 @@ class RegionSynchronizer<V> implements Synchronizer<V> {
   }
 
   #report(error: unknown): void {
-    // Calls fail before the event says why.
+    // Errors of a closed client are not reported. Its calls start to fail before the `closed` event stops this
+    // synchronizer.
     if (this.#cache.status === 'closed') return
     const { code } = toCacheError(error)
     const nowMs = this.#client.core.clock.nowMs()
     if (nowMs - (this.#reportedMs.get(code) ?? Number.NEGATIVE_INFINITY) < REPORT_MS) return
     this.#reportedMs.set(code, nowMs)
-    // The handler may throw, or be an async function that rejects.
+    // The promise catches both a synchronous throw of `onError` and the rejection of an async `onError`.
     new Promise((resolve) => resolve(this.#settings.onError(error))).catch(warn)
   }
 
-  /** Begins and ends sessions. */
+  /** Starts or stops the session to match the election result and the current list of sites. */
   #review(): void {
     const isWanted = this.#election.isElected && !this.#stop.signal.aborted
     const membership = isWanted ? this.#client.membership : undefined
@@ -203,7 +207,7 @@ class RegionSynchronizer<V> implements Synchronizer<V> {
       return
     }
     const stop = new AbortController()
-    // Every call that waits for a retry listens to it.
+    // The limit on listeners is lifted, because every call that waits for a retry adds a listener to this signal.
     setMaxListeners(0, stop.signal)
     const services = this.#services(stop.signal)
     const ended = this.#ended.then(() => this.#run(membership, services)).catch(services.report)
@@ -228,7 +232,8 @@ class RegionSynchronizer<V> implements Synchronizer<V> {
   #context({ sites, self }: Membership, services: Services): BusContext {
     const region = this.#cache.regionName
     const peers = sites.members.filter((member) => member !== self)
-    // A broker also has what was sent before this site joined.
+    // Accepts only messages for this region from a current peer. The check of `newestSite` skips messages from before
+    // this site joined, which a broker still delivers.
     const takes = ({ region: name, origin, newestSite }: SiteMessage): boolean =>
       name === region &&
       newestSite >= self.id &&
@@ -272,7 +277,7 @@ class RegionSynchronizer<V> implements Synchronizer<V> {
         if (!(error instanceof KeyFetchNeeded)) throw error
         value = await error.fetchKeyAndDecode()
       }
-      // The type of a region's values is the application's word.
+      // The cast is unchecked, because the application declares the type of the region's values.
       return { site, value: value as V, writtenAt: timeMs }
     }
     const versions = Object.assign([await decoded(winner), await decoded(loser)] as const, {

@@ -1,10 +1,12 @@
 /**
- * Carries out the tag invalidations of one site in another cluster, and gets the stamps for that site's values (X11, X12).
+ * Applies the tag invalidations of one site to another cluster, and computes the write stamps for that site's values
+ * (X11, X12).
  *
- * Invariant: the cursor of the stream of tags moves only after its invalidations are done.
+ * Invariant: the cursor of the tag stream advances only after the invalidations up to it have been applied.
  *
- * Stamps are safe at any time. A value waits only where an invalidation that it had seen would refuse or remove it: until that
- * is done, and the cluster has reported its invalidation stamps.
+ * Write stamps are safe whenever they are computed. A value is held back only if an invalidation that preceded it at
+ * its own site would otherwise refuse or remove it here. The value then waits until that invalidation is applied and
+ * the cluster has reported its invalidation stamps.
  */
 
 import { invalidateAnnounced } from '../client/searches/announced-tags.ts'
@@ -39,21 +41,26 @@ import {
 import { ANY, Announcements, nameOf } from './announcements.ts'
 import { FAR, persist, rest, type Services, type SiteClient } from './site-client.ts'
 
-/** A request with more bytes of tags would not fit into one frame. */
+/** The maximum bytes of tags per request, so that the request fits into one frame. */
 const PORTION_BYTES = 32 * 1024
-/** Between two readings of the announcements, while there are new ones. */
+/**
+ * The pause between two reads of the cluster's announced invalidations, as long as new announcements keep appearing.
+ */
 const PAUSE_MS = 50
-/** With more sections waiting, their invalidations share requests. */
+/**
+ * Once this many sections are waiting, `#invalidateEarly` is skipped, so that their invalidations are batched into
+ * shared requests.
+ */
 const EARLY_MAX = 64
 
 interface Waiting {
   readonly section: Section
-  /** Resolves after its first search: to true if it needs no second one. */
+  /** The result of `#invalidateEarly`, which is true if the section's tags need not be invalidated a second time. */
   readonly isDoneEarly: Promise<boolean> | false
   done(): void
 }
 
-/** Tags that share a request. None: the region is cleared. */
+/** The tags that are invalidated by one request. An empty list clears the whole region. */
 interface Portion {
   readonly tags: readonly Uint8Array[]
   readonly staleMs: number
@@ -66,21 +73,26 @@ export class TagImporter {
   readonly #stamped: () => void
   readonly #waiting: Waiting[] = []
   #isRunning = false
-  /** As the cluster has last reported it. */
+  /** The position up to which the tag stream has been imported, as last reported by the cluster. */
   #cursor: Position | undefined
   readonly #announcements = new Announcements()
-  /** By tag: the invalidations that have arrived and whose invalidation stamps are not known yet, the oldest first. */
+  /**
+   * The log positions of received invalidations whose invalidation stamps are not known yet, by tag and oldest first.
+   */
   readonly #pending = new Map<string, Position[]>()
-  /** While the region is cleared for a gap, all values wait. */
+  /** The number of running region clears caused by a gap in the tag stream. All values wait while this is above 0. */
   #clearings = 0
-  /** Of the other sites' invalidations: those that values have seen, and those whose invalidation stamps are known. */
+  /**
+   * Positions in the tag streams of sites other than the origin. `#wanted` covers the invalidations that preceded the
+   * imported values, and `#known` covers the invalidations whose stamps are known.
+   */
   #wanted: readonly Cursor[] = []
   #known: readonly Cursor[] = []
-  /** Without values, nothing is read. */
+  /** Whether any value has needed write stamps. Until then, the cluster's announcements are not read. */
   #hasValues = false
   #readings = 0
 
-  /** @param stamped called when values that have waited may have their stamps */
+  /** @param stamped called when `stampsOf` may now succeed for values that had to wait */
   constructor(client: SiteClient, services: Services, origin: Origin, stamped: () => void) {
     this.#client = client
     this.#services = services
@@ -97,7 +109,7 @@ export class TagImporter {
     if (!this.#isRunning) void this.#run()
   }
 
-  /** @returns undefined while the value has to wait */
+  /** Returns the write stamps for an imported value, or undefined while the value has to wait. */
   stampsOf(value: ChangedValue): Stamps | undefined {
     const { site } = this.#origin
     const { tagsSeen } = value
@@ -115,21 +127,23 @@ export class TagImporter {
     }
     if (!isKnown || this.#clearings > 0 || isPending(ANY) || tags.some(isPending)) return undefined
     const stamps = this.#announcements.stampsOf(tagsSeen, tags)
-    // It had not seen that invalidation, whose first search may be over before it is announced.
+    // The value gets stamp 0 if one of its tags has a pending invalidation that its writer did not know of.
+    // `#invalidateEarly` may finish such an invalidation before it appears in the announcements.
     return stamps !== undefined && tags.some((tag) => this.#pending.has(tag))
       ? { ...stamps, ofOwn: 0 }
       : stamps
   }
 
   /**
-   * Removes the entries after one crossing of the link, without waiting for an announcement. Write stamps need
-   * invalidation stamps above that of the announcement, so where values travel a second search follows it.
+   * Invalidates a section's tags without first announcing them, so that the entries vanish after a single trip across
+   * the link. If the sites replicate values, the tags are invalidated again after the announcement, because write
+   * stamps need the tags' invalidation stamps to be higher than the announcement's stamp.
    */
   #invalidateEarly({ to, changes }: Section): Promise<boolean> | false {
     const cursor = this.#cursor
     if (cursor === undefined || changes.length === 0 || this.#waiting.length >= EARLY_MAX) return false
     const announcement = { site: this.#origin.site, position: to, invalidationStamp: 0 }
-    // The second search makes up for a failure, and reports one that lasts.
+    // A failure is ignored here, because `#import` then repeats the invalidation and reports a persistent error.
     return this.#invalidate(announcement, portionsOf(changes, cursor)).then(
       () => this.#client.membership?.sites.mode === 'invalidate',
       () => false,
@@ -141,11 +155,12 @@ export class TagImporter {
       await invalidateAnnounced(this.#client.calls, announcement, tags, staleMs, FAR)
   }
 
-  /** Brings the announcements up to date. */
+  /** Reads the cluster's newly announced tag invalidations into `#announcements`. */
   async #read(): Promise<void> {
     if (!this.#hasValues) return
     const before = this.#announcements.cursors
-    // The stamps of an invalidation follow its announcement, so only the next reading has them.
+    // Announcements that this read discovers do not count as known yet. The tags are stamped after the announcement, so
+    // only the next read includes these stamps.
     const known = joined(this.#wanted, before)
     this.#readings++
     for (let isComplete = false; !isComplete; ) {
@@ -197,8 +212,9 @@ export class TagImporter {
   }
 
   /**
-   * @param taken one at least, without a gap between them
-   * @returns `read` resolves once their invalidation stamps are known
+   * Announces and applies the invalidations of some sections, and then advances the cursor.
+   * @param taken one or more sections without a gap between them
+   * @returns an object whose `read` resolves once the invalidation stamps of these sections are known
    */
   async #import(taken: readonly Waiting[]): Promise<{ readonly read: Promise<void> }> {
     const sections = taken.map(({ section }) => section)
@@ -222,7 +238,7 @@ export class TagImporter {
     } finally {
       if (clears) void read.then(() => this.#clearings--)
     }
-    // Another sender may have brought the first ones.
+    // Changes up to the cursor are not counted, because another sender may already have imported them.
     const count = changes.filter(({ position }) => isAfter(position, cursor)).length
     await this.#step({ ...range, step: 'finish', changes: count, tags: [] })
     return { read }
@@ -241,7 +257,7 @@ function joined(a: readonly Cursor[], b: readonly Cursor[]): readonly Cursor[] {
   return b.reduce((all, cursor) => advanced(all, cursor.site, cursor), a)
 }
 
-/** The tags that were invalidated after the cursor. */
+/** Groups the tags that were invalidated after `cursor` into portions that each fit one request. */
 function portionsOf(changes: readonly SiteChange[], cursor: Position): Portion[] {
   const open = new Map<number, { tags: Uint8Array[]; staleMs: number; bytes: number }>()
   const portions = []

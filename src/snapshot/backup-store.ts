@@ -1,8 +1,9 @@
 /**
- * Port to the storage of a cluster's backups: named objects in a folder or a bucket (names: kernel/object-name.ts).
+ * The interface to the storage of a cluster's backups, which holds named objects in a folder or a bucket.
+ * kernel/object-name.ts defines the valid names.
  *
- * An object is stored completely or not at all, whatever happens during the write. So a backup becomes valid with its
- * manifest, which is written last. Objects are never changed, only replaced and removed.
+ * An object is stored completely or not at all, whatever happens during the write. A backup therefore becomes valid
+ * when its manifest is written, which happens last. Objects are never modified in place, only replaced or removed.
  */
 
 import { invalidArgument } from '../kernel/errors.ts'
@@ -27,29 +28,34 @@ export interface BackupRange extends BackupCallOptions {
 }
 
 export interface BackupStore {
-  /** For operators: the folder, or the bucket with its prefix. Contains no secrets. */
+  /** The location to show to operators: the folder, or the bucket with its prefix. It contains no secrets. */
   readonly where: string
   /**
-   * @param content read as fast as the store accepts it; if it throws, nothing is stored. Yielded bytes must not change
-   * any more
-   * @returns bytes stored
-   * @throws CacheError UNAVAILABLE if the store cannot be reached, PERMISSION_DENIED, CONFIGURATION if it does not
-   * exist, OVERLOADED if it is full
+   * Stores an object atomically.
+   * @param content the data, which is read as fast as the store accepts it. If the iterator throws, nothing is stored.
+   * Yielded bytes must not be modified afterwards.
+   * @returns the number of bytes stored
+   * @throws CacheError UNAVAILABLE if the store cannot be reached, PERMISSION_DENIED, CONFIGURATION if the store does
+   * not exist, OVERLOADED if it is full
    */
   put(name: string, content: AsyncIterable<Uint8Array>, options?: BackupCallOptions): Promise<number>
   /**
-   * The object's bytes, or a range of them, in pieces of any size; fewer if the object is shorter.
-   * @throws CacheError INVALID_ARGUMENT if there is no such object; as `put`
+   * Yields the bytes of an object, or of a range in it, in chunks of any size. A range is cut off at the end of the
+   * object.
+   * @throws CacheError INVALID_ARGUMENT if there is no such object, and the same errors as `put`
    */
   get(name: string, options?: BackupRange): AsyncIterable<Uint8Array>
-  /** Objects whose names start with `prefix`, in any order. */
+  /** Yields the objects whose names start with `prefix`, in any order. */
   list(prefix: string, options?: BackupCallOptions): AsyncIterable<StoredObject>
-  /** Removes objects. Missing ones are ignored. */
+  /** Removes objects, and ignores names that do not exist. */
   delete(names: readonly string[], options?: BackupCallOptions): Promise<void>
   close(): Promise<void>
 }
 
-/** Reads a small object completely. @throws CacheError INVALID_ARGUMENT if it is larger than `maxBytes`; as `get` */
+/**
+ * Reads a small object completely.
+ * @throws CacheError INVALID_ARGUMENT if the object is larger than `maxBytes`, and the same errors as `BackupStore.get`
+ */
 export async function readWhole(
   store: BackupStore,
   name: string,

@@ -1,13 +1,14 @@
 /**
- * Reads descriptions in JSON from disks and buckets. A checksum finds bits that changed, but not what somebody else wrote there,
- * so each member that is used is checked, too. Members that are not named here are left as they are.
+ * Parses and validates JSON metadata, such as manifests, from disks and buckets. A checksum detects corrupted bits, but
+ * not content that somebody else wrote, so every field that is used is also validated. Fields without a check are
+ * passed through unchanged.
  */
 
 type Check = (value: unknown) => boolean
 
 export const isText: Check = (value) => typeof value === 'string'
 export const isNumber: Check = (value) => typeof value === 'number'
-/** An integer from 0 on. */
+/** Checks for a non-negative integer. */
 export const isCount: Check = (value) => Number.isSafeInteger(value) && (value as number) >= 0
 
 export function isListOf(check: Check): Check {
@@ -26,7 +27,7 @@ export function isRecordOf(members: Readonly<Record<string, Check>>): Check {
     checks.every(([name, check]) => check((value as Readonly<Record<string, unknown>>)[name]))
 }
 
-/** The description; undefined if it is no JSON object with a format. */
+/** Parses JSON metadata. Returns undefined unless the text is a JSON object with a `format` number. */
 export function parseDescription(text: string): { readonly format: number } | undefined {
   try {
     const value: unknown = JSON.parse(text)

@@ -1,9 +1,9 @@
 /**
- * Loads a partition of a snapshot into an engine: entries with their original versions, expiry, tags, codec and
- * creation time.
+ * Loads a partition of a snapshot into an engine. Entries keep their original version, expiry, tags, codec and creation
+ * time.
  *
- * An existing entry with the same key is replaced. If reading fails, the loaded entries stay in the engine: drop the
- * partition. After an abort nothing more is stored, however late the disk answers.
+ * An existing entry with the same key is replaced. If reading fails, the entries loaded so far stay in the engine, so
+ * the caller must drop the partition. After an abort, nothing more is stored, even if a disk read completes later.
  */
 
 import { type Engine, EntryDraft, INLINE_VALUE_BYTES_MAX } from '../engine/engine.ts'
@@ -23,7 +23,7 @@ export class EngineLoader implements EntrySink {
   readonly #signal: AbortSignal | undefined
   readonly #draft: EntryDraft = new EntryDraft()
   loaded = 0
-  /** Entries of regions that the engine does not know. */
+  /** The number of entries that were skipped because the engine does not know their region. */
   ofUnknownRegions = 0
 
   /** The engine must have the partition, and the regions whose entries are to be loaded. */
@@ -33,7 +33,7 @@ export class EngineLoader implements EntrySink {
     this.#signal = signal
   }
 
-  /** @throws CacheError OVERLOADED if memory is full, ABORTED */
+  /** Stores an entry whose value is inline. @throws CacheError OVERLOADED if memory is full, ABORTED */
   small(entry: StoredEntry): void {
     if (this.#prepare(entry)) this.#put()
   }
@@ -56,7 +56,7 @@ export class EngineLoader implements EntrySink {
       this.#draft.large = value
       this.#put()
     } finally {
-      // The entry has its own reference.
+      // This releases only the loader's reference to the value. A stored entry holds its own reference.
       value.release()
     }
   }
@@ -65,7 +65,8 @@ export class EngineLoader implements EntrySink {
     throwIfAborted(this.#signal)
     const { bytes, set } = entry
     if (isLockRegion(set.regionId) || set.regionId === LOCK_MARKERS_REGION) return false
-    // The stored topology may be older than the link of the region.
+    // The hidden region for cross-site cursors is created on demand, because the stored topology may predate the
+    // linking of the sites.
     if (isCursorRegion(set.regionId) && !this.#engine.hasRegion(set.regionId))
       this.#engine.addRegion(set.regionId, { policy: 'lru', isPinned: true })
     if (!this.#engine.hasRegion(set.regionId)) {

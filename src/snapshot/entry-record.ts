@@ -1,11 +1,12 @@
 /**
- * Encodes entries in snapshots: each with its hash, so that a snapshot can be checked without the cluster's secret, its
- * version, and the set that would store it (replication/log/effects.ts).
+ * Encodes the entries of snapshots. An entry consists of its key hash, its version, and the `set` effect that would
+ * store it (replication/log/effects.ts). The hash is included so that a snapshot can be verified without the cluster's
+ * secret.
  *
  * `entry := hash:u32 epoch:varint sequence:u48 set`
  *
- * Large values are not included. Their length takes the place of the stage, and their bytes are in the records after
- * this one, in the order of the entries.
+ * Large values are not stored inline. The effect's `stageId` field holds the value's length instead, and the bytes
+ * follow in the next records, in the order of the entries.
  */
 
 import type { Engine, EntryIndex, LargeValue } from '../engine/engine.ts'
@@ -14,20 +15,23 @@ import { CacheError } from '../kernel/errors.ts'
 import { Effect, EffectKind, readEffect } from '../replication/log/effects.ts'
 import { EntryEncoder } from '../replication/log/entry-encoder.ts'
 
-/** Bytes of a large value in one record. */
+/** The size of the pieces into which a large value is split. Each piece is stored as one record. */
 export const PIECE_BYTES: number = 256 * 1024
 
-/** Entries of one record, and the large values among them. */
+/** Collects the encoded entries of one snapshot record, and references to their large values. */
 export class EntryBatch {
   readonly writer: ByteWriter = new ByteWriter(320 * 1024)
   readonly large: LargeValue[] = []
   largeBytes = 0
   entries = 0
-  /** Whether an entry ever had a grace period. */
+  /** Whether any added entry had a grace period. `clear` does not reset this flag. */
   hasGrace = false
-  /** Whether an entry ever had a value older than its version. */
+  /**
+   * Whether any added entry had a value that was written before the entry's current version. `clear` does not reset
+   * this flag.
+   */
   hasOlderValues = false
-  /** Whether an entry ever had a stamp. */
+  /** Whether any added entry had a write stamp. `clear` does not reset this flag. */
   hasStamps = false
   readonly #engine: Engine
   readonly #encoder: EntryEncoder
@@ -79,10 +83,10 @@ export class StoredEntry {
   hash = 0
   versionEpoch = 0
   versionSequence = 0
-  /** Region, key, codec, times, tags and, if it is small, the value. */
+  /** The entry's region, key, codec, times and tags, and also its value unless the value is large. */
   readonly set: Effect = new Effect()
 
-  /** Length of its large value; undefined for a small one. */
+  /** The length of the entry's large value, or undefined if the value is stored inline. */
   get largeBytes(): number | undefined {
     return this.set.staged ? this.set.stageId : undefined
   }
@@ -99,7 +103,7 @@ export function readStoredEntry(r: ByteReader, entry: StoredEntry): void {
     throw new CacheError('PROTOCOL_ERROR', 'a snapshot entry is not a plain set')
 }
 
-/** Number of records that contain a large value. */
+/** Returns the number of records needed to store a large value of this size. */
 export function piecesOf(largeBytes: number): number {
   return Math.ceil(largeBytes / PIECE_BYTES)
 }

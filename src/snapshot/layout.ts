@@ -9,9 +9,9 @@
  * ```
  */
 
-/** Ids begin with the time in digits, so that they sort by it. */
+/** The pattern of a snapshot id. An id begins with its creation time, so ids sort chronologically. */
 const ID = /^\d{8}T\d{9}-[0-9a-f]{8}$/
-/** '0' is the character after '/'. */
+/** The character after '/' in ASCII, used as the exclusive end of a key range. */
 const BEHIND_SLASH = '0'
 
 export interface KeyRange {
@@ -25,13 +25,13 @@ export function isSnapshotId(text: string): boolean {
   return ID.test(text)
 }
 
-/** @param suffix eight hexadecimal digits */
+/** Builds a snapshot id from its creation time. @param suffix eight hexadecimal digits */
 export function snapshotId(wallMs: number, suffix: string): string {
   const text = new Date(wallMs).toISOString().replace(/[-:.Z]/g, '')
   return `${text}-${suffix}`
 }
 
-/** The time that an id contains. */
+/** Returns the creation time encoded in a snapshot id, in milliseconds since the Unix epoch. */
 export function timeOfSnapshotId(id: string): number {
   const [year, month, day, hour, minute, second, ms] = [
     id.slice(0, 4),
@@ -70,7 +70,7 @@ export function partitionRange(id: string, partition: number): KeyRange {
   return { from: `${prefix}/`, to: `${prefix}${BEHIND_SLASH}` }
 }
 
-/** The id in a key: the part before the first slash. */
+/** Returns the snapshot id of a store key, which is the part before the first slash. */
 export function idOfKey(key: string): string {
   const slash = key.indexOf('/')
   return slash < 0 ? key : key.slice(0, slash)

@@ -1,8 +1,9 @@
 /**
- * Collects the digest terms of all live entries of a partition, until it is sealed.
+ * Collects the digest terms of all live entries of a partition while the partition is read for a snapshot. A digest
+ * term is a 64-bit hash of an entry's key hash and version.
  *
- * The walk adds them bucket by bucket. If entries that it has passed change, all terms of their hash are replaced.
- * Takes 12 bytes per entry of one partition, and about 100 per replaced hash.
+ * `PartitionWalk` adds the terms bucket by bucket. If an entry changes after it was visited, all terms with its key
+ * hash are replaced. This takes 12 bytes per entry of one partition, and about 100 bytes per replaced hash.
  */
 
 import { DIGEST_BUCKETS } from '../engine/digest.ts'
@@ -11,7 +12,7 @@ import { CacheError } from '../kernel/errors.ts'
 import { toggleTerm } from './term-table.ts'
 
 const CAPACITY_MIN = 1024
-/** Terms that are encoded in one slice. */
+/** The number of digest terms that `sections` encodes before it yields. */
 const TERMS_PER_SLICE = 16_384
 const NOWHERE = -1
 
@@ -22,12 +23,12 @@ export class LiveTerms {
   readonly #starts: Int32Array = new Int32Array(DIGEST_BUCKETS).fill(NOWHERE)
   readonly #again = new Map<number, readonly number[]>()
 
-  /** Number of replaced hashes. */
+  /** The number of key hashes whose terms have been replaced. */
   get repeated(): number {
     return this.#again.size
   }
 
-  /** Prepares for another walk. The memory is kept. */
+  /** Removes all terms before the next walk over a partition, but keeps the allocated memory. */
   clear(): void {
     this.#length = 0
     this.#starts.fill(NOWHERE)
@@ -47,7 +48,7 @@ export class LiveTerms {
     this.#words[this.#length++] = high
   }
 
-  /** Replaces all terms of a hash. Low and high words alternate. */
+  /** Replaces all digest terms of a key hash. `terms` holds the low and high word of each term in alternation. */
   replace(hash: number, terms: readonly number[]): void {
     this.#again.set(hash, terms)
   }
@@ -93,7 +94,10 @@ function writeSection(w: ByteWriter, bucket: number, words: readonly number[], d
   }
 }
 
-/** @throws CacheError PROTOCOL_ERROR if it is malformed */
+/**
+ * Decodes the output of `LiveTerms.sections`, and calls `visit` for each digest term.
+ * @throws CacheError PROTOCOL_ERROR if the data is malformed
+ */
 export function readTerms(r: ByteReader, visit: (bucket: number, low: number, high: number) => void): void {
   while (r.remaining > 0) {
     const bucket = r.uint8()
