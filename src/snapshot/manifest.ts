@@ -1,13 +1,18 @@
 /**
- * Descriptions in a snapshot: the manifest, whose synced write at the end makes the snapshot valid, and a summary of
- * each partition. Both are JSON with a checksum, so that later formats can add fields.
+ * The metadata of a snapshot: a summary of each partition, and the manifest, whose synced write at the end makes the
+ * snapshot valid. Both are JSON with a checksum, so that later formats can add fields.
  *
- * **Formats.** A node reads the formats from FORMAT_MIN to FORMAT and writes FORMAT. Changes that older readers would
- * misread (to entries, records, keys or terms) raise FORMAT; optional fields do not. A snapshot without any such change
- * keeps the format that can hold it, so that older releases read it: format 1 has no grace periods and no entries that
- * an invalidated tag hides, format 2 no values older than the version of their entry, format 3 no encrypted records,
- * format 4 no invalidation stamps of tags and no write stamps, format 5 no pending clears. FORMAT_MIN never rises:
- * every release reads the snapshots of all earlier ones.
+ * **Formats.** A node reads the formats from FORMAT_MIN to FORMAT. A change to entries, records, keys or digest terms
+ * that older readers would misread raises FORMAT, whereas an optional field does not. Each snapshot is written in the
+ * lowest format that can hold its content, so that older releases can read it.
+ *
+ * - Format 2 adds grace periods, and entries that are hidden by an invalidated tag.
+ * - Format 3 adds values that are older than the version of their entry.
+ * - Format 4 adds encrypted records.
+ * - Format 5 adds invalidation stamps of tags, and write stamps.
+ * - Format 6 adds pending clears.
+ *
+ * FORMAT_MIN never rises, so every release reads the snapshots of all earlier releases.
  */
 
 import { CacheError } from '../kernel/errors.ts'
@@ -16,29 +21,35 @@ import type { RegionRecord } from '../topology/topology.ts'
 import { isCount, isListOf, isNumber, isOptional, isRecordOf, isText, parseDescription } from './described.ts'
 
 export const FORMAT = 6
-/** The format of snapshots without pending clears. */
+/** The snapshot format that supports invalidation stamps and write stamps, but not pending clears. */
 export const FORMAT_STAMPED = 5
-/** The format of encrypted snapshots without invalidation stamps and write stamps. */
+/** The snapshot format that supports encryption, but not invalidation stamps or write stamps. */
 export const FORMAT_SEALED = 4
-/** The format of snapshots that are not encrypted, either. */
+/** The newest snapshot format that does not support encryption. */
 export const FORMAT_CLEAR = 3
-/** The format of snapshots without values older than their entries' versions. */
+/**
+ * The snapshot format that supports grace periods, but not values that were written before their entry's current
+ * version.
+ */
 export const FORMAT_GRACE = 2
-/** The format of snapshots without grace periods and hidden entries, too. */
+/** The oldest snapshot format, which supports neither grace periods nor entries hidden by an invalidated tag. */
 export const FORMAT_PLAIN = 1
 const FORMAT_MIN = 1
 
 export type SnapshotKind = 'full' | 'incremental'
 
-/** Log position of a partition when it was sealed. */
+/** The log position of a partition at the moment that the snapshot captures. */
 export interface SnapshotPosition {
   readonly partitionEpoch: number
   /** Version of the last applied operation. */
   readonly lastEpoch: number
   readonly lastSequence: number
-  /** Time of the partition's clock. */
+  /** The time on the partition's own clock, which may differ from the node's wall clock. */
   readonly clockMs: number
-  /** Of a partition with other sites, saved by a process that took no more writes. Its `log` is in base64. */
+  /**
+   * The state needed to resume replication to other sites after a restart. It is saved only by a stopping process that
+   * accepts no more writes. `log` is in base64.
+   */
   readonly stop?: { readonly incarnation: string; readonly members: readonly string[]; readonly log: string }
 }
 
@@ -52,9 +63,9 @@ export interface SnapshotManifest {
   readonly format: number
   readonly id: string
   readonly kind: SnapshotKind
-  /** The snapshot on which it builds; null for a full one. */
+  /** The id of the snapshot on which this incremental snapshot builds, or null for a full snapshot. */
   readonly base: string | null
-  /** Number of snapshots needed to read it, itself included. */
+  /** The number of snapshots needed to read this snapshot, including itself. */
   readonly chain: number
   readonly clusterId: string
   readonly node: string
@@ -62,40 +73,51 @@ export interface SnapshotManifest {
   readonly finishedMs: number
   readonly partitions: readonly number[]
   readonly skipped: readonly SkippedPartition[]
-  /** The regions at that time, so that a restore finds them by name. */
+  /** The regions that existed when the snapshot was taken. A restore uses this list to find regions by name. */
   readonly regions: readonly RegionRecord[]
-  /** Live entries in all its partitions. */
+  /** The number of live entries in all partitions of the snapshot. */
   readonly entries: number
-  /** Entries written to this snapshot. The others are in those on which it builds. */
+  /** The number of entries written to this snapshot. The remaining entries are in its base snapshots. */
   readonly writtenEntries: number
   readonly rawBytes: number
   readonly storedBytes: number
   readonly records: number
-  /** Checksum over those of the partition summaries. */
+  /** A checksum over the checksums of all partition summaries. */
   readonly crc: number
-  /** Number of records with invalidation stamps of tags. Missing: none. */
+  /** The number of records that hold invalidation stamps of tags. The field is absent if there are no such records. */
   readonly markRecords?: number
-  /** What all other records are encrypted with. Missing: nothing. */
+  /**
+   * The key with which all records except the manifest are encrypted. The field is absent in an unencrypted snapshot.
+   */
   readonly sealedWith?: SealedWith
 }
 
 export interface PartitionSummary extends SnapshotPosition {
   readonly partition: number
-  /** Live entries. */
+  /** The number of live entries in the partition. */
   readonly entries: number
   readonly writtenEntries: number
   readonly rawBytes: number
   readonly storedBytes: number
-  /** Number of records with entries, pieces and terms. The terms begin at `termsFrom`. */
+  /**
+   * The number of records, which hold entries, pieces of large values, or digest terms. The records with digest terms
+   * begin at index `termsFrom`.
+   */
   readonly records: number
   readonly termsFrom: number
-  /** Checksum over those of the records. */
+  /** A checksum over the checksums of the partition's records. */
   readonly crc: number
   /** Digest of the partition: 64 buckets of two words. */
   readonly digest: readonly number[]
-  /** Invalidated tags (engine/tag-invalidations.ts), in base64. Missing: none. */
+  /**
+   * The partition's invalidated tags (engine/tag-invalidations.ts) in base64. The field is absent if no tag is
+   * invalidated.
+   */
   readonly invalidations?: string
-  /** By bucket. 1: its terms are in this snapshot; 0: it is unchanged since the base. */
+  /**
+   * A flag per digest bucket, which is 1 if this snapshot contains the bucket's digest terms, and 0 if the bucket is
+   * unchanged since the base snapshot.
+   */
   readonly described: readonly number[]
 }
 
@@ -103,7 +125,7 @@ export function encodeJson(value: SnapshotManifest | PartitionSummary): Uint8Arr
   return new TextEncoder().encode(JSON.stringify(value))
 }
 
-/** What every format has. */
+/** Checks only the fields of a region that exist in every snapshot format. */
 const isRegion = isRecordOf({ regionId: isCount, name: isText })
 const isManifest = isRecordOf({
   id: isText,
@@ -120,7 +142,7 @@ const isManifest = isRecordOf({
   markRecords: isOptional(isCount),
 })
 
-/** @throws CacheError DATA_LOSS, VERSION_MISMATCH */
+/** Parses and validates a manifest. @throws CacheError DATA_LOSS, VERSION_MISMATCH */
 export function decodeManifest(id: string, body: Uint8Array): SnapshotManifest {
   const manifest = parseDescription(UTF8.decode(body))
   if (manifest === undefined) throw new CacheError('DATA_LOSS', `the manifest of snapshot ${id} is damaged`)
@@ -159,7 +181,7 @@ const SUMMARY = {
 
 export const isSummary: (value: unknown) => boolean = isRecordOf(SUMMARY)
 
-/** @throws CacheError DATA_LOSS */
+/** Parses and validates a partition summary. @throws CacheError DATA_LOSS */
 export function decodeSummary(body: Uint8Array): PartitionSummary {
   let summary: unknown
   try {

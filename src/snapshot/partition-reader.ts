@@ -1,15 +1,15 @@
 /**
- * Reads one partition from a chain of snapshots: each entry that was live when the partition was sealed, once, in any
- * order.
+ * Reads one partition from a chain of snapshots. Every entry that was live at the moment of the snapshot is delivered
+ * exactly once, in any order.
  *
- * Entry times in a snapshot are those of the partition's clock. If that differed from the node's wall clock, as summary
- * and manifest show, they are converted to wall-clock time, unless `keepsTimes` is set.
+ * A snapshot stores entry times by the partition's own clock. If the summary and the manifest show that this clock
+ * differed from the node's wall clock, the times are converted to wall-clock time, unless `keepsTimes` is set.
  *
- * All data is checked: the checksum of each record, that none is missing, that the terms of the live entries give the
- * digest of the sealed partition, and that there is an entry for each term. Errors can occur after entries were
+ * The reader verifies that each record is present and has the right checksum, that the digest terms (hashes of the live
+ * entries) add up to the partition's digest, and that each term has an entry. Errors can occur after entries were
  * delivered, so the sink must be able to discard them.
  *
- * Memory: a few records, and about 20 bytes per entry of the partition.
+ * The reader needs memory for a few records, plus about 20 bytes per entry of the partition.
  */
 
 import { digestTerm } from '../engine/digest.ts'
@@ -23,21 +23,33 @@ import { chainCrc, damaged, RecordKind } from './stored-record.ts'
 import type { TermTable } from './term-table.ts'
 import type { TimeSlicer } from './time-slicer.ts'
 
-/** Receives the entries. Arguments are valid during the call, until its promise settles. */
+/**
+ * Receives the entries of a snapshot. The arguments of a call are valid only until the call returns or its promise
+ * settles.
+ */
 export interface EntrySink {
-  /** If it returns a promise, the next entry follows once that has settled. */
+  /**
+   * Receives an entry with an inline value. If the call returns a promise, the reader waits for it before the next
+   * entry.
+   */
   small(entry: StoredEntry): void | Promise<void>
-  /** Called once for each large value. It may read only some of the pieces. */
+  /** Receives an entry with a large value. The sink need not read all pieces of the value. */
   large(entry: StoredEntry, pieces: AsyncIterable<Uint8Array>): Promise<void>
 }
 
 export interface ReadOptions {
   readonly pace: TimeSlicer
-  /** Entries that expired by then are omitted, in milliseconds since the Unix epoch. Default: none are omitted. */
+  /**
+   * Omits entries that have expired by this time, given in milliseconds since the Unix epoch. By default, no entries
+   * are omitted.
+   */
   readonly nowMs?: number | undefined
-  /** Also reads records without live entries. */
+  /** Whether to read all records, including records that contain no live entries. */
   readonly everything?: boolean
-  /** Keeps entry times in the partition's clock, for a partition that continues with it. */
+  /**
+   * Whether to skip the conversion of entry times to wall-clock time. Set this if the loaded partition continues to use
+   * its own clock.
+   */
   readonly keepsTimes?: boolean
 }
 
@@ -45,16 +57,16 @@ export interface PartitionRead {
   readonly summary: PartitionSummary
   /** How far the partition's clock was ahead of the wall clock; negative if it was behind. */
   readonly aheadMs: number
-  /** Delivered entries. */
+  /** The number of entries that were delivered to the sink. */
   readonly entries: number
   readonly expired: number
   readonly storedBytes: number
 }
 
-/** Entries between two checks of the clock. */
+/** The number of entries processed between two checks of whether the time slice has ended. */
 const CLOCK_EVERY = 32
 
-/** The tags that were invalidated when the partition was sealed. */
+/** Decodes the tag invalidations that the partition had at the moment of the snapshot. */
 export function invalidationsOf({ invalidations }: PartitionSummary): TagInvalidations | undefined {
   if (invalidations === undefined) return undefined
   return TagInvalidations.read(new ByteReader(Buffer.from(invalidations, 'base64')))
@@ -68,7 +80,10 @@ export class PartitionReader {
   readonly #reader: ByteReader = new ByteReader(new Uint8Array(0))
   readonly #entry: StoredEntry = new StoredEntry()
   readonly #term: Uint32Array = new Uint32Array(2)
-  /** Hides entries; undefined if the reader shall deliver these too. */
+  /**
+   * The pending invalidations and clears, which hide entries. This is undefined if hidden entries should be delivered
+   * too.
+   */
   #hidden: TagInvalidations | undefined
   #aheadMs = 0
   #entries = 0
@@ -82,13 +97,17 @@ export class PartitionReader {
     this.#options = options
   }
 
-  /** @throws CacheError DATA_LOSS with the key of the record, and errors of the sink */
+  /**
+   * Delivers the partition's entries to the sink. Returns undefined if the snapshot lacks the partition.
+   * @throws CacheError DATA_LOSS with the key of the damaged record, and errors of the sink
+   */
   async read(): Promise<PartitionRead | undefined> {
     const { everything = false } = this.#options
     const layers = await this.#chain.layers(this.#partition)
     if (layers === undefined) return undefined
     const { id, summary } = layers[0] as PartitionLayer
-    // The partition was sealed between these times.
+    // The partition's clock was read between these two wall-clock times, so its distance from this range is the clock's
+    // offset.
     const { startedMs, finishedMs } = this.#chain.newest
     this.#aheadMs = summary.clockMs - Math.min(finishedMs, Math.max(startedMs, summary.clockMs))
     if (this.#options.keepsTimes !== true) this.#hidden = invalidationsOf(summary)
@@ -155,7 +174,10 @@ export class PartitionReader {
     if (set.expiresAtMs !== 0) set.expiresAtMs = Math.max(1, set.expiresAtMs - this.#aheadMs)
   }
 
-  /** An entry of an invalidated tag ends with its remaining grace period, and a cleared one at once. */
+  /**
+   * Shortens the expiry of the current entry if it is hidden. An entry with an invalidated tag expires after its
+   * remaining grace period, and a cleared entry expires at once.
+   */
   #endHidden({ pending, clears }: TagInvalidations): void {
     const { set, bytes, versionSequence } = this.#entry
     const valueSequence = set.valueEpoch === 0 ? versionSequence : set.valueSequence
@@ -166,7 +188,8 @@ export class PartitionReader {
     for (const { regionId, tag, sequence, timeMs, graceMaxMs } of pending) {
       if (sequence <= versionSequence || regionId !== set.regionId) continue
       if (!carriesTag(bytes, set.tagsStart, set.tagsEnd, tag)) continue
-      // An entry without a grace period ends at once, so long ago that every reader omits it.
+      // An entry without a grace period gets the expiry time 1, which is so far in the past that every reader omits the
+      // entry.
       const endMs = Math.max(
         1,
         Math.min(set.graceMs, graceMaxMs) > 0 ? timeMs + Math.min(set.graceMs, graceMaxMs) : 1,
@@ -185,7 +208,7 @@ export class PartitionReader {
     const reader = this.#reader.reset(raw, 0, raw.length)
     const entry = this.#entry
     const term = this.#term
-    /** Entries whose values are in the next records. */
+    /** The entries with large values, whose bytes follow in the next records. */
     const large: { readonly at: number; readonly counts: boolean }[] = []
     for (let seen = 1; reader.remaining > 0; seen++) {
       const at = reader.at
@@ -214,7 +237,7 @@ export class PartitionReader {
   }
 }
 
-/** The pieces of one large value, from the next records. */
+/** Yields the pieces of one large value by reading the next records. */
 async function* piecesIn(
   bytes: number,
   next: () => Promise<OpenedRecord | undefined>,

@@ -1,17 +1,19 @@
 /**
- * Reads one partition for a snapshot in slices while the node serves, so that the result is consistent at one moment.
+ * Reads one partition for a snapshot in time slices while the node keeps serving. The result is consistent as of a
+ * single moment.
  *
- * The walk visits the buckets in the order of the hashes. The engine reports changed hashes, and those that the walk
- * has passed are read again. When there is nothing left to walk or to read again, the last state read of each hash is
- * that of the engine. Then the partition can be sealed, in the same event-loop turn.
+ * The walk visits the digest buckets in the order of the key hashes. The engine reports the hashes of changed entries,
+ * and hashes that the walk has already passed are read again. When nothing is left to visit or to read again, the data
+ * read matches the engine. In that same event-loop turn, the partition can be *sealed*, which records its log position
+ * and digest.
  *
- * - Written entries that change later are not removed. Readers ignore entries whose digest term was not live at the
- *   seal. Each change of an entry changes its version, and so its term.
- * - Buckets that are unchanged since the base are skipped, unless they change during the walk.
- * - Entries whose term is in the base are not written again. Two entries with one hash may share a version, and so a
- *   term; those are always written.
- * - Once DRAIN_FROM hashes wait to be read again, they go before the walk. More than CHANGES_MAX waiting hashes end the
- *   walk: `overrun`.
+ * - An entry that changes after it was written stays in the snapshot. Each change gives the entry a new version, and so
+ *   a new digest term (a hash of key hash and version). Readers ignore entries whose term was not live at the seal.
+ * - Buckets that are unchanged since the base snapshot are skipped, unless they change during the walk.
+ * - Entries whose term is in the base snapshot are not written again. Entries with the same key hash are always
+ *   written, because they may share a version and therefore a term.
+ * - Once DRAIN_FROM hashes wait to be read again, they take priority over the walk. More than CHANGES_MAX waiting
+ *   hashes end the walk and set `overrun`.
  */
 
 import { DIGEST_BUCKETS, digestTerm } from '../engine/digest.ts'
@@ -22,13 +24,16 @@ import type { TermTable } from './term-table.ts'
 import type { TimeSlicer } from './time-slicer.ts'
 
 const CHANGES_MAX = 65_536
-/** Hashes of one partition that may be read again. */
+/** The maximum number of distinct key hashes that one walk reads again because their entries changed. */
 const REPEATED_MAX = 2 * CHANGES_MAX
 const DRAIN_FROM = 4096
-/** Large values of one slice. They are retained until they are written. */
+/**
+ * The limit on the bytes of large values that one time slice collects. These values stay in memory until they are
+ * written.
+ */
 const LARGE_BYTES_WALKING = 4 * 1024 * 1024
 const LARGE_BYTES_DRAINING = 64 * 1024 * 1024
-/** Entries between two checks of the clock. */
+/** The number of entries processed between two checks of whether the time slice has ended. */
 const CLOCK_EVERY = 16
 const HASHES = 2 ** 32
 
@@ -37,10 +42,10 @@ const Bucket = { asBase: 0, wanted: 1, walked: 2 } as const
 export interface WalkOptions {
   readonly engine: Engine
   readonly partition: number
-  /** 1 for each of the 64 buckets that is unchanged since the base. */
+  /** A flag for each of the 64 digest buckets, which is 1 if the bucket is unchanged since the base snapshot. */
   readonly asBase: Uint8Array
   readonly terms: LiveTerms
-  /** Hashes that may wait to be read again. */
+  /** The maximum number of changed key hashes that may wait to be read again. */
   readonly changesMax?: number
 }
 
@@ -51,11 +56,14 @@ export class PartitionWalk implements PartitionWatcher {
   readonly #changed = new Set<number>()
   readonly #page: EntryIndex[] = []
   readonly #term: Uint32Array = new Uint32Array(2)
-  /** Position of the walk; 2^32 if it is in no bucket. */
+  /** The next key hash to visit, or 2^32 while the walk is not inside a bucket. */
   #nextHash = HASHES
   #wanted: number
   #overrun = false
-  /** Live terms of the base, whose entries are not written again. To be set before the first slice. */
+  /**
+   * The digest terms of the base snapshot's live entries, which need not be written again. Set this before the first
+   * call of `slice`.
+   */
   known: TermTable | undefined
 
   constructor(options: WalkOptions) {
@@ -66,17 +74,20 @@ export class PartitionWalk implements PartitionWatcher {
     options.engine.watch(options.partition, this)
   }
 
-  /** Too many hashes changed: the partition can no longer be sealed. */
+  /** Whether so many entries have changed that this walk can no longer reach a consistent state. */
   get overrun(): boolean {
     return this.#overrun
   }
 
-  /** Nothing is left to do: the partition may be sealed in this event-loop turn. */
+  /**
+   * Whether the data read so far matches the engine. If so, the partition's snapshot may be finalized in this
+   * event-loop turn.
+   */
   get whole(): boolean {
     return this.#wanted === 0 && this.#changed.size === 0 && !this.#overrun
   }
 
-  /** All buckets have been visited. Changed hashes may still wait. */
+  /** Whether all buckets have been visited. Changed entries may still have to be read again. */
   get passed(): boolean {
     return this.#wanted === 0
   }
@@ -91,7 +102,7 @@ export class PartitionWalk implements PartitionWatcher {
     return this.#options.engine.isWatchedBy(this.#options.partition, this)
   }
 
-  /** 1 for each bucket that was walked. */
+  /** A flag per digest bucket, which is 1 if the walk has visited the bucket. */
   get described(): number[] {
     return [...this.#buckets].map((state) => (state === Bucket.walked ? 1 : 0))
   }
@@ -104,13 +115,15 @@ export class PartitionWalk implements PartitionWatcher {
       this.#wanted++
       return
     }
-    // The walk has not reached it yet.
+    // The change needs no tracking if the walk has not reached this hash yet.
     if (state === Bucket.wanted && (bucket !== this.#bucket || hash >>> 0 >= this.#nextHash)) return
     this.#changed.add(hash >>> 0)
     if (this.#changed.size > this.#changesMax) this.#overrun = true
   }
 
-  /** Fills the batch until the slice is over or nothing is left to do. The node must hold the partition. */
+  /**
+   * Adds entries to the batch until the time slice ends or nothing is left to read. The node must hold the partition.
+   */
   slice(batch: EntryBatch, pace: TimeSlicer): void {
     const bytesEnd = batch.bytes + pace.sliceBytes
     for (;;) {
@@ -128,7 +141,7 @@ export class PartitionWalk implements PartitionWatcher {
     return this.#nextHash >= HASHES ? -1 : Math.floor(this.#nextHash / 2 ** 26)
   }
 
-  /** Reads changed hashes again. @returns whether the slice is over */
+  /** Rereads the entries that changed after the walk had passed them. @returns whether the time slice has ended */
   #drain(batch: EntryBatch, pace: TimeSlicer, bytesEnd: number): boolean {
     const { engine, partition, terms } = this.#options
     const page = this.#page
@@ -152,7 +165,7 @@ export class PartitionWalk implements PartitionWatcher {
     return false
   }
 
-  /** Continues by one page of the index. @returns whether the slice is over */
+  /** Advances the walk by one page of the key index. @returns whether the time slice has ended */
   #walk(batch: EntryBatch, pace: TimeSlicer, bytesEnd: number): boolean {
     const { engine, partition, terms } = this.#options
     if (this.#nextHash >= HASHES) this.#nextHash = this.#buckets.indexOf(Bucket.wanted) * 2 ** 26
@@ -183,8 +196,8 @@ export class PartitionWalk implements PartitionWatcher {
   }
 
   /**
-   * The walk has passed all hashes below `hash`. It continues there if the next bucket is wanted.
-   * @returns whether it continues
+   * Marks all hashes below `hash` as visited, but stops at a bucket that need not be read.
+   * @returns whether the walk continues at `hash`
    */
   #advance(hash: number): boolean {
     while (this.#nextHash < hash) {
@@ -206,14 +219,17 @@ export class PartitionWalk implements PartitionWatcher {
     digestTerm(engine.hash(e), engine.versionEpoch(e), engine.versionSequence(e), this.#term)
   }
 
-  /** Writes the entry whose term was read last, unless the base has it. */
+  /**
+   * Adds an entry to the batch, unless the base snapshot already has it. `#readTerm` must have been called for this
+   * entry.
+   */
   #write(batch: EntryBatch, e: EntryIndex, sharesHash: boolean): void {
     const isKnown = this.known?.count(this.#term[0] as number, this.#term[1] as number) === 1
     if (!isKnown || sharesHash) batch.add(e)
   }
 }
 
-/** 1 for each bucket that is equal in both digests. */
+/** Returns a flag per bucket, which is 1 if the bucket is equal in both digests. */
 export function sameBuckets(a: ArrayLike<number>, b: ArrayLike<number>): Uint8Array {
   return Uint8Array.from({ length: DIGEST_BUCKETS }, (_, bucket) =>
     a[bucket * 2] === b[bucket * 2] && a[bucket * 2 + 1] === b[bucket * 2 + 1] ? 1 : 0,

@@ -1,12 +1,13 @@
 /**
- * Reads neighbouring records of a snapshot store together.
+ * Reads adjacent records of a snapshot store in bulk.
  *
- * A node with little data has thousands of small records. Each access to the store takes a thread of the pool, which
- * costs more than such a record. So the first access to a partition reads on from there, up to `CHUNK_BYTES`, and the
- * next partitions are answered from memory. What is not in the chunk comes from the store itself: the rest of a large
- * partition, and everything around a block that the disk cannot read.
+ * A node with little data has thousands of small records. Each access to the store goes through the thread pool, which
+ * costs more than processing such a record. The first access to a partition therefore reads ahead by up to
+ * `CHUNK_BYTES`, and the next partitions are served from that chunk. Records outside the chunk are read from the store,
+ * namely the rest of a large partition and the records around an unreadable disk block.
  *
- * For snapshots that are finished, and partitions in ascending order. Takes two chunks of memory for each snapshot.
+ * Use this class only for finished snapshots, and read partitions in ascending order. It keeps two chunks in memory per
+ * snapshot.
  */
 
 import { idOfKey, snapshotRange } from './layout.ts'
@@ -17,7 +18,7 @@ export type RecordSource = Pick<SnapshotStore, 'get' | 'read'>
 export const CHUNK_BYTES: number = 256 * 1024
 const CHUNKS_KEPT = 2
 
-/** All keys from `from` up to `end` (exclusive), in order. */
+/** All records whose keys lie between `from` and `end` (exclusive), in key order. */
 interface Chunk {
   readonly from: string
   readonly end: string
@@ -26,7 +27,7 @@ interface Chunk {
 
 export class ReadAhead implements RecordSource {
   readonly #store: RecordSource
-  /** Of each snapshot, the newest last. */
+  /** The cached chunks by snapshot id, with the most recently read chunk last. */
   readonly #chunks = new Map<string, Promise<Chunk>[]>()
 
   constructor(store: RecordSource) {
@@ -55,7 +56,10 @@ export class ReadAhead implements RecordSource {
     yield* this.#store.read(next, to)
   }
 
-  /** The chunk with the key; else the one with the beginning of its partition. */
+  /**
+   * Returns the cached chunk that covers the key. Otherwise, returns the chunk that covers the start of the key's
+   * partition, and reads it if necessary.
+   */
   async #chunkFor(key: string): Promise<Chunk> {
     const id = idOfKey(key)
     const start = key.slice(0, key.lastIndexOf('/') + 1)
@@ -70,7 +74,7 @@ export class ReadAhead implements RecordSource {
         if (chunk.from === start || covers(chunk, start)) begun ??= chunk
       }
       if (begun !== undefined) return begun
-      // Another partition may have begun to read meanwhile.
+      // The search is repeated if the reader of another partition has added a chunk meanwhile.
       if (chunks.at(-1) !== newest) continue
       const reading = this.#fill(start, snapshotRange(id).to)
       chunks.push(reading)
@@ -90,7 +94,8 @@ export class ReadAhead implements RecordSource {
       }
       return { from, end: to, entries }
     } catch {
-      // Whoever needs the unreadable part asks the store for it, and gets the error.
+      // After a read error, the chunk ends early. A caller that needs the unreadable part reads it from the store, and
+      // gets the error then.
       const last = entries.at(-1)
       return { from, end: last === undefined ? from : `${last[0]}\0`, entries }
     }

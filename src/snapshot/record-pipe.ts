@@ -1,10 +1,9 @@
 /**
- * Writes records to the store: packs them and writes them in order, in batches of about 200 KiB. `add`
- * waits while more than IN_FLIGHT_BYTES are unwritten. Free disk space is checked before the first batch and every
- * ROOM_EVERY_BYTES.
+ * Compresses records and writes them to the store in order, in batches of about 200 KiB. `add` waits while more than
+ * IN_FLIGHT_BYTES are unwritten. Free disk space is checked before the first batch and after every ROOM_EVERY_BYTES.
  *
- * A record is packed only if that makes it smaller. After one that did not shrink, the next ones are not tried: packing
- * compressed data costs as much as all other work.
+ * A record is stored compressed only if that makes it smaller. After a record fails to shrink, compression is skipped
+ * for the next few records, because compressing already compressed data costs as much as all other work together.
  */
 
 import type { DurableChange } from '../kernel/durable-store.ts'
@@ -14,29 +13,41 @@ import type { Compression, Packed } from './compression.ts'
 import type { SnapshotStore } from './snapshot-store.ts'
 import { frameRecord, HEAD_BYTES, RecordKind, sealName } from './stored-record.ts'
 
-/** The store copies a batch before it returns: a larger one would take milliseconds. */
+/**
+ * The size at which a batch is written. The store copies each batch synchronously, which would take milliseconds for a
+ * larger batch.
+ */
 const BATCH_BYTES = 192 * 1024
 const IN_FLIGHT_BYTES = 1024 * 1024
-/** Least weight of a record that may be packed: its buffers serve one record at a time, however small. */
+/**
+ * The minimum that a compressible record counts towards IN_FLIGHT_BYTES, because even a small record occupies a whole
+ * set of buffers.
+ */
 const RECORD_BYTES_MIN = 192 * 1024
 const ROOM_EVERY_BYTES = 4 * 1024 * 1024
-/** Records that are not tried after one that did not shrink. Doubles each time, up to the maximum. */
+/**
+ * The number of records that skip compression after a record failed to shrink. The number doubles with each failure, up
+ * to UNTRIED_MAX.
+ */
 const UNTRIED_MIN = 1
 const UNTRIED_MAX = 32
-/** Smaller records are not packed. */
+/** The minimum size of a record for compression to be tried. */
 const PACK_FROM_BYTES = 256
 
-/** Room for a nearly full batch and the largest usual record after it. */
+/** The size of the batch buffer, which fits a nearly full batch plus the largest usual record. */
 const ARENA_BYTES = 576 * 1024
 
 export interface AddedRecord {
   readonly key: string
   readonly kind: RecordKind
-  /** A function is called once all earlier records are framed. Its record is not packed. */
+  /**
+   * The record's content, or a function that returns it. The function is called once all earlier records are encoded,
+   * and its result is not compressed.
+   */
   readonly raw: Uint8Array | (() => Uint8Array)
-  /** Random data, which cannot be packed. */
+  /** Whether the content is random-looking data, for which compression is not tried. */
   readonly dense?: boolean
-  /** The record was framed: `raw` may be reused. */
+  /** Called when the record has been encoded with its header and checksum. `raw` may then be reused. */
   framed(crc: number, storedBytes: number): void
 }
 
@@ -50,7 +61,10 @@ export class RecordPipe {
   #batchBytes = 0
   /** Bytes written since the last check of free disk space. */
   #uncheckedBytes = Number.POSITIVE_INFINITY
-  /** Buffer for the frames of one batch. A separate buffer per record would keep the garbage collector busy. */
+  /**
+   * The shared buffer for the encoded records of one batch. A separate buffer per record would keep the garbage
+   * collector busy.
+   */
   readonly #arena: Uint8Array = new Uint8Array(Buffer.allocUnsafeSlow(ARENA_BYTES).buffer)
   #arenaUsed = 0
   #untried = 0
@@ -64,16 +78,20 @@ export class RecordPipe {
     this.#compression = compression
   }
 
-  /** Settles once there is room for more. @throws the error of an earlier record, after which none is written */
+  /**
+   * Queues a record, and resolves once there is room for more records.
+   * @throws the error of an earlier record, after which no further record is written
+   */
   async add(record: AddedRecord): Promise<void> {
     const bytes = weightOf(record)
     this.#inFlightBytes += bytes
     const packed = this.#pack(record)
-    // The error is reported through the tail.
+    // This only prevents an unhandled rejection. The error is handled below, where `packed` is awaited.
     packed.catch(() => {})
     this.#tail = this.#tail.then(async () => {
       if (this.#error !== undefined) {
-        // Packing may still be running, and nothing else releases its result.
+        // The record is skipped after an error. Its compression may still be running, and nothing else would release
+        // the result.
         packed.then(
           (one) => one?.release(),
           () => {},
@@ -92,14 +110,14 @@ export class RecordPipe {
     this.#check()
   }
 
-  /** Settles once all added records are written; with `sync`, once they are on the medium. */
+  /** Resolves once all added records are written. With `sync`, also waits until they are durable on disk. */
   async flush(options: { readonly sync: boolean } = { sync: false }): Promise<void> {
     await this.#tail
     this.#check()
     if (this.#batch.length > 0 || options.sync) await this.#write(options.sync)
   }
 
-  /** Settles once no work is in progress. Nothing can be added after that. */
+  /** Closes the pipe to further records, and resolves once no work is in progress. */
   async end(): Promise<void> {
     this.#error ??= new CacheError('CLOSED', 'the snapshot has ended')
     await this.#tail
@@ -153,7 +171,7 @@ export class RecordPipe {
     this.#arenaUsed = 0
   }
 
-  /** Memory for one frame, until its batch is written. */
+  /** Allocates memory for one encoded record. The memory is valid until the record's batch has been written. */
   #take(bytes: number): Uint8Array {
     const from = this.#arenaUsed
     if (from + bytes > ARENA_BYTES) return new Uint8Array(Buffer.allocUnsafeSlow(bytes).buffer)

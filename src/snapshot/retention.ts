@@ -1,6 +1,6 @@
 /**
- * Selects the snapshots that may be deleted: those that no rule keeps and on which no kept one builds. The newest one
- * always stays.
+ * Selects the snapshots that may be deleted. A snapshot stays if a retention rule keeps it, or if a kept snapshot
+ * builds on it. The newest snapshot always stays.
  */
 
 import type { SnapshotManifest } from './manifest.ts'
@@ -8,12 +8,14 @@ import type { SnapshotManifest } from './manifest.ts'
 export interface Retention {
   /** Number of newest snapshots to keep. */
   readonly keep?: number
-  /** Younger snapshots are kept. */
+  /** Keeps all snapshots that are younger than this. */
   readonly keepForMs?: number
 }
 
 /**
- * @param manifests oldest first. @returns ids of deletable snapshots, newest first, so that none ever lacks its base
+ * Returns the ids of the snapshots that may be deleted. The newest comes first, so that deleting in this order never
+ * leaves a snapshot without its base.
+ * @param manifests the existing snapshots, oldest first
  */
 export function expendable(
   manifests: readonly Pick<SnapshotManifest, 'id' | 'base' | 'finishedMs'>[],
@@ -30,7 +32,7 @@ export function expendable(
       (keepForMs !== undefined && nowMs - finishedMs < keepForMs)
     if (!wanted && !kept.has(id)) continue
     kept.add(id)
-    // A base is older, so this loop reaches it later and also keeps its own base.
+    // A base snapshot is older, so this loop reaches it later and then keeps the base of that snapshot too.
     if (base !== null) kept.add(base)
   }
   return newestFirst.map(({ id }) => id).filter((id) => !kept.has(id))

@@ -1,9 +1,10 @@
 /**
- * A snapshot and those on which it builds, newest first, and what they contain of a partition.
+ * Gives access to the partitions of a snapshot and of the base snapshots on which it builds, newest first.
  *
- * The newest snapshot that walked a bucket describes it, by the digest terms of all live entries. The entries
- * themselves are in that snapshot or in older ones, which may describe no bucket any more. An entry counts once, and
- * only if its term is live.
+ * A partition is divided into digest buckets. The newest snapshot that read a bucket *describes* it by listing the
+ * digest terms (hashes of key and version) of all its live entries. The entries themselves are in that snapshot or in
+ * older snapshots, even if these no longer describe any bucket. A stored entry is used only if its term is listed, and
+ * only once.
  */
 
 import { DIGEST_BUCKETS } from '../engine/digest.ts'
@@ -30,20 +31,20 @@ export interface OpenedRecord {
   readonly raw: Uint8Array
 }
 
-/** What one snapshot of a chain contains of a partition. */
+/** The part of a partition that is stored in one snapshot of a chain. */
 export interface PartitionLayer {
   readonly id: string
   readonly summary: PartitionSummary
-  /** 1 for each bucket whose newest description is in this snapshot. */
+  /** A flag per digest bucket, which is 1 if this snapshot has the newest list of the bucket's live entries. */
   readonly owns: Uint8Array
 }
 
 export class SnapshotChain {
-  /** Newest first. */
+  /** The manifests of the snapshot and its bases, newest first. */
   readonly manifests: readonly SnapshotManifest[]
   readonly #store: RecordSource
   readonly #compression: Compression
-  /** By snapshot. */
+  /** The objects that decrypt each snapshot, by snapshot id. */
   readonly #openers = new Map<string, Promise<Opener | undefined>>()
 
   constructor(store: RecordSource, compression: Compression, manifests: readonly SnapshotManifest[]) {
@@ -57,7 +58,8 @@ export class SnapshotChain {
   }
 
   /**
-   * Newest first, as far back as needed to describe all buckets; undefined if the newest snapshot lacks the partition.
+   * Returns the partition's layers, newest first, going back until every digest bucket is covered. Returns undefined if
+   * the newest snapshot lacks the partition.
    * @throws CacheError DATA_LOSS
    */
   async layers(partition: number): Promise<readonly PartitionLayer[] | undefined> {
@@ -74,16 +76,20 @@ export class SnapshotChain {
     throw damaged(partitionKey(this.newest.id, partition), 'it refers to a missing snapshot')
   }
 
-  /** Older layers, after the `from` ones that describe the partition. Unchanged entries may still be in them. */
+  /**
+   * Yields the layers that are older than the first `from` layers, which `layers` has returned. Older layers may still
+   * hold unchanged entries.
+   */
   async *olderLayers(partition: number, from: number): AsyncGenerator<PartitionLayer> {
     for (const { id, partitions } of this.manifests.slice(from)) {
-      // A snapshot that follows one without the partition contains it completely.
+      // The search ends at a snapshot that lacks the partition, because the next newer snapshot then contains the
+      // partition in full.
       if (!partitions.includes(partition)) return
       yield { id, summary: await this.summary(id, partition), owns: OWNS_NOTHING }
     }
   }
 
-  /** The summary of a partition. @throws CacheError DATA_LOSS */
+  /** Reads the summary of a partition in one snapshot. @throws CacheError DATA_LOSS */
   async summary(id: string, partition: number): Promise<PartitionSummary> {
     const key = partitionKey(id, partition)
     const bytes = await this.#store.get(key)
@@ -93,7 +99,10 @@ export class SnapshotChain {
     return decodeSummary(record.body)
   }
 
-  /** Fills `live` with the terms of all live entries. @throws CacheError DATA_LOSS if they do not give the digest */
+  /**
+   * Fills `live` with the digest terms of all live entries.
+   * @throws CacheError DATA_LOSS if the terms do not add up to the partition's digest
+   */
   async liveTerms(
     partition: number,
     layers: readonly PartitionLayer[],
@@ -127,7 +136,10 @@ export class SnapshotChain {
     return live
   }
 
-  /** The records `from` to `to` − 1 of a partition, checked and unpacked, in order. @throws CacheError DATA_LOSS */
+  /**
+   * Yields the records `from` to `to` − 1 of a partition in order, verified and decompressed. @throws CacheError
+   * DATA_LOSS
+   */
   async *records(
     id: string,
     { partition }: PartitionSummary,
@@ -143,7 +155,8 @@ export class SnapshotChain {
         const expected = recordKey(id, partition, number++)
         if (key !== expected) throw damaged(expected, 'it is missing')
         yield await this.#open(id, key, bytes)
-        // Asking the store for more would double the work where there are few records.
+        // The loop stops at the last expected record. Letting the iterator find the end would cost another read, which
+        // doubles the work for small partitions.
         if (number === to) break
       }
     }
@@ -151,8 +164,8 @@ export class SnapshotChain {
   }
 
   /**
-   * The records with the invalidation stamps of tags, which the newest snapshot has in full. @throws CacheError
-   * DATA_LOSS
+   * Yields the records with the invalidation stamps of tags. The newest snapshot always contains all stamps.
+   * @throws CacheError DATA_LOSS
    */
   async *invalidationStamps(): AsyncGenerator<OpenedRecord> {
     const { id, markRecords = 0 } = this.newest
@@ -166,7 +179,7 @@ export class SnapshotChain {
     }
   }
 
-  /** Undefined: the snapshot is not encrypted. */
+  /** Returns the object that decrypts a snapshot, or undefined if the snapshot is not encrypted. */
   #openerOf(id: string): Promise<Opener | undefined> {
     let opener = this.#openers.get(id)
     if (opener === undefined) {
@@ -188,7 +201,7 @@ export class SnapshotChain {
       if (body.length !== rawBytes) throw damaged(key, 'its length does not match its header')
       return body
     }
-    // The decompressor trusts the length before the body, so it is checked first.
+    // The length prefix of the compressed body is checked first, because the decompressor trusts it.
     const says = new DataView(body.buffer, body.byteOffset, body.byteLength)
     if (body.length < 4 || says.getUint32(0, true) !== rawBytes)
       throw damaged(key, 'its length does not match its header')
@@ -200,7 +213,7 @@ export class SnapshotChain {
   }
 }
 
-/** Malformed content with a correct checksum is also damage. */
+/** Converts a PROTOCOL_ERROR into DATA_LOSS, because a malformed record is damaged even if its checksum is correct. */
 export function asDamage(key: string, error: unknown): unknown {
   if (!(error instanceof CacheError) || error.code !== 'PROTOCOL_ERROR') return error
   return damaged(key, error.message, error)

@@ -1,12 +1,13 @@
 /**
- * The snapshots of one node in one store: creates, lists, reads, checks and removes them.
+ * Creates, lists, reads, verifies and removes the snapshots of one node in one store.
  *
- * - A snapshot is listed only if its manifest is intact and those on which it builds are there. Opening the library
- *   removes what a crash left unfinished. Remains of a failed snapshot are removed at once, or by `tidy` if that is not
- *   possible.
- * - Only one change runs at a time; a second one is refused. Reads run concurrently, and a snapshot that is being read
- *   is not removed.
- * - An incremental snapshot builds on the newest one. After `chainMax` in a row a full one follows.
+ * - A snapshot is listed only if its manifest is intact and its base snapshots exist. Opening the library removes
+ *   snapshots that a crash left unfinished. The remains of a failed snapshot are removed at once, or later by `tidy` if
+ *   that is not possible.
+ * - Changes run one at a time, and a concurrent change is refused. Reads run concurrently, and a snapshot that is being
+ *   read is not removed.
+ * - An incremental snapshot builds on the newest snapshot. Once a chain has `chainMax` snapshots, the next snapshot is
+ *   full.
  */
 
 import type { Engine, InvalidationStamps } from '../engine/engine.ts'
@@ -51,7 +52,10 @@ export interface SnapshotLibraryPorts {
   readonly scheduler: Scheduler
   readonly random: Random
   readonly log: Log
-  /** Snapshots needed to read one, itself included. Default 8. With 1 all are full. */
+  /**
+   * The maximum length of a chain, counting the full snapshot and the incremental snapshots on top of it. Default 8.
+   * With 1, every snapshot is full.
+   */
   readonly chainMax?: number
 }
 
@@ -59,10 +63,13 @@ export interface CreateOptions extends TimeSlicerOptions {
   readonly clusterId: string
   readonly node: string
   readonly source: SnapshotSource
-  /** Default `incremental`: based on the newest snapshot of this cluster, if there is a suitable one. */
+  /**
+   * The kind of snapshot. The default is `incremental`, which builds on this cluster's newest snapshot if that is
+   * suitable as a base.
+   */
   readonly kind?: SnapshotKind
   readonly onProgress?: (progress: SnapshotProgress) => void
-  /** Hashes of a partition that may wait to be read again. For tests. */
+  /** Lets tests override the maximum number of changed key hashes of a partition that may wait to be read again. */
   readonly changesMax?: number
 }
 
@@ -74,7 +81,7 @@ export interface UnusableSnapshot {
 
 export interface LoadedPartition extends PartitionRead {
   readonly loaded: number
-  /** Entries of regions that the engine does not know. */
+  /** The number of entries that were skipped because the engine does not know their region. */
   readonly ofUnknownRegions: number
 }
 
@@ -82,9 +89,9 @@ export interface Verification {
   readonly id: string
   readonly partitions: number
   readonly entries: number
-  /** Bytes read, including those of the snapshots on which it builds. */
+  /** The number of bytes read from the snapshot and its base snapshots. */
   readonly storedBytes: number
-  /** Damage by partition. Empty if all data is intact. */
+  /** The error of each damaged partition. The list is empty if all data is intact. */
   readonly problems: readonly { readonly partition: number; readonly error: CacheError }[]
 }
 
@@ -95,10 +102,10 @@ const SMALL_PARTITION_BYTES = 8 * 1024
 export class SnapshotLibrary {
   readonly #ports: SnapshotLibraryPorts
   readonly #chainMax: number
-  /** By id. */
+  /** The manifests of the usable snapshots, by snapshot id. */
   readonly #manifests = new Map<string, SnapshotManifest>()
   readonly #unusable = new Map<string, CacheError>()
-  /** Number of current readers. */
+  /** The number of active readers, by snapshot id. */
   readonly #readers = new Map<string, number>()
   /** Unfinished snapshots that could not be removed yet. */
   readonly #leftovers = new Set<string>()
@@ -118,12 +125,14 @@ export class SnapshotLibrary {
     return library
   }
 
-  /** Oldest first. */
+  /** Returns the manifests of the usable snapshots, oldest first. */
   list(): readonly SnapshotManifest[] {
     return [...this.#manifests.values()].sort((a, b) => (a.id < b.id ? -1 : 1))
   }
 
-  /** Snapshots that cannot be used: damaged, of another format, or without their base. */
+  /**
+   * Returns the snapshots that cannot be used because they are damaged, have an unsupported format, or lack their base.
+   */
   unusable(): readonly UnusableSnapshot[] {
     return [...this.#unusable].map(([id, error]) => ({ id, error }))
   }
@@ -133,7 +142,11 @@ export class SnapshotLibrary {
     return this.#unfinished
   }
 
-  /** @throws CacheError INVALID_ARGUMENT if there is none, DATA_LOSS or VERSION_MISMATCH if it cannot be used */
+  /**
+   * Returns the manifest of a snapshot.
+   * @throws CacheError INVALID_ARGUMENT if the snapshot does not exist, DATA_LOSS or VERSION_MISMATCH if it cannot be
+   * used
+   */
   show(id: string): SnapshotManifest {
     const manifest = this.#manifests.get(id)
     if (manifest !== undefined) return manifest
@@ -151,8 +164,8 @@ export class SnapshotLibrary {
   }
 
   /**
-   * @throws CacheError OVERLOADED during another change, STORAGE_FAILED, ABORTED. There is no new snapshot then, and
-   * earlier ones are unchanged
+   * Writes a new snapshot. A failure leaves no new snapshot, and does not affect earlier snapshots.
+   * @throws CacheError OVERLOADED during another change, STORAGE_FAILED, ABORTED
    */
   create(options: CreateOptions): Promise<SnapshotManifest> {
     return this.#change('a snapshot', async () => {
@@ -187,7 +200,7 @@ export class SnapshotLibrary {
         return manifest
       } catch (error) {
         this.#leftovers.add(id)
-        // An aborted call must end quickly.
+        // The clean-up is skipped after an abort, because an aborted call must return quickly.
         if (options.signal?.aborted !== true) await this.#tidy()
         throw toCacheError(error)
       }
@@ -199,20 +212,23 @@ export class SnapshotLibrary {
     return this.#change('a clean-up', () => this.#tidy())
   }
 
-  /** For reading many partitions in ascending order; drop it afterwards. Pass it to `read` or `loadInto`. */
+  /**
+   * Returns a caching record source for reading many partitions in ascending order. Pass it to `read` or `loadInto`,
+   * and discard it afterwards.
+   */
   readAhead(): RecordSource {
     return new ReadAhead(this.#ports.store)
   }
 
-  /** The summary of a partition in a snapshot. @throws CacheError as `show`, and DATA_LOSS */
+  /** Returns the summary of a partition in a snapshot. @throws CacheError DATA_LOSS, and the errors of `show` */
   summary(id: string, partition: number): Promise<PartitionSummary | undefined> {
     return this.#reading(id, async (chain) => (await chain.layers(partition))?.[0]?.summary)
   }
 
   /**
-   * Passes each entry of a partition to `sink`. Undefined if the snapshot lacks the partition.
-   * @param options with `nowMs`, a wall-clock time, expired entries are omitted
-   * @throws CacheError as `show`; DATA_LOSS, after some entries were passed
+   * Passes each entry of a partition to `sink`. Returns undefined if the snapshot lacks the partition.
+   * @param options if `nowMs` is set, entries that have expired by that wall-clock time are omitted
+   * @throws CacheError DATA_LOSS, possibly after some entries were passed, and the errors of `show`
    */
   read(
     id: string,
@@ -231,9 +247,9 @@ export class SnapshotLibrary {
   }
 
   /**
-   * Loads a partition, with unchanged times, into an engine that has it and its regions. Undefined if the snapshot
-   * lacks the partition.
-   * @throws CacheError as `read`, and OVERLOADED if memory is full: drop the partition then
+   * Loads a partition into an engine, without converting entry times. The engine must already have the partition and
+   * its regions. Returns undefined if the snapshot lacks the partition.
+   * @throws CacheError OVERLOADED if memory is full, and the errors of `read`. The caller must then drop the partition.
    */
   async loadInto(
     id: string,
@@ -249,7 +265,8 @@ export class SnapshotLibrary {
   }
 
   /**
-   * Merges the invalidation stamps of tags in a snapshot into the table. @throws CacheError as `show`, and DATA_LOSS
+   * Merges the snapshot's invalidation stamps of tags into `invalidationStamps`.
+   * @throws CacheError DATA_LOSS, and the errors of `show`
    */
   loadInvalidationStamps(id: string, invalidationStamps: InvalidationStamps): Promise<void> {
     const { clock } = this.#ports
@@ -266,7 +283,8 @@ export class SnapshotLibrary {
   }
 
   /**
-   * Reads all data of a snapshot and of those on which it builds. @throws CacheError as `show`, ABORTED, STORAGE_FAILED
+   * Verifies a snapshot by reading all its data, including its base snapshots.
+   * @throws CacheError ABORTED, STORAGE_FAILED, and the errors of `show`
    */
   async verify(id: string, options: TimeSlicerOptions = {}): Promise<Verification> {
     const pace = this.#pace(options)
@@ -294,14 +312,15 @@ export class SnapshotLibrary {
   }
 
   /**
-   * Removes a snapshot; with `cascade`, also those that build on it.
-   * @throws CacheError INVALID_ARGUMENT if there is none or others build on it, OVERLOADED while it is being read
+   * Removes a snapshot. With `cascade`, also removes the snapshots that build on it.
+   * @throws CacheError INVALID_ARGUMENT if the snapshot does not exist or, without `cascade`, is the base of another
+   * snapshot. OVERLOADED while it is being read.
    */
   delete(id: string, options: { readonly cascade?: boolean } = {}): Promise<readonly string[]> {
     return this.#change('a deletion', async () => {
       if (!this.#unusable.has(id)) this.show(id)
       const ids = [id]
-      // Oldest first, so that a snapshot comes after its base.
+      // One pass finds all dependent snapshots, because `list` returns each snapshot after its base.
       for (const { id: other, base } of this.list()) if (base !== null && ids.includes(base)) ids.push(other)
       if (ids.length > 1 && options.cascade !== true) {
         throw invalidArgument(
@@ -317,9 +336,9 @@ export class SnapshotLibrary {
   }
 
   /**
-   * Removes snapshots that no rule keeps, and unusable ones older than all that are kept. Those being read stay until
-   * the next call.
-   * @returns the ids removed
+   * Removes the snapshots that no retention rule keeps, and unusable snapshots that are older than every kept snapshot.
+   * A snapshot that is being read stays until the next call.
+   * @returns the ids of the removed snapshots
    */
   prune(retention: Retention): Promise<readonly string[]> {
     return this.#change('a clean-up', async () => {
@@ -348,7 +367,8 @@ export class SnapshotLibrary {
       this.#unusable.set(id, error)
       log.warn('a snapshot cannot be used', { snapshot: id, why: error.message })
     }
-    // Oldest first, so that a missing base also makes all snapshots unusable that build on it indirectly.
+    // Snapshots without their base are marked as unusable. The loop runs from oldest to newest, so it also catches
+    // snapshots that depend on a missing base indirectly.
     for (const { id, base } of this.list()) {
       if (base === null || this.#manifests.has(base)) continue
       this.#manifests.delete(id)
@@ -361,7 +381,10 @@ export class SnapshotLibrary {
     }
   }
 
-  /** Lists the snapshot if it is intact, or removes it if it has no manifest. @returns why it cannot be used */
+  /**
+   * Registers a snapshot if its manifest is intact, or removes the snapshot if it has no manifest.
+   * @returns the error that makes the snapshot unusable, if any
+   */
   async #readManifest(id: string): Promise<CacheError | undefined> {
     const { store, log } = this.#ports
     const key = manifestKey(id)
@@ -388,7 +411,7 @@ export class SnapshotLibrary {
     }
   }
 
-  /** Checks that the partition summaries are those for which the manifest was written. */
+  /** Checks that the stored partition summaries match the checksum in the manifest. */
   async #checkManifest({ id, partitions, crc }: SnapshotManifest): Promise<void> {
     const { store } = this.#ports
     let chain = 0
@@ -401,12 +424,16 @@ export class SnapshotLibrary {
     if (chain !== crc) throw damaged(manifestKey(id), 'its checksum of the partitions does not match')
   }
 
-  /** The chain on which a new snapshot can build. With another master key, or the first one, a chain begins. */
+  /**
+   * Returns the chain on which a new snapshot can build, or undefined if a full snapshot is needed. Enabling encryption
+   * or changing the master key starts a new chain.
+   */
   #baseFor(clusterId: string, key: string | undefined): SnapshotChain | undefined {
     const newest = this.newest(clusterId)
     if (newest === undefined || newest.chain >= this.#chainMax || newest.sealedWith?.key !== key)
       return undefined
-    // The writer reads summaries, and skips entries. So reading ahead pays only if there are few entries in between.
+    // Read-ahead is used only for small snapshots, because the writer needs the base's partition summaries but skips
+    // the entries between them.
     const chain = this.#chain(newest.id)
     const isSmall = chain.manifests.every(
       ({ storedBytes, partitions }) => storedBytes <= partitions.length * SMALL_PARTITION_BYTES,
@@ -454,7 +481,10 @@ export class SnapshotLibrary {
     }
   }
 
-  /** Removes snapshots one by one, the manifest first. Records that a crash leaves are removed at the next start. */
+  /**
+   * Removes snapshots one by one, each beginning with its manifest. Records that a crash leaves behind are removed at
+   * the next start.
+   */
   async #remove(ids: readonly string[]): Promise<void> {
     const { store } = this.#ports
     for (const id of ids) {
@@ -468,7 +498,8 @@ export class SnapshotLibrary {
   async #tidy(): Promise<void> {
     for (const id of this.#leftovers) {
       try {
-        // The manifest may exist although its write failed. It must not remain without its records.
+        // The manifest is deleted first. It may exist although its write failed, and must not remain without its
+        // records.
         await this.#ports.store.write([{ key: manifestKey(id), value: undefined }], { sync: true })
         await this.#removeRecords(id)
         this.#leftovers.delete(id)
@@ -490,7 +521,7 @@ export class SnapshotLibrary {
     await store.compact(from, to)
   }
 
-  /** Above all existing ids, even if the wall clock was set back. */
+  /** Returns a new snapshot id that sorts after all existing ids, even if the wall clock was set back. */
   #nextId(): string {
     const { clock, random } = this.#ports
     const last = [...this.#manifests.keys(), ...this.#unusable.keys()].sort().at(-1)

@@ -1,6 +1,6 @@
 /**
- * Port to the storage of snapshots: an ordered set of keys and values, far larger than memory. Unlike
- * kernel/durable-store.ts it can read ranges in order, piece by piece, and remove them.
+ * The interface to the storage of snapshots, an ordered key-value store that can be far larger than memory. Unlike
+ * kernel/durable-store.ts, it can stream key ranges in order and remove them.
  *
  * A range contains the keys from `from` up to `to` (exclusive), in the order of their UTF-16 code units (keys are
  * ASCII).
@@ -9,17 +9,20 @@
 import type { DurableChange } from '../kernel/durable-store.ts'
 
 export interface SnapshotStore {
-  /** Undefined if there is none. The caller may keep the result. */
+  /** Returns the value of a key, or undefined if the key does not exist. The caller may keep the returned buffer. */
   get(key: string): Promise<Uint8Array | undefined>
-  /** The first key of a range. */
+  /** Returns the first key in a range, or undefined if the range is empty. */
   firstKey(from: string, to: string): Promise<string | undefined>
-  /** A range in order. At most about 1 MiB is read ahead. The caller may keep the results. */
+  /**
+   * Yields the keys and values of a range in order, reading ahead by at most about 1 MiB. The caller may keep the
+   * returned buffers.
+   */
   read(from: string, to: string): AsyncIterable<readonly [string, Uint8Array]>
   /**
-   * Writes all changes or none. With `sync` it settles once this and *everything written before* is on the medium.
-   * Without it, a crash may lose the batch, but never while a later one survives. The values may be reused once it has
-   * settled.
-   * @throws CacheError STORAGE_FAILED if the disk is full or broken. The state of the batch is undefined then
+   * Writes a batch of changes atomically. With `sync`, the promise resolves once this batch and *all earlier batches*
+   * are durable. Without `sync`, a crash may lose the batch, but then loses all later batches too. The values' buffers
+   * may be reused once the promise has settled.
+   * @throws CacheError STORAGE_FAILED if the disk is full or broken. The state of the batch is then undefined.
    */
   write(changes: readonly DurableChange[], options: { readonly sync: boolean }): Promise<void>
   /**
@@ -28,9 +31,9 @@ export interface SnapshotStore {
    * @throws CacheError STORAGE_FAILED if the disk is nearly full or does not answer
    */
   checkRoom(): Promise<void>
-  /** Removes a range in several steps: a crash may leave some of it. */
+  /** Removes a range of keys. The removal is not atomic, so a crash may leave some of the keys. */
   clear(from: string, to: string): Promise<void>
-  /** Returns the space of removed keys in a range to the disk. May take long. */
+  /** Frees the disk space of the removed keys in a range. This can take a long time. */
   compact(from: string, to: string): Promise<void>
   close(): Promise<void>
 }

@@ -1,12 +1,12 @@
 /**
- * Writes one snapshot of a node, partition by partition, in slices while the node serves.
+ * Writes one snapshot of a node, partition by partition, in time slices while the node keeps serving.
  *
- * Only what the manifest names is valid. It is written last and synced; until then, and after an error, the snapshot
- * does not exist. A partition that cannot be sealed, because it left the node or changes faster than it can be read, is
- * skipped. The manifest names it with the reason, and the other partitions are valid.
+ * The manifest lists the valid data, and is written last and synced. Until then, and after an error, the snapshot does
+ * not exist. A partition is skipped if it leaves the node or changes faster than it can be read. The manifest records
+ * such a partition with the reason, and the other partitions remain valid.
  *
- * Memory: 1 MiB of unwritten records, the large values of one slice (retained, not copied), and about 32 bytes per
- * entry of one partition.
+ * The writer needs memory for 1 MiB of unwritten records, the large values of one time slice (retained, not copied),
+ * and about 32 bytes per entry of one partition.
  */
 
 import { DIGEST_BUCKETS } from '../engine/digest.ts'
@@ -42,16 +42,19 @@ import { chainCrc, RecordKind } from './stored-record.ts'
 import { TermTable } from './term-table.ts'
 import type { TimeSlicer } from './time-slicer.ts'
 
-/** The node, as the writer sees it. */
+/** The data of the node that the snapshot writer reads. */
 export interface SnapshotSource {
   readonly engine: Engine
-  /** Missing for a backup, whose entries are restored as new writes. */
+  /** The node's invalidation stamps of tags. A backup omits them, because its entries are restored as new writes. */
   readonly invalidationStamps?: InvalidationStamps | undefined
-  /** Partitions to write, ascending. */
+  /** Returns the partitions to write, in ascending order. */
   partitions(): readonly number[]
-  /** The partition's present position; undefined if it is not held here, or not whole. */
+  /** Returns the partition's current log position, or undefined if this node has no complete copy of the partition. */
   position(partition: number): SnapshotPosition | undefined
-  /** Asked for in the turn in which the partition is sealed. */
+  /**
+   * Returns the cross-site replication state that a stopping node saves. The writer calls this in the event-loop turn
+   * in which it records the partition's final position.
+   */
   stop?(partition: number): SnapshotPosition['stop']
   regions(): readonly RegionRecord[]
 }
@@ -67,7 +70,7 @@ export interface SnapshotWriterOptions {
   readonly id: string
   readonly clusterId: string
   readonly node: string
-  /** The chain on which the snapshot builds; undefined for a full one. */
+  /** The chain on which the snapshot builds, or undefined for a full snapshot. */
   readonly base: SnapshotChain | undefined
   readonly store: SnapshotStore
   readonly compression: Compression
@@ -78,15 +81,17 @@ export interface SnapshotWriterOptions {
   readonly clock: Clock
   readonly log: Log
   readonly onProgress?: ((progress: SnapshotProgress) => void) | undefined
-  /** Hashes that may wait to be read again. For tests. */
+  /** Lets tests override the maximum number of changed key hashes that may wait to be read again. */
   readonly changesMax?: number | undefined
 }
 
-/** A record of entries ends once it has this size. */
+/** The size at which a record of entries is closed and a new record begins. */
 const RECORD_BYTES = 224 * 1024
-/** Walks of one partition at most, each after one that was overrun. */
+/**
+ * The maximum number of attempts to read one partition. An attempt is repeated if too many entries changed during it.
+ */
 const WALKS_MAX = 4
-/** Limit of slices after the walk in which changed hashes are read again. */
+/** The maximum number of time slices spent on rereading changed entries after the whole partition has been visited. */
 const CHASES_MAX = 2000
 
 interface Seal {
@@ -96,7 +101,7 @@ interface Seal {
   readonly invalidations: string | undefined
 }
 
-/** Framed data of one partition. */
+/** The running checksum and sizes of the records encoded for one partition. */
 interface Tally {
   crc: number
   rawBytes: number
@@ -110,7 +115,7 @@ export class SnapshotWriter {
   readonly #freeBatches: EntryBatch[] = []
   readonly #done: number[] = []
   readonly #skipped: SkippedPartition[] = []
-  /** Reused for all partitions. */
+  /** `#terms` and `#known` hold digest terms, and their memory is reused for every partition. */
   readonly #terms: LiveTerms = new LiveTerms()
   readonly #known: TermTable = new TermTable()
   #partitions = 0
@@ -118,7 +123,7 @@ export class SnapshotWriter {
   #writtenEntries = 0
   #records = 0
   #stampRecords = 0
-  /** Whether a tag is invalidated whose entries still exist. */
+  /** Whether any written partition has an invalidated tag whose entries have not been removed yet. */
   #hidesEntries = false
   #hasClears = false
   readonly #total: Tally = { crc: 0, rawBytes: 0, storedBytes: 0 }
@@ -128,7 +133,10 @@ export class SnapshotWriter {
     this.#pipe = new RecordPipe(options.store, options.compression, options.sealer)
   }
 
-  /** @throws CacheError STORAGE_FAILED, ABORTED: none of it is valid */
+  /**
+   * Writes the snapshot and returns its manifest.
+   * @throws CacheError STORAGE_FAILED or ABORTED, in which case no part of the snapshot is valid
+   */
   async write(): Promise<SnapshotManifest> {
     const { source, clock, log, id } = this.#options
     const startedMs = clock.wallMs()
@@ -146,7 +154,7 @@ export class SnapshotWriter {
         this.#report()
       }
       await this.#writeInvalidationStamps()
-      // After this, all that the manifest counts is framed.
+      // The flush encodes all remaining records, which completes the sizes and the checksum for the manifest.
       await this.#pipe.flush()
       return await this.#writeManifest(startedMs)
     } finally {
@@ -155,11 +163,11 @@ export class SnapshotWriter {
     }
   }
 
-  /** @returns why the partition is skipped; undefined if it is not */
+  /** Writes one partition. @returns the reason for skipping the partition, or undefined if it was written */
   async #writePartition(partition: number): Promise<string | undefined> {
     const { engine } = this.#options.source
     if (this.#position(partition) === undefined) return NOT_HELD
-    // Writing an empty partition in full costs less than reading its base.
+    // An empty partition ignores the base snapshot, because writing it in full costs less than reading the base.
     let base = engine.entries(partition) === 0 ? undefined : await this.#baseOf(partition)
     if (this.#position(partition) === undefined) return NOT_HELD
     const tally: Tally = { crc: 0, rawBytes: 0, storedBytes: 0 }
@@ -195,7 +203,10 @@ export class SnapshotWriter {
     return 'its entries were changed faster than they could be read'
   }
 
-  /** Reads a partition until all of it is consistent at one moment. */
+  /**
+   * Reads and writes the entries of a partition until the written data matches the partition's state at a single
+   * moment.
+   */
   async #walk(
     partition: number,
     walk: PartitionWalk,
@@ -217,7 +228,7 @@ export class SnapshotWriter {
         walk.known = await this.#unlessDamaged(partition, base.terms())
         if (walk.known === undefined) return giveUp('damaged base')
       }
-      // Empty and unchanged partitions share a slice, because a thousand turns of a busy event loop take seconds.
+      // Empty and unchanged partitions share a time slice, because a thousand turns of a busy event loop take seconds.
       const isTrivial = walk.held && (walk.whole || source.engine.entries(partition) === 0)
       if (!isTrivial || pace.over) await pace.turn({ isUrgent: isUrgent || walk.pressing })
       if (!walk.held) return giveUp('left')
@@ -227,7 +238,7 @@ export class SnapshotWriter {
       if (walk.overrun || (walk.passed && ++chases > CHASES_MAX)) return giveUp('overrun')
       let seal: Seal | undefined
       if (walk.whole) {
-        // This must stay in the event-loop turn in which the walk was checked.
+        // The position and digest must be captured in the same event-loop turn as the check of `walk.whole`.
         const position = this.#position(partition)
         if (position === undefined) return giveUp('left')
         const { engine } = source
@@ -249,7 +260,10 @@ export class SnapshotWriter {
     }
   }
 
-  /** After the last partition, so that no entry has a write stamp that refers to missing invalidation stamps (R129). */
+  /**
+   * Writes the invalidation stamps of tags. This runs after the last partition, so that no entry has a write stamp that
+   * refers to missing invalidation stamps (R129).
+   */
   async #writeInvalidationStamps(): Promise<void> {
     const { source, clock, pace, id } = this.#options
     for (const section of source.invalidationStamps?.sections(WHOLE_TABLE, () => clock.monotonicMs()) ?? []) {
@@ -328,7 +342,10 @@ export class SnapshotWriter {
     })
   }
 
-  /** Completes a sealed partition with its terms and its summary. @returns why that is not possible, or undefined */
+  /**
+   * Finishes a fully read partition by writing its digest terms and its summary.
+   * @returns the reason for a failure, or undefined on success
+   */
   async #close(
     partition: number,
     seal: Seal,
@@ -350,7 +367,7 @@ export class SnapshotWriter {
         framed: (crc, storedBytes) => count(tally, crc, raw.length, storedBytes),
       })
     }
-    // The terms must give the engine's digest. This is the only check that no change was missed.
+    // The digest of the entries read must equal the engine's digest. This is the only check that no change was missed.
     const same = sameBuckets(digest, seal.digest)
     if (described.some((walked, bucket) => walked === 1 && same[bucket] !== 1))
       return 'the entries read do not match its digest; please report this'
@@ -383,7 +400,7 @@ export class SnapshotWriter {
     return undefined
   }
 
-  /** The lowest that can hold what was written. */
+  /** Returns the lowest snapshot format that can represent the written data. */
   #format(): number {
     if (this.#hasClears) return FORMAT
     if (this.#stampRecords > 0 || this.#batches.some((batch) => batch.hasStamps)) return FORMAT_STAMPED
@@ -433,7 +450,10 @@ export class SnapshotWriter {
     this.#skipped.push({ partition, reason })
   }
 
-  /** The partition in the base. If it is damaged there, the partition is written completely. */
+  /**
+   * Returns the partition's data in the base snapshot. Returns undefined if that data is missing or damaged, and the
+   * partition is then written in full.
+   */
   async #baseOf(partition: number): Promise<PartitionBase | undefined> {
     const { base } = this.#options
     if (base === undefined) return undefined

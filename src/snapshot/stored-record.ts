@@ -1,14 +1,14 @@
 /**
- * The value of a key in the store: one record with its checksum.
+ * The format of a record in the snapshot store. Each key holds one record with its checksum.
  *
  * ```
  * crc:u32 kind:u8 packing:u8 rawBytes:u32 body
  * ```
  *
- * Bit 0x10 of `packing`: the stored body is encrypted (security/sealer.ts).
+ * Bit 0x10 of `packing` is set if the stored body is encrypted (security/sealer.ts).
  *
- * The CRC-32 covers the key, the rest of the header and the stored body. So it detects records that were changed,
- * truncated or stored under another key.
+ * The CRC-32 covers the key, the rest of the header and the stored body. It therefore detects records that were
+ * changed, truncated or stored under another key.
  */
 
 import { crc32 } from 'node:zlib'
@@ -20,7 +20,7 @@ export const RecordKind = {
   entries: 1,
   /** The next bytes of a large value. */
   piece: 2,
-  /** Digest terms of all live entries, by bucket. */
+  /** The digest terms (hashes of key and version) of all live entries, grouped by bucket. */
   terms: 3,
   /** Summary of a partition, in JSON. */
   partition: 4,
@@ -34,12 +34,15 @@ export type RecordKind = (typeof RecordKind)[keyof typeof RecordKind]
 const Packing = { none: 0, lz4: 1, sealed: 0x10 } as const
 
 export const HEAD_BYTES = 10
-/** Largest record before packing. Entries with the same hash stay together, so there must be some room. */
+/**
+ * The maximum size of a record before compression. The limit is generous, because entries with the same key hash must
+ * share a record.
+ */
 const RAW_BYTES_MAX = 64 * 1024 * 1024
 
 export interface StoredRecord {
   readonly kind: number
-  /** Whether the body is packed. `rawBytes` is its unpacked length. */
+  /** Whether the body is compressed. `rawBytes` is its uncompressed length. */
   readonly packed: boolean
   /** Whether the body is encrypted. */
   readonly sealed: boolean
@@ -68,7 +71,10 @@ export function frameRecord(
   return { bytes: into, crc }
 }
 
-/** @throws CacheError DATA_LOSS if the bytes are not those that were written under this key */
+/**
+ * Parses a record and verifies its checksum.
+ * @throws CacheError DATA_LOSS if the bytes differ from the record that was written under this key
+ */
 export function openRecord(key: string, bytes: Uint8Array): StoredRecord {
   if (bytes.length < HEAD_BYTES) throw damaged(key, 'it is truncated')
   const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength)
@@ -88,12 +94,18 @@ export function openRecord(key: string, bytes: Uint8Array): StoredRecord {
   }
 }
 
-/** Names a record for its encryption, which so covers all that the reader relies on. */
+/**
+ * Returns the associated data for encrypting a record, so that the encryption also authenticates the record's key and
+ * the header fields that the reader relies on.
+ */
 export function sealName(key: string, kind: number, packed: boolean, rawBytes: number): string {
   return `${key} ${kind} ${packed ? 1 : 0} ${rawBytes}`
 }
 
-/** Decrypts the body of a record. @throws CacheError DATA_LOSS if it was changed, or is in clear where it may not be */
+/**
+ * Decrypts the body of a record.
+ * @throws CacheError DATA_LOSS if the record was modified, or is unencrypted in an encrypted snapshot
+ */
 export function unsealed(key: string, record: StoredRecord, opener: Opener | undefined): StoredRecord {
   const { kind, packed, rawBytes, sealed, body } = record
   if (opener === undefined && !sealed) return record
@@ -113,7 +125,7 @@ export function damaged(key: string, why: string, cause?: unknown): CacheError {
   )
 }
 
-/** Adds a record's checksum to that of a sequence of records. */
+/** Folds a record's checksum into the running checksum of a sequence of records. */
 export function chainCrc(chain: number, crc: number): number {
   return crc32(Uint8Array.of(crc, crc >>> 8, crc >>> 16, crc >>> 24), chain)
 }

@@ -7,7 +7,10 @@
 
 const CAPACITY_MIN = 64
 const LOAD_MAX = 0.7
-/** A number from a damaged snapshot must not take all memory. */
+/**
+ * The maximum number of terms for which `clear` preallocates, so that a wrong count in a damaged snapshot cannot
+ * exhaust memory.
+ */
 const EXPECTED_MAX = 2 ** 23
 
 export class TermTable {
@@ -16,10 +19,13 @@ export class TermTable {
   #count: Uint16Array = new Uint16Array(CAPACITY_MIN)
   #used: Uint8Array = new Uint8Array(CAPACITY_MIN)
   #slots = 0
-  /** Number of terms, counting repeated ones each time. */
+  /** The number of terms in the table, including duplicates. */
   size = 0
 
-  /** Removes all terms. The memory is kept. @param expected so many are added without growth, which would move all */
+  /**
+   * Removes all terms, but keeps the allocated memory.
+   * @param expected the number of terms to reserve room for, which avoids rehashing while they are added
+   */
   clear(expected = 0): void {
     this.#count.fill(0)
     this.#used.fill(0)
@@ -46,7 +52,7 @@ export class TermTable {
     return this.#count[this.#find(low, high)] as number
   }
 
-  /** Removes one occurrence of a term. @returns whether there was one */
+  /** Removes one occurrence of a term. @returns whether the term was present */
   take(low: number, high: number): boolean {
     const at = this.#find(low, high)
     const count = this.#count[at] as number
@@ -84,7 +90,7 @@ export class TermTable {
   }
 }
 
-/** Adds a term to one bucket of a digest, or removes it. */
+/** XORs a term into one bucket of a digest, which adds the term or removes it again. */
 export function toggleTerm(digest: Uint32Array, bucket: number, low: number, high: number): void {
   const at = bucket * 2
   digest[at] = (digest[at] as number) ^ low

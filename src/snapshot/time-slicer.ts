@@ -12,11 +12,11 @@ import { Throttle } from '../kernel/throttle.ts'
 export interface TimeSlicerOptions {
   /** Length of a slice in milliseconds. Default 2, at most 5. */
   readonly sliceMs?: number
-  /** Bytes of entries per slice. Default 256 KiB. */
+  /** The maximum bytes of entries processed in one time slice. Default 256 KiB. */
   readonly sliceBytes?: number
-  /** Bytes of entries per second. Default 0: no limit. */
+  /** The maximum bytes of entries processed per second. The default is 0, which means no limit. */
   readonly bytesPerSecond?: number
-  /** Ends the work at the next slice. */
+  /** Aborts the work when the next time slice begins. */
   readonly signal?: AbortSignal
 }
 
@@ -53,7 +53,7 @@ export class TimeSlicer {
     return this.#throttle.waitMs(this.#clock.monotonicMs()) > 0
   }
 
-  /** Counts moved bytes. A later `turn` waits for them. */
+  /** Counts processed bytes against the rate limit. A later call of `turn` waits until the rate permits them. */
   moved(bytes: number): void {
     this.#throttle.spend(bytes, this.#clock.monotonicMs())
   }
@@ -62,13 +62,15 @@ export class TimeSlicer {
   async turn(options: { readonly isUrgent?: boolean } = {}): Promise<void> {
     do {
       const owedMs = options.isUrgent === true ? 0 : this.#throttle.waitMs(this.#clock.monotonicMs())
-      // In steps, so that the signal is checked in between.
+      // A long wait is split into steps, so that the abort signal is checked in between.
       await (owedMs > 0 ? sleep(this.#scheduler, Math.min(owedMs, WAIT_MS_MAX)) : nextTurn(this.#scheduler))
       this.begin()
     } while (options.isUrgent !== true && this.isThrottled)
   }
 
-  /** Begins a new slice in this event-loop turn, after other waiting. @throws CacheError ABORTED */
+  /**
+   * Begins a new time slice at once, for a caller that has just waited for something else. @throws CacheError ABORTED
+   */
   begin(): void {
     if (this.#signal?.aborted === true) throw new CacheError('ABORTED', 'the snapshot operation was aborted')
     this.#sliceEndsMs = this.#clock.monotonicMs() + this.#sliceMs

@@ -1,4 +1,7 @@
-/** Warns of unknown members in the options of a test cluster, at any depth. The compiler checks that the lists are complete. */
+/**
+ * Warns about unknown properties in the options of a test cluster, at any depth. The compiler checks that the lists of
+ * known names are complete.
+ */
 
 import type { NodeOptions } from '../control/node-options.ts'
 import { warnOfUnknown } from '../kernel/option-checks.ts'

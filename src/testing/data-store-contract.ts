@@ -1,7 +1,8 @@
 /**
- * What a region relies on in its store, as tests for any framework.
+ * Contract tests that check a `DataStore` for the behaviour on which a region relies. They run in any test framework.
  *
- * Each test has keys of its own and starts a new generation. So the tests can share a table, and run again on it.
+ * Each test uses its own keys and starts a new generation of stamps. The tests can therefore share a database table,
+ * and run on it repeatedly.
  */
 
 import assert from 'node:assert/strict'
@@ -11,11 +12,11 @@ import { invalidArgument } from '../kernel/errors.ts'
 import { warnOfUnknown } from '../kernel/option-checks.ts'
 
 export interface DataStoreContractOptions<V> {
-  /** A store with `write`, on a table that only tests use. */
+  /** The store to test. It must implement `write`, and use a table that is reserved for tests. */
   readonly store: DataStore<V>
-  /** A different value for each number from 1, in the form in which `load` returns it. */
+  /** Returns a distinct value for each integer `n` from 1 upwards, in the form in which `load` returns it. */
   value(n: number): V
-  /** A different key for each number from 1 to 20,000. Default: the number as text. */
+  /** Returns a distinct key for each integer `n` from 1 to 20,000. The default is `String(n)`. */
   key?(n: number): string
   /** A value that the database rejects. Without it, refusals are not tested. */
   readonly refused?: V
@@ -23,17 +24,17 @@ export interface DataStoreContractOptions<V> {
 
 export interface DataStoreTest {
   readonly name: string
-  /** Rejects if the store breaks the rule. */
+  /** Runs the test, and rejects if the store violates the contract. */
   readonly run: () => Promise<void>
 }
 
-/** Numbers that stand for a key, its value (none deletes) and its stamp. */
+/** A row to write, with its key, value and stamp each represented by a number. An undefined value deletes the row. */
 type Write = readonly [key: number, value: number | undefined, stamp: number]
 
-/** The store as one test sees it. */
+/** The helpers through which one test accesses the store. */
 interface Trial {
   write(...rows: Write[]): Promise<void>
-  /** Loads the keys from 1, and compares them with these values. */
+  /** Loads the keys numbered 1, 2, 3 and so on, and asserts that they have these values. */
   expect(...values: (number | undefined)[]): Promise<void>
   writeRefused(key: number, stamp: number): Promise<void>
   generation(owner: string): Promise<number>
@@ -43,7 +44,10 @@ type Rules = Readonly<Record<string, (trial: Trial) => Promise<void>>>
 
 const KEYS_PER_TEST = 1_000
 const CALL_MS_MAX = 60_000
-/** Stamps begin with their generation. Neither a double nor 64 bits can tell two of them apart. */
+/**
+ * The bit position of the generation within a stamp. Stamps are thus too wide for a double or a 64-bit integer to
+ * distinguish them.
+ */
 const GENERATION_SHIFT = 96n
 
 const BASICS: Rules = {
@@ -130,7 +134,7 @@ const STAMPS: Rules = {
 
 /**
  * Returns the tests that apply to a store: `for (const { name, run } of dataStoreContract(options)) test(name, run)`.
- * Those of stamps are included if it has `generation`.
+ * The tests of stamps are included if the store implements `generation`.
  * @throws CacheError INVALID_ARGUMENT for a store without `write`
  */
 export function dataStoreContract<V>(options: DataStoreContractOptions<V>): DataStoreTest[] {
@@ -176,7 +180,8 @@ async function startTrial<V>(options: DataStoreContractOptions<V>, keysBefore: n
         rows.map(([key]) => key),
         signal(),
       )
-      // Clones have the prototypes of one realm. In Jest, those of a driver and of the test differ.
+      // Both sides are cloned so that they have the same prototypes. In Jest, the objects of a database driver and of
+      // the test come from different realms.
       const expected = new Map(rows.filter(([, value]) => value !== undefined))
       assert.deepEqual(structuredClone(new Map(loaded)), structuredClone(expected))
     },
