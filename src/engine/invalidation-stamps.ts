@@ -1,18 +1,21 @@
 /**
- * When tags were invalidated last, for what the log of a partition can't decide: loads that are under way, and reads that
- * name tags which an entry does not carry (docs/internals/replication.md, "Invalidation stamps").
+ * Records when each tag was last invalidated. The table handles the cases that a partition's log cannot decide: loads
+ * in progress, and reads that name tags which the entry does not carry (docs/internals/replication.md, "Invalidation
+ * stamps").
  *
- * A node gives a tag an *invalidation stamp* above all that it knows. An entry has a *write stamp*: the highest
- * invalidation stamp that its primary knew when it was written. It counts as invalidated if the tag's invalidation
- * stamp is above its write stamp. These are Lamport clocks, so no time is compared.
+ * When a tag is invalidated, the node gives it an *invalidation stamp* higher than all stamps that the node knows. Each
+ * entry has a *write stamp*: the highest invalidation stamp that its primary knew at the time of the write. An entry
+ * counts as invalidated if the tag's invalidation stamp is above the entry's write stamp. The stamps are Lamport
+ * timestamps, so no clock times are compared.
  *
  * Invariants:
- * - `highest` is at least every invalidation stamp and every write stamp that this node holds.
- * - What the table says of a tag only gets stricter. A full bucket drops its lowest invalidation stamp into a *floor*,
- *   which counts for all tags of the bucket. So an entry may be missed, but is never shown wrongly (R122).
- * - Tables merge by maximum, in any order and any number of times.
+ * - `highest` is at least as high as every invalidation stamp and every write stamp that this node holds.
+ * - The table's verdict on a tag only gets stricter. A full bucket evicts its lowest invalidation stamp into a *floor*,
+ *   which applies to all tags of the bucket. A valid entry may therefore be read as a miss, but an invalidated entry is
+ *   never returned (R122).
+ * - Tables are merged by taking the maximum, so merges can happen in any order and any number of times.
  *
- * Memory: 28 bytes per row, at most 7 MiB. The table doubles when a bucket is full.
+ * The table takes 28 bytes per row and at most 7 MiB. It doubles in size when a bucket is full.
  */
 
 import { type ByteReader, ByteWriter } from '../kernel/bytes.ts'
@@ -23,12 +26,14 @@ import type { MemoryAccount } from '../kernel/memory-account.ts'
 import { type BrokenRules, keeps } from '../kernel/rule-switch.ts'
 import { Freshness } from './freshness.ts'
 
-/** Invalidation stamps and write stamps are below this. */
+/** The exclusive upper bound of invalidation stamps and write stamps. */
 export const STAMP_END: number = 2 ** 48
-/** For `sections`: all rows, not those of some changes. */
+/** The value of `since` that makes `sections` encode all rows instead of only the recent changes. */
 export const WHOLE_TABLE = -1
 
-/** The keys that an invalidation stamp concerns, if not all: those that begin with `bytes`, or just that key. */
+/**
+ * Restricts an invalidation stamp to the keys that begin with `bytes` (if `isPrefix`), or to the single key `bytes`.
+ */
 export interface StampScope {
   readonly bytes: Uint8Array
   readonly isPrefix: boolean
@@ -38,31 +43,34 @@ const WAYS = 16
 const BUCKET_BITS_MAX = 14
 const HASHES = 2 ** 32
 /**
- * The last invalidation stamp, the last one that leaves no stale entries, and the monotonic time at which those of
- * later ones end.
+ * The columns of a row. LAST is the tag's latest invalidation stamp. GONE is the latest stamp that allows no stale
+ * reads. END is the monotonic time at which stale reads end for entries invalidated after GONE.
  */
 const [LAST, GONE, END, COLUMNS] = [0, 1, 2, 3]
 const NEVER = Number.POSITIVE_INFINITY
-/** Who is further behind than half of this gets the whole table. */
+/**
+ * The maximum length of the journal of changes. A full journal drops its older half, and a peer that still needs the
+ * dropped changes gets the whole table.
+ */
 const JOURNAL_MAX = 65_536
 const SECTION_BYTES = 48 * 1024
-/** Separates the hashes of scopes from those of keys and tags. */
+/** A hash seed that makes the hashes of scopes independent of the hashes of keys and tags. */
 const SCOPE_SPACE = 0xffff_0000
 
 export class InvalidationStamps {
   #highest = 0
   readonly #hashKey: HashKey
   readonly #memory: MemoryAccount
-  /** A bucket is named by the top bits of a hash. */
+  /** The number of top bits of a hash that select its bucket. */
   #bucketBits = 0
   #hashes = new Uint32Array(0)
-  /** A row whose last invalidation stamp is not above the floor of its bucket is free. */
+  /** The rows, with `COLUMNS` numbers each. A row is free if its last stamp is not above the floor of its bucket. */
   #rows = new Float64Array(0)
-  /** Empty until the table has its full size. */
+  /** The floor of each bucket: a stamp that applies to all its tags. Empty until the table reaches its maximum size. */
   #floors = new Float64Array(0)
-  /** How many bytes of a key the scopes have that were ever used. Reads try each. */
+  /** The key-prefix lengths, in bytes, of all scopes ever used. A read looks up its key once for each length. */
   readonly #scopeLengths = new Set<number>()
-  /** Hashes of the latest changes. */
+  /** The hashes of the most recently changed rows, in the order of the changes. */
   readonly #journal: number[] = []
   #changes = 0
   readonly #w = new ByteWriter(256)
@@ -78,12 +86,12 @@ export class InvalidationStamps {
     this.#relays = keeps(brokenRules, 'marks-relayed')
   }
 
-  /** The stamp of what is written now. 0 until a tag is invalidated. */
+  /** The highest known stamp, which becomes the write stamp of new entries. It is 0 until a tag is invalidated. */
   get highest(): number {
     return this.#highest
   }
 
-  /** Number of changes so far: a position for `sections`. */
+  /** The number of changes so far. Passing this number to `sections` later selects the changes made in between. */
   get changes(): number {
     return this.#changes
   }
@@ -92,15 +100,15 @@ export class InvalidationStamps {
     return this.#hashes.byteLength + this.#rows.byteLength + this.#floors.byteLength
   }
 
-  /** An entry with this stamp is stored here. */
+  /** Raises `highest` to the write stamp of an entry that this node stores, if that stamp is higher. */
   stamped(stamp: number): void {
     if (stamp > this.#highest) this.#highest = stamp
   }
 
   /**
    * Marks tags as invalidated now.
-   * @param staleMs how long older entries stay as stale ones; 0: not at all
-   * @param scopes undefined: all keys
+   * @param staleMs how long older entries remain readable as stale, or 0 to hide them immediately
+   * @param scopes the keys or key prefixes to invalidate, or undefined for all keys
    */
   stampTags(
     tagHashes: readonly number[],
@@ -110,7 +118,7 @@ export class InvalidationStamps {
   ): void {
     const stamp = this.#highest + 1
     const scopeHashes = scopes?.map(({ bytes, isPrefix }) => {
-      // One byte more than the key has: longer keys differ there.
+      // The scope of an exact key is one byte longer than the key, so that longer keys with this prefix do not match.
       const length = isPrefix ? bytes.length : bytes.length + 1
       this.#scopeLengths.add(length)
       return this.#scopeHash(length, bytes, 0, bytes.length)
@@ -123,7 +131,10 @@ export class InvalidationStamps {
     }
   }
 
-  /** What the invalidation stamps of a tag make of the entry with this stamp and the key `key[start..end)`. */
+  /**
+   * Returns whether a tag's invalidations leave an entry fresh, stale or gone. The entry has the write stamp `stamp`
+   * and the key `key[start..end)`.
+   */
   freshness(
     tagHash: number,
     stamp: number,
@@ -141,7 +152,7 @@ export class InvalidationStamps {
     return worst
   }
 
-  /** The last invalidation stamp of a tag for the key `key[start..end)`. 0: none. */
+  /** Returns the tag's latest invalidation stamp that applies to the key `key[start..end)`, or 0 if none applies. */
   last(tagHash: number, key: Uint8Array, start: number, end: number): number {
     if (this.#hashes.length === 0) return 0
     const scopeHashes = [...this.#scopeLengths].map((length) => this.#scopeHash(length, key, start, end))
@@ -152,14 +163,14 @@ export class InvalidationStamps {
   }
 
   /**
-   * Encodes the rows that changed after position `since`, in sections that `merge` reads. Each is valid until the next
-   * is asked for. The table may change between the sections of WHOLE_TABLE.
+   * Encodes the rows that changed after position `since`, in sections that `merge` reads. Each section is valid only
+   * until the next section is requested. With WHOLE_TABLE, the table may change between sections.
    *
    * ```
    * section := count:varint scopeLength:varint* row*
    * row     := hash:u32 floor:varint last:varint gone:varint staleMs:varint
    * ```
-   * Ends of stale entries travel as durations, since the clocks of nodes differ.
+   * The end of the stale period is sent as a duration, because the clocks of nodes differ.
    */
   *sections(since: number, nowMs: () => number): Generator<Uint8Array> {
     const journalStart = this.#changes - this.#journal.length
@@ -178,9 +189,9 @@ export class InvalidationStamps {
   }
 
   /**
-   * Merges a section of another table.
-   * @param ageMs how long ago it was written
-   * @throws CacheError PROTOCOL_ERROR if it is malformed
+   * Merges a section of another table into this table.
+   * @param ageMs how long ago the section was encoded
+   * @throws CacheError PROTOCOL_ERROR if the section is malformed
    */
   merge(r: ByteReader, nowMs: number, ageMs = 0): void {
     for (let left = r.varint(); left > 0; left--) {
@@ -208,7 +219,7 @@ export class InvalidationStamps {
     return this.#column(row, LAST) > stamp ? Freshness.stale : Freshness.fresh
   }
 
-  /** @returns whether the table changed */
+  /** Merges one row into the table, and returns whether the table changed. */
   #merge(hash: number, last: number, gone: number, endMs: number, floor: number, nowMs: number): boolean {
     this.stamped(last)
     if (this.#hashes.length === 0) this.#grow()
@@ -224,7 +235,7 @@ export class InvalidationStamps {
     const newGone = Math.max(ownGone, endMs <= nowMs ? last : gone)
     const ownEndMs = ownLast > newGone ? this.#column(row, END) : NEVER
     const otherEndMs = last > newGone ? endMs : NEVER
-    // All stale entries of a tag share one end, the earliest (R128).
+    // A row has one end time for all stale entries of the tag, so keep the earliest end time (R128).
     const newEndMs = this.#endsEarliest ? Math.min(ownEndMs, otherEndMs) : otherEndMs
     if (last <= ownLast && newGone === ownGone && newEndMs === ownEndMs) return isHigherFloor
     if (row < 0) row = this.#freeRow(hash)
@@ -235,7 +246,7 @@ export class InvalidationStamps {
     return true
   }
 
-  /** Entries with a lower stamp are absent. */
+  /** Returns the write stamp below which entries are gone, that is, not even readable as stale. */
   #gone(hash: number, row: number, nowMs: number): number {
     return Math.max(this.#floor(hash), this.#column(row, this.#column(row, END) <= nowMs ? LAST : GONE))
   }
@@ -252,7 +263,7 @@ export class InvalidationStamps {
     return this.#floors.length === 0 ? 0 : (this.#floors[this.#bucket(hash)] as number)
   }
 
-  /** The row of the hash, or −1. */
+  /** Returns the index of the row with this hash, or −1 if there is no such row. */
   #find(hash: number): number {
     const first = this.#bucket(hash) * WAYS
     for (let row = first; row < first + WAYS; row++)
@@ -260,7 +271,10 @@ export class InvalidationStamps {
     return -1
   }
 
-  /** The row with the lowest invalidation stamp in the bucket of the hash, once that stamp is in the floor. */
+  /**
+   * Returns a free row in the hash's bucket. If the bucket is full, the table grows. At its maximum size, the table
+   * instead reuses the row with the lowest stamp, and raises the bucket's floor to that stamp.
+   */
   #freeRow(hash: number): number {
     const bucket = this.#bucket(hash)
     let lowest = bucket * WAYS
@@ -299,12 +313,12 @@ export class InvalidationStamps {
 
   #changed(hash: number): void {
     if (this.#journal.length === JOURNAL_MAX) this.#journal.splice(0, JOURNAL_MAX / 2)
-    // Signed, so that it is a small integer.
+    // Store the hash as a signed value, so that V8 represents it as a small integer.
     this.#journal.push(hash | 0)
     this.#changes++
   }
 
-  /** In the order of the buckets, which stays the same if the table grows meanwhile. */
+  /** Yields the hashes of all rows in bucket order, which stays the same if the table grows during the iteration. */
   *#allHashes(): Generator<number> {
     for (let from = 0; from < HASHES && this.#hashes.length > 0; ) {
       const first = this.#bucket(from) * WAYS
@@ -312,7 +326,7 @@ export class InvalidationStamps {
       const hashes: number[] = []
       for (let row = first; row < first + WAYS; row++)
         if (this.#column(row, LAST) > floor) hashes.push(this.#hashes[row] as number)
-      // Each row carries the floor of its bucket.
+      // A bucket's floor is transmitted as part of its rows, so an empty bucket with a floor needs a placeholder row.
       if (hashes.length === 0 && floor > 0) hashes.push(from)
       from += HASHES / 2 ** this.#bucketBits
       yield* hashes

@@ -1,16 +1,17 @@
 /**
- * Finds entries by key, with one index per partition, by extendible hashing (Fagin, Nievergelt, Pippenger & Strong,
- * 1979).
+ * Finds entries by key. Each partition has its own index, which uses extendible hashing (Fagin, Nievergelt, Pippenger &
+ * Strong, 1979).
  *
- * A page holds up to 68 entries in 80 slots; a directory over the hash's top bits points to it. A full page splits into
- * two, and two sparse neighbours merge. So growth and shrinkage take microseconds at any size. The pages of all
- * partitions come from one pool, so nothing is discarded when an index grows.
+ * A page holds up to 68 entries in 80 slots, and a directory maps the top bits of a hash to the page. A full page
+ * splits in two, and two sparse neighbours merge, so growing and shrinking take microseconds at any size. The pages of
+ * all partitions come from one pool, so no memory is discarded when an index grows.
  *
- * - Pages are in the order of the hash, so a digest bucket (its top six bits) is one range of the directory.
- * - A slot contains an entry's number and above it the hash's low 5 bits, which avoid 31 of 32 comparisons with other
- *   keys.
- * - Pages use linear probing from the slot that the hash's next bits give. Deletion shifts entries back: no tombstones.
- * - Hashes are keyed with the cluster's secret, so nobody can choose keys that fill one page.
+ * - Pages are ordered by hash, so a digest bucket (the top six bits of the hash) is one range of the directory.
+ * - A slot contains an entry number and, in its top bits, the low 5 bits of the hash. These bits avoid 31 of 32
+ *   comparisons with other keys.
+ * - Pages use linear probing, starting at the slot that the next bits of the hash select. Deletion shifts entries back,
+ *   so there are no tombstones.
+ * - Hashes are keyed with the cluster's secret, so an attacker cannot choose keys that fill one page.
  */
 
 import { CacheError } from '../kernel/errors.ts'
@@ -21,12 +22,15 @@ import type { MemoryLog } from './memory-log.ts'
 import { KEY_MASK, KEY_SHIFT, keyStart, RECORD_LENGTHS, RECORD_SLOTS, sameBytes } from './record.ts'
 import { chargeMemory } from './segment-pool.ts'
 
-/** Five cache lines. */
+/** The number of 4-byte slots in a page, which fill exactly five CPU cache lines. */
 const SLOTS = 80
 const PAGE_ENTRIES_MAX = 68
 const MERGE_PAGE_ENTRIES = 20
 const MERGED_ENTRIES_MAX = 40
-/** Page header: its depth (hash bits that all its entries share) in the low 5 bits, the number of entries above. */
+/**
+ * A page header holds the page's depth in its low 5 bits, and the number of entries in the remaining bits. The depth is
+ * the number of top hash bits that all entries of the page share.
+ */
 const DEPTH_MASK = 0x1f
 const COUNT_SHIFT = 5
 
@@ -36,15 +40,15 @@ const CHUNK_MASK = CHUNK_PAGES - 1
 const CHUNK_BYTES = CHUNK_PAGES * (SLOTS * 4 + 2)
 
 const ENTRY_MASK = 2 ** ENTRY_BITS - 1
-/** Hash bits that a directory may use. Beyond that, keys share so many bits that splitting does not help. */
+/** The maximum number of hash bits that a directory uses. If keys share more bits, splitting pages does not help. */
 const DEPTH_MAX = 22
 
-/** Above all hashes. */
+/** The exclusive upper bound of all hashes, which marks the end of a scan. */
 export const HASH_END: number = 2 ** 32
 
 /** The index of one partition. */
 export interface Directory {
-  /** 2^depth page numbers, by the hash's top bits. */
+  /** The 2^depth page numbers, indexed by the top `depth` bits of a hash. */
   pages: Uint32Array
   depth: number
 }
@@ -54,7 +58,10 @@ export class KeyIndex {
   readonly #table: EntryTable
   readonly #log: MemoryLog
   readonly #chunks: Uint32Array[] = []
-  /** Headers of pages, by chunk. They are separate from the slots, so that they fit the CPU cache. */
+  /**
+   * The page headers, one array per chunk. The headers are stored apart from the slots so that they fit in the CPU
+   * cache.
+   */
   readonly #heads: Uint16Array[] = []
   readonly #freePages: number[] = []
   readonly #split: Uint32Array = new Uint32Array(SLOTS)
@@ -71,12 +78,12 @@ export class KeyIndex {
     return this.#chunks.length * CHUNK_BYTES + this.#directoryBytes
   }
 
-  /** Pages in use. */
+  /** The number of pages in use. */
   get pageCount(): number {
     return this.#freshPage - this.#freePages.length
   }
 
-  /** @throws CacheError OVERLOADED */
+  /** Creates an empty index for one partition. @throws CacheError OVERLOADED */
   createDirectory(): Directory {
     const page = this.#takePage(0)
     this.#directoryBytes += 4
@@ -93,7 +100,7 @@ export class KeyIndex {
     this.#memory.add('engine', -directory.pages.byteLength)
   }
 
-  /** The entry with this key, or NIL. */
+  /** Returns the entry with the key `bytes[start..end)`, or NIL if there is no such entry. */
   find(
     directory: Directory,
     hash: number,
@@ -139,7 +146,7 @@ export class KeyIndex {
     }
   }
 
-  /** Only after `reserve`. */
+  /** Adds an entry to the index. Call `reserve` with the same hash first. */
   add(directory: Directory, hash: number, e: EntryIndex): void {
     this.#insert(pageOf(directory, hash), hash, e)
   }
@@ -156,7 +163,7 @@ export class KeyIndex {
       invariant(steps < SLOTS, 'an entry is missing from its index page')
       if (++hole === SLOTS) hole = 0
     }
-    // Shift back entries that could no longer be found across the gap.
+    // Shift back the entries that linear probing would no longer find across the emptied slot.
     for (let slot = hole; ; ) {
       if (++slot === SLOTS) slot = 0
       const moved = chunk[base + slot] as number
@@ -188,7 +195,7 @@ export class KeyIndex {
     }
   }
 
-  /** Appends the entries of the index to `into`, page by page, until it has `countMax` or more. */
+  /** Appends the entries of the index to `into`, page by page, until `into` has at least `countMax` entries. */
   collect(directory: Directory, into: EntryIndex[], countMax: number = Number.POSITIVE_INFINITY): void {
     let previous = -1
     for (let i = 0; i < directory.pages.length && into.length < countMax; i++) {
@@ -200,8 +207,8 @@ export class KeyIndex {
   }
 
   /**
-   * Appends the entries of the page to which `hash` belongs to `into`, from that hash on.
-   * @returns the first hash after the page; 2^32 after the last one
+   * Finds the page that covers `hash`, and appends its entries with that hash or a higher hash to `into`.
+   * @returns the first hash after the page, or 2^32 after the last page
    */
   collectFrom(directory: Directory, hash: number, into: EntryIndex[]): number {
     const { depth } = directory
@@ -221,8 +228,8 @@ export class KeyIndex {
   }
 
   /**
-   * As `collectFrom`, for as many pages as have about `entriesMax` entries.
-   * @returns the first hash after them, and the work: an empty page counts, too
+   * Calls `collectFrom` on consecutive pages until about `entriesMax` entries are collected.
+   * @returns the first hash after these pages, and the work done: one unit per entry and one per empty page
    */
   collectSlice(
     directory: Directory,
@@ -260,7 +267,7 @@ export class KeyIndex {
     this.#setHead(page, head + (1 << COUNT_SHIFT))
   }
 
-  /** Splits a page by the first hash bit that its entries need not share. */
+  /** Splits a page in two by the first hash bit after the prefix that its entries share. */
   #splitPage(directory: Directory, hash: number, page: number, depth: number): void {
     if (depth === directory.depth) this.#doubleDirectory(directory)
     const upper = this.#takePage(depth + 1)
@@ -299,7 +306,7 @@ export class KeyIndex {
     directory.pages.fill(page, first, first + 2 * run)
   }
 
-  /** Empties a page, sets its depth, and leaves its entries in `#split`. */
+  /** Moves a page's entries to the scratch array `#split` and sets the page's depth. Returns the number of entries. */
   #drain(page: number, depth: number): number {
     const chunk = this.#chunks[page >>> CHUNK_SHIFT] as Uint32Array
     const base = (page & CHUNK_MASK) * SLOTS
@@ -367,11 +374,11 @@ export class KeyIndex {
 
 function pageOf(directory: Directory, hash: number): number {
   const { depth, pages } = directory
-  // A shift by 32 would be a shift by 0.
+  // Depth 0 is a special case, because JavaScript treats a shift by 32 as a shift by 0.
   return (depth === 0 ? pages[0] : pages[hash >>> (32 - depth)]) as number
 }
 
-/** The first slot to probe: the 16 hash bits after those that the page shares, scaled to the slots. */
+/** Returns the first slot to probe: the 16 hash bits after the page's shared prefix, scaled to the number of slots. */
 function homeSlot(hash: number, depth: number): number {
   return (((hash << depth) >>> 16) * SLOTS) >>> 16
 }

@@ -1,11 +1,12 @@
 /**
- * Values too large for a record, stored in pooled blocks of 64 KiB. The rest is in blocks of 8 KiB, so that little is
- * wasted. All blocks are allocated when the value is created: a value that does not fit is refused before its first
- * byte.
+ * Stores values that are too large for a log record in pooled blocks of 64 KiB. The remainder of a value uses blocks of
+ * 8 KiB, so that little memory is wasted. All blocks are allocated when the value is created, so a value that does not
+ * fit is refused before its first byte is written.
  *
- * References are counted: one for the creator, one for each entry, one for each reader that retains the value. The
- * blocks are freed with the last one, so a download continues while the entry is overwritten or removed.
- * Compaction moves only the blocks of values whose one reference is that of their entry, so no view sees them move.
+ * Values are reference-counted: the creator, each entry and each reader that retains the value hold one reference. The
+ * blocks are freed with the last reference, so a download can continue after the entry is overwritten or removed.
+ * Compaction moves a value's blocks only if its entry holds the sole reference, so blocks never move under a reader's
+ * view.
  */
 
 import type { ByteWriter } from '../kernel/bytes.ts'
@@ -20,9 +21,12 @@ const BLOCK_SHIFT = 16
 const BLOCK_BYTES = 1 << BLOCK_SHIFT
 const TAIL_SHIFT = 13
 const TAIL_BYTES = 1 << TAIL_SHIFT
-/** Compaction begins when free blocks exceed this share of the memory limit, or one segment if no other can be had. */
+/**
+ * Compaction begins when the free blocks exceed this fraction of the memory limit. If no further segment can be
+ * allocated, compaction begins as soon as they exceed one segment.
+ */
 const FREE_SHARE_MAX = 1 / 32
-/** What a look at one block counts for in a slice of compaction. */
+/** The cost of examining one block, in bytes charged against the work limit of a compaction slice. */
 const VISIT_BYTES = 64
 const PAGE_BYTES = 4096
 
@@ -34,12 +38,12 @@ export class LargeValues {
   readonly #pool: SegmentPool
   readonly #full: BlockPool<Segment>
   readonly #tails: BlockPool<FullBlock>
-  /** The values of entries. A record holds the position of its value. */
+  /** The large values that entries refer to. An entry's record holds the position of its value in this array. */
   readonly #stored: (LargeValue | undefined)[] = []
   readonly #freePositions: number[] = []
   #heldBytes = 0
   #segments = 0
-  /** The next value that compaction visits; 0: it is not under way. */
+  /** The position of the next value that compaction visits, or 0 if no compaction is running. */
   #cursor = 0
 
   constructor(pool: SegmentPool) {
@@ -71,7 +75,9 @@ export class LargeValues {
     return this.#segments * this.#pool.segmentBytes - this.#heldBytes
   }
 
-  /** Takes over a reference for an entry. @returns the position of the value */
+  /**
+   * Registers the value for an entry, taking over one reference. Returns the position to store in the entry's record.
+   */
   store(value: LargeValue): number {
     const position = this.#freePositions.pop() ?? this.#stored.length
     this.#stored[position] = value
@@ -89,8 +95,9 @@ export class LargeValues {
   }
 
   /**
-   * Does one slice of compaction, so that segments return to the pool. A pass copies about as many bytes as are free.
-   * @returns whether there is more to do
+   * Runs one slice of compaction, so that segments return to the pool. A full pass copies about as many bytes as are
+   * free.
+   * @returns whether work remains
    */
   compact(bytesMax: number): boolean {
     const stored = this.#stored
@@ -105,13 +112,16 @@ export class LargeValues {
     return this.#cursor > 0
   }
 
-  /** @throws CacheError OVERLOADED if there is no memory for that many bytes: nothing is held */
+  /**
+   * Allocates all blocks for a value of `totalBytes` bytes.
+   * @throws CacheError OVERLOADED if there is not enough memory, in which case no block stays allocated
+   */
   create(totalBytes: number): LargeValue {
     const full: FullBlock[] = []
     const tail: TailBlock[] = []
     const value = new LargeValue(totalBytes, full, tail, () => this.#free(full, tail))
     let rest = totalBytes
-    // A rest of more than seven eighths gets a whole block.
+    // A remainder of more than seven eighths of a 64 KiB block gets a whole block.
     while (rest > BLOCK_BYTES - TAIL_BYTES) {
       const block = this.#full.take()
       if (block === undefined) throw this.#refuse(full, tail)
@@ -175,7 +185,7 @@ export class LargeValue {
     return this.#length === this.totalBytes
   }
 
-  /** Appends `bytes[start..end)`, at most up to `totalBytes`. */
+  /** Appends `bytes[start..end)` to the value. The resulting length must not exceed `totalBytes`. */
   append(bytes: Uint8Array, start = 0, end: number = bytes.length): void {
     invariant(this.#references > 0, 'append to a released large value')
     invariant(this.#length + end - start <= this.totalBytes, 'append beyond the end of a large value')
@@ -187,14 +197,17 @@ export class LargeValue {
     }
   }
 
-  /** Moves its surplus blocks, unless it has other references than one. @returns the work done, in bytes */
+  /**
+   * Moves the value's blocks from slabs that are being emptied to earlier slabs, unless the value has more than one
+   * reference. Returns the work done, in bytes.
+   */
   compact(full: BlockPool<Segment>, tails: BlockPool<FullBlock>): number {
     if (this.#references > 1) return VISIT_BYTES
     for (const { slab } of this.#tail) if (full.isSurplus(slab.buffer)) tails.retire(slab)
     return moveSurplus(this.#full, full) + moveSurplus(this.#tail, tails)
   }
 
-  /** Adds a reference, to be returned with `release`. */
+  /** Adds a reference, which the caller must later drop with `release`. */
   retain(): this {
     invariant(this.#references > 0, 'retain of a released large value')
     this.#references++
@@ -206,15 +219,15 @@ export class LargeValue {
     if (--this.#references === 0) this.#free()
   }
 
-  /** Number of contiguous bytes from `offset` on; 0 at the end. */
+  /** Returns the number of bytes that are stored contiguously from `offset` on, or 0 at the end of the value. */
   contiguousBytes(offset: number): number {
     const block = offset >>> BLOCK_SHIFT < this.#full.length ? BLOCK_BYTES : TAIL_BYTES
     return Math.min(this.totalBytes - offset, block - (offset & (block - 1)))
   }
 
   /**
-   * The appended bytes [offset, offset + count): a view if they are contiguous, else a copy. A view is valid while a
-   * reference is held.
+   * Returns the bytes [offset, offset + count) as a view if they are contiguous, and otherwise as a copy. The bytes
+   * must have been appended already. A view is valid while the caller holds a reference.
    */
   view(offset: number, count: number): Uint8Array {
     invariant(this.#references > 0, 'view of a released large value')
@@ -243,7 +256,7 @@ export class LargeValue {
     return views
   }
 
-  /** Appends its bytes to `writer`. */
+  /** Appends the value's bytes to `writer`. */
   copy(writer: ByteWriter): void {
     writer.reserve(this.#length)
     for (let done = 0; done < this.#length; ) {
@@ -275,8 +288,8 @@ export class LargeValue {
 }
 
 /**
- * Writes to each page. The kernel counts a page only once it is written, so samples of the process would mistake the
- * memory of values that are still arriving for free memory.
+ * Writes to each memory page of the segment. The kernel counts a page as resident only once it is written, so
+ * measurements of the process would otherwise treat the memory of values that are still arriving as free.
  */
 function makeResident({ bytes }: Segment): void {
   for (let at = 0; at < bytes.length; at += PAGE_BYTES) bytes[at] = 0

@@ -1,17 +1,19 @@
 /**
- * Stores records in append-only segments and compacts them (Rosenblum & Ousterhout, "The Design and Implementation of a
- * Log-Structured File System", 1991; for memory, RAMCloud).
+ * Stores records in append-only segments and compacts the segments (Rosenblum & Ousterhout, "The Design and
+ * Implementation of a Log-Structured File System", 1991; RAMCloud applies the design to memory).
  *
- * A location is a 32-bit word number: the segment in the high bits, the word in it in the low ones. So a log holds up
- * to 16 GiB. Live words are counted per segment. Compaction takes the full segment with the fewest live words, copies
- * its live records to a survivor segment, and frees it. A record is live if its entry points to it.
+ * A record's location is a 32-bit word address, with the segment number in the high bits and the word offset in the low
+ * bits. A log therefore holds up to 16 GiB. A record is live if its entry points to it, and live words are counted per
+ * segment. Compaction picks the full segment with the fewest live words, copies its live records (the survivors) to a
+ * survivor segment, and frees the old segment.
  *
- * - Dead words stay below a tenth of the log plus two segments. Each append pays for that by compacting a bounded
+ * - Dead words stay below a tenth of the log plus two segments. To maintain this bound, each append compacts a bounded
  *   multiple of its own size, so no append waits for a whole compaction.
- * - The end of a full segment, in which the next record did not fit, is not dead: compaction would leave another one.
- * - Survivors have their own segment: records that lived long tend to live on, and their segments stay full.
- * - One segment is reserved for survivors, so compaction works when memory is full. Compacting one segment needs at
- *   most one new segment, and frees one.
+ * - The unused end of a full segment, where the next record did not fit, does not count as dead, because compaction
+ *   would leave a similar gap.
+ * - Survivors have their own segment, because long-lived records tend to stay live, which keeps their segments full.
+ * - One segment is reserved for survivors, so that compaction works when memory is full. Compacting one segment needs
+ *   at most one new segment, and frees one segment.
  */
 
 import { CacheError } from '../kernel/errors.ts'
@@ -20,23 +22,26 @@ import { invariant } from './invariant.ts'
 import { RECORD_ENTRY, recordWords } from './record.ts'
 import { memoryFull, type Segment, type SegmentPool } from './segment-pool.ts'
 
-/** Dead words tolerated, as a share of the log. Two segments are added. */
+/** Compaction starts when dead records exceed this fraction of the log plus two segments. */
 const DEAD_SHARE = 0.1
-/** The same while memory is short. */
+/** Replaces `DEAD_SHARE` while memory is short. */
 const DEAD_SHARE_PRESSED = 0.05
-/** Words that compaction may visit or copy for each appended word, and for each append. */
+/** After an append, compaction may visit or copy `PAY_FACTOR` words per appended word, plus `PAY_WORDS` words. */
 const PAY_FACTOR = 12
 const PAY_WORDS = 64
-/** Compaction before an append is refused, in segments. */
+/** The maximum compaction work, in segments, that is done to free memory before an append is refused. */
 const LAST_RESORT_SEGMENTS = 4
 const LAST_RESORT_DEAD_SHARE = 0.03
 const NO_SEGMENT = -1
 const WORD_NUMBERS = 2 ** 32
-/** The records of a batch, the unused ends of their segments, and survivors take less than this together. */
+/**
+ * An upper bound on the log words that one batch of writes needs: its records, the unused ends of their segments, and
+ * the records that compaction copies meanwhile.
+ */
 const BATCH_WORDS_MAX = 2 ** 22
 
 export class MemoryLog {
-  /** By segment number; read through `wordsAt` and `bytesAt`. */
+  /** The segments, indexed by segment number. Use `wordsAt` and `bytesAt` to read them. */
   readonly #words: (Uint32Array | undefined)[] = []
   readonly #segments: (Segment | undefined)[] = []
   readonly #liveWords: number[] = []
@@ -54,7 +59,7 @@ export class MemoryLog {
   #victimAt = 0
   #used = 0
   #live = 0
-  /** Words of records, live or dead. */
+  /** The total size of all live and dead records, in words. */
   #filled = 0
   #moved = 0
 
@@ -69,11 +74,11 @@ export class MemoryLog {
   get liveBytes(): number {
     return this.#live * 4
   }
-  /** Bytes of the segments in use, without the reserved one. */
+  /** The size of the segments in use, excluding the segment reserved for compaction. */
   get usedBytes(): number {
     return this.#used * this.#segmentWords * 4
   }
-  /** Bytes of the segment that is reserved for survivors. */
+  /** The size of the spare segment into which compaction can copy live records when memory is full. */
   get reservedBytes(): number {
     return this.#reserve?.bytes.length ?? 0
   }
@@ -81,7 +86,7 @@ export class MemoryLog {
   get deadBytes(): number {
     return this.#deadWords() * 4
   }
-  /** Dead bytes, and those that are still free in the open segments. */
+  /** The size of the dead records, plus the free space in the segments that are being appended to. */
   get unusedBytes(): number {
     return (this.#deadWords() + this.#room(this.#head) + this.#room(this.#survivors)) * 4
   }
@@ -90,7 +95,7 @@ export class MemoryLog {
     return this.#moved * 4
   }
 
-  /** The segment of a location, as words; the record begins at `wordOf(location)`. */
+  /** Returns the segment that contains `location`, as an array of words. The record begins at `wordOf(location)`. */
   wordsAt(location: number): Uint32Array {
     return this.#words[location >>> this.#shift] as Uint32Array
   }
@@ -110,7 +115,7 @@ export class MemoryLog {
   /** Ensures that the next append of `count` words succeeds. @throws CacheError OVERLOADED */
   prepare(count: number): void {
     if (this.#hasRoom(this.#head, count)) return
-    // One segment number is reserved for survivors.
+    // The limit leaves one segment number free, so that compaction can always open a segment.
     if ((this.#used + 2) * this.#segmentWords > WORD_NUMBERS) {
       throw new CacheError('OVERLOADED', 'the record log of a node holds at most 16 GiB; add nodes')
     }
@@ -127,7 +132,7 @@ export class MemoryLog {
         this.#setHead(segment)
         return
       }
-      // The survivor segment is used too, as long as compaction has the reserved one to continue.
+      // Take over compaction's target segment for new records, provided that compaction still has its reserved segment.
       if (this.#reserve !== undefined && this.#hasRoom(this.#survivors, count)) {
         const survivors = this.#survivors
         this.#survivors = NO_SEGMENT
@@ -140,7 +145,7 @@ export class MemoryLog {
     throw memoryFull(this.#pool.memory)
   }
 
-  /** Ensures that `overdraw` can store so many entries. @throws CacheError OVERLOADED */
+  /** Ensures that a batch of `count` entries can be stored through `overdraw`. @throws CacheError OVERLOADED */
   admitBatch(count: number): void {
     const { memory } = this.#pool
     const words = (this.#used + 2) * this.#segmentWords + BATCH_WORDS_MAX
@@ -151,23 +156,28 @@ export class MemoryLog {
     if (!memory.mayOverdraw()) throw memoryFull(memory)
   }
 
-  /** Runs a change of an admitted batch without the memory limit. */
+  /** Runs `change` with the memory limit suspended. The change must belong to a batch that passed `admitBatch`. */
   overdraw(change: () => void): void {
     this.#pool.memory.overdraw(change)
   }
 
-  /** Compacts until the memory is not full. For those who have to take memory whether there is room or not. */
+  /**
+   * Compacts until memory is no longer full. This method serves callers that must allocate even if there is no room.
+   */
   reclaim(): void {
     for (let left = LAST_RESORT_SEGMENTS; left > 0 && this.#hasGain && !this.#pool.memory.makeRoom(1); left--)
       this.compact(this.#segmentWords)
   }
 
-  /** If there is little to gain, a refusal must be fast, since it repeats for every write. */
+  /**
+   * Whether enough records are dead to make emergency compaction worthwhile. If not, writes are refused without
+   * compacting, because the cost would recur for every write.
+   */
   get #hasGain(): boolean {
     return this.#deadWords() > (this.#used * LAST_RESORT_DEAD_SHARE + 1) * this.#segmentWords
   }
 
-  /** Allocates a record of `count` words, which the caller writes. Only after `prepare`. */
+  /** Allocates a record of `count` words for the caller to fill, and returns its location. Call `prepare` first. */
   append(count: number): number {
     return this.#appendTo(this.#head, count)
   }
@@ -181,7 +191,7 @@ export class MemoryLog {
     if (live === 0 && segment !== this.#head && segment !== this.#survivors) this.#free(segment)
   }
 
-  /** Pays for an append of `count` words with a proportional slice of compaction, if that is needed. */
+  /** Runs an amount of compaction proportional to an append of `count` words, if compaction is due. */
   pay(count: number): void {
     if (this.needsCompaction) this.compact(count * PAY_FACTOR + PAY_WORDS)
   }
@@ -193,8 +203,8 @@ export class MemoryLog {
   }
 
   /**
-   * Compacts until about `wordsMax` words were visited or copied, or nothing can be gained.
-   * @returns the words it worked on
+   * Compacts until about `wordsMax` words have been visited or copied, or nothing more can be freed.
+   * @returns the number of words visited or copied
    */
   compact(wordsMax: number): number {
     let work = 0
@@ -207,7 +217,7 @@ export class MemoryLog {
       let at = this.#victimAt
       while (work < wordsMax && at < filled && this.#victim === victim) {
         const count = recordWords(words, at)
-        // Even a dead record costs a lookup of its entry.
+        // Count a fixed amount of work per record, because even a dead record costs a look-up of its entry.
         work += 8
         if (this.#table.location(words[at + RECORD_ENTRY] as number) === base + at) {
           this.#move(words, at, count)
@@ -322,7 +332,7 @@ export class MemoryLog {
     else this.#pool.give(segment)
   }
 
-  /** Live records as found in the segments, for tests. */
+  /** Scans the segments and yields the live records. Only tests use this method. */
   *liveRecords(): Generator<{ location: number; words: number }> {
     for (let segment = 0; segment < this.#segments.length; segment++) {
       const words = this.#words[segment]

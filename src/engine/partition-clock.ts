@@ -1,60 +1,66 @@
 /**
  * The clock by which the entries of one partition expire. A time to live is a duration, so the clock advances with
- * monotonic time, whatever happens to wall clocks. Each replica stores it as an offset from the monotonic clock of its
- * node. Reading it is one addition.
+ * monotonic time, whatever happens to wall clocks. Each replica stores the clock as an offset from its node's monotonic
+ * clock, so reading the time costs one addition.
  *
  * Invariants:
- * - It starts with the wall-clock time of the partition's first primary. No wall clock changes it afterwards.
- * - While a node is primary its offset is constant: the time advances exactly with that node's monotonic clock.
- * - A follower sets it with each log record. A write contains the time at which it was ordered, any other record a time
- *   that the primary's clock has reached. Between records it advances by itself. So a time to live is wrong by at most
- *   the drift between two monotonic clocks over its duration, plus the latency of the link. `FrameDelay` corrects the
- *   time of a record that was held up for longer.
- * - The time in a record may be earlier than the present one. A follower that receives only such records moves back
- *   towards them by at most `DRIFT`, which is as much as clocks may drift.
+ * - The clock starts at the wall-clock time of the partition's first primary. No wall clock affects it afterwards.
+ * - While a node is primary, its offset is constant, so the time advances exactly with that node's monotonic clock.
+ * - A follower sets its clock from each log record. A write contains the time at which it was ordered, and any other
+ *   record contains a time that the primary's clock has reached. Between records the clock advances by itself. The
+ *   error of a time to live is therefore at most the drift between two monotonic clocks over its duration, plus the
+ *   latency of the link. `FrameDelay` corrects the time of a record that was delayed for longer.
+ * - The time in a record may be earlier than the follower's current time. A follower that receives only such records
+ *   moves its clock back towards them at a rate of at most `DRIFT`, the maximum drift between clocks.
  */
 
-/** Twice the error of a machine's oscillator. */
+/** The maximum rate at which two nodes' clocks drift apart, which is twice the error of a machine's oscillator. */
 const DRIFT = 1 / 1000
 
 export class PartitionClock {
   #offsetMs = 0
-  /** Monotonic time at which it was last correct. NaN: it is an estimate, until the primary sends a time. */
+  /**
+   * The monotonic time at which the clock was last known to be correct. NaN means that the clock is only an estimate,
+   * until the primary sends a time.
+   */
   #leaseMs: number = Number.NaN
 
-  /** Its time minus the monotonic time of this node. */
+  /** The partition's time minus this node's monotonic time. */
   get offsetMs(): number {
     return this.#offsetMs
   }
 
-  /** Milliseconds since the Unix epoch, by the wall clock with which the partition started. May be fractional. */
+  /**
+   * Returns the partition's time in milliseconds since the Unix epoch, based on the wall clock with which the partition
+   * started. The result may be fractional.
+   */
   nowMs(monotonicMs: number): number {
     return monotonicMs + this.#offsetMs
   }
 
-  /** The latest time that it is known to have reached; 0 if there is none. */
+  /** The latest time that the clock is known to have reached, or 0 if the clock is only an estimate. */
   get reachedMs(): number {
     return Number.isNaN(this.#leaseMs) ? 0 : this.#leaseMs + this.#offsetMs
   }
 
-  /** Sets the time as an estimate. */
+  /** Sets the clock to an estimated time, which a time from the primary will override. */
   guess(timeMs: number, monotonicMs: number): void {
     this.#offsetMs = timeMs - monotonicMs
     this.#leaseMs = Number.NaN
   }
 
-  /** The time is correct, since this node is primary. */
+  /** Marks the clock's current time as correct, because this node is the primary. */
   lead(monotonicMs: number): void {
     this.#leaseMs = monotonicMs
   }
 
-  /** The primary reported that it is `timeMs`. */
+  /** Sets the clock to the exact time that the primary has reported. */
   follow(timeMs: number, monotonicMs: number): void {
     this.#offsetMs = timeMs - monotonicMs
     this.#leaseMs = monotonicMs
   }
 
-  /** The primary reported that it is `timeMs` or later. */
+  /** Adjusts the clock to a report that the primary's time is at least `timeMs`. */
   observeTime(timeMs: number, monotonicMs: number): void {
     const offsetMs = timeMs - monotonicMs
     const driftMs = (monotonicMs - this.#leaseMs) * DRIFT
@@ -62,7 +68,10 @@ export class PartitionClock {
     this.#leaseMs = monotonicMs
   }
 
-  /** The nodes from which this one takes over reported that it is `timeMs` or later. 0: they do not know. */
+  /**
+   * Advances the clock during a takeover, when the other replicas report that the time is at least `timeMs`. A `timeMs`
+   * of 0 means that they do not know the time.
+   */
   reach(timeMs: number, monotonicMs: number): void {
     if (timeMs === 0) return
     const offsetMs = timeMs - monotonicMs

@@ -1,8 +1,8 @@
 /**
- * What callers do with the tags of a partition: find the entries that carry one, and invalidate it.
+ * Provides the tag operations on a partition: finding the entries that carry a tag, and invalidating a tag.
  *
- * Every replica has a filter of its tags (tag-filter.ts), which is built again in slices once it is full. Only a primary has
- * an index (tag-index.ts), which is incomplete until the linker has passed the partition.
+ * Every replica has a Bloom filter of its tags (tag-filter.ts), which is rebuilt incrementally once it is full. Only a
+ * primary has a tag index (tag-index.ts), which is incomplete until `IndexBuilder` has walked the whole partition.
  */
 
 import type { MemoryAccount } from '../kernel/memory-account.ts'
@@ -45,17 +45,17 @@ export class PartitionTags {
     this.#memory = parts.memory
   }
 
-  /** False if no entry carries a tag with this hash. It reads one word of a filter. */
+  /** Returns false if certainly no entry carries a tag with this hash. The check reads one word of a Bloom filter. */
   mayHave(partition: number, tagHash: number): boolean {
     return this.#tags.filters.mayHave(partition, tagHash)
   }
 
-  /** The positions of the partitions that may have one of the tags, ascending. */
+  /** Returns the ascending indexes into `partitions` of the partitions that may contain any of the tags. */
   select(partitions: Int32Array, tagHashes: readonly number[]): number[] {
     return this.#tags.filters.select(partitions, tagHashes)
   }
 
-  /** Whether the tag index of a primary has all its entries. If not, the partition is linked before others. */
+  /** Returns whether the primary's tag index is complete. If it is not, indexing this partition gets priority. */
   awaitIndex(partition: number): boolean {
     const p = this.#catalog.partition(partition)
     if (this.#isIndexed(p)) return true
@@ -64,8 +64,8 @@ export class PartitionTags {
   }
 
   /**
-   * Entries that carry the tag, `limit` at most. Only for partitions of which this node is primary. Unless the region is
-   * pinned, this finishes the index first: see `awaitIndex`.
+   * Returns up to `limit` entries that carry the tag. This node must be the partition's primary. Unless the region is
+   * pinned, an incomplete tag index is first completed synchronously (see `awaitIndex`).
    */
   find(
     partition: number,
@@ -90,7 +90,10 @@ export class PartitionTags {
     return found
   }
 
-  /** A bounded part of `find`. Only after `awaitIndex`. @param from 0, or `next` of the page before */
+  /**
+   * Returns one page of the entries that carry the tag. Call this method only after `awaitIndex` has returned true.
+   * @param from 0 for the first page, and otherwise `next` of the previous page
+   */
   page(
     partition: number,
     regionId: number,
@@ -101,17 +104,20 @@ export class PartitionTags {
     return this.#tags.find(this.#catalog.partition(partition), regionId, tag, from, limit)
   }
 
-  /** Whether a caller with these roles may remove every entry that carries the tag. Only at the primary. */
+  /**
+   * Returns whether a caller with these roles may remove every entry that carries the tag. This node must be the
+   * primary.
+   */
   admits(partition: number, regionId: number, tag: Uint8Array, roles: RoleTags): boolean {
     if (roles === undefined || !this.#tags.hasReserved) return true
     return this.find(partition, regionId, tag).every((e) => this.#entries.admits(e, roles))
   }
 
   /**
-   * Hides the older entries that carry the tag.
-   * @param settled entries of invalidations up to this sequence are removed
-   * @param hasInvalidationStamp whether the tag has an invalidation stamp, so that the history of the partition need
-   *   not hold it
+   * Hides the entries that carry the tag and were written before the invalidation.
+   * @param settled the sequence number up to which invalidations are finished, because their entries have been removed
+   * @param hasInvalidationStamp whether the tag has an invalidation stamp, in which case the partition's history need
+   * not record the invalidation
    */
   invalidate(
     partition: number,
@@ -132,20 +138,20 @@ export class PartitionTags {
     this.#memory.add('engine', p.invalidations.bytes - before)
   }
 
-  /** Undefined if no tag was ever invalidated. */
+  /** Returns the partition's tag invalidations, or undefined if no tag was ever invalidated. */
   invalidations(partition: number): TagInvalidations | undefined {
     return this.#catalog.partition(partition).invalidations
   }
 
-  /** Replaces the invalidations of a partition, whose data was copied from elsewhere. */
+  /** Replaces a partition's invalidations after the partition's data has been copied from another source. */
   setInvalidations(partition: number, invalidations: TagInvalidations | undefined): void {
     if (invalidations !== undefined) this.#catalog.mayBeStale = true
     this.#replaceInvalidations(this.#catalog.partition(partition), invalidations)
   }
 
   /**
-   * When an entry ends that is hidden because of its tags, 0 if at once. Undefined if it is not hidden, or no longer in
-   * the partition.
+   * Returns the time at which an entry with an invalidated tag stops being readable as stale, or 0 if it is unreadable
+   * immediately. Returns undefined if the entry is not invalidated or is no longer in the partition.
    */
   invalidatedEndMs(partition: number, e: EntryIndex): number | undefined {
     const p = this.#catalog.partition(partition)
@@ -168,12 +174,12 @@ export class PartitionTags {
     return this.#entries.createdAtMs(e) <= invalidations.invalidatedMs(hash, isStaleAccepted, nowMs)
   }
 
-  /** The filter of the partition is full. */
+  /** Queues the partition's tag filter for rebuilding, because the filter is full. */
   renewSoon(p: Partition): void {
     this.#renewing.add(p)
   }
 
-  /** Does one slice of renewing filters. @returns whether there is more to do */
+  /** Runs one slice of rebuilding the full tag filters. Returns whether work remains. */
   renewFilters(): boolean {
     let left = LINKED_PER_SLICE
     for (const p of this.#renewing) {
@@ -193,7 +199,7 @@ export class PartitionTags {
     return this.#renewing.size > 0
   }
 
-  /** The partition is empty, and is freed. */
+  /** Releases the tag index, tag filter and invalidations of an empty partition that is being freed. */
   free(p: Partition): void {
     this.#renewing.delete(p)
     p.tags?.close()

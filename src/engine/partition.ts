@@ -5,34 +5,39 @@ import type { TagFilter } from './tag-filter.ts'
 import type { TagIndex } from './tag-index.ts'
 import type { TagInvalidations } from './tag-invalidations.ts'
 
-/** Notified during each change to a partition. It may only store the hash. */
+/**
+ * An observer of changes to a partition. The watcher runs in the middle of a change, so it must only record the hash.
+ */
 export interface PartitionWatcher {
-  /** An entry whose key has this hash was stored, changed or removed. */
+  /** Called when an entry whose key has this hash is stored, changed or removed. */
   changed(hash: number): void
 }
 
 /** This node's replica of one partition: its index, digest and size. */
 export class Partition {
-  /** The cluster-wide number. */
+  /** The number that identifies the partition throughout the cluster. */
   readonly number: number
-  /** Position in the engine's list; stored with each record. */
+  /** The partition's index in the engine's catalog, which is stored in each record. */
   readonly slot: number
   readonly directory: Directory
   readonly digest: Uint32Array = new Uint32Array(DIGEST_BUCKETS * 2)
   readonly clock: PartitionClock = new PartitionClock()
-  /** Whether its entries count towards budgets, and belong in eviction lists and timing wheel (index-builder.ts). */
+  /**
+   * Whether this node is the primary. If so, the entries count towards budgets, and belong in the eviction lists and
+   * the timing wheel (index-builder.ts).
+   */
   primary = false
   entries = 0
   bytes = 0
   /** The part of `bytes` in regions with a budget. */
   budgetedBytes = 0
-  /** Undefined: none was ever invalidated. */
+  /** The partition's tag invalidations, or undefined if no tag was ever invalidated. */
   invalidations: TagInvalidations | undefined = undefined
-  /** At the primary, once an entry has tags. */
+  /** The index from tags to entries. It exists only on the primary, once an entry has tags. */
   tags: TagIndex | undefined = undefined
-  /** At every replica, once an entry has tags. */
+  /** The Bloom filter of the partition's tags. It exists on every replica, once an entry has tags. */
   tagFilter: TagFilter | undefined = undefined
-  /** Undefined: none. */
+  /** The observers of changes to the partition, or undefined if there are no observers. */
   watchers: readonly PartitionWatcher[] | undefined = undefined
 
   constructor(number: number, slot: number, directory: Directory) {

@@ -37,12 +37,12 @@ export const FLAG_LARGE: number = 1 << 29
 
 export const TWO_32 = 0x1_0000_0000
 
-/** Words of a record with these parts. */
+/** Returns the size in words of a record with the given parts. */
 export function wordsFor(grace: boolean, keyBytes: number, tagsBytes: number, valueBytes: number): number {
   return HEADER_WORDS + (grace ? 2 : 0) + ((keyBytes + tagsBytes + valueBytes + 3) >>> 2)
 }
 
-/** Words of the record at `at`. */
+/** Returns the size in words of the record that starts at word `at`. */
 export function recordWords(words: Uint32Array, at: number): number {
   const lengths = words[at + RECORD_LENGTHS] as number
   const tagsBytes = (words[at + RECORD_CODEC] as number) >>> 16
@@ -70,7 +70,7 @@ export function valueStart(words: Uint32Array, at: number): number {
   return tagsStart(words, at) + ((words[at + RECORD_CODEC] as number) >>> 16)
 }
 
-/** The sequence of the record's version. */
+/** Returns the sequence number of the record's version. */
 export function sequenceOf(words: Uint32Array, at: number): number {
   return (words[at + RECORD_SEQUENCE] as number) + ((words[at + RECORD_HIGHS] as number) & 0xffff) * TWO_32
 }
@@ -79,7 +79,7 @@ export function tagCountOf(words: Uint32Array, at: number): number {
   return ((words[at + RECORD_CODEC] as number) >>> 8) & 0xff
 }
 
-/** Position of the record's large value among the stored ones. */
+/** Returns the position of the record's large value in `LargeValues`. */
 export function largeIndexOf(words: Uint32Array, at: number): number {
   const start = valueStart(words, at)
   let index = 0
@@ -88,13 +88,16 @@ export function largeIndexOf(words: Uint32Array, at: number): number {
   return index
 }
 
-/** The grace of the record at `at`, in milliseconds; 0: none. */
+/** Returns the grace period of the record at word `at` in milliseconds, or 0 if it has no grace period. */
 export function graceOf(words: Uint32Array, at: number): number {
   if (!((words[at + RECORD_LENGTHS] as number) & FLAG_GRACE)) return 0
   return (words[at + RECORD_GRACE] as number) + (words[at + RECORD_GRACE + 1] as number) * TWO_32
 }
 
-/** Writes the draft's record at word `at`. @param largeIndex the position of its large value, if it has one */
+/**
+ * Writes the draft's record at word `at`.
+ * @param largeIndex the position of the draft's large value in `LargeValues`, if the value is large
+ */
 export function writeRecord(
   draft: EntryDraft,
   words: Uint32Array,
@@ -142,7 +145,7 @@ export function copyBytes(
   target: Uint8Array,
   at: number,
 ): void {
-  // Creating a view costs about as much as copying this many bytes one by one.
+  // Copy short ranges byte by byte, because creating a view costs about as much as copying 48 bytes.
   if (end - start <= 48) {
     for (let from = start, to = at; from < end; from++, to++) target[to] = source[from] as number
   } else {

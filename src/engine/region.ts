@@ -1,6 +1,6 @@
 /**
- * A region as the engine knows it: its share of the budget on this node, and what counts towards it. Only entries of
- * which this node is primary count, since a budget covers one copy.
+ * The engine's state for one region: this node's share of the region's budget, and the usage that counts towards it.
+ * Only entries for which this node is primary count, because a budget covers one copy of the data.
  */
 
 import { type EntryIndex, NIL } from './entry-table.ts'
@@ -27,47 +27,47 @@ const POLICY_CLASSES: Readonly<Record<EvictionPolicyName, new (parts: PolicyPart
 }
 const POLICIES_OF_ONE_LIST: readonly EvictionPolicyName[] = ['lru', 'fifo']
 
-/** What the policies of all regions need of the engine. */
+/** The parts of the engine that the eviction policies of all regions need. */
 export interface RegionParts extends Pick<PolicyParts, 'table' | 'memory' | 'bytesOf'> {
   readonly writtenMs: WrittenMs
 }
 
 export interface RegionStats {
-  /** Entries and bytes of partitions of which this node is primary, as budgets count them. */
+  /** The region's entries and bytes in the partitions for which this node is primary, as counted towards budgets. */
   readonly entries: number
   readonly bytes: number
   readonly budgetEntries: number
   readonly budgetBytes: number
-  /** Entries removed since the start, by reason, over all partitions. */
+  /** The numbers of entries evicted and expired since the engine started, over all partitions. */
   readonly evicted: number
   readonly expired: number
 }
 
 export class Region {
   readonly id: number
-  /** Position in the engine's list; stored with each record. */
+  /** The region's index in the engine's catalog, which is stored in each record. */
   readonly slot: number
   policy: EvictionPolicy
-  /** Whether its entries are never evicted. */
+  /** Whether the region's entries are exempt from eviction. */
   readonly isPinned: boolean
-  /** 0: none. */
+  /** This node's limits on the region's bytes and entries. A value of 0 means no limit. */
   budgetBytes = 0
   budgetEntries = 0
-  /** The largest key and value together that stay. 0: no limit. */
+  /** The maximum size of key plus value, above which an entry is evicted immediately. 0 means no limit. */
   entryBytesMax = 0
   entries = 0
   bytes = 0
   evicted = 0
   expired = 0
-  /** For each partition slot, two numbers: its entries and their bytes, whatever its role. */
+  /** The region's entry count and byte count for each partition slot, for primary and follower partitions alike. */
   #stored: Float64Array = new Float64Array(0)
-  /** By partition slot: the entries of a pinned region, which are in no eviction order. */
+  /** The entries of a pinned region, listed per partition slot. These entries are in no eviction order. */
   readonly #pinned = new Map<number, EntryList>()
   readonly #policyParts: PolicyParts
   /** The policy that takes new entries, and its name. */
   #current: ReplaceablePolicy
   #currentName: EvictionPolicyName
-  /** It takes over when no change is under way. */
+  /** The most recently requested policy. The switch to this policy begins once no other switch is in progress. */
   #wantedName: EvictionPolicyName
   /** Entries above `entryBytesMax`. They are evicted first, by the write that stored them. */
   #oversized: Set<EntryIndex> | undefined = undefined
@@ -83,7 +83,10 @@ export class Region {
     this.isPinned = isPinned
   }
 
-  /** Whether it gets memory before the regions that only memory limits. */
+  /**
+   * Whether the region has a budget or is pinned. Such regions get memory before regions that only the node's memory
+   * limits.
+   */
   get isBudgeted(): boolean {
     return this.isPinned || this.budgetBytes > 0 || this.budgetEntries > 0
   }
@@ -96,7 +99,10 @@ export class Region {
     return this.#stored[2 * partitionSlot + 1] ?? 0
   }
 
-  /** Counts an entry that a partition stores. @param bytes negative when it is removed */
+  /**
+   * Updates the per-partition counts when an entry is stored or removed.
+   * @param bytes the entry's size, negated if the entry is removed
+   */
   stored(partitionSlot: number, bytes: number): void {
     const at = 2 * partitionSlot
     if (at >= this.#stored.length) {
@@ -108,7 +114,10 @@ export class Region {
     this.#stored[at + 1] = (this.#stored[at + 1] as number) + bytes
   }
 
-  /** The entries of a pinned region in one partition. A new primary needs its locks at once. */
+  /**
+   * Returns the entries of a pinned region in one partition. Followers maintain the list too, because locks are pinned
+   * entries and a new primary needs them immediately.
+   */
   pinned(partitionSlot: number): EntryList {
     const list = this.#pinned.get(partitionSlot) ?? new EntryList(this.#policyParts.table)
     this.#pinned.set(partitionSlot, list)
@@ -123,18 +132,18 @@ export class Region {
     )
   }
 
-  /** Counts entries of which this node is primary; negative ones when it no longer is. */
+  /** Adds entries and bytes of primary partitions to the region's usage. Negative amounts subtract from the usage. */
   count(entries: number, bytes: number): void {
     this.entries += entries
     this.bytes += bytes
   }
 
-  /** Whether the eviction order has entries that came with a partition. */
+  /** Whether the eviction order has entries that this node inherited when it became primary of a partition. */
   get hasInherited(): boolean {
     return this.#policyParts.inherited.oldest !== NIL
   }
 
-  /** The linked entry is above `entryBytesMax`. */
+  /** Marks an entry that exceeds `entryBytesMax`, so that it is evicted first. */
   refuse(e: EntryIndex): void {
     this.#oversized ??= new Set()
     this.#oversized.add(e)
@@ -146,18 +155,20 @@ export class Region {
     if (this.#oversized?.delete(e) && this.#oversized.size === 0) this.#oversized = undefined
   }
 
-  /** The entry to evict now, or NIL. */
+  /** Returns the entry to evict next, or NIL if there is no candidate. */
   victim(helps: Helps | undefined): EntryIndex {
     return this.#oversized?.values().next().value ?? this.policy.victim(helps)
   }
 
-  /** @returns whether `changePolicy` has work to do */
+  /**
+   * Requests a switch to another eviction policy. Returns whether `changePolicy` must be called to finish the switch.
+   */
   wantPolicy(name: EvictionPolicyName): boolean {
     this.#wantedName = name
     return this.changePolicy(1)
   }
 
-  /** Hands up to `entriesMax` entries over to the wanted policy. @returns whether there is more to do */
+  /** Moves up to `entriesMax` entries to the requested eviction policy. Returns whether work remains. */
   changePolicy(entriesMax: number): boolean {
     if (this.policy === this.#current && this.#currentName !== this.#wantedName) this.#beginChange()
     if (!(this.policy instanceof ChangingPolicy)) return false

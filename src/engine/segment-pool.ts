@@ -1,16 +1,17 @@
 /**
- * Allocates the engine's memory in buffers of one size, and reuses them.
+ * Allocates the engine's memory in buffers of one size (segments), and reuses them.
  *
- * A new buffer costs page faults, and in an embedded node a dropped one keeps its pages until a garbage collection.
- * Therefore returned segments are kept (a share of those in use) and reused, for
- * the record log and for the blocks of large values alike. Kept segments count as held, but are released at once when
- * that keeps the account from being full.
+ * A new buffer costs page faults, and in an embedded node a dropped buffer keeps its pages until the next garbage
+ * collection. The pool therefore keeps returned segments, up to a fraction of the segments in use, and reuses them both
+ * for the record log and for large values. Idle segments count towards the memory account, but are released immediately
+ * if that keeps the account from becoming full.
  *
- * Large values return many segments at once: one is overwritten, the next is written. All of these are kept, up to
- * TURNOVER_BYTES_MAX, as long as they are reused. New ones would cost page faults for every byte, and V8 would begin a
- * collection of the whole heap for each such value. Segments that were idle for a whole window of trims are released.
+ * Overwriting a large value returns many segments at once, and the next large value needs them again. The pool keeps
+ * all of these segments, up to TURNOVER_BYTES_MAX, as long as they are reused. New segments would cost page faults for
+ * the whole value, and V8 would start a full garbage collection for each such value. Segments that stay idle for
+ * `WINDOW_TRIMS` calls of `trim` are released.
  *
- * `take` returns undefined, and changes nothing, if the memory account has no room for one more segment.
+ * `take` returns undefined, and changes nothing, if the memory account has no room for another segment.
  */
 
 import { CacheError } from '../kernel/errors.ts'
@@ -22,14 +23,14 @@ export interface Segment {
   readonly words: Uint32Array
 }
 
-/** Idle segments kept: at least this many, or this share of those in use. */
+/** The pool keeps up to `IDLE_MIN` idle segments, or `IDLE_SHARE` of the segments in use if that is more. */
 const IDLE_MIN = 4
 const IDLE_SHARE = 1 / 8
-/** Idle segments kept while the account is near its limit: enough for compaction. */
+/** The number of idle segments kept while memory is near its limit, which is enough for compaction. */
 const IDLE_UNDER_PRESSURE = 2
-/** Limit of the segments kept for large values: four of the largest values that the default limit allows. */
+/** The limit on idle memory kept for large values. It fits four values of the default maximum size. */
 const TURNOVER_BYTES_MAX = 64 * 1024 * 1024
-/** Calls of `trim` in a window: 2 s of maintenance. */
+/** The number of `trim` calls, about 2 s, over which the pool measures how many segments stayed idle. */
 const WINDOW_TRIMS = 40
 
 export class SegmentPool {
@@ -37,9 +38,9 @@ export class SegmentPool {
   readonly memory: MemoryAccount
   readonly #idle: Segment[] = []
   #inUse = 0
-  /** Idle segments kept because large values may need them again. */
+  /** The number of idle segments to keep because large values may need them again. */
   #turnover = 0
-  /** Fewest idle segments since the window began, and the number of trims since then. */
+  /** The lowest number of idle segments in the current window of `WINDOW_TRIMS` calls, which `#trims` counts. */
   #fewestIdle = 0
   #trims = 0
 
@@ -53,7 +54,7 @@ export class SegmentPool {
     return this.#idle.length
   }
 
-  /** Whether there is no memory to spare for one more segment, even with the idle ones. */
+  /** Whether memory is too short for another segment, even counting the idle segments as free. */
   get isExhausted(): boolean {
     return this.memory.isTight((1 - this.#idle.length) * this.segmentBytes)
   }
@@ -77,14 +78,14 @@ export class SegmentPool {
     this.#drop()
   }
 
-  /** `give` for a segment of large values. */
+  /** Returns a segment of large values to the pool, and raises the number of idle segments kept for such values. */
   giveTurnover(segment: Segment): void {
     const max = Math.floor(TURNOVER_BYTES_MAX / this.segmentBytes)
     this.#turnover = Math.min(max, Math.max(this.#turnover, this.#idle.length + 1))
     this.give(segment)
   }
 
-  /** Releases idle segments that are not worth keeping. To be called at every maintenance. */
+  /** Releases idle segments that are not worth keeping. Call this method in every maintenance cycle. */
   trim(): void {
     if (++this.#trims >= WINDOW_TRIMS) {
       this.#turnover = Math.max(0, this.#turnover - this.#fewestIdle)
@@ -102,7 +103,8 @@ export class SegmentPool {
   #drop(): void {
     const { memory } = this
     const keep = Math.max(IDLE_MIN, Math.floor(this.#inUse * IDLE_SHARE), this.#turnover)
-    // A full cache stays at its watermark. What it gave up there, it would soon allocate again.
+    // Shrink the pool only well above the high watermark. A full cache stays at that watermark, and would soon have to
+    // reallocate segments released there.
     const nearLimitBytes = (memory.highBytes + memory.fullBytes) / 2
     while (
       this.#idle.length >
@@ -112,7 +114,10 @@ export class SegmentPool {
     memory.makeRoom(1)
   }
 
-  /** Keeps some segments if all would not be enough: an account that stays full has no others for new records. */
+  /**
+   * Releases idle segments to free `bytes` bytes. If even all idle segments would not suffice, a few are kept, because
+   * a node whose memory stays full cannot allocate other segments for new records.
+   */
   #release(bytes: number): void {
     const remaining = this.#idle.length - Math.ceil(bytes / this.segmentBytes)
     while (this.#idle.length > (remaining < 0 ? IDLE_UNDER_PRESSURE : remaining)) this.#freeOne()

@@ -1,10 +1,12 @@
 /**
- * Tells that no entry of a partition carries a tag. An invalidation asks every partition, and most do not have the tag.
+ * Quickly rules out partitions in which no entry carries a given tag. An invalidation checks every partition, and most
+ * partitions do not have the tag.
  *
- * It is a Bloom filter in which each tag sets five bits of one word, with 20 to 40 bits for each tag. That is generous, because
- * a node asks hundreds of filters for each tag, and every wrong answer costs a search of an index. Every replica has
- * one, so a new primary can answer before it has indexed its entries. Tags are never taken out. A filter that is full is
- * replaced by one that a walk through the partition fills; until that is complete, the old one answers.
+ * The filter is a Bloom filter in which each tag sets five bits of one word, with 20 to 40 bits of space per tag. The
+ * size is generous because a node checks hundreds of filters for each tag, and every false positive costs an index
+ * search. Every replica has a filter, so a new primary can answer before it has indexed its entries. Tags are never
+ * removed. Instead, a full filter is rebuilt by a walk through the partition, and the old filter answers queries until
+ * the walk is complete.
  */
 
 import type { MemoryAccount } from '../kernel/memory-account.ts'
@@ -12,13 +14,16 @@ import { hashBits } from './tag-index.ts'
 
 const TAGS_PER_WORD = 1.6
 const TAGS_MIN = 48
-/** A walk visits at most so many entries for each tag that was added since the last one. */
+/**
+ * A filter has room for at least one tag per this many entries. A rebuild therefore visits at most this many entries
+ * for each tag added since the previous rebuild.
+ */
 const ENTRIES_PER_TAG = 32
 
 class Bits {
   readonly words: Uint32Array
   readonly tagsMax: number
-  /** Those that changed a bit. */
+  /** The number of added tags that set at least one new bit. */
   tags = 0
 
   constructor(tagsMax: number) {
@@ -35,14 +40,14 @@ class Bits {
 }
 
 export class TagFilter {
-  /** The tags of all entries, counted for each entry. */
+  /** The number of (tag, entry) pairs in the partition. */
   pairs = 0
-  /** The hash at which the walk goes on. */
+  /** The key hash at which the rebuild of the filter resumes. */
   nextHash = 0
   readonly #memory: MemoryAccount
   #bits = new Bits(TAGS_MIN)
   #next: Bits | undefined
-  /** Tags that the filter seemed to have when it was full already. They may have been new. */
+  /** The number of tags added while the filter was too full to show whether they were new. */
   #unsure = 0
 
   constructor(memory: MemoryAccount) {
@@ -58,7 +63,10 @@ export class TagFilter {
     return this.#bits.tags > this.#bits.tagsMax
   }
 
-  /** Whether it was made for far more tags than its walk has found. @param entries of the partition */
+  /**
+   * Returns whether the filter was sized for far more tags than its rebuild has found.
+   * @param entries the number of entries in the partition
+   */
   isTooLarge(entries: number): boolean {
     return this.#bits.tagsMax > 2 * tagsMaxFor(this.#bits.tags, entries)
   }
@@ -67,7 +75,7 @@ export class TagFilter {
     return this.#next !== undefined
   }
 
-  /** The bits that answer, until `renewed`. */
+  /** The bit array that answers queries. `renewed` replaces it with a new array. */
   get words(): Uint32Array {
     return this.#bits.words
   }
@@ -79,7 +87,10 @@ export class TagFilter {
     this.#next?.add(hashBits(tagHash))
   }
 
-  /** Begins a filter with room for twice the tags that there may be. @param entries of the partition */
+  /**
+   * Starts rebuilding the filter, with room for twice the number of tags that the partition may have.
+   * @param entries the number of entries in the partition
+   */
   renew(entries: number): void {
     const tags = Math.min(this.pairs, this.#bits.tags + this.#unsure)
     this.#next = new Bits(tagsMaxFor(tags, entries))
@@ -87,12 +98,12 @@ export class TagFilter {
     this.nextHash = 0
   }
 
-  /** The walk has found the tag. */
+  /** Adds a tag that the rebuild has found on an existing entry to the new filter. */
   found(tagHash: number): void {
     this.#next?.add(hashBits(tagHash))
   }
 
-  /** The walk has seen all entries. */
+  /** Switches to the new filter after the rebuild has visited all entries. */
   renewed(): void {
     if (this.#next === undefined) return
     this.#memory.add('engine', -this.#bits.words.byteLength)
@@ -107,25 +118,32 @@ export class TagFilter {
 }
 
 /**
- * The bits of all filters, by partition. The way to them through a partition and its filter has three more objects, and
- * an invalidation would miss the CPU cache at each, for every partition.
+ * Holds direct references to the bit arrays of all tag filters, indexed by partition. Reaching a bit array through the
+ * partition and its filter would touch three more objects, each of which would cost an invalidation a CPU cache miss
+ * per partition.
  */
 export class TagFilters {
   readonly #words: (Uint32Array | undefined)[] = []
 
-  /** To be called when a partition gets its filter, has renewed it, or is no longer held. */
+  /**
+   * Updates the reference to a partition's filter. Call this method when the filter is created or rebuilt, and when the
+   * partition is removed.
+   */
   set(partition: number, filter: TagFilter | undefined): void {
     while (this.#words.length <= partition) this.#words.push(undefined)
     this.#words[partition] = filter?.words
   }
 
-  /** False if no entry of the partition carries the tag. */
+  /** Returns false if certainly no entry of the partition carries the tag. */
   mayHave(partition: number, tagHash: number): boolean {
     const words = this.#words[partition]
     return words !== undefined && has(words, hashBits(tagHash))
   }
 
-  /** As `mayHave`, for hundreds of partitions. @returns the positions of those that may have one of the tags */
+  /**
+   * Runs the check of `mayHave` on hundreds of partitions at once.
+   * @returns the indexes into `partitions` of the partitions that may contain any of the tags
+   */
   select(partitions: Int32Array, tagHashes: readonly number[]): number[] {
     const selected: number[] = []
     for (const tagHash of tagHashes) {
@@ -149,7 +167,10 @@ function tagsMaxFor(tags: number, entries: number): number {
   return Math.max(TAGS_MIN, 2 * tags, entries / ENTRIES_PER_TAG)
 }
 
-/** The multiplication spreads the bits, so that the mask does not depend on the word. Shifts count modulo 32. */
+/**
+ * Returns the five bits that a tag sets in its word. The multiplication mixes the hash, so that the mask is independent
+ * of the word's index. JavaScript takes shift counts modulo 32.
+ */
 function maskOf(bits: number): number {
   const spread = Math.imul(bits, 0x9e37_79b1)
   let mask = 0

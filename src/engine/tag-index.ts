@@ -1,13 +1,14 @@
 /**
  * Finds the entries of one partition that carry a tag.
  *
- * The index is a sorted sequence of pairs of a tag, 26 bits of its hash, and an entry. It is divided into leaves, so that
- * no call works on more than two of them. A leaf is one array of runs: a tag, and the numbers of its entries. So an entry
- * takes 4 bytes for each tag that it shares with others, and 8 for one of its own. The newest pairs of a leaf wait in a
- * tail, which is merged once it is a sixteenth of the leaf.
+ * The index is a sorted sequence of (tag, entry) pairs, in which 26 bits of its hash represent the tag. The sequence is
+ * divided into leaves, and no call works on more than two leaves. A leaf is one array of runs, and each run is a tag
+ * followed by the numbers of its entries. An entry therefore takes 4 bytes for each tag that it shares with other
+ * entries, and 8 bytes for a unique tag. The newest pairs of a leaf are buffered in an unsorted tail, which is merged
+ * once it reaches a sixteenth of the leaf's size.
  *
- * Pairs are not removed with their entries: callers check each candidate. Once half of the pairs may be dead, the next
- * merges remove those that are, leaf by leaf.
+ * Pairs are not removed when their entries are, so callers must check each candidate. Once half of the pairs may be
+ * dead, the following merges remove the dead pairs, leaf by leaf.
  */
 
 import type { MemoryAccount } from '../kernel/memory-account.ts'
@@ -15,19 +16,19 @@ import { ENTRY_BITS, type EntryIndex } from './entry-table.ts'
 
 const HASH_SHIFT = 6
 const ENTRIES = 2 ** ENTRY_BITS
-/** Marks the start of a run. */
+/** The bit that marks a word as a tag, which starts a run of entry numbers. */
 const TAG = 0x8000_0000
 const TAIL_MIN = 16
 const TAIL_SHIFT = 4
-/** A leaf with more pairs is split. */
+/** The number of pairs above which a leaf is split. */
 export const LEAF_PAIRS_MAX: number = 4096
-/** Above the number of any entry: there are no more. */
+/** The cursor value that means that there are no more entries. It is higher than any entry number. */
 export const TAGGED_END: number = ENTRIES
 
 /** Whether the entry carries a tag with these 26 bits of hash. */
 export type CarriesHash = (e: EntryIndex, hashBits: number) => boolean
 
-/** Room for one merge at a time, shared by all partitions, so that a merge allocates no more than its result. */
+/** A scratch buffer for one merge at a time. All partitions share it, so that a merge allocates only its result. */
 export class MergeSpace {
   #words: Uint32Array = new Uint32Array(0)
 
@@ -37,18 +38,18 @@ export class MergeSpace {
   }
 }
 
-/** A pair is its hash bits times `ENTRIES` plus its entry. */
+/** One range of the sorted (tag, entry) pairs. A pair is encoded as the number `hashBits * ENTRIES + entry`. */
 class Leaf {
-  /** Its pairs are at least this one, and below that of the next leaf. */
+  /** The lower bound of this leaf's pairs. The exclusive upper bound is `first` of the next leaf. */
   readonly first: number
-  /** `TAG` plus the hash bits, then the entries in ascending order; the next tag. */
+  /** The sorted pairs, as one run per tag: the word `TAG` plus the hash bits, then the entries in ascending order. */
   readonly runs: Uint32Array
-  /** In `runs`. */
+  /** The number of pairs in `runs`. */
   readonly pairs: number
-  /** Pairs in no order. */
+  /** The newest pairs, which are unsorted and not yet merged into `runs`. */
   readonly tail: Float64Array
   waiting = 0
-  /** Whether it waits for the removal of its dead pairs. */
+  /** Whether the next merge must remove this leaf's dead pairs. */
   isDirty = false
 
   constructor(first: number, runs: Uint32Array, pairs: number, oldTail?: Float64Array) {
@@ -63,7 +64,7 @@ class Leaf {
     return this.runs.byteLength + this.tail.byteLength
   }
 
-  /** Where the run of the tag starts, or the length of all runs. */
+  /** Returns the index in `runs` at which the tag's run starts, or `runs.length` if the tag is absent. */
   find(tag: number): number {
     const { runs } = this
     let low = 0
@@ -85,7 +86,7 @@ export class TagIndex {
   readonly #carries: CarriesHash
   readonly #leaves: Leaf[] = []
   #bytes = 0
-  /** In all runs. */
+  /** The number of pairs in the `runs` of all leaves. */
   #pairs = 0
   #dead = 0
   #dirtyLeaves = 0
@@ -113,19 +114,20 @@ export class TagIndex {
       this.#dead = 0
     }
     this.#merge(at)
-    // The leaves of a tag that is no longer used get no pairs.
+    // Also clean one other dirty leaf. The leaves of unused tags get no new pairs, so they would never be merged.
     if (this.#dirtyLeaves > 0) this.#merge(this.#leaves.findIndex(({ isDirty }) => isDirty))
   }
 
-  /** An entry with this many tags was removed or replaced. */
+  /** Counts the pairs that may be dead after an entry with `tagCount` tags was removed or replaced. */
   removed(tagCount: number): void {
     this.#dead += tagCount
   }
 
   /**
-   * Visits the entries of one leaf that may carry the tag, from the entry `from` on, until `visit` returns true. The same
-   * entry may occur twice.
-   * @returns where the next call goes on: `from` if `visit` has ended this one, TAGGED_END if there are no more
+   * Visits the entries of one leaf that may carry the tag, starting at entry `from`, until `visit` returns true. The
+   * same entry may be visited twice.
+   * @returns the cursor for the next call, which is `from` if `visit` stopped this call, and TAGGED_END if no entries
+   * remain
    */
   some(tagHash: number, from: EntryIndex, visit: (e: EntryIndex) => boolean): EntryIndex {
     const bits = hashBits(tagHash)
@@ -156,7 +158,7 @@ export class TagIndex {
     return low
   }
 
-  /** Merges the tail into the runs, without repeated pairs, and without dead ones if there may be many. */
+  /** Merges a leaf's tail into its runs. Drops duplicate pairs, and also dead pairs if the leaf is dirty. */
   #merge(index: number): void {
     const leaf = this.#leaves[index] as Leaf
     const old = leaf.runs
@@ -173,7 +175,7 @@ export class TagIndex {
       pairs++
     }
     let [at, tag] = [0, 0]
-    /** Appends the old pairs before this one. */
+    /** Appends the existing pairs up to the pair (`endTag`, `endEntry`). */
     const appendBefore = (endTag: number, endEntry: EntryIndex): void => {
       for (; at < old.length; at++) {
         const word = old[at] as number

@@ -1,16 +1,17 @@
 /**
- * Invalidated tags of one partition.
+ * Tracks the invalidated tags of one partition.
  *
- * - *Pending* invalidations hide the older entries that carry the tag, until the primary has removed those. There are
- *   few of them, for a short time.
- * - Pending *clears* do the same for the keys of a region that have a prefix. They are kept, copied and saved with them.
- * - The *history* holds when tags were invalidated last, for reads that name further tags: such a read takes an entry
- *   that was created before as invalidated, although the entry does not carry the tag. The history is limited. What it
- *   no longer holds counts as invalidated at its `floorMs`, so an entry may be missed, but is never shown wrongly.
- *   Only INVALIDATE adds to it, which clients use before feature level 7. From then on invalidation stamps do this
- * job (invalidation-stamps.ts).
+ * - *Pending* invalidations hide the older entries that carry the tag, until the primary has removed those entries.
+ *   Pending invalidations are few and short-lived.
+ * - Pending *clears* likewise hide a region's keys that have a given prefix. Clears are stored, copied and saved
+ *   together with the pending invalidations.
+ * - The *history* records when tags were last invalidated, for reads that name additional tags. Such a read treats an
+ *   entry created before that time as invalidated, although the entry does not carry the tag. The history has a limited
+ *   size. Tags dropped from it count as invalidated at `floorMs`, so a valid entry may be read as a miss, but an
+ *   invalidated entry is never returned. Only the INVALIDATE operation, which clients use below feature level 7, adds
+ *   to the history. From level 7 on, invalidation stamps replace the history (invalidation-stamps.ts).
  *
- * Times are those of the partition's clock. All replicas apply the same invalidations in the same order, so they hide
+ * All times refer to the partition's clock. All replicas apply the same invalidations in the same order, so they hide
  * the same entries.
  */
 
@@ -22,22 +23,25 @@ import { sameBytes } from './record.ts'
 export interface PendingInvalidation {
   readonly regionId: number
   readonly tag: Uint8Array
-  /** Entries of earlier versions are hidden. */
+  /** The log sequence number of the invalidation. Entries with a lower sequence number are hidden. */
   readonly sequence: number
   readonly timeMs: number
-  /** Longest time that the entries stay available as stale ones, in milliseconds. 0: not at all. */
+  /** The maximum time for which the entries remain readable as stale, in milliseconds. 0 hides them immediately. */
   readonly graceMaxMs: number
 }
 
-/** A clear whose entries may still exist. */
+/** A request to remove all keys with a prefix, whose entries may not all have been removed yet. */
 export interface PendingClear {
   readonly regionId: number
   readonly prefix: Uint8Array
-  /** Values of earlier versions are hidden. */
+  /** The log sequence number of the clear. Values with a lower sequence number are hidden. */
   readonly sequence: number
 }
 
-/** A clear is written as the invalidation of a tag that is this byte and the prefix. No text in UTF-8 contains it. */
+/**
+ * A clear is serialized as the invalidation of a tag that consists of this byte followed by the key prefix. The byte
+ * never occurs in UTF-8 text.
+ */
 const CLEAR_TAG = 0xfe
 
 /** Whether the clear hides the entry of the key in `bytes[start..end)`. */
@@ -53,26 +57,32 @@ export function isClearedBy(
   return sameBytes(bytes, start, prefix, 0, prefix.length)
 }
 
-/** Pending invalidations of a partition. The primary refuses more, until it has removed entries. */
+/**
+ * The maximum number of pending invalidations per partition. The primary refuses further invalidations until it has
+ * removed the entries of earlier ones.
+ */
 export const PENDING_MAX = 256
 const HISTORY_TAGS_MAX = 1024
 const HISTORY_TAGS_MIN = 16
 /**
- * Hash of the tag, time of its last invalidation, that of the last one that leaves no stale entries, and when those end
- * that later ones leave.
+ * The number of columns in a history row. The columns are:
+ * - the hash of the tag
+ * - the time of the tag's last invalidation
+ * - the time of the last invalidation that allows no stale reads
+ * - the time at which stale reads end for the later invalidations
  */
 const COLUMNS = 4
 const NO_END_MS = Number.MAX_SAFE_INTEGER
-/** In place of the hash 0, which marks a free row. */
+/** The value that is stored for a tag whose hash is 0, because 0 marks a free row. */
 const ZERO = 1
 
 export class TagInvalidations {
   pending: PendingInvalidation[] = []
-  /** In the order of the log. */
+  /** The pending clears, in log order. */
   readonly clears: PendingClear[] = []
-  /** Entries created up to then count as invalidated for tags that the history does not hold. */
+  /** Entries created up to this time count as invalidated for any tag that is not in the history. */
   floorMs = 0
-  /** Rows in no order, of `COLUMNS` numbers. Found through the hash, by linear probing. */
+  /** The history, as a hash table with linear probing. Each row has `COLUMNS` numbers. */
   #rows: Float64Array = new Float64Array(0)
   #count = 0
 
@@ -81,9 +91,10 @@ export class TagInvalidations {
   }
 
   /**
-   * Adds an invalidation.
-   * @param tagHash undefined: it stays out of the history
-   * @param settled pending invalidations up to this sequence are removed: the primary has removed their entries
+   * Adds a pending invalidation.
+   * @param tagHash the hash of the tag, or undefined to leave the invalidation out of the history
+   * @param settled pending invalidations up to this sequence number are dropped, because the primary has removed their
+   * entries
    */
   add(invalidation: PendingInvalidation, tagHash: number | undefined, settled: number): void {
     this.settle(settled)
@@ -92,7 +103,7 @@ export class TagInvalidations {
     const { timeMs, graceMaxMs } = invalidation
     const row = this.#find(tagHash)
     const [, lastMs = 0, , endMs = 0] = row < 0 ? [] : this.#rows.subarray(row, row + COLUMNS)
-    // With one end for all stale entries of the tag, the earliest counts.
+    // A row has one end time for all stale entries of the tag, so keep the earliest end time.
     if (graceMaxMs === 0) this.#remember(tagHash, timeMs, timeMs, 0)
     else if (endMs > timeMs) this.#remember(tagHash, timeMs, 0, Math.min(endMs, timeMs + graceMaxMs))
     else this.#remember(tagHash, timeMs, lastMs, timeMs + graceMaxMs)
@@ -104,8 +115,8 @@ export class TagInvalidations {
   }
 
   /**
-   * When the tag was invalidated last.
-   * @param isStaleAccepted whether invalidations that left stale entries do not count
+   * Returns the time at which the tag was last invalidated.
+   * @param isStaleAccepted whether to ignore invalidations whose entries are still readable as stale
    */
   invalidatedMs(tagHash: number, isStaleAccepted: boolean, nowMs: number): number {
     const row = this.#find(tagHash)
@@ -114,7 +125,10 @@ export class TagInvalidations {
     return Math.max(this.floorMs, this.#rows[row + (hasStale ? 2 : 1)] as number)
   }
 
-  /** The ends follow all rows, so a release that does not know them reads the rest. Nothing may follow them. */
+  /**
+   * Serializes the invalidations. The end times of stale periods come after all rows, so that an older release that
+   * does not know them can read the rest. The caller must write nothing after them.
+   */
   write(w: ByteWriter): void {
     const clears = this.clears.map(({ regionId, prefix, sequence }) => {
       return { regionId, tag: Uint8Array.of(CLEAR_TAG, ...prefix), sequence, timeMs: 0, graceMaxMs: 0 }
@@ -137,7 +151,7 @@ export class TagInvalidations {
       if (this.#rows[row] !== 0) w.float64(this.#rows[row + 3] as number)
   }
 
-  /** @throws CacheError PROTOCOL_ERROR if it is malformed */
+  /** Parses the output of `write`. @throws CacheError PROTOCOL_ERROR if the data is malformed */
   static read(r: ByteReader): TagInvalidations {
     const read = new TagInvalidations()
     for (let left = r.varint(); left > 0; left--) {
@@ -178,7 +192,9 @@ export class TagInvalidations {
     this.#rows[row + 3] = endMs
   }
 
-  /** The row of the hash, or the free one where it belongs; −1 if there are no rows. */
+  /**
+   * Returns the offset of the hash's row, or of the free row where the hash belongs, or −1 if the table has no rows.
+   */
   #find(tagHash: number): number {
     const rows = this.#rows
     const mask = rows.length / COLUMNS - 1
@@ -190,7 +206,10 @@ export class TagInvalidations {
     }
   }
 
-  /** Makes room for one more: at the limit, by dropping the half of the tags that were invalidated longest ago. */
+  /**
+   * Makes room for another tag in the history. At the size limit, drops the least recently invalidated half of the
+   * tags.
+   */
   #grow(): void {
     const old = this.#rows
     const kept: number[] = []
@@ -217,7 +236,7 @@ export class TagInvalidations {
 
 function readTime(r: ByteReader): number {
   const timeMs = r.float64()
-  // Also fails for NaN.
+  // The negated comparison also rejects NaN.
   if (!(timeMs >= 0 && timeMs < Number.POSITIVE_INFINITY))
     throw new CacheError('PROTOCOL_ERROR', `the time ${timeMs} of an invalidated tag`)
   return timeMs
