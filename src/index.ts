@@ -1,4 +1,4 @@
-/** ringcache: what applications import. */
+/** The main entry point of the ringcache package, which exports the API for applications. */
 
 export type { Cache, StoredCache } from './client/cache.ts'
 export type { RetryPolicy } from './client/calls/retry.ts'

@@ -1,14 +1,15 @@
 /**
- * Finds the entries that are due, with a hierarchical timing wheel (Varghese & Lauck, "Hashed and Hierarchical Timing
- * Wheels", 1987). It has ticks of one millisecond and six levels of 256 slots, linked through the entry table.
+ * Finds the entries that are due to expire, with a hierarchical timing wheel (Varghese & Lauck, "Hashed and
+ * Hierarchical Timing Wheels", 1987). The wheel has ticks of one millisecond and six levels of 256 slots. The entries
+ * of a slot are linked through the entry table.
  *
- * `#tick` is the first millisecond that is not done yet. A time is stored at the level of the highest byte in which it
- * differs from `#tick`, in the slot of that byte. So every remaining slot of a level lies ahead, and the slot of the
- * tick's own byte holds only entries that must move down now. Bit sets lead from one used slot to the next: time may
- * jump by years.
+ * `#tick` is the first millisecond that has not been processed yet. A time is stored at the level of the highest byte
+ * in which it differs from `#tick`, and the value of that byte selects the slot. On each level, the slot that `#tick`
+ * points to therefore holds only entries that must move down now, and all other used slots lie in the future. Bit sets
+ * let the wheel skip empty slots, so time may jump by years.
  *
- * Scheduling and cancelling are O(1); an entry moves down at most five times. A call of `advance` does a bounded number
- * of steps and leaves the rest to the next call.
+ * Scheduling and cancelling are O(1), and an entry moves down at most five times. A call of `advance` does a bounded
+ * number of steps and leaves the rest to the next call.
  */
 
 import { type EntryIndex, type EntryTable, NIL, UNSCHEDULED } from './entry-table.ts'
@@ -18,11 +19,11 @@ const LEVELS = 6
 const SLOTS = 256
 const LOW_BITS = 24
 const TWO_24 = 2 ** LOW_BITS
-/** Slot of times before the tick: entries that were already due when they were scheduled. */
+/** The extra slot for entries that were already due when they were scheduled. */
 const OVERDUE: number = LEVELS * SLOTS
-/** Marks a link to the previous entry: there is none, and the low bits contain the slot. */
+/** A flag in the `previous` link of a slot's first entry. The low bits of such a link hold the slot number. */
 const IS_FIRST = 0x8000_0000
-/** Moves between levels for each requested entry. */
+/** The number of moves between levels that `advance` may make for each entry of its `limit`. */
 const MOVES_FACTOR = 4
 /** The latest time that can be scheduled. */
 export const EXPIRY_MS_MAX: number = 2 ** 48 - 1
@@ -37,7 +38,10 @@ export class TimingWheel {
   #tick = 0
   #count = 0
 
-  /** @param dueMs when an entry is due, 0 to EXPIRY_MS_MAX; must not change while the entry is scheduled */
+  /**
+   * @param dueMs returns the time at which an entry is due, from 0 to EXPIRY_MS_MAX. The time must not change while the
+   * entry is scheduled.
+   */
   constructor(table: EntryTable, dueMs: (e: EntryIndex) => number = (e) => table.expiresAtMs(e)) {
     this.#table = table
     this.#dueMs = dueMs
@@ -47,7 +51,7 @@ export class TimingWheel {
     return this.#count
   }
 
-  /** Schedules `e`, which must not be scheduled yet, for when it is due. */
+  /** Schedules entry `e` for its due time. The entry must not be scheduled already. */
   schedule(e: EntryIndex): void {
     this.#count++
     this.#push(this.#slotOf(this.#dueMs(e)), e)
@@ -67,9 +71,9 @@ export class TimingWheel {
   }
 
   /**
-   * Passes up to `limit` entries that are due at `nowMs` to `onDue`, each removed from the wheel before. `onDue` may
-   * schedule and cancel.
-   * @returns how many; fewer than `limit` does not mean that there are no more, see `isBehind`
+   * Removes up to `limit` entries that are due at `nowMs` from the wheel, and calls `onDue` after each removal. `onDue`
+   * may schedule and cancel entries.
+   * @returns the number of entries. More entries may be due even if the number is below `limit` (see `isBehind`).
    */
   advance(nowMs: number, limit: number, onDue: (e: EntryIndex) => void): number {
     let given = this.#giveOverdue(nowMs, limit, onDue)
@@ -99,8 +103,8 @@ export class TimingWheel {
   #giveOverdue(nowMs: number, limit: number, onDue: (e: EntryIndex) => void): number {
     let given = 0
     let next = NIL
-    // The clock may have been set back since, so entries that are not due stay. The loop follows the list, so it starts
-    // again after a callback, which may have changed the list.
+    // Skip entries that are not due, because the clock may have been set back since they were scheduled. Restart from
+    // the head of the list after each callback, because the callback may have changed the list.
     let looked = 0
     for (
       let e = this.#first[OVERDUE] as number;
@@ -119,7 +123,10 @@ export class TimingWheel {
     return given
   }
 
-  /** Empties the slots of the tick's own bytes, from the highest level down, with at most `max` moves. */
+  /**
+   * Moves the entries in each level's current slot to lower levels, starting at the highest level. Makes at most `max`
+   * moves, and returns their number.
+   */
   #moveDown(max: number): number {
     let moves = 0
     for (let level = LEVELS - 1; level > 0; level--) {
@@ -134,7 +141,7 @@ export class TimingWheel {
     return moves
   }
 
-  /** The first tick after this one at which there is something to do; EXPIRY_MS_MAX + 1 if there is none. */
+  /** Returns the first tick after `#tick` that has work, or EXPIRY_MS_MAX + 1 if there is no such tick. */
   #nextTick(): number {
     let unit = 1
     for (let level = 0; level < LEVELS; level++) {
@@ -147,7 +154,7 @@ export class TimingWheel {
     return EXPIRY_MS_MAX + 1
   }
 
-  /** The first used slot of a level from `byte` on, or SLOTS. */
+  /** Returns the level's first non-empty slot at or after `byte`, or SLOTS if there is no such slot. */
   #nextUsed(level: number, byte: number): number {
     if (byte >= SLOTS) return SLOTS
     const base = level * (SLOTS / 32)
@@ -163,7 +170,7 @@ export class TimingWheel {
   #slotOf(timeMs: number): number {
     if (timeMs < this.#tick) return OVERDUE
     const high = Math.floor(timeMs / TWO_24) ^ Math.floor(this.#tick / TWO_24)
-    // The remainders of 2^32 differ in the low 24 bits exactly where the times do.
+    // Compare the low 24 bits of both times. Reducing the times modulo 2^32 leaves these bits unchanged.
     const low = ((timeMs % TWO_32) ^ (this.#tick % TWO_32)) & (TWO_24 - 1)
     const level =
       high !== 0 ? 3 + ((31 - Math.clz32(high)) >>> 3) : low !== 0 ? (31 - Math.clz32(low)) >>> 3 : 0

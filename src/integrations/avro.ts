@@ -1,8 +1,9 @@
 /**
- * A serializer for Apache Avro, on the package `avsc`.
+ * A serializer for Apache Avro, built on the package `avsc`.
  *
- * Values have the single-object encoding of the Avro specification: the bytes C3 01, the CRC-64-AVRO fingerprint of the writer's
- * schema, and the datum. A reader resolves the schemas that it was given against its own. A value of any other is a miss.
+ * Values use the single-object encoding of the Avro specification: the bytes C3 01, the CRC-64-AVRO fingerprint of the
+ * writer's schema, and the datum. A reader resolves the schemas in `alsoReads` against its own schema. A value written
+ * with any other schema is treated as a cache miss.
  */
 
 import avsc from 'avsc'
@@ -21,7 +22,7 @@ export interface AvroOptions {
   readonly alsoReads?: readonly AvroSchema[]
 }
 
-/** A schema whose values are read. */
+/** A writer schema whose values this serializer can read. */
 interface Writer {
   readonly type: avsc.Type
   /** Reads a datum as a value of the serializer's own schema. */
@@ -31,12 +32,12 @@ interface Writer {
 const MARKER = 0xc301
 const FINGERPRINT_AT = 2
 const HEADER_BYTES = 10
-/** The polynomial of CRC-64-AVRO, and the fingerprint of no bytes. */
+/** The polynomial of CRC-64-AVRO, which is also the fingerprint of empty input. */
 const CRC_EMPTY = 0xc15d213aa4d7a795n
 
 /**
- * Returns a serializer for `connect` or `cache.region` that writes with `schema`. A `long` is read as a number if that is
- * exact, and as a bigint otherwise. Logical types have the values of their underlying types.
+ * Returns a serializer for `connect` or `cache.region` that writes with `schema`. A `long` is read as a number if that
+ * is exact, and as a bigint otherwise. Logical types have the values of their underlying types.
  * @throws CacheError INVALID_ARGUMENT when a schema is not valid
  */
 export function avro(schema: AvroSchema, options: AvroOptions = {}): Serializer {
@@ -61,7 +62,11 @@ export function avro(schema: AvroSchema, options: AvroOptions = {}): Serializer 
   }
 }
 
-/** @param writers by fingerprint @throws ValueMismatch */
+/**
+ * Returns the schema with which the value was written.
+ * @param writers the known schemas, indexed by fingerprint
+ * @throws ValueMismatch if the value is not Avro or its schema is unknown
+ */
 function writerOf(writers: ReadonlyMap<bigint, Writer>, value: Buffer): Writer {
   if (value.length < HEADER_BYTES || value.readUInt16BE() !== MARKER)
     throw new ValueMismatch('the stored value was written by another serializer than Avro')
@@ -73,7 +78,7 @@ function writerOf(writers: ReadonlyMap<bigint, Writer>, value: Buffer): Writer {
 
 function parse(schema: AvroSchema, what: string, wrapUnions: 'auto' | 'always' = 'auto'): avsc.Type {
   try {
-    // A type of avsc becomes its JSON again, so that it gets the exact `long`.
+    // Convert a schema given as an avsc type back to JSON, so that it is parsed again with the lossless `long` type.
     const json = JSON.parse(JSON.stringify(schema)) as avsc.Schema
     const long = exactLong()
     return avsc.Type.forSchema(json, { wrapUnions, typeHook: (part) => (isLong(part) ? long : undefined) })
@@ -86,7 +91,7 @@ function isLong(schema: unknown): boolean {
   return schema === 'long' || (schema as { type?: unknown } | null)?.type === 'long'
 }
 
-/** avsc's own `long` refuses a bigint, and changes numbers below −2^52. */
+/** Creates a lossless `long` type. avsc's own `long` refuses a bigint, and corrupts numbers below −2^52. */
 function exactLong(): avsc.Type {
   return avsc.types.LongType.__with({
     fromBuffer(bytes: Buffer): number | bigint {
@@ -106,7 +111,10 @@ function exactLong(): avsc.Type {
   })
 }
 
-/** avsc is faster, but resolves only schemas of which every value resolves. */
+/**
+ * Returns a function that reads data of the `writer` schema as `type`. avsc's resolver is faster, but works only if
+ * every possible value can be resolved. Otherwise each value is resolved individually.
+ */
 function readerOf(type: avsc.Type, writer: avsc.Type): (datum: Buffer) => unknown {
   try {
     const resolver = type.createResolver(writer)
@@ -117,7 +125,7 @@ function readerOf(type: avsc.Type, writer: avsc.Type): (datum: Buffer) => unknow
   }
 }
 
-/** @throws ValueMismatch that names the path */
+/** Encodes the value as an Avro datum. @throws ValueMismatch with the path of the part that does not fit the schema */
 function datumOf(type: avsc.Type, value: unknown): Buffer {
   try {
     return type.toBuffer(value)
@@ -132,12 +140,15 @@ function datumOf(type: avsc.Type, value: unknown): Buffer {
   }
 }
 
-/** A copy with Buffers, which alone avsc takes for `bytes`, and with plain objects in place of its record classes. */
+/**
+ * Returns a deep copy in which avsc's record instances are plain objects and byte arrays are Buffers. avsc accepts only
+ * Buffers for `bytes`.
+ */
 function plain(value: unknown): unknown {
   if (typeof value !== 'object' || value === null) return value
   if (value instanceof Uint8Array) return asBuffer(value)
   if (Array.isArray(value)) return value.map(plain)
-  // avsc would store a Map or a Set as an empty map.
+  // Refuse other collections, because avsc would store a Map or a Set as an empty map.
   if (Symbol.iterator in value)
     throw new ValueMismatch('Avro takes plain objects and arrays, not a Map, a Set or another collection')
   return Object.fromEntries(Object.entries(value).map(([name, member]) => [name, plain(member)]))

@@ -1,11 +1,13 @@
 /**
- * A bus for BentoCache: tells the memory layers of other processes what has changed, through a channel of ringcache.
+ * A bus for BentoCache, which notifies the in-memory cache layers of other processes about changes through a ringcache
+ * channel.
  *
- * It implements the `Transport` of `@boringnode/bus`, which BentoCache uses. BentoCache does not wait until it is
- * subscribed, so `subscribe` goes on trying while no node answers.
+ * The bus implements the `Transport` interface of `@boringnode/bus`, which BentoCache uses. BentoCache does not wait
+ * for the subscription, so `subscribe` keeps retrying while no node answers.
  *
- * After a gap nobody knows which changes were missed. Then the memory layers are emptied, as if another process had cleared
- * the cache: those of which a change was seen before. Others are emptied with the first change that is seen of them.
+ * If messages were lost, the missed changes are unknown. The bus then empties the memory layers, as if another process
+ * had cleared the cache. Namespaces in which the bus has seen a change are emptied immediately. Any other namespace is
+ * emptied when the bus first sees a change in it.
  */
 
 import { systemScheduler } from '../adapters/system/scheduler.ts'
@@ -15,10 +17,10 @@ import { warnOfUnknown } from '../kernel/option-checks.ts'
 import { sleep } from '../kernel/sleep.ts'
 import { type CacheOrOptions, CacheSource, checkCacheOption } from './cache-source.ts'
 
-/** Keys in one message take at most this many characters; a message has at most 64 KiB. */
+/** The maximum total length of the keys in one message, in characters. A message may have at most 64 KiB. */
 const KEYS_LENGTH_MAX = 16_000
 const RETRY_MS = 1000
-/** Beyond this, the namespaces that changed longest ago count as never seen. */
+/** The memory limit for remembering namespaces. Above it, the least recently changed namespaces are forgotten. */
 const SEEN_BYTES_MAX = 16 * 1024 * 1024
 
 export interface RingcacheBusOptions {
@@ -28,7 +30,7 @@ export interface RingcacheBusOptions {
   readonly retryQueue?: { enabled?: boolean; maxSize?: number; retryInterval?: number | string | false }
 }
 
-/** What BentoCache sends. */
+/** A change notification, as BentoCache publishes it on the bus. */
 interface Change {
   readonly type: string
   readonly keys: readonly string[]
@@ -42,7 +44,7 @@ interface Envelope {
   readonly payload: Change
 }
 
-/** For `useBus`. */
+/** Creates the bus configuration to pass to BentoCache's `useBus`. */
 export function ringcacheBus(options: RingcacheBusOptions): {
   options: RingcacheBusOptions
   factory: (config: unknown) => RingcacheBus
@@ -61,30 +63,39 @@ export class RingcacheBus {
   #closed = false
   #hasWarned = false
 
-  /** Use `ringcacheBus`. */
+  /** Applications call `ringcacheBus` instead of this constructor. */
   constructor(source: CacheSource) {
     this.#source = source
   }
 
-  /** Messages with this id are those of this process. */
+  /** Sets the id by which the bus recognizes the messages that this process has sent. */
   setId(id: string): this {
     this.#id = id
     return this
   }
 
-  /** `callback` is called when messages arrive again after a gap: BentoCache then sends what it could not send. */
+  /**
+   * Registers a callback for when messages arrive again after an interruption. BentoCache then resends the changes that
+   * it could not send.
+   */
   onReconnect(callback: () => void): void {
     this.#reconnected.push(callback)
   }
 
-  /** @throws CacheError when the message was not sent for certain; BentoCache sends it again */
+  /**
+   * Publishes a change, split into several messages if necessary.
+   * @throws CacheError if a message may not have been sent, in which case BentoCache sends the change again
+   */
   async publish(channel: string, payload: unknown): Promise<void> {
     const cache = await this.#source.cache()
     const messages = parts(payload as Change).map((part) => ({ busId: this.#id, payload: part }))
     await Promise.all(messages.map((message) => cache.publish(channel, message)))
   }
 
-  /** Resolves once it is subscribed, or disconnected. */
+  /**
+   * Subscribes to the channel, retrying after failures. Resolves once the subscription exists or the bus is
+   * disconnected.
+   */
   async subscribe(channel: string, handler: Handler): Promise<void> {
     const layers = new Layers(handler as (change: Change) => unknown)
     while (!this.#closed) {
@@ -136,10 +147,13 @@ export class RingcacheBus {
   }
 }
 
-/** The memory layers of one process, by namespace, as far as changes of them were seen. */
+/**
+ * Applies changes to this process's memory layers, and remembers the namespaces seen in changes, so that they can be
+ * emptied after messages were lost.
+ */
 class Layers {
   readonly #handler: (change: Change) => unknown
-  /** The number of gaps after which each was last known to be right. */
+  /** Maps each namespace to the value of `#gaps` (the count of message losses) at which it was last up to date. */
   readonly #seen = new Map<string | undefined, number>()
   #seenBytes = 0
   #gaps = 0
@@ -148,7 +162,7 @@ class Layers {
     this.#handler = handler
   }
 
-  /** A change by another process. */
+  /** Passes a change from another process to BentoCache. */
   apply(change: Change): void {
     this.saw(change)
     this.#handler(copyOf(change))
@@ -160,7 +174,7 @@ class Layers {
     this.#seen.set(namespace, this.#gaps)
     if (!isCurrent) this.#empty(namespace)
     if (this.#seenBytes <= SEEN_BYTES_MAX) return
-    // Many at once: each new iterator of a Map walks over the places of the keys that were deleted before.
+    // Evict many namespaces at once, because each new Map iterator must skip the slots of all previously deleted keys.
     for (const oldest of this.#seen.keys()) {
       if (this.#seenBytes <= SEEN_BYTES_MAX * 0.9) return
       this.#seen.delete(oldest)
@@ -181,12 +195,12 @@ class Layers {
   }
 }
 
-/** Estimate of what it takes to remember a namespace. */
+/** Estimates the bytes needed to remember a namespace. */
 function bytesOf(namespace: string | undefined): number {
   return 64 + 2 * (namespace?.length ?? 0)
 }
 
-/** BentoCache writes to what it receives. */
+/** Copies a change, because BentoCache modifies the objects that it receives. */
 function copyOf(change: Change): Change {
   return { ...change }
 }

@@ -1,6 +1,6 @@
 /**
- * A driver for BentoCache, the shared layer behind its memory layer, and a bus, which tells other processes what has
- * changed.
+ * The BentoCache integration: a driver for the shared cache layer (L2) behind the memory layer, and a bus that notifies
+ * other processes about changes.
  *
  * ```ts
  * bentostore().useL1Layer(memoryDriver()).useL2Layer(ringcacheDriver({ cache })).useBus(ringcacheBus({ cache }))
@@ -15,17 +15,17 @@ import { timeToLive } from './time-to-live.ts'
 
 export { type RingcacheBus, type RingcacheBusOptions, ringcacheBus } from './bentocache-bus.ts'
 
-/** How often `pull` starts again because the entry has changed in the meantime. */
+/** The maximum number of attempts of `pull`, which retries if the entry changes between the read and the delete. */
 const PULLS_MAX = 100
 
 export interface RingcacheDriverOptions {
   /** An open cache, which stays open after `disconnect`, or the options of `connect`. */
   readonly cache: CacheOrOptions
-  /** Stands before every key, with a colon. Default: the `prefix` of BentoCache, which is `bentocache`. */
+  /** The prefix of every key, to which a colon is added. Default: the `prefix` of BentoCache, which is `bentocache`. */
   readonly prefix?: string
 }
 
-/** For `useL2Layer`. */
+/** Creates the driver configuration to pass to BentoCache's `useL2Layer`. */
 export function ringcacheDriver(options: RingcacheDriverOptions): {
   options: RingcacheDriverOptions
   factory: (config: RingcacheDriverOptions) => RingcacheDriver
@@ -39,21 +39,21 @@ export function ringcacheDriver(options: RingcacheDriverOptions): {
 }
 
 /**
- * Implements BentoCache's `L2CacheDriver`. An entry without a time to live does not expire, whatever the default of the
- * region: BentoCache relies on that for invalidated tags.
+ * Implements BentoCache's `L2CacheDriver`. An entry without a time to live never expires, regardless of the region's
+ * default, because BentoCache relies on such entries to record invalidated tags.
  */
 export class RingcacheDriver {
   readonly type = 'l2' as const
   readonly #source: CacheSource
   readonly #prefix: string
 
-  /** Use `ringcacheDriver`. */
+  /** Applications call `ringcacheDriver` instead of this constructor. */
   constructor(source: CacheSource, prefix = '') {
     this.#source = source
     this.#prefix = prefix.replace(/:+$/, '')
   }
 
-  /** Returns a driver for a part of the keys. `clear` of the whole includes the part. */
+  /** Returns a driver for the keys in a namespace. Calling `clear` on the parent driver also clears the namespace. */
   namespace(namespace: string): RingcacheDriver {
     return new RingcacheDriver(this.#source, this.#key(namespace))
   }
@@ -63,7 +63,7 @@ export class RingcacheDriver {
     return (await cache.get(this.#key(key))) as string | undefined
   }
 
-  /** Returns the value and deletes it. Of several calls at a time only one gets the value. */
+  /** Returns the value and deletes it. If several calls run concurrently, only one call gets the value. */
   async pull(key: string): Promise<string | undefined> {
     const cache = await this.#source.cache()
     const stored = this.#key(key)
@@ -77,7 +77,10 @@ export class RingcacheDriver {
     })
   }
 
-  /** @param ttl milliseconds; none, or 0: the entry does not expire */
+  /**
+   * Stores the value.
+   * @param ttl the time to live in milliseconds. If it is omitted or 0, the entry does not expire.
+   */
   async set(key: string, value: string, ttl?: number): Promise<boolean> {
     const cache = await this.#source.cache()
     const life = timeToLive(ttl)

@@ -1,9 +1,9 @@
 /**
- * The cache that an integration works on: one that the application has opened and closes itself, or the options of
- * `connect`, with which the first call opens a cache of the integration's own.
+ * Provides the cache that an integration uses. The application passes either an open cache, which it closes itself, or
+ * the options of `connect`. With options, the integration opens its own cache on the first call.
  *
- * That cache is lazy unless the options say otherwise: while no node answers, calls fail within their `timeout`, not only after
- * each has waited for `connectTimeout`.
+ * That cache connects lazily unless the options say otherwise. While no node answers, calls therefore fail within their
+ * `timeout`, instead of each waiting for `connectTimeout`.
  */
 
 import { inSharedContext } from '../adapters/system/async-context.ts'
@@ -22,9 +22,9 @@ export class CacheSource {
   #closed = false
 
   /**
-   * @param user how error messages name the integration
-   * @param onOpen is called once with the cache: at once if it is open already
-   * @throws CacheError INVALID_ARGUMENT when `from` is neither.
+   * @param user the name of the integration, for error messages
+   * @param onOpen is called once with the cache, immediately if the cache is already open
+   * @throws CacheError INVALID_ARGUMENT if `from` is neither a cache nor an options object
    */
   constructor(from: CacheOrOptions, user: string, onOpen: (cache: Cache) => void = () => {}) {
     const wanted = "a cache, or the options of connect, such as { nodes: ['127.0.0.1:7401'] }"
@@ -40,7 +40,8 @@ export class CacheSource {
   async cache(): Promise<Cache> {
     if (isCache(this.#from)) return this.#from
     if (this.#closed) throw new CacheError('CLOSED', 'the cache of this integration was closed')
-    // The client is loaded only now, and must not take the async context of the first request for that of all.
+    // Load and connect the client outside the caller's async context. Otherwise the client would keep the context of
+    // the first request and use it for all requests.
     this.#opening ??= inSharedContext((options) => this.#open(options), this.#from)
     return this.#opening
   }
@@ -66,8 +67,8 @@ export class CacheSource {
 }
 
 /**
- * For integrations that take the cache as one of several options.
- * @throws CacheError INVALID_ARGUMENT that shows where it belongs.
+ * Checks that an integration's options include the option `cache`.
+ * @throws CacheError INVALID_ARGUMENT with an example of how to pass the cache
  */
 export function checkCacheOption(options: unknown, user: string): void {
   if (typeof options === 'object' && options !== null && 'cache' in options && options.cache !== undefined)
@@ -77,7 +78,10 @@ export function checkCacheOption(options: unknown, user: string): void {
   )
 }
 
-/** For libraries whose keys have no limit: makes `longKeys: 'hash'` the default. Leaves wrong arguments for CacheSource to refuse. */
+/**
+ * Makes `longKeys: 'hash'` the default, for libraries that do not limit the length of keys. Invalid arguments are
+ * returned unchanged, so that CacheSource refuses them.
+ */
 export function withLongKeys(from: CacheOrOptions): CacheOrOptions {
   if (typeof from !== 'object' || from === null || 'then' in from || isCache(from)) return from
   return { longKeys: 'hash', ...from }

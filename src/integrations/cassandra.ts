@@ -1,10 +1,11 @@
 /**
- * `ringcache/cassandra`: a table of Cassandra as the store of a region (docs/reference/stores.md). Needs the package
- * `cassandra-driver`.
+ * `ringcache/cassandra` uses a Cassandra table as the backing store of a region (docs/reference/stores.md). It needs
+ * the package `cassandra-driver`.
  *
- * A stamp does not fit a write timestamp, so it is a clustering column in descending order. A write inserts its row and
- * deletes those with lower stamps; a read takes the first row. So no clock decides which write wins, and only generations
- * need a lightweight transaction.
+ * Each write has a stamp, a number that orders the writes of a key. A stamp does not fit into Cassandra's write
+ * timestamp, so it is stored as a clustering column in descending order. A write inserts its row and deletes the rows
+ * with lower stamps, and a read takes the first row. No clock therefore decides which write wins, and only `generation`
+ * needs a lightweight transaction.
  */
 
 import type { DataStore, StoreRow } from '../client/stores/data-store.ts'
@@ -33,21 +34,21 @@ import { TaggedJson } from './stores/tagged-json.ts'
 
 export type { CassandraClient, CassandraConsistency }
 
-/** Give either `client`, or `contactPoints` and `localDataCenter`. */
+/** The options of `cassandraStore`. Pass either `client`, or `contactPoints` and `localDataCenter`. */
 export interface CassandraStoreOptions {
-  /** A `Client` of the application, for TLS and all other settings of the driver. The store never shuts it down. */
+  /** The application's own `Client`, which allows TLS and all other driver settings. The store never shuts it down. */
   readonly client?: CassandraClient | undefined
   /** Nodes of Cassandra, as `host` or `host:port`. */
   readonly contactPoints?: readonly string[] | undefined
   readonly localDataCenter?: string | undefined
   readonly credentials?: { readonly username: string; readonly password: string } | undefined
-  /** It must exist. Case matters. */
+  /** The case-sensitive name of the keyspace, which must already exist. */
   readonly keyspace: string
-  /** The store creates it. Case matters. */
+  /** The case-sensitive name of the table, which the store creates. */
   readonly table: string
   /**
-   * Of loads and writes. With LOCAL_QUORUM, all processes of a cache cluster must use the same data centre. Default: the
-   * level of `client` if it is one of these, else QUORUM.
+   * The consistency level of loads and writes. With LOCAL_QUORUM, all processes of a cache cluster must use the same
+   * data centre. Default: the level of `client` if it is a `CassandraConsistency`, and otherwise QUORUM.
    */
   readonly consistency?: CassandraConsistency | undefined
 }
@@ -66,16 +67,20 @@ interface EncodedRow {
 
 const NAME_LENGTH_MAX = 48
 const KEY_BYTES_MAX = 65_535
-/** Cassandra takes requests of up to 16 MiB by default. */
+/** The maximum size of a value. By default, Cassandra accepts requests of up to 16 MiB. */
 const VALUE_BYTES_MAX = 15 * 1024 * 1024
-/** Of one call. Batches across partitions fail above 50 KiB, so each key is a request. */
+/**
+ * The maximum number of concurrent requests per store call. Each key needs its own request, because Cassandra refuses
+ * multi-partition batches above 50 KiB.
+ */
 const REQUESTS_MAX = 64
 const OF_THE_TABLE: readonly string[] = ['keyspace', 'table', 'consistency']
 
 /**
- * Creates a store over a table of Cassandra. It connects at its first call. Calls throw `StoreRefusal` for a row that
- * Cassandra rejects, CONFIGURATION for a missing driver, keyspace, column or permission or a wrong password, and otherwise
- * STORAGE_FAILED.
+ * Creates a store backed by a Cassandra table. The store connects on its first call.
+ *
+ * Calls throw `StoreRefusal` for a row that Cassandra rejects. They throw CONFIGURATION for a wrong password or a
+ * missing driver, keyspace, column or permission, and STORAGE_FAILED for any other failure.
  * @throws CacheError INVALID_ARGUMENT
  */
 export function cassandraStore<V = unknown>(options: CassandraStoreOptions): CassandraStore<V> {
@@ -145,7 +150,10 @@ class TableStore<V> implements CassandraStore<V> {
     })
   }
 
-  /** Generations have no gaps. So an insert that is applied proves that nothing was added since the read. */
+  /**
+   * Returns the owner's generation number, and assigns the next number to a new owner. The numbers are consecutive, so
+   * a successful conditional insert proves that no generation was added since the read.
+   */
   generation(owner: string, signal: AbortSignal): Promise<number> {
     const select = `select generation, owner from ${this.#generations} where scope = 0`
     const insert = `insert into ${this.#generations} (scope, generation, owner) values (0, ?, ?) if not exists`
@@ -155,7 +163,8 @@ class TableStore<V> implements CassandraStore<V> {
     ): Promise<{ generation: number; owner: string }[]> =>
       execute(select, [], { ...level, fetchSize: 2 ** 31 - 1 })
     return this.#session.use(signal, async (execute) => {
-      // A generation never changes, so only a new one needs the other data centres.
+      // Try an ordinary read first. A generation never changes, so only assigning a new generation needs the other data
+      // centres.
       const known = (await read(execute, {})).find((row) => row.owner === owner)
       if (known !== undefined) return known.generation
       for (;;) {
@@ -176,8 +185,9 @@ class TableStore<V> implements CassandraStore<V> {
   }
 
   /**
-   * Cassandra has one error code for faults of a row, of the table, and of the key's replicas, such as a full disk. So the
-   * row is refused only if an update of no rows succeeds in its place, and the row then fails again.
+   * Writes one row. Cassandra uses the same error code for problems with the row, the table and the key's replicas
+   * (such as a full disk). The row is therefore refused only if a no-op update of the same key succeeds and the row
+   * then fails again.
    */
   async #writeRow(execute: Execute, { key, stamp, json, bytes }: EncodedRow): Promise<void> {
     const replace = `begin unlogged batch
@@ -196,13 +206,16 @@ class TableStore<V> implements CassandraStore<V> {
     }
   }
 
-  /** Looks at one row only. Rows that others insert have the stamp 0. */
+  /**
+   * Returns whether the table has rows written by the store, by sampling one row. Rows that other programs insert have
+   * the stamp 0.
+   */
   async #hasStamps(execute: Execute): Promise<boolean> {
     const [row] = await execute<{ stamp: unknown }>(`select stamp from ${this.#table} limit 1`, [])
     return row !== undefined && String(row.stamp) !== '0'
   }
 
-  /** The value of a deleted row stays unset, which writes no tombstone. */
+  /** Encodes a row for writing. For a deleted row the value is left unset, so that Cassandra writes no tombstone. */
   #encode({ key, value, stamp }: StoreRow<V>): EncodedRow {
     const json = value === undefined ? undefined : this.#values.write(key, value)
     const bytes = Buffer.byteLength(json ?? '')
@@ -215,7 +228,7 @@ class TableStore<V> implements CassandraStore<V> {
     return { key, stamp: String(stamp), json, bytes }
   }
 
-  /** Needs no permission to create if the tables are there. */
+  /** Creates the missing tables. If both tables exist, the user needs no permission to create tables. */
   async #createTables(execute: Execute, keyspace: string, table: string, generations: string): Promise<void> {
     const columnsOf = (
       name: string,
@@ -251,13 +264,13 @@ function canBeKey(key: string): boolean {
   return key !== '' && Buffer.byteLength(key) <= KEY_BYTES_MAX
 }
 
-/** Runs `work` for several items at a time. It starts no more after a failure or the signal. */
+/** Runs `work` for several items concurrently. No further item is started after a failure or an abort. */
 async function forEach<T>(
   items: readonly T[],
   signal: AbortSignal,
   work: (item: T) => Promise<unknown>,
 ): Promise<void> {
-  // A failure in one loop ends the generator, and so all loops.
+  // The loops share one generator. A failure in one loop closes the generator, which ends the other loops too.
   const queue = (function* (): Generator<T> {
     yield* items
   })()

@@ -1,9 +1,10 @@
 /**
- * A store for express-rate-limit: one counter for each client, which expires at the end of that client's window.
+ * A store for express-rate-limit. Each client has one counter, which expires at the end of that client's window.
  *
- * `count` adds a hit and returns the total and the time left in one step on the key's primary. So every hit of every process
- * gets a total of its own, and the middleware lets exactly its limit pass. The window ends by the primary's clock; only the
- * time left is added to this process's clock, so the clocks need not agree.
+ * `count` atomically adds a hit on the key's primary, and returns the total and the remaining time. Every hit from
+ * every process therefore gets a distinct total, and the middleware admits exactly as many requests as its limit. The
+ * primary's clock determines when the window ends. This process only adds the remaining time to its own clock, so the
+ * clocks need not agree.
  */
 
 import { systemClock } from '../adapters/system/clock.ts'
@@ -16,9 +17,12 @@ import { clearUnder } from './key-range.ts'
 const NAME = 'RingcacheRateLimitStore'
 
 export interface RingcacheRateLimitStoreOptions {
-  /** An open cache, which stays open after `shutdown`, or the options of `connect`, where `longKeys` defaults to `'hash'`. */
+  /**
+   * An open cache, which stays open after `shutdown`, or the options of `connect`, where `longKeys` defaults to
+   * `'hash'`.
+   */
   readonly cache: CacheOrOptions
-  /** Stands before every key, such as `limit:login:`. Limiters with the same prefix share their counts. */
+  /** The prefix of every key, such as `limit:login:`. Limiters with the same prefix share their counts. */
   readonly prefix: string
 }
 
@@ -30,7 +34,10 @@ export interface RateLimitHits {
   resetTime: Date | undefined
 }
 
-/** Use one store for each limiter. Any number of stores can share a cache. */
+/**
+ * Keeps the counters of express-rate-limit in ringcache. Use one store per limiter. Any number of stores can share a
+ * cache.
+ */
 export class RingcacheRateLimitStore {
   /** Tells express-rate-limit that other processes count the same keys. */
   readonly localKeys: boolean = false
@@ -42,7 +49,7 @@ export class RingcacheRateLimitStore {
   constructor(options: RingcacheRateLimitStoreOptions) {
     checkCacheOption(options, NAME)
     refuseUnknown(options, OPTIONS, NAME)
-    // With a default, two limiters would count each other's hits without anybody noticing.
+    // Require a prefix. With a default prefix, two limiters would silently count each other's hits.
     if (typeof options.prefix !== 'string' || options.prefix === '')
       throw invalidArgument(
         `${NAME} needs a prefix that no other limiter has, such as { prefix: 'limit:login:' }`,
@@ -51,12 +58,12 @@ export class RingcacheRateLimitStore {
     this.#source = new CacheSource(withLongKeys(options.cache), NAME)
   }
 
-  /** Called by `rateLimit`. */
+  /** Sets the length of the window. The `rateLimit` function of express-rate-limit calls this method. */
   init(options: { readonly windowMs: number }): void {
     this.#windowMs = parseSpanMs(options.windowMs, 'windowMs')
   }
 
-  /** Counts a hit. The first one starts the window. */
+  /** Counts a hit. A client's first hit starts its window. */
   async increment(key: string): Promise<RateLimitHits> {
     const ttl = this.#windowMs
     if (ttl === undefined)
@@ -68,13 +75,17 @@ export class RingcacheRateLimitStore {
     return hitsOf(value, ttlRemaining)
   }
 
-  /** Takes a hit back, but never below 0 and not after the window. Never rejects: after a failure the hit may stay counted. */
+  /**
+   * Subtracts a hit, unless the count is 0 or the window has ended. Never rejects, so after a failure the hit may
+   * remain counted.
+   */
   async decrement(key: string): Promise<void> {
     try {
       const cache = await this.#source.cache()
       await cache.count(this.prefix + key, -1, { when: 'present', min: 0 })
     } catch {
-      // The response has been sent, and in express-rate-limit 7 nothing handles a rejection: it would end the process.
+      // Ignore the failure. The response has been sent, and express-rate-limit 7 does not handle a rejection, which
+      // would end the process.
     }
   }
 

@@ -1,16 +1,17 @@
 /**
- * A session store for express-session and @fastify/session.
+ * A session store for express-session and @fastify/session, with three guarantees:
  *
- * 1. A destroyed session never comes back. A request saves a session that it loaded only on top of a stored one, never in
- *    place of a missing one. `destroy` leaves a mark for an hour, on which new sessions are not stored either: that holds up
- *    the first save of a session if it arrives after `destroy`.
- * 2. Requests that run at the same time lose nothing: each save applies what its request has changed (session-members.ts),
- *    on condition that the stored session has not changed since it was read, and starts again if it has.
- * 3. Saves of one request take effect in their order.
+ * 1. A destroyed session never comes back. A request saves a session that it has loaded only if the session is still
+ *    stored. `destroy` leaves a tombstone for an hour, which also blocks the first save of a new session if that save
+ *    arrives after `destroy`.
+ * 2. Concurrent requests lose no changes. Each save applies only its own request's changes (session-members.ts), on
+ *    condition that the stored session has not changed since it was read. Otherwise the save is retried.
+ * 3. The saves of one request take effect in order.
  *
- * A save that comes too late is no error: the request was slow, and the session is gone.
+ * If a slow request saves a session that is already gone, the save does nothing and reports no error.
  *
- * @fastify/session saves with `compareAndSet` instead, whose contract is to replace the whole session, and to report a late save.
+ * @fastify/session saves with `compareAndSet` instead, whose contract is to replace the whole session and to report
+ * such a late save.
  */
 
 import { Session, type SessionData, Store } from 'express-session'
@@ -36,40 +37,44 @@ import {
 } from './session-members.ts'
 import { timeToLive } from './time-to-live.ts'
 
-/** Stored in place of a destroyed session, longer than a request takes. */
+/** The tombstone that replaces a destroyed session. `DESTROYED_TTL` keeps it for longer than a request takes. */
 const DESTROYED = 'null'
 const DESTROYED_TTL = '1h'
-/** How often a save starts again. Each time another request has saved the same session. */
+/**
+ * The maximum number of attempts of a save. An attempt fails if another request has saved the same session meanwhile.
+ */
 const SAVES_MAX = 1000
 
 export interface RingcacheStoreOptions {
   /** An open cache, which stays open after `close`, or the options of `connect`. */
   readonly cache: CacheOrOptions
-  /** Stands before every session id. Default `sess:`. */
+  /** The prefix that is added to every session id to form its key. Default: `sess:`. */
   readonly prefix?: string
   /** Time to live of sessions whose cookie has no `maxAge`: milliseconds, or a string with a unit. Default `1d`. */
   readonly ttl?: Duration
   /**
-   * What requests see while the client is `disconnected`. `fail`: an error. `skip`: no `req.session` at all, which lets pages
-   * work that need none. Default `fail`.
+   * How requests behave while the client is `disconnected`. With `fail` they get an error. With `skip` they have no
+   * `req.session`, so pages that need no session keep working. Default: `fail`.
    */
   readonly whenDisconnected?: 'fail' | 'skip'
 }
 
 const OPTIONS: readonly (keyof RingcacheStoreOptions)[] = ['cache', 'prefix', 'ttl', 'whenDisconnected']
 
-/** What the store knows about a session that a request works on. */
+/** The store's state for a session that one request is using. */
 interface Loaded {
-  /** The members that the request has seen. */
+  /**
+   * The session's properties as the request last loaded or saved them. A save writes the differences from this state.
+   */
   seen: Members
   /** The stored session, as far as the request knows. */
   stored: Members
   version: Version | undefined
-  /** The latest save. */
+  /** The request's latest save, for which the next save waits. */
   saving: Promise<void>
 }
 
-/** @fastify/session keeps the key of a session when it regenerates it, and changes its generation. */
+/** A session of @fastify/session. Regenerating such a session keeps its key and changes its `generation`. */
 interface FastifySession extends SessionData {
   readonly __fastifySessionMetadata?: { readonly generation?: string }
 }
@@ -81,7 +86,7 @@ export class RingcacheStore extends Store {
   readonly #source: CacheSource
   readonly #prefix: string
   readonly #ttl: Duration
-  /** By the object that a request works on. */
+  /** Maps the session object of each request to the store's state for that session. */
   readonly #loaded = new WeakMap<object, Loaded>()
   readonly #listeners: (() => void)[] = []
 
@@ -100,7 +105,7 @@ export class RingcacheStore extends Store {
     })
   }
 
-  /** `S` is the type of sessions that the application has declared for its framework. */
+  /** Loads a session. `S` is the session type that the application has declared for its framework. */
   override get<S = SessionData>(sid: string, callback: (error: unknown, session?: S | null) => void): void
   override get(sid: string, callback: (error: unknown, session?: SessionData | null) => void): void
   override get(sid: string, callback: (error: unknown, session?: SessionData | null) => void): void {
@@ -113,8 +118,8 @@ export class RingcacheStore extends Store {
   }
 
   /**
-   * For @fastify/session: replaces the stored session if it is still of that generation. Fails with the code `ENOENT` if it was
-   * destroyed or regenerated, or has expired.
+   * Replaces the stored session if it still has `expectedGeneration`. @fastify/session saves sessions with this method.
+   * Fails with the code `ENOENT` if the session was destroyed or regenerated, or has expired.
    */
   compareAndSet(sid: string, expectedGeneration: string, session: object, callback?: Callback): void {
     report(this.#replace(sid, expectedGeneration, session), callback)
@@ -125,12 +130,15 @@ export class RingcacheStore extends Store {
     report(this.#touch(sid, session), callback)
   }
 
-  /** Ends the session for good: nothing can be stored under its id for an hour. */
+  /** Destroys the session permanently. Nothing can be stored under its id for an hour. */
   override destroy(sid: string, callback?: Callback): void {
     report(this.#destroy(sid), callback)
   }
 
-  /** express-session calls this after each load; here the store notes what the request has seen. */
+  /**
+   * Creates the request's session object, and records its initial properties so that a save can detect changes.
+   * express-session calls this method after each load.
+   */
   override createSession(request: Request, data: SessionData): Session & SessionData {
     const loaded = this.#loaded.get(data)
     const session = super.createSession(request, data)
@@ -148,7 +156,7 @@ export class RingcacheStore extends Store {
     report(this.#length(), callback)
   }
 
-  /** Deletes all sessions; those that requests work on are not stored again. */
+  /** Deletes all sessions. Running requests do not store their deleted sessions again. */
   override clear(callback?: Callback): void {
     report(this.#clear(), callback)
   }
@@ -180,8 +188,8 @@ export class RingcacheStore extends Store {
   }
 
   /**
-   * A session that this request created has seen nothing yet. Any other object that did not come from this store replaces
-   * what is there, and nothing is known of it.
+   * Returns the store's state for a session object. A session that the request has just created gets an empty state.
+   * Any other object that did not come from this store has no state, and saving it overwrites the stored session.
    */
   #loadedOf(session: object): Loaded | undefined {
     const known = this.#loaded.get(session)
@@ -200,7 +208,7 @@ export class RingcacheStore extends Store {
       const merged = mergeMembers(stored, loaded?.seen ?? stored, now, systemClock.wallMs())
       const ttl = this.#remaining(merged)
       if (ttl === 'passed') return this.#destroy(sid)
-      // Others may have touched it meanwhile.
+      // Compare the version of the value rather than of the entry, because another request's `touch` is not a conflict.
       const when = version === undefined ? 'absent' : { valueVersion: version }
       const result = await cache.set(key, textOf(merged), { ttl, when })
       if (result.ok) {
@@ -241,7 +249,8 @@ export class RingcacheStore extends Store {
   async #touch(sid: string, session: SessionData): Promise<void> {
     const now = membersOf({ cookie: session.cookie })
     const loaded = this.#loaded.get(session)
-    // express-session calls `touch`, not `set`, where only the cookie has changed.
+    // Save a changed cookie here, because express-session calls `touch` instead of `set` if only the cookie has
+    // changed.
     if (loaded !== undefined && cookieChanged(loaded.seen, now)) return this.#save(sid, session)
     const ttl = this.#remaining(now)
     if (ttl === 'passed') return
@@ -249,7 +258,7 @@ export class RingcacheStore extends Store {
     const key = this.#prefix + sid
     const [, entry] = await Promise.all([cache.expire(key, ttl), cache.getEntry(key, { read: 'primary' })])
     if (entry === undefined) return
-    // Another request has destroyed the session, or has given it another lifetime.
+    // Correct the new expiry if another request has destroyed the session or changed its lifetime.
     const data = parseSession(entry.value, key)
     if (data === undefined) await cache.expire(key, DESTROYED_TTL)
     else if (cookieChanged(membersOf(data), now))
@@ -289,7 +298,9 @@ export class RingcacheStore extends Store {
     }
   }
 
-  /** The time that the cookie has left, or the default. */
+  /**
+   * Returns the remaining lifetime of the session's cookie, or the default time to live if the cookie has no expiry.
+   */
   #remaining(session: Members): Duration | 'passed' {
     const expiry = expiryOf(session)
     if (expiry === undefined) return this.#ttl
@@ -299,7 +310,8 @@ export class RingcacheStore extends Store {
 
   #followStatus(cache: Cache): void {
     const connect = (): void => void this.emit('connect')
-    // The cluster may be away already when express-session begins to listen.
+    // Notify a new listener immediately, because the client may be disconnected before express-session starts
+    // listening.
     this.on('newListener', (event: string, listener: () => void) => {
       if (event === 'disconnect' && cache.status === 'disconnected') listener()
     })
@@ -311,14 +323,20 @@ export class RingcacheStore extends Store {
   }
 }
 
-/** The session with the expiry of its entry: `touch` renews only that, not the cookie in it. */
+/**
+ * Parses the session and sets its cookie's expiry from the cache entry, because `touch` renews only the entry's expiry
+ * and not the stored cookie.
+ */
 function sessionOf(entry: Entry<unknown> | undefined, key: string): SessionData | undefined {
   const data = parseSession(entry?.value, key)
   if (data?.cookie.expires && entry?.expiresAt !== undefined) data.cookie.expires = new Date(entry.expiresAt)
   return data
 }
 
-/** Returns undefined where nothing is stored, or a destroyed session. @throws CacheError SERIALIZATION. */
+/**
+ * Parses a stored session. Returns undefined if nothing is stored or the session was destroyed.
+ * @throws CacheError SERIALIZATION if the value is not a session
+ */
 function parseSession(stored: unknown, key: string): SessionData | undefined {
   if (stored === undefined || stored === DESTROYED) return undefined
   try {

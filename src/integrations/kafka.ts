@@ -1,9 +1,11 @@
 /**
- * `ringcache/kafka`: sites exchange their changes through a Kafka topic, with the package `@platformatic/kafka`.
+ * `ringcache/kafka` lets sites (separate clusters) exchange their changes through a Kafka topic. It needs the package
+ * `@platformatic/kafka`.
  *
- * All messages of a site about a region go to one partition of the topic, one at a time, so they stay in order. Each other
- * site follows that partition (kafka/follower.ts). Messages name the range of the log that they cover. So repeats do no harm
- * and the producer need not be idempotent, and the receiver finds every loss without the help of the bus.
+ * A site sends all its messages about a region to one partition of the topic, one at a time, so that they stay in
+ * order. Every other site reads that partition (kafka/follower.ts). Each message states which range of the replication
+ * log it covers. Duplicates are therefore harmless, the producer need not be idempotent, and the receiver detects every
+ * loss without help from the bus.
  */
 
 import { CacheError, invalidArgument } from '../kernel/errors.ts'
@@ -16,17 +18,19 @@ import { Writer } from './kafka/writer.ts'
 
 export type { KafkaOptions, KafkaSasl, KafkaTls } from './kafka/options.ts'
 
-/** By default a broker takes 1 MiB. */
+/** The maximum size of a message. By default, a broker accepts up to 1 MiB. */
 const MESSAGE_BYTES_MAX = 900_000
 const MECHANISMS: readonly string[] = ['PLAIN', 'SCRAM-SHA-256', 'SCRAM-SHA-512', 'OAUTHBEARER']
-/** What `tls.connect` reads for a client. Like `sasl`, the object is passed on as it is. */
+/**
+ * The client options that `tls.connect` accepts. Like `sasl`, the `tls` object is passed to the Kafka client unchanged.
+ */
 // biome-ignore format: a list of names
 const OF_TLS: readonly string[] = [
   'ca', 'cert', 'key', 'passphrase', 'servername', 'rejectUnauthorized', 'checkServerIdentity', 'pfx', 'crl',
   'ciphers', 'minVersion', 'maxVersion', 'secureContext', 'secureOptions', 'secureProtocol', 'ecdhCurve', 'sigalgs',
   'minDHSize', 'ALPNProtocols', 'allowPartialTrustChain', 'pskCallback', 'session', 'enableTrace', 'lookup',
 ]
-/** What the Kafka client reads for any mechanism. */
+/** The SASL options that the Kafka client accepts for every mechanism. */
 const OF_SASL = [
   'authenticate',
   'authBytesValidator',
@@ -36,10 +40,11 @@ const OF_SASL = [
 ]
 
 /**
- * A bus for `synchronizer`. It connects when its synchronizer is elected. Failures of the broker go to the synchronizer's
- * `onError`, and are retried.
+ * Creates a Kafka bus to pass to `synchronizer`. The bus connects when its synchronizer is elected. Broker failures are
+ * reported to the synchronizer's `onError`, and the failed operation is retried.
  *
- * @throws CacheError INVALID_ARGUMENT; CONFIGURATION on a release of Node.js that the Kafka client does not support
+ * @throws CacheError INVALID_ARGUMENT for a wrong option, or CONFIGURATION on a release of Node.js that the Kafka
+ * client does not support
  */
 export function kafka(options: KafkaOptions): Bus {
   checkOptions(options)

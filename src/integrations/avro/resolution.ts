@@ -1,12 +1,15 @@
 /**
- * "Schema Resolution" of the Avro specification, for one value. Only the union branches, enum symbols and items that the
- * value has must be known to the reader.
+ * Implements "Schema Resolution" of the Avro specification for a single value. The reader's schema needs to know only
+ * the union branches, enum symbols and items that occur in that value.
  */
 
 import type avsc from 'avsc'
 import { ValueMismatch } from '../../client/codecs/value-format.ts'
 
-/** The members of avsc's kinds of types. Each has only those of its kind. */
+/**
+ * An avsc type with the properties of all kinds of types combined. At run time, a type has only the properties of its
+ * own kind.
+ */
 type Type = avsc.Type & {
   readonly types: readonly Type[]
   readonly fields: readonly (avsc.types.Field & { readonly type: Type })[]
@@ -26,8 +29,8 @@ const PROMOTIONS: Readonly<Record<string, readonly string[]>> = {
 }
 
 /**
- * Converts a value of the writer's type, whose unions must all be wrapped, to the reader's.
- * @param place names the value in errors
+ * Converts a value from the writer's type to the reader's type. All unions in the writer's type must be wrapped.
+ * @param place names the value in error messages
  * @throws ValueMismatch
  */
 export function resolved(value: unknown, from: avsc.Type, to: avsc.Type, place: string): unknown {
@@ -97,7 +100,10 @@ function record(value: Record<string, unknown>, writer: Type, reader: Type): obj
   return Object.fromEntries(members)
 }
 
-/** avsc says `abstract:long`, `union:wrapped` and `union:unwrapped`. An error is a record. */
+/**
+ * Returns the Avro kind of a type. Normalizes avsc's names `abstract:long`, `union:wrapped` and `union:unwrapped`, and
+ * treats an error type as a record.
+ */
 function kindOf({ typeName }: Type): string {
   if (typeName.startsWith('union')) return 'union'
   return typeName === 'abstract:long' ? 'long' : typeName === 'error' ? 'record' : typeName

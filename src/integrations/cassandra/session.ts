@@ -1,4 +1,7 @@
-/** Connects to Cassandra and sets up once for all calls, bounds their requests, and turns the driver's errors into ours. */
+/**
+ * Connects to Cassandra and runs the set-up once for all calls, limits concurrent requests, and converts the driver's
+ * errors to ringcache errors.
+ */
 
 import { setMaxListeners } from 'node:events'
 import { StoreRefusal } from '../../client/stores/data-store.ts'
@@ -20,7 +23,7 @@ interface RequestOptions {
   fetchSize?: number
 }
 
-/** What the store uses of a `Client` of the package `cassandra-driver`. */
+/** The part of `Client` from the package `cassandra-driver` that the store uses. */
 export interface CassandraClient {
   execute(query: string, params: unknown[], options: RequestOptions): Promise<{ rows?: unknown[] }>
 }
@@ -31,10 +34,13 @@ export interface ClientSettings {
   readonly credentials?: { readonly username: string; readonly password: string }
 }
 
-/** The levels at which a read sees every write that has resolved. */
+/** The consistency levels at which a read sees every completed write. */
 export type CassandraConsistency = 'QUORUM' | 'LOCAL_QUORUM' | 'EACH_QUORUM' | 'ALL'
 
-/** Runs a statement, by default prepared and at the store's level. `bytes` is the size of a value that it sends. */
+/**
+ * Runs a statement, by default as a prepared statement at the store's consistency level. `bytes` is the size of the
+ * value that the statement sends.
+ */
 export type Execute = <Row>(
   query: string,
   params: unknown[],
@@ -55,15 +61,24 @@ const BAD_CREDENTIALS = 0x0100
 const UNAUTHORIZED = 0x2100
 const INVALID = 0x2200
 const CONFIG_ERROR = 0x2300
-/** The driver reports it when a statement could not be prepared again. */
+/** The error code that the driver reports when it could not prepare a statement again. */
 const UNPREPARED = 0x2500
 
-/** With LOCAL_SERIAL, two data centres could give one generation to two owners. */
+/**
+ * The default request options. SERIAL is required, because with LOCAL_SERIAL two data centres could assign the same
+ * generation number to two owners.
+ */
 const DEFAULTS: RequestOptions = { prepare: true, isIdempotent: true, serialConsistency: SERIAL }
 
-/** The driver takes 2,048 on a connection, which other stores and the application may share. */
+/**
+ * The maximum number of concurrent requests. The driver allows 2,048 per connection, but other stores and the
+ * application may share the connection.
+ */
 const REQUESTS_MAX = 128
-/** Small values in flight add up to 8 MiB, as do medium ones. Larger ones go one by one. */
+/**
+ * Size classes that limit the bytes in flight. Small values and medium values each total at most 8 MiB, and larger
+ * values are sent one at a time.
+ */
 const SMALL_BYTES_MAX = 64 * 1024
 const MEDIUM_BYTES_MAX = 1024 * 1024
 const MEDIUM_REQUESTS_MAX = 8
@@ -77,7 +92,10 @@ export class Session {
   readonly #medium = new Slots(MEDIUM_REQUESTS_MAX)
   readonly #large = new Slots(1)
   #own: Promise<OwnClient> | undefined
-  /** Calls share the set-up, because concurrent changes of the schema can conflict. The driver's timeouts end it. */
+  /**
+   * Resolves to the client once the tables are set up. All calls share one set-up, because concurrent schema changes
+   * can conflict. Only the driver's timeouts limit its duration.
+   */
   #ready: Promise<CassandraClient> | undefined
   #closed: Promise<void> | undefined
 
@@ -93,7 +111,10 @@ export class Session {
     this.#setUp = setUp
   }
 
-  /** When the signal fires, requests that were sent may still take effect, and count until they end. */
+  /**
+   * Runs `work` once the session is ready. After an abort, requests that were already sent may still take effect, and
+   * count towards the concurrency limits until they end.
+   */
   async use<T>(signal: AbortSignal, work: (execute: Execute) => Promise<T>): Promise<T> {
     throwIfAborted(signal)
     if (this.#closed !== undefined) throw storeClosed(this.#place)
@@ -101,7 +122,7 @@ export class Session {
       this.#ready = undefined
       throw error
     })
-    // Each request that waits listens to it.
+    // Every queued request adds a listener to this signal, so the limit on listeners is lifted.
     const call = new AbortController()
     setMaxListeners(0, call.signal)
     try {
@@ -109,13 +130,13 @@ export class Session {
       return await unlessAborted(done, signal)
     } catch (error) {
       call.abort(error)
-      // The table may have been dropped.
+      // Repeat the set-up on the next call, because the table may have been dropped.
       if (isInvalid(error) || innermost(error).code === UNPREPARED) this.#ready = undefined
       throw this.#explained(error)
     }
   }
 
-  /** The client of the application stays open. */
+  /** Shuts down the client if the session created it. A client that the application passed in stays open. */
   close(): Promise<void> {
     this.#closed ??= this.#own?.then((client) => client.shutdown(), ignore) ?? Promise.resolve()
     return this.#closed
@@ -133,7 +154,7 @@ export class Session {
       const send = () => this.#requests.use(signal, () => client.execute(query, params, options))
       const bySize = bytes > MEDIUM_BYTES_MAX ? this.#large : this.#medium
       const { rows } = await (bytes > SMALL_BYTES_MAX ? bySize.use(signal, send) : send())
-      // The caller knows the columns of its statement.
+      // The cast trusts the caller, which knows the columns of its statement.
       return (rows ?? []) as Row[]
     }
   }
@@ -153,7 +174,7 @@ export class Session {
     })
     const client = new driver.Client({
       ...settings,
-      // By default the driver waits up to ten minutes before it tries a node again.
+      // Reconnect within 2 s. By default the driver waits up to ten minutes before it tries a node again.
       policies: { reconnection: new driver.policies.reconnection.ExponentialReconnectionPolicy(250, 2_000) },
       monitorReporting: { enabled: false },
     })
@@ -176,12 +197,15 @@ export class Session {
   }
 }
 
-/** Whether Cassandra rejected a request before it changed anything, for its data or for its table. */
+/** Returns whether Cassandra rejected a request without changing anything, because its data or table is invalid. */
 export function isInvalid(error: unknown): boolean {
   return innermost(error).code === INVALID
 }
 
-/** The level of the application's client, unless it is too weak, as the driver's default LOCAL_ONE is. */
+/**
+ * Returns the consistency level of the application's client. Falls back to QUORUM if that level is too weak, like the
+ * driver's default LOCAL_ONE.
+ */
 function levelOf(source: CassandraClient | ClientSettings): number {
   const { profiles = [], queryOptions } = Object(source).options ?? {}
   const profile = profiles.find(({ name }: { name: string }) => name === 'default')
@@ -190,8 +214,9 @@ function levelOf(source: CassandraClient | ClientSettings): number {
 }
 
 /**
- * The driver forgets its connection to each contact point that lets it in and then fails, as all do for a wrong
- * `localDataCenter`. No public method closes these, not even `shutdown`.
+ * Connects the client, and closes the connections that the driver would leak. The driver leaks a connection to each
+ * contact point that accepts it and then fails, which happens for every contact point if `localDataCenter` is wrong. No
+ * public method closes these connections, not even `shutdown`.
  */
 async function connectWithoutLeak(client: { connect(): Promise<void> }): Promise<void> {
   const control = Object(Object(client).controlConnection)
@@ -204,7 +229,7 @@ async function connectWithoutLeak(client: { connect(): Promise<void> }): Promise
   }
   try {
     await client.connect()
-    // The last one is in use.
+    // Keep the last connection open, because the driver uses it.
     opened.pop()
   } finally {
     control._createConnection = create
@@ -212,7 +237,10 @@ async function connectWithoutLeak(client: { connect(): Promise<void> }): Promise
   }
 }
 
-/** When no node could serve a request, the driver wraps the error of each. */
+/**
+ * Unwraps a driver error. When no node could serve a request, the driver wraps the errors of all nodes, and this
+ * function returns the first.
+ */
 export function innermost(error: unknown): {
   readonly name: unknown
   readonly code: unknown

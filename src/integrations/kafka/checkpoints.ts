@@ -1,6 +1,7 @@
 /**
- * Keeps a reader's checkpoint in a consumer group, without joining it: the offset as that of its partition, and the rest as
- * the metadata of that offset. The client's own calls for offsets leave the metadata out, so this makes the requests itself.
+ * Stores a reader's checkpoint in a Kafka consumer group without joining the group. The checkpoint's offset is
+ * committed as the partition's offset, and its other fields as the metadata of that offset. The Kafka client's offset
+ * methods omit the metadata, so this class sends the protocol requests itself.
  */
 
 import type { Connection, Consumer } from '@platformatic/kafka'
@@ -23,7 +24,10 @@ export class Checkpoints {
     this.#consumer = topic.consumer(group)
   }
 
-  /** @param count of the topic's partitions. @returns the one with the highest count, which is the latest */
+  /**
+   * Returns the latest committed checkpoint, which is the checkpoint with the highest partition count.
+   * @param count the current number of partitions in the topic
+   */
   async read(count: number): Promise<Checkpoint | undefined> {
     const { name, library } = this.#topic
     const topics = [{ name, partitionIndexes: Array.from({ length: count }, (_, partition) => partition) }]
@@ -32,7 +36,7 @@ export class Checkpoints {
     )
     let latest: Checkpoint | undefined
     for (const { partitionIndex, committedOffset: offset, metadata } of answer.topics[0]?.partitions ?? []) {
-      // Earlier releases and the tools of Kafka write no metadata.
+      // Use defaults if the metadata is missing, because earlier releases and Kafka's own tools write none.
       const [, written = count, timeMs = 0] = METADATA.exec(metadata ?? '') ?? []
       const partitionCount = Number(written)
       const isValid = offset >= 0n && partitionIndex === this.#hash % partitionCount
@@ -50,7 +54,7 @@ export class Checkpoints {
       committedLeaderEpoch: -1,
       committedMetadata: `partitions=${partitionCount} time=${timeMs}`,
     }
-    // Without a generation and a member, a broker takes commits from outside the group.
+    // The generation −1 and the empty member id make the broker accept a commit from outside the group.
     await this.#ask((coordinator) =>
       library.offsetCommitV8.api.async(coordinator, this.#group, -1, '', null, [
         { name, partitions: [partition] },

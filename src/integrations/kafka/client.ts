@@ -1,4 +1,7 @@
-/** A client of Kafka that is made when it is needed, and anew after each failure. The next one learns where the topic is. */
+/**
+ * Creates a Kafka client on demand, and replaces it after each failure. The new client looks up the topic's brokers
+ * again.
+ */
 
 import { systemScheduler } from '../../adapters/system/scheduler.ts'
 import { within } from '../../kernel/sleep.ts'
@@ -30,7 +33,7 @@ export class Client<C extends Closable> {
     }
   }
 
-  /** Never rejects. */
+  /** Closes the current Kafka client and prevents further use. The promise never rejects. */
   close(): Promise<void> {
     this.#closed.abort()
     return this.#drop()
@@ -43,7 +46,7 @@ export class Client<C extends Closable> {
   }
 }
 
-/** Never rejects, and does not wait long for a broker that is cut off. */
+/** Closes a Kafka client, waiting at most `CLOSE_MS_MAX` in case a broker is unreachable. The promise never rejects. */
 export function closeClient(client: Closable): Promise<void> {
   const closed = client.close().catch(() => {})
   return within(systemScheduler, CLOSE_MS_MAX, closed, () => {})

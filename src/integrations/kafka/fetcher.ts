@@ -1,6 +1,6 @@
 /**
- * Fetches the messages of one site from the partitions of the topic. It does not use the client's streams, which skip to
- * the end when retention has overtaken them.
+ * Fetches one site's messages from the partitions of the topic. The Kafka client's streams are not used, because they
+ * skip to the end of a partition when retention has deleted unread messages.
  */
 
 import type { Consumer } from '@platformatic/kafka'
@@ -14,7 +14,7 @@ export class Fetcher implements Partitions {
   readonly #topic: string
   readonly #place: Place
   #topicId: string | undefined
-  /** The highest count of partitions that a message of the site has named. */
+  /** The highest partition count found in the headers of the site's messages. */
   #namedCount = 0
 
   constructor(consumer: Consumer, topic: string, place: Place) {
@@ -29,7 +29,7 @@ export class Fetcher implements Partitions {
   }
 
   async offsetSince(partition: number, timeMs: number): Promise<bigint> {
-    // The end comes first, so that a message between the two answers is not passed over.
+    // Query the end offset first, so that a message that arrives between the two queries is not skipped.
     const end = await offsetAt(this.#consumer, this.#topic, partition, LATEST)
     const offset = await offsetAt(this.#consumer, this.#topic, partition, BigInt(timeMs))
     return offset < 0n ? end : offset
@@ -68,7 +68,8 @@ export class Fetcher implements Partitions {
       for (const { offsetDelta, key, value, headers } of records) {
         const offset = firstOffset + BigInt(offsetDelta)
         const isRepeat = key?.equals(this.#place.repeatKey) === true
-        // A batch can begin before the offset, and other sites and regions can share the partition.
+        // Skip records before the requested offset, where a batch may begin, and records of other sites and regions
+        // that share the partition.
         if (offset < lane.offset || value === null || !(isRepeat || key?.equals(this.#place.key))) continue
         lane.waiting.push({ partition, offset, timeMs: Number(maxTimestamp), isRepeat, bytes: value })
         const [, count] = headers.find(([name]) => String(name) === COUNT_HEADER) ?? []
@@ -78,13 +79,15 @@ export class Fetcher implements Partitions {
     }
   }
 
-  /** Unless it is forced to, the client asks a broker every 5 s at most. */
+  /**
+   * Returns the topic's id and partition leaders. Without `forceUpdate`, the client asks a broker at most every 5 s.
+   */
   async #locate(forceUpdate = false): Promise<{ topicId: string; leaders: number[] }> {
     const found = (await this.#consumer.metadata({ topics: [this.#topic], forceUpdate })).topics.get(
       this.#topic,
     )
     this.#topicId ??= found?.id
-    // The offsets mean nothing in a new topic of the same name.
+    // Fail if the topic was recreated, because the old offsets are meaningless in a new topic with the same name.
     if (found === undefined || found.id !== this.#topicId) throw new Error(`Unknown topic ${this.#topic}`)
     return { topicId: found.id, leaders: found.partitions.map(({ leader }) => leader) }
   }

@@ -1,12 +1,13 @@
 /**
- * Reads the messages of one other site from the topic, and has them imported.
+ * Reads one other site's messages from the topic, and passes them on for import into this cluster.
  *
- * It does not join a consumer group. The synchronizer's lock has already elected the reader, and a group would wait for the
- * session of a killed one to end.
+ * The reader does not join a consumer group. The synchronizer's lock has already elected a single reader, and a group
+ * would wait for the session of a killed reader to time out.
  *
  * - A checkpoint is committed only when all messages before it are imported.
- * - Without a valid one it begins at the oldest message. If some are lost, the next one shows the gap to the cluster.
- * - After any failure it begins again at the committed checkpoint, with new connections.
+ * - Without a valid checkpoint, reading begins at the oldest message. If messages were lost, the cluster detects the
+ *   gap from the next message.
+ * - After any failure, reading restarts at the committed checkpoint with new connections.
  */
 
 import type { Consumer } from '@platformatic/kafka'
@@ -26,12 +27,12 @@ import { type Checkpoint, type Stored, Trail } from './trail.ts'
 
 const RETRY = { firstMs: 100, maxMs: 2_000 }
 const COMMIT_INTERVAL_MS = 1_000
-/** Fetches whose messages may wait for their import. */
+/** The maximum number of fetches whose messages are still waiting to be imported. */
 const FETCHES_UNDER_WAY_MAX = 8
-/** No heartbeat is repeated for so long. */
+/** An upper bound on how long a site sends short repeats of one heartbeat before it sends a full heartbeat again. */
 const REPEATED_MS_MAX = 600_000
 
-/** Resolves once the signal of the context has fired. Never rejects. */
+/** Reads and imports the peer's messages, retrying after failures, until `context.signal` aborts. Never rejects. */
 export async function follow(topic: Topic, peer: string, context: BusContext): Promise<void> {
   const { signal } = context
   for (let failures = 0; !signal.aborted; failures++) {
@@ -47,7 +48,7 @@ export async function follow(topic: Topic, peer: string, context: BusContext): P
   }
 }
 
-/** One attempt: it lasts until something fails. */
+/** One attempt to read a peer's messages, which lasts until something fails. */
 class Reading {
   hasFetched = false
   readonly #topic: Topic
@@ -55,11 +56,14 @@ class Reading {
   readonly #place: Place
   readonly #context: BusContext
   readonly #consumer: Client<Consumer>
-  /** With a connection of their own: on that of the consumer, a commit would wait for the fetch before it. */
+  /**
+   * Commits checkpoints over a separate connection. On the consumer's connection, a commit would wait for the preceding
+   * fetch.
+   */
   readonly #checkpoints: Checkpoints
   readonly #heartbeats = new HeartbeatRestorer<Stored>()
   readonly #ended = new AbortController()
-  /** For each fetch: resolves when its messages and all before are imported. */
+  /** One promise per fetch, which resolves when the messages of that fetch and of all earlier fetches are imported. */
   readonly #imports: Promise<void>[] = []
   #imported: Checkpoint | undefined
 
@@ -89,7 +93,7 @@ class Reading {
     })
   }
 
-  /** Waits for the imports, so that failing attempts do not pile them up. */
+  /** Closes the connections and waits for pending imports, so that imports do not pile up over failing attempts. */
   async close(): Promise<void> {
     this.#ended.abort()
     await Promise.all([this.#consumer.close(), this.#checkpoints.close()])
@@ -118,12 +122,15 @@ class Reading {
     const imported = Promise.all([this.#imports.at(-1), ...imports]).then(() => {
       this.#imported = checkpoint ?? this.#imported
     })
-    // It rejects only when the bus is closed, and may not be awaited by then.
+    // Prevent an unhandled rejection. The promise rejects only when the bus is closed, when nothing may await it.
     imported.catch(() => {})
     this.#imports.push(imported)
   }
 
-  /** A successor needs the heartbeat that the site is repeating. */
+  /**
+   * Moves the checkpoint back to the last full heartbeat while the site sends only short repeats of it. A reader that
+   * resumes from the checkpoint needs the full heartbeat to expand the repeats.
+   */
   #beforeRepeats(checkpoint: Checkpoint): Checkpoint {
     const { repeated } = this.#heartbeats
     const { partitionCount } = checkpoint
@@ -132,7 +139,10 @@ class Reading {
     return systemClock.wallMs() - timeMs < REPEATED_MS_MAX ? { partitionCount, offset, timeMs } : checkpoint
   }
 
-  /** Imports go on while commits fail. */
+  /**
+   * Periodically commits the checkpoint of the imported messages. A failed commit is reported and does not stop
+   * imports.
+   */
   async #commitAll(): Promise<void> {
     const { signal } = this.#ended
     let committed: Checkpoint | undefined

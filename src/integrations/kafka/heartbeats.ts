@@ -1,10 +1,11 @@
 /**
- * Keeps an idle site from filling the topic. Its heartbeat names the position of every stream, some 15 kB each second, and
- * differs from the one before only in its times. So a *repeat* is written in its place: a digest of the heartbeat without
- * its times, and the oldest of them.
+ * Shortens heartbeats, so that an idle site does not fill the topic. A site's heartbeat lists the position of every
+ * stream, about 15 kB each second, and differs from the previous heartbeat only in its timestamps. A short *repeat* is
+ * therefore written instead. A repeat consists of a digest of the heartbeat without its timestamps, and the oldest of
+ * these timestamps.
  *
- * Invariant: a reader imports only heartbeats that the site has sent, with no later time than they had. One that lacks
- * the heartbeat of a repeat imports nothing, so its lag grows, and no gap is hidden.
+ * Invariant: a reader imports only heartbeats that the site has sent, and never with a later time than the original. A
+ * reader that lacks the full heartbeat for a repeat imports nothing, so its lag grows and no gap is hidden.
  */
 
 import { createHash } from 'node:crypto'
@@ -12,13 +13,16 @@ import { ByteReader, ByteWriter } from '../../kernel/bytes.ts'
 import { SECTION, type Section, SITE_MESSAGE, type SiteMessage } from '../../wire/site-changes.ts'
 import { decode, encode } from '../../wire/site-requests.ts'
 
-/** What is written to the topic. */
+/** A message as it is written to the topic: either a full message, or a short repeat of the last heartbeat. */
 export interface WrittenMessage {
   readonly isRepeat: boolean
   readonly bytes: Uint8Array
 }
 
-/** Of equal heartbeats in a row, one in so many is written as a repeat, and one in so many in full. */
+/**
+ * In a run of equal heartbeats, one in `REPEAT_EVERY` is written as a short repeat and one in `FULL_EVERY` is written
+ * in full. The other heartbeats are dropped.
+ */
 const REPEAT_EVERY = 2
 const FULL_EVERY = 120
 const DIGEST_BYTES = 8
@@ -31,7 +35,7 @@ interface Heartbeat {
 }
 
 export class HeartbeatShortener {
-  /** Of the last message, if that is a heartbeat. */
+  /** The digest of the last message, or undefined if that message was not a heartbeat. */
   #digest: Buffer | undefined
   #count = 0
 
@@ -40,7 +44,7 @@ export class HeartbeatShortener {
     return this.#digest !== undefined
   }
 
-  /** @returns undefined if nothing has to be written for this message */
+  /** Returns the message in full or as a short repeat, or undefined if nothing needs to be written for it. */
   shorten(message: Uint8Array): WrittenMessage | undefined {
     const heartbeat = heartbeatOf(message)
     const isSame = heartbeat !== undefined && this.#digest?.equals(heartbeat.digest) === true
@@ -54,18 +58,21 @@ export class HeartbeatShortener {
     return { isRepeat: true, bytes }
   }
 
-  /** Has the next heartbeat written in full, since readers may lack the last one. */
+  /** Forces the next heartbeat to be written in full, because readers may have missed the last full heartbeat. */
   forget(): void {
     this.#digest = undefined
   }
 }
 
 export class HeartbeatRestorer<W extends WrittenMessage> {
-  /** The last message in full, if that is a heartbeat. A successor has to begin there. */
+  /** The last full message, if it was a heartbeat. A reader that takes over must start at this message. */
   repeated: W | undefined
   #heartbeat: Heartbeat | undefined
 
-  /** The messages to import. A repeat takes the place of its heartbeat, or of the repeat, directly before it. */
+  /**
+   * Expands repeats to full heartbeats, and returns the messages to import. A repeat supersedes the heartbeat or repeat
+   * directly before it.
+   */
   restore(all: readonly W[]): Uint8Array[] {
     const messages: (() => Uint8Array)[] = []
     for (const written of all) {
@@ -86,7 +93,7 @@ export class HeartbeatRestorer<W extends WrittenMessage> {
   }
 }
 
-/** @returns undefined for any other message */
+/** Parses a message as a heartbeat. Returns undefined if the message is not a heartbeat. */
 function heartbeatOf(message: Uint8Array): Heartbeat | undefined {
   try {
     const envelope = decode(SITE_MESSAGE, message)
@@ -101,7 +108,7 @@ function heartbeatOf(message: Uint8Array): Heartbeat | undefined {
     const digest = createHash('sha256').update(asOf({ envelope, sections }, 0)).digest()
     return { envelope, sections, digest: digest.subarray(0, DIGEST_BYTES) }
   } catch {
-    // The receiver reports what is wrong with it.
+    // Treat a malformed message as an ordinary message. The receiver reports the error.
     return undefined
   }
 }

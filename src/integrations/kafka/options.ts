@@ -1,16 +1,19 @@
-/** The options of `kafka`. They name no type of the Kafka client, which is optional. */
+/** The options of `kafka`. These types do not refer to the Kafka client, because it is an optional dependency. */
 
 export interface KafkaOptions {
-  /** Some brokers of the Kafka cluster, as `host:port`. One that works is enough. */
+  /** The bootstrap brokers of the Kafka cluster, as `host:port`. One reachable broker is enough. */
   readonly brokers: readonly string[]
-  /** It must exist, take messages of 1 MB and not be compacted. One topic can serve all regions and sites. */
+  /**
+   * The name of the topic, which must exist, accept messages of 1 MB and not be compacted. One topic can serve all
+   * regions and sites.
+   */
   readonly topic: string
-  /** `true` trusts the system's authorities. */
+  /** Enables TLS. With `true`, the client trusts the system's certificate authorities. */
   readonly tls?: boolean | KafkaTls
   readonly sasl?: KafkaSasl
 }
 
-/** Passed to `tls.connect`. Certificates and keys are PEM, not the names of files. */
+/** The options that are passed to `tls.connect`. Certificates and keys are PEM data, not file names. */
 export interface KafkaTls {
   readonly ca?: string | Buffer
   readonly cert?: string | Buffer
@@ -19,7 +22,7 @@ export interface KafkaTls {
   readonly servername?: string
 }
 
-/** A function is called for each login, so credentials can change. */
+/** The SASL credentials. A credential that is given as a function is evaluated at each login, so it can change. */
 export type KafkaSasl =
   | {
       readonly mechanism: 'PLAIN' | 'SCRAM-SHA-256' | 'SCRAM-SHA-512'
