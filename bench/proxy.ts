@@ -1,7 +1,8 @@
 /**
- * `npm run bench -- proxy`: what the extra hop through `ringcache proxy` costs. redis-benchmark drives the proxy and one Redis,
- * and ringcache's own client has as many calls in flight on the same cluster: once as one client, and once as a client for each
- * connection. They take turns, so that all meet the same machine.
+ * `npm run bench -- proxy` measures the cost of the extra hop through `ringcache proxy`. redis-benchmark drives the
+ * proxy and a single Redis. For comparison, ringcache's own client keeps the same number of calls in flight on the same
+ * cluster, once with a single client and once with a client per connection. The variants run alternately, so that other
+ * load on the machine affects them equally.
  */
 
 import { execFile } from 'node:child_process'
@@ -32,9 +33,11 @@ const LIMITER =
   "local n = redis.call('incr', KEYS[1]) if n == 1 then redis.call('expire', KEYS[1], 60) end return n"
 
 interface Workload {
-  /** redis-benchmark replaces `__rand_int__` by a random number of twelve digits. */
+  /**
+   * The Redis command and its arguments. redis-benchmark replaces `__rand_int__` by a random number of twelve digits.
+   */
   readonly words: readonly string[]
-  /** Connections, and the length of their pipelines. */
+  /** The combinations to measure, each as the number of connections and the pipeline length. */
   readonly shapes: readonly (readonly [number, number])[]
   own(cache: Cache, id: string): Promise<unknown>
 }
@@ -64,10 +67,12 @@ const WORKLOADS: readonly Workload[] = [
   },
 ]
 
-/** Makes so many calls, and returns the calls per second. */
+/** Makes the given number of calls, and returns the calls per second. */
 type Contender = (calls: number) => Promise<number>
 
-/** @returns the exit code: 0; 2 for invalid arguments or without Redis. */
+/**
+ * Runs the benchmark and returns the exit code: 0 on success, or 2 for invalid arguments or if Redis is not installed.
+ */
 export async function run(args: readonly string[]): Promise<number> {
   const text = { type: 'string' } as const
   const { values } = parseArgs({
@@ -162,7 +167,10 @@ async function startProxiedCluster(firstPort: number, build: string): Promise<Pr
   }
 }
 
-/** Returns the median rate of each. Three more rounds come first, which warm up and find the number of calls for a turn. */
+/**
+ * Runs the contenders alternately, and returns each contender's median rate. Three extra rounds come first, to warm up
+ * and to find the number of calls that takes about `turnMs`.
+ */
 async function inTurns(contenders: readonly Contender[], rounds: number, turnMs: number): Promise<number[]> {
   const rates = contenders.map((): number[] => [])
   for (let round = -3; round < rounds; round++)
@@ -171,14 +179,14 @@ async function inTurns(contenders: readonly Contender[], rounds: number, turnMs:
   return rates.map((all) => median(all.slice(-rounds)))
 }
 
-/** redis-benchmark fails at the first error reply. */
+/** Returns a contender that runs redis-benchmark against `port`. redis-benchmark fails at the first error reply. */
 function overRedisProtocol(
   port: number,
   words: readonly string[],
   [connections, pipeline]: readonly [number, number],
 ): Contender {
   return async (calls) => {
-    // redis-benchmark can abort at the end of a last pipeline that is not full.
+    // Round up to whole pipelines, because redis-benchmark can abort if the last pipeline is not full.
     const count = pipeline * Math.max(Math.ceil(calls / pipeline), 5 * connections)
     const flags = `-h 127.0.0.1 -p ${port} -c ${connections} -P ${pipeline} -n ${count} -r ${KEYS} -q`
     const { stdout } = await promisify(execFile)('redis-benchmark', [...flags.split(' '), ...words])
@@ -186,7 +194,10 @@ function overRedisProtocol(
   }
 }
 
-/** @param inFlight for each client */
+/**
+ * Returns a contender that makes the calls through ringcache's own clients.
+ * @param inFlight the number of concurrent calls per client
+ */
 function ownClients(clients: readonly Cache[], call: Workload['own'], inFlight: number): Contender {
   const ids = Array.from({ length: KEYS }, (_, i) => String(i).padStart(12, '0'))
   return async (calls) => {

@@ -1,12 +1,19 @@
 /**
- * `npm run bench -- rebalance`: measures what clients see while a cluster grows from three nodes to five and shrinks
- * back to three under a steady load, and how much data moves. The nodes are real processes of dist. The driver is a
- * separate process, so that its work and the benchmark's do not disturb each other.
+ * `npm run bench -- rebalance` measures what clients see while a cluster grows from three nodes to five and shrinks
+ * back to three under a steady load, and how much data moves. The nodes are real processes that run from dist. The load
+ * driver is a separate process, so that the driver and the benchmark do not disturb each other.
  *
- * Phases: *before*, three idle nodes; *start*, two more processes start and join; *grow*, data moves to them; *five*,
- * no data moves; *shrink*, both are decommissioned; *after*. *start* is reported separately, because on one machine it
- * measures the start of two programs, not the migration. With `--case join` and `--case bulk` one node joins, first
- * without load. Every exceeded limit is reported, and makes the exit code 1 (bench/rebalance/report.ts).
+ * The run has these phases:
+ * - *before*: three nodes run, and no data moves.
+ * - *start*: two more processes start and join. This phase is reported separately, because on one machine it measures
+ *   the startup of two programs, not the migration.
+ * - *grow*: data moves to the new nodes.
+ * - *five*: five nodes run, and no data moves.
+ * - *shrink*: both new nodes are decommissioned.
+ * - *after*: three nodes run again.
+ *
+ * With `--case join` and `--case bulk`, a single node joins, first without load and then under load. Every exceeded
+ * limit is reported, and makes the exit code 1 (bench/rebalance/report.ts).
  */
 
 import { cpSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs'
@@ -44,7 +51,7 @@ const LIMITS: Readonly<Record<'join' | 'bulk', { readonly idle: MoveLimits; read
     },
   }
 
-/** @returns the exit code: 0; 1 when a limit is exceeded; 2 for invalid arguments. */
+/** Runs the benchmark and returns the exit code: 0 on success, 1 if a limit is exceeded, or 2 for invalid arguments. */
 export function run(args: readonly string[]): Promise<number> {
   return runCommand(args, { usage: USAGE, parse: parseOptions, run: measure })
 }
@@ -116,11 +123,11 @@ interface Run {
   readonly bench: MovingCluster
   readonly restMs: number
   readonly phase: (name: string) => Promise<void>
-  /** Begins the load. */
+  /** Starts the steady client load, and waits for the end of its warm-up. */
   readonly load: () => Promise<void>
 }
 
-/** Two nodes join and leave again. */
+/** Runs the scenario in which two nodes join and leave again under load. */
 async function cycle({ cluster, bench, restMs, phase, load }: Run): Promise<MoveFigures[]> {
   const { spares } = cluster
   await load()
@@ -140,7 +147,7 @@ async function cycle({ cluster, bench, restMs, phase, load }: Run): Promise<Move
   return [grown, shrunk]
 }
 
-/** A fourth node joins without load and leaves; then another one joins under load. */
+/** Runs the scenario in which a fourth node joins and leaves without load, and then another node joins under load. */
 async function joinFourth(
   { cluster, bench, restMs, phase, load }: Run,
   limits: { readonly idle: MoveLimits; readonly loaded: MoveLimits },

@@ -17,7 +17,7 @@ interface Target {
   readonly addresses: readonly string[]
 }
 
-/** Stores every record. */
+/** A job that fills the cache with all records before the measurements. */
 export interface LoadJob extends Target {
   readonly kind: 'load'
   readonly keys: number
@@ -31,7 +31,7 @@ export interface MeasureJob extends Target, MeasureOptions {
   readonly profileFile: string | undefined
 }
 
-/** Reads or writes values of one size. This job and the following ones are for ringcache only. */
+/** A job that reads or writes large values of one size. This job and the job types below run only on ringcache. */
 export interface LargeJob extends LargeOptions {
   readonly kind: 'large'
   readonly addresses: readonly string[]
@@ -39,14 +39,17 @@ export interface LargeJob extends LargeOptions {
   readonly bytes: number
 }
 
-/** Writes values of the largest size for a while. */
+/** A job that keeps writing values of the largest size for `seconds`. */
 export interface WriteLargestJob {
   readonly kind: 'write-largest'
   readonly addresses: readonly string[]
   readonly seconds: number
 }
 
-/** Small calls; with `alsoLarge`, while the same client writes the largest values. */
+/**
+ * A job that measures the latency of calls with small values. With `alsoLarge`, the same client writes values of the
+ * largest size at the same time.
+ */
 export interface SmallJob extends LargeOptions {
   readonly kind: 'small'
   readonly addresses: readonly string[]
@@ -76,11 +79,14 @@ const tsx = pathToFileURL(createRequire(import.meta.url).resolve('tsx')).href
 
 export interface JobOptions {
   readonly timeoutMs: number
-  /** Shared with the drivers that run at the same time. */
+  /** The time-slice scheduler that this driver shares with the other drivers that run concurrently. */
   readonly turns?: Turns
 }
 
-/** @throws with the driver's own message when the job failed. */
+/**
+ * Runs a job in a new driver process, and resolves to its result.
+ * @throws Error with the driver's message if the job fails
+ */
 export function runJob<J extends Job>(job: J, options: JobOptions): Promise<JobResults[J['kind']]> {
   const child = fork(driver, [], { execArgv: ['--import', tsx] })
   return new Promise((resolve, reject) => {
@@ -104,7 +110,7 @@ export function runJob<J extends Job>(job: J, options: JobOptions): Promise<JobR
       options.turns?.leave()
       process.off('exit', abandon)
       if ('error' in answer) reject(new Error(answer.error))
-      // The driver answers a job of kind K with JobResults[K]; the IPC channel is untyped.
+      // The cast is needed because the IPC channel is untyped. The driver answers a job of kind K with JobResults[K].
       else resolve(answer.result as JobResults[J['kind']])
     })
     child.send(job)

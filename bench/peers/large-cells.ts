@@ -1,11 +1,11 @@
-/** The cells of `--workload large` (large.ts defines the measurements), each in separate driver processes. */
+/** Runs the measurements of `--workload large`, which large.ts defines, each in its own driver process. */
 
 import { runJob } from './jobs.ts'
 import { LARGE_SIZES, type LargeOptions, type SmallLatencies } from './large.ts'
 import type { Servers } from './peer.ts'
 import { type Cell, joinPasses } from './report.ts'
 
-/** Concurrent values when throughput is measured. */
+/** The number of large values in flight while throughput is measured. */
 const CONCURRENCY = 4
 const MARGIN_MS = 60_000
 
@@ -14,7 +14,10 @@ export interface LargeCellsOptions {
   readonly warmupSeconds: number
 }
 
-/** @param fail called with each wrong value. */
+/**
+ * Measures the throughput of large values, and their effect on the latency of small calls.
+ * @param fail called with a message for each measurement that read wrong values
+ */
 export async function measureLargeValues(
   servers: Servers,
   options: LargeCellsOptions,
@@ -43,7 +46,8 @@ export async function measureLargeValues(
     runJob({ kind: 'small', ...common, alsoLarge }, limits)
   cells.push(...smallCells('alone', await small(false)))
   cells.push(...smallCells('beside-16m-same-client', await small(true)))
-  // Longer than the probe, which starts its own process at the same time.
+  // The writer runs 2 s longer than the measurement of small calls, whose process starts at the same time, so that the
+  // writes cover the whole measurement.
   const seconds = options.seconds + options.warmupSeconds + 2
   const [beside] = await Promise.all([
     small(false),

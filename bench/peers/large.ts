@@ -1,12 +1,12 @@
 /**
- * Large values, for ringcache only: throughput in each direction, and the latency of small calls on the same partition
- * while values of 16 MiB are written.
+ * Measures large values on ringcache: the read and write throughput, and the latency of small calls on a partition
+ * while values of 16 MiB are written to it.
  *
  * Values are random bytes, which cannot be compressed, stored as Buffer through the default serializer. One in eight
  * values read is compared byte by byte with what was written.
  *
- * Small calls follow a fixed schedule, one get and one set every 2 ms, and their latency counts from the scheduled
- * time. So a stall of a process or a partition appears in all calls that it delayed, not only in one.
+ * Small calls follow a fixed schedule of one get and one set every 2 ms, and their latency counts from the scheduled
+ * time. A stall of a process or a partition therefore shows in every call that it delayed, not just in a single call.
  */
 
 import { randomBytes } from 'node:crypto'
@@ -22,12 +22,12 @@ export const LARGE_SIZES: readonly (readonly [name: string, bytes: number])[] = 
   ['256k', 256 * KIB],
   ['1m', 1024 * KIB],
   ['4m', 4096 * KIB],
-  // The limit is 16 MiB including the encoding, which needs this space.
+  // Leave 64 bytes for the encoding, which counts towards the value limit of 16 MiB.
   ['16m', 16_384 * KIB - 64],
 ]
 const LARGEST_BYTES: number = LARGE_SIZES.at(-1)?.[1] as number
 
-/** Total bytes stored for one size. */
+/** The total size of the values that are stored to measure one value size. */
 const STORED_BYTES = 64 * 1024 * KIB
 const VERIFY_MASK = 7
 /** All keys share a hash tag, so they are in one partition. */
@@ -46,7 +46,7 @@ export interface LargeOptions {
 
 export type LargeDirection = 'read' | 'write'
 
-/** Reads or writes values of one size. */
+/** Measures the throughput of reading or writing values of `bytes` bytes. */
 export async function measureLarge(
   cache: RingcacheClient<Buffer>,
   direction: LargeDirection,
@@ -76,7 +76,7 @@ export async function measureLarge(
   return { ...(await repeat(call, options)), verified, mismatches }
 }
 
-/** Writes 16 MiB values to one key, one at a time, for `seconds`. @returns how many. */
+/** Writes 16 MiB values sequentially to one key for `seconds`, and returns the number of writes. */
 export async function writeLargest(cache: RingcacheClient<Buffer>, seconds: number): Promise<number> {
   const value = randomBytes(LARGEST_BYTES)
   const ends = performance.now() + seconds * 1000
@@ -90,7 +90,7 @@ export interface SmallLatencies {
   readonly set: Measurement
 }
 
-/** Small gets and sets on the partition that `writeLargest` writes to. */
+/** Measures the latency of small gets and sets on the partition that `writeLargest` writes to. */
 export async function measureSmall(
   cache: RingcacheClient<Buffer>,
   options: LargeOptions,

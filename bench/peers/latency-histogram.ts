@@ -1,7 +1,7 @@
 /**
- * Records latencies in log-linear buckets (like HdrHistogram): 64 buckets per doubling, so that a percentile is off by
- * at most 1.6 %, in 12 KiB, at a few nanoseconds per value. The unit is 0.1 µs; the last bucket counts everything from
- * 3.5 minutes.
+ * Records latencies in log-linear buckets, like HdrHistogram. There are 64 buckets per doubling, so a percentile is off
+ * by at most 1.6 %. A histogram takes 12 KiB, and recording a value takes a few nanoseconds. The unit is 0.1 µs, and
+ * the last bucket counts all latencies of 3.5 minutes and more.
  */
 
 const LINEAR = 128
@@ -9,7 +9,7 @@ const STEPS = 64
 const BUCKETS = LINEAR + (31 - 7) * STEPS
 const UNITS_MAX = 2 ** 31 - 1
 
-/** Pairs of bucket and count, only for buckets in use, to be sent between processes. */
+/** A compact form of a histogram for sending between processes, with the index and count of each non-empty bucket. */
 export type SparseHistogram = readonly (readonly [bucket: number, count: number])[]
 
 export class LatencyHistogram {
@@ -20,7 +20,7 @@ export class LatencyHistogram {
     return this.#total
   }
 
-  /** @param ms a difference of performance.now(). */
+  /** @param ms the latency, as the difference of two `performance.now()` readings */
   record(ms: number): void {
     const units = Math.min(UNITS_MAX, Math.max(0, ms * 10_000)) | 0
     const bucket = bucketOf(units)
@@ -28,7 +28,10 @@ export class LatencyHistogram {
     this.#total++
   }
 
-  /** The latency in µs that `share` (0..1) of all values do not exceed; 0 when there are none. */
+  /**
+   * Returns the latency in µs that the fraction `share` (0..1) of all values do not exceed, or 0 if the histogram is
+   * empty.
+   */
   percentileUs(share: number): number {
     const rank = Math.max(1, Math.ceil(share * this.#total))
     let seen = 0

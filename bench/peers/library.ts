@@ -22,14 +22,17 @@ export function libraryVersion(name: string): string | undefined {
 }
 
 /**
- * The library's exports. The caller declares their type, because the library's own types may not be installed when this
- * file is type-checked.
+ * Loads a client library and returns its exports. The caller declares their type, because the library's own types may
+ * not be installed when this file is type-checked.
  */
 export function loadLibrary<T>(name: string): T {
   return load(name) as T
 }
 
-/** @returns undefined on success, otherwise the reason in one line. */
+/**
+ * Installs the client libraries with `npm ci`.
+ * @returns undefined on success, or a one-line reason for the failure
+ */
 export async function installLibraries(): Promise<string | undefined> {
   try {
     await promisify(execFile)('npm', ['ci', '--prefix', folder, '--no-audit', '--no-fund'], {

@@ -1,8 +1,8 @@
 /**
- * Measures one cell: `concurrency` asynchronous workers, each with one call in flight, run the same operations for a
- * warm-up and then for the measured time. The latency of every call is recorded, and one value in 64 is compared with
- * the expected one. The measured time is extended until one call is counted and one value is compared. Calls that end
- * after it are not counted.
+ * Measures one client with one workload and concurrency. `concurrency` asynchronous workers, each with one call in
+ * flight, run the same operations for a warm-up and then for the measured time. The latency of every call is recorded,
+ * and one value in 64 is compared with the expected value. The measured time is extended until at least one call is
+ * counted and one value is compared. Calls that end after the measured time are not counted.
  *
  * The loop is minimal: two clock readings, one histogram increment and one comparison per call.
  */
@@ -27,10 +27,10 @@ export interface Measurement {
   readonly latencies: SparseHistogram
   readonly clientCpuUs: number
   readonly serverCpuUs: number
-  /** System calls that write, where they can be counted. */
+  /** The number of write system calls, on platforms where they can be counted. */
   readonly clientWrites?: number
   readonly serverWrites?: number
-  /** Number of values compared, and of wrong ones. */
+  /** The number of values that were compared with the expected value. `mismatches` counts the wrong values. */
   readonly verified: number
   readonly mismatches: number
 }
@@ -58,7 +58,10 @@ class Run {
   }
 }
 
-/** @throws the error of the first failed call. */
+/**
+ * Runs the warm-up and the measurement.
+ * @throws the error of the first failed call
+ */
 export async function measure(
   client: PeerClient,
   operations: Operations,
@@ -128,7 +131,10 @@ export function joinMeasurements(parts: readonly Measurement[]): Measurement {
   }
 }
 
-/** Sleeps for `seconds`, and on a slow machine until there is a result, such as one counted call to divide by. */
+/**
+ * Sleeps for `seconds`, and then until `hasResult` returns true. A slow machine may need the extra time to complete
+ * even one call, without which per-call figures cannot be computed.
+ */
 export async function sleepUntil(seconds: number, hasResult: () => boolean): Promise<void> {
   await sleep(seconds * 1000)
   for (let n = 0; !hasResult() && n < RESULT_SECONDS_MAX / SECONDS_STEP; n++) {
@@ -186,7 +192,7 @@ async function batches(
       run.latencies.record(performance.now() - started)
       const indexes = keyIndexes[n] as readonly number[]
       if (values.length !== indexes.length) run.mismatches++
-      // One or two values of each batch, at changing positions.
+      // Verify one or two values of each batch, at varying positions.
       for (let at = n & VERIFY_MASK; at < indexes.length; at += VERIFY_MASK + 1) {
         run.verify(values[at], records[indexes[at] as number] as UserRecord)
       }

@@ -17,18 +17,21 @@ export const SPECIAL_WORKLOADS = ['large', 'soak'] as const
 export type SpecialWorkload = (typeof SPECIAL_WORKLOADS)[number]
 
 export interface PeersOptions {
-  /** ringcache first, unless it is excluded. */
+  /** The peers to measure. ringcache comes first, unless it is excluded. */
   readonly peers: readonly PeerName[]
   /** The folder of another checkout whose build is measured, too. */
   readonly build: string | undefined
   readonly workloads: readonly WorkloadName[]
   readonly special: readonly SpecialWorkload[]
-  /** The given concurrencies apply to every workload. */
+  /**
+   * Returns the concurrency levels to measure for a workload. Levels given with `--concurrency` apply to every
+   * workload.
+   */
   readonly concurrencyOf: (workload: WorkloadName) => readonly number[]
   /** Whether only the rows of ycsb.ts are measured. */
   readonly isYcsb: boolean
   readonly seconds: number
-  /** Per cell. */
+  /** The warm-up time before each measurement. */
   readonly warmupSeconds: number
   /** Warm-up of newly started servers, before anything is measured. */
   readonly serverWarmupSeconds: number
@@ -45,7 +48,7 @@ export interface PeersOptions {
 }
 
 const OTHERS = PEER_NAMES.filter((name) => name !== 'ringcache' && name !== 'ringcache-build')
-/** Without the variants of ringcache. */
+/** The peers that are not variants of ringcache. */
 const FOREIGN = OTHERS.filter((name) => !name.startsWith('ringcache'))
 const SINGLE_CONCURRENCY = [1, 32, 256, 1024] as const
 const BATCH_CONCURRENCY = [1, 8] as const

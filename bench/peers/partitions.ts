@@ -8,7 +8,7 @@ import { mainOf } from '../../scripts/harness/launch.ts'
 
 const OMITTED_PARTITIONS = 1024
 
-/** Returns the number that a user of this build gets from `ringcache init`. */
+/** Returns the number of partitions that `ringcache init` of the given build configures. */
 export function initialPartitions(build: string): number {
   const folder = mkdtempSync(join(tmpdir(), 'ringcache-init-'))
   try {

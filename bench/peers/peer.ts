@@ -1,10 +1,10 @@
 /**
- * The subjects of the comparison. A *peer* is one client library with one kind of server, behind a minimal interface
- * for the workloads. Every peer accepts and returns decoded values; the encoding is the same for all (codec.ts;
- * ringcache's own client does it itself).
+ * Defines the systems that are compared. A *peer* is one client library with one kind of server, behind a minimal
+ * interface for the workloads. Every peer accepts and returns decoded values, and all peers use the same encoding.
+ * ringcache's client encodes values itself, and the other peers use codec.ts.
  *
- * Servers start once and are shared by the peers of the same kind; clients run in one child process per measured cell
- * (driver.ts).
+ * Servers start once, and are shared by all peers that need the same kind of server. Clients run in a new child process
+ * for each measurement (driver.ts).
  */
 
 import type { UserRecord } from './records.ts'
@@ -17,7 +17,7 @@ export type Entry = readonly [key: string, value: UserRecord]
 export interface PeerClient {
   get(key: string): Promise<UserRecord | undefined>
   set(key: string, value: UserRecord): Promise<unknown>
-  /** In the order of `keys`. */
+  /** Returns the values in the order of `keys`. */
   mget(keys: readonly string[]): Promise<readonly (UserRecord | undefined)[]>
   mset(entries: readonly Entry[]): Promise<unknown>
   close(): Promise<void>
@@ -60,11 +60,11 @@ export type Durability = (typeof DURABILITIES)[number]
 export interface Peer {
   readonly name: PeerName
   readonly servers: ServerKind
-  /** The npm package of the client, in bench/peers/package.json; undefined: ringcache itself. */
+  /** The client's npm package in bench/peers/package.json, or undefined for ringcache's own client. */
   readonly library: string | undefined
   /** The workloads that the peer supports. */
   readonly workloads: readonly WorkloadName[]
-  /** One line for the legend under the table. */
+  /** A one-line description of the peer, for the legend under the results table. */
   readonly about: string
   /** Resolves once every node is connected. `addresses` are `host:port`. */
   connect(addresses: readonly string[]): Promise<PeerClient>
@@ -73,13 +73,13 @@ export interface Peer {
 /** Running servers of one kind. */
 export interface Servers {
   readonly kind: ServerKind
-  /** `host:port`, for clients. */
+  /** The `host:port` addresses that clients connect to. */
   readonly addresses: readonly string[]
   /** The processes whose CPU time counts as the server's. */
   readonly pids: readonly number[]
   /** Name and version of the server, for the report. */
   readonly versions: Readonly<Record<string, string>>
-  /** Profiles that exist after `stop`. */
+  /** The paths of the servers' CPU profiles. The files exist only after `stop`. */
   readonly profiles?: readonly string[]
   stop(): Promise<void>
 }

@@ -1,6 +1,6 @@
 /**
- * CPU time, writes and memory of processes, from Linux's /proc (proc(5)). Zero on other systems and for processes that
- * have ended.
+ * Reads the CPU time, write count and memory of processes from Linux's /proc (proc(5)). The values are zero on other
+ * systems and for processes that have exited.
  */
 
 import { readFileSync } from 'node:fs'
@@ -10,7 +10,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 /** /proc counts in ticks of 1/100 s on every Linux that Node.js runs on. */
 const TICK_US = 10_000
 
-/** The sum of utime and stime over all processes. */
+/** Returns the total user and system CPU time of the processes, in microseconds. */
 export function cpuUsOf(pids: readonly number[]): number {
   let ticks = 0
   for (const pid of pids) {
@@ -23,7 +23,10 @@ export function cpuUsOf(pids: readonly number[]): number {
   return ticks * TICK_US
 }
 
-/** Total number of writes to files and sockets. On loopback, they are most of a message's cost in the kernel. */
+/**
+ * Returns the total number of writes by the processes to files and sockets. On loopback, these system calls are most of
+ * a message's cost in the kernel.
+ */
 export function writesOf(pids: readonly number[]): number {
   let writes = 0
   for (const pid of pids) writes += Number(/^syscw: (\d+)$/m.exec(read(`/proc/${pid}/io`))?.[1] ?? 0)
@@ -43,7 +46,9 @@ export async function busyCores(ms: number): Promise<number> {
   return total === 0 ? 0 : (cpus().length * (total - (after.idle - before.idle))) / total
 }
 
-/** Says so if other processes keep more than `coresMax` busy during `ms`. */
+/**
+ * Measures the machine's load for `ms`, and prints a warning if other processes keep more than `coresMax` cores busy.
+ */
 export async function warnIfBusy(ms = 1000, coresMax = 0.25): Promise<void> {
   const busy = await busyCores(ms)
   if (busy > coresMax)

@@ -19,7 +19,7 @@ interface CpuProfile {
   readonly timeDeltas: readonly number[]
 }
 
-/** @returns a function that ends the profile and writes it to `file`. */
+/** Starts a CPU profile, and returns a function that ends the profile and writes it to `file`. */
 export async function startProfile(file: string): Promise<() => Promise<void>> {
   const session = new Session()
   session.connect()
@@ -33,7 +33,10 @@ export async function startProfile(file: string): Promise<() => Promise<void>> {
   }
 }
 
-/** The `count` functions with the most self time, one per line, as shares of the time the process was not idle. */
+/**
+ * Returns one line for each of the `count` functions with the most self time, which is shown as a percentage of the
+ * process's non-idle time.
+ */
 export function topFunctions(file: string, count = 25): string[] {
   const profile = JSON.parse(readFileSync(file, 'utf8')) as CpuProfile
   const names = new Map(profile.nodes.map(({ id, callFrame }) => [id, nameOf(callFrame)]))

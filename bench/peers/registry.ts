@@ -33,7 +33,10 @@ export const PEERS: Readonly<Record<PeerName, Peer>> = {
   'ringcache-tracked': ringcacheTracked,
 }
 
-/** Each kind has its own ports, counted from `portBase`; Redis's cluster ports are 50 above its ports. */
+/**
+ * The first port of each kind of server, as an offset from `portBase`. Redis Cluster also uses the ports that are 50
+ * higher, for its cluster bus.
+ */
 const PORT_OFFSET: Readonly<Record<ServerKind, number>> = {
   ringcache: 0,
   'redis-cluster': 10,
@@ -47,7 +50,7 @@ const PORT_OFFSET: Readonly<Record<ServerKind, number>> = {
 /** Number of ports from `portBase` that a run may use. */
 export const PORTS_USED = 100
 
-/** The program that each kind needs in the PATH. */
+/** The program that must be in the PATH for each kind of server. */
 export const SERVER_PROGRAM: Readonly<Record<ServerKind, string | undefined>> = {
   ringcache: undefined,
   'redis-cluster': 'redis-server',

@@ -1,6 +1,7 @@
 /**
- * Formats the results as a table and as JSON. The passes of a cell are combined (calls and times added, histograms
- * merged, so that percentiles cover all calls), and ringcache is compared with each peer.
+ * Formats the results as a table and as JSON, and compares ringcache with each peer. The repeated passes of a
+ * measurement are combined by adding their calls and times and merging their histograms, so that percentiles cover all
+ * calls.
  */
 
 import { LatencyHistogram } from './latency-histogram.ts'
@@ -9,7 +10,10 @@ import type { PeerName } from './peer.ts'
 import type { SoakResult } from './soak.ts'
 import { BATCH_KEYS, isBatch } from './workload.ts'
 
-/** An operation is one call: for mget100 and mset100 a batch of 100 keys. */
+/**
+ * The results of one peer for one workload and concurrency. An operation is one call, which in mget100 and mset100
+ * covers 100 keys.
+ */
 export interface Cell {
   readonly peer: PeerName
   readonly workload: string
@@ -20,18 +24,23 @@ export interface Cell {
   readonly p999Us: number
   readonly clientCpuUsPerOp: number
   readonly serverCpuUsPerOp: number
-  /** System calls that write, where they can be counted (Linux): roughly the number of messages sent. */
+  /**
+   * The write system calls per operation, which is roughly the number of messages sent. They are counted only on Linux.
+   */
   readonly clientWritesPerOp?: number
   readonly serverWritesPerOp?: number
-  /** Batches only. */
+  /** The throughput in keys, which is set only for batch workloads. */
   readonly keysPerSecond?: number
-  /** Large values only: payload bytes per second / 10^6. */
+  /** The payload throughput in units of 10^6 bytes per second, which is set only for large values. */
   readonly megabytesPerSecond?: number
   /** Operations per second of each pass, in order of time; their spread shows the accuracy. */
   readonly passes: readonly number[]
 }
 
-/** ringcache / peer. `throughput` above 1: ringcache is faster; `p50` below 1: ringcache has the lower latency. */
+/**
+ * The figures of ringcache divided by the figures of a peer. ringcache is faster if `throughput` is above 1, and has
+ * the lower latency if `p50` is below 1.
+ */
 export interface Ratio {
   readonly workload: string
   readonly concurrency: number
@@ -117,7 +126,10 @@ const HEADINGS = [
 ] as const
 const CPU_HEADINGS = ['client µs/op', 'server µs/op', '× op/s', '× p50'] as const
 
-/** The table in Markdown, which is also readable in a terminal. The last two columns are ringcache / that peer. */
+/**
+ * Formats the results as a Markdown table that is also readable in a terminal. The last two columns are the ratios of
+ * ringcache to the row's peer.
+ */
 export function tableOf(cells: readonly Cell[], ratios: readonly Ratio[]): string {
   const rows: string[][] = [[...HEADINGS, ...CPU_HEADINGS]]
   for (const cell of cells) {
@@ -163,7 +175,10 @@ export function soakTable(result: SoakResult): string {
   return `${table}\n\nsoak: ${perSecond} calls/s for ${result.seconds} s, ${hitShare} % found; the others were written anew`
 }
 
-/** @param left indexes of the left-aligned columns. */
+/**
+ * Formats rows as an aligned Markdown table.
+ * @param left the indexes of the left-aligned columns
+ */
 export function markdown(rows: readonly (readonly string[])[], left: readonly number[]): string {
   const widths = (rows[0] ?? []).map((_, column) =>
     Math.max(...rows.map((row) => (row[column] ?? '').length)),

@@ -14,16 +14,18 @@ import { rssBytesOf } from './process-usage.ts'
 import type { DataSet, UserRecord } from './records.ts'
 import { BATCH_KEYS } from './workload.ts'
 
-/** Size limit of the region; the keys in use need several times as much. */
+/** The size limit of the region. Storing all keys of the workload would take several times as much memory. */
 export const SOAK_REGION_BYTES: number = 64 * 1024 * 1024
 const SOAK_KEYS = 1_000_000
-/** Written before the clock starts: more than the region can hold. */
+/** The number of keys written before the measurement starts, which is more than the region can hold. */
 const FILL_KEYS = 500_000
 const FILL_BATCHES_AT_ONCE = 8
 export const SOAK_CONCURRENCY = 256
-/** Keys share records, because only the number of stored bytes matters. */
+/** The number of distinct values. Many keys share a value, because only the number of stored bytes matters. */
 export const SOAK_RECORDS = 4_096
-/** Memory is averaged over this many seconds at each end, to even out garbage collections. */
+/**
+ * Memory is averaged over this many seconds at the middle and at the end of the run, to even out garbage collections.
+ */
 const WINDOW_SECONDS = 5
 
 export interface SoakOptions {
@@ -36,18 +38,18 @@ export interface SoakResult {
   readonly calls: number
   readonly hits: number
   readonly seconds: number
-  /** The client first, then the nodes. */
+  /** The memory figures of each process, beginning with the client and followed by the nodes. */
   readonly processes: readonly SoakProcess[]
 }
 
 export interface SoakProcess {
   readonly name: string
-  /** One sample per second. */
+  /** The resident memory, sampled once per second. */
   readonly rssBytes: readonly number[]
-  /** Mean of the seconds around the middle, and of the last ones. */
+  /** The mean resident memory around the middle of the run. `endBytes` is the mean over the last seconds. */
   readonly middleBytes: number
   readonly endBytes: number
-  /** endBytes / middleBytes − 1. */
+  /** The relative growth in the second half of the run, `endBytes / middleBytes − 1`. */
   readonly growth: number
 }
 

@@ -1,4 +1,7 @@
-/** Lets drivers run one at a time, in short turns, because the speed of a shared machine changes from second to second. */
+/**
+ * Lets the driver processes run one at a time, in short time slices ("turns"), because the speed of a shared machine
+ * changes from second to second.
+ */
 
 export const TURN_SECONDS = 0.25
 
@@ -10,7 +13,10 @@ export class Turns {
     this.#drivers = drivers
   }
 
-  /** Ends the caller's turn, and resolves at its next one. A turn begins only while all other drivers wait. */
+  /**
+   * Ends the caller's time slice, and resolves when its next slice begins. A slice begins only when all other drivers
+   * are waiting.
+   */
   next(): Promise<void> {
     return new Promise((resolve) => {
       this.#waiting.push(resolve)
@@ -18,7 +24,7 @@ export class Turns {
     })
   }
 
-  /** A driver has ended. */
+  /** Removes a driver that has exited from the rotation. */
   leave(): void {
     this.#drivers--
     this.#goOn()

@@ -13,13 +13,16 @@ import type { DataSet } from './records.ts'
 const ZIPF_THETA = 0.99
 export const BATCH_KEYS = 100
 const UPDATE_SHARE: Readonly<Record<'A' | 'B' | 'C', number>> = { A: 0.5, B: 0.05, C: 0 }
-/** A power of two, so that positions wrap by masking instead of division. */
+/**
+ * The number of precomputed operations. The number is a power of two, so that indexes wrap by masking instead of
+ * division.
+ */
 const DRAWS = 2 ** 20
 const BATCHES = 2 ** 10
 
 /**
- * Single operations: `keyIndexes[n]` is the key of the n-th operation, `updates[n]` whether it writes. Both wrap
- * around.
+ * A repeating sequence of single-key operations. `keyIndexes[n]` is the key of the n-th operation, and `updates[n]`
+ * says whether that operation writes.
  */
 export interface SingleOperations {
   readonly kind: 'single'
@@ -31,7 +34,7 @@ export interface SingleOperations {
 export interface BatchOperations {
   readonly kind: 'batch'
   readonly update: boolean
-  /** For each batch: the numbers of its keys, the keys, and the entries to write. */
+  /** The key indexes of each batch. `keys` and `entries` hold the corresponding keys and the entries to write. */
   readonly keyIndexes: readonly (readonly number[])[]
   readonly keys: readonly (readonly string[])[]
   readonly entries: readonly (readonly Entry[])[]

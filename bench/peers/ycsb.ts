@@ -1,4 +1,7 @@
-/** `--ycsb`: the YCSB workloads with few and many calls in flight, each against the peer that promises as much. */
+/**
+ * Defines the measurements of `--ycsb`: the YCSB workloads with few and with many calls in flight. Each workload is
+ * compared with the Redis setup that gives the same guarantees as ringcache.
+ */
 
 import type { PeerName, WorkloadName } from './peer.ts'
 import { type Cell, markdown } from './report.ts'
@@ -21,7 +24,7 @@ export function isYcsbPeer(peer: PeerName, workload: WorkloadName): boolean {
   )
 }
 
-/** The throughput of each build of ringcache, divided by that of the row's peer. */
+/** Returns a table with the throughput of each ringcache build, divided by the throughput of the row's peer. */
 export function ycsbTable(cells: readonly Cell[]): string {
   const builds = (['ringcache-build', 'ringcache'] as const).filter((build) =>
     cells.some(({ peer }) => peer === build),

@@ -1,7 +1,7 @@
 /**
- * The driver process: YCSB's B (95 % reads, 5 % updates, keys by its scrambled Zipf distribution) through the client
- * that an application would use, with its defaults. Every key is stored, so a read that finds nothing counts as an
- * error.
+ * The load-generating process. It runs YCSB workload B (95 % reads, 5 % updates, keys from a scrambled Zipf
+ * distribution) through the same client as an application, with default options. Every key is stored in advance, so a
+ * read that finds nothing counts as an error.
  */
 
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -14,7 +14,10 @@ import { zipf } from '../peers/workload.ts'
 import { type DriverMethods, type DriverSettings, keyOf, type LoadSamples, NOT_FOUND } from './messages.ts'
 import { SteadyLoad, type TimedCall } from './steady-load.ts'
 
-/** A power of two, so that positions wrap by masking instead of division. */
+/**
+ * The number of precomputed operations. The number is a power of two, so that indexes wrap by masking instead of
+ * division.
+ */
 const DRAWS = 2 ** 20
 const VALUES = 256
 const FILL_BATCH = 200
@@ -84,7 +87,7 @@ class Driver {
     }
   }
 
-  /** Retries, because replicas may not be connected yet in a cluster that was just started. */
+  /** Stores a batch with retries, because replicas may not be connected yet in a cluster that has just started. */
   async #store(batch: readonly (readonly [string, Uint8Array])[]): Promise<void> {
     for (let attempt = 1; ; attempt++) {
       const outcomes = await this.#cache.mset(batch)

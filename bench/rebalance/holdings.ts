@@ -2,7 +2,7 @@
  * Computes what each node holds (replicas, primaries and bytes) and which replicas were copied to new nodes, from the
  * topology that clients receive and the entries that the benchmark stored.
  *
- * Bytes are those of keys and values.
+ * Byte counts include only keys and values.
  */
 
 import { encodeKey, partitionOf } from '../../src/kernel/key.ts'
@@ -16,14 +16,14 @@ export interface NodeLoad {
   readonly bytes: number
 }
 
-/** Replicas copied so far. */
+/** The number and total size of the partition replicas copied so far. */
 export interface Moved {
   readonly copies: number
   readonly bytes: number
 }
 
 export class Holdings {
-  /** By partition of the default region. */
+  /** The stored bytes in each partition of the default region. */
   readonly #bytes: Float64Array
   readonly #firstPartition: number
   #held: readonly ReadonlySet<string>[] = []
@@ -52,7 +52,7 @@ export class Holdings {
     return { copies: this.#copies, bytes: this.#copiedBytes }
   }
 
-  /** All entries, without replicas. */
+  /** The total size of one copy of all entries. */
   get totalBytes(): number {
     return this.#bytes.reduce((sum, bytes) => sum + bytes, 0)
   }
@@ -68,7 +68,7 @@ export class Holdings {
     this.#lastCopyMs = 0
   }
 
-  /** When the last replica was complete. */
+  /** The time at which the most recently copied replica became complete. */
   get lastCopyMs(): number {
     return this.#lastCopyMs
   }
@@ -91,7 +91,7 @@ export class Holdings {
     this.#held = held
   }
 
-  /** Only nodes that hold data. */
+  /** Returns the replicas, primaries and bytes of each node that holds data. */
   loads(topology: Topology): NodeLoad[] {
     const loads = topology.nodes.map(({ nodeId }) => ({ nodeId, copies: 0, primaries: 0, bytes: 0 }))
     this.#records(topology).forEach(({ primary, inSync }, at) => {

@@ -8,7 +8,7 @@ export interface DriverSettings {
   readonly build: string
   readonly entries: number
   readonly valueBytes: number
-  /** Share of updates among the calls of the open and the closed loop. */
+  /** The fraction of calls that are updates, under both open-loop and closed-loop load. */
   readonly updateShare: number
   readonly timeoutMs?: number
 }
@@ -20,15 +20,15 @@ export interface PhaseSamples {
   readonly readMaxMs: number
   readonly writes: SparseHistogram
   readonly writeMaxMs: number
-  /** How late the driver issued calls. */
+  /** A histogram of how far behind schedule the driver issued its calls. */
   readonly late: SparseHistogram
   /** Failed calls, and reads that found nothing although everything was stored. */
   readonly errors: number
-  /** Only the reads that found nothing. */
+  /** The number of reads that found nothing. These reads are also counted in `errors`. */
   readonly misses: number
 }
 
-/** One second of the run. */
+/** The read statistics for one second of the run. */
 export interface SecondSample {
   readonly phase: string
   readonly reads: number
@@ -40,7 +40,7 @@ export interface SecondSample {
 export interface LoadSamples {
   readonly phases: readonly PhaseSamples[]
   readonly timeline: readonly SecondSample[]
-  /** By code, over all phases. */
+  /** The number of errors for each error code, over all phases. */
   readonly errors: Readonly<Record<string, number>>
 }
 
@@ -50,14 +50,14 @@ export interface DriverMethods {
   fill: { params: null; result: { seconds: number } }
   /** Stores every n-th entry again. */
   change: { params: { every: number }; result: null }
-  /** Runs a closed loop. */
+  /** Runs a closed-loop load to measure the maximum throughput. */
   saturate: {
     params: { seconds: number; concurrency: number }
     result: { callsPerSecond: number; errors: number }
   }
-  /** Starts the open loop, with a first phase of this name. */
+  /** Starts the open-loop load at a fixed rate. `phase` is the name of its first phase. */
   open: { params: { perSecond: number; phase: string }; result: null }
-  /** Calls due from now on belong to this phase. */
+  /** Starts a new phase, under whose name all calls that are due from now on are recorded. */
   phase: { params: { name: string }; result: null }
   stop: { params: null; result: LoadSamples }
 }

@@ -1,4 +1,4 @@
-/** One memcached process. */
+/** Starts a single memcached process for the benchmark. */
 
 import { execFileSync } from 'node:child_process'
 import { accepts } from '../../../scripts/harness/processes.ts'

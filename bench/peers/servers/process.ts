@@ -46,8 +46,9 @@ export class ServerProcess {
   }
 
   /**
-   * Polls until the condition holds. @throws with the last output of the process when it ends or takes too long.
-   * @param starting how many processes start together
+   * Polls until the condition holds.
+   * @param starting how many processes start at the same time; more processes get a longer timeout
+   * @throws Error with the last output of the process, if the process exits or the wait times out
    */
   async waitFor(what: string, isTrue: () => Promise<boolean> | boolean, starting = 1): Promise<void> {
     const deadline = performance.now() + START_TIMEOUT_MS * Math.ceil(starting / 3)
@@ -71,7 +72,7 @@ function remove(folder: string): void {
   rmSync(folder, { recursive: true, force: true, maxRetries: 3 })
 }
 
-/** @throws when a port is in use, so that no other server is measured by mistake. */
+/** Throws if any of the ports is in use, so that an unrelated server is not measured by mistake. */
 export async function requireFreePorts(ports: readonly number[]): Promise<void> {
   for (const port of ports) {
     await new Promise<void>((resolve, reject) => {

@@ -1,5 +1,5 @@
 /**
- * redis-server processes without persistence: a single one, a cluster of three masters, or one of three masters with
+ * Starts Redis without persistence, as a single server, a cluster of three masters, or a cluster of three masters with
  * one replica each. redis-cli creates the cluster, with the slots distributed evenly over the masters in order.
  */
 
@@ -12,11 +12,11 @@ const run = promisify(execFile)
 
 const SLOTS = 16_384
 const MASTERS = 3
-/** A node's cluster port is its port plus this. */
+/** The offset from a node's client port to its cluster bus port. */
 const CLUSTER_PORT_STEP = 50
 const CLUSTER_TIMEOUT_MS = 20_000
 
-/** Uses the ports from `firstPort`, and those 50 above. */
+/** Starts the Redis servers on consecutive ports from `firstPort`. A cluster also uses the ports that are 50 higher. */
 export async function startRedis(
   kind: Extract<ServerKind, `redis-${string}`>,
   firstPort: number,

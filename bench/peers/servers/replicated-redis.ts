@@ -8,19 +8,25 @@ import type { Servers } from '../peer.ts'
 import { requireFreePorts, ServerProcess } from './process.ts'
 
 export interface RedisSettings {
-  /** Default 3. */
+  /** The number of servers, including the master. The default is 3. */
   readonly copies?: number
-  /** Further arguments of each server. */
+  /** Additional command-line arguments for each redis-server. */
   readonly args?: readonly string[]
-  /** A folder of security/certificates.ts. Clients and replicas then use TLS, on as many further ports. */
+  /**
+   * A certificate folder created by security/certificates.ts. If it is set, clients and replicas use TLS, on one
+   * additional port per server.
+   */
   readonly certificates?: string | undefined
-  /** A network with the same first port and no nodes yet. The replicas reach the master through it. */
+  /**
+   * A proxy network through which the replicas reach the master. The network must have the same first port as the
+   * servers, and no nodes yet.
+   */
   readonly network?: ProxyNetwork | undefined
 }
 
 const MASTER = 'master'
 
-/** Uses a port for each copy, from `port`. The first is that of the master. */
+/** Starts the master on `port`, and the replicas on the following ports. */
 export async function startReplicatedRedis(
   port: number,
   { copies = 3, args = [], network, certificates }: RedisSettings = {},

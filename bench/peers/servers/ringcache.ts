@@ -1,7 +1,7 @@
 /**
- * Three ringcache nodes, run as separate processes as `npm start` does, each with a replica of every partition. All
- * options have their defaults, except the addresses, the log level, those given on the command line and, for the soak
- * test, the size of the default region. The number of partitions is the one that the build's `init` writes.
+ * Starts three ringcache nodes as separate processes, as `npm start` does, each with a replica of every partition. All
+ * options have their defaults, except the addresses, the log level, options given on the command line and, for the soak
+ * test, the size of the default region. The number of partitions is taken from the build's `ringcache init`.
  */
 
 import { execFile } from 'node:child_process'
@@ -15,21 +15,24 @@ import type { Durability, Servers } from '../peer.ts'
 import { requireFreePorts, ServerProcess } from './process.ts'
 
 export interface RingcacheSettings {
-  /** Default 3. */
+  /** The number of nodes. The default is 3. */
   readonly nodes?: number
   readonly partitions?: number | undefined
-  /** Size limit of the default region in the whole cluster. Default: none. */
+  /** The size limit of the default region in the whole cluster. By default, the region has no limit. */
   readonly regionBytes?: number
   /** Whether the default region is coherent. */
   readonly isCoherent?: boolean
   /** The folder where each node writes a CPU profile of its whole run when it stops. */
   readonly profileFolder?: string
-  /** Replicas of each entry, and the durability of writes. Default: 3 and a quorum. */
+  /** The number of replicas of each entry, which defaults to 3. The `durability` of writes defaults to a quorum. */
   readonly copies?: number
   readonly durability?: Durability
-  /** Further lines of cluster.yaml. */
+  /** Additional lines to append to cluster.yaml. */
   readonly sections?: readonly string[]
-  /** A network with the same first port and no nodes yet. The nodes reach each other through it. */
+  /**
+   * A proxy network through which the nodes reach each other. The network must have the same first port as the nodes,
+   * and no nodes yet.
+   */
   readonly network?: ProxyNetwork | undefined
 }
 
@@ -39,7 +42,7 @@ const YOUNG_GENERATION = '--max-semi-space-size=16'
 const healthcheck = join(THIS_BUILD, 'scripts', 'healthcheck.mjs')
 const commandOf = (build: string): string => join(build, 'dist', 'cli', 'main.js')
 
-/** @returns why ringcache can't be measured, or undefined when it can. */
+/** Returns an error message if the checkout has not been built, or undefined if it is ready to be measured. */
 export function missingRingcache(build: string = THIS_BUILD): string | undefined {
   return existsSync(commandOf(build))
     ? undefined
