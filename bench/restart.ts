@@ -1,14 +1,22 @@
 /**
- * `npm run bench -- restart`: measures how fast nodes start (restart/starts.ts), and compares the cost of restarting one
+ * `npm run bench -- restart` measures how fast nodes start (restart/starts.ts), and compares the cost of restarting one
  * of three nodes with and without its snapshots.
  *
- * For that comparison a TCP proxy between every two nodes counts bytes, and limits the rate towards the restarting node.
- * The nodes are real processes of dist. A separate driver reads at a steady rate throughout, without the proxies.
+ * In that comparison, a TCP proxy between every two nodes counts bytes, and limits the rate towards the restarting
+ * node. The nodes are real processes that run from dist. A separate driver reads at a steady rate throughout, bypassing
+ * the proxies.
  *
- * Phases: *before*; *away*, the node is killed and one in a hundred entries is stored again; *warm*, it starts with its
- * snapshots; *whole*; *away again*, it is killed and its snapshots are deleted; *cold*, it starts empty and gets a full
- * copy; *after*. A restart ends when the node is in sync in every partition. Every exceeded limit is reported, and
- * makes the exit code 1.
+ * The comparison has these phases:
+ * - *before*: all nodes run.
+ * - *away*: the node is killed, and one in a hundred entries is overwritten.
+ * - *warm*: the node starts with its snapshots.
+ * - *whole*: all nodes run again.
+ * - *away again*: the node is killed, and its snapshots are deleted.
+ * - *cold*: the node starts empty and receives a full copy.
+ * - *after*: all nodes run again.
+ *
+ * A restart ends when the node is in sync in every partition. Every exceeded limit is reported, and makes the exit code
+ * 1.
  */
 
 import { cpSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
@@ -34,16 +42,16 @@ const POLL_MS = 20
 const SNAPSHOT_TIMEOUT_MS = 180_000
 const MEMORY_PER_ENTRY_BYTES = 300
 const MEMORY_BASE_BYTES = 512 * 2 ** 20
-/** The limit of this benchmark. */
+/** A restart from snapshots may take at most these fractions of the bytes and the time that a full copy takes. */
 const BYTES_SHARE_MAX = 0.05
 const TIME_SHARE_MAX = 0.25
 
-/** One restart, from the start of the process to the last partition in sync. */
+/** The measurements of one restart, from the start of the process until the last partition is in sync. */
 interface Restart {
   readonly seconds: number
-  /** The part before the node requested a role: starting the program and loading snapshots. */
+  /** The time that the node spent starting and loading snapshots, before it asked the cluster for a role. */
   readonly loadingSeconds: number
-  /** Bytes between this node and the others. */
+  /** The bytes that the other nodes sent to this node. `fromBytes` counts the opposite direction. */
   readonly toBytes: number
   readonly fromBytes: number
 }
@@ -62,7 +70,7 @@ interface RestartReport {
   readonly broken: readonly string[]
 }
 
-/** @returns the exit code: 0; 1 when a limit is exceeded; 2 for invalid arguments. */
+/** Runs the benchmark and returns the exit code: 0 on success, 1 if a limit is exceeded, or 2 for invalid arguments. */
 export function run(args: readonly string[]): Promise<number> {
   return runCommand(args, { usage: USAGE, parse: parseOptions, run: measure })
 }
@@ -140,7 +148,7 @@ export async function measureRestarts(folder: string, options: RestartBenchOptio
   }
 }
 
-/** The node that restarts. */
+/** Stops and restarts one node, and measures each restart. */
 class Restarts {
   readonly #node: ClusterNode
   readonly #network: ProxyNetwork

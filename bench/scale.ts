@@ -33,7 +33,7 @@ const TITLES: Readonly<Record<Occasion, string>> = {
 }
 const FRAMES_SHOWN = 7
 
-/** @returns the exit code: 0; 2 for invalid arguments. */
+/** Runs the benchmark and returns the exit code: 0 on success, or 2 for invalid arguments. */
 export function run(args: readonly string[]): Promise<number> {
   return runCommand(args, { usage, parse, run: measure })
 }

@@ -1,6 +1,6 @@
 /**
- * `npm run bench -- security`: what protection costs, each measure against the same without it. Exit code 1: a limit is
- * exceeded.
+ * `npm run bench -- security` measures the cost of each security feature by comparing a cluster with the feature and a
+ * cluster without it. The exit code is 1 if a cost exceeds its limit.
  */
 
 import type { CommandLine } from '../scripts/harness/command-line.ts'
@@ -12,7 +12,7 @@ import { measureTls } from './security/tls.ts'
 
 interface Measure {
   readonly what: string
-  /** In the unit of `measure`. */
+  /** The highest acceptable result of `measure`, in the unit given by `unit`. */
   readonly limit: number
   readonly unit: '%' | 'µs'
   measure(load: Load): Promise<number>
@@ -46,7 +46,7 @@ interface Options extends Load {
   readonly only: readonly string[]
 }
 
-/** @returns the exit code */
+/** Runs the benchmark and returns the exit code. */
 export function run(args: readonly string[]): Promise<number> {
   return runCommand(args, {
     usage: USAGE,

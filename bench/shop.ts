@@ -1,7 +1,7 @@
 /**
- * `npm run bench -- shop`: customers use two processes of examples/shop, first on BentoCache with a Redis of one copy and of
- * three, then on a full ringcache cluster in which a node dies, returns, and another joins. bench/README.md
- * describes the method.
+ * `npm run bench -- shop` runs simulated customers against two processes of examples/shop. The shop first runs on
+ * BentoCache, with a single Redis and with a Redis that keeps three copies. It then runs on a ringcache cluster with
+ * full memory, in which one node dies and returns and another node joins. bench/README.md describes the method.
  */
 
 import { spawnSync } from 'node:child_process'
@@ -21,11 +21,14 @@ import { runRingcache } from './shop/ringcache-run.ts'
 
 interface Outcome {
   readonly results: object
-  /** Of the shop on this build. */
+  /** The number of faults of each kind that customers saw while the shop ran on this build of ringcache. */
   readonly faults: Readonly<Record<string, number>>
 }
 
-/** @returns the exit code: 0; 1 after a fault of the shop on ringcache, or if the run failed; 2 for invalid arguments. */
+/**
+ * Runs the benchmark and returns the exit code: 0 on success, 1 if the run failed or customers saw a fault on
+ * ringcache, or 2 for invalid arguments.
+ */
 export function run(args: readonly string[]): Promise<number> {
   return runCommand(args, { usage: USAGE, parse: parseOptions, run: measure })
 }

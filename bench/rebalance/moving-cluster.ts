@@ -22,13 +22,13 @@ const REST_TIMEOUT_MS = 30_000
 const OBSERVE_MS = 25
 const ASK_MS = 250
 const ADMIN_TIMEOUT_MS = 5_000
-/** What a primary logs when a replica must be copied again (src/replication/catch-up/sync-source.ts). */
+/** The message that a primary logs when it must restart copying a replica (src/replication/catch-up/sync-source.ts). */
 const BEGUN_ANEW = 'a learner is to be brought up anew'
 
-/** What a move may take. */
+/** The maximum duration and the minimum copy rate that a rebalance must meet. */
 export type MoveLimits = Pick<MoveFigures, 'secondsMax' | 'megabytesPerSecondMin'>
 
-/** The cluster that grows and shrinks. */
+/** Adds nodes to the benchmark's cluster or removes them, and measures the resulting rebalance. */
 export class MovingCluster implements AsyncDisposable {
   readonly #cluster: ProcessCluster
   readonly #folder: string
@@ -38,7 +38,7 @@ export class MovingCluster implements AsyncDisposable {
   readonly #channels: readonly AdminChannel[]
   readonly #admin: AdminApi
   readonly #timer: NodeJS.Timeout
-  /** Joined nodes that must get a share. */
+  /** The ids of the newly joined nodes, which must be assigned replicas before the rebalance counts as finished. */
   #expected: ReadonlySet<string> = new Set()
   #startedMs = 0
   #begunAnew = 0
@@ -69,7 +69,7 @@ export class MovingCluster implements AsyncDisposable {
     return new MovingCluster(cluster, folder, options, watch)
   }
 
-  /** Starts the nodes. Resolves once they are members; the time of the move counts from the call. */
+  /** Starts the nodes, and resolves once they are members. The duration of the rebalance is measured from this call. */
   async join(nodes: readonly ClusterNode[]): Promise<void> {
     this.#begin()
     await Promise.all(nodes.map((node) => node.start()))
@@ -90,7 +90,10 @@ export class MovingCluster implements AsyncDisposable {
     )
   }
 
-  /** @param members nodes of the cluster, the new ones included */
+  /**
+   * Returns the minimum amount of data that must move when `come` nodes join.
+   * @param members the number of nodes in the cluster, including the new nodes
+   */
   idealForJoin(come: number, members: number): Moved {
     const { partitions, totalBytes } = this.#holdings
     const all = { copies: COPIES * partitions, bytes: COPIES * totalBytes }
@@ -105,8 +108,8 @@ export class MovingCluster implements AsyncDisposable {
   }
 
   /**
-   * Waits until nothing is left to move.
-   * @param over called then, before the result is examined
+   * Waits until the rebalance has finished, and returns its figures.
+   * @param over called as soon as the rebalance has finished, before the cluster is checked
    */
   async moved(
     name: string,
@@ -119,7 +122,7 @@ export class MovingCluster implements AsyncDisposable {
       const { progress, loads } = await this.#admin.rebalance({ action: 'SHOW', includeDrained: false })
       if (progress.copiesRunning > 0) copyingSinceMs = Math.min(copyingSinceMs, nowMs())
       if (progress.state !== 'idle') return false
-      // New nodes are put on the ring only some time after they joined.
+      // Keep waiting until the new nodes are on the hash ring, which happens only some time after they have joined.
       const placed = loads.filter(({ copiesWanted }) => copiesWanted > 0).map(({ nodeId }) => nodeId)
       if (![...this.#expected].every((id) => placed.includes(id))) return false
       const { nodes } = await this.#admin.listNodes({})

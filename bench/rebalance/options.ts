@@ -3,18 +3,21 @@
 import { resolve } from 'node:path'
 import type { CommandLine } from '../../scripts/harness/command-line.ts'
 
-/** cycle: 3 nodes → 5 → 3. join, bulk: a fourth node starts, without and with load. */
+/**
+ * The scenario to measure. In `cycle`, the cluster grows from 3 nodes to 5 and shrinks back to 3. In `join` and `bulk`,
+ * a fourth node joins, first without load and then under load.
+ */
 export type RebalanceCase = 'cycle' | 'join' | 'bulk'
 
 export interface RebalanceBenchOptions {
   readonly case: RebalanceCase
   readonly entries: number
   readonly valueBytes: number
-  /** Load while data moves, as a share of the maximum. */
+  /** The client load during the rebalance, as a fraction of the measured maximum throughput. */
   readonly load: number
-  /** Calls per second, instead of that share. */
+  /** A fixed number of calls per second, which overrides `load`. */
   readonly perSecond: number | undefined
-  /** Length of each phase in which nothing moves. */
+  /** The length of each phase in which no data moves. */
   readonly seconds: number
   readonly concurrency: number
   readonly partitions: number
@@ -54,7 +57,7 @@ const SIZES: Readonly<Record<RebalanceCase, { readonly entries: number; readonly
   bulk: { entries: 330_000, valueBytes: 4096 },
 }
 
-/** @throws UsageError */
+/** @throws UsageError if an argument is invalid */
 export function parseOptions(given: CommandLine): RebalanceBenchOptions {
   const name = given.oneOf('case', Object.keys(SIZES) as RebalanceCase[]) ?? 'cycle'
   return {

@@ -1,8 +1,9 @@
 /**
- * The figures of a run, their limits, and the tables.
+ * Computes the results of the rebalance benchmark, checks them against their limits, and formats them as tables.
  *
- * The minimum that must move: new nodes start empty and must get their share, `come / all` of the replicas of all
- * partitions. Leaving nodes must have each of their replicas copied elsewhere.
+ * The amount of moved data is compared with the ideal minimum. New nodes start empty, and must receive their share of
+ * all replicas, which is the number of new nodes divided by the number of all nodes. Leaving nodes must have each of
+ * their replicas copied elsewhere.
  */
 
 import { table } from '../../scripts/harness/table.ts'
@@ -19,7 +20,7 @@ export interface PhaseFigures {
   readonly p999Us: number
   readonly maxMs: number
   readonly writeP99Us: number
-  /** The driver's own lateness, which the other latencies include. */
+  /** The p99 of how far behind schedule the driver issued its calls. The other latencies include this delay. */
   readonly lateP99Us: number
   readonly errors: number
 }
@@ -34,9 +35,9 @@ export interface MoveFigures {
   readonly name: string
   readonly seconds: number
   readonly secondsMax: number
-  /** From the first learner to the last copied replica. */
+  /** The time from the start of the first replica copy to the end of the last copy. */
   readonly copyingSeconds: number
-  /** Bytes of copied keys and values per second of that time; 0: no limit. */
+  /** The required rate at which keys and values are copied during `copyingSeconds`. The value 0 disables this check. */
   readonly megabytesPerSecondMin: number
   readonly moved: Moved
   readonly ideal: Moved
@@ -63,7 +64,8 @@ export interface RebalanceReport {
 }
 
 /**
- * During a move, the p99 of reads may reach this multiple of its earlier value, or `P99_FLOOR_MS`, whichever is higher.
+ * During a rebalance, the p99 read latency may reach this multiple of its earlier value, or `P99_FLOOR_MS`, whichever
+ * is higher.
  */
 const P99_FACTOR = 2
 const P99_FLOOR_MS = 10
@@ -86,7 +88,10 @@ function phaseFigures(phase: PhaseSamples): PhaseFigures {
   }
 }
 
-/** Imbalance of the nodes that hold data; all have the same weight. */
+/**
+ * Returns the ratio of the highest load to the mean load, among the nodes that hold data. All nodes have the same
+ * weight.
+ */
 export function imbalanceOf(loads: readonly NodeLoad[]): Imbalance {
   const of = (figure: (load: NodeLoad) => number): number => {
     const figures = loads.map(figure)
@@ -100,12 +105,14 @@ export function imbalanceOf(loads: readonly NodeLoad[]): Imbalance {
   }
 }
 
-/** The minimum that joining nodes must receive. */
+/**
+ * Returns the minimum amount of data that `come` joining nodes must receive, in a cluster that then has `nodes` nodes.
+ */
 export function idealForJoin(all: Moved, come: number, nodes: number): Moved {
   return { copies: (all.copies * come) / nodes, bytes: (all.bytes * come) / nodes }
 }
 
-/** The minimum that leaving nodes must pass on. */
+/** Returns the minimum amount of data that must be copied when the nodes in `leave` are removed. */
 export function idealForLeave(loads: readonly NodeLoad[], leave: readonly string[]): Moved {
   const left = loads.filter(({ nodeId }) => leave.includes(nodeId))
   return {
@@ -114,7 +121,11 @@ export function idealForLeave(loads: readonly NodeLoad[], leave: readonly string
   }
 }
 
-/** @param before the reference phase; @param during the phases to check */
+/**
+ * Returns a description of each limit that the run has exceeded.
+ * @param before the name of the phase whose read latency is the baseline
+ * @param during the names of the phases that are compared with the baseline
+ */
 export function brokenLimits(
   phases: readonly PhaseFigures[],
   moves: readonly MoveFigures[],

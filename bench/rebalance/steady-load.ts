@@ -1,7 +1,8 @@
 /**
- * Issues calls at fixed times, regardless of earlier calls: every millisecond as many as the rate requires. Latency
- * counts from the scheduled time, so that a stall affects every call that was due during it. It therefore includes the
- * driver's own lateness, which is also reported separately, because it may dominate on a machine with few cores.
+ * Generates open-loop load. Every millisecond it issues as many calls as the rate requires, without waiting for earlier
+ * calls. Latency counts from the scheduled time, so that a stall affects every call that was due during the stall.
+ * Latency therefore includes the driver's own scheduling delay, which is also reported separately, because it may
+ * dominate on a machine with few cores.
  */
 
 import { nowMs } from '../../scripts/harness/monotonic.ts'
@@ -10,12 +11,12 @@ import { type LoadSamples, NOT_FOUND, type PhaseSamples, type SecondSample } fro
 
 export interface TimedCall {
   readonly isRead: boolean
-  /** Resolves with the error, or undefined; never rejects. */
+  /** Makes the call, and resolves to an error text, or to undefined on success. The promise never rejects. */
   run(): Promise<string | undefined>
 }
 
 const STEP_MS = 1
-/** Most pending calls; further ones count as failed. */
+/** The maximum number of calls in flight. Calls beyond this limit count as failed. */
 const PENDING_MAX = 100_000
 const ERROR_KINDS_MAX = 20
 
@@ -85,7 +86,7 @@ export class SteadyLoad {
     void call.run().then((problem) => {
       const ms = nowMs() - dueMs
       if (problem !== undefined) this.#failed(phase, problem)
-      // Failed calls are included with their duration; omitting them would improve the result.
+      // The latency of failed calls is recorded too, because omitting it would make the result look better than it is.
       if (call.isRead) {
         phase.read(ms)
         this.#second.record(ms)

@@ -4,11 +4,11 @@ import { resolve } from 'node:path'
 import type { CommandLine } from '../../scripts/harness/command-line.ts'
 
 export interface RestartBenchOptions {
-  /** Only measures starts. */
+  /** Whether to measure only the startup times, and skip the comparison of restarts with and without snapshots. */
   readonly quick: boolean
-  /** Starts measured; 0: none. */
+  /** How often the startup times are measured. The value 0 skips that measurement. */
   readonly rounds: number
-  /** Entries stored for them. */
+  /** The number of entries that are stored for measuring the startup times. */
   readonly startEntries: number
   readonly entries: number
   readonly valueBytes: number
@@ -19,7 +19,7 @@ export interface RestartBenchOptions {
   readonly readsPerSecond: number
   readonly partitions: number
   readonly end: 'kill' | 'stop'
-  /** Length of each phase in which nothing happens. */
+  /** The length of each phase in which all nodes run undisturbed. */
   readonly restSeconds: number
   readonly snapshotSeconds: number
   readonly timeoutSeconds: number
@@ -55,7 +55,7 @@ and for the comparison of a restart with its snapshots and one with a full copy:
   --json FILE        also write the results there
 `
 
-/** @throws UsageError */
+/** @throws UsageError if an argument is invalid */
 export function parseOptions(given: CommandLine): RestartBenchOptions {
   return {
     quick: given.has('quick'),

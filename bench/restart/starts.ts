@@ -1,12 +1,13 @@
 /**
- * The first part of `npm run bench -- restart`: how long three nodes take from the start of their processes until they
- * serve. The nodes are real processes of dist with snapshots, on loopback; a client that is loaded already connects
- * meanwhile.
+ * The first part of `npm run bench -- restart`, which measures how long three nodes take from the start of their
+ * processes until they serve. The nodes are real processes that run from dist on loopback, with snapshots. A client
+ * whose code is already imported connects while they start.
  *
- * - *new cluster*: from the start of all processes to the first acknowledged write;
- * - *whole cluster*: the same after all were killed, with the data in their snapshots. Then every key is read;
- * - *one node*: killed and started again, until it is in sync in every partition, and until it is primary of as many
- *   as before.
+ * - *new cluster* is the time from the start of all processes to the first acknowledged write.
+ * - *whole cluster* is the same time after all nodes were killed, with the data in their snapshots. Every key is then
+ *   read.
+ * - *one node* is the time until a killed and restarted node is in sync in every partition, and until it is again the
+ *   primary of as many partitions as before.
  */
 
 import { readFileSync } from 'node:fs'
@@ -30,7 +31,7 @@ export interface StartsOptions {
   readonly build: string
 }
 
-/** Seconds of each round, and the limit of their median. */
+/** The startup time of one scenario in each round, and the limit for the median of these times. */
 export interface StartFigure {
   readonly name: string
   readonly seconds: readonly number[]
@@ -43,10 +44,16 @@ const KEYS_AT_ONCE = 1000
 const POLL_MS = 5
 const SNAPSHOT_SECONDS = 4
 const SNAPSHOT_TIMEOUT_MS = 60_000
-/** How long a restarted node may take; then the round counts as this long. */
+/**
+ * How long to wait for a restarted node to regain its primaries. If the wait times out, this limit is recorded as the
+ * result.
+ */
 const LEADS_TIMEOUT_MS = 40_000
 const CALL_MS = 20_000
-/** A primary of a few partitions less than before is no fault: the ring permits some difference. */
+/**
+ * The fraction of its even share of primaries that a restarted node must regain. The fraction is below 1 because the
+ * hash ring permits some imbalance.
+ */
 const LEADS_SHARE = 0.95
 
 export async function measureStarts(folder: string, options: StartsOptions): Promise<readonly StartFigure[]> {
@@ -89,7 +96,7 @@ export function renderStarts(figures: readonly StartFigure[], entries: number): 
   ]
 }
 
-/** The limits that do not hold, in words. */
+/** Returns a description of each startup time whose median exceeds its limit. */
 export function brokenStarts(figures: readonly StartFigure[]): string[] {
   return figures.flatMap(({ name, seconds, limitSeconds = Number.POSITIVE_INFINITY }) =>
     median(seconds) <= limitSeconds ? [] : [`${name}: ${median(seconds).toFixed(2)} s`],
@@ -98,7 +105,7 @@ export function brokenStarts(figures: readonly StartFigure[]): string[] {
 
 type Connect = (options: ConnectOptions) => Promise<Cache<string>>
 
-/** One cluster. */
+/** Starts and restarts one cluster, and measures the startup times. */
 class Starts {
   readonly #folder: string
   readonly #options: StartsOptions
@@ -115,7 +122,10 @@ class Starts {
     await this.#cluster?.[Symbol.asyncDispose]()
   }
 
-  /** @returns seconds, as the other methods */
+  /**
+   * Starts a new cluster, and returns the seconds until its first write is acknowledged. The other methods return
+   * seconds too.
+   */
   async found(): Promise<number> {
     const { firstPort, build, partitions } = this.#options
     const { connect } = await fromDist<{ connect: Connect }>(build, 'index.js')

@@ -1,7 +1,7 @@
 /**
- * Two clusters that differ in one point, under the same load. The speed of a shared machine changes from second to second
- * by more than what is measured here, so they take turns several times a second. Each pass has new nodes, since V8 does
- * not compile the same code equally well each time.
+ * Compares two clusters that differ in one setting, under the same load. The load switches between the clusters several
+ * times a second, because the speed of a shared machine varies from second to second by more than the measured
+ * difference. Each pass starts new nodes, since V8 does not optimize the same code equally well each time.
  */
 
 import { nowMs } from '../../scripts/harness/monotonic.ts'
@@ -12,7 +12,7 @@ import { type DataSet, makeDataSet, type UserRecord } from '../peers/records.ts'
 import { type RingcacheSettings, startRingcache } from '../peers/servers/ringcache.ts'
 import { zipf } from '../peers/workload.ts'
 
-/** How nodes are configured and clients connect. */
+/** The node and client configuration of one of the two compared clusters. */
 export interface Variant {
   readonly name: string
   readonly settings: RingcacheSettings
@@ -33,10 +33,10 @@ const WARMUP_SECONDS = 6
 const TURN_MS = 100
 const PORTS_APART = 10
 const DRAWS = 2 ** 18
-/** YCSB's B: one call of so many is an update. */
+/** One call in this many is an update, as in YCSB workload B. */
 const UPDATE_EVERY = 20
 
-/** @returns the share of the throughput that `other` costs, as the median of the passes */
+/** Returns the fraction of throughput that `other` loses compared with `base`, as the median of all passes. */
 export async function costOf(base: Variant, other: Variant, load: Load): Promise<number> {
   const data = makeDataSet(load.keys)
   const costs: number[] = []
@@ -52,11 +52,11 @@ export async function costOf(base: Variant, other: Variant, load: Load): Promise
 }
 
 interface LoadedCluster extends AsyncDisposable {
-  /** @returns calls per second */
+  /** Runs the load for one time slice, and returns the calls per second. */
   turn(): Promise<number>
 }
 
-/** @returns calls per second of each */
+/** Runs the load on the two clusters in alternating time slices, and returns each cluster's calls per second. */
 async function inTurns(
   first: LoadedCluster,
   second: LoadedCluster,

@@ -1,10 +1,12 @@
-/** The cost of access rules: the same clients with the same credentials, with and without rules. */
+/** Measures the cost of access rules, by running the same clients with the same credentials with and without rules. */
 
 import { SeededRandom } from '../../src/kernel/random.ts'
 import { hashOfToken, newToken } from '../../src/security/tokens.ts'
 import { costOf, type Load, type Variant } from './clusters.ts'
 
-/** Patterns that have to be compared with each key, besides the right one. */
+/**
+ * Rule patterns that do not match the benchmark's keys, but that nodes must check in addition to the matching pattern.
+ */
 const OTHERS = ['session:*', 'cart:*', 'product:*']
 
 export function measureRules(load: Load): Promise<number> {

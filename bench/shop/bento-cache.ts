@@ -1,6 +1,6 @@
 /**
- * The cache of the shop as one would build it without ringcache: BentoCache with its memory layer, Redis and its bus for
- * pages, connect-redis for sessions, and scripts in Redis for the rate limit and the lock.
+ * The cache of the shop as one would build it without ringcache: BentoCache with its memory layer, Redis and its bus
+ * for pages, connect-redis for sessions, and scripts in Redis for the rate limit and the lock.
  */
 
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -12,7 +12,10 @@ import { Redis } from 'ioredis'
 import { REQUESTS_PER_MINUTE, type ShopCache } from '../../examples/shop/cache.ts'
 import { WaitingRedis } from './waiting-redis.ts'
 
-/** Each page has an entry for its tag beside it: 10,000 pages and 64 MB, as in a near cache of ringcache. */
+/**
+ * The capacity of the memory layer, which matches the 10,000 pages and 64 MB of a ringcache near cache. Each page takes
+ * two items, because its tag has a separate entry.
+ */
 const MEMORY_ITEMS = 20_000
 const LOCK_POLL_MS = 2
 
@@ -26,7 +29,7 @@ return token`
 const UNLOCK = "if redis.call('get', KEYS[1]) == ARGV[1] then redis.call('del', KEYS[1]) end"
 
 /**
- * @param ports of the Redis that evicts pages, and of the one that keeps everything else
+ * @param ports the port of the Redis that caches and evicts pages, and the port of the Redis that keeps all other data
  * @param isReplicated whether each write waits for a replica
  */
 export function openBentoCache(
@@ -38,11 +41,12 @@ export function openBentoCache(
     isReplicated ? new WaitingRedis(`${connection.host}:${port}`) : new Redis({ ...connection, port })
   const state = open(statePort)
   const pages = bentostore()
-    // Not `serialize: false`: with it, BentoCache 1.6.1 fails on entries that came from Redis.
+    // Do not set `serialize: false`, which makes BentoCache 1.6.1 fail on entries that came from Redis.
     .useL1Layer(memoryDriver({ maxItems: MEMORY_ITEMS, maxSize: '64mb' }))
     .useL2Layer(redisDriver({ connection: open(pagesPort) }))
     .useBus(redisBusDriver({ connection }))
-  // With its default timeout of 0, BentoCache serves an invalidated page while it renders the new one.
+  // `timeout` is set because, with the default of 0, BentoCache serves an invalidated page while it renders the new
+  // page.
   const bento = new BentoCache({
     default: 'pages',
     stores: { pages },

@@ -9,21 +9,27 @@ import { readTrace } from '../trace.ts'
 
 export interface Catalogue {
   readonly products: number
-  /** Of all pages, as they are served. */
+  /** The total size of all product pages as they are served. */
   readonly bytes: number
   readonly popularity: string
-  /** Ids of products. After the last view the first follows. */
+  /** The product id of each page view, in order. The sequence repeats after its last element. */
   readonly views: Uint32Array
-  /** Each product of the last views once, in the order of its last view: leaves an LRU cache as all views would. */
+  /**
+   * The most recently viewed products, each listed once in the order of its last view. Requesting these products leaves
+   * an LRU cache in the same state as replaying all views.
+   */
   readonly warmUp: readonly number[]
 }
 
 const TIMES_THE_MEMORY = 3
 const ZIPF_VIEWS_PER_PRODUCT = 20
-/** More than fits, also if the pages are compressed. */
+/**
+ * The fraction of all products that the warm-up requests. This is more than fits into the cache, even if the pages are
+ * compressed.
+ */
 const WARM_UP_SHARE = 0.45
 
-/** @param memoryBytes what one copy of all entries may take. */
+/** @param memoryBytes the cache memory that is available for one copy of all entries */
 export function catalogueFor(memoryBytes: number, traceFile: string | undefined): Catalogue {
   const pageBytes = meanPageBytes()
   const products = Math.ceil((TIMES_THE_MEMORY * memoryBytes) / pageBytes)
@@ -58,8 +64,9 @@ function zipfViews(products: number): Uint32Array {
 }
 
 /**
- * A trace has fewer keys than the shop has products. So several copies of it take turns, each on products of its own.
- * They start at evenly spaced places, which makes all parts of the result alike.
+ * Stretches a trace over all products, because a trace has fewer keys than the shop has products. Several copies of the
+ * trace are interleaved, each mapped to its own set of products. The copies start at evenly spaced offsets, so that all
+ * parts of the result are statistically similar.
  */
 function widened(trace: Uint32Array, products: number): Uint32Array {
   const keys = trace.reduce((highest, key) => Math.max(highest, key), 0) + 1

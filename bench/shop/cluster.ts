@@ -1,4 +1,7 @@
-/** Three nodes and a fourth that joins later, with the regions of the shop. All else but the memory is the default. */
+/**
+ * Runs three nodes, and a fourth node that joins later, with the regions of the shop. Apart from the memory limit, the
+ * nodes use default settings.
+ */
 
 import { readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -16,7 +19,7 @@ const POLL_MS = 2000
 
 export class ShopCluster implements AsyncDisposable {
   readonly nodes: readonly [ClusterNode, ClusterNode, ClusterNode, ClusterNode]
-  /** Of the first three nodes. */
+  /** The addresses of the three initial nodes. */
   readonly addresses: readonly string[]
 
   constructor(
@@ -64,13 +67,13 @@ export class ShopCluster implements AsyncDisposable {
     return this.nodes[1].kill()
   }
 
-  /** Resolves when the killed node has its copies again. */
+  /** Restarts the killed node, and resolves when the node has all its replicas again. */
   async restart(): Promise<void> {
     await this.nodes[1].start()
     await this.#until('cluster', 'safe')
   }
 
-  /** Resolves when the fourth node has its share. */
+  /** Starts the fourth node, and resolves when the node has received its share of the partitions. */
   async join(): Promise<void> {
     await this.nodes[3].start()
     await this.#until('node', 'info', this.nodes[3].id)
@@ -81,7 +84,7 @@ export class ShopCluster implements AsyncDisposable {
     await Promise.all(this.nodes.map((node) => node.kill()))
   }
 
-  /** Repeats a command of the command line until it succeeds. */
+  /** Repeats a `ringcache` command until it succeeds. */
   async #until(...words: readonly string[]): Promise<void> {
     const giveUpMs = performance.now() + SETTLE_TIMEOUT_MS
     for (;;) {

@@ -1,6 +1,6 @@
 /**
- * The shop without failures, on several caches at once. Each is filled once, and then they take turns, so that a machine whose
- * speed changes treats them alike.
+ * Compares the shop on several caches, without injected failures. Each cache is filled once. The caches then run in
+ * alternating time slices, so that changes in the machine's speed affect them equally.
  */
 
 import { mkdirSync } from 'node:fs'
@@ -24,11 +24,17 @@ export interface Compared {
   readonly faults: Readonly<Record<Fault, number>>
 }
 
-/** Longer turns would let the machine's speed change between the caches, and let V8 discard the optimized code of idle ones. */
+/**
+ * The length of one cache's time slice. Longer slices would let the machine's speed change between the caches, and let
+ * V8 discard the optimized code of idle processes.
+ */
 const TURN_MS = 1000
 /** The share of `--minutes` for which each cache is measured. */
 const MEASURED_SHARE = 0.75
-/** These rounds are not counted. Filling a cache uses no sessions, locks or invalidations, so V8 has yet to compile that code. */
+/**
+ * The number of initial rounds that are not measured. Filling a cache uses no sessions, locks or invalidations, so V8
+ * has yet to optimize that code.
+ */
 const WARM_UP_ROUNDS = 20
 
 export async function compare(options: ShopBenchOptions, folder: string): Promise<Compared[]> {
@@ -76,7 +82,10 @@ export async function compare(options: ShopBenchOptions, folder: string): Promis
   }))
 }
 
-/** @returns the process ids of the cache's servers */
+/**
+ * Starts one cache and the shop processes that use it.
+ * @returns the process ids of the cache's servers
+ */
 async function start(
   plan: Plan,
   cache: PeerCopies | string,
@@ -96,7 +105,10 @@ async function start(
   return cluster.nodes.filter(({ isRunning }) => isRunning).map(({ pid }) => pid)
 }
 
-/** Medians would hide a pause that hits few turns. So each figure is a mean over all requests, and the longest is a maximum. */
+/**
+ * Combines the figures of all time slices. Each figure is a mean weighted by requests, except `longestMs`, which is the
+ * maximum. Medians would hide a pause that affects only a few slices.
+ */
 function summaryOf(turns: readonly Figures[]): Figures {
   const sum = (of: (turn: Figures) => number): number => turns.reduce((total, turn) => total + of(turn), 0)
   const requestsOf = (turn: Figures): number => turn.requestsPerSecond * turn.seconds

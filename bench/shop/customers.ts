@@ -1,10 +1,13 @@
 /**
- * The load on the shop: a closed loop of browsers, whose requests go to the processes in turn. Of 100 requests,
+ * Generates the load on the shop with a closed loop of simulated browsers, which send their requests to the shop
+ * processes in round-robin order. Every 100 requests consist of the following:
  *
- * - 1 changes the price of a product, chosen by popularity, and the next asks another process for its page;
- * - 8 are two visits of customers: look at the cart, add the current offer, buy, add a product for the next visit.
- *   All buy the same offer until it is sold out, so they compete for its lock and its last item;
- * - the other 90 view product pages.
+ * - 1 request changes the price of a product, chosen by popularity, and 1 request then fetches that product's page from
+ *   another process.
+ * - 8 requests are two customer visits. A customer looks at the cart, adds the product on offer, buys, and adds a
+ *   product for the next visit. All customers buy the same offer until it is sold out, so they compete for its lock and
+ *   its last item.
+ * - 90 requests view product pages.
  */
 
 import { LatencyHistogram } from '../peers/latency-histogram.ts'
@@ -13,9 +16,9 @@ import { type Answer, HttpConnection, type HttpRequest } from './http-connection
 import { Witness } from './witness.ts'
 
 export const BROWSERS = 32
-/** 90 views, 2 visits and a price change. */
+/** A round of the workload consists of 90 page views, 2 customer visits and 1 price change. */
 const STEPS_PER_ROUND = 93
-/** Above every price of a new shop. */
+/** The base for changed prices, in cents, which is higher than every initial price in the shop. */
 const FIRST_PRICE = 100_000
 /** This share of the customers fills a cart at the start and returns only at the end. */
 const AWAY_SHARE = 0.2
@@ -26,21 +29,30 @@ interface Customer {
   cart: number[]
 }
 
-/** Sends a request to the next process. @throws unless the answer has the status. */
+/**
+ * Sends a request to the next shop process.
+ * @throws Error if the response does not have the expected `status`
+ */
 type Browser = (request: HttpRequest, status: number) => Promise<Answer>
 
 export class Customers {
   readonly witness: Witness = new Witness()
   readonly latencies: LatencyHistogram = new LatencyHistogram()
-  /** What a cache of pages was asked: the id for a view, and the negative id for a price change. */
+  /**
+   * The log of accesses to the page cache. A page view is recorded as the product id, and a price change as the negated
+   * id.
+   */
   readonly history: number[] = []
   views = 0
   readonly #ports: readonly number[]
   readonly #catalogue: Pick<Catalogue, 'products' | 'views' | 'warmUp'>
   readonly #all: readonly Customer[]
-  /** Customers who may visit next, the one who has waited longest first. */
+  /** The queue of customers who are waiting for their next visit, with the longest-waiting customer first. */
   readonly #waiting: Customer[]
-  /** Products whose price is being changed. One change at a time keeps their order known. */
+  /**
+   * The products whose price is currently being changed. Each product has at most one change in flight, so that the
+   * order of its changes is known.
+   */
   readonly #changing = new Set<number>()
   #steps = 0
   #place = 0
@@ -75,7 +87,7 @@ export class Customers {
     return this.#browse((browser) => (isOver() ? undefined : this.#step(browser)))
   }
 
-  /** Every customer looks at the cart once more. */
+  /** Ends the run by checking that every customer's cart still has the expected contents. */
   leave(): Promise<void> {
     return this.#each(this.#all, (browser, customer) => this.#checkCart(browser, customer))
   }
@@ -83,7 +95,7 @@ export class Customers {
   #step(browser: Browser): Promise<void> {
     const step = this.#steps++ % STEPS_PER_ROUND
     if (step === 0) return this.#changePrice(browser)
-    // Two visits at once, to compete for the offer.
+    // The two visits are consecutive steps, so that they run concurrently and compete for the product on offer.
     if (step === 46 || step === 47) return this.#visit(browser)
     return this.#view(browser, this.#nextProduct())
   }
@@ -152,7 +164,8 @@ export class Customers {
       customer.cookie = answer.cookie ?? customer.cookie
       return answer
     } catch (error) {
-      // The cart is unknown now. A new session keeps the error from counting as a lost one, too.
+      // Start a new session, because the cart's contents are unknown after an error. Otherwise the same error could
+      // also be counted as a lost session.
       customer.cookie = ''
       customer.cart = []
       throw error
@@ -169,7 +182,7 @@ export class Customers {
     return this.#browse((browser) => (at < items.length ? step(browser, items[at++] as T) : undefined))
   }
 
-  /** Each browser takes steps until there is none. */
+  /** Runs all browsers concurrently. Each browser executes steps until `nextStep` returns undefined. */
   async #browse(nextStep: (browser: Browser) => Promise<void> | undefined): Promise<void> {
     const browse = async (turn: number): Promise<void> => {
       const connections = this.#ports.map((port) => new HttpConnection(port))

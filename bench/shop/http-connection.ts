@@ -1,13 +1,14 @@
 /**
- * One HTTP/1.1 connection to a shop, one request at a time. The customers share the cores with what they measure, and
- * the client of Node.js costs as much as a cached page does. This one keeps only the start of each body.
+ * A minimal HTTP/1.1 client for one connection to a shop, which sends one request at a time and keeps only the start of
+ * each body. The HTTP client of Node.js is avoided because it costs as much CPU as serving a cached page, and the load
+ * generator shares the cores with the measured processes.
  */
 
 import { createConnection, type Socket } from 'node:net'
 
 export interface Answer {
   readonly status: number
-  /** `name=value`, if the answer sets a cookie. */
+  /** The cookie that the response sets, as `name=value`, or undefined if the response sets no cookie. */
   readonly cookie: string | undefined
   /** The first kilobytes of the body. */
   readonly start: string
@@ -15,9 +16,9 @@ export interface Answer {
 
 export interface HttpRequest {
   readonly path: string
-  /** Makes it a POST. */
+  /** A URL-encoded form body. If it is set, the request is a POST. */
   readonly form?: string
-  /** Header lines, each with its line end. */
+  /** Additional header lines, each terminated by CRLF. */
   readonly headers?: string
 }
 

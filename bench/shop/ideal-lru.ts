@@ -1,16 +1,20 @@
-/** One LRU cache of pages that sees every view and every price change, and never fails. */
+/** Simulates an ideal single LRU cache of pages, which sees every view and every price change and never fails. */
 
 import { LRUCache } from 'lru-cache'
 
-/** A part of the history, which ends before `end`, and how many pages the cache holds in it. */
+/**
+ * A section of the access history in which the cache has a constant capacity of `pages`. The section ends before the
+ * index `end`.
+ */
 export interface Era {
   readonly end: number
   readonly pages: number
 }
 
 /**
- * @param history the id of a product for a view, the negative id for a price change.
- * @param from where the count begins; what comes before only fills the cache.
+ * Returns the hit ratio that the ideal LRU cache reaches on `history`.
+ * @param history the accesses, with the product id for a view and the negated id for a price change
+ * @param from the index at which counting begins; earlier accesses only fill the cache
  */
 export function idealHitRatio(history: readonly number[], from: number, eras: readonly Era[]): number {
   const cache = new LRUCache<number, true>({ max: Math.max(...eras.map(({ pages }) => pages)) + 1 })

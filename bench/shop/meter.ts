@@ -10,7 +10,7 @@ export interface Figures {
   readonly p50Ms: number
   readonly p99Ms: number
   readonly longestMs: number
-  /** Per 1,000 requests. */
+  /** The number of database queries per 1,000 requests. */
   readonly queries: number
   /** Share of the page views that needed no query. */
   readonly hitRatio: number
@@ -24,7 +24,7 @@ export interface Metered {
   readonly shops: Shops
   readonly customers: Customers
   readonly serverPids: () => readonly number[]
-  /** What to say of the run after its warm-up. */
+  /** Returns the status text for the progress line after the warm-up. */
   readonly progress: () => string
 }
 
@@ -35,7 +35,7 @@ const PROGRESS_MS = 10_000
 export class Meter implements Disposable {
   readonly #metered: Metered
   readonly #timer: NodeJS.Timeout = setInterval(() => this.#show(), PROGRESS_MS)
-  /** The last reading of each server, which stays when the server is killed. */
+  /** The last CPU time read for each server's process id. The value is kept when the server is killed. */
   readonly #serverCpuUs = new Map<number, number>()
   #start: Totals | undefined
   #requestsShown = 0
@@ -57,7 +57,7 @@ export class Meter implements Disposable {
     this.#timer.refresh()
   }
 
-  /** From the start until now. */
+  /** Returns the figures for the time since `start` was called. */
   async read(): Promise<Figures> {
     const now = await this.#totals()
     const grown = (name: keyof Totals): number => now[name] - (this.#start?.[name] ?? 0)
@@ -109,7 +109,7 @@ export class Meter implements Disposable {
   }
 }
 
-/** `m:ss` */
+/** Formats a duration as `m:ss`. */
 export function clockOf(ms: number): string {
   const seconds = Math.max(0, Math.round(ms / 1000))
   return `${Math.floor(seconds / 60)}:${String(seconds % 60).padStart(2, '0')}`

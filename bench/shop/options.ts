@@ -12,11 +12,11 @@ export interface ShopBenchOptions {
   readonly durationMs: number
   /** `memory.limit` of each node, and `maxmemory` of Redis. */
   readonly memoryBytes: number
-  /** The trace of page views. Undefined: Zipf. */
+  /** The file with a trace of page views, or undefined to draw views from a Zipf distribution. */
   readonly traceFile: string | undefined
-  /** One for each run on BentoCache. */
+  /** The number of Redis copies for each run on BentoCache. */
   readonly peerCopies: readonly PeerCopies[]
-  /** Whether the caches take turns, without failures. */
+  /** Whether to compare the caches in alternating time slices, without injected failures. */
   readonly isComparison: boolean
   readonly build: string | undefined
   readonly partitions: number | undefined
@@ -42,7 +42,7 @@ export const USAGE: string = `npm run bench -- shop [options]
 Exits with 1 when a customer of the shop on ringcache would have noticed a fault.
 `
 
-/** @throws UsageError */
+/** @throws UsageError if an argument is invalid */
 export function parseOptions(given: CommandLine): ShopBenchOptions {
   const traces = given.text('traces')
   const traceFile = traces === undefined ? undefined : join(traces, TRACE)

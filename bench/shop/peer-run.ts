@@ -1,6 +1,7 @@
 /**
- * The shop on BentoCache. One Redis evicts pages; a second one keeps sessions, limits and locks. Neither fails. With three
- * copies, each has two replicas and every write waits for one of them, as a write to ringcache does.
+ * Runs the shop on BentoCache with two Redis masters and no injected failures. The first master caches and evicts
+ * pages, and the second keeps sessions, rate limits and locks. With three copies, each master has two replicas and
+ * every write waits for one replica, as a write to ringcache does.
  */
 
 import { startReplicatedRedis } from '../peers/servers/replicated-redis.ts'
@@ -62,7 +63,7 @@ export async function runPeer(plan: Plan, copies: PeerCopies): Promise<PeerResul
   await customers.shopUntil(() => meter.elapsedMs > comparedMs)
   const compared = await meter.read()
   await customers.leave()
-  // Before their servers, or they would report lost connections.
+  // Stop the shops before the Redis servers. Otherwise the shops would report lost connections.
   await shops[Symbol.asyncDispose]()
   return { copies, compared, faults: customers.witness.faults }
 }

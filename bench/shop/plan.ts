@@ -1,4 +1,4 @@
-/** What all runs of the shop share, and their times from the end of the warm-up. */
+/** The settings that all runs of the shop benchmark share. Times are measured from the end of the warm-up. */
 
 import { type Catalogue, catalogueFor } from './catalogue.ts'
 import type { ShopBenchOptions } from './options.ts'
@@ -7,12 +7,14 @@ export interface Plan {
   readonly catalogue: Catalogue
   readonly customers: number
   readonly memoryBytes: number
-  /** For databases, configurations and logs. */
+  /** The folder for databases, configuration files and logs. */
   readonly folder: string
   readonly shopPorts: readonly number[]
   readonly nodePorts: readonly number[]
   readonly redisPorts: readonly number[]
-  /** The whole run of a peer, and the part of that of ringcache which is compared with it. */
+  /**
+   * The length of each run on BentoCache. The equally long first part of the ringcache run is compared with those runs.
+   */
   readonly comparedMs: number
   readonly killMs: number
   readonly restartMs: number

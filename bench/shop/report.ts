@@ -15,10 +15,16 @@ export interface Goal {
 }
 
 const RESIDENT_MAX = 1.15
-/** Share of the limit by which the peak of the last quarter may exceed that of the first. */
+/**
+ * The allowed growth of peak resident memory from the first to the last quarter of the run, as a fraction of the memory
+ * limit.
+ */
 const GROWTH_MAX = 0.05
 const HIT_RATIO_GAP_MAX = 0.02
-/** `speedMin`: the goal for the requests/s of ringcache, as a multiple of the peer's. */
+/**
+ * The Redis setups that ringcache is compared with. `speedMin` is the goal for ringcache's requests per second, as a
+ * multiple of the setup's rate.
+ */
 export const PEERS: Readonly<Record<PeerCopies, { readonly title: string; readonly speedMin: number }>> = {
   1: { title: 'Redis, 1 copy', speedMin: 0.8 },
   3: { title: 'Redis, 3 copies', speedMin: 1 },

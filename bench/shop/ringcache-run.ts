@@ -1,4 +1,7 @@
-/** The shop on ringcache: a calm part, then a kill, a restart and a join, all under load. */
+/**
+ * Runs the shop on ringcache under constant load: first without failures, and then while a node is killed, that node
+ * restarts, and a new node joins.
+ */
 
 import { setTimeout as sleep } from 'node:timers/promises'
 import { connect } from '../../src/client/connect.ts'
@@ -13,9 +16,12 @@ import type { Fault } from './witness.ts'
 
 export interface Sample {
   readonly ms: number
-  /** Of each node; 0 while it does not run. */
+  /** The resident memory of each node, or 0 for a node that is not running. */
   readonly residentBytes: readonly number[]
-  /** Entries of the region `pages` and their bytes, each counted once. 0 if a node did not answer. */
+  /**
+   * The number and total size of the entries in the region `pages`, without replicas. Both values are 0 if a node did
+   * not answer.
+   */
   readonly pages: number
   readonly pageBytes: number
 }
@@ -27,9 +33,12 @@ export interface RingcacheResult {
   readonly examples: readonly string[]
   readonly events: readonly string[]
   readonly samples: readonly Sample[]
-  /** The most pages that the cluster held before the join, and after it. */
+  /** The samples with the most cached pages, with three nodes and after the fourth node has joined. */
   readonly capacity: { readonly three: Sample; readonly four: Sample }
-  /** Of one LRU with that capacity, and of one that has all of `memory.limit` for pages. */
+  /**
+   * The hit ratio of an ideal LRU cache with the measured `capacity`. `limitHitRatio` assumes instead that all of
+   * `memory.limit` holds pages.
+   */
   readonly idealHitRatio: number
   readonly limitHitRatio: number
 }

@@ -1,4 +1,7 @@
-/** One process of the shop. Arguments: the cache, its own port, the database, and the ports of the cache's servers. */
+/**
+ * One process of the shop. The arguments are the name of the cache, the HTTP port, the database file, and the ports of
+ * the cache's servers.
+ */
 
 import { createServer } from 'node:http'
 import { createShop } from '../../examples/shop/app.ts'
@@ -28,6 +31,6 @@ const server = createServer((request, response) => {
   if (request.url === '/counts') response.end(JSON.stringify({ queries: database.queries, renders }))
   else shop(request, response)
 })
-// Connections stay open, so that none ends just when a request is sent on it.
+// Never close idle connections, so that a connection cannot close just as a request is sent on it.
 server.keepAliveTimeout = 0
 server.listen(Number(port), '127.0.0.1')
