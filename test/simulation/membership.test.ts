@@ -1,4 +1,7 @@
-/** Verdicts of whole clusters on virtual time: how fast, how sure, and that nobody is wronged. */
+/**
+ * Tests failure detection by gossip on virtual time: how quickly a node is declared dead, whether its death is proven,
+ * and that no healthy node is declared dead.
+ */
 
 import { describe, expect, it } from 'vitest'
 import { GossipCluster } from './harness/gossip-cluster.ts'
@@ -6,7 +9,7 @@ import { GossipCluster } from './harness/gossip-cluster.ts'
 const SIZES = [3, 4, 5, 7]
 
 describe('a killed process', () => {
-  it.each(SIZES)('is proven dead at every other of %i nodes within 100 ms', async (size) => {
+  it.each(SIZES)('in a cluster of %i nodes is proven dead on all other nodes within 100 ms', async (size) => {
     for (let seed = 1; seed <= 5; seed++) {
       const cluster = await GossipCluster.started(size, seed)
       await cluster.time.advance(137 * seed)
@@ -21,7 +24,7 @@ describe('a killed process', () => {
     }
   })
 
-  it('is dead after the suspicion, but not proven so, for the only one that is left', async () => {
+  it('is declared dead after the suspicion timeout, but not proven dead, if only one other node is left', async () => {
     const cluster = await GossipCluster.started(2)
     cluster.kill(cluster.node(2))
     await cluster.time.advance(1900)
@@ -31,7 +34,7 @@ describe('a killed process', () => {
     expect(cluster.losses).toMatchObject([{ nodeId: 'n2', verdict: 'dead', proven: false }])
   })
 
-  it('that is started again at once is proven dead by its successor, which is alive', async () => {
+  it('that is restarted at once is proven dead by its new incarnation, which counts as alive', async () => {
     for (let seed = 1; seed <= 5; seed++) {
       const cluster = await GossipCluster.started(3, seed)
       const victim = cluster.node(3)
@@ -50,7 +53,7 @@ describe('a killed process', () => {
     }
   })
 
-  it('of a machine that lost its power is dead in about three seconds, and proven by its restart', async () => {
+  it('on a machine that lost power is declared dead in about three seconds, and proven dead by its restart', async () => {
     const cluster = await GossipCluster.started(3)
     const victim = cluster.node(3)
     const first = victim.incarnation
@@ -70,7 +73,7 @@ describe('a killed process', () => {
 })
 
 describe('a hung process', () => {
-  it.each(SIZES)('among %i nodes is given up after about three seconds, without proof', async (size) => {
+  it.each(SIZES)('among %i nodes is declared dead after about three seconds, but not proven dead', async (size) => {
     for (let seed = 1; seed <= 4; seed++) {
       const cluster = await GossipCluster.started(size, seed)
       const hung = cluster.node(2)
@@ -88,7 +91,7 @@ describe('a hung process', () => {
     }
   })
 
-  it('that goes on after it was given up contradicts, and is alive again', async () => {
+  it('that resumes after it was declared dead refutes the verdict and counts as alive again', async () => {
     const cluster = await GossipCluster.started(3)
     const hung = cluster.node(2)
     hung.host.pause()
@@ -104,7 +107,7 @@ describe('a hung process', () => {
     expect(cluster.node(1).gossip?.counters.deathsRefuted).toBe(1)
   })
 
-  it.each(SIZES)('for two seconds, one of %i, wrongs nobody and is declared dead by nobody', async (size) => {
+  it.each(SIZES)('among %i nodes that resumes after two seconds suspects no other node and is not declared dead', async (size) => {
     for (let seed = 1; seed <= 6; seed++) {
       const cluster = await GossipCluster.started(size, seed)
       const stalled = cluster.node(1)
@@ -121,13 +124,14 @@ describe('a hung process', () => {
     }
   })
 
-  it('whose contradiction waits to be read at a node that stalled shortly is not given up there', async () => {
+  it('is not declared dead by a briefly stalled node that has received its refutation but not yet read it', async () => {
     const cluster = await GossipCluster.started(3)
     const [judge, accused] = [cluster.node(1), cluster.node(2)]
     accused.host.pause()
     while (cluster.view(judge, accused)?.verdict !== 'suspect') await cluster.time.advance(1)
     const suspectMs = cluster.changes.find(({ seenBy }) => seenBy === 'n1')?.atMs ?? 0
-    // The suspicion runs out after 2,000 ms, while the judge stands still; the timer then comes before the socket.
+    // Pause `judge` just before the suspicion expires at 2,000 ms. When `judge` resumes, the timer fires before the
+    // socket is read.
     await cluster.time.advance(suspectMs + 1850 - cluster.time.monotonicMs())
     accused.host.resume()
     judge.host.pause()
@@ -138,7 +142,7 @@ describe('a hung process', () => {
     cluster.expectAlive(judge, accused)
   })
 
-  it('tells the others of its lag', async () => {
+  it('reports its event-loop lag to the other nodes after it resumes', async () => {
     const cluster = await GossipCluster.started(3)
     cluster.node(1).host.pause()
     await cluster.time.advance(900)
@@ -151,8 +155,8 @@ describe('a hung process', () => {
   })
 })
 
-describe('a cut', () => {
-  it.each([3, 5])('between two of %i nodes that both reach the others leaves both alive', async (size) => {
+describe('a network cut', () => {
+  it.each([3, 5])('between two of %i nodes gets neither node suspected while both reach the other nodes', async (size) => {
     for (let seed = 1; seed <= 4; seed++) {
       const cluster = await GossipCluster.started(size, seed)
       cluster.cutBoth(cluster.node(1), cluster.node(2))
@@ -161,14 +165,14 @@ describe('a cut', () => {
     }
   })
 
-  it('in one direction leaves both alive too', async () => {
+  it('in only one direction gets neither node suspected', async () => {
     const cluster = await GossipCluster.started(3)
     cluster.network.cut('n1', 'n2')
     await cluster.time.advance(20_000)
     expect(cluster.changes).toEqual([])
   })
 
-  it('around a node makes it dead for the others and them for it, and all are alive when it heals', async () => {
+  it('that isolates a node makes both sides declare each other dead until it heals', async () => {
     const cluster = await GossipCluster.started(5)
     const lonely = cluster.node(3)
     for (const node of cluster.nodes) if (node !== lonely) cluster.cutBoth(node, lonely)
@@ -185,7 +189,7 @@ describe('a cut', () => {
 })
 
 describe('a node that leaves', () => {
-  it('is known to have left, at once and everywhere, and is not dead', async () => {
+  it('is immediately seen by all other nodes as having left, not as dead', async () => {
     const cluster = await GossipCluster.started(5)
     const leaver = cluster.node(4)
     const before = cluster.time.monotonicMs()
@@ -214,7 +218,7 @@ describe('a node that leaves', () => {
     expect(await Promise.race([left, 'waiting'])).toBe('acknowledged')
   })
 
-  it('waits a second at most for those that do not hear', async () => {
+  it('waits at most one second for nodes that do not acknowledge its departure', async () => {
     const cluster = await GossipCluster.started(3)
     cluster.node(2).host.pause()
     const before = cluster.time.monotonicMs()
@@ -224,9 +228,9 @@ describe('a node that leaves', () => {
 })
 
 describe('a bad network', () => {
-  it('that delays every fifth frame wrongs nobody', async () => {
+  it('that delays every fifth frame causes no node to be declared dead', async () => {
     for (let seed = 1; seed <= 12; seed++) {
-      // A lost packet costs a retransmission: 10 to 50 times the latency.
+      // A slow frame models a lost packet, whose retransmission takes 10 to 50 times the latency.
       const network = { latencyMinMs: 0.5, latencyMaxMs: 6, slowShare: 0.2 }
       const cluster = await GossipCluster.started(3 + (seed % 5), seed, network)
       await cluster.time.advance(20_000)
@@ -235,8 +239,8 @@ describe('a bad network', () => {
   })
 })
 
-describe('what else gossip carries', () => {
-  it('who has an earlier topology learns who has a later one, and of two with the same epoch', async () => {
+describe('other uses and the cost of gossip', () => {
+  it('a node learns which peers have a newer topology, or a different topology with the same epoch', async () => {
     const cluster = await GossipCluster.started(3)
     cluster.node(2).gossip?.setTopology(7, 0xabc)
     await cluster.time.advance(2000)
@@ -251,7 +255,7 @@ describe('what else gossip carries', () => {
     expect(cluster.node(1).ahead.length).toBeGreaterThan(0)
   })
 
-  it('a process that the topology names and nobody has met is given up', async () => {
+  it('a process that is listed in the topology but has never answered is declared dead', async () => {
     const cluster = new GossipCluster(3)
     cluster.startNode(cluster.node(1))
     cluster.startNode(cluster.node(2))
@@ -261,7 +265,7 @@ describe('what else gossip carries', () => {
     await cluster.time.advance(6000)
     expect(cluster.losses.every(({ nodeId, proven }) => nodeId === 'n3' && !proven)).toBe(true)
     expect(cluster.losses.length).toBeGreaterThan(0)
-    // Somebody else has its place: the one that was expected is gone for certain.
+    // Start a different incarnation of the node, which proves that the expected incarnation is dead.
     cluster.startNode(cluster.node(3))
     await cluster.time.advance(3000)
     expect(cluster.view(cluster.node(1), cluster.node(3), absent.incarnation)).toMatchObject({
@@ -270,7 +274,7 @@ describe('what else gossip carries', () => {
     })
   })
 
-  it('a quiet cluster sends little: a probe and its ack per node and interval', async () => {
+  it('an idle cluster sends only one probe and one ack per node and interval', async () => {
     const cluster = await GossipCluster.started(3)
     let frames = 0
     await cluster.time.advance(10_000)

@@ -1,4 +1,4 @@
-/** Messages of channels on a cluster whose nodes fail. */
+/** Tests publishing and subscribing on a cluster whose nodes fail. */
 
 import { afterEach, expect, it } from 'vitest'
 import type { Cache } from '../../src/client/cache.ts'
@@ -39,7 +39,7 @@ it('a subscription gets every message once and in order, whichever node its chan
   expect(all).toHaveLength(numbers.length * CHANNELS.length)
 })
 
-it('it goes on after the death of a node, and tells that messages may be missing', async () => {
+it('a subscription continues after a node dies, and reports that messages may have been missed', async () => {
   const [publisher, subscriber] = await open(2)
   let missed = 0
   const seen: unknown[] = []
@@ -64,7 +64,7 @@ it('it goes on after the death of a node, and tells that messages may be missing
   expect(seen.sort()).toEqual(CHANNELS.map((channel) => `${channel} after`).sort())
 })
 
-it('a subscription to a pattern is told what it missed, though some of its channels stay out of reach', async () => {
+it('a pattern subscription reports missed messages even while some of its channels stay unreachable', async () => {
   const [publisher, subscriber] = await open(3)
   const [dead, ...others] = cluster.nodes as [TestNode, TestNode, TestNode]
   let missed = 0
@@ -129,7 +129,7 @@ async function publishToAll(publisher: Pick<Cache, 'publish'>, message: string):
   return counts.reduce((sum, count) => sum + count)
 }
 
-it('a handler is not called before subscribe has resolved, and then gets what came early', async () => {
+it('a handler gets messages that arrived before subscribe resolved only after it has resolved', async () => {
   const [publisher, subscriber] = await open(5)
   const events: string[] = []
   const { goLive } = await subscribeSlowly(subscriber, events)
@@ -144,7 +144,7 @@ it('a handler is not called before subscribe has resolved, and then gets what ca
 it.each([
   ['a connection broke', () => cluster.network.reset('subscriber', primaryOfSome().nodeId)],
   ['a node died', () => cluster.killNode(primaryOfSome())],
-])('a subscription that got messages early is told after them that %s meanwhile', async (_, fault) => {
+])('a pending subscription delivers its buffered messages and then reports a gap if %s', async (_, fault) => {
   const [publisher, subscriber] = await open(6)
   const events: string[] = []
   const { goLive } = await subscribeSlowly(subscriber, events)
@@ -158,7 +158,7 @@ it.each([
   expect(gaps).toBe(1)
 })
 
-it('a subscription that got messages early is told that its region was replaced meanwhile', async () => {
+it('a pending subscription with buffered messages reports a gap if its region was dropped and recreated', async () => {
   cluster = await createTestCluster({ nodes: 3, seed: 8, regions: [{}, { name: 'short' }] })
   const publisher = (await cluster.connect()).region('short')
   const subscriber = (await cluster.connect({}, 'subscriber')).region('short')
@@ -179,7 +179,7 @@ it('a subscription that got messages early is told that its region was replaced 
   expect(gaps).toBe(1)
 })
 
-it('a subscription that got nothing early is not told that a node died meanwhile', async () => {
+it('a pending subscription without buffered messages reports no gap if a node dies', async () => {
   const [, subscriber] = await open(7)
   const events: string[] = []
   const { goLive } = await subscribeSlowly(subscriber, events)
@@ -189,7 +189,7 @@ it('a subscription that got nothing early is not told that a node died meanwhile
   expect(events).toEqual(['live'])
 })
 
-it('a subscription that ends while it is cut off counts that as a gap', async () => {
+it('a subscription that is closed while its client is cut off counts a gap', async () => {
   const [publisher, subscriber] = await open(4)
   const [whole, broken] = await cluster.run(
     Promise.all(['channel-1', 'channel-1'].map((channel) => subscriber.subscribe(channel))),

@@ -1,4 +1,7 @@
-/** A cluster serves while most of its voters run, even if the others stay away or a link stays cut. */
+/**
+ * Tests that a cluster serves while a majority of its voters run, even if the other voters stay down or a link stays
+ * cut.
+ */
 
 import { describe, expect, it, vi } from 'vitest'
 import type { NodeCore } from '../../src/node/node-core.ts'
@@ -15,7 +18,7 @@ function setLink(cluster: ScriptedCluster, how: 'cut' | 'heal', a: TestNode, b: 
 }
 
 describe('the voters', () => {
-  it('stay three while a node is away for long, so that it can stand in for the next one that dies', async () => {
+  it('keep a long-absent node among their three, so that its return restores the majority after another crash', async () => {
     const cluster = await ScriptedCluster.start()
     await cluster.fill(['key'], 'value')
     cluster.killNode(cluster.node(0))
@@ -26,14 +29,14 @@ describe('the voters', () => {
     expect(await cluster.read(['key'])).toEqual(['value'])
   })
 
-  it('get a fourth before they lose one that stays away', async () => {
+  it('add a fourth node before they remove a voter that stays down', async () => {
     const cluster = await ScriptedCluster.start({ nodes: 4 })
     cluster.killNode(cluster.node(0))
     await cluster.waitFor(() => !votersOf(cluster).includes('node-1'), 45_000)
     expect(votersOf(cluster)).toEqual(['node-2', 'node-3', 'node-4'])
   })
 
-  it('do not follow a late proposal to remove one of three', async () => {
+  it('ignore an outdated proposal that would reduce them from three to two', async () => {
     const cluster = await ScriptedCluster.start()
     for (const { nodeId, diskId } of cluster.record.voters)
       cluster.node(2).core?.control.propose({ kind: 'VoterRemoved', nodeId, diskId })
@@ -45,7 +48,7 @@ describe('the voters', () => {
 describe('a link that stays cut', () => {
   const two = { node: { partitionCount: 1, replicationFactor: 2 } }
 
-  it('does not keep a partition with two copies from taking writes', async () => {
+  it('does not keep a partition with two copies from accepting writes', async () => {
     const cluster = await ScriptedCluster.start(two)
     const [primary, follower] = cluster.replicas()
     setLink(cluster, 'cut', primary, follower)
@@ -58,7 +61,7 @@ describe('a link that stays cut', () => {
     expect(cluster.content(follower).size).toBe(1)
   })
 
-  it('costs the second copy only if the primary has reached the voters all the time', async () => {
+  it('makes a primary drop its only follower only if the primary could reach the voters the whole time', async () => {
     const cluster = await ScriptedCluster.start(two)
     const [primary, follower] = cluster.replicas()
     const third = cluster.nodes.find((node) => node !== primary && node !== follower) as TestNode
@@ -71,7 +74,7 @@ describe('a link that stays cut', () => {
     expect(propose.mock.calls.map(([{ kind }]) => kind)).not.toContain('InSyncShrunk')
   })
 
-  it('does not keep a new primary waiting for a member that it can do without', async () => {
+  it('does not keep a new primary waiting for a replica that the takeover does not need', async () => {
     const cluster = await ScriptedCluster.start({ node: { partitionCount: 1 } })
     await cluster.fill(['key'], 'value')
     const [former, next, third] = cluster.replicas()
@@ -84,7 +87,7 @@ describe('a link that stays cut', () => {
     expect(cluster.replicas()).not.toContain(third)
   })
 
-  it('keeps a new primary waiting for a member that alone may have an acknowledged write', async () => {
+  it('keeps a new primary waiting for a replica that may hold the only copy of an acknowledged write', async () => {
     const cluster = await ScriptedCluster.start({ node: { partitionCount: 1 } })
     const [former, a, b] = cluster.replicas()
     setLink(cluster, 'cut', a, b)

@@ -13,7 +13,7 @@ function numbered(prefix: string, count: number): string[] {
 }
 
 describe('near caches at their limits', () => {
-  it('learn of changes after a client left too many of them unread', async () => {
+  it('still learn of changes after a paused client has left too many notifications unread', async () => {
     cluster = await createTestCluster({ nodes: 1, seed: 1, node: { partitionCount: 1 } })
     const other = await cluster.connect({}, 'other')
     const idle = await cluster.connect({ nearCache: { maxEntries: 20_000 } }, 'idle')
@@ -35,8 +35,9 @@ describe('near caches at their limits', () => {
     expect(keys.filter((key) => idle.peek(key) !== undefined)).toEqual(['k0'])
   })
 
-  it('keep what a client reads, however much of it changes', async () => {
-    // No frame is slow, since a confirmation that is 64 KiB of changes late does empty the near cache.
+  it('keep the entries that a client reads, however often these entries change', async () => {
+    // Disable slow frames, because the near cache is emptied by design if the client's confirmation lags 64 KiB of
+    // changes behind.
     cluster = await createTestCluster({ nodes: 1, network: { slowShare: 0 } })
     const near = await cluster.connect({ nearCache: { mode: 'update' }, compression: false })
     const other = await cluster.connect({ compression: false }, 'other')
@@ -52,7 +53,7 @@ describe('near caches at their limits', () => {
     expect(events).not.toContain('flush')
   })
 
-  it('report all keys that are read, so that their nodes keep them', async () => {
+  it('report all keys that are read, so that the nodes do not evict these keys', async () => {
     cluster = await createTestCluster({ nodes: 1, seed: 3, regions: [{ maxEntries: 2000 }] })
     const near = await cluster.connect({ nearCache: true })
     const other = await cluster.connect({}, 'other')
@@ -67,7 +68,7 @@ describe('near caches at their limits', () => {
     expect(hot.filter((key) => near.peek(key) === undefined)).toEqual([])
   })
 
-  it('drop what they keep of a region that is dropped, and created again', async () => {
+  it('discard their entries of a region that is dropped and created again', async () => {
     cluster = await createTestCluster({ nodes: 3, seed: 4, regions: [{}, { name: 'short' }] })
     const near = await cluster.connect({ nearCache: true })
     const other = await cluster.connect({}, 'other')

@@ -8,7 +8,7 @@ let cluster: TestCluster
 
 afterEach(() => cluster.close())
 
-/** A client with a near cache, and one without on another machine. */
+/** Starts a cluster, and returns a client with a near cache and a client without a near cache on another machine. */
 async function pair(seed: number, near: ConnectOptions['nearCache'] = true): Promise<[Cache, Cache]> {
   cluster = await createTestCluster({ nodes: 3, seed })
   return [await cluster.connect({ nearCache: near }), await cluster.connect({}, 'other')]
@@ -17,7 +17,7 @@ async function pair(seed: number, near: ConnectOptions['nearCache'] = true): Pro
 const run = <T>(promise: Promise<T>): Promise<T> => cluster.run(promise)
 
 describe('a near cache', () => {
-  it('answers without the cluster, and learns of changes by others', async () => {
+  it('answers reads locally, and learns of changes by other clients', async () => {
     const [near, other] = await pair(1)
     await run(other.set('a', { n: 1 }))
     expect(near.peek('a')).toBeUndefined()
@@ -30,7 +30,7 @@ describe('a near cache', () => {
     expect(near.peek('a')).toEqual({ n: 2 })
   })
 
-  it('keeps the first answer of each node', async () => {
+  it('caches even the first response that it gets from each node', async () => {
     const [, other] = await pair(18)
     const keys = Array.from({ length: 20 }, (_, i) => `k${i}`)
     await run(other.mset(keys.map((key) => [key, 1] as const)))
@@ -39,7 +39,7 @@ describe('a near cache', () => {
     expect(keys.filter((key) => near.peek(key) === undefined)).toEqual([])
   })
 
-  it('keeps that there is no entry, until there is one', async () => {
+  it('remembers that a key is absent until the key is written', async () => {
     const [near, other] = await pair(2)
     expect(await run(near.get('none'))).toBeUndefined()
     expect(await run(near.has('none'))).toBe(false)
@@ -60,7 +60,7 @@ describe('a near cache', () => {
     ['atomic', (cache: Cache) => cache.atomic().set('{k}', 4).execute()],
     ['clear', (cache: Cache) => cache.clear()],
     ['invalidateTags', (cache: Cache) => cache.invalidateTags('t')],
-  ])('drops what %s changes, by others and by itself', async (_name, change) => {
+  ])('drops the entries that %s changes, whether its own client or another client makes the call', async (_name, change) => {
     const [near, other] = await pair(3)
     for (const by of [other, near]) {
       await run(other.delete('{k}n'))
@@ -77,7 +77,7 @@ describe('a near cache', () => {
     }
   })
 
-  it('returns what the same client wrote before, awaited or not', async () => {
+  it("returns its client's earlier write, even if that write was not awaited", async () => {
     const [near] = await pair(4)
     await run(near.set('a', 1))
     await run(near.get('a'))
@@ -89,7 +89,7 @@ describe('a near cache', () => {
     expect(await run(near.get('a'))).toBeUndefined()
   })
 
-  it('ends entries with their time to live', async () => {
+  it('expires entries when their time to live ends', async () => {
     const [near, other] = await pair(5)
     await run(other.set('a', 1, { ttl: 1000 }))
     await run(near.get('a'))
@@ -99,7 +99,7 @@ describe('a near cache', () => {
     expect(near.peek('a')).toBeUndefined()
   })
 
-  it('is trusted for as long as it is read, and no longer than maxStaleness without its node', async () => {
+  it('stays valid while it is being read, but for at most maxStaleness after losing contact with the node', async () => {
     const [near, other] = await pair(6, { maxStaleness: 2000 })
     await run(other.set('a', 1))
     await run(near.get('a'))
@@ -114,7 +114,7 @@ describe('a near cache', () => {
     expect(near.peek('a')).toBeUndefined()
   })
 
-  it('starts to ask again after it was idle, and trusts all that it kept', async () => {
+  it('revalidates its entries with the node on the first read after an idle period', async () => {
     const [near, other] = await pair(7, { maxStaleness: 1000 })
     await run(other.mset({ a: 1, b: 2 }))
     await run(near.mget(['a', 'b']))
@@ -124,7 +124,7 @@ describe('a near cache', () => {
     expect(near.peek('a')).toBe(1)
   })
 
-  it('gives each caller a copy, or one frozen or shared object', async () => {
+  it('returns a copy, a frozen object or a shared object, depending on the values option', async () => {
     const [copies, other] = await pair(8)
     const [frozen, shared] = [
       await cluster.connect({ nearCache: { values: 'frozen' } }, 'two'),
@@ -151,7 +151,7 @@ describe('a near cache', () => {
     expect(shared.peek('a')).toBe(shared.peek('a'))
   })
 
-  it('gets new values instead of dropping the old ones in the mode update', async () => {
+  it('in update mode receives new values instead of dropping the old values', async () => {
     const [near, other] = await pair(9, { mode: 'update' })
     await run(other.mset({ a: { n: 1 }, b: 'x' }))
     await run(near.mget(['a', 'b']))
@@ -173,7 +173,7 @@ describe('a near cache', () => {
     expect(near.peek('a')).toBeUndefined()
   })
 
-  it('does not take a new value for fresh that arrives after its time to live', async () => {
+  it('does not treat a pushed value as fresh if it arrives after its time to live has ended', async () => {
     const [near, other] = await pair(15, { mode: 'update' })
     await run(other.set('a', 1))
     await run(near.get('a'))
@@ -186,7 +186,7 @@ describe('a near cache', () => {
     expect(near.peek('a')).toBeUndefined()
   })
 
-  it('tells of what it dropped, and why', async () => {
+  it('emits an invalidation event with the dropped key or tag and the source of the change', async () => {
     const [near, other] = await pair(10)
     const events: Invalidation[] = []
     const stop = near.on('invalidation', (what) => events.push(what))
@@ -209,7 +209,7 @@ describe('a near cache', () => {
     expect(events).toEqual([])
   })
 
-  it('tells once of what concerns many entries, and nothing of what it does not keep', async () => {
+  it('emits one event for a tag invalidation or a clear, and none if it holds no affected entry', async () => {
     const [near, other] = await pair(16, { maxStaleness: 2000 })
     const events: Invalidation[] = []
     near.on('invalidation', (what) => events.push(what))
@@ -235,7 +235,7 @@ describe('a near cache', () => {
     expect(events).toEqual([])
   })
 
-  it('tells that nobody knows what became of its entries, once it does not use them any more', async () => {
+  it('emits a flush event after a lost connection, once its entries have exceeded maxStaleness', async () => {
     const [near] = await pair(17, { maxStaleness: 2000 })
     const events: unknown[] = []
     near.on('invalidation', ({ kind }) => events.push([kind, near.peek('a')]))
@@ -249,7 +249,7 @@ describe('a near cache', () => {
     expect(events).toEqual([['flush', undefined]])
   })
 
-  it('answers getOrSet, and is filled by it', async () => {
+  it('is filled by getOrSet, and answers later getOrSet calls', async () => {
     const [near, other] = await pair(11)
     let loads = 0
     const load = (): number => ++loads
@@ -259,13 +259,13 @@ describe('a near cache', () => {
     await run(other.delete('a'))
     await cluster.time.advance(5)
     expect(await run(near.getOrSet('a', load))).toBe(2)
-    // Until its node notices, the loader is not asked: the near cache answers.
+    // Right after the client is cut off from the nodes, the near cache still answers and the loader is not called.
     await run(near.getOrSet('a', load))
     for (const node of cluster.nodes) cluster.network.cut(node.nodeId, 'app')
     expect(await run(near.getOrSet('a', load))).toBe(2)
   })
 
-  it('goes on to answer getOrSet while another client refreshes the entry', async () => {
+  it('keeps answering getOrSet while another client refreshes the entry', async () => {
     const [near, other] = await pair(19)
     const options = { ttl: 10_000, refreshAhead: 1 }
     await run(near.getOrSet('a', () => 1, options))
@@ -287,7 +287,7 @@ describe('a near cache', () => {
     expect(await run(near.getOrSet('a', () => 2))).toBe(3)
   })
 
-  it('asks the node for reads that want more', async () => {
+  it('is bypassed by linearizable reads and by reads with maxStaleness: 0, tags or allowStale', async () => {
     const [near, other] = await pair(12)
     await run(other.set('a', 1))
     await run(near.get('a'))
@@ -303,7 +303,7 @@ describe('a near cache', () => {
       await expect(run(near.get('a', { ...options, timeout: 100 }))).rejects.toThrow(/TIMEOUT|time/)
   })
 
-  it('keeps within its limits', async () => {
+  it('stays within maxEntries and maxBytes', async () => {
     const [near, other] = await pair(13, { maxEntries: 5 })
     const keys = Array.from({ length: 20 }, (_, i) => `k${i}`)
     await run(other.mset(keys.map((key) => [key, key] as const)))
@@ -319,7 +319,7 @@ describe('a near cache', () => {
     expect(keys.filter((key) => small.peek(key) !== undefined).length).toBeLessThan(10)
   })
 
-  it('keeps entries in the cluster that only it reads', async () => {
+  it('keeps the cluster from evicting an entry that is read only from the near cache', async () => {
     cluster = await createTestCluster({ nodes: 3, seed: 14, regions: [{ maxEntries: 300 }] })
     const near = await cluster.connect({ nearCache: true })
     const other = await cluster.connect({}, 'other')
@@ -341,7 +341,7 @@ describe('a near cache of a coherent region', () => {
     return [await cluster.connect({ nearCache: true }), await cluster.connect({}, 'other')]
   }
 
-  it('never answers with what a write has replaced', async () => {
+  it('never returns a value that an acknowledged write has replaced', async () => {
     const [near, other] = await coherent(20)
     await run(other.set('a', 1))
     for (let i = 2; i < 50; i++) {
@@ -352,7 +352,7 @@ describe('a near cache of a coherent region', () => {
     }
   })
 
-  it('holds up a write for a second at most when a client hangs, and the next one not at all', async () => {
+  it('delays one write by at most a second when its client hangs, and does not delay the next write', async () => {
     const [near, other] = await coherent(21)
     await run(other.set('a', 1))
     await run(near.get('a'))
@@ -373,7 +373,7 @@ describe('a near cache of a coherent region', () => {
     expect(cluster.time.monotonicMs() - againMs).toBeLessThan(100)
   })
 
-  it('holds up no write once the client was closed', async () => {
+  it('delays no write after its client was closed', async () => {
     const [near, other] = await coherent(24)
     await run(other.set('a', 1))
     await run(near.get('a'))
@@ -384,7 +384,7 @@ describe('a near cache of a coherent region', () => {
   })
 
   it.each(['has no lease', 'has a lease and hangs'])(
-    'is not held up when another region is cleared at a client that %s',
+    'delays no write when a non-coherent region is cleared that is cached by a client that %s',
     async (state) => {
       const regions = [{ coherent: true }, { name: 'plain' }]
       cluster = await createTestCluster({ nodes: 3, seed: 25, node: { partitionCount: 1 }, regions })
@@ -406,7 +406,7 @@ describe('a near cache of a coherent region', () => {
     },
   )
 
-  it('goes on after its primary was killed, and never returns to an older value', async () => {
+  it('keeps working after the primary was killed, and never returns an older value', async () => {
     const [near, other] = await coherent(22)
     await run(other.set('a', 1))
     await run(near.get('a'))
@@ -416,7 +416,7 @@ describe('a near cache of a coherent region', () => {
     expect(await run(near.get('a', { timeout: 10_000 }))).toBe(2)
   })
 
-  it('drops what has expired before anybody learns of it', async () => {
+  it('drops an expired entry before any other client can see that it has expired', async () => {
     const [near, other] = await coherent(23)
     cluster.clientHost('app').setClockRate(0.95)
     await run(other.set('a', 1, { ttl: 20_000 }))

@@ -1,4 +1,4 @@
-/** Applications outlive a cluster that is created anew at the same addresses. */
+/** Tests that clients keep working when their cluster is replaced by a new cluster at the same addresses. */
 
 import { describe, expect, it, onTestFinished } from 'vitest'
 import type { Change } from '../../src/client/watching/watch.ts'
@@ -21,13 +21,16 @@ async function createAnew(cluster: TestCluster): Promise<void> {
   await cluster.waitFor(() => cluster.isServing())
 }
 
-/** A cluster whose nodes get the options that `changed` has when they start. */
+/**
+ * Starts a cluster whose nodes read their options from `changed` at every start, so that a test can change the options
+ * between starts.
+ */
 async function changeable(changed: Record<string, Partial<NodeOptions>>) {
   return openOwnCluster({}, { eachNode: (nodeId) => ({ ...changed['all'], ...changed[nodeId] }) })
 }
 
-describe('a client whose cluster is created anew', () => {
-  it.for([1, 3])('goes on with the new one within a call, with %i nodes', async (nodes) => {
+describe('a client whose cluster is replaced by a new cluster', () => {
+  it.for([1, 3])('switches to the new cluster within a single call (%i nodes)', async (nodes) => {
     const { cluster, cache, run, connect } = await openOwnCluster({ nodes: ['10.0.0.1:7401'] }, { nodes })
     let adoptions = 0
     cache.on('newCluster', () => adoptions++)
@@ -39,7 +42,7 @@ describe('a client whose cluster is created anew', () => {
     expect([adoptions, cache.status]).toEqual([1, 'connected'])
   })
 
-  it('recovers without a call, after a long outage, with other partitions and region numbers', async () => {
+  it('reconnects by itself after a long outage, even if the partition count and region ids have changed', async () => {
     const changed: Record<string, Partial<NodeOptions>> = {}
     const { cluster, cache, run, time, connect } = await changeable(changed)
     const regions = cluster.nodes[0]?.core?.options.regions.toReversed() ?? []
@@ -56,7 +59,7 @@ describe('a client whose cluster is created anew', () => {
     )
   })
 
-  it('refuses it with the option, and one of another name without', async () => {
+  it('refuses the new cluster if newCluster is refuse, or if the cluster has a different name', async () => {
     const changed: Record<string, Partial<NodeOptions>> = {}
     const { cluster, cache, failure, connect, time } = await changeable(changed)
     const refusing = await connect({ newCluster: 'refuse' })
@@ -73,7 +76,7 @@ describe('a client whose cluster is created anew', () => {
   })
 
   it.runIf(isFull)(
-    'stays with its cluster while that answers, also if a stray node is the first after an outage',
+    'stays with the old cluster while it is alive, even if a foreign node answers first after an outage',
     async () => {
       const changed: Record<string, Partial<NodeOptions>> = {}
       const { cluster, cache, run, time } = await changeable(changed)
@@ -96,7 +99,7 @@ describe('a client whose cluster is created anew', () => {
         cluster.network.reset('app', nodeId)
       }
       await time.advance(20_000)
-      // The others follow as soon as the stray node has answered.
+      // Make the other nodes reachable again as soon as the stray node has answered.
       cluster.network.onDelivery = (from, to) => {
         if (from === stray.nodeId && to === 'app')
           for (const { nodeId } of cluster.nodes) cluster.network.heal('app', nodeId)
@@ -107,7 +110,7 @@ describe('a client whose cluster is created anew', () => {
     },
   )
 
-  it('does not repeat a write that the old one may have applied, and sends one that was not sent', async () => {
+  it('does not retry a write that the old cluster may have applied, but sends a write that was still unsent', async () => {
     const { cluster, cache, run, failure, time, connect } = await openOwnCluster()
     const other = await connect()
     for (const { nodeId } of cluster.nodes) cluster.network.cut(nodeId, 'app')
@@ -128,7 +131,7 @@ describe('a client whose cluster is created anew', () => {
     expect(await run(cache.get('sent'))).toBeUndefined()
   })
 
-  it.runIf(isFull)('applies each write at most once under load, whenever the cluster ends', async () => {
+  it.runIf(isFull)('applies each write at most once under load, at whatever moment the old cluster dies', async () => {
     let interrupted = 0
     for (let seed = 1; seed <= 20; seed++) {
       const cluster = await createTestCluster({ seed })
@@ -156,10 +159,10 @@ describe('a client whose cluster is created anew', () => {
       const counts = new Map([...ends.keys()].map((key, i) => [key, values[i]]))
       expect(new Set(values), `seed ${seed}`).toEqual(new Set([undefined, 1]))
       const unknown = [...ends].filter(([, end]) => end !== 1)
-      // Each key that the new cluster holds is one that the old one did not get.
+      // No key may have been written to both clusters, so together they hold at most one entry per write.
       expect(inOld + entries(), `seed ${seed}`).toBeLessThanOrEqual(ends.size)
       expect(inOld + entries() + unknown.length, `seed ${seed}`).toBeGreaterThanOrEqual(ends.size)
-      // Now and then all answers are on their way when the cluster ends.
+      // Not every seed interrupts a write, because all responses may already be in flight when the cluster dies.
       if (unknown.length > 0) interrupted++
       for (const [key, end] of unknown)
         expect([end, counts.get(key)], `seed ${seed}`).toMatchObject([{ code: 'OUTCOME_UNKNOWN' }, undefined])
@@ -168,7 +171,7 @@ describe('a client whose cluster is created anew', () => {
     expect(interrupted).toBeGreaterThan(15)
   })
 
-  it('fails a condition with a version of the old one, although the numbers match', async () => {
+  it('fails a condition on a version from the old cluster, even if the version numbers match', async () => {
     const { cluster, cache, run } = await openOwnCluster({}, { nodes: 1 })
     const written = await run(cache.set('k', 'old'))
     const read = (await run(cache.getEntry('k')))?.version ?? written
@@ -183,7 +186,7 @@ describe('a client whose cluster is created anew', () => {
     expect(await run(cache.set('k', 'newer', { when }))).toMatchObject({ ok: true })
   })
 
-  it('empties its near cache, and keeps answers of the new one', async () => {
+  it('empties its near cache, and then caches values from the new cluster', async () => {
     const { cluster, cache, run, connect } = await openOwnCluster({ nearCache: { maxStaleness: '1m' } })
     const kinds: string[] = []
     await run(cache.set('k', 'old'))
@@ -200,7 +203,7 @@ describe('a client whose cluster is created anew', () => {
     expect(await run(cache.get('k'))).toBe('new')
   })
 
-  it('does not store a value that it began to load for the old one', async () => {
+  it('does not store a value whose load began under the old cluster', async () => {
     const { cluster, cache, run, connect, time } = await openOwnCluster({}, { nodes: 1 })
     const loads: ((value: string) => void)[] = []
     const load = () => new Promise<string>((resolve) => loads.push(resolve))
@@ -217,7 +220,7 @@ describe('a client whose cluster is created anew', () => {
     expect(await run(cache.get('k'))).toBe('new')
   })
 
-  it('tells the holders of locks, and gets higher fencing tokens', async () => {
+  it('reports its locks as lost, and gets higher fencing tokens from the new cluster', async () => {
     const { cluster, cache, run } = await openOwnCluster()
     for (let i = 0; i < 20; i++) await run(cache.withLock('account', () => {}))
     const before = await run(cache.lock('account', { ttl: '30s' }))
@@ -233,7 +236,7 @@ describe('a client whose cluster is created anew', () => {
     await run(after.extend())
   })
 
-  it('reports the gap to subscriptions and watches, which go on', async () => {
+  it('reports a gap to its subscriptions and watches, which then continue', async () => {
     const changed: Record<string, Partial<NodeOptions>> = {}
     const { cluster, cache, run, time, connect } = await changeable(changed)
     const received: Record<string, unknown[]> = { channel: [], pattern: [], key: [], keys: [] }
@@ -272,7 +275,7 @@ describe('a client whose cluster is created anew', () => {
       ).toEqual(['before', ...counts.flatMap((count) => ['missed', `with ${count}`])])
   })
 
-  it('reports write-behinds that were lost, and stores later ones over earlier ones', async () => {
+  it('reports lost write-behind writes, and its later writes still overwrite the rows stored earlier', async () => {
     const { cluster, cache, run } = await openOwnCluster(
       {},
       { regions: [{}, { name: 'carts', write: 'behind' }] },
@@ -293,7 +296,7 @@ describe('a client whose cluster is created anew', () => {
   })
 })
 
-it('a cluster with a founder of an earlier release counts fencing tokens as that release does', async () => {
+it('a cluster with a founding node of an earlier release numbers fencing tokens as that release does', async () => {
   const { cluster, cache, run } = await openOwnCluster(
     {},
     { eachNode: (nodeId) => (nodeId === 'node-2' ? { featureLevels: { min: 1, max: 6 } } : {}) },

@@ -1,7 +1,7 @@
 /**
- * Pages of Next.js that are made of shared, nested 'use cache' calls, under random invalidations and slow links.
+ * Tests Next.js pages that consist of shared, nested 'use cache' calls, under random invalidations and slow links.
  *
- * - A page that comes from the cache as fresh is as new as each invalidation that had ended when it was asked for.
+ * - A page that the cache serves as fresh reflects every invalidation that had completed when the page was requested.
  * - Once the invalidations and faults end, every page is cached again.
  */
 
@@ -25,7 +25,10 @@ interface Outcome {
   revalidate: number
 }
 
-/** Calls the handlers as Next.js 16.5 does. Its function returns the version of the data that a page shows. */
+/**
+ * Simulates a Next.js instance that calls the cache handlers as Next.js 16.5 does. The returned function requests a
+ * page and returns the version of the data that the page shows.
+ */
 async function instance(cluster: TestCluster, name: string, load: () => Promise<number>) {
   const cache = await cluster.connect({ timeout: '1s' }, name)
   const host = cluster.clientHost(name)
@@ -44,17 +47,18 @@ async function instance(cluster: TestCluster, name: string, load: () => Promise<
 
   async function generate(key: string, render: () => Promise<Outcome>) {
     const timestamp = host.monotonicMs()
-    // Each call names its own lifetime, so it inherits only the tags.
+    // Each 'use cache' call sets its own lifetime, so it inherits only the tags from nested calls.
     const outcome = { ...(await render()), revalidate: 3600 }
     const value = new ReadableStream<Uint8Array>({ start: (controller) => controller.close() })
-    // The version travels in a field that the handler only stores.
+    // Carry the data version in the field `stale`, which the handler stores without interpreting it.
     const entry = { ...outcome, value, timestamp, stale: outcome.version, expire: 3600 }
     return { outcome, written: Handler.set(key, Promise.resolve(entry)) }
   }
 
   /**
-   * Whoever makes a call while the same one is being read, rendered or written gets the result of that one.
-   * Only a dynamic request takes a stale hit of its own read, and renews it in the background.
+   * Simulates a 'use cache' call. If the same call is already being read, rendered or written, the caller shares its
+   * result. A stale hit is used only by a dynamic request that made the read itself, and is then renewed in the
+   * background.
    */
   function call(key: string, softTags: string[], render: () => Promise<Outcome>, isDynamic = false) {
     const joined = pending.get(key)
@@ -90,7 +94,7 @@ async function instance(cluster: TestCluster, name: string, load: () => Promise<
     if (hit?.cacheControl?.revalidate === false)
       return { isHit: true, version: Number(hit.value?.headers?.['version']) }
     const { version, tags, revalidate } = await nested(depth)
-    // Next.js fails the request otherwise.
+    // Next.js fails the request if `revalidate` is less than 1.
     expect(revalidate).toBeGreaterThanOrEqual(1)
     const headers = { version, 'x-next-cache-tags': [...tags, ...softTags].join(',') }
     await handler.set(path, { ...PAGE, headers }, LIFE)

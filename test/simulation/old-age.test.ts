@@ -1,4 +1,7 @@
-/** Clients that have made many writes, and clusters that have lost nodes, behave like new ones. */
+/**
+ * Tests that clients that have made many writes, and clusters that have lost nodes, behave like new clients and
+ * clusters.
+ */
 
 import { expect, it, onTestFinished } from 'vitest'
 import { createTestCluster, type TestCluster } from '../../src/testing/test-cluster.ts'
@@ -27,7 +30,10 @@ function tablesOf({ nodes }: TestCluster) {
   return nodes.flatMap(({ core }) => core?.dataPlane?.replicator.operations ?? [])
 }
 
-/** Sends the first node an increment that was first meant for another node. @returns the result, or NaN after a refusal */
+/**
+ * Sends the first node the retry of an increment that was originally addressed to another node.
+ * @returns the result, or NaN if the node refuses the increment
+ */
 async function retry(
   bench: ClusterBench,
   client: RawClient,
@@ -60,7 +66,7 @@ it.each(sized([MANY_WRITES], [60_000, 132_000, MANY_WRITES]))(
   },
 )
 
-it('retries of a forgotten session take effect once in any order, and followers get a watermark for them', async () => {
+it('retries from an expired session take effect once in any order, and all replicas get its watermark', async () => {
   const bench = await startBench()
   const client = await bench.client(0)
   const counters = [0, -1, 4, -65_535, 65_535].map((distance) => 2 ** 40 + distance)
@@ -70,7 +76,7 @@ it('retries of a forgotten session take effect once in any order, and followers 
   for (const table of tablesOf(bench.cluster)) expect(table.session(0, 1).watermark).toBe(2 ** 40 - 65_536)
 })
 
-it('followers accept a record whose session all nodes have forgotten during an outage', async () => {
+it('followers accept a log record whose client session has expired on all nodes during an outage', async () => {
   const bench = await startBench()
   const { cluster } = bench
   const client = await bench.client(0)
@@ -87,7 +93,7 @@ it('followers accept a record whose session all nodes have forgotten during an o
   expect(holders).toHaveLength(2)
 })
 
-it('the limit of other sessions on a stream counts only those in recent use', async () => {
+it('the limit on sessions that retry through one stream counts only recently used sessions', async () => {
   const bench = await startBench()
   const client = await bench.client(0)
   for (let session = 1; session <= 64; session++) await retry(bench, client, session, 1)
@@ -96,7 +102,7 @@ it('the limit of other sessions on a stream counts only those in recent use', as
   expect(await retry(bench, client, 65, 1)).toBe(65)
 })
 
-it('nodes keep nothing of a removed node, and no session of a closed client for a failed node', async () => {
+it("nodes keep no state of a removed node, and do not retain a closed client's session for a failed node", async () => {
   const snapshots = { intervalMs: 300_000, onStop: false, keepFulls: 1, bytesPerSecond: 0 }
   const cluster = await createTestCluster({ nodes: 4, node: { snapshots }, network: { slowShare: 0 } })
   onTestFinished(() => cluster.close())

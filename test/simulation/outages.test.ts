@@ -1,4 +1,4 @@
-/** A client none of whose calls can succeed is `disconnected`, whatever the cause, and no other client is. */
+/** Tests that a client has the status `disconnected` exactly when none of its calls can succeed, whatever the cause. */
 
 import { afterEach, describe, expect, it } from 'vitest'
 import type { Cache } from '../../src/client/cache.ts'
@@ -28,10 +28,11 @@ async function start(options: TestClusterOptions = {}, timeout = 2000) {
 }
 
 describe.each(Object.entries(OUTAGES))('when %s', (_, outage) => {
-  it.each(['idle', 'busy'])('a client that is %s says so once, and returns without a call', async (kind) => {
+  it.each(['idle', 'busy'])('a client that is %s emits disconnected once, and reconnects by itself afterwards', async (kind) => {
     const { cluster, cache, events, keys } = await start()
     outage.begin(cluster)
-    // The simulated network has no pings, so only a call shows that every node hangs.
+    // Make one call anyway. The simulated network has no pings, so only a call lets the client notice that every node
+    // hangs.
     if (kind === 'idle' && outage === OUTAGES['all nodes hang']) void cache.get('k').catch(() => {})
     for (let ms = 0; ms < 20_000; ms += 500) {
       if (kind === 'busy') for (const key of keys) void cache.set(key, ms).catch(() => {})
@@ -88,7 +89,7 @@ describe('without a majority', () => {
     await cluster.run(writes)
   })
 
-  it('a new client is never connected, nor one whose connection is replaced', async () => {
+  it('a new client never reports the status connected, not even after it reopens its connection', async () => {
     const { cluster } = await start()
     begin(cluster)
     await cluster.time.advance(5000)
@@ -104,7 +105,7 @@ describe('without a majority', () => {
     expect(events).toEqual(['disconnected'])
   })
 
-  it('a client in the process of the node that is left says so, too', async () => {
+  it('a client in the same process as the remaining node also reports the status disconnected', async () => {
     const { cluster } = await start()
     const { host, core, address } = bench.node(0)
     if (core === undefined) throw new Error('node 0 does not run')
@@ -122,7 +123,7 @@ describe('without a majority', () => {
   })
 })
 
-describe('while nodes with a majority answer', () => {
+describe('while the cluster has a majority', () => {
   it('a client is disconnected when every partition is blocked', async () => {
     const { cluster, cache, keys } = await start({ node: { onMajorityLoss: 'block' } })
     for (const node of cluster.nodes) cluster.killNode(node)
@@ -132,7 +133,7 @@ describe('while nodes with a majority answer', () => {
     for (const key of keys) expect((await timed(cluster, () => cache.get(key))).ms).toBeLessThan(10)
   })
 
-  it('a client that reaches no primary is disconnected, but reads from the follower that it reaches', async () => {
+  it('a client that reaches no primary is disconnected, but can still read from a reachable follower', async () => {
     bench = await ClusterBench.start({ node: { partitionCount: 1 } })
     const { cluster } = bench
     const cache = await cluster.connect()
@@ -160,7 +161,7 @@ describe('while nodes with a majority answer', () => {
     expect(events).toEqual(['degraded'])
   })
 
-  it('a client that reaches both sides of a partition is degraded', async () => {
+  it('a client that reaches both sides of a network partition is degraded', async () => {
     const { cluster, cache, events, keys } = await start()
     cutOff(cluster, ['node-1'], ['node-2', 'node-3'])
     await cluster.time.advance(20_000)

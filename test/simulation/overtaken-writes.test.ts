@@ -1,4 +1,7 @@
-/** What happens to the writes that an invalidation of their own client overtakes (R158), beside other clients and access rules. */
+/**
+ * Tests writes that are overtaken by a later invalidation from the same client (R158), in combination with other
+ * clients and with access rules.
+ */
 
 import { randomBytes } from 'node:crypto'
 import { describe, expect, it, onTestFinished, vi } from 'vitest'
@@ -24,8 +27,8 @@ async function start(client: object = {}, options: object = {}) {
   return { ...started, other: await connect('other'), run: <T>(call: Promise<T>) => cluster.run(call) }
 }
 
-describe('an overtaken write', () => {
-  it('spares later writes of others when the nodes give the tag different invalidation stamps', async () => {
+describe("a write that is overtaken by its client's later invalidation", () => {
+  it('does not remove later writes of other clients, even if the nodes stamp the invalidation differently', async () => {
     const { cluster, cache, other, run } = await start()
     const keys = keysOf(20_000)
     const tagged = keys.slice(-40)
@@ -50,7 +53,7 @@ describe('an overtaken write', () => {
   it.each<[string, (cache: Cache) => Promise<unknown>]>([
     ['invalidateTags', (cache) => cache.invalidateTags('t')],
     ['clear', (cache) => cache.clear()],
-  ])('replaces an earlier write of its client that arrives after %s', async (_, invalidate) => {
+  ])('still replaces an earlier write of its client that reaches the node only after %s', async (_, invalidate) => {
     const { cluster, cache, run } = await start()
     await run(cache.set('k', LARGE))
     const release = cluster.network.hold(({ from, lane }) => from === 'client' && lane === 'bulk')
@@ -61,7 +64,7 @@ describe('an overtaken write', () => {
     expect([(await run(Promise.all(calls)))[2], await run(cache.has('k'))]).toEqual([false, false])
   })
 
-  it('is older than that invalidation, and newer than those before it', async () => {
+  it('counts as older than that invalidation, and as newer than earlier invalidations', async () => {
     const { cache, other, run } = await start()
     await run(other.invalidateTags('older'))
     await run(Promise.all([cache.mset(ones(KEYS)), cache.invalidateTags('t')]))
@@ -69,7 +72,7 @@ describe('an overtaken write', () => {
     expect(found(await run(other.mget(KEYS, { tags: 't' })))).toBe(0)
   })
 
-  it('stays as it is when the invalidation is aborted', async () => {
+  it('is unaffected if the invalidation is aborted', async () => {
     const { cache, other, run } = await start()
     await run(other.invalidateTags('t').then(() => other.invalidateTags('older')))
     const writing = cache.mset(ones(KEYS))
@@ -81,7 +84,7 @@ describe('an overtaken write', () => {
     expect(found(await run(other.mget(KEYS, { tags: 'older' })))).toBe(KEYS.length)
   })
 
-  it('leaves no rejection unhandled when the signal fires just after the last answer', async () => {
+  it('causes no unhandled rejection if the invalidation is aborted just after its last response', async () => {
     const { cache, run } = await start({}, { nodes: 1 })
     const abort = new AbortController()
     const { result } = SearchCall.prototype
@@ -108,7 +111,7 @@ describe('an overtaken write', () => {
   it.each([
     ['alone', 0],
     ['during a long mset', 3000],
-  ])('holds no memory for each unrelated invalidation of a burst, %s', async (_, listed) => {
+  ])('does not track every unrelated invalidation of a burst (%s)', async (_, listed) => {
     const { cache, run } = await start()
     const observe = vi.spyOn(PendingWrite.prototype, 'observe')
     onTestFinished(() => observe.mockRestore())
@@ -132,13 +135,13 @@ describe.each<
 >([
   ['a rate limit', (cache) => cache.rateLimit('k', { limit: 5, window: '1h' })],
   ['an increment', (cache) => cache.increment('k')],
-])('%s, which returns no version,', (_, count) => {
-  it.each(['alone', 'in a long batch'])('does not make clear take effect twice: %s', async (how) => {
+])('%s, whose result has no version,', (_, count) => {
+  it.each(['alone', 'in a long batch'])('does not cause an overtaking clear to take effect twice: %s', async (how) => {
     const { cluster, cache, other, run } = await start({}, { node: { partitionCount: 1 } })
     const batch = cache.batch()
     for (const key of KEYS) batch.has(key)
     count(batch)
-    // The write waits for the read before it.
+    // The write has to wait for the preceding read, which lets the clear overtake it.
     const counting = how === 'alone' ? [cache.has('k'), count(cache)] : [batch.execute()]
     const clearing = cache.clear()
     let isStored = false
@@ -156,7 +159,7 @@ describe.each<
     await run(other.set('witness', 1))
     release()
     await run(Promise.all([...counting, clearing]))
-    // Both were written at the same moment, be it before or after the clear took effect.
+    // Both keys were written at the same time, so the clear must have removed either both or neither.
     expect(await run(other.has('k'))).toBe(await run(other.has('witness')))
   })
 })
@@ -164,8 +167,11 @@ describe.each<
 describe.each<[string, (cache: Cache) => Promise<unknown>]>([
   ['invalidateTags', (cache) => cache.invalidateTags('t')],
   ['clear', (cache) => cache.clear()],
-])('%s, when an upload arrives after it,', (_, invalidate) => {
-  /** Returns once the node has stored the upload. The client gets the answer only after `release`. */
+])('%s, after overtaking an upload,', (_, invalidate) => {
+  /**
+   * Lets the invalidation overtake an upload, and returns once the node has stored the uploaded value. The client
+   * receives the upload's response only after `release` is called.
+   */
   async function overtake(write: (cache: Cache) => Promise<unknown>) {
     const started = await start({ timeout: '5s' })
     const { cluster, cache, other, run, timed } = started
@@ -185,7 +191,7 @@ describe.each<[string, (cache: Cache) => Promise<unknown>]>([
   }
   const timesOut = (cache: Cache) => cache.set('k', LARGE, { tags: 't', timeout: 400 })
 
-  it.each([undefined, 'later'])('removes only that one if it timed out, and leaves %s', async (later) => {
+  it.each([undefined, 'later'])('removes only the uploaded value if its write timed out, and leaves the key as %s', async (later) => {
     const { other, run, release, codes } = await overtake(timesOut)
     if (later !== undefined) await run(other.set('k', later, { tags: 't' }))
     release()
@@ -193,7 +199,7 @@ describe.each<[string, (cache: Cache) => Promise<unknown>]>([
     expect(await run(other.get('k'))).toBe(later)
   })
 
-  it('rejects instead of guessing whose entry it is if the answer is lost', async () => {
+  it("fails with OUTCOME_UNKNOWN and removes nothing if the upload's response is lost", async () => {
     const { cluster, cache, other, run, release, codes } = await overtake(timesOut)
     await run(other.set('k', 'later', { tags: 't' }))
     for (const { nodeId } of cluster.nodes) cluster.network.reset('client', nodeId, 'bulk')
@@ -207,7 +213,7 @@ describe.each<[string, (cache: Cache) => Promise<unknown>]>([
   it.each<[string, string[]]>([
     ['set', ['k']],
     ['entry of a long mset', [...KEYS, 'k']],
-  ])('spares a later write of another client from the dropped %s behind it', async (_, keys) => {
+  ])('keeps a later write of another client when it drops the %s queued behind the upload', async (_, keys) => {
     const { other, run, release, codes } = await overtake((cache) =>
       Promise.all([cache.set('k', LARGE), cache.mset(ones(keys), { tags: 't' })]),
     )
@@ -219,7 +225,7 @@ describe.each<[string, (cache: Cache) => Promise<unknown>]>([
 })
 
 describe('an mset from an iterator', () => {
-  /** The iterator yields other entries until `proceed` is called, and then one with a tag. */
+  /** Starts an `mset` whose iterator yields untagged entries until `proceed` is called, and then one tagged entry. */
   async function waiting() {
     const started = await start()
     let isEndless = true
@@ -281,7 +287,7 @@ describe('with access rules', () => {
   it.each<[string, (cache: Cache) => Promise<unknown>]>([
     ['invalidateTags', (cache) => cache.invalidateTags('t')],
     ['clear', (cache) => cache.clear()],
-  ])('%s removes an overtaken upload and needs no permission to read', async (_, invalidate) => {
+  ])('%s removes an overtaken upload without needing the read permission', async (_, invalidate) => {
     const { cache, reader, run } = await guarded({ pattern: '*', permissions: ['write', 'delete'] })
     await run(cache.set('first', 1))
     await run(Promise.all([cache.set('large', randomBytes(200_000), { tags: 't' }), invalidate(cache)]))
@@ -291,7 +297,7 @@ describe('with access rules', () => {
   it.each([
     ['removes an overtaken upload', undefined],
     ['spares a later write of another client', 'later'],
-  ])('a client that may not read %s while its stream reconnects', async (_, later) => {
+  ])('an invalidation by a client without read permission %s during a reconnect', async (_, later) => {
     const { cluster, cache, other, reader, run } = await guarded({
       pattern: '*',
       permissions: ['write', 'delete'],
@@ -315,7 +321,7 @@ describe('with access rules', () => {
     expect(await run(reader.has('k'))).toBe(later !== undefined)
   })
 
-  it('a dropped set needs no permission to delete its key', async () => {
+  it('a set that is dropped by an overtaking invalidation needs no delete permission for its key', async () => {
     const { cache, run } = await guarded(
       { pattern: '*', permissions: ['read', 'write'] },
       { pattern: 'own:*', permissions: ['delete'] },
@@ -328,14 +334,15 @@ describe('with access rules', () => {
   })
 })
 
-it('does not match each entry of a long mset against every invalidated pattern', async () => {
+it('the client does not match each entry of a long mset against every invalidated pattern', async () => {
   const cluster = await createTestCluster({ nodes: 1, node: { partitionCount: 1 } })
   const cache = await cluster.connect({ timeout: '30s' })
   const importing = cache.mset(Array.from({ length: 2000 }, (_, i) => [`product:${i}`, i] as const))
   const invalidating = Array.from({ length: 50 }, (_, i) => cache.invalidate('pattern', `user:${i}:*`))
   const { matches } = Glob.prototype
   let clientMatchCount = 0
-  // A spy would record each of the node's matches too. The client's keys begin at the start of their buffer.
+  // Count only the client's matches, recognized by a key that starts at offset 0 of its buffer. A spy would record the
+  // node's matches too.
   Glob.prototype.matches = function (key, start, end) {
     if (start === 0) clientMatchCount++
     return matches.call(this, key, start, end)
@@ -344,7 +351,7 @@ it('does not match each entry of a long mset against every invalidated pattern',
     .run(Promise.all([importing, ...invalidating]))
     .finally(() => (Glob.prototype.matches = matches))
   expect(await cluster.run(cache.get('product:1999'))).toBe(1999)
-  // Each invalidation looks at the one portion that is under way when it begins.
+  // Each invalidation examines only the portion of the `mset` that is in flight when the invalidation begins.
   expect(clientMatchCount).toBeLessThanOrEqual(invalidating.length * PORTION_MAX)
   cluster.close()
 })

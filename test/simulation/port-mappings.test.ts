@@ -1,4 +1,4 @@
-/** Clients that reach the nodes at other addresses than the nodes advertise. */
+/** Tests clients that reach the nodes at addresses other than the advertised ones, as behind a port mapping. */
 
 import { expect, it, onTestFinished } from 'vitest'
 import { openClient } from '../../src/client/cache-client.ts'
@@ -13,7 +13,9 @@ const PORTS = ['host:1', 'host:2', 'host:3']
 const KEYS = Array.from({ length: sized(12, 30) }, (_, i) => `k${i}`)
 const LARGE = Buffer.from(Array.from({ length: 100_000 }, (_, i) => (i * i) % 251))
 
-/** @param route where an address leads. `refusing` and `silent` lead to no node. */
+/**
+ * @param route maps a dialled address to its real destination. The destinations `refusing` and `silent` reach no node.
+ */
 async function behind(route: (address: string) => string, nodes = PORTS) {
   const cluster = await createTestCluster()
   const host = cluster.clientHost('app')
@@ -45,7 +47,7 @@ function mapped(otherwise: string): (address: string) => string {
 }
 
 it.for(['refusing', 'silent'])(
-  'uses the given addresses from the first call if the advertised ones are %s',
+  'a client uses its configured addresses from the first call if the advertised addresses are %s',
   async (kind) => {
     const { cluster, cache, dialled, failures } = await behind(mapped(kind))
     expect((await cluster.run(cache.stats())).missing).toEqual([])
@@ -57,7 +59,7 @@ it.for(['refusing', 'silent'])(
   },
 )
 
-it.runIf(isFull)('finds nodes again that restart, swap their ports, or form a new cluster', async () => {
+it.runIf(isFull)('a client finds nodes again after they restart, swap their ports, or form a new cluster', async () => {
   let route = mapped('refusing')
   const { cluster, failures } = await behind((address) => route(address))
   for (const disk of ['kept', 'empty'] as const) {
@@ -71,7 +73,7 @@ it.runIf(isFull)('finds nodes again that restart, swap their ports, or form a ne
   }
 })
 
-it.runIf(isFull)('finds a node that was down when the client connected', async () => {
+it.runIf(isFull)('a client finds a node that was down when the client connected', async () => {
   let isDown = true
   const route = mapped('refusing')
   const { cluster, cache, failures } = await behind((address) =>
@@ -87,7 +89,7 @@ it.runIf(isFull)('finds a node that was down when the client connected', async (
   expect(await failures()).toEqual([])
 })
 
-it.for(['refusing', 'silent'])('names the %s address for which it has no mapping', async (kind) => {
+it.for(['refusing', 'silent'])("a client's errors name a %s advertised address that has no port mapping", async (kind) => {
   const { failures } = await behind(mapped(kind), PORTS.slice(0, 2))
   const errors = await failures()
   expect(errors.length).toBeGreaterThan(0)
@@ -95,7 +97,7 @@ it.for(['refusing', 'silent'])('names the %s address for which it has no mapping
     expect(message).toMatch(/never reached 10\.0\.0\.3:7401, which node-3 advertises .* forwards/)
 })
 
-it('leaves a load balancer that leads each stream to another node', async () => {
+it('a client bypasses a load balancer that routes each stream to a different node', async () => {
   let turn = 0
   const { cluster, failures } = await behind(
     (address) => (address === 'balancer:1' ? `10.0.0.${(turn++ % 3) + 1}:7401` : address),
