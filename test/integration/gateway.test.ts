@@ -1,4 +1,7 @@
-/** Invalidation, atomic groups, rate limits, locks and streams through proto/cache.proto. unary.test.ts has the basic calls. */
+/**
+ * Tests invalidation, atomic groups, rate limits, locks and streams through the gRPC API in proto/cache.proto. The
+ * basic calls are tested in unary.test.ts.
+ */
 
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -21,7 +24,7 @@ const folder = folderForSuite()
 
 let cluster: NodeCluster
 let cache: Cache
-/** One for each node. */
+/** `a`, `b` and `c` are gRPC stubs, each connected to a different node. */
 let a: Stub
 let b: Stub
 let c: Stub
@@ -48,7 +51,7 @@ function auditLog(): string {
     .join()
 }
 
-/** How many wait for a lock. */
+/** Returns the number of callers that are waiting for the lock. */
 async function waiting(key: string): Promise<number | undefined> {
   return (await (cache as CacheClient).locks.find(key))?.waiting
 }
@@ -76,7 +79,7 @@ afterAll(async () => {
 })
 
 describe('entries', () => {
-  it('are invalidated by tag, also to stale, and by pattern', async () => {
+  it('can be removed or marked stale by tag, and removed by pattern', async () => {
     await cache.mset({ 'page:1': 1, 'page:2': 2 }, { tags: ['product:1'] })
     await cache.set('page:3', 3, { tags: ['product:3'], ttl: '1h', grace: '1h' })
     await cache.mset({ 'user:1': 1, 'user:2': 2, 'user:10': 10 })
@@ -91,7 +94,7 @@ describe('entries', () => {
     expect(await cache.keys('user:*')).toEqual(['user:10'])
   })
 
-  it('are touched, taken once, deleted by version and read strongly', async () => {
+  it('support Touch, GetAndDelete, DeleteIf, and majority and linearizable reads', async () => {
     const entry = { region: 'other', key: 'k' }
     const { version: old } = await a.call('Set', { ...entry, value: text('1'), ttlMs: 600_000 })
     expect(await b.call('Touch', entry)).toEqual({ found: true })
@@ -109,7 +112,7 @@ describe('entries', () => {
     expect(takers.filter(({ found }) => found).map(({ value }) => String(value.data))).toEqual([compressed])
   })
 
-  it('take the new operations in a batch', async () => {
+  it('support touch, getAndDelete, deleteIf and rateLimit in a batch', async () => {
     const other = cache.region('other')
     await other.mset({ b1: 'x', b2: 'y' })
     const operations = [
@@ -183,7 +186,7 @@ it.each([
 describe('a lock', () => {
   const LONG = { ttlMs: 30_000 }
 
-  it('is taken, extended and released at three nodes, and passes on with a higher token', async () => {
+  it('can be acquired, extended and released at different nodes, and its next holder gets a higher token', async () => {
     const lock = { ...LONG, key: 'report' }
     const first = await a.call('AcquireLock', lock)
     expect(first.validForMs).toBeLessThanOrEqual(27_000)
@@ -195,7 +198,7 @@ describe('a lock', () => {
     expect(await c.call('ReleaseLock', first)).toEqual({ released: true })
     const second = await next
     expect(BigInt(second.fencingToken)).toBeGreaterThan(BigInt(first.fencingToken))
-    // The former holder can do nothing to the new one.
+    // The former holder can neither extend nor release the new holder's lock.
     expect(await codeOf(a.call('ExtendLock', first))).toBe('LOCK_LOST')
     expect(await a.call('ReleaseLock', first)).toEqual({ released: false })
     expect(await a.call('ReleaseLock', second)).toEqual({ released: true })
@@ -203,7 +206,7 @@ describe('a lock', () => {
     expect(own.fencingToken).toBeGreaterThan(BigInt(second.fencingToken))
   })
 
-  it('ends with its time to live when its caller does nothing', async () => {
+  it('expires after its time to live if its holder does not extend it', async () => {
     const lock = { region: 'other', key: 'forgotten' }
     const first = await a.call('AcquireLock', { ...lock, ttlMs: 500, waitMs: 25_000 })
     expect((await b.call('AcquireLock', { ...lock, waitMs: 25_000 })).acquired).toBe(true)
@@ -219,7 +222,7 @@ describe('a lock', () => {
     expect((await c.call('AcquireLock', { ...lock, waitMs: 10_000 })).acquired).toBe(true)
   })
 
-  it('has a handle that later releases can read', () => {
+  it('has a handle with a stable encoding, so that later versions can read it', () => {
     const attempt = { client: '0102030405060708', number: 9 }
     const lock = { region: 'r', key: 'k', attempt, token: { epoch: 300, sequence: 5 }, ttlMs: 100 }
     const handle = Buffer.from('0172016b010203040506070809ac020564', 'hex').toString('base64url')
@@ -246,7 +249,7 @@ describe('streams', () => {
       await cache.publish('news:1', 'b'.repeat(5000))
       expect((await own[Symbol.asyncIterator]().next()).value).toEqual({ channel: 'news:1', message: 'a' })
       await own.close()
-      // A damaged message.
+      // Publish a message with corrupt LZ4 data, which subscribers should see as a gap.
       await c.call('Publish', { channel: 'news:1', value: { data: Buffer.from([200, 1, 255]), lz4: true } })
       for (const stream of [one, all]) {
         expect((await stream.next()).message).toMatchObject({ channel: 'news:1', value: text('a') })
@@ -257,7 +260,7 @@ describe('streams', () => {
     await expect.poll(() => cache.publish('news:1', 'c')).toBe(0)
   })
 
-  it('drop messages for a reader that is far behind, say so, and go on', async () => {
+  it('drop messages for a reader that is far behind, report a gap, and then continue', async () => {
     using slow = await a.open('Subscribe', { channel: 'flood' })
     using marker = await a.open('Subscribe', { channel: 'flood' })
     for (let i = 0; i < 100; i++) {
@@ -271,7 +274,7 @@ describe('streams', () => {
     await readUntil(slow, ({ message }) => String(message?.value.data) === 'again')
   })
 
-  it('report changes, go on from a cursor at another node, and tell of a gap', async () => {
+  it('report changes, resume from a cursor at another node, and report a gap after a clear', async () => {
     const name = { region: 'other', pattern: 'w:*' }
     const other = cache.region('other')
     using watch = await a.open('Watch', name)
@@ -287,7 +290,7 @@ describe('streams', () => {
     expect((await resumed.next()).event).toBe('gap')
   })
 
-  it('give a slow watcher every change once, also those of atomic groups', async () => {
+  it('deliver every change once to a slow watcher, including the changes of atomic groups', async () => {
     using slow = await a.open('Watch', { pattern: '{slow}:*' })
     const keys = Array.from({ length: 90 }, (_, i) => `{slow}:${i}`)
     for (let i = 0; i < keys.length; i += 3)
@@ -305,7 +308,7 @@ describe('streams', () => {
     await processes.safe()
     const stub = new Stub(processes.addresses[0] as string)
     onTestFinished(() => stub.close())
-    // Without a deadline the node gives each of its own calls 2 seconds.
+    // Open the streams without a deadline. The node then allows 2 seconds for each of its internal calls.
     using quick = await stub.open('Watch', { pattern: '*' }, Number.POSITIVE_INFINITY)
     using paused = await stub.open('Watch', { pattern: '*' }, Number.POSITIVE_INFINITY)
     const keysOf = async (stream: OpenStream, count: number): Promise<string[]> => {
@@ -340,13 +343,13 @@ describe('streams', () => {
     ])
   })
 
-  it('carry nothing more of a name once its permission is withdrawn, and end if that leaves nothing', async () => {
+  it('stop delivering a key or channel when its permission is withdrawn, and end if nothing readable is left', async () => {
     const admin = stubWith(await tokenOf('admin'), 'Admin')
     const guest = stubWith(await tokenOf('guest'))
     const rule = { pattern: 'lent:*', channels: ['lent:*'], permissions: ['read'], roles: ['guest'] }
     const change = async (action: string, code: string): Promise<void> => {
       await admin.call('ChangeAccess', { action, rule })
-      // Keys of all nodes, because each learns of the rule by itself.
+      // Check enough keys to reach all nodes, because each node learns of the rule separately.
       for (let i = 0; i < 24; i++)
         await expect.poll(() => codeOf(guest.call('Has', { key: `lent:{${i}}` }))).toBe(code)
     }
@@ -375,7 +378,7 @@ describe('streams', () => {
     expect(await codeOf(guest.open('Watch', { pattern: 'lent:*' }))).toBe('PERMISSION_DENIED')
   })
 
-  it('end when their token is revoked, and not those of another token of the same caller', async () => {
+  it('end when their token is revoked, but stay open if they use another token of the same caller', async () => {
     const leaver = stubWith(await tokenOf('web', 'leaver'))
     using messages = await leaver.open('Subscribe', { channel: 'quiet' })
     using changes = await leaver.open('Watch', { key: 'quiet' })
@@ -385,13 +388,13 @@ describe('streams', () => {
     await cache.publish('quiet', 'still')
     expect((await staying.next()).message.value).toMatchObject(text('still'))
     await expect.poll(auditLog).toContain('client.expired')
-    // The releases of the tests above were no breaks.
+    // The lock releases in the earlier tests must not be audited as broken locks.
     expect(auditLog()).not.toContain('lock.broken')
   })
 
   it('end when their token expires', async () => {
     let stream: OpenStream | undefined
-    // On a slow machine a short token may be over before the stream begins.
+    // Retry with longer lifetimes, because on a slow machine a short-lived token may expire before the stream opens.
     for (let lastsS = 1; stream === undefined; lastsS *= 2) {
       const brief = stubWith(await tokenOf('web', 'brief', lastsS))
       stream = await brief.open('Subscribe', { channel: 'brief' }).catch(() => undefined)
@@ -407,7 +410,7 @@ describe('refusals', () => {
   const run = (stub: Stub, method: string, request: object): Promise<string> =>
     codeOf(['Subscribe', 'Watch'].includes(method) ? stub.open(method, request) : stub.call(method, request))
 
-  it('each call needs credentials and its permission', async () => {
+  it('each call is refused without credentials or without the required permission', async () => {
     const key = 'guarded'
     const version = await cache.set(key, 1, { tags: [key] })
     const { handle } = await a.call('AcquireLock', { key, ttlMs: 30_000 })
@@ -440,7 +443,7 @@ describe('refusals', () => {
     expect(await cache.mget([key, 'open:guarded'])).toEqual([1, 1])
   })
 
-  it('bad requests are named', async () => {
+  it('invalid requests are refused with the matching error code', async () => {
     const set = { key: '{a}', value: text('x') }
     const limit = { key: 'k', limit: 1, windowMs: 1 }
     const cases: [string, object, string?][] = [
@@ -475,7 +478,7 @@ describe('refusals', () => {
   })
 })
 
-it('a node with all the streams and waiters that it takes refuses more, and serves other calls on the same channel', async () => {
+it('a node at its limits of streams and lock waiters refuses more, but serves other calls on the connection', async () => {
   const many = <T>(start: (i: number) => T): T[] => Array.from({ length: 1024 }, (_, i) => start(i))
   const stub = stubWith(await tokenOf('web'))
   const streams = await Promise.all(many((i) => stub.open('Watch', { key: `many:${i}` })))
@@ -497,8 +500,8 @@ it('a node with all the streams and waiters that it takes refuses more, and serv
   await expect.poll(() => codeOf(a.open('Subscribe', { channel: 'many' }))).toBe('OK')
 })
 
-// Last, because it takes a node away.
-it('a node that stops ends its streams; its locks and the streams of other nodes go on', async () => {
+// This test must run last, because it stops a node.
+it("a stopping node ends its own streams, while locks acquired through it and other nodes' streams survive", async () => {
   using messages = await c.open('Subscribe', { channel: 'last' })
   using changes = await c.open('Watch', { key: 'last' })
   using elsewhere = await a.open('Subscribe', { pattern: 'last*' })

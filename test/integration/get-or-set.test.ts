@@ -1,6 +1,7 @@
 /**
- * What the callers of `getOrSet` in real processes get when loaders, nodes or the cluster are killed. A process or node that stalls
- * rightly causes a further load, so the exact numbers of loads and the longest waits are asserted in simulation/loading.test.ts.
+ * Tests the results of `getOrSet` in real processes when the loading process, a node or the whole cluster is killed. A
+ * stalled process or node legitimately causes an extra load, so the exact numbers of loads and the maximum waits are
+ * asserted in simulation/loading.test.ts.
  */
 
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -30,7 +31,7 @@ function startApplication(name: string): Application {
 }
 
 interface Scene {
-  /** The process of each load so far. */
+  /** The names of the processes that have started a load so far, with one element per load. */
   readonly loaders: readonly string[]
   killApplication(name: string): Promise<void>
   killPrimary(): Promise<void>
@@ -42,8 +43,10 @@ interface Outcome {
 }
 
 /**
- * All processes ask for one missing key, until `disturb` has done its work and each caller has its answer.
- * @param unanswered loads that last until their process is killed
+ * Makes all processes request one missing key while `disturb` injects faults, and waits until each caller has its
+ * answer.
+ * @param unanswered the number of loads that the database never answers, so that they last until their process is
+ * killed
  */
 async function askAll(
   firstPort: number,
@@ -58,10 +61,11 @@ async function askAll(
     await Promise.all(
       applications.map((one) => one.call('connect', { ...PATIENT, nodes: processes.addresses })),
     )
-    // A node that starts late is handed its partitions, and each new primary grants a load of its own.
+    // Wait until no partition moves. A node that starts late takes over partitions, and each new primary would allow
+    // another load.
     await untilBalanced(processes.addresses)
     await until(() => watch.problem() === undefined, 50)
-    // Waits for a takeover, however busy the machine is.
+    // Use timeouts that are long enough to outlast a takeover, even on a busy machine.
     const options = { hardTimeout: WAIT_MS_MAX, cacheTimeout: PATIENT.timeout }
     const answers = applications.map((one) =>
       one
@@ -73,7 +77,7 @@ async function askAll(
       killApplication: async (name) => applications.find(({ end }) => end === name)?.[Symbol.asyncDispose](),
       killPrimary: () => processes.kill(watch.owners([KEY])[0] ?? ''),
     })
-    // Killed processes have none.
+    // Leave out the killed processes, which return no answers.
     const answered = (await Promise.all(answers)).filter((one) => one !== undefined)
     return { loads: database.queries.length, answers: answered }
   } finally {
@@ -81,7 +85,7 @@ async function askAll(
   }
 }
 
-/** Each caller has got an answer of the database, and the callers have shared their loads. */
+/** Asserts that each caller received a value from the database, and that the callers shared loads. */
 function expectAnswered({ loads, answers }: Outcome, processes: number): void {
   expect(answers).toHaveLength(processes)
   for (const end of answers.flatMap(({ ends }) => ends)) expect(end).toMatch(/^answer \d+$/)
@@ -93,7 +97,7 @@ describe('1,000 callers in 4 processes that ask for one missing key', () => {
     expectAnswered(await askAll(FIRST_PORT, 0, async () => {}), NAMES.length)
   })
 
-  it('get the value of another load if the process of the first is killed', async () => {
+  it('get the value of a second load if the process that runs the first load is killed', async () => {
     const outcome = await askAll(FIRST_PORT + 3, 1, async ({ loaders, killApplication }) => {
       await until(() => loaders.length >= 1)
       await killApplication(loaders[0] as string)
@@ -101,7 +105,7 @@ describe('1,000 callers in 4 processes that ask for one missing key', () => {
     expectAnswered(outcome, NAMES.length - 1)
   })
 
-  it('get a value if the primary of the key is killed, too', async () => {
+  it("get a value if both the loading process and the key's primary are killed", async () => {
     const outcome = await askAll(FIRST_PORT + 6, 1, async ({ loaders, killApplication, killPrimary }) => {
       await until(() => loaders.length >= 1)
       await killApplication(loaders[0] as string)
@@ -121,7 +125,7 @@ describe('an application with 1,000 requests per second whose whole cluster is k
     await untilBalanced(processes.addresses)
     const options = { ttl: '10m', hardTimeout: WAIT_MS_MAX } as const
     await application.call('serve', { perSecond: 1000, keys, loadMs: 20, options })
-    /** Whether requests are answered without loads. */
+    /** Returns whether the application answers requests from the cache, without any load, for half a second. */
     const hasHits = async (): Promise<boolean> => {
       const before = await application.call('counts', null)
       await sleep(500)
@@ -129,7 +133,8 @@ describe('an application with 1,000 requests per second whose whole cluster is k
       return after.requests > before.requests + keys && after.loads === before.loads
     }
     const loads = async (): Promise<number> => (await application.call('counts', null)).loads
-    // Requests that wait for a cluster that has just started cause no loads either.
+    // Wait for the initial loads first. Requests that are still waiting for the cluster to start cause no loads, and so
+    // would look like hits.
     await expect.poll(loads).toBeGreaterThanOrEqual(keys)
     await expect.poll(hasHits).toBe(true)
 

@@ -1,6 +1,7 @@
 /**
- * Gossip between real processes over gRPC: what only the system's own sockets and signals can show. A stall of the machine may get
- * any process suspected or given up, but never proven dead. That nobody else is accused is asserted in simulation/membership.test.ts.
+ * Tests gossip between real processes over gRPC, for behaviour that needs real sockets and signals. If the machine
+ * stalls, any process may be suspected or declared dead, but never proven dead. simulation/membership.test.ts asserts
+ * that healthy nodes are not accused.
  */
 
 import { type ChildProcess, fork } from 'node:child_process'
@@ -38,7 +39,7 @@ describe('gossip between processes', () => {
     return found
   }
 
-  /** The latest verdict of each process about this one. */
+  /** Returns the latest verdict of each other process about the node `nodeId`. */
   function verdictsOn(nodeId: string): Seen[] {
     const all = seen.filter(({ of, by, verdict }) => of === nodeId && by !== nodeId && verdict !== 'linked')
     return [...new Map(all.map((one) => [one.by, one])).values()]
@@ -56,13 +57,14 @@ describe('gossip between processes', () => {
   beforeEach(async () => {
     seen = []
     for (const nodeId of ['n1', 'n2', 'n3']) start(nodeId)
-    // A process may be known by hearsay alone. Only those with a stream of their own to it can prove its death.
+    // Wait until all processes are directly connected. A process may know a peer through gossip alone, but needs its
+    // own stream to that peer to prove it dead.
     const linksTo = (nodeId: string): number =>
       new Set(seen.filter(({ of, verdict }) => of === nodeId && verdict === 'linked').map(({ by }) => by))
         .size
     await until(() => [...children.keys()].every((nodeId) => linksTo(nodeId) === 2))
     await untilAllAlive()
-    // A process that starts late may be accused at first.
+    // Keep only the latest verdicts, because a process that started late may have been suspected at first.
     seen = [...children.keys()].flatMap(verdictsOn)
   })
 
@@ -76,7 +78,7 @@ describe('gossip between processes', () => {
     children.clear()
   })
 
-  it('proves a killed process dead, and takes its successor in', async () => {
+  it('proves a killed process dead, and accepts the restarted process as alive', async () => {
     child('n3').kill('SIGKILL')
     await until(() => bothHold('n3', 'dead') && verdictsOn('n3').every(({ proven }) => proven))
     expect(provenDead()).toEqual(new Set(['n3']))
@@ -84,7 +86,7 @@ describe('gossip between processes', () => {
     await until(() => bothHold('n3', 'alive'))
   })
 
-  it('gives a stopped process up, without proof, and takes it back', async () => {
+  it('declares a suspended process dead without proof, and accepts it as alive when it resumes', async () => {
     child('n2').kill('SIGSTOP')
     await until(() => bothHold('n2', 'dead'))
     child('n2').kill('SIGCONT')
@@ -92,7 +94,7 @@ describe('gossip between processes', () => {
     expect(provenDead()).toEqual(new Set())
   })
 
-  it('suspects a process whose event loop stalls, and clears it when the loop turns again', async () => {
+  it('suspects a process whose event loop stalls, and drops the suspicion when the stall ends', async () => {
     child('n1').send('stall')
     await until(() => seen.some(({ of, verdict }) => of === 'n1' && verdict === 'suspect'))
     child('n1').stdin?.write('.')

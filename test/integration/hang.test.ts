@@ -1,6 +1,7 @@
 /**
- * Real processes that are stopped (SIGSTOP) until the others hold them dead, and go on. That each fails only once is asserted in
- * simulation/hangs.test.ts, because a stall of the machine rightly causes further failures.
+ * Suspends real node processes with SIGSTOP until the other nodes declare them dead, and then resumes them. The check
+ * that each node fails only once is in simulation/hangs.test.ts, because a stall of a real machine legitimately causes
+ * further failures.
  */
 
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -13,7 +14,10 @@ import {
 import { TopologyWatch } from '../../scripts/harness/topology-watch.ts'
 
 const FIRST_PORT = 7_960
-/** How long a process stays stopped after its failure, so that the others also give up their streams to it. */
+/**
+ * How long a process stays suspended after it is marked as failed, so that the other nodes also close their streams to
+ * it.
+ */
 const HELD_MS = 2_500
 
 let processes: NodeProcesses
@@ -37,7 +41,7 @@ afterAll(async () => {
   await processes?.[Symbol.asyncDispose]()
 })
 
-it.each([0, 1, 2])('process %i fails, returns, and gets its copies back', async (at) => {
+it.each([0, 1, 2])('process %i is marked as failed while suspended, and gets its replicas back after it resumes', async (at) => {
   const { id, child } = processes.nodes[at] as NodeProcess
   await untilWhole()
   child.kill('SIGSTOP')

@@ -1,4 +1,4 @@
-/** A real node on a real socket, and clients that mean no good. All the while an honest one has to be served. */
+/** Tests a real node on a real socket against malicious clients. An honest client must be served throughout. */
 
 import { type ClientHttp2Session, connect as connectHttp2 } from 'node:http2'
 import { connect as connectSocket, type Socket } from 'node:net'
@@ -67,7 +67,7 @@ describe('a node among hostile clients', () => {
     return one
   }
 
-  it('answers messages that are no protobuf, or no frames, on that stream alone', async () => {
+  it('answers invalid protobuf messages and invalid frames with PROTOCOL_ERROR on the offending stream only', async () => {
     const random = new SeededRandom(1)
     const one = client()
     const maker = new RequestMaker(random, { keys: 20, partitions: 64, regions: 1 })
@@ -87,7 +87,7 @@ describe('a node among hostile clients', () => {
     expect([...codes]).toEqual(['PROTOCOL_ERROR'])
   })
 
-  it('tells an unknown protocol version which ones it speaks', async () => {
+  it('answers an unsupported protocol version with the range of versions that it supports', async () => {
     for (const [min, max] of [
       [PROTOCOL_VERSION_MAX + 1, PROTOCOL_VERSION_MAX + 3],
       [0, 0],
@@ -102,7 +102,7 @@ describe('a node among hostile clients', () => {
     }
   })
 
-  it('refuses unary calls whose message is no protobuf, or makes no sense', async () => {
+  it('refuses unary calls whose message is invalid protobuf or has invalid fields', async () => {
     const random = new SeededRandom(2)
     const one = client()
     const statuses = new Set<number>()
@@ -113,17 +113,18 @@ describe('a node among hostile clients', () => {
       statuses.add(await unary(one, method, Buffer.from(noise(random, 60))))
     }
     statuses.delete(0)
-    // INVALID_ARGUMENT and the like; 13 is what grpc-js says of a message that can't be parsed. Never 2, an exception.
+    // Accept INVALID_ARGUMENT and similar statuses, and 13 (INTERNAL), which grpc-js returns for a message that it
+    // cannot parse. Status 2 (UNKNOWN) would indicate an uncaught exception.
     for (const status of statuses) expect([3, 5, 9, 12, 13]).toContain(status)
   })
 
-  it('holds little for a client that asks much and never reads', async () => {
+  it('buffers little memory for a client that requests much data and never reads it', async () => {
     const value = new Uint8Array(60_000).fill(1)
     expect(written(await honest.set('large', value))).toBeGreaterThan(0)
     const before = process.memoryUsage().arrayBuffers
     const sessions: ClientHttp2Session[] = []
     for (let i = 0; i < 8; i++) {
-      // Not a gRPC library: those read on even when nobody listens.
+      // Use plain HTTP/2, because gRPC libraries keep reading even when the application does not.
       const session = connectHttp2(`http://${ADDRESS}`)
       session.on('error', () => {})
       const stream = session.request({
@@ -138,14 +139,15 @@ describe('a node among hostile clients', () => {
       for (let j = 0; j < 30; j++) stream.write(prefixed(gets('large', 200)))
       sessions.push(session)
     }
-    // 8 × 30 × 200 × 60,000 bytes were asked for: 2.9 GB.
+    // The clients have requested 8 × 30 × 200 × 60,000 bytes, or 2.9 GB.
     let highest = 0
     const served = async (): Promise<void> => {
       expect(written(await honest.set('honest', new Uint8Array(10)))).toBeGreaterThan(0)
       highest = Math.max(highest, process.memoryUsage().arrayBuffers)
       await sleep(20)
     }
-    // One response nearly fills the window of a client, so the node has to hold all later ones.
+    // Wait until each client has received one response. That nearly fills its flow-control window, so the node has to
+    // hold back all later responses.
     await until(async () => {
       await served()
       return sessions.every(({ socket }) => socket.bytesRead > value.length)
@@ -155,7 +157,7 @@ describe('a node among hostile clients', () => {
     for (const session of sessions) session.destroy()
   })
 
-  it('refuses the streams beyond its limits of a client that opens a thousand', async () => {
+  it('refuses the excess streams when a client opens a thousand streams', async () => {
     const codes = new Map<string, number>()
     const calls: Call[] = []
     const answers: Promise<void>[] = []
@@ -183,7 +185,7 @@ describe('a node among hostile clients', () => {
     await expect.poll(() => cluster.nodes[0]?.status().sessions).toBeLessThanOrEqual(5)
   })
 
-  it('is not impressed by sockets that speak no HTTP/2, or nothing at all', async () => {
+  it('keeps serving while sockets send invalid HTTP/2 or stay silent', async () => {
     const random = new SeededRandom(3)
     const sockets: Socket[] = []
     for (let i = 0; i < 60; i++) {
@@ -197,7 +199,7 @@ describe('a node among hostile clients', () => {
       }
       sockets.push(socket)
     }
-    // The node has ended those that began with noise, and the others have connected.
+    // Wait until the node has closed the sockets that began with random bytes, and the other sockets have connected.
     await until(() => sockets.every((socket, i) => (i % 3 === 0 ? socket.destroyed : !socket.connecting)))
     expect(written(await honest.set('honest', new Uint8Array(3)))).toBeGreaterThan(0)
     for (const socket of sockets) socket.destroy()
@@ -274,7 +276,7 @@ function gets(key: string, count: number): Uint8Array {
   return message
 }
 
-/** gRPC's framing: not compressed, four bytes of length. */
+/** Prepends gRPC's message header, which is a zero byte for "not compressed" and a four-byte length. */
 function prefixed(message: Uint8Array): Buffer {
   const bytes = Buffer.alloc(5 + message.length)
   bytes.writeUInt32BE(message.length, 1)

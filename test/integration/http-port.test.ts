@@ -1,4 +1,4 @@
-/** The HTTP port of a real node. */
+/** Tests the HTTP port of a real node. */
 
 import { once } from 'node:events'
 import { writeFileSync } from 'node:fs'
@@ -29,7 +29,7 @@ async function status(path: string, options: RequestOptions = {}): Promise<numbe
   return response.resume().statusCode
 }
 
-it('serves metrics and probes, to its own names only', async () => {
+it("serves metrics and probes, but only under the node's configured host names", async () => {
   await using _cluster = await startNodeCluster(PORT, 1, {
     nodes: [{ ...node, httpUrl: 'https://proxy.test:8443/cache/node1' }],
     httpHosts: ['cache.test'],
@@ -53,7 +53,7 @@ it('serves metrics and probes, to its own names only', async () => {
   )
 })
 
-it('shows on the dashboard what `cluster check` finds, also about cluster.yaml', async () => {
+it('shows the findings of `cluster check` on the dashboard, including differences from cluster.yaml', async () => {
   const folder = folderForTest()
   const config = join(folder, 'cluster.yaml')
   const file = { nodes: [node], memory: { limit: '1gb' }, replication: { partitions: 8 } }
@@ -102,7 +102,7 @@ it('applies TLS, credentials and permissions, but not to the probes', async () =
   expect([await status('/healthz'), await status('/readyz', { ca })]).toEqual([200, 200])
 })
 
-it('refuses an unprotected port on a network', () => {
+it('refuses to configure an unsecured HTTP port on a non-loopback address', () => {
   expect(() => resolveClusterConfig({ nodes: [{ ...node, http: '0.0.0.0:7501' }] })).toThrow(
     'not a loopback address',
   )
@@ -119,7 +119,7 @@ it('closes a connection that never completes its request', async () => {
   await expect.poll(() => socket.destroyed).toBe(true)
 })
 
-it('the dashboard shows a failed backup only until any node has made a good one', async () => {
+it('the dashboard shows a failed backup only until a later backup succeeds on any node', async () => {
   const other = { id: 'node2', address: `127.0.0.1:${PORT + 2}`, dataDir: 'none' }
   await using _cluster = await startNodeCluster(PORT, 2, {
     nodes: [node, other],

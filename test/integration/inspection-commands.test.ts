@@ -1,4 +1,4 @@
-/** `ringcache key hot`, `key big`, `slow`, `client list` and `region advise` against real nodes. */
+/** Tests `ringcache key hot`, `key big`, `slow`, `client list` and `region advise` against real nodes. */
 
 import { randomBytes } from 'node:crypto'
 import { expect, it, onTestFinished } from 'vitest'
@@ -10,7 +10,7 @@ import { PATIENT } from '../support/patience.ts'
 
 const PORT = 8496
 
-it('the commands name the key and the client, as text', async () => {
+it('the inspection commands print key and client names with control characters escaped', async () => {
   const cluster = await startNodeCluster(PORT, 3)
   onTestFinished(() => cluster.close())
   const cache = await connect({ ...PATIENT, nodes: cluster.addresses, name: 'web\u001b[2J' })

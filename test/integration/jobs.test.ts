@@ -8,7 +8,10 @@ import { ObservedNode } from '../support/observed-node.ts'
 import { PATIENT, until } from '../support/patience.ts'
 import { folderForTest } from '../support/temporary-folder.ts'
 
-/** Each node once; `RINGCACHE_KILLS=30` for more. The simulation of jobs has every moment of a death. */
+/**
+ * The number of kills. The default kills each node once, and `RINGCACHE_KILLS=30` runs more. The simulation tests of
+ * jobs cover every moment at which a node can die.
+ */
 const KILLS = Number(process.env['RINGCACHE_KILLS'] ?? 3)
 const OPTIONS = {
   replication: { partitions: 64 },
@@ -25,8 +28,8 @@ async function untilSafe(addresses: readonly string[], restarted: string): Promi
   await expect.poll(() => observed.admin.clusterSafe({}), { interval: 200 }).toMatchObject({ safe: true })
 }
 
-describe('a job of every second', () => {
-  it('is done once at each time, or reported missed, whichever node is killed', async () => {
+describe('a job that is scheduled every second', () => {
+  it('runs once per scheduled time or is reported as missed, whichever node is killed', async () => {
     await using processes = await startNodeProcesses(9600, 3, OPTIONS)
     const { addresses, nodes } = processes
     const ended = new Map<number, string>()
@@ -48,10 +51,11 @@ describe('a job of every second', () => {
     }
     let lastKillMs = 0
     for (let kill = 0; kill < KILLS; kill++) {
-      // Nodes take turns: each is the driver or the owner of some run.
+      // Kill the nodes in rotation, because each node schedules or executes some of the runs.
       const victim = nodes[kill % nodes.length]
       if (victim === undefined) throw new Error('three nodes')
-      // The kill comes at another moment of the schedule each time, and the node stays down for some runs.
+      // Vary the delay, so that each kill hits a different point of the schedule. The node then stays down for a few
+      // runs.
       await sleep(1500 + 137 * kill)
       await processes.kill(victim.id)
       lastKillMs = Date.now()
@@ -80,14 +84,14 @@ describe('a job of every second', () => {
     }
     expect(wrong).toEqual([])
     expect(jobs[0]?.done).toBeGreaterThan(KILLS * 2)
-    // Not one that was killed left a run open.
+    // No run of a killed node may still be listed as running.
     const { runs } = await resultOf<ListJobsReply>(addresses, 'jobs', 'list')
     expect(runs.filter((run) => run.startedMs < lastKillMs)).toEqual([])
   })
 })
 
 describe('a backup on a schedule', () => {
-  it('keeps the newest, and goes on elsewhere when its node is killed', async () => {
+  it('retains the newest backups, and continues on another node when its node is killed', async () => {
     const folder = folderForTest()
     await using processes = await startNodeProcesses(9610, 3, {
       replication: { partitions: 64 },
@@ -122,7 +126,8 @@ describe('a backup on a schedule', () => {
     expect(runs.filter(({ outcome }) => outcome === 'failed')).toEqual([])
     const backups = await resultOf<{ name: string; state: string }[]>(addresses, 'snapshot', 'list')
     const complete = backups.filter(({ state }) => state === 'complete')
-    // The newest two; one more where the last owner died before it removed any.
+    // The two newest backups are kept. A third may remain if the node that ran the last backup died before deleting old
+    // backups.
     expect(complete.length).toBeGreaterThanOrEqual(2)
     expect(complete.length).toBeLessThanOrEqual(3)
     for (const { name } of complete) await resultOf(addresses, 'snapshot', 'verify', name)

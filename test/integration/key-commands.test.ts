@@ -1,4 +1,4 @@
-/** `ringcache key` and `region clear` against real nodes. */
+/** Tests `ringcache key` and `region clear` against real nodes. */
 
 import { afterAll, beforeAll, beforeEach, expect, it } from 'vitest'
 import { asking } from '../../scripts/harness/run-command.ts'
@@ -31,7 +31,10 @@ beforeEach(async () => {
   await cache.region('sessions').clear()
 })
 
-/** @param input for stdin, which is never a terminal */
+/**
+ * Runs a ringcache command against the cluster.
+ * @param input the data for the command's stdin, which is never a terminal
+ */
 function ringcache(
   args: readonly string[],
   input: string | Buffer = '',
@@ -46,7 +49,7 @@ async function json<T>(...args: string[]): Promise<T> {
   return JSON.parse(stdout) as T
 }
 
-it('values are set and read as JSON, and are those of other clients', async () => {
+it('key set and key get use JSON, and exchange values with other clients', async () => {
   expect(await ringcache(['key', 'set', 'user:1', '{"name":"Ada","tags":[1,null]}'])).toEqual({
     code: 0,
     stdout: 'user:1 was stored\n',
@@ -75,7 +78,7 @@ it('keys are listed, given a time to live and deleted', async () => {
   expect((await ringcache(['key', 'list'])).stdout).toBe('a\n')
 })
 
-it('a value can be text, come from stdin, or depend on what is there', async () => {
+it('key set accepts plain text, a value from stdin, and a condition', async () => {
   await ringcache(['key', 'set', 'text', '12', '--text'])
   expect(await cache.get('text')).toBe('12')
   await ringcache(['key', 'set', 'piped', '-'], '[1,\n2]\n')
@@ -91,7 +94,7 @@ it('a value can be text, come from stdin, or depend on what is there', async () 
   })
 })
 
-it('a counter that is set stays a counter', async () => {
+it('a counter stays a counter when key set overwrites it', async () => {
   await cache.increment('visits', 5)
   await ringcache(['key', 'set', 'visits', '20'])
   expect(await cache.increment('visits')).toBe(21)
@@ -99,7 +102,7 @@ it('a counter that is set stays a counter', async () => {
   expect(await cache.increment('new')).toBe(2)
 })
 
-it('what would be stored as something else is refused', async () => {
+it('key set refuses ambiguous input: unquoted text, an imprecise integer, or a time without a unit', async () => {
   const words = await ringcache(['key', 'set', 'a', 'hello'])
   expect(words.code).toBe(1)
   expect(words.stderr).toContain('to pass a string, use --text')
@@ -126,7 +129,7 @@ it('ttl shows when an entry expires, and changes it', async () => {
     })
 })
 
-it('keys are listed as text, and their control characters as escapes', async () => {
+it('key list prints keys with their control characters escaped', async () => {
   await cache.mset({ 'a:1': 1, 'a:\u001b[2J': 1, 'b\n:1': 1 })
   const { stdout } = await ringcache(['key', 'list'])
   expect(stdout.trim().split('\n').sort()).toEqual(['"a:\\u001b[2J"', '"b\\n:1"', 'a:1'])
@@ -162,9 +165,9 @@ it('keys that match a pattern are deleted only with --yes', async () => {
   expect(await cache.has('b')).toBe(true)
 })
 
-it('explain tells where a key lives, and what its copies hold', async () => {
+it("key explain shows a key's partition, and the version on each of its replicas", async () => {
   await cache.set('cart:{ada}', [1], { ttl: '1h', durability: 'all' })
-  // A follower that was slow on a busy machine is out of sync for a while.
+  // Wait until the cluster is safe, because on a busy machine a slow follower may be out of sync for a while.
   using observed = new ObservedNode(cluster.addresses[0] as string)
   await expect.poll(() => observed.admin.clusterSafe({})).toMatchObject({ safe: true })
   interface Explained {
@@ -186,7 +189,7 @@ it('explain tells where a key lives, and what its copies hold', async () => {
   expect(stdout).toMatch(/^expiry {5}expires in (60|5\d) min, at 2/m)
 })
 
-it('regions are listed with what is in them, and cleared only with --yes', async () => {
+it('regions are listed with their entry counts and sizes, and cleared only with --yes', async () => {
   const sessions = cache.region('sessions')
   await sessions.mset(Object.fromEntries(Array.from({ length: 50 }, (_, i) => [`s:${i}`, 'x'.repeat(1000)])))
   const [, listed] = await json<{ bytes: number }[]>('region', 'list')
@@ -203,7 +206,7 @@ it('regions are listed with what is in them, and cleared only with --yes', async
   expect(await ringcache(['region', 'clear', 'session', '--yes'])).toMatchObject({ code: 1, stdout: '' })
 })
 
-it('a node that does not answer is named with the reason and nothing else', async () => {
+it('a command prints only the address and the reason when a node does not answer', async () => {
   const address = `127.0.0.1:${PORT + 9}`
   expect(await ringcache(['status'], '', [address])).toEqual({
     code: 2,
@@ -212,7 +215,7 @@ it('a node that does not answer is named with the reason and nothing else', asyn
   })
 })
 
-it('tag invalidate removes the entries of its tags, or keeps them as stale ones', async () => {
+it('tag invalidate removes the tagged entries, or marks them stale with --stale', async () => {
   await cache.mset(['a', 'b', 'c'].map((key) => [key, key, { ttl: '1h', grace: '1h', tags: key }] as const))
   expect(await json('tag', 'invalidate', 'a')).toEqual({ region: 'default', tags: ['a'], mode: 'delete' })
   const stale = await ringcache(['tag', 'invalidate', 'b', 'none', '--stale', '--expire-after', '10m'])

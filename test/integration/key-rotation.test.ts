@@ -1,4 +1,7 @@
-/** The rotation of docs/reference/security.md, with a file of keys and the command, while two clients read and write. */
+/**
+ * Rotates encryption keys as docs/reference/security.md describes, using a key file and `key reencrypt`, while two
+ * clients read and write.
+ */
 
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -16,7 +19,7 @@ const PORT = 18_520
 const ENTRIES = 5000
 const ROTATIONS = 2
 
-it('keys are replaced under load without a failed call', async () => {
+it('encryption keys are rotated under load without a failed call', async () => {
   const folder = folderForTest()
   const file = join(folder, 'keys.txt')
   writeFileSync(file, keysText('k0'))
@@ -45,7 +48,7 @@ it('keys are replaced under load without a failed call', async () => {
       }
     }),
   )
-  /** Whether one client reads what the other has written. */
+  /** Returns whether `reader` can decrypt a value that `writer` has written. */
   const reads = async (reader: Cache, writer: Cache): Promise<boolean> => {
     await writer.set('probe', 1)
     const value = await reader.get('probe').catch(() => undefined)

@@ -10,11 +10,11 @@ import { WriteLoad } from '../support/write-load.ts'
 const OPTIONS = { replication: { partitions: 64 } }
 
 describe('kill -9 of nodes under load', () => {
-  it('shows the application a pause and nothing else, and loses no acknowledged quorum write', async () => {
+  it("only delays the application's calls, and loses no acknowledged quorum write", async () => {
     await using processes = await startNodeProcesses(7860, 3, OPTIONS)
-    // test/simulation/client.test.ts asserts how long the pause is.
+    // This client has long timeouts. The length of the delay is asserted in test/simulation/client.test.ts.
     await using cache = await connect({ ...PATIENT, nodes: processes.addresses })
-    // The status changes after a whole timeout, so this client keeps the default.
+    // This client keeps the default timeout, because its status changes only after a full timeout has passed.
     await using observer = await connect({
       connectTimeout: PATIENT.connectTimeout,
       nodes: processes.addresses,
@@ -39,16 +39,16 @@ describe('kill -9 of nodes under load', () => {
   })
 
   it.runIf(isFull)(
-    'of all at once: they come back as the same cluster, from what their disks kept',
+    "preserves the cluster's identity when all nodes die at once and restart from their disks",
     async () => {
       await using processes = await startNodeProcesses(7870, 3, OPTIONS)
-      // A client is bound to the cluster it first met.
+      // Use one client throughout, because a client is bound to the cluster that it first connected to.
       await using cache = await connect({ ...PATIENT, nodes: processes.addresses })
       const before = await cache.set('k', 1)
       await Promise.all(processes.nodes.map((node) => processes.kill(node.id)))
       for (const { id } of processes.nodes) processes.start(id)
       const after = await cache.set('k', 2)
-      // Memory is gone, versions are not given twice.
+      // The entries in memory are lost, but version numbers must not be reused.
       expect(compareVersions(after, before)).toBeGreaterThan(0)
       expect(await cache.get('k')).toBe(2)
     },

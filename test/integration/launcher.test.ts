@@ -1,4 +1,7 @@
-/** The launcher and `npm start`, as a user meets them: real processes, their output and exit codes. */
+/**
+ * Tests the launcher and `npm start` from a user's point of view, with real processes, their output and their exit
+ * codes.
+ */
 
 import { readFileSync, writeFileSync } from 'node:fs'
 import { createServer } from 'node:net'
@@ -32,7 +35,7 @@ describe('launcher', () => {
   const pidOf = (node: string): number =>
     Number(readFileSync(path.join(folder, '.ringcache', `${node}.pid`), 'utf8'))
 
-  it('brings nodes up and down, kills one, restarts one and all', async () => {
+  it('starts and stops a cluster, kills a node, and restarts one node or all nodes', async () => {
     expect((await cluster('status')).code).toBe(3)
     const up = await cluster('up')
     expect(up).toMatchObject({ code: 0, output: expect.stringMatching(/node1 +127\.0\.0\.1:7601 +serving/) })
@@ -63,7 +66,7 @@ describe('launcher', () => {
     expect((await cluster('down', '--nodes', '5')).output).toContain('5 nodes stopped')
   })
 
-  it('runs a cluster with TLS after one more command, also with another number of nodes', async () => {
+  it('runs a cluster with TLS after `cert init`, even with a different number of nodes', async () => {
     const cert = await run('dist/cli/main.js', 'cert', 'init', '-c', config)
     expect(cert).toMatchObject({ code: 0, output: expect.stringContaining('Added a `tls` section') })
     const start = launchScript(['scripts/start.mjs', '--config', config])
@@ -107,7 +110,7 @@ describe('launcher', () => {
     })
   })
 
-  it('refuses a node that the configuration does not have, and an address beyond loopback', async () => {
+  it('refuses a node that is not in the configuration, and an unsecured non-loopback address', async () => {
     const main = 'dist/cli/main.js'
     expect(await run(main, 'start', '--config', config, '--node', 'node9')).toMatchObject({
       code: 1,
@@ -120,7 +123,7 @@ describe('launcher', () => {
     })
   })
 
-  it('npm start prints a ready line, survives a killed node and stops all on Ctrl-C', async () => {
+  it('npm start prints a ready line, survives a killed node, and stops all nodes on Ctrl-C', async () => {
     const start = launchScript(['scripts/start.mjs', '--config', config])
     await start.printed(/^ready {2}3 nodes of test serve/m)
     expect(start.output).toContain("connect({ nodes: ['127.0.0.1:7601'] })")
@@ -139,7 +142,7 @@ describe('launcher', () => {
     await ended(pids)
   })
 
-  it('npm start takes its nodes along when it is killed', async () => {
+  it('the nodes of npm start exit when npm start is killed', async () => {
     const start = launchScript(['scripts/start.mjs', '--config', config])
     await start.printed(/^ready/m)
     const pids = ['node1', 'node2', 'node3'].map(pidOf)
@@ -153,7 +156,10 @@ function clusterIdOf(folder: string): string | undefined {
   return log.match(/"clusterId":"[0-9a-f]{32}"/g)?.at(-1)
 }
 
-/** Soon: whoever inherits an orphan also has to collect it. */
+/**
+ * Waits until the processes are gone. This can take a moment, because an orphaned process exists until its new parent
+ * has reaped it.
+ */
 async function ended(pids: readonly number[]): Promise<void> {
   await expect.poll(() => pids.filter(isAlive)).toEqual([])
 }

@@ -1,4 +1,7 @@
-/** A node logs what it refuses at a limit. There is a test for each place that answers with such a refusal. */
+/**
+ * Tests that a node logs the requests that it refuses because of a limit. Each place in the code that sends such a
+ * refusal has a test.
+ */
 
 import { randomBytes } from 'node:crypto'
 import { connect as connectHttp2 } from 'node:http2'
@@ -49,7 +52,7 @@ function openCalls(path: string, count: number, messageBytes?: number): void {
   }
 }
 
-it('logs a client beyond limits.streams', async () => {
+it('logs a client that is refused because of limits.streams', async () => {
   const { logged } = await start({ limits: { streams: 1 } })
   await using _first = await connect(CLIENT)
   await using _second = await connect({ ...CLIENT, lazy: true })
@@ -76,7 +79,7 @@ it.each([
   await logged('a connection', 'OVERLOADED', reason)
 })
 
-it('logs and counts refused operations, and sums up their repetitions when it stops', async () => {
+it('logs and counts refused operations, and logs the number of repeated refusals at shutdown', async () => {
   const { cluster, logged } = await start()
   await using cache = await connect(CLIENT)
   using observed = new ObservedNode(ADDRESS)
@@ -102,13 +105,13 @@ it('logs unary requests, batches and their members that are too large', async ()
   await logged('a gRPC call', 'VALUE_TOO_LARGE', /at most 1024/)
 })
 
-it('logs unary requests for which it has no memory', async () => {
+it('logs unary requests that are refused for lack of memory', async () => {
   const { logged } = await start()
   openCalls('/ringcache.v1.Cache/Set', 100, 16 * MIB)
   await logged('a gRPC call', 'OVERLOADED', /no memory for more large calls/)
 })
 
-it('logs too many calls that wait, and too many subscriptions', async () => {
+it('logs refusals caused by too many waiting lock requests or too many subscriptions', async () => {
   const { stub, logged } = await start()
   for (let i = 0; i < 1026; i++)
     void codeOf(stub.call('AcquireLock', { key: 'k', ttlMs: 30_000, waitMs: 30_000 }))

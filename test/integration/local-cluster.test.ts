@@ -1,4 +1,4 @@
-/** `ringcache init`, `up`, `down` and `health` in an empty folder, as a user meets them. */
+/** Tests `ringcache init`, `up`, `down` and `health` from a user's point of view, starting in an empty folder. */
 
 import { spawn, spawnSync } from 'node:child_process'
 import { once } from 'node:events'
@@ -30,7 +30,7 @@ const ringcache = (...args: string[]): Promise<Printed> => launchCommand([...arg
 const health = (...args: string[]): Promise<Printed> => ringcache('health', ...args, ...PATIENT_COMMAND)
 const pidOf = (node: string): number => Number(readFileSync(join(folder, `.ringcache/${node}.pid`), 'utf8'))
 
-/** With few partitions, nodes start and stop faster. */
+/** Runs `ringcache init`, and configures only a few partitions so that the nodes start and stop faster. */
 async function init(nodes: number): Promise<void> {
   expect((await ringcache('init', '--nodes', `${nodes}`, '--port', `${PORT}`)).code).toBe(0)
   appendFileSync(config, 'replication: { partitions: 8 }\n')
@@ -45,7 +45,7 @@ afterEach(async () => {
   rmSync(folder, { recursive: true, force: true })
 })
 
-it('init writes three nodes with dashboards and snapshots, and never replaces a file', async () => {
+it('`init` configures three nodes with dashboards and snapshots, and never overwrites a file', async () => {
   expect(await ringcache('up')).toMatchObject({
     code: 1,
     stderr: expect.stringContaining('`ringcache init`'),
@@ -70,7 +70,7 @@ it('init writes three nodes with dashboards and snapshots, and never replaces a 
   expect((await loadClusterConfig(other)).name).toBe(`${name}-other`)
 })
 
-it('up --detach serves until down, and the next up has the values', async () => {
+it('`up --detach` runs the cluster until `down`, and the next `up` restores the values', async () => {
   await init(3)
   const up = await ringcache('up', '--detach')
   expect(up).toMatchObject({ code: 0, stdout: expect.stringMatching(/^ready {2}3 nodes/) })
@@ -97,7 +97,7 @@ it('up --detach serves until down, and the next up has the values', async () => 
   expect((await ringcache('key', 'get', 'greeting', ...PATIENT_COMMAND)).stdout).toContain('hello')
 })
 
-it('up is not ready while partitions wait for a recovery, and leaves the nodes running for it', async () => {
+it('`up` does not report ready while partitions await recovery, but leaves the nodes running', async () => {
   await init(1)
   writeFileSync(config, readFileSync(config, 'utf8').replace('partitions: 8', '$&, onMajorityLoss: block'))
   expect((await ringcache('up', '--detach')).code).toBe(0)
@@ -112,7 +112,7 @@ it('up is not ready while partitions wait for a recovery, and leaves the nodes r
   await expect.poll(async () => (await ringcache('up', '--detach')).stdout).toMatch(/^ready/)
 })
 
-it('up keeps the log of a crash, however often it runs', async () => {
+it('`up` preserves the log of a crashed node across repeated restarts', async () => {
   await init(1)
   const log = join(folder, '.ringcache/node1.log')
   await ringcache('up', '--detach')
@@ -128,7 +128,7 @@ it('up keeps the log of a crash, however often it runs', async () => {
 it.each([
   ['down', 0],
   ['a crash', 3],
-])('up ends after %s of all its nodes, with code %i', async (cause, code) => {
+])('after %s has ended all nodes, `up` exits with code %i', async (cause, code) => {
   await init(1)
   const { child, ended } = launch(['up', '--config', config], { stdio: ['ignore', 'pipe', 'ignore'] })
   let said = ''
@@ -141,7 +141,7 @@ it.each([
   expect((await ended).code).toBe(code)
 })
 
-it('health tells a node that waits for its cluster from one that does not run', async () => {
+it('`health` distinguishes a node that waits for its cluster from a node that is not running', async () => {
   await init(3)
   expect((await health('--node', 'node1')).code).toBe(2)
   expect(await health('--node', 'node9')).toMatchObject({
@@ -158,17 +158,17 @@ it('health tells a node that waits for its cluster from one that does not run', 
     stdout: expect.stringContaining('alive'),
   })
 
-  // It answers like a node of this cluster, but the launcher has not started it.
+  // `up` must refuse the port. The running node answers like a node of this cluster, but the launcher did not start it.
   expect(await ringcache('up', '--detach')).toMatchObject({
     code: 1,
     stderr: expect.stringContaining(`Port ${PORT} for node1 is already in use`),
   })
-  // The script of a clone leaves such a node alone.
+  // The repository's script `cluster.mjs` reports such a node as foreign, and does not manage it.
   const script = [resolve(import.meta.dirname, '../../scripts/cluster.mjs'), '--config', config, 'status']
   await expect.poll(() => spawnSync(process.execPath, script).stdout.toString()).toMatch(/node1 .* foreign/)
 })
 
-it('up shows why a node ended, and leaves no other one running', async () => {
+it('`up` shows why a node exited during startup, and stops the other nodes', async () => {
   await init(2)
   mkdirSync(join(folder, 'data'))
   writeFileSync(join(folder, 'data/node2'), '')
@@ -179,7 +179,7 @@ it('up shows why a node ended, and leaves no other one running', async () => {
   expect((await ringcache('down')).stdout).toBe('no node was running\n')
 })
 
-it('down fails if a node could not save its last snapshot', async () => {
+it('`down` fails if a node could not save its last snapshot', async () => {
   await init(1)
   mkdirSync(join(folder, 'data/node1'), { recursive: true })
   writeFileSync(join(folder, 'data/node1/snapshots'), 'not a folder')
@@ -191,7 +191,10 @@ it('down fails if a node could not save its last snapshot', async () => {
   expect(readFileSync(join(folder, '.ringcache/node1.log'), 'utf8')).not.toMatch(/^\s+at /m)
 })
 
-/** Starts a program that the launcher takes for node1. It runs `onStop` when it is asked to stop. */
+/**
+ * Starts a fake node process that the launcher recognizes as node1. The process runs the code in `onStop` when it
+ * receives SIGTERM.
+ */
 async function standIn(onStop: string): Promise<NodeProcess> {
   const main = join(folder, 'main.js')
   const node = new NodeProcess(homeOf(config), 'node1')
@@ -209,7 +212,7 @@ async function standIn(onStop: string): Promise<NodeProcess> {
   return node
 }
 
-it('down says what it waits for, and fails if a node dies while it stops', async () => {
+it('`down` names the node that it waits for, and fails if that node dies while stopping', async () => {
   await standIn("log('stopping')")
   const { child, ended } = launch(['down', '--config', config], { stdio: ['ignore', 'ignore', 'pipe'] })
   let said = ''
@@ -223,7 +226,7 @@ it('down says what it waits for, and fails if a node dies while it stops', async
   await expect.poll(() => said).toContain('node1 died while it stopped')
 })
 
-it('a node that is late is killed only once it saves nothing more, and that is reported', async () => {
+it('a node that is slow to stop is killed only once its snapshot makes no progress, and the kill is reported', async () => {
   const node = await standIn('')
   let looks = 0
   const failure = await node.stop({ limitMs: 0, stillMs: 10, saved: () => `${Math.min(++looks, 10)}` })
@@ -231,7 +234,7 @@ it('a node that is late is killed only once it saves nothing more, and that is r
   expect(failure).toMatch(/was killed. Its last changes may be in no snapshot/)
 })
 
-it('down leaves a process alone that has the pid of a former node', async () => {
+it('`down` does not stop an unrelated process that has the pid of a former node', async () => {
   const [main, flag] = [join(folder, 'main.js'), '--max-semi-space-size=16']
   writeFileSync(main, 'console.log(); process.stdin.resume()')
   mkdirSync(join(folder, '.ringcache'))
@@ -246,12 +249,16 @@ it('down leaves a process alone that has the pid of a former node', async () => 
   expect(await stopsProcess(main, 'start', '--config', config)).toBe(0)
   expect(await stopsProcess(flag, main, 'start', '--config', join(folder, 'other.yaml'))).toBe(0)
   expect(await stopsProcess(flag, main, 'start', '--config', join(folder, 'inner/cluster.yaml'))).toBe(0)
-  // As the launcher starts it, also for another number of nodes.
+  // These command lines match the launcher's own, including its derived configuration for another number of nodes, so
+  // the process is stopped.
   for (const file of [config, join(folder, '.ringcache/5-nodes.yaml')])
     expect(await stopsProcess(flag, main, 'start', '--config', file)).toBe(1)
 })
 
-/** Each `start()` runs the command in `args`. A manager may keep its children alive, to hear from them. */
+/**
+ * Code snippets that imitate process managers. Each defines a function `start()` that runs the command in `args`. A
+ * manager may keep its children's event loops alive in order to communicate with them.
+ */
 const MANAGERS = {
   'a shell or systemd': "const start = () => spawn(process.execPath, args, { stdio: 'inherit' })",
   'a manager that loads its own code into the node':
@@ -260,7 +267,7 @@ const MANAGERS = {
     'cluster.setupPrimary({ exec: args[0], args: args.slice(1) }); const start = () => cluster.fork().process',
 }
 
-it.for(Object.entries(MANAGERS))('a node exits and names its taken port under %s', async ([, start]) => {
+it.for(Object.entries(MANAGERS))('a node whose port is in use names the port and exits when it runs under %s', async ([, start]) => {
   writeFileSync(config, `nodes: [{ id: node1, address: '127.0.0.1:${PORT}', dataDir: none }]`)
   const manager = join(folder, 'manager.cjs')
   writeFileSync(
