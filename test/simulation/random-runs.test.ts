@@ -1,4 +1,7 @@
-/** Whole clusters under random faults. No test depends on what a certain seed does: scenarios guard the known cases. */
+/**
+ * Runs complete clusters under random faults. No test here relies on a particular seed reaching a particular case,
+ * because scripted scenarios cover the known cases.
+ */
 
 import { execFileSync } from 'node:child_process'
 import path from 'node:path'
@@ -9,13 +12,13 @@ import { ANY_SIZE } from './harness/scenario.ts'
 import { simulate } from './harness/simulation.ts'
 import { simulateStore } from './harness/store-simulation.ts'
 
-/** Runs go on after SEEDS_MIN until they have met all that they are there for. */
+/** The minimum number of runs. More seeds follow, up to `SEEDS_MAX`, until every required situation has occurred. */
 const SEEDS_MIN = 12
 const SEEDS_MAX = 100
 
 const root = path.resolve(import.meta.dirname, '../..')
 
-/** The trace of a seed that is run in a process of its own. */
+/** Runs the seed in a separate process, and returns the hash of its trace. */
 function traceElsewhere(seed: number): string | undefined {
   const script = `import { simulate } from './test/simulation/harness/simulation.ts'
     simulate(${seed}).then((report) => console.log('trace ' + report.traceHash))`
@@ -26,14 +29,14 @@ function traceElsewhere(seed: number): string | undefined {
   return /trace ([0-9a-f]{16})/.exec(output)?.[1]
 }
 
-it.for([1, 2, 3])('three nodes hold every invariant under the faults of seed %i', async (seed) => {
+it.for([1, 2, 3])('three nodes keep every invariant under the faults of seed %i', async (seed) => {
   const { violations, coverage } = await simulate(seed, { limits: { ...ANY_SIZE, nodesMax: 3 } })
   expect(violations).toEqual([])
   expect(coverage.faults).toBeGreaterThan(0)
 })
 
 describe.runIf(isFull)('a cluster on virtual time, under faults', () => {
-  it('holds every invariant, under everything it is there for', async () => {
+  it('holds every invariant over enough seeds to cover all required situations', async () => {
     const sum = noCoverage()
     const traces = new Set<string>()
     let runs = 0
@@ -41,7 +44,7 @@ describe.runIf(isFull)('a cluster on virtual time, under faults', () => {
       const seed = ++runs
       const { violations, coverage, traceHash } = await simulate(seed)
       expect(violations, `seed ${seed}`).toEqual([])
-      // Where faults come fast, the time is over before all operations are.
+      // Expect fewer operations than planned, because a run with frequent faults may reach its time limit first.
       expect(coverage.operations, `seed ${seed}`).toBeGreaterThanOrEqual(200)
       expect(coverage.faults, `seed ${seed}`).toBeGreaterThanOrEqual(5)
       addCoverage(sum, coverage)
@@ -52,7 +55,7 @@ describe.runIf(isFull)('a cluster on virtual time, under faults', () => {
     expect(missingCoverage(sum)).toEqual([])
   })
 
-  it('holds the invariants of stores in both modes, with and without a loss', async () => {
+  it('holds the invariants of write-through and write-behind, with and without a data loss', async () => {
     let rows = 0
     for (let seed = 101; seed <= 112; seed++) {
       const { violations, errors } = await simulateStore(seed)
@@ -62,7 +65,7 @@ describe.runIf(isFull)('a cluster on virtual time, under faults', () => {
     expect(rows).toBeGreaterThan(0)
   })
 
-  it('replays a seed event by event, in this process and in another', async () => {
+  it('replays a seed identically, both in this process and in another process', async () => {
     const [first, second] = [await simulate(42), await simulate(42)]
     expect(second.history).toEqual(first.history)
     expect(second.coverage).toEqual(first.coverage)

@@ -1,4 +1,4 @@
-/** A node that says that it is ready answers calls, after every kind of restart. */
+/** Tests that a node that reports itself as ready does answer calls, after every kind of restart. */
 
 import { expect, it } from 'vitest'
 import type { NodeCore } from '../../src/node/node-core.ts'
@@ -22,7 +22,7 @@ function readinessOf({ nodes }: ScriptedCluster): Readiness[] {
   return nodes.flatMap(({ core }) => (core === undefined ? [] : new Readiness(core)))
 }
 
-/** Waits until the first node is ready, and then makes calls that have no time to wait for a partition. */
+/** Waits until any node is ready, and then makes calls whose timeout is too short to wait for a partition. */
 async function expectCallsOnceReady(cluster: ScriptedCluster, limitMs: number): Promise<void> {
   const all = readinessOf(cluster)
   await cluster.waitFor(() => all.some(({ obstacle }) => obstacle === undefined), limitMs)
@@ -32,7 +32,7 @@ async function expectCallsOnceReady(cluster: ScriptedCluster, limitMs: number): 
   await cluster.waitFor(() => all.every(({ obstacle }) => obstacle === undefined))
 }
 
-it('a node that joins during a restart of all does not hold up the partitions', async () => {
+it('a node that joins while all other nodes restart does not delay the partitions', async () => {
   const cluster = await filled()
   await cluster.stopAll()
   cluster.addNode()
@@ -40,7 +40,7 @@ it('a node that joins during a restart of all does not hold up the partitions', 
   await expectCallsOnceReady(cluster, 5000)
 })
 
-it('calls succeed once a node is ready, after a crash and a stop of the others', async () => {
+it('calls succeed once a node is ready, after one node crashed and the other nodes stopped', async () => {
   const cluster = await filled()
   cluster.killNode(cluster.node(1))
   await cluster.time.advance(3000)
@@ -49,7 +49,7 @@ it('calls succeed once a node is ready, after a crash and a stop of the others',
   await expectCallsOnceReady(cluster, 5000)
 })
 
-it('calls succeed once a node is ready, after a restart in which one has lost its disk', async () => {
+it('calls succeed once a node is ready, after a restart in which one node has lost its disk', async () => {
   const cluster = await filled()
   await cluster.stopAll()
   for (const [at, node] of cluster.nodes.entries())
@@ -67,14 +67,14 @@ it('calls succeed once a node is ready, after the nodes have stopped one by one'
   await expectCallsOnceReady(cluster, 5000)
 })
 
-it('no node is ready while the cluster waits for one that stays away', async () => {
+it('no node is ready while the restarted cluster waits for a node that stays down', async () => {
   const cluster = await filled()
   await cluster.stopAll()
   for (const at of [0, 1]) cluster.startNode(cluster.node(at))
   await expectCallsOnceReady(cluster, 30_000)
 })
 
-it('no node is ready before writes have the copies that their region requires', async () => {
+it('no node is ready before the partitions have the in-sync copies that their region requires for writes', async () => {
   const cluster = await filled({ regions: [{ minInSync: 2 }] })
   await cluster.stopAll()
   const release = cluster.network.hold(({ type }) => type === FrameType.syncBegin)

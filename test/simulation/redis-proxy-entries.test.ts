@@ -1,4 +1,4 @@
-/** How the proxy stores hashes, keeps the expiry of entries, and renames them across partitions. */
+/** Tests how the Redis proxy stores hashes, preserves the expiry of entries, and renames keys across partitions. */
 
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { ReadableValues } from '../../src/admin/export/readable-value.ts'
@@ -10,7 +10,7 @@ import { createTestCluster, type TestNode } from '../../src/testing/test-cluster
 import { simulatedProxy } from '../support/redis/simulated-proxy.ts'
 
 const random = new SeededRandom(1)
-/** Too large for an atomic group, even after compression. */
+/** A value that is too large for an atomic group, even after compression. */
 const LARGE = Array.from({ length: 15_000 }, () => random.uint32().toString(36)).join('')
 
 async function start() {
@@ -26,7 +26,7 @@ function times<T>(length: number, make: (i: number) => T): T[] {
 }
 
 describe('a hash', () => {
-  it('is an object to a Node.js client, whose own objects are no hashes', async () => {
+  it('is read as an object by a Node.js client, but an object written by that client is not a hash', async () => {
     const { cluster, ask } = await start()
     const cache = await cluster.connect()
     await ask('HSET h \xc3\xa9 \xe2\x82\xac bytes \xff n 1', `HSET large a ${LARGE}`)
@@ -44,7 +44,7 @@ describe('a hash', () => {
     }
   })
 
-  it('stays one in an export, and is not read from damaged bytes', () => {
+  it('remains a hash after export and import, and is not decoded from truncated bytes', () => {
     const bytes = new Hash().with(new Map([['a', '\xff']]), {}).encode()
     const values = new ReadableValues()
     const imported = values.read(JSON.parse(`{${values.write(new RawValue(HASH_CODEC, bytes))}}`))
@@ -55,7 +55,7 @@ describe('a hash', () => {
   it.each([
     ['fields', (half: string) => times(HASH_FIELDS_MAX / 2, (i) => `${half}${i} v`).join(' ')],
     ['bytes', (half: string) => `${half} ${'x'.repeat(HASH_BYTES_MAX / 2 - 14)}`],
-  ])('causes a warning at half of its %s, and cannot exceed them', async (_, fields) => {
+  ])('causes a warning at half of the limit on its %s, and cannot exceed that limit', async (_, fields) => {
     const { proxy, ask } = await start()
     await ask('HSET small a 1', `HSET h ${fields('a')}`)
     expect(proxy.warnings).toEqual([expect.stringMatching(/hash .h. .* half of its limit/)])
@@ -67,14 +67,14 @@ describe('a hash', () => {
     ])
   })
 
-  it('is not changed by a script that is refused later', async () => {
+  it('is not changed by a script whose later command is refused', async () => {
     const { ask } = await start()
     const script = "redis.call('hset',KEYS[1],'a',2);redis.call('sadd',KEYS[1],1)"
     await ask('MULTI', 'HSET h a 1', `EVAL ${script} 1 h`, 'EXEC')
     expect(await ask('HGET h a')).toEqual(['$1'])
   })
 
-  it('gives random fields, which repeat only with a negative count', async () => {
+  it('returns random fields for HRANDFIELD, with duplicates only if the count is negative', async () => {
     const { ask } = await start()
     await ask('HSET h a 1 b 2 c 3')
     expect(new Set(await ask(...times(40, () => 'HRANDFIELD h')))).toEqual(new Set(['$a', '$b', '$c']))
@@ -86,7 +86,7 @@ describe('a hash', () => {
   })
 })
 
-it('two proxies that change busy keys keep each expiry exactly, and lose no change when a node crashes', async () => {
+it('two proxies that change the same keys preserve each expiry, and lose no change when a node crashes', async () => {
   const { cluster, redis, ask } = await start()
   const other = (await simulatedProxy(cluster, 'other')).connect()
   const cache = await cluster.connect()
@@ -122,7 +122,7 @@ describe('RENAME without an atomic group', () => {
     const mover = (await simulatedProxy(cluster, 'mover')).connect()
     await ask(...times(60, (i) => `HSET old${i} n ${i}`))
     await cluster.run(mover.all(...times(60, (i) => `HLEN old${i}`)))
-    // They begin one after the other, so the failure meets some in each phase.
+    // Start the renames one after the other, so that the failure hits some of them in each phase.
     const replies = []
     for (let i = 0; i < 60; i++) {
       replies.push(mover.send(i % 2 ? 'RENAME' : 'RENAMENX', `old${i}`, `new${i}`))
@@ -141,7 +141,7 @@ describe('RENAME without an atomic group', () => {
     expect([...places].sort()).toEqual(victim === 'node' ? ['new'] : ['new', 'old', 'old,new'])
   })
 
-  it('loses no change that another proxy makes to the source', async () => {
+  it('loses no change that another proxy makes to the source key', async () => {
     const { cluster, redis, ask } = await start()
     const other = (await simulatedProxy(cluster, 'other')).connect()
     for (let i = 0; i < 20; i++) {

@@ -1,4 +1,4 @@
-/** Scripts that call SCAN or KEYS. */
+/** Tests Lua scripts that call SCAN or KEYS through the Redis proxy. */
 
 import { expect, it, onTestFinished, vi } from 'vitest'
 import { ScanningScript } from '../../src/proxy/lua/scanning-script.ts'
@@ -16,7 +16,7 @@ const scanning = (body: string): string => `local at, n = 0, 0
 const CLEAR = scanning("n = n + redis.call('del', key)")
 const COUNT = "return #redis.call('keys', '*')"
 
-/** Stores `count` keys that begin with `a:`, and one other. */
+/** Starts a cluster and a proxy, and stores `count` keys that begin with `a:` and one key without that prefix. */
 async function start(count: number) {
   const cluster = await createTestCluster()
   onTestFinished(() => cluster.close())
@@ -33,7 +33,7 @@ async function start(count: number) {
   }
 }
 
-it('reading and deleting many keys repeats each command only a few times', async () => {
+it('a script that reads or deletes many scanned keys re-executes each command only a few times', async () => {
   const count = sized(3000, 30_000)
   const { run } = await start(count)
   const commands = vi.spyOn(ScanningScript.prototype, 'record')
@@ -44,7 +44,7 @@ it('reading and deleting many keys repeats each command only a few times', async
   expect(await run(COUNT)).toBe(':1')
 })
 
-it('a later script can continue from a cursor', async () => {
+it('a script can continue a SCAN from the cursor that an earlier script returned', async () => {
   const { run } = await start(2500)
   let [cursor, pages] = ['0', 0]
   do {
@@ -56,21 +56,21 @@ it('a later script can continue from a cursor', async () => {
   expect(await run(COUNT)).toBe(':0')
 })
 
-it('a script keeps its place in a pipeline, also when a node has crashed', async () => {
+it('a script runs in pipeline order, even when a node has crashed', async () => {
   const { cluster, redis, send } = await start(50)
   cluster.killNode(cluster.nodes[0] as TestNode)
   const replies = [redis.send('APPEND', 'a:new', 1), send(CLEAR), redis.send('INCR', 'a:1'), send(COUNT)]
   expect(await cluster.run(Promise.all(replies))).toEqual([':1', ':51', ':1', ':2'])
 })
 
-it('a search shows the earlier writes of its script, also within pcall', async () => {
+it('KEYS sees the earlier writes of its script, even inside pcall', async () => {
   const { run } = await start(1)
   const script = `redis.call('del', 'a:0') redis.call('mset', 'a:new', 1, 'b', 1)
     return select(2, pcall(redis.call, 'keys', 'a:*'))`
   expect(await run(script, 'a:0', 'a:new', 'b')).toEqual(['*', '$a:new'])
 })
 
-it('scripts on two proxies lose no increment, and one that does not search stays atomic', async () => {
+it('scanning scripts on two proxies lose no increment, and a script that skips its SCAN stays atomic', async () => {
   const { cluster, redis, run } = await start(5)
   const clients = [redis, (await simulatedProxy(cluster, 'other')).connect()]
   const add =
@@ -90,14 +90,14 @@ it('a script can read and change the hashes that it finds', async () => {
   expect([await run(add), await run(add), await run(CLEAR)]).toEqual([':5', ':7', ':7'])
 })
 
-it('a refusal that a script catches is logged', async () => {
+it('an unsupported command is logged as a warning even if the script catches the error', async () => {
   const { proxy, run } = await start(1)
   await run("redis.pcall('sadd', 'k', 1)")
   await run(scanning("redis.pcall('zadd', key, 1, 1)"))
   expect(proxy.warnings).toEqual([expect.stringContaining("'sadd'"), expect.stringContaining("'zadd'")])
 })
 
-it('a refusal changes nothing, and any other error keeps the earlier writes', async () => {
+it("a script that the proxy refuses changes nothing, but any other error keeps the script's earlier writes", async () => {
   const { cluster, redis, send, run } = await start(5)
   const then = (rest: string) => run(scanning(`redis.call('del', key) ${rest}`))
   expect(await then("redis.pcall('sadd', key, 1)")).toMatch(/does not support 'sadd'/)

@@ -1,4 +1,7 @@
-/** What the proxy promises while nodes fail and other proxies compete, and the limits that take time. */
+/**
+ * Tests the guarantees of the Redis proxy while nodes fail and other proxies use the same keys, and the proxy's
+ * time-based limits.
+ */
 
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { CacheError } from '../../src/kernel/errors.ts'
@@ -22,13 +25,16 @@ async function start(options: TestClusterOptions = {}) {
 describe.each(['crashes', 'hangs'])('while a node %s', (fault) => {
   const seeds = Array.from({ length: sized(1, 8) }, (_, i) => i + 1)
 
-  it.each(seeds)('commands keep their order, count once and show no error (seed %i)', async (seed) => {
+  it.each(seeds)('commands keep their order, take effect once and return no error (seed %i)', async (seed) => {
     const { cluster, proxy, ask } = await start({ seed })
     const other = await simulatedProxy(cluster, 'other')
     const draw = (count: number) => integerBetween(cluster.random, 0, count - 1)
     const shared: Answer[][] = [[], [], []]
 
-    /** Never waits for a reply. Each kind of job follows each other one. */
+    /**
+     * Sends random commands without waiting for replies, so that every kind of command is pipelined after every other
+     * kind.
+     */
     async function pipeline(redis: RespClient, name: string) {
       const values = new Map<string, number>()
       const [answers, expected]: [Promise<Answer>[], Answer[]] = [[], []]
@@ -93,7 +99,10 @@ describe.each(['crashes', 'hangs'])('while a node %s', (fault) => {
 })
 
 describe('increments mixed with other commands', () => {
-  /** Three proxies each send the lines 40 times, without waiting for replies. Returns their conflicts and the final value. */
+  /**
+   * Makes three proxies each send `lines` 40 times without waiting for replies. Returns the conflict count of each
+   * proxy and the final value.
+   */
   async function compete(initial: string, lines: string[]) {
     const { cluster, proxy, ask } = await start()
     const proxies = [proxy, await simulatedProxy(cluster, 'second'), await simulatedProxy(cluster, 'third')]
@@ -113,14 +122,14 @@ describe('increments mixed with other commands', () => {
   }
 
   it.each(['GET n', 'TTL n', 'EXPIRE n 60', 'GETEX n EX 60', 'SET n 0 NX', 'DEL n'])(
-    'do not conflict with those of other proxies: %s',
+    'do not conflict with the increments of other proxies: %s',
     async (line) => {
       const value = line === 'DEL n' ? 'nil' : '$121'
       expect(await compete('INCR n', ['INCR n', line])).toEqual({ conflicts: [0, 0, 0], value })
     },
   )
 
-  it('GETEX does not conflict with SET, and leaves the expiry of a hash alone', async () => {
+  it('GETEX does not conflict with SET, and does not change the expiry of a hash', async () => {
     expect(await compete('SET n a', ['GETEX n EX 60', 'SET n b'])).toEqual({
       conflicts: [0, 0, 0],
       value: '$b',
@@ -130,7 +139,7 @@ describe('increments mixed with other commands', () => {
     expect(await ask('GETEX h EX 60', 'TTL h')).toEqual([expect.stringMatching(/^-WRONGTYPE/), ':-1'])
   })
 
-  it('stop conflicting once one proxy has turned the text into a counter', async () => {
+  it('stop conflicting once one proxy has converted the string value into a counter', async () => {
     expect(await compete('SET n 0', ['INCR n'])).toEqual({ conflicts: [0, 1, 1], value: '$120' })
   })
 
@@ -153,7 +162,7 @@ describe('increments mixed with other commands', () => {
     ]
     for (let round = 0; round < sized(7, 140); round++)
       for (const [i, prepare] of states.entries()) {
-        // A huge step would round the fraction away.
+        // Omit the huge increments for the fractional counter, because they would round its fraction away.
         const choices = i === 3 ? common : [...common, `INCRBY n ${max}`, `DECRBY n ${max}`]
         const draw = () => choices[integerBetween(cluster.random, 0, choices.length - 1)] ?? ''
         // The first command changes nothing, and the others queue up behind it.
@@ -170,8 +179,8 @@ describe('increments mixed with other commands', () => {
   })
 })
 
-describe('beside a Node.js client', () => {
-  it('each reads what the other has set', async () => {
+describe('a proxy that shares keys with a Node.js client', () => {
+  it("reads the client's values, and writes values that the client can read", async () => {
     const { cluster, ask } = await start({ regions: [{ ttlMs: 1000 }] })
     const cache = await cluster.connect()
     const long = 'x'.repeat(100_000)
@@ -198,7 +207,7 @@ describe('beside a Node.js client', () => {
     ])
   })
 
-  it('a changed entry keeps its tags and its format', async () => {
+  it('keeps the tags and the format of an entry that it changes', async () => {
     const { cluster, ask } = await start()
     const cache = await cluster.connect()
     await cluster.run(cache.mset({ text: 'a', '{o}1': { a: 1 }, n: '1' }, { tags: 't' }))
@@ -208,7 +217,7 @@ describe('beside a Node.js client', () => {
     expect(await ask('EXISTS text {o}2 n')).toEqual([':0'])
   })
 
-  it('fractional counters and encrypted values are refused, and stay', async () => {
+  it('returns errors for fractional counters and encrypted values, and leaves them unchanged', async () => {
     const { cluster, ask } = await start()
     const cache = await cluster.connect({ encryption: { keys: [{ id: 'k', key: Buffer.alloc(32, 1) }] } })
     await cluster.run(Promise.all([cache.increment('half', 0.5), cache.set('secret', 'x')]))
@@ -219,7 +228,7 @@ describe('beside a Node.js client', () => {
   })
 })
 
-it('the window of a busy rate limiter ends on time, whatever the clock of the proxy says', async () => {
+it("the window of a busy rate limiter ends on time, even if the proxy's clock is wrong", async () => {
   const { cluster, redis, ask } = await start()
   cluster.clientHost('proxy').jumpWallClock(-60_000)
   await ask('SET window 0 PX 5000')
@@ -230,7 +239,7 @@ it('the window of a busy rate limiter ends on time, whatever the clock of the pr
   expect(Math.abs(cluster.time.monotonicMs() + leftMs - endMs)).toBeLessThan(10)
 })
 
-it('a scan that changes proxies returns each key once', async () => {
+it('a SCAN that alternates between two proxies returns each key once', async () => {
   const { cluster, redis } = await start()
   const clients = [redis, (await simulatedProxy(cluster, 'other')).connect()]
   const keys = Array.from({ length: 3000 }, (_, i) => `key:${i}`)
@@ -244,14 +253,14 @@ it('a scan that changes proxies returns each key once', async () => {
   expect(found.sort()).toEqual(keys.map((key) => `$${key}`).sort())
 })
 
-it('after a failed SELECT, nothing is written to the database before it', async () => {
+it('after a failed SELECT, nothing is written to the previously selected database', async () => {
   const { proxy, ask } = await start()
   const advice = expect.stringMatching(/ringcache region create redis-1$/)
   expect(await ask('SELECT 1', 'SET k v', 'SELECT 0', 'GET k')).toEqual([advice, advice, '+OK', 'nil'])
   expect(proxy.warnings).toEqual([advice])
 })
 
-it('a missing Lua package is named at the start and in the error', async () => {
+it('a missing Lua package is named in a warning at startup and in the errors of script commands', async () => {
   const { cluster } = await start()
   const proxy = await simulatedProxy(cluster, 'bare', { loadLua: () => import(String('no-such-package')) })
   const advice = expect.stringContaining('wasmoon-lua5.1 could not be loaded')
@@ -288,7 +297,7 @@ it('a client that reads no replies is paused and then closed', async () => {
   expect(await ask('GET reached')).toEqual(['nil'])
 })
 
-it('a connection without a password can send little, and not for long', async () => {
+it('an unauthenticated connection is limited in request size, and is closed after a timeout', async () => {
   const { cluster } = await start()
   const proxy = await simulatedProxy(cluster, 'closed', {
     connect: () => Promise.reject(new CacheError('UNAUTHENTICATED', 'no')),
@@ -297,7 +306,7 @@ it('a connection without a password can send little, and not for long', async ()
   await cluster.run(proxy.connect().closed, 12_000)
 })
 
-it('the commands of a client that leaves without reading still run', async () => {
+it('the commands of a client that disconnects without reading its replies are still executed', async () => {
   const { cluster, proxy, ask } = await start()
   const hasty = proxy.connect()
   void hasty.all(...Array(200).fill('INCR n'))

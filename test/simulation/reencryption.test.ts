@@ -1,4 +1,6 @@
-/** `reencrypt` changes the key of values and nothing else, whatever happens meanwhile. */
+/**
+ * Tests that `reencrypt` changes the encryption key of values and nothing else, despite concurrent writes and failures.
+ */
 
 import { randomBytes } from 'node:crypto'
 import { afterEach, expect, it } from 'vitest'
@@ -23,7 +25,7 @@ async function start(seed = 1) {
   }
 }
 
-it('entries keep all but their version, also at the next primary', async () => {
+it('re-encrypted entries keep their values and all metadata except the version, even after a failover', async () => {
   const { old, both, fresh } = await start()
   const keys = ['small', 'large', 'packed', 'stale']
   await cluster.run(old.set('small', { at: new Date(5) }, { ttl: '1h', tags: ['a', 'b'] }))
@@ -50,9 +52,9 @@ it('entries keep all but their version, also at the next primary', async () => {
   expect(await cluster.run(both.reencrypt())).toMatchObject({ scanned: 4, reencrypted: 0 })
 })
 
-it('invalidated entries stay invalidated', async () => {
+it('invalidated entries stay invalidated after re-encryption', async () => {
   const { old, both, fresh } = await start()
-  // More than the nodes stamp at once.
+  // Use more keys than the nodes mark as invalidated in one step.
   const keys = keysOf(600)
   await cluster.run(
     old.mset(
@@ -68,7 +70,7 @@ it('invalidated entries stay invalidated', async () => {
   expect(await cluster.run(fresh.get('untagged', { tags: ['a'] }))).toBeUndefined()
 })
 
-it('a load that is under way is stored, and a watch reports only that', async () => {
+it('a load that overlaps a re-encryption is stored, and a watch reports only the loaded value', async () => {
   const { old, both, fresh } = await start()
   await cluster.run(old.set('key', 'before'))
   const watch = await cluster.run(both.watch({ pattern: '*' }))
@@ -79,7 +81,7 @@ it('a load that is under way is stored, and a watch reports only that', async ()
   expect((await cluster.run(watch[Symbol.asyncIterator]().next())).value).toMatchObject({ value: 'after 1' })
 })
 
-it('rate limits go on counting', async () => {
+it('rate limits keep their counts after a re-encryption', async () => {
   const { both } = await start()
   const call = () => cluster.run(both.rateLimit('user', { limit: 5, window: '1h' }))
   await call()
@@ -90,7 +92,7 @@ it('rate limits go on counting', async () => {
   expect((await call()).remaining).toBe(3)
 })
 
-it('another key of the same id stops the run', async () => {
+it('reencrypt fails if a value was encrypted with a different key that has the same id', async () => {
   const { fresh } = await start()
   await cluster.run(fresh.set('key', 1))
   const other = await cluster.connect(
@@ -102,7 +104,7 @@ it('another key of the same id stops the run', async () => {
   )
 })
 
-it('values in clear are encrypted on request, counters never, and unreadable ones are named', async () => {
+it('reencrypt encrypts plaintext values on request, never encrypts counters, and lists unreadable values', async () => {
   const { old, both, fresh } = await start()
   await cluster.run(old.set('plain', 'text', { encryption: false }))
   await cluster.run(old.increment('counter'))
@@ -122,7 +124,7 @@ it('values in clear are encrypted on request, counters never, and unreadable one
   expect(await cluster.run(fresh.increment('counter'))).toBe(2)
 })
 
-it('it keeps its rate, tells the time left, and continues from a cursor', async () => {
+it('reencrypt keeps to its rate, reports the remaining time, and can resume from a cursor', async () => {
   const { old, both, fresh } = await start()
   const keys = keysOf(400)
   await cluster.run(old.mset(keys.map((key) => [key, key] as const)))
@@ -139,7 +141,7 @@ it('it keeps its rate, tells the time left, and continues from a cursor', async 
   expect(await cluster.run(fresh.mget(keys))).toEqual(keys)
 })
 
-it('it does not run with keys that it could not read anew, or with wrong options', async () => {
+it('reencrypt refuses to run if it cannot reload the encryption keys or if its options are invalid', async () => {
   const { both } = await start()
   let keys = keysText('old')
   const cache = await cluster.connect({ encryption: { keys: () => keys } })
@@ -158,7 +160,7 @@ it('it does not run with keys that it could not read anew, or with wrong options
     })
 })
 
-it('a process that was idle during a rotation writes with the new key', async () => {
+it('a client that was idle during a key rotation writes with the new key', async () => {
   const { fresh } = await start()
   let keys = keysText('old')
   const idle = await cluster.connect({ encryption: { keys: () => keys, refreshInterval: '1s' } })
@@ -169,7 +171,7 @@ it('a process that was idle during a rotation writes with the new key', async ()
 })
 
 it.each(Array.from({ length: sized(1, 30) }, (_, i) => i + 1))(
-  'no write or delete is undone, though a node dies (seed %i)',
+  'reencrypt undoes no concurrent write or delete, even if a node dies (seed %i)',
   async (seed) => {
     const { old, both, fresh } = await start(seed)
     const keys = keysOf(200)

@@ -1,6 +1,6 @@
 /**
- * The advice for a region against the truth: regions of half, twice and four times its size get the same calls, on real
- * nodes and virtual time.
+ * Compares the predicted hit ratios in a region's sizing advice with measured hit ratios. Regions of half, twice and
+ * four times the size receive the same calls, on real nodes in virtual time.
  */
 
 import { afterEach, describe, expect, it } from 'vitest'
@@ -19,7 +19,10 @@ const ROUNDS = 100
 const ROUND_MS = 100
 
 type Settings = Partial<BootstrapRegion>
-/** Reads a batch of keys as an application would. @returns the hits */
+/**
+ * Reads a batch of keys as an application would.
+ * @returns the number of hits
+ */
 type Round = (cache: Cache<string>, keys: string[], round: number) => Promise<number>
 
 let cluster: TestCluster
@@ -129,9 +132,9 @@ const WORKLOADS: readonly (readonly [string, Settings, Round, nodes?: number])[]
   ['the policy fifo', { maxEntries: 200, policy: 'fifo' }, cacheAside()],
 ]
 
-describe('the curve of a region', () => {
+describe('the predicted hit ratio curve of a region', () => {
   for (const [title, settings, round, nodes = 1] of WORKLOADS) {
-    it(`is within 3 points of the truth with ${title}`, async () => {
+    it(`is within 3 percentage points of the measured ratios with ${title}`, async () => {
       const { sizeBytes = 0, maxEntries = 0 } = settings
       const regions = SIZE_FACTORS.map((factor, at) => ({
         ...settings,
@@ -150,7 +153,7 @@ describe('the curve of a region', () => {
     })
   }
 
-  it('is drawn once there are enough reads, and is flat while the region is not full', async () => {
+  it('is available once there are enough reads, and is flat while the region is not full', async () => {
     cluster = await createTestCluster({ nodes: 1, regions: [{ sizeBytes: 2 ** 20 }] })
     const cache = await cluster.connect<string>()
     expect(await adviceFor('default')).toMatchObject({ sizes: [], summary: 'No recent reads.' })
@@ -166,7 +169,7 @@ describe('the curve of a region', () => {
     expect(summary).toMatch(/would buy nothing.*half the size would do as well/)
   })
 
-  it('names the memory of the nodes if that limits a region without a budget', async () => {
+  it('reports node memory as the limit of a full region that has no budget', async () => {
     const value = new Uint8Array(40_000)
       .map((_, at) => Math.imul(at, at) >>> 7)
       .join()

@@ -1,4 +1,6 @@
-/** cluster.yaml, the admin service and an embedded node judge the settings of a region alike. */
+/**
+ * Tests that cluster.yaml, the admin service and an embedded node validate the settings of a region in the same way.
+ */
 
 import { afterAll, afterEach, beforeAll, expect, it, vi } from 'vitest'
 import type { NewRegion } from '../../src/admin/index.ts'
@@ -34,7 +36,10 @@ function embedded(name: string, options: object): object | undefined {
   return resolveRegions({ regions: [{ name, ...options }] }).at(-1)
 }
 
-/** For each of the three: `refused`, `warned`, or the settings that it made. */
+/**
+ * Creates a region through cluster.yaml, the admin service and an embedded node. Returns for each of the three either
+ * `refused`, `warned`, or the resulting settings.
+ */
 async function verdictsOn(options: object, name = `region-${created++}`): Promise<unknown[]> {
   const warn = vi.spyOn(process, 'emitWarning').mockImplementation(() => {})
   const verdicts: unknown[] = []
@@ -60,13 +65,13 @@ it.each<[NewRegion, object]>([
   [{ ttl: 0 }, { ttlMs: 0 }],
   [{ ttl: '1.1h' }, { ttlMs: 3_960_000 }],
   [{ write: 'behind' }, { ttlMs: 3_600_000, maxPendingBytes: 2 ** 26 }],
-])('%j means the same everywhere', async (options, settings) => {
+])('%j gives the same settings in cluster.yaml, the admin API and an embedded node', async (options, settings) => {
   const [first, ...others] = await verdictsOn(options)
   expect(first).toMatchObject(settings)
   expect(others).toEqual([first, first])
 })
 
-it.each(REGION_SETTINGS)('%s can be set everywhere', async (name) => {
+it.each(REGION_SETTINGS)('%s can be set in cluster.yaml, the admin API and an embedded node', async (name) => {
   const { option, values } = SETTINGS[name]
   const choices = values.kind === 'choice' ? values.choices : values.kind === 'flag' ? [true] : undefined
   const amounts = 'max' in values ? [name === 'minInSync' ? 1 : values.max] : []
@@ -87,7 +92,7 @@ it.each([
   { write: 'later' },
   { maxPendingBytes: '1mb' },
   { colour: 'red' },
-])('%j is refused everywhere', async (options) => {
+])('%j is refused by cluster.yaml, the admin API and an embedded node', async (options) => {
   expect(await verdictsOn(options)).toEqual(['refused', 'refused', 'refused'])
 })
 
@@ -101,15 +106,15 @@ it.each<[NewRegion, ...string[]]>([
   [{ write: 'behind', maxPendingBytes: 0 }, 'refused', 'refused', 'warned'],
   [{ write: 'behind', maxPendingBytes: '1kb' }, 'refused', 'warned', 'warned'],
   [{ write: 'behind', ttl: 'none' }, 'warned', 'refused', 'warned'],
-])('%j is wrong everywhere, but works where a release has accepted it', async (options, ...verdicts) => {
+])('the invalid options %j are refused, or cause only a warning where an earlier release accepted them', async (options, ...verdicts) => {
   expect(await verdictsOn(options)).toEqual(verdicts)
 })
 
-it('so does a name with a space', async () => {
+it('a region name with a space is refused, except that an embedded node only warns', async () => {
   expect(await verdictsOn({}, 'my region/1')).toEqual(['refused', 'refused', 'warned'])
 })
 
-it('a region with a wrong setting can be altered in the others, without a warning', async () => {
+it('altering a valid setting of a region does not warn about its existing invalid settings', async () => {
   await verdictsOn({ size: '1kb', minInSync: 2 }, 'odd')
   const warn = vi.spyOn(process, 'emitWarning').mockClear()
   const altered = await cluster.run(adminOf(cluster).regions.alter('odd', { ttl: '1m' }))

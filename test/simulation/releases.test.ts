@@ -1,12 +1,14 @@
 /**
- * Nodes of two releases in one cluster: of one that knows feature level 1 only, and of this one. They are exchanged in any order, die, and are
- * cut off from each other. After every event:
+ * Tests a cluster that mixes nodes of two releases: an earlier release that supports only feature level 1, and the
+ * current release. Nodes switch releases in any order, die, and are cut off from each other. These invariants are
+ * checked after every event:
  *
- * 1. No node has received what its release can't read.
- * 2. The feature level of the record never falls.
- * 3. Each process that the record names, unless it is gone, supports the record's level.
+ * 1. No node has received a message that its release cannot read.
+ * 2. The feature level of the topology never falls.
+ * 3. Each process in the topology, unless it is `gone`, supports the topology's feature level.
  *
- * In the end all nodes are of this release: the level is raised, all is replicated, and every acknowledged write is there.
+ * In the end all nodes run the current release. The level must then be raised, all data replicated, and every
+ * acknowledged write present.
  */
 
 import { afterEach, describe, expect, it } from 'vitest'
@@ -25,7 +27,10 @@ import { unhealed } from './harness/healing.ts'
 
 const SEEDS = 8
 const STEPS = 14
-/** Longer than a raise waits for the last node to announce the level. */
+/**
+ * The time allowed for raising the feature level. It is longer than the cluster waits for the last node to announce
+ * that level.
+ */
 const SETTLE_MS = 15_000
 
 let running: TestCluster | undefined
@@ -35,15 +40,15 @@ afterEach(() => {
   running = undefined
 })
 
-/** A cluster whose nodes are each of a release of their own. */
+/** A test cluster in which each node can run a different release. */
 class Releases {
   readonly cluster: TestCluster
   readonly violations = new Set<string>()
-  /** Why streams were refused, as the nodes logged it. */
+  /** The reasons that nodes have logged for refusing streams. */
   readonly reasons = new Set<string>()
-  /** When the level rose. */
+  /** The time at which the feature level was last raised. */
   raisedMs = 0
-  /** What each process supports, by its incarnation. */
+  /** The feature levels that each process supports, keyed by its incarnation. */
   readonly #levels = new Map<string, LevelRange>()
   readonly #running = new Map<string, LevelRange>()
   #next: LevelRange = FIRST_LEVEL
@@ -82,7 +87,7 @@ class Releases {
     return this.#level
   }
 
-  /** A cluster of the earlier release, whose nodes are exchanged for this one. */
+  /** Starts a cluster on the earlier release, and upgrades its nodes to the current release one by one. */
   static async upgraded(seed: number): Promise<Releases> {
     const releases = new Releases(seed)
     const { cluster, nodes } = releases
@@ -137,7 +142,7 @@ function isControl(type: number): boolean {
   return (type >= 0x30 && type <= 0x39) || (type >= 0xb0 && type <= 0xb9)
 }
 
-/** Exchanges processes, and cuts nodes off, as the seed says. */
+/** Randomly restarts nodes with either release, and cuts links between nodes. */
 async function disturb(releases: Releases, random: SeededRandom): Promise<void> {
   const { cluster, nodes } = releases
   const { network, time } = cluster
@@ -153,7 +158,7 @@ async function disturb(releases: Releases, random: SeededRandom): Promise<void> 
       if (dice < 0.6) await cluster.run(cluster.stopNode(node))
       else cluster.killNode(node)
       await time.advance(integerBetween(random, 0, 1000))
-      // More and more of them are upgraded.
+      // The chance that a node restarts with the current release grows with each step.
       const isUpgraded = uniform(random) < 0.3 + step / STEPS
       const disk = uniform(random) < 0.1 ? 'empty' : 'kept'
       releases.start(node, isUpgraded ? SUPPORTED_LEVELS : FIRST_LEVEL, disk)
@@ -164,7 +169,7 @@ async function disturb(releases: Releases, random: SeededRandom): Promise<void> 
 
 describe('a cluster of two releases', () => {
   it.runIf(isFull).each(Array.from({ length: SEEDS }, (_, seed) => seed + 1))(
-    'is exchanged node by node under faults: seed %i',
+    'is upgraded node by node under faults: seed %i',
     async (seed) => {
       const releases = new Releases(seed)
       const { cluster, nodes } = releases
@@ -183,7 +188,7 @@ describe('a cluster of two releases', () => {
     },
   )
 
-  it('keeps every acknowledged write while its nodes are upgraded in order, and fails no call', async () => {
+  it('keeps every acknowledged write and fails no call during a graceful rolling upgrade', async () => {
     const releases = new Releases(1)
     const { cluster, nodes } = releases
     for (const node of nodes) releases.start(node, FIRST_LEVEL)
@@ -210,7 +215,7 @@ describe('a cluster of two releases', () => {
     expect([...releases.violations]).toEqual([])
   })
 
-  it('stays at its level while the rebalance is paused, or while one node is away', async () => {
+  it('does not raise its feature level while the rebalance is paused or one node is down', async () => {
     const releases = new Releases(1)
     const { cluster, nodes } = releases
     for (const node of nodes) releases.start(node, FIRST_LEVEL)
@@ -233,19 +238,20 @@ describe('a cluster of two releases', () => {
     await cluster.waitFor(() => releases.level === SUPPORTED_LEVELS.max, SETTLE_MS)
   })
 
-  it('is not harmed by a node that goes back while the level is being raised', async () => {
+  it('tolerates a node that is downgraded while the feature level is being raised', async () => {
     const planned = await Releases.upgraded(1)
     await planned.cluster.waitFor(() => planned.level === SUPPORTED_LEVELS.max, SETTLE_MS)
     planned.cluster.close()
     let raisedMeanwhile = 0
     for (let beforeMs = 0; beforeMs <= 8; beforeMs += sized(8, 1)) {
-      // The same up to that moment.
+      // With the same seed, this cluster behaves exactly like `planned` until the fault is injected.
       const releases = await Releases.upgraded(1)
       const { cluster, nodes } = releases
       const { network, time } = cluster
       await time.advance(planned.raisedMs - beforeMs - time.monotonicMs())
       const [driver, back, other] = nodes as [TestNode, TestNode, TestNode]
-      // What is under way has no majority but with the node that goes back.
+      // Cut the link between the other two nodes, so that the pending proposal can reach a majority only with the
+      // downgraded node.
       network.cut(driver.host.name, other.host.name)
       network.cut(other.host.name, driver.host.name)
       cluster.killNode(back)
@@ -267,7 +273,7 @@ describe('a cluster of two releases', () => {
     expect(raisedMeanwhile).toBeGreaterThan(0)
   })
 
-  it('refuses a node of the earlier release once the level was raised, and says why', async () => {
+  it('refuses a node of the earlier release once the feature level was raised, and gives the reason', async () => {
     const releases = new Releases(1)
     const { cluster, nodes } = releases
     for (const node of nodes) releases.start(node, SUPPORTED_LEVELS)
@@ -292,7 +298,7 @@ describe('a cluster of two releases', () => {
   })
 })
 
-it('a new cluster begins at the highest level that all its founders support', async () => {
+it('a new cluster starts at the highest feature level that all its founding nodes support', async () => {
   running = await createTestCluster({ nodes: 3 })
   for (const { core } of running.nodes)
     expect(core?.control.topology?.featureLevel).toBe(SUPPORTED_LEVELS.max)

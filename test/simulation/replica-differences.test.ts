@@ -1,4 +1,7 @@
-/** Replicas that differ, as a bug or faulty memory would make them: who notices, who wins, and what the operator sees. */
+/**
+ * Tests replicas whose contents differ, as after a bug or a memory fault: how the difference is detected, which copy is
+ * kept, and what the operator sees.
+ */
 
 import { describe, expect, it } from 'vitest'
 import type { AdminLink } from '../../src/admin/link.ts'
@@ -18,7 +21,10 @@ async function start(node = {}) {
   return cluster.replicas()
 }
 
-/** Low positions lie in one bucket of the digest. */
+/**
+ * Silently removes the node's entry at position `at` in hash order. Entries at low positions share one bucket of the
+ * digest.
+ */
 function loseEntry(node: TestNode, at = 0): void {
   const { engine } = cluster.plane(node)
   const entries: number[] = []
@@ -39,7 +45,7 @@ function verified(options: VerifyOptions = {}, asked = cluster.node(0)) {
   return cluster.run(verify(link as unknown as AdminLink, options))
 }
 
-describe('the regular comparison', () => {
+describe('the periodic comparison of replicas', () => {
   it.each([
     ['the primary', 0],
     ['a follower', 1],
@@ -63,7 +69,7 @@ describe('the regular comparison', () => {
     ])
   })
 
-  it('overwrites no follower before the other has voted', async () => {
+  it('overwrites neither follower until both followers have answered', async () => {
     const [primary, , late] = await start()
     loseEntry(primary)
     const answer = await cluster.holdNext(FrameType.compared, ({ from }) => from === late.nodeId)
@@ -74,7 +80,7 @@ describe('the regular comparison', () => {
     expect(sizes()).toEqual([50, 50, 50])
   })
 
-  it('keeps a primary whose followers differ from each other too', async () => {
+  it("keeps the primary's data if the followers also differ from each other", async () => {
     const [, one, other] = await start()
     await cluster.fill(keysOf(1000), 1, { durability: 'all' })
     loseEntry(one, 0)
@@ -83,7 +89,7 @@ describe('the regular comparison', () => {
     expect(sizes()).toEqual([1000, 1000, 1000])
   })
 
-  it('precedes a copy, and names both replicas if they are tied', async () => {
+  it('runs before a partition is copied, and reports both replicas if there is no majority', async () => {
     const [primary, follower, restarted] = await start()
     await cluster.run(cluster.stopNode(restarted))
     loseEntry(primary)
@@ -93,7 +99,7 @@ describe('the regular comparison', () => {
     expect(await findings()).toMatchObject([{ cause: expect.stringContaining(`hour, ${nodes} had`) }])
   })
 
-  it('is answered before a copy gets a vote', async () => {
+  it('must finish before a newly copied replica joins the in-sync set and can vote', async () => {
     const [primary, follower, restarted] = await start()
     await cluster.run(cluster.stopNode(restarted))
     loseEntry(primary)
@@ -122,7 +128,7 @@ describe('the regular comparison', () => {
     expect(odd.core?.snapshots?.status.entries).toBe(50)
   })
 
-  it('follows at once when a node that differs takes over', async () => {
+  it('runs immediately when a replica that differs becomes the primary', async () => {
     const [, odd] = await start()
     loseEntry(odd)
     await cluster.move(odd)
@@ -137,9 +143,9 @@ describe('when a node leaves', () => {
     AT.flatMap((stops) => (stops === damaged ? [] : [[damaged, stops] as const])),
   )
 
-  it.each(pairs)('replica %i is outvoted before replica %i stops in order', async (damaged, stops) => {
+  it.each(pairs)('the damaged replica %i is outvoted and repaired before replica %i stops gracefully', async (damaged, stops) => {
     const replicas = await start()
-    // The regular comparison is as far away as it can be.
+    // Wait for a periodic comparison, so that the next one is as far in the future as possible.
     const compared = await cluster.holdNext(FrameType.compared)
     compared.release()
     await cluster.time.advance(50)
@@ -154,7 +160,7 @@ describe('when a node leaves', () => {
   it.each([
     ['waits for a large value', 2_000_000, 1, FrameType.stage],
     ['has a full window', 50_000, 100, FrameType.ack],
-  ])('a replica that %s is compared once it can be', async (_, bytes, count, type) => {
+  ])('a replica that %s is compared once it has caught up', async (_, bytes, count, type) => {
     const [primary, follower, damaged] = await start()
     const release = cluster.network.hold(
       (frame) => frame.type === type && [frame.from, frame.to].includes(damaged.nodeId),
@@ -174,7 +180,7 @@ describe('when a node leaves', () => {
     ])
   })
 
-  it.each(['down', 'silent'])('a replica that is %s does not use up the time limit', async (fault) => {
+  it.each(['down', 'silent'])('the last comparison does not wait its full time limit for a replica that is %s', async (fault) => {
     const [primary, follower, absent] = await start()
     for (const kind of ['SilentRemoved', 'InSyncShrunk'] as const) cluster.withhold(kind)
     const ends = [primary.nodeId, absent.nodeId]
@@ -186,7 +192,7 @@ describe('when a node leaves', () => {
     expect(cluster.time.monotonicMs() - begunMs).toBeLessThan(1500)
   })
 
-  it('votes that do not arrive do not prevent the stop', async () => {
+  it('the node stops even if the answers to its last comparison never arrive', async () => {
     const [primary, follower] = await start()
     cluster.network.hold(({ type }) => type === FrameType.compared)
     await cluster.run(cluster.stopNode(primary))
@@ -194,7 +200,7 @@ describe('when a node leaves', () => {
     expect(cluster.replicas()).toContain(follower)
   })
 
-  it('a crash leaves a tie, which is reported as one', async () => {
+  it('two differing replicas that remain after a crash are reported as having no majority', async () => {
     const [primary, damaged] = await start()
     loseEntry(damaged)
     cluster.killNode(primary)
@@ -215,7 +221,7 @@ describe('cluster verify', () => {
     ['small', 100, FrameType.replicate],
     ['medium', 200_000, FrameType.recordValue],
     ['large', 1_200_000, FrameType.stage],
-  ])('finds one wrong byte of a %s value, until its node has copied everything', async (_, bytes, type) => {
+  ])('reports one corrupt byte in a %s value until the affected node has been copied again', async (_, bytes, type) => {
     const [, , odd] = await start()
     await cluster.fill(keysOf(2500, 'more'), 1, { durability: 'all' })
     const written = cluster.cache.set('value', 'v'.repeat(bytes), { durability: 'all' })
@@ -233,7 +239,7 @@ describe('cluster verify', () => {
     expect(await findings()).toEqual([])
   })
 
-  it('finds nothing under writes and through a failover, and shows its progress', async () => {
+  it('reports its progress and finds no difference during writes and a failover', async () => {
     await start({ partitionCount: 16 })
     let isBusy = true
     const write = async (key: string, i: number) => {

@@ -1,6 +1,7 @@
 /**
- * Replication alone under faults, over a register that is one record: what must always hold does after every event, what
- * clients were told is linearizable, and everything is whole again in the end. With a rule broken that shows.
+ * Tests the replication layer alone under faults, with a single shared topology record in place of consensus. The
+ * invariants must hold after every event, the clients' results must be linearizable, and all replicas must be in sync
+ * at the end. Disabling a safety rule must cause a violation.
  */
 
 import { describe, expect, it } from 'vitest'
@@ -10,12 +11,15 @@ import { isFull } from '../support/test-size.ts'
 
 const SEEDS = Array.from({ length: 16 }, (_, i) => i + 1)
 
-/** Rules whose breaking a few runs show; broken-rules.test.ts has schedules for others. */
+/**
+ * The rules whose absence shows within a few random runs. broken-rules.test.ts has scripted schedules for the other
+ * rules.
+ */
 const SHOWN: readonly Rule[] = ['takeover-longest-log', 'takeover-waits-for-leases', 'set-majority']
 const TRIES = 40
 
 describe.runIf(isFull)('replicas under faults', () => {
-  it('keep what they acknowledged, one primary at a time, and become whole again', async () => {
+  it('keep acknowledged writes, have one primary at a time, and end up fully in sync', async () => {
     let takeovers = 0
     let synced = 0
     for (const seed of SEEDS) {
@@ -24,12 +28,12 @@ describe.runIf(isFull)('replicas under faults', () => {
       takeovers += report.takeovers
       synced += report.synced
     }
-    // Else nothing was tried.
+    // Make sure that the runs really exercised takeovers and copies.
     expect(takeovers).toBeGreaterThan(SEEDS.length)
     expect(synced).toBeGreaterThan(SEEDS.length)
   })
 
-  it.each(SHOWN)('show that %s is broken', async (rule) => {
+  it.each(SHOWN)('violate an invariant when the rule %s is disabled', async (rule) => {
     const brokenRules = new Set<Rule>([rule])
     for (let seed = 1; seed <= TRIES; seed++) {
       const { violations } = await runReplicas(seed, { brokenRules })

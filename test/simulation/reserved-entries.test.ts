@@ -1,4 +1,7 @@
-/** Entries that are reserved for roles (`accessControl`): nobody else finds, replaces or deletes them, by any operation. */
+/**
+ * Tests entries that are reserved for certain roles with `accessControl`. No operation may let a caller without these
+ * roles find, replace or delete them.
+ */
 
 import { afterEach, expect, it } from 'vitest'
 import type { Cache } from '../../src/client/cache.ts'
@@ -14,7 +17,9 @@ afterEach(() => guarded?.cluster.close())
 const run = <T>(promise: Promise<T>): Promise<T> => guarded.cluster.run(promise)
 const codeOf = (call: Promise<unknown>): Promise<string> => guarded.codeOf(call)
 
-/** What another caller gets from each operation. */
+/**
+ * Asserts that every operation of `cache`, whose caller lacks the role, either sees no entry for the key or is denied.
+ */
 async function isHiddenFrom(cache: Cache, key: string): Promise<void> {
   expect(await run(cache.get(key))).toBeUndefined()
   expect(await run(cache.getEntry(key))).toBeUndefined()
@@ -43,7 +48,7 @@ async function isHiddenFrom(cache: Cache, key: string): Promise<void> {
   expect((await run(cache.atomic().delete(key).execute())).ok).toBe(true)
 }
 
-it('others neither find them nor change them', async () => {
+it('a caller without the role can neither find nor change a reserved entry', async () => {
   guarded = await GuardedCluster.open({ seed: 21 })
   const [staff, web, admin] = [
     await guarded.connect('staff+other'),
@@ -61,7 +66,7 @@ it('others neither find them nor change them', async () => {
   expect(await run(web.getEntry('salary'))).not.toHaveProperty('accessControl')
 })
 
-it('they stay so after a takeover, and after a restart from snapshots', async () => {
+it('entries stay reserved after a takeover and after a restart from snapshots', async () => {
   const snapshots = { intervalMs: 3000, onStop: true, keepFulls: 2, bytesPerSecond: 0 }
   guarded = await GuardedCluster.open({ seed: 22, node: { snapshots } })
   const { cluster } = guarded
@@ -88,7 +93,7 @@ it('they stay so after a takeover, and after a restart from snapshots', async ()
   expect(await run(staff.get('b'))).toBe(large)
 })
 
-it('watches and near caches tell nothing of them', async () => {
+it('watches and near caches do not reveal reserved entries to a caller without the role', async () => {
   guarded = await GuardedCluster.open({ seed: 23 })
   const [staff, web] = [
     await guarded.connect('staff'),
@@ -112,7 +117,7 @@ it('watches and near caches tell nothing of them', async () => {
   await run(watched)
 })
 
-it('there are none in a cluster that does not authenticate its callers', async () => {
+it('accessControl is rejected by a cluster that does not authenticate its callers', async () => {
   const cluster = await createTestCluster({ seed: 24 })
   try {
     await cluster.waitFor(
@@ -130,7 +135,7 @@ it('there are none in a cluster that does not authenticate its callers', async (
   }
 })
 
-it('a stale one is protected, too, and a loader may reserve what it loads', async () => {
+it('a loader can reserve its entry for a role, and the entry stays protected when it is stale', async () => {
   guarded = await GuardedCluster.open({ seed: 29, nodes: 1 })
   const [staff, web] = [await guarded.connect('staff'), await guarded.connect('web')]
   await run(staff.getOrSet('k', ({ set }) => set({ ...ONLY_STAFF, ttl: 500, grace: '1h' }) ?? 'figures'))

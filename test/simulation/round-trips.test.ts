@@ -1,4 +1,7 @@
-/** A read takes one round trip and a quorum write two, for values and batches up to 1 MiB, whatever else is under way. */
+/**
+ * Tests that a read takes one round trip and a quorum write takes two, for values and batches of up to 1 MiB,
+ * regardless of concurrent calls.
+ */
 
 import { describe, expect, it } from 'vitest'
 import type { Cache } from '../../src/client/cache.ts'
@@ -16,7 +19,10 @@ const bytes = (length: number, fill = 1): Buffer => Buffer.alloc(length, fill)
 const keysOf = (count: number, prefix = 'k'): string[] =>
   Array.from({ length: count }, (_, i) => `${prefix}${i}`)
 
-/** The buffers are those of a network that is fast for its latency. */
+/**
+ * Starts a cluster with a fixed round-trip time. The network buffers are large, as on a link with high bandwidth for
+ * its latency.
+ */
 async function open(roundTripMs = ROUND_TRIP_MS, more: TestClusterOptions = {}, client: ConnectOptions = {}) {
   const [latencyMs, room] = [roundTripMs / 2, 4 * MIB]
   const network = {
@@ -36,7 +42,10 @@ async function open(roundTripMs = ROUND_TRIP_MS, more: TestClusterOptions = {}, 
     await call()
     return Math.round((100 * (time.monotonicMs() - begunMs)) / roundTripMs) / 100
   }
-  /** Starts the calls one after the other, each in its own turn. @returns the distinct numbers of round trips */
+  /**
+   * Starts the calls one after the other, each in its own event-loop turn.
+   * @returns the distinct numbers of round trips that the calls took
+   */
   const arriving = async (count: number, call: (i: number) => Promise<unknown>): Promise<number[]> => {
     const taken: Promise<number>[] = []
     for (let i = 0; i < count; i++) {
@@ -57,8 +66,8 @@ async function open(roundTripMs = ROUND_TRIP_MS, more: TestClusterOptions = {}, 
   return { ...opened, arriving, counting, alone: (call: () => Promise<unknown>) => run(roundTrips(call)) }
 }
 
-describe('a call alone', () => {
-  it.each([10, 64 * KIB, 64 * KIB + 1, 300_000, MIB])('with a value of %i bytes', async (length) => {
+describe('a call without concurrent traffic', () => {
+  it.each([10, 64 * KIB, 64 * KIB + 1, 300_000, MIB])('takes one round trip to read and two to write a value of %i bytes', async (length) => {
     const { cache, alone, run } = await open()
     const value = bytes(length, 7)
     const reads: (() => Promise<unknown>)[] = [
@@ -81,7 +90,7 @@ describe('a call alone', () => {
     [1000, KIB],
     [100, 10 * KIB],
     [10, 100 * KIB],
-  ])('with %i values of %i bytes', async (count, length) => {
+  ])('takes one round trip to read and two to write %i values of %i bytes', async (count, length) => {
     const { cache, alone } = await open()
     const keys = keysOf(count, '{one node}')
     const values = keys.map((_, i) => bytes(length, i))
@@ -89,7 +98,7 @@ describe('a call alone', () => {
     expect(await alone(async () => expect(await cache.mget(keys)).toEqual(values))).toBe(1)
   })
 
-  it('gets a stale medium value with the lease to load it', async () => {
+  it('gets a stale medium-sized value and the lease to reload it in one round trip', async () => {
     const { cache, alone, run, time } = await open()
     const options = { ttl: 100, grace: '1m', softTimeout: 1 }
     await run(cache.getOrSet('page', () => bytes(300_000), options))
@@ -101,21 +110,21 @@ describe('a call alone', () => {
 })
 
 describe.each([0.5, 2, 40])('calls that arrive one by one, at a round trip of %f ms', (roundTripMs) => {
-  it('do not wait for earlier ones', async () => {
+  it('do not wait for earlier calls', async () => {
     const { cache, arriving } = await open(roundTripMs + 0.01)
     expect(await arriving(200, (i) => cache.get(`k${i % 30}`))).toEqual([1])
     expect(await arriving(200, (i) => cache.set(`k${i % 30}`, i))).toEqual([2])
   })
 })
 
-describe('beside other calls', () => {
+describe('calls during other traffic', () => {
   const others: Record<string, (cache: Cache) => Promise<unknown>> = {
     'a thousand reads': (cache) => cache.mget(keysOf(1000)),
     'a batch of 1 MB': (cache) => cache.mset(keysOf(100, 'b').map((key) => [key, bytes(10_000)] as const)),
     'more large values than the bulk stream takes': (cache) =>
       Promise.all(keysOf(5, '{k}').map((key) => cache.set(key, bytes(3 * MIB)))),
   }
-  it.each(Object.keys(others))('%s', async (name) => {
+  it.each(Object.keys(others))('take no extra round trip while the client also sends %s', async (name) => {
     const { cache, arriving, run } = await open()
     await run(cache.set('{k}page', bytes(100_000)))
     const other = others[name]?.(cache) as Promise<unknown>
@@ -131,8 +140,8 @@ describe('beside other calls', () => {
   })
 })
 
-describe('the streams of small operations', () => {
-  /** Bytes of the frames on them, from now on. */
+describe('the streams for small operations', () => {
+  /** Returns a function that gives the bytes sent on the `operations` streams since this call. */
   function metered({ cluster }: Awaited<ReturnType<typeof open>>): () => number {
     let sum = 0
     cluster.network.hold(({ lane, body }) => {
@@ -142,7 +151,7 @@ describe('the streams of small operations', () => {
     return () => sum
   }
 
-  it('carry nothing of a value above 1 MiB', async () => {
+  it('carry no part of a value larger than 1 MiB', async () => {
     const opened = await open()
     const carried = metered(opened)
     await opened.run(opened.cache.set('k', bytes(MIB + 1)))
@@ -150,7 +159,7 @@ describe('the streams of small operations', () => {
     expect(carried()).toBeLessThan(10 * KIB)
   })
 
-  it('take 2 MiB of medium values at a time, and leave the rest to the bulk streams', async () => {
+  it('carry at most 2 MiB of medium-sized values at a time, and leave the rest to the bulk streams', async () => {
     const opened = await open()
     const { cache, run, time, counting } = opened
     const keys = keysOf(8, '{one node}')
@@ -161,7 +170,7 @@ describe('the streams of small operations', () => {
     await time.advance(100)
     await run(Promise.all(writers.map((writer, i) => writer.set(keys[i] as string, values[i]))))
     await time.advance(100)
-    // Six of the eight, at two followers.
+    // Six of the eight values use the bulk streams, and each is staged on two followers.
     expect(staged()).toBe(12)
     const carried = metered(opened)
     expect(await run(cache.mget(keys))).toEqual(values)
@@ -171,7 +180,7 @@ describe('the streams of small operations', () => {
 })
 
 describe('a node on the same machine', () => {
-  it('gets the calls that arrive while it is busy in one frame', async () => {
+  it('receives a single frame with all calls that were made while it was busy', async () => {
     const { cache, arriving, counting, run } = await open(0.2)
     const frames = counting(FrameType.request)
     const batch = cache.mget(keysOf(100, '{a}'))
@@ -180,14 +189,14 @@ describe('a node on the same machine', () => {
     expect(frames()).toBe(2)
   })
 
-  it('does not let a call wait for a few others', async () => {
+  it('receives a call without delay if only a few other calls are in flight', async () => {
     const { cache, arriving } = await open(0.4)
     expect(await arriving(3, (i) => cache.get(`{a}${i}`))).toEqual([1])
     expect(await arriving(3, (i) => cache.set(`{a}${i}`, i))).toEqual([2])
   })
 })
 
-it('writes of clients that are read in one turn share a frame of the log', async () => {
+it('writes that a node reads from several clients in one event-loop turn share one replication frame', async () => {
   const { cluster, run, time, counting } = await open()
   const clients: Cache[] = []
   for (let i = 0; i < 20; i++) clients.push(await cluster.connect({}, `app${i}`))
@@ -209,8 +218,8 @@ it('a write is not sent to a node whose answer is overdue, so that its outcome i
   expect(await cluster.run(other.mget(['{a}1', '{a}2']))).toEqual([1, undefined])
 })
 
-describe('a medium value that travels with its record', () => {
-  it('is sent again after a broken stream, and nothing of the first attempt stays', async () => {
+describe('a medium-sized value that is replicated together with its log record', () => {
+  it('is sent again after its stream breaks, without leaking memory from the first attempt', async () => {
     const { cache, cluster, run, time } = await open()
     let chunks = 0
     cluster.network.hold(({ from, to, type }) => {
@@ -225,13 +234,13 @@ describe('a medium value that travels with its record', () => {
     expect(planes.map((plane) => plane?.engine.stats.largeBytes)).toEqual([MIB, MIB, MIB])
   })
 
-  it('survives its primary as soon as it is acknowledged', async () => {
+  it('survives a crash of its primary as soon as it is acknowledged', async () => {
     const { cache, cluster, run } = await open()
     let primary = ''
     cluster.network.hold(({ from, to, type }) => {
       if (type !== FrameType.recordValue) return false
       primary ||= from
-      // Only one follower gets it.
+      // Hold the frames to one follower, so that only the other follower receives the value.
       return from === primary && to === cluster.nodes.findLast(({ nodeId }) => nodeId !== primary)?.nodeId
     })
     await run(cache.set('k', bytes(300_000, 5)))
@@ -241,7 +250,7 @@ describe('a medium value that travels with its record', () => {
     expect(await run(cache.get('k', { read: 'replica' }))).toEqual(bytes(300_000, 5))
   })
 
-  it('waits while the followers have no memory for it, without being sent in a loop', async () => {
+  it('is not resent in a tight loop while the followers have no memory for it', async () => {
     const { cache, cluster, run, time, counting } = await open()
     let isFull = true
     const release = cluster.network.hold(({ to, type }) => {

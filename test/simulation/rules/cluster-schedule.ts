@@ -1,4 +1,7 @@
-/** Schedules on whole nodes, with consensus, gossip and real clients. */
+/**
+ * Builds schedules (scripted fault scenarios for safety rules) that run on complete nodes, with consensus, gossip and
+ * real clients.
+ */
 
 import type { Rule } from '../../../src/kernel/rule-switch.ts'
 import { TestCluster, type TestClusterOptions, type TestNode } from '../../../src/testing/test-cluster.ts'
@@ -33,7 +36,7 @@ export function clusterSchedule(
 }
 
 export class RuleCluster extends TestCluster {
-  /** The newest, by machine, lane and address. */
+  /** The most recently opened stream for each combination of machine, lane and address. */
   readonly #streams = new Map<string, FrameStream>()
 
   constructor(options: TestClusterOptions) {
@@ -53,18 +56,21 @@ export class RuleCluster extends TestCluster {
     return this.nodes[at] as TestNode
   }
 
-  /** As the first node knows it. */
+  /** The topology as the first node knows it. */
   get record(): Topology {
     return this.node(0).core?.control.topology as Topology
   }
 
-  /** Sends a frame to all other nodes, on the streams that this one has opened. */
+  /** Sends a frame to all other nodes, on the streams that the node `from` has opened. */
   sendAs(from: TestNode, lane: Lane, frame: Uint8Array): void {
     for (const { address } of this.nodes)
       this.#streams.get(`${from.nodeId} ${lane} ${address}`)?.send(frame.slice())
   }
 
-  /** Has the first node propose a change. @returns harm: it was not committed in time */
+  /**
+   * Makes the first node propose a topology change.
+   * @returns a description of the failure if the change is not committed in time
+   */
   async commits(limitMs = 1000): Promise<string | undefined> {
     const paused = !this.record.ring.paused
     this.node(0).core?.control.propose({ kind: 'RingPaused', paused })
@@ -72,7 +78,11 @@ export class RuleCluster extends TestCluster {
     return this.record.ring.paused === paused ? undefined : 'the topology can not be changed'
   }
 
-  /** Writes to all partitions. @param before runs once the client is connected. @returns harm: a write failed */
+  /**
+   * Writes to all partitions.
+   * @param before runs once the client is connected, before the writes
+   * @returns a description of the failure if a write fails
+   */
   async serves(before?: () => void): Promise<string | undefined> {
     const cache = await this.connect()
     await this.time.advance(50)
