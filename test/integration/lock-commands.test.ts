@@ -1,4 +1,4 @@
-/** `ringcache lock` against real nodes. */
+/** Tests `ringcache lock` against real nodes. */
 
 import { afterAll, afterEach, beforeAll, expect, it } from 'vitest'
 import type { Cache } from '../../src/client/cache.ts'
@@ -10,7 +10,7 @@ import { PATIENT } from '../support/patience.ts'
 
 const PORT = 8490
 const LONGEST = 'x'.repeat(1024)
-/** With characters that would move the cursor, colour the screen, end the line or reverse its text. */
+/** Keys with unusual characters, some of which would control the terminal, break the line or reverse its text. */
 const ODD = ['a\u001b[2Jb', 'line\nbreak', 'tab\tquote"', 'rtl\u202etxt', ' space ', 'é漢😀']
 
 interface Listed {
@@ -49,7 +49,7 @@ async function listed(...args: readonly string[]): Promise<Listed> {
   return JSON.parse(stdout) as Listed
 }
 
-it('list shows who has which lock, and how many wait', async () => {
+it('`lock list` shows the holder of each lock and the number of waiting callers', async () => {
   expect(await ringcache('list')).toEqual({ code: 0, stdout: 'no locks are held\n', stderr: '' })
   const lock = await take('report')
   await take('import', cache.region('jobs'))
@@ -70,7 +70,7 @@ it('list shows who has which lock, and how many wait', async () => {
   held.push(await next)
 })
 
-it('break gives a lock to the next client, and only from the holder that was meant', async () => {
+it('`lock break` passes a lock to the next client, but only if --token matches the current holder', async () => {
   const lock = await take('report')
   const next = cache.lock('report', { waitTimeout: '5m' })
   const wrong = await ringcache('break', 'report', '--token', '1')
@@ -92,18 +92,18 @@ it('break gives a lock to the next client, and only from the holder that was mea
   expect((await ringcache('break', 'report', '--token', 'x')).stderr).toContain('ringcache lock list')
 })
 
-it('odd keys are shown on one line each, and can be broken', async () => {
+it('locks with unusual or very long keys are listed on one line each, and can be broken', async () => {
   const keys = [...ODD, LONGEST]
   for (const key of keys) await take(key)
   const { stdout } = await ringcache('list')
   expect(stdout.trimEnd().split('\n')).toHaveLength(1 + keys.length)
-  // biome-ignore lint/suspicious/noControlCharactersInRegex: these must not reach a terminal
+  // biome-ignore lint/suspicious/noControlCharactersInRegex: control characters must not be printed
   expect(stdout).not.toMatch(/[\u0000-\u0009\u000b-\u001f\u007f-\u009f\u202a-\u202e]/)
   expect((await listed()).locks.map(({ key }) => key).toSorted()).toEqual(keys.toSorted())
   for (const key of ['a\u001b[2Jb', LONGEST]) {
     const { code, stdout: said } = await ringcache('break', key)
     expect(code).toBe(0)
-    // biome-ignore lint/suspicious/noControlCharactersInRegex: these must not reach a terminal
+    // biome-ignore lint/suspicious/noControlCharactersInRegex: control characters must not be printed
     expect(said).toMatch(/^[^\u0000-\u001f]* was released\n$/)
   }
   expect((await listed()).locks).toHaveLength(keys.length - 2)

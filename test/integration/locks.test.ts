@@ -1,4 +1,4 @@
-/** Locks between real processes, of which holders and nodes are killed and stopped. */
+/** Tests locks between real processes while lock holders and nodes are killed or suspended. */
 
 import { type ChildProcess, spawn } from 'node:child_process'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -15,10 +15,10 @@ const INCREMENTS = 4000
 const KILLS = 10
 const STOPS = 10
 const TAKEOVERS = 5
-/** Longer than the lock lasts. */
+/** How long a lock holder stays suspended. This is longer than the lock's time to live. */
 const STOP_MS = 3000
 
-it('a counter behind a lock loses no addition, whoever is killed or stopped', async () => {
+it('a counter protected by a lock loses no increment when holders or nodes are killed or suspended', async () => {
   await using counter = await GuardedCounter.open(INCREMENTS)
   await using processes = await startNodeProcesses(FIRST_PORT, 3, { replication: { partitions: 64 } })
   const watch = await TopologyWatch.open(processes.addresses)
@@ -28,7 +28,7 @@ it('a counter behind a lock loses no addition, whoever is killed or stopped', as
     const child = spawn(process.execPath, [...args, ...processes.addresses], { cwd: ROOT, stdio: 'inherit' })
     users.set(name, child)
   }
-  /** Does something to a process that has the lock and has not finished. */
+  /** Calls `act` on the next process that holds the lock, in the middle of its critical section. */
   const toHolder = async (act: (child: ChildProcess, name: string) => void): Promise<ChildProcess> => {
     const child = await new Promise<ChildProcess>((resolve) => {
       counter.onRead = (name) => {
@@ -40,7 +40,7 @@ it('a counter behind a lock loses no addition, whoever is killed or stopped', as
     })
     return child
   }
-  /** Lets the others go on. */
+  /** Waits until the processes have made several more writes. */
   const progress = async (): Promise<void> => {
     const before = counter.writes
     await expect.poll(() => counter.writes).toBeGreaterThan(before + USERS)
@@ -80,7 +80,7 @@ it('a counter behind a lock loses no addition, whoever is killed or stopped', as
     await expect.poll(() => counter.isDone, { timeout: 600_000, interval: 100 }).toBe(true)
     await expect.poll(() => [...users.values()].filter(({ exitCode }) => exitCode === null).length).toBe(0)
     expect(counter.value).toBe(counter.writes)
-    // Those who were stopped came too late.
+    // Each suspended holder wrote after its lock had expired, and the counter refused that write.
     expect(counter.refused).toBeGreaterThanOrEqual(STOPS)
     expect(counter.writes).toBeGreaterThanOrEqual(INCREMENTS)
   } finally {

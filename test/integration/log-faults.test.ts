@@ -1,4 +1,4 @@
-/** Node processes whose log cannot be written: they go on, and say how much is missing. */
+/** Tests that node processes keep running when their log cannot be written, and report how many lines were dropped. */
 
 import { closeSync, openSync, readFileSync, truncateSync } from 'node:fs'
 import { join } from 'node:path'
@@ -16,7 +16,7 @@ import { PATIENT } from '../support/patience.ts'
 const PORT = 9210
 const DROPPED = 'ringcache_log_lines_dropped_total'
 
-/** Makes the node log as many lines: of streams that do not begin as they should. */
+/** Makes the node log `lines` lines, by opening that many streams whose first frame is invalid. */
 async function provoke(address: string, lines: number): Promise<void> {
   const dialer = new GrpcDialer()
   for (let i = 0; i < lines; i += 10) {
@@ -32,7 +32,7 @@ async function provoke(address: string, lines: number): Promise<void> {
   }
 }
 
-it('nodes on a full disk outlive one that dies', async () => {
+it('nodes that log to a full disk keep serving when another node dies', async () => {
   using cluster = configure(PORT, 3)
   const full = openSync('/dev/full', 'w')
   const nodes = [1, 2, 3].map((node) => launchForTest(cluster.start(node), ['ignore', full, full]))
@@ -44,13 +44,13 @@ it('nodes on a full disk outlive one that dies', async () => {
   for (let i = 0; i < 50; i++) await cache.set(`key-${i}`, i)
   expect(await cache.get('before')).toBe(1)
   expect(nodes.slice(0, 2).map(({ child }) => child.exitCode ?? child.signalCode)).toEqual([null, null])
-  // The third does not answer.
+  // Ask only the first two nodes, because the third node is dead.
   const shown = await ask(cluster.addresses.slice(0, 2), 'metrics', 'show')
   for (const node of ['node1', 'node2'])
     expect(shown.stdout).toMatch(new RegExp(`^${DROPPED}\\{node="${node}"\\} [1-9]`, 'm'))
 })
 
-it('a node whose output nobody reads any more goes on, and stops in order', async () => {
+it('a node whose output pipe is closed keeps serving, and shuts down cleanly', async () => {
   using cluster = configure(PORT + 3, 1)
   const node = launchForTest(cluster.start(1), ['ignore', 'pipe', 'pipe'])
   node.child.stdout?.destroy()
@@ -65,24 +65,24 @@ it('a node whose output nobody reads any more goes on, and stops in order', asyn
   expect(await node.ended).toEqual({ code: 0, signal: null })
 })
 
-it('a node whose output is full, for its reader hangs, goes on, and stops in order', async () => {
+it('a node whose output pipe is full because its reader hangs keeps serving, and shuts down cleanly', async () => {
   using cluster = configure(PORT + 4, 1)
   const node = launchForTest(cluster.start(1), ['ignore', 'pipe', 'ignore'])
   node.child.stdout?.pause()
   const [address = ''] = cluster.addresses
   await using cache = await connect({ ...PATIENT, nodes: [address] })
-  // A pipe holds 64 KiB, and a socket some more.
+  // Log enough lines to fill the output buffer, which holds 64 KiB for a pipe and somewhat more for a socket.
   await provoke(address, 1500)
   expect(await cache.increment('visits')).toBe(1)
   node.child.kill('SIGTERM')
   expect(await node.ended).toEqual({ code: 0, signal: null })
 })
 
-it('a log that has room again says how many lines are missing, and has the last ones', async () => {
+it('a log that becomes writable again reports the number of dropped lines, and records new lines', async () => {
   using cluster = configure(PORT + 5, 1)
   const file = join(cluster.folder, 'node.log')
   const fd = openSync(file, 'a')
-  // The largest size of a file, in units of 512 or 1024 bytes.
+  // Limit the size of the log file. `ulimit -f` counts in blocks of 512 or 1024 bytes.
   const limit = ['sh', '-c', 'ulimit -f 2 && exec "$@"', 'sh']
   const node = launchForTest(cluster.start(1), ['ignore', fd, 'inherit'], limit)
   closeSync(fd)
@@ -103,7 +103,7 @@ it('a log that has room again says how many lines are missing, and has the last 
   ])
 })
 
-it('a process ends though its log hangs on a disk', async () => {
+it('a process terminates even if a write to its log hangs', async () => {
   using place = configure(PORT + 6, 1)
   const program = `
     import { execFileSync } from 'node:child_process'

@@ -1,4 +1,4 @@
-/** `ringcache message` as processes, against real nodes. */
+/** Runs the `ringcache message` commands as processes against real nodes. */
 
 import { once } from 'node:events'
 import { createInterface } from 'node:readline'
@@ -27,7 +27,7 @@ async function publish(...args: readonly string[]): Promise<string> {
   return output.trim()
 }
 
-it('tail prints what publish sends', async () => {
+it('`message tail` prints the messages that `message publish` sends', async () => {
   const tail = ringcache('tail', '--pattern', 'news:*')
   const lines = createInterface({ input: tail.stdout as NodeJS.ReadableStream })[Symbol.asyncIterator]()
   try {

@@ -24,7 +24,7 @@ function startNode(): Promise<CacheNode> {
   return CacheNode.start({ config, nodeId: 'node1', log: silentLog })
 }
 
-it('a node that cannot listen leaves no process of its modules behind', async () => {
+it('a node that fails to listen ends the child processes that its modules have started', async () => {
   const other = createServer().listen(PORT, '127.0.0.1')
   onTestFinished(() => new Promise<void>((resolve) => other.close(() => resolve())))
   await once(other, 'listening')
@@ -44,7 +44,7 @@ it('the modules of a node implement every call of the admin API', async () => {
   await node.whenServing(WAIT_MS_MAX)
   using observed = new ObservedNode(ADDRESS)
   for (const method of ADMIN_METHODS) {
-    // Many calls refuse an empty request, but only a missing one does so with UNSUPPORTED.
+    // Many methods reject an empty request, but only an unimplemented method fails with UNSUPPORTED.
     const outcome = await observed.admin[method]({} as never).then(
       () => 'done',
       (error: unknown) => toCacheError(error).code,

@@ -1,7 +1,7 @@
 /**
- * In each state of a node, the probes, the commands, the dashboard, the log and the page on troubleshooting agree.
- * `STATES` is the table of what they say about node1. Each test causes some states, and then follows the advice.
- * Commands ask node1 first, as they do for an operator.
+ * Tests that the probes, the commands, the dashboard, the log and the troubleshooting guide agree about each state of a
+ * node. `STATES` lists the expected reports about node1. Each test causes some of the states, and then follows the
+ * advice that it gets. Commands contact node1 first, as they would for an operator.
  */
 
 import { readFileSync, rmSync, writeFileSync } from 'node:fs'
@@ -21,7 +21,7 @@ const HEALTH_CODES = { serving: 0, unreachable: 2, 'not serving': 3 }
 interface Reports extends Record<'readyz' | 'status' | 'check' | 'dashboard', RegExp> {
   readonly health: keyof typeof HEALTH_CODES
   readonly log?: RegExp
-  /** The words under which the guide lists the state. One of the reports must contain them. */
+  /** The phrase under which the troubleshooting guide lists the state. At least one report must contain this phrase. */
   readonly guide?: string
 }
 
@@ -86,7 +86,8 @@ const STATES = {
     log: /WRONG_CLUSTER.*node1 is named other/,
     guide: 'WRONG_CLUSTER',
   },
-  // By its own file, the node is a valid cluster of one. The refusals of the others must not make it unready.
+  // According to its own configuration file, the node is a valid single-node cluster. Being refused by the other nodes
+  // must not make it unready.
   aloneInItsFile: {
     health: 'not serving',
     readyz: /^200/,
@@ -144,7 +145,7 @@ it('the reports agree on a node that is drained or decommissioned', async () => 
   await expectState('member')
 })
 
-it('the reports agree on a dead node, and its removal states the consequence', async () => {
+it('the reports agree on a dead node, and `node remove` warns that two nodes cannot fail over', async () => {
   await startCluster(3)
   await stop(1)
   await expectState('stoppedOrDead')
@@ -173,7 +174,7 @@ it('the reports agree on a node of another cluster, and the members stay ready',
   await expectState('member')
 })
 
-it('a cluster of one stays ready while the other nodes of its file are missing, and lets them join', async () => {
+it('a single-node cluster stays ready while newly configured nodes are missing, and lets them join', async () => {
   await startCluster(1)
   await stop(1)
   configure(3)
@@ -230,7 +231,7 @@ async function expectState(state: keyof typeof STATES): Promise<void> {
   expect(GUIDE).toContain(`| \`${health}\` | \`${guide}\``)
 }
 
-/** The problems on the dashboard of node2 or, if that does not run, of node1. */
+/** Returns the problems that node2's dashboard lists, or node1's dashboard if node2 is not running. */
 async function dashboardText(): Promise<string> {
   const reply = await get(processes.has(2) ? 2 : 1, '/dashboard/overview')
   if (!reply.startsWith('200 ')) return `critical ${reply}`

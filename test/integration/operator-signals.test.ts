@@ -1,7 +1,7 @@
 /**
- * Provokes the log lines, events and metrics that the docs tell operators to watch, on nodes with real sockets. The others are
- * provoked in the tests alerts, cluster-backup, events, limit-refusals, log-faults, redis-proxy, single-node-restart,
- * snapshot-faults and snapshot-full-disk.
+ * Provokes the log lines, events and metrics that the docs tell operators to watch, on nodes with real sockets. The
+ * remaining signals are covered by the test files alerts, cluster-backup, events, limit-refusals, log-faults,
+ * redis-proxy, single-node-restart, snapshot-faults and snapshot-full-disk.
  */
 
 import { randomBytes } from 'node:crypto'
@@ -39,7 +39,7 @@ const largeEntries = (count: number) =>
 
 afterEach(() => void vi.restoreAllMocks())
 
-/** Each function waits until one of the nodes shows the signal. */
+/** Returns helpers that poll until any of the nodes shows a given event or metric. */
 function observe(addresses: readonly string[]) {
   const nodes = addresses.map((address) => new ObservedNode(address))
   for (const node of nodes) onTestFinished(() => node[Symbol.dispose]())
@@ -69,7 +69,10 @@ async function start(count: number, more: object = {}) {
   return { ...observe(cluster.addresses), cores: started.mock.contexts as NodeCore[], cache, logged, log }
 }
 
-/** Leads the connections between the first two nodes through proxies, and returns a function that cuts or heals them. */
+/**
+ * Routes the connections between the first two nodes through proxies, and returns a function that cuts or restores
+ * those connections.
+ */
 function cuttableLink(): (isCut: boolean) => void {
   const started = vi.spyOn(NodeCore.prototype, 'start')
   const proxies = [0, 1].map((index) => new PairProxy(PORT + 10 + index, PORT + index))
@@ -88,7 +91,7 @@ function cuttableLink(): (isCut: boolean) => void {
   }
 }
 
-it('reports a cut link, and the replica that lags behind it', async () => {
+it('reports a cut link, and the replica that lags because of it', async () => {
   const setCut = cuttableLink()
   const replication = { partitions: 3, backlog: '1mb', replicaTimeout: '60s' }
   const { cores, cache, poll, metric, logged } = await start(3, { replication, limits: { value: '128kb' } })
@@ -100,7 +103,7 @@ it('reports a cut link, and the replica that lags behind it', async () => {
     'slow writes',
     async (node) => (await writesWithin(node, '+Inf')) - (await writesWithin(node, '0.1')) || 0,
   ).toBeGreaterThan(0)
-  // The gauge counts a replica only until the topology has dropped it, so that change is held back.
+  // Suppress topology changes, because the gauge counts a lagging replica only until the topology drops that replica.
   for (const { control } of cores) vi.spyOn(control, 'propose').mockImplementation(() => {})
   for (const [key, value] of largeEntries(600)) await cache.set(key, value)
   await metric('ringcache_replication_lag_seconds').toBeGreaterThan(0.5)
@@ -131,7 +134,7 @@ it('reports two processes with one node id', async () => {
   await metric('ringcache_nodes_duplicated').toBe(1)
 })
 
-it('reports what only a bug can cause', async () => {
+it('reports contradicting replicas, a false topology, differing data and an internal error', async () => {
   const dialed = vi.spyOn(GrpcDialer.prototype, 'open').mock
   const { cores, cache, metric, raised, logged } = await start(3, { replication: { partitions: 1 } })
   await cache.set('k', 1, { durability: 'all' })
@@ -164,13 +167,13 @@ it('reports what only a bug can cause', async () => {
   await logged('an operation failed unexpectedly')
 })
 
-it('reports a stall, jobs that are missed or fail, and a webhook that refuses its notice', async () => {
+it('reports an event-loop stall, missed and failed jobs, and a webhook that rejects a notification', async () => {
   const file = join(folderForTest(), 'file')
   writeFileSync(file, '')
   const { metric, raised, logged } = await start(1, {
     nodes: [{ id: 'node1', address: addressOf(0), http: addressOf(1), dataDir: 'none' }],
     backup: { schedule: '* * * * * *', startWithin: '1s', storage: { type: 'directory', path: file } },
-    // The HTTP port of a node takes no POST.
+    // The webhook points at the node's own HTTP port, which rejects POST requests.
     alerts: { webhook: `http://${addressOf(1)}/`, rules: { eventLoopLag: { for: 'none' } } },
   })
   await raised('job.failed')
@@ -223,7 +226,7 @@ it('reports certificates that are unusable, replaced or about to expire', async 
   await raised('certificate.ends')
 })
 
-it('reports a full memory and its evictions', async () => {
+it('reports evictions and memory pressure on a full node', async () => {
   const nodes = [{ id: 'node1', address: addressOf(0), dataDir: 'none' }]
   const config = { nodes, replication: { partitions: 1 }, memory: { limit: '128mb' } }
   const cores = vi.spyOn(NodeCore.prototype, 'start').mock.contexts as NodeCore[]
@@ -233,7 +236,7 @@ it('reports a full memory and its evictions', async () => {
   const value = randomBytes(500_000)
   for (let i = 0; i < 300; i++) await cache.set(`k${i}`, value)
   await metric('ringcache_region_evictions_total').toBeGreaterThan(0)
-  // Eviction keeps entries below the threshold of the alert, so other memory has to grow.
+  // Inflate another memory account, because eviction keeps the entries alone below the alert's threshold.
   cores[0]?.memory.add('rest', 2 ** 27)
   await metric('ringcache_memory_used_ratio').toBe(1)
   await raised('memory.pressure')
@@ -242,7 +245,7 @@ it('reports a full memory and its evictions', async () => {
   await raised('memory.relieved')
 })
 
-it('reports writes that a database has not taken', async () => {
+it('reports write-behind writes that the database has refused', async () => {
   const { cache, metric } = await start(1, { regions: { rows: { write: 'behind' } } })
   const store = new WatchedStore()
   store.refuses = () => true

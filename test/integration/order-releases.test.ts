@@ -1,4 +1,4 @@
-/** Clients of version 1.0.0 work with nodes of this release, and the other way round. Both run on virtual time. */
+/** Tests, on virtual time, that clients of version 1.0.0 work with nodes of this release, and the other way round. */
 
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { fromDist } from '../../scripts/harness/dist.ts'

@@ -1,4 +1,4 @@
-/** What an application sees while real node processes are killed, hang, or do not run yet. */
+/** Tests how an application's calls behave while real node processes are dead, hung or not yet started. */
 
 import { describe, expect, it } from 'vitest'
 import { type NodeProcesses, startNodeProcesses } from '../../scripts/harness/node-processes.ts'
@@ -10,9 +10,15 @@ import { PATIENT, until } from '../support/patience.ts'
 
 const FIRST_PORT = 17_670
 const OPTIONS = { replication: { partitions: 64 } }
-/** Calls keep the default timeout, after which a node counts as away. So those that have to succeed are repeated. */
+/**
+ * Only the connect timeout is raised. Calls keep the default timeout, after which a node counts as unreachable, so the
+ * tests retry calls that must succeed.
+ */
 const { connectTimeout } = PATIENT
-/** Event-loop turns in which a call that is refused at once has ended. No answer of a node comes without input. */
+/**
+ * The number of event-loop turns within which an immediately refused call settles. A call that needs a node's answer
+ * has to wait for I/O instead.
+ */
 const TURNS = 3
 
 function eventsOf(cache: Cache): readonly ConnectionEvent[] {
@@ -22,7 +28,7 @@ function eventsOf(cache: Cache): readonly ConnectionEvent[] {
   return events
 }
 
-/** How the call ended, or 'pending' after a few turns of the event loop. */
+/** Waits a few event-loop turns, and returns 'answered', the call's error, or 'pending'. */
 async function endOf(call: Promise<unknown>): Promise<unknown> {
   let end: unknown = 'pending'
   call.then(
@@ -48,7 +54,7 @@ const CALLS: Record<string, (cache: Cache) => Promise<unknown>> = {
 }
 
 describe('the crash of a majority', () => {
-  it('leaves a node that refuses calls: they fail without a retry, until the others are back', async () => {
+  it('makes calls to the remaining node fail without retries until the other nodes are back', async () => {
     await using processes = await startNodeProcesses(FIRST_PORT + 9, 3, OPTIONS)
     let retries = 0
     const retry = (): number => {
@@ -78,7 +84,7 @@ describe('the crash of a majority', () => {
   })
 })
 
-describe('once all nodes are away for a whole timeout, calls fail at once, and go on by themselves:', () => {
+describe('calls fail at once when all nodes have been unreachable for a timeout, and recover automatically', () => {
   const ways: readonly [string, (all: NodeProcesses) => Promise<unknown>, (all: NodeProcesses) => void][] = [
     [
       'after kill -9',
@@ -106,7 +112,7 @@ describe('once all nodes are away for a whole timeout, calls fail at once, and g
     const events = eventsOf(cache)
     await expect.poll(() => cache.set('k', 'value')).toBeDefined()
     await stop(processes)
-    // An application that goes on as after a miss.
+    // Act like an application that treats errors as misses, until the client reports that it is disconnected.
     await until(async () => {
       await cache.get('k').catch(() => undefined)
       return cache.status === 'disconnected'
@@ -125,7 +131,7 @@ describe('once all nodes are away for a whole timeout, calls fail at once, and g
     await expect.poll(() => [cache.status, idle.status]).toEqual(['connected', 'connected'])
     expect(events.filter((event) => event === 'disconnected')).toEqual(['disconnected'])
     expect(events.at(-1)).toBe('connected')
-    // The last nodes may still be getting their roles.
+    // Retry each call, because the last nodes to return may not have their roles yet.
     for (const [name, call] of Object.entries(CALLS)) {
       const end = (): Promise<unknown> => call(cache).then(() => 'answered', String)
       await expect.poll(end, { message: name }).toBe('answered')
@@ -135,7 +141,7 @@ describe('once all nodes are away for a whole timeout, calls fail at once, and g
 })
 
 describe('a client that starts before its cluster', () => {
-  it('serves the application without it, and uses it as soon as it runs', async () => {
+  it('serves the application without it, and connects as soon as the cluster is running', async () => {
     const nodes = [6, 7, 8].map((i) => `127.0.0.1:${FIRST_PORT + i}`)
     await using cache = await connect({ nodes, lazy: true })
     const events = eventsOf(cache)

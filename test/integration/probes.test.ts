@@ -1,4 +1,4 @@
-/** What a process manager learns of a node: from its probes, and from the end of its stop. */
+/** Tests the signals that a node gives to a process manager: its health probes and the result of its shutdown. */
 
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -26,7 +26,7 @@ function health(name: string): Promise<string | undefined> {
   })
 }
 
-it('two nodes are warned, and the one that is left is alive but not ready', async () => {
+it('two nodes are warned that neither may fail, and after one stops the other is alive but not ready', async () => {
   const nodes = [
     { id: 'a', address: ADDRESS, http: HTTP, dataDir: 'none' },
     { id: 'b', address: '127.0.0.1:22012', dataDir: 'none' },
@@ -47,7 +47,7 @@ it('two nodes are warned, and the one that is left is alive but not ready', asyn
   expect(await health('ringcache.liveness')).toBe('SERVING')
 })
 
-it('a stop whose snapshot cannot be written ends with an error', async () => {
+it('closing a node fails with STORAGE_FAILED if its shutdown snapshot cannot be written', async () => {
   const dataDir = folderForTest()
   writeFileSync(join(dataDir, 'snapshots'), 'not a folder')
   const config = { nodes: [{ id: 'a', address: '127.0.0.1:22013', dataDir }], snapshots: {} }

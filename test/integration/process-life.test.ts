@@ -1,4 +1,4 @@
-/** When an application's process ends by itself, and when a cache keeps it alive. */
+/** Tests when an application's process exits by itself, and when an open cache keeps the process alive. */
 
 import { execFile } from 'node:child_process'
 import { afterEach, describe, expect, it } from 'vitest'
@@ -8,7 +8,10 @@ import { PATIENT, WAIT_MS_MAX } from '../support/patience.ts'
 const PORT = 17_620
 const INDEX = new URL('../../dist/lib/index.js', import.meta.url).href
 
-/** What a process that was not ended prints, after a timer that does not keep it alive. */
+/**
+ * Code that prints 'alive' and closes the cache after 300 ms. Its timer is unreferenced, so it fires only if the cache
+ * keeps the process alive.
+ */
 const STAYS = "setTimeout(() => { console.log('alive'); void end() }, 300).unref()"
 
 interface Ended {
@@ -16,7 +19,7 @@ interface Ended {
   readonly lines: readonly string[]
 }
 
-/** Runs a module in a process of its own, until that ends. */
+/** Runs the code as a module in a new process, and returns the exit code and the output lines. */
 function run(body: string): Promise<Ended> {
   const code = `import { connect } from ${JSON.stringify(INDEX)}\n${body}`
   return new Promise((resolve, reject) => {
@@ -39,7 +42,7 @@ describe('an embedded cache without a socket', () => {
     expect({ code, lines }).toEqual({ code: 0, lines: ['value'] })
   })
 
-  it('keeps it alive while calls are pending, however long they take', async () => {
+  it('keeps the process alive while calls are pending, however long they take', async () => {
     const { code, lines } = await run(`
       const cache = await connect({ embedded: true, ...${JSON.stringify(PATIENT)} })
       const large = Buffer.alloc(8 * 1024 * 1024)
@@ -50,14 +53,14 @@ describe('an embedded cache without a socket', () => {
   })
 })
 
-describe('keeps the process alive until close:', () => {
+describe('the process stays alive until close is called on', () => {
   let cluster: NodeCluster | undefined
   afterEach(async () => {
     await cluster?.close()
     cluster = undefined
   })
 
-  it('a client', async () => {
+  it('a connected client', async () => {
     cluster = await startNodeCluster(PORT, 1)
     const { code, lines } = await run(`
       const cache = await connect({ nodes: ${JSON.stringify(cluster.addresses)}, connectTimeout: '60s' })
@@ -74,7 +77,7 @@ describe('keeps the process alive until close:', () => {
     expect({ code, lines }).toEqual({ code: 0, lines: ['alive', 'connecting'] })
   })
 
-  it('a member of a cluster', async () => {
+  it('an embedded member of a cluster', async () => {
     cluster = await startNodeCluster(PORT, 1)
     const { code, lines } = await run(`
       const embedded = { join: ${JSON.stringify(cluster.addresses)}, address: '127.0.0.1:${PORT + 2}' }

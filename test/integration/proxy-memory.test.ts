@@ -1,4 +1,7 @@
-/** Takes a proxy beyond its limits on memory, and ends it at the resident size that the reference says to allow. */
+/**
+ * Drives a proxy beyond each of its memory limits. The proxy is killed if it exceeds the resident size that the
+ * reference documentation tells operators to allow.
+ */
 
 import { randomBytes } from 'node:crypto'
 import { readFileSync } from 'node:fs'
@@ -33,7 +36,10 @@ function storeLargestHash(redis: RespClient) {
   )
 }
 
-/** Each load, and the warning that shows that it has reached its limit. A limit that only makes commands wait has none. */
+/**
+ * The workloads, each with the warning that shows that the proxy has reached the limit. A limit that only delays
+ * commands logs no warning, so its pattern matches the ready line.
+ */
 const LOADS: [string, RegExp, (load: Load) => Promise<unknown>][] = [
   [
     'short unread messages',
@@ -222,7 +228,7 @@ it.runIf(process.platform === 'linux').each(LOADS)(
       },
     })
     await proxy.printed(warning)
-    // This read waits at the node behind those of the load.
+    // Send one more read, which queues at the node behind the workload's reads, before the final measurement.
     const answer = await redis.send('GET', 'k')
     measure()
     expect(peakMib).toBeLessThan(CAP_MIB)

@@ -1,4 +1,4 @@
-/** Rate limits that eight processes share, while the primary that decides is killed or hangs. */
+/** Tests rate limits that eight processes share, while the primary that enforces them is killed or hangs. */
 
 import { type ChildProcess, spawn } from 'node:child_process'
 import { fileURLToPath } from 'node:url'
@@ -10,10 +10,10 @@ import type { LimitedAnswer, LimitedReport, NamedLimit } from '../support/limite
 const ROOT = fileURLToPath(new URL('../..', import.meta.url))
 const FIRST_PORT = 18_400
 const PROCESSES = 8
-/** How far the clock of a partition may be off. */
+/** The tolerance for the error of a partition's clock. */
 const CLOCK_MS = 20
 
-/** The processes, and what they were answered. */
+/** Runs the processes that call `rateLimit`, and collects the answers that they receive. */
 class Callers implements AsyncDisposable {
   readonly answers: LimitedAnswer[] = []
   readonly errors: string[] = []
@@ -36,7 +36,7 @@ class Callers implements AsyncDisposable {
     })
   }
 
-  /** All call until `isOver` resolves, and have their answers. */
+  /** Makes all processes call `rateLimit` until `isOver` resolves, and then waits for their outstanding answers. */
   async call(limits: readonly NamedLimit[], isOver: () => Promise<void>): Promise<void> {
     await this.#whenIdle()
     this.#idle = 0
@@ -46,7 +46,7 @@ class Callers implements AsyncDisposable {
     await this.#whenIdle()
   }
 
-  /** The processes go on with these limits once their calls have been answered. */
+  /** Tells the processes to switch to these limits once their current calls have been answered. */
   tell(limits: readonly NamedLimit[]): void {
     for (const child of this.#children) child.send(limits)
   }
@@ -64,14 +64,16 @@ class Callers implements AsyncDisposable {
   }
 }
 
-/** In one partition. */
+/** Returns one rate limit for each algorithm. The keys share a hash tag, so they are in the same partition. */
 const limitsOf = (name: string, limit: number, window: string, bucketWindow = window): NamedLimit[] => [
   { key: `{limits}-${name}-fixed`, limit, window, algorithm: 'fixed' },
   { key: `{limits}-${name}-sliding`, limit, window, algorithm: 'sliding' },
   { key: `{limits}-${name}-bucket`, limit, window: bucketWindow, algorithm: 'token-bucket' },
 ]
 
-/** The most calls that passed for certain within a time. */
+/**
+ * Returns the highest number of allowed calls that were both sent and answered within any span of `ms` milliseconds.
+ */
 function mostWithin(ms: number, passed: readonly LimitedAnswer[]): number {
   const counts = passed.map(
     ({ sentMs: from }) =>
@@ -80,17 +82,21 @@ function mostWithin(ms: number, passed: readonly LimitedAnswer[]): number {
   return Math.max(...counts)
 }
 
-it('exactly the limit passes per window, from 8 processes, also when the primary fails', async () => {
+it('8 processes together are allowed exactly the limit per window, even when the primary fails', async () => {
   await using processes = await startNodeProcesses(FIRST_PORT, 3, { replication: { partitions: 64 } })
   await using callers = new Callers(processes.addresses)
   const watch = await TopologyWatch.open(processes.addresses)
   const primary = (): string => watch.owners(['{limits}'])[0] as string
 
-  /** One window, with a fault after a quarter of the limit, until calls are refused that were made after it. */
+  /**
+   * Uses up the limits within one window, and injects a fault after a quarter of the limit. Calling continues until
+   * calls made after the fault are refused.
+   */
   const exhaust = async (name: string, fault: (node: string) => Promise<void>): Promise<void> => {
-    // The bucket gets no token back meanwhile.
+    // The token bucket's window is so long that no token is refilled during the test.
     const limits = limitsOf(name, 800, '10m', '365d')
-    // Until the fault, the callers stop at three quarters of the limit, however late this process is.
+    // Cap the callers at three quarters of the limit until the fault, so that they cannot use up the limit if this
+    // process is delayed.
     const first = limits.map((one) => ({ ...one, callsMax: 600 / PROCESSES }))
     await callers.call(first, async () => {
       const passed = (): number => Math.min(...limits.map((one) => callers.of(one, true).length))
@@ -118,7 +124,7 @@ it('exactly the limit passes per window, from 8 processes, also when the primary
     const child = processes.nodes.find(({ id }) => id === node)?.child
     child?.kill('SIGSTOP')
     await expect.poll(primary).not.toBe(node)
-    // The node wakes up to unread requests for keys that another node now serves.
+    // The resumed node finds unread requests for keys that another node now serves.
     child?.kill('SIGCONT')
   })
 
@@ -131,7 +137,8 @@ it('exactly the limit passes per window, from 8 processes, also when the primary
     expect.poll(() => ends().length).toBeGreaterThanOrEqual(4),
   )
   expect(callers.errors).toEqual([])
-  // Each window counts down from 49 without a gap. It ends early if the callers stall or are stopped.
+  // In each window, `remaining` must count down from 49 without a gap. The countdown may end early if the callers stall
+  // or are stopped.
   const passed = callers.of(fixed, true)
   const counts = Array.from(
     { length: 50 },

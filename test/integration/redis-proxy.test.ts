@@ -1,4 +1,4 @@
-/** The proxy in front of a secured cluster, and as a command. */
+/** Tests the Redis proxy in front of a secured cluster, and the command `ringcache proxy`. */
 
 import { connect as connectPlain } from 'node:net'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -29,7 +29,7 @@ async function securedCluster(port: number, more: object, clients: string) {
   return { ...PATIENT, nodes: cluster.addresses, tls, listenTls, listen: '127.0.0.1:0' }
 }
 
-it('a connection has the rights of its token, and never those of the proxy', async () => {
+it("a connection has the permissions of its own token, and never the proxy's permissions", async () => {
   const [web, ops] = [newToken(systemRandom), newToken(systemRandom)]
   const tokens = [
     { name: 'web', hash: hashOfToken(web), roles: ['web'] },
@@ -74,7 +74,7 @@ it('a connection has the rights of its token, and never those of the proxy', asy
   expect(await redis.all('GET secret', 'EVAL return 1 secret', 'FLUSHDB')).toEqual([denied, denied, denied])
   expect(await redis.send('MGET', ...Array(2000).fill('cart:1'))).toEqual(['*', ...Array(2000).fill('$2')])
   expect(await redis.send('MGET', ...Array(20).fill('secret'))).toEqual(denied)
-  // These share one batch, in which the refused command must not hide behind the others.
+  // These commands share one batch. The forbidden DEL must still be refused, although the other commands are allowed.
   expect(
     await redis.all('INCR cart:1', 'INCR cart:1', 'DEL cart:1', 'INCR cart:1', 'GET cart:1', 'INCR cart:1'),
   ).toEqual([':3', ':4', denied, ':5', '$5', ':6'])
@@ -84,7 +84,7 @@ it('a connection has the rights of its token, and never those of the proxy', asy
   expect(await open().send('AUTH', web)).toEqual(wrong)
 })
 
-it('no password passes if the cluster knows only certificates', async () => {
+it('every password is rejected if the cluster authenticates only by certificate', async () => {
   const options = await securedCluster(PORT + 1, {}, 'required')
   await using proxy = await startProxy({ ...options, lazy: true, onWarning() {} })
   const redis = new RespClient(connectTls(proxy.port, '127.0.0.1', { ca: options.tls.ca }))
@@ -93,7 +93,7 @@ it('no password passes if the cluster knows only certificates', async () => {
   )
 })
 
-it('the proxy does not listen beyond this machine for a cluster that accepts any password', async () => {
+it('the proxy refuses to listen on a non-loopback address if its cluster checks no tokens', async () => {
   const cluster = await startNodeCluster(PORT + 2, 1)
   onTestFinished(() => cluster.close())
   const options = {
@@ -104,7 +104,7 @@ it('the proxy does not listen beyond this machine for a cluster that accepts any
   await expect(startProxy({ ...options, listen: '0.0.0.0:0' })).rejects.toThrow(/checks no tokens/)
 })
 
-it('the command waits for its cluster, creates regions, reports its state and stops in order', async () => {
+it('`ringcache proxy` waits for its cluster, creates regions, reports its state and shuts down cleanly', async () => {
   const [node, http] = [`127.0.0.1:${PORT + 3}`, `127.0.0.1:${PORT + 4}`]
   const words = `proxy --lazy --listen 127.0.0.1:0 --address ${node} --http ${http} --database 2=default`
   const command = launchScript([MAIN, ...words.split(' ')])
@@ -124,7 +124,7 @@ it('the command waits for its cluster, creates regions, reports its state and st
   expect(await command.end('SIGTERM')).toMatchObject({ code: 0 })
 })
 
-it('the proxy is not ready without a majority, also if no connection has given a token', async () => {
+it('the proxy is not ready while the cluster has no majority, even if no connection has sent a token', async () => {
   const tokens = [{ name: 'ops', hash: hashOfToken(newToken(systemRandom)), roles: ['admin'] }]
   const cluster = await startNodeCluster(PORT, 3, { auth: { tokens } })
   onTestFinished(() => cluster.close())
@@ -168,7 +168,7 @@ it('the proxy logs refusals, and each loss and return of its cluster', async () 
   )
 })
 
-it('the proxy does not take a revoked token for the loss of its cluster', async () => {
+it('the proxy does not mistake a revoked token for the loss of its cluster', async () => {
   const [web, ops] = [newToken(systemRandom), newToken(systemRandom)]
   const tokens = Object.entries({ web, ops }).map(([name, token]) => ({
     name,
@@ -189,12 +189,12 @@ it('the proxy does not take a revoked token for the loss of its cluster', async 
   const revoke = ['auth', 'revoke', 'web', '--address', cluster.addresses.join(), ...PATIENT_COMMAND]
   await launchCommand(revoke, { env: { RINGCACHE_TOKEN: ops } }).ended
   await expect.poll(() => redis.send('GET', 'k')).toMatch(/^-NOAUTH/)
-  // The proxy checks its clients once a second.
+  // Wait long enough for a warning to appear, since the proxy checks its cache clients once a second.
   await sleep(2000)
   expect(warnings).toEqual([])
 })
 
-it('serves 256 tokens within a third of its memory, and refuses a further one', async () => {
+it('the proxy serves 256 tokens within a third of its memory, and refuses the 257th token', async () => {
   const secrets = Array.from({ length: 257 }, () => newToken(systemRandom))
   const tokens = secrets.map((secret, i) => ({
     name: `app${i}`,

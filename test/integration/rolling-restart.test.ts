@@ -5,8 +5,8 @@ import { ask } from '../support/commands.ts'
 import { PATIENT } from '../support/patience.ts'
 import { WriteLoad } from '../support/write-load.ts'
 
-describe('SIGTERM of node after node under load', () => {
-  it('shows the application no error and loses nothing', async () => {
+describe('a rolling restart with SIGTERM under load', () => {
+  it('fails no call and loses no write', async () => {
     await using processes = await startNodeProcesses(7880, 3, { replication: { partitions: 64 } })
     await using cache = await connect({ ...PATIENT, nodes: processes.addresses })
     const load = new WriteLoad(cache)
@@ -14,7 +14,7 @@ describe('SIGTERM of node after node under load', () => {
     for (const { id } of processes.nodes) {
       expect(await processes.stop(id)).toBe(0)
       processes.start(id)
-      // The next one goes once this one is whole again.
+      // Wait until the restarted node has its replicas back before stopping the next node.
       expect(await ask(processes.addresses, 'cluster', 'safe', '--wait')).toMatchObject({
         code: 0,
       })

@@ -1,4 +1,7 @@
-/** A cluster that is secured by the steps that the commands print, wiped, and restored. */
+/**
+ * Secures a cluster by following the steps that the commands print, and then wipes the cluster and restores it from a
+ * backup.
+ */
 
 import { appendFileSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'

@@ -1,4 +1,4 @@
-/** examples/shop, started as its command starts it. */
+/** Tests the application in examples/shop, launched in the same way as by its start command. */
 
 import { join } from 'node:path'
 import { afterAll, beforeAll, expect, it } from 'vitest'
@@ -22,7 +22,10 @@ beforeAll(startShop)
 
 afterAll(() => shop.end('SIGKILL'))
 
-/** A customer with an address and a cookie. A form makes the request a POST. */
+/**
+ * Returns a function that sends requests as one customer, with its own IP address and cookie. Passing `form` makes the
+ * request a POST.
+ */
 function browser(
   address: string,
 ): (path: string, form?: string) => Promise<{ status: number; html: string }> {
@@ -60,7 +63,7 @@ it('customers who buy at the same time get what is in stock, and no more', async
   expect(receipts.filter((html) => html.includes('Sold out'))).toHaveLength(3)
 })
 
-it('a client that asks too often is refused, and others are not', async () => {
+it('a customer who exceeds the rate limit is refused, while other customers are served', async () => {
   const visit = browser('10.0.0.2')
   const answers = await Promise.all(Array.from({ length: 121 }, () => visit('/cart')))
   expect(answers.filter(({ status }) => status === 429)).toHaveLength(1)
@@ -77,14 +80,14 @@ it.each([
   expect(await browser('10.0.0.4')(path, form)).toEqual({ status, html: expect.stringContaining(reason) })
 })
 
-it('pages have 2 to 60 kB, and texts in them stay text', () => {
+it('product pages are 2 to 60 kB in size, and escape HTML in product texts', () => {
   const product = { id: 1, name: '<b>', cents: 1 }
   expect(productPage({ ...product, description: '<b>' })).not.toContain('<b>')
   const sizeOf = (id: number): number => productPage({ ...product, description: description(id) }).length
   expect([0, DESCRIPTIONS - 1].map((id) => Math.round(sizeOf(id) / 1000))).toEqual([2, 60])
 })
 
-it('a second shop on the same port says what to do', async () => {
+it('a second shop on the same port exits with the advice to set PORT', async () => {
   const second = launchShop(database, [], { env: { PORT: url.port }, stdio: ['ignore', 'ignore', 'pipe'] })
   expect(await second.finished).toEqual({ code: 1, output: expect.stringContaining('Set PORT') })
 })

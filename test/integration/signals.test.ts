@@ -1,4 +1,4 @@
-/** Signals at every moment of a command's life, also where it is the first process of its container. */
+/** Tests how commands handle signals at every stage of their run, including as PID 1 of a container. */
 
 import { type ChildProcess, execFileSync } from 'node:child_process'
 import { once } from 'node:events'
@@ -17,14 +17,17 @@ import { startNodeCluster } from '../support/node-cluster.ts'
 import { PATIENT, PATIENT_COMMAND } from '../support/patience.ts'
 
 const PORT = 9220
-/** Makes a command the first process of a PID namespace, as that of a container is. */
+/** A command prefix that runs a command as PID 1 of a new PID namespace, as in a container. */
 const CONTAINER = ['unshare', '--pid', '--fork', '--kill-child', '--mount-proc']
-/** From the launch until a node has started, in milliseconds. The machine varies what a process is doing at each of them. */
+/**
+ * Delays after the launch that span a node's startup, in milliseconds. The startup phase that each delay hits depends
+ * on the machine.
+ */
 const MOMENTS_MS = [0, 5, 50, 200, 750]
 
 const SIGNALS: readonly NodeJS.Signals[] = ['SIGTERM', 'SIGINT']
 
-/** Why there can be no container here; undefined when there can. */
+/** Returns the reason why no PID namespace can be created here, or undefined if creating one works. */
 function containerProblem(): string | undefined {
   try {
     execFileSync(CONTAINER[0] as string, [...CONTAINER.slice(1), 'true'], { stdio: 'pipe' })
@@ -34,13 +37,13 @@ function containerProblem(): string | undefined {
   }
 }
 
-/** Signals the process that `unshare` started, from outside of its container, as engines do. */
+/** Signals the process that `unshare` started from outside its namespace, as a container engine does. */
 function signalInside({ child }: Launched, signal: NodeJS.Signals): void {
   const pid = readFileSync(`/proc/${child.pid}/task/${child.pid}/children`, 'utf8').trim()
   process.kill(Number(pid), signal)
 }
 
-/** Resolves with what is said from now on, once `text` is in it. */
+/** Collects the stream's output from now on, and resolves with that output once it contains `text`. */
 function said(stream: Readable | null, text: string): Promise<string> {
   return new Promise((resolve, reject) => {
     let all = ''
@@ -61,7 +64,7 @@ describe('a node', () => {
     const node = launchForTest(cluster.start(1), 'ignore')
     await sleep(delayMs)
     node.child.kill('SIGTERM')
-    // Before Node.js itself has started, the system ends the process.
+    // Death by the signal is also acceptable, because the signal may arrive before Node.js itself has started.
     expect([
       { code: 0, signal: null },
       { code: null, signal: 'SIGTERM' },
@@ -69,13 +72,14 @@ describe('a node', () => {
   })
 
   it.for(MOMENTS_MS)(
-    'is ended as PID 1 by SIGTERM %i ms after its program began, which handles it before it loads anything',
+    'as PID 1 installs its SIGTERM handler before loading modules, and exits on a SIGTERM %i ms later',
     async (delayMs, { skip }) => {
       const problem = containerProblem()
       if (problem !== undefined) skip(problem)
       using cluster = configure(PORT + 1, 1)
       const witness = join(cluster.folder, 'witness.cjs')
-      // Says how many modules there are, itself included, when the signal is first handled.
+      // This preloaded script prints the number of loaded modules, including itself, when the SIGTERM handler is
+      // installed.
       writeFileSync(
         witness,
         `process.on('newListener', (name) => {
@@ -105,7 +109,7 @@ describe('a node', () => {
   })
 
   it.each([['SIGHUP'], ['SIGQUIT'], ['SIGUSR2'], ['SIGINT', 'SIGTERM', 'SIGHUP']] as const)(
-    'writes its snapshot when %s begins to stop it',
+    'writes its snapshot when it is stopped by %s',
     async (...signals) => {
       const more = { replication: { partitions: 8 }, snapshots: { interval: '1h' } }
       await using cluster = await startNodeProcesses(24_720, 1, more)
@@ -125,11 +129,12 @@ describe('a node', () => {
 })
 
 describe('a node behind an init process, as compose.yaml starts it', () => {
-  // Until the program has replaced the forked shell, that shell may still catch a signal that is meant for the program.
+  // A shell loop that waits until the program has replaced the forked shell. Until then, that shell could catch a
+  // signal that is meant for the program.
   const forked = 'while [ /proc/$node/exe -ef /proc/$$/exe ]; do :; done'
   const init = `trap "kill -TERM \\$node" TERM; "$@" & node=$!; ${forked}; echo up; wait $node; wait $node`
 
-  it('has one', () => {
+  it('has `init: true` in every service of compose.yaml', () => {
     const compose = parse(readFileSync(resolve(import.meta.dirname, '../../compose.yaml'), 'utf8'), {
       merge: true,
     })
@@ -153,10 +158,10 @@ describe('a node behind an init process, as compose.yaml starts it', () => {
   })
 })
 
-describe('a command that follows', () => {
+describe('a command with --follow', () => {
   const follow = ['events', 'tail', '--follow', '--address', `127.0.0.1:${PORT + 5}`, ...PATIENT_COMMAND]
 
-  it.each(SIGNALS)('ends at once by %s, also when nobody reads it', async (signal) => {
+  it.each(SIGNALS)('is terminated at once by %s, even if its output pipe is closed', async (signal) => {
     await using _node = await startNodeCluster(PORT + 5, 1)
     const read = launchForTest(follow, ['ignore', 'pipe', 'inherit'])
     await said(read.child.stdout, 'node.started')
@@ -170,7 +175,7 @@ describe('a command that follows', () => {
     expect(await unread.ended).toEqual({ code: null, signal })
   })
 
-  it('ends as PID 1 with the exit code that shells give a signal', async ({ skip }) => {
+  it('exits with 128 plus the signal number when it runs as PID 1', async ({ skip }) => {
     const problem = containerProblem()
     if (problem !== undefined) skip(problem)
     await using _node = await startNodeCluster(PORT + 5, 1)

@@ -1,4 +1,4 @@
-/** What the only node of a cluster reports after a restart. */
+/** Tests the events that the node of a single-node cluster reports after a restart. */
 
 import { rmSync } from 'node:fs'
 import { join } from 'node:path'
@@ -6,7 +6,7 @@ import { expect, it } from 'vitest'
 import { startNodeProcesses } from '../../scripts/harness/node-processes.ts'
 import { ask } from '../support/commands.ts'
 
-it('the only node reports a loss unless it has loaded the snapshot of its own orderly stop', async () => {
+it('a single node reports data loss after a restart unless it loads the snapshot of its last clean shutdown', async () => {
   const more = { replication: { partitions: 8 }, snapshots: { interval: '1h' } }
   await using cluster = await startNodeProcesses(24_730, 1, more)
   const events = async () => (await ask(cluster.addresses, 'events', 'tail', '--kind', 'cluster')).stdout
@@ -21,7 +21,8 @@ it('the only node reports a loss unless it has loaded the snapshot of its own or
   const orderly = await restart('stop')
   expect(orderly).toMatch(/info.*cluster\.resumed/)
   expect(orderly).not.toContain('cluster.reset')
-  // The newest snapshot is still that of the orderly stop.
+  // After a crash the node must report a loss, although its newest snapshot still comes from the earlier clean
+  // shutdown.
   expect(await restart('kill')).toMatch(/error.*cluster\.reset/)
   const snapshots = join(cluster.folder, 'data', 'node1', 'snapshots')
   expect(await restart('stop', () => rmSync(snapshots, { recursive: true }))).toContain('cluster.reset')
