@@ -1,4 +1,7 @@
-/** What clients are told, and what disks keep, of a change that concerns partitions only. */
+/**
+ * Golden samples of a topology change that affects only partitions, as it is sent to clients and as it is stored on
+ * disk.
+ */
 
 import { ConsensusStore } from '../../../src/consensus/consensus-store.ts'
 import { ByteReader, ByteWriter } from '../../../src/kernel/bytes.ts'

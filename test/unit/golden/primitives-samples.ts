@@ -1,15 +1,18 @@
-/** Operations that return more than whether they were done, as a client and a node exchange them, and what replicas learn. */
+/**
+ * Golden samples of operations that return a result, such as `getAndDelete` and `rateLimit`. The samples cover the
+ * frames between client and node, and the records that are sent to replicas.
+ */
 
 import type { CacheClient } from '../../../src/client/cache-client.ts'
 import type { Version } from '../../../src/kernel/ids.ts'
 import { converse, keyIn, LARGE, type Step } from './conversation.ts'
 import type { Sample } from './golden-file.ts'
 
-/** What protocol version 4 adds. */
+/** Returns the samples of the operations that protocol version 4 adds. */
 export const primitivesSamples = async (): Promise<Sample[]> =>
   (await converse(steps, 5)).filter(({ name }) => /^(REQUEST|RESPONSE|log|SYNC_RANGE)/.test(name))
 
-/** Atomic groups with a rate limit. */
+/** Returns the samples of atomic groups that contain a rate limit. */
 export const limitedGroupSamples = async (): Promise<Sample[]> =>
   (await converse(groupSteps, 5)).filter(({ name }) => /^(REQUEST|RESPONSE) atomic|^log batch/.test(name))
 

@@ -1,4 +1,4 @@
-/** What protocol version 10 and feature level 9 add. */
+/** Golden samples of the frames and log records that protocol version 10 and feature level 9 add. */
 
 import { converse, keyIn } from './conversation.ts'
 import type { Sample } from './golden-file.ts'
@@ -7,7 +7,8 @@ export async function recordSamples(): Promise<Sample[]> {
   const [key, page] = [keyIn(0, 'key'), keyIn(0, 'page')]
   const samples = await converse(
     (client) => {
-      // A handle with another format shares no load with the first, as if it were in another process.
+      // A region handle with a different serializer does not share loads with `client`, so it acts like a client in
+      // another process.
       const other = client.region('default', { serializer: 'json' })
       const outdated = async (): Promise<string> => {
         await client.invalidateTags('t')

@@ -1,4 +1,4 @@
-/** What protocol version 6 adds. */
+/** Golden samples of re-encrypting entries, which protocol version 6 adds. */
 
 import type { CacheClient } from '../../../src/client/cache-client.ts'
 import { keysText } from '../../support/encryption-keys.ts'

@@ -1,4 +1,4 @@
-/** Searches, invalidation stamps and write stamps: protocol version 7 and feature level 7. */
+/** Golden samples of searches, invalidation stamps and write stamps, at protocol version 7 and feature level 7. */
 
 import type { CacheClient } from '../../../src/client/cache-client.ts'
 import { WHOLE_TABLE } from '../../../src/engine/engine.ts'
@@ -28,7 +28,10 @@ function steps(client: CacheClient): Step[] {
   ]
 }
 
-/** A client sends it only to clusters of more partitions than the conversation has. */
+/**
+ * Builds a prefix search by hand, because a client sends this request only to clusters with more partitions than the
+ * recorded conversation has.
+ */
 function prefixSample(): Sample {
   const w = new ByteWriter(64)
   beginRequest(w, 0, 0, 1)

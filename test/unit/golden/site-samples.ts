@@ -1,4 +1,6 @@
-/** Regions with other sites: protocol version 7 and feature level 7. */
+/**
+ * Golden samples of the messages for regions that are linked to other sites, at protocol version 7 and feature level 7.
+ */
 
 import { ByteReader, ByteWriter } from '../../../src/kernel/bytes.ts'
 import { Effect, EffectKind, readEffect } from '../../../src/replication/log/effects.ts'
@@ -71,7 +73,7 @@ export interface LayoutSample {
 }
 
 function sample<T>(name: string, layout: Layout<T>, given: NoInfer<T>): LayoutSample {
-  // It is given only what it has read, or this value.
+  // The cast is safe, because the layout only ever encodes `given` or a value that it has decoded itself.
   return { name, layout: layout as Layout<unknown>, value: given }
 }
 

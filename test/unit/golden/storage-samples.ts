@@ -1,4 +1,4 @@
-/** Snapshots and backups, as they lie on disks and in buckets. */
+/** Golden samples of snapshots and backups, as they are stored on disks and in buckets. */
 
 import {
   type BackupBeginning,
@@ -29,7 +29,7 @@ const AT_MS = 1_704_067_200_000
 const PAGE_HASH = 0x0102_0304
 const LARGE_BYTES = 70_000
 const CLUSTER_ID = '00112233445566778899aabbccddeeff'
-/** What it packs would change with the library that packs. */
+/** Disables compression, because the compressed bytes could change with the compression library. */
 const unpacked: Compression = { pack: async () => undefined, unpack: async (bytes) => bytes }
 const region: RegionRecord = {
   regionId: 1 as RegionId,
@@ -44,7 +44,7 @@ const region: RegionRecord = {
   minInSync: 1,
 }
 
-/** Takes no time, so that no clock gets into what is written. */
+/** An in-memory snapshot store whose operations take no time, so that the written bytes do not depend on timing. */
 class OrderedStore implements SnapshotStore {
   readonly values: Map<string, Uint8Array>
 
@@ -86,8 +86,8 @@ class OrderedStore implements SnapshotStore {
 }
 
 /**
- * @param format of what is written: 2 has a grace period, and an entry that an invalidated tag hides; 5 an invalidation
- * stamp and a write stamp; 6 a pending clear
+ * @param format the snapshot format that the content requires. Format 2 adds a grace period and an entry that an
+ * invalidated tag hides. Format 5 adds an invalidation stamp and a write stamp. Format 6 adds a pending clear.
  */
 function filledEngine(format: 1 | 2 | 5 | 6 = 1): Engine {
   const engine = newEngine()
@@ -163,7 +163,7 @@ function sourceOf(engine: Engine): SnapshotSource {
 
 class Bench {
   readonly time: VirtualTime = new VirtualTime()
-  /** Writing takes no time by it. */
+  /** A clock with a fixed wall time, so that writing a snapshot appears to take no time. */
   readonly clock = { monotonicMs: (): number => this.time.monotonicMs(), wallMs: (): number => AT_MS }
 
   library(store: SnapshotStore, compression: Compression = unpacked): Promise<SnapshotLibrary> {
@@ -187,10 +187,10 @@ class Bench {
   }
 }
 
-/** What stands in front of a record's key. */
+/** The prefix of a snapshot sample's name. The record's key follows it. */
 export const SNAPSHOT = 'snapshot '
 
-/** A snapshot, record by record. */
+/** Writes a snapshot, and returns one sample for each of its records. */
 export async function snapshotSamples(format: 1 | 2 | 5 | 6 = 1, keys?: StorageKeys): Promise<Sample[]> {
   const bench = new Bench()
   const store = new OrderedStore()
@@ -201,7 +201,10 @@ export async function snapshotSamples(format: 1 | 2 | 5 | 6 = 1, keys?: StorageK
   return [...store.values].map(([key, bytes]) => ({ name: `${SNAPSHOT}${key}`, bytes }))
 }
 
-/** What this release makes of the records of a snapshot. */
+/**
+ * Loads a snapshot from its records with the current code. Returns the loaded entries and the entries that were
+ * originally written.
+ */
 export async function readSnapshot(
   records: Iterable<readonly [string, Uint8Array]>,
   format: 1 | 2 | 5 | 6 = 1,
@@ -211,7 +214,7 @@ export async function readSnapshot(
   const [listed] = (await bench.library(store)).list()
   const engine = filledEngine(format)
   if (format === 2) {
-    // A hidden entry ends with what is left of its grace period.
+    // An entry whose tag was invalidated is expected to expire at the end of its remaining grace period.
     const [hidden = 0] = engine.tags.find(3, 1, Buffer.from('news')).filter((e) => engine.graceMs(e) > 0)
     engine.setExpiry(hidden, AT_MS + 1000, 2, 299)
   }
@@ -219,7 +222,7 @@ export async function readSnapshot(
   return { found: await bench.read(store, listed?.id ?? ''), written: contentOf(engine, 3) }
 }
 
-/** The keys of a snapshot that count as invalidated for the tag that was marked. */
+/** Loads a snapshot, and returns the keys that count as invalidated for the tag with the hash `PAGE_HASH`. */
 export async function readInvalidationStamps(
   records: Iterable<readonly [string, Uint8Array]>,
 ): Promise<string[]> {

@@ -1,4 +1,4 @@
-/** Regions with a database behind them: protocol versions 7 and 8, at feature level 7. */
+/** Golden samples for regions that are backed by a database, at protocol versions 7 and 8 and feature level 7. */
 
 import type { CacheClient } from '../../../src/client/cache-client.ts'
 import { ByteReader, ByteWriter } from '../../../src/kernel/bytes.ts'
@@ -20,7 +20,7 @@ export async function storeSamples(): Promise<Sample[]> {
   return [...(await converse(steps, 7, {}, region)), pageSample()]
 }
 
-/** What protocol version 8 adds. */
+/** Returns the samples of the operations on table rows, which protocol version 8 adds. */
 export async function tableSamples(): Promise<Sample[]> {
   const talk = (write: 'behind' | 'through', make: typeof steps): Promise<Sample[]> =>
     converse(make, 7, {}, { write, ttlMs: 60_000, maxPendingBytes: 1_000_000 }, 8)
@@ -51,7 +51,10 @@ function settleSteps(client: CacheClient): Step[] {
   ]
 }
 
-/** The conversation keeps only the longest request of a step, and a client never sends this one alone. */
+/**
+ * Builds a PENDING request by hand. A client never sends this request alone, and the recorded conversation keeps only
+ * the longest request of each step.
+ */
 function pageSample(): Sample {
   const w = new ByteWriter(64)
   beginRequest(w, 0, 0, 1)

@@ -1,4 +1,4 @@
-/** The topology record, its changes, and what the register decides on and keeps. */
+/** Golden samples of the topology record, its changes, and the values that consensus decides and stores. */
 
 import { ConsensusStore } from '../../../src/consensus/consensus-store.ts'
 import { decodeValue, draftValue } from '../../../src/consensus/decided-value.ts'
@@ -155,7 +155,7 @@ const rule: AccessRule = {
   roles: ['shop'],
 }
 const atLevel2: Topology = { ...topology, featureLevel: 2 }
-/** The last region is coherent. */
+/** A topology at feature level 5, whose last region is `coherent`. */
 const atLevel5: Topology = {
   ...topology,
   featureLevel: 5,
@@ -176,7 +176,7 @@ const atLevel6: Topology = {
   },
 }
 const WRITES = { write: 'behind', maxPendingBytes: 1_000_000 } as const
-/** The first region writes to a database. */
+/** A topology at feature level 7, whose first region writes to a database. */
 const atLevel7: Topology = {
   ...atLevel6,
   featureLevel: 7,
@@ -192,7 +192,7 @@ const withAdmission: Topology = {
   })),
 }
 
-/** The second group has nodes of its own. */
+/** A topology with two placement groups, the second of which is restricted to specific nodes. */
 const withGroups: Topology = {
   ...atLevel7,
   groups: [
@@ -202,14 +202,14 @@ const withGroups: Topology = {
   regions: atLevel7.regions.map((region, i) => (i === 0 ? { ...region, group: 'more' } : region)),
 }
 
-/** The first node has kept a partition. */
+/** A topology whose first node kept a partition during a graceful stop. */
 const withKept: Topology = {
   ...atLevel7,
   featureLevel: 9,
   nodes: atLevel7.nodes.map((one, i) => (i === 0 ? { ...one, kept: [1] } : one)),
 }
 
-/** The first partition has started over without the end of its log. */
+/** The log position from which the first partition of `withAbandoned` was recovered. The rest of its log was lost. */
 const from = { epoch: 3, sequence: 2 ** 40 }
 const withAbandoned: Topology = {
   ...atLevel7,
@@ -248,7 +248,7 @@ const SITES: RegionSites = {
   version: 2,
 }
 
-/** The last region is linked with another cluster. */
+/** A topology whose last region is linked with another cluster. */
 const withSites: Topology = {
   ...atLevel7,
   regions: atLevel7.regions.map((region, i, { length }) =>
@@ -256,7 +256,7 @@ const withSites: Topology = {
   ),
 }
 
-/** In the order of their numbers. */
+/** One sample of each kind of topology change, in the order of the kinds' numbers in the encoding. */
 const TRANSFORMS: TransformOf = {
   NodeJoined: { kind: 'NodeJoined', node: joining },
   NodeRestarted: { kind: 'NodeRestarted', old: owner, node: joining },
@@ -350,13 +350,13 @@ const TRANSFORMS: TransformOf = {
   AlertDropped: { kind: 'AlertDropped', name: 'misses' },
   CallerKeyMade: { kind: 'CallerKeyMade', key: '0123456789abcdef'.repeat(4) },
 }
-/** From feature level 2 on they have numbers of their own. */
+/** The variants of changes that are encoded with separate kind numbers from feature level 2 on. */
 const WITH_LEVELS: readonly TopologyChange[] = [
   { kind: 'NodeJoined', node: joining, levelMax: 2 },
   { kind: 'NodeRestarted', old: owner, node: joining, levelMax: 2 },
   { kind: 'RegionCreated', region: { ...newRegion, coherent: true } },
 ]
-/** From feature level 7 on. */
+/** The variants of changes with additional settings, which need feature level 7 or later. */
 const WITH_SETTINGS: readonly TopologyChange[] = [
   { kind: 'RegionCreated', region: { ...newRegion, coherent: true, ...WRITES } },
   { kind: 'RegionAltered', region: { ...region, ...WRITES } },
@@ -384,7 +384,8 @@ function forClients(record: Topology): Topology {
 }
 
 export async function topologySamples(): Promise<Sample[]> {
-  // It holds the hash of the record that they lead to: the simplest there is, so that no placement is computed.
+  // A decided value contains the hash of the resulting topology. The simplest change is used, so that the hash does not
+  // depend on a computed placement.
   const changes: TopologyChange[] = [{ kind: 'RingPaused', paused: false }]
   const admitting: TopologyChange = { kind: 'RegionAltered', region: { ...region, ...ADMISSION } }
   const failovers = [{ from: node.nodeId, to: owner.nodeId }]
@@ -522,7 +523,7 @@ export async function topologySamples(): Promise<Sample[]> {
   ]
 }
 
-/** What a node's disk holds, by key, after each thing that is kept. */
+/** Returns samples of the keys that `ConsensusStore` writes to disk, for each state of the acceptor. */
 async function registerSamples(value: Uint8Array): Promise<Sample[]> {
   const samples: Sample[] = []
   const promised = { round: 300, proposer: 'node-a/disk-1' }
@@ -552,7 +553,9 @@ async function registerSamples(value: Uint8Array): Promise<Sample[]> {
   return samples
 }
 
-/** What a node that starts makes of one key. */
+/**
+ * Opens a `ConsensusStore` on a disk with only the given key, and returns the value that the store restores from it.
+ */
 async function reopened(key: string, bytes: Uint8Array): Promise<unknown> {
   const disk = new MemoryStore()
   await disk.write([{ key, value: bytes }])

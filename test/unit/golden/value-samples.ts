@@ -1,4 +1,4 @@
-/** Values as clients store them, and lines of an export. */
+/** Golden samples of encoded values as clients store them, and of the lines of an export. */
 
 import { EntryLines, endLine, headLine } from '../../../src/admin/export/entry-line.ts'
 import { RawValue } from '../../../src/client/codecs/raw-value.ts'
@@ -16,7 +16,7 @@ const cycle: unknown[] = [1]
 cycle.push(cycle)
 const shared = { a: 1 }
 const failure = new RangeError('too far')
-// It would name the folder that the test lies in.
+// Replaces the stack trace, which would contain the path of this checkout.
 failure.stack = 'RangeError: too far'
 
 const VALUES: Readonly<Record<string, unknown>> = {
@@ -59,7 +59,7 @@ function codecOf(serializer: Serializing): ValueCodec {
   return new ValueCodec({ serializer, compressFromBytes: 1024, rawBytesMax: 1_000_000 })
 }
 
-/** The codec byte, then the value. */
+/** Returns a sample that consists of the codec byte followed by the encoded value. */
 function valueSample(name: string, serializer: Serializing, value: unknown): Sample {
   const codec = codecOf(serializer)
   codec.encode(value)

@@ -1,4 +1,4 @@
-/** What clients and nodes send of watched entries: protocol version 4. */
+/** Golden samples of the frames for watching entries, at protocol version 4. */
 
 import type { CacheClient } from '../../../src/client/cache-client.ts'
 import type { Change, Watch } from '../../../src/client/watching/watch.ts'

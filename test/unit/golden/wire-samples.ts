@@ -1,4 +1,4 @@
-/** Frames that have an encoder and a decoder of their own. */
+/** Golden samples of the frames that have a standalone encoder and decoder. */
 
 import { PING, PONG } from '../../../src/adapters/grpc/stream-pings.ts'
 import { ByteReader, ByteWriter } from '../../../src/kernel/bytes.ts'
@@ -98,9 +98,9 @@ type ByType<Union extends { readonly type: string }> = {
   readonly [Type in Union['type']]: Extract<Union, { readonly type: Type }>
 }
 
-/** What names them in a handshake. */
+/** The size of the range of feature levels at the end of a handshake frame. */
 const LEVELS_BYTES = 2
-/** A sequence, or a time, that fills more than 32 bits. */
+/** A sequence number that needs more than 32 bits, as does `TIME_MS` below. */
 const SEQUENCE = 0x0102_0304_0506
 const TIME_MS = 1_704_067_200_123.5
 const BYTES: Uint8Array = Uint8Array.of(0, 1, 0x7f, 0x80, 0xff)
@@ -109,12 +109,15 @@ const CLUSTER_ID = '00112233445566778899aabbccddeeff'
 const BALLOT = { round: 300, proposer: 'node-a/disk-1' }
 const BEFORE = { round: 2, proposer: 'node-b/disk-2' }
 
-/** @param read what stands behind the type byte */
+/** @param read decodes the part of the frame after the type byte */
 function frame<T>(name: string, message: Uint8Array, read: (r: ByteReader) => T, value: T): Sample {
   return { name, bytes: openFrame(message), read: (body) => read(new ByteReader(body, 1)), value }
 }
 
-/** A handshake of nodes, as releases without feature levels send it and as it is sent now. */
+/**
+ * Returns two samples of a handshake frame between nodes: the form of releases without feature levels, and the current
+ * form.
+ */
 function levelled<T extends object>(
   name: string,
   message: Uint8Array,
@@ -132,7 +135,8 @@ function levelled<T extends object>(
     },
     {
       name: `${name} with levels`,
-      // Those of the first release that sent them, whatever the levels of this one.
+      // The highest level is fixed at 2, as in the first release that sent levels, so the sample does not change with
+      // new releases.
       bytes: Uint8Array.of(...bytes.subarray(0, -1), 2),
       read: (body) => read(new ByteReader(body, 1)),
       value: { ...value, levels: { min: 1, max: 2 } },
@@ -217,7 +221,7 @@ function handshakes(): Sample[] {
   ]
 }
 
-/** What nodes that know a secret send in addition. */
+/** Returns samples of the additional handshake frames with which nodes prove that they know the cluster secret. */
 function proofs(hello: PeerHello & { readonly levels: LevelRange }): Sample[] {
   const nonce = Uint8Array.from({ length: 32 }, (_, i) => i)
   const proof = nonce.map((byte) => 255 - byte)

@@ -1,10 +1,10 @@
 import { expect, it } from 'vitest'
 import { LinkRate } from '../../../scripts/harness/network/link-rate.ts'
 
-it('a link is busy for as long as what was sent takes, and carries no more later for having been idle', () => {
+it('a link is busy for the transmission time of the sent bytes, and earns no credit while idle', () => {
   const link = new LinkRate(1_000_000)
   expect(link.spend(64_000, 100)).toBe(64)
-  // Another connection, while it is busy.
+  // A second connection sends while the link is still busy.
   expect(link.spend(36_000, 110)).toBe(90)
   expect(link.spend(1000, 10_000)).toBe(1)
 })

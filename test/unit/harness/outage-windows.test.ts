@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest'
 import type { Samples } from '../../../scripts/harness/open-loop.ts'
 import { outside, windowIn } from '../../../scripts/harness/outage-windows.ts'
 
-/** [due, end, outcome] */
+/** Builds `Samples` from calls that are given as tuples of due time, end time and outcome code. */
 function samples(calls: readonly (readonly [number, number, number])[]): Samples {
   return {
     dueMs: Float64Array.from(calls, ([due]) => due),
@@ -13,7 +13,7 @@ function samples(calls: readonly (readonly [number, number, number])[]): Samples
   }
 }
 
-describe('the window of a fault', () => {
+describe('the outage window of a fault', () => {
   it('is 0 while calls are answered in time', () => {
     const { windowMs, episodes } = windowIn(
       [
@@ -29,7 +29,7 @@ describe('the window of a fault', () => {
     expect(episodes).toEqual([])
   })
 
-  it('reaches from the due time of the first bad call to the end of the last, stalls and errors alike', () => {
+  it('lasts from the due time of the first stalled or failed call to the end of the last such call', () => {
     const calls = samples([
       [1000, 1400, 0],
       [1100, 1110, 1],
@@ -41,7 +41,7 @@ describe('the window of a fault', () => {
     expect(summary).toMatchObject({ errors: 1, unknown: 1, stalled: 1, longestMs: 400 })
   })
 
-  it('is the longest of several episodes, which are 200 ms apart', () => {
+  it('is the longest episode of bad calls, where a gap of over 200 ms separates episodes', () => {
     const calls = samples([
       [0, 150, 0],
       [400, 401, 1],
@@ -55,14 +55,14 @@ describe('the window of a fault', () => {
     expect([windowMs, badMs]).toEqual([200, 350])
   })
 
-  it('joins what the calls of several clients show', () => {
+  it('combines the calls of several clients', () => {
     const span = { fromMs: 0, toMs: 1000 }
     expect(windowIn([samples([[0, 300, 0]]), samples([[250, 700, 0]])], span, 100).windowMs).toBe(700)
   })
 })
 
-describe('what is outside faults', () => {
-  it('leaves out calls that reach into a span', () => {
+describe('the count of calls outside faults', () => {
+  it('excludes calls that overlap the time span of a fault', () => {
     const calls = samples([
       [0, 90, 2],
       [95, 105, 1],

@@ -6,11 +6,11 @@ it('the median is the middle value, or the mean of the two middle values', () =>
   expect(median([100, 9, 20, 30])).toBe(25)
 })
 
-it('a quantile is the smallest value that its share of the values do not exceed', () => {
+it('a quantile is the smallest value that is greater than or equal to the given share of the values', () => {
   const descending = Array.from({ length: 200 }, (_, i) => 200 - i)
   expect([0, 0.5, 0.99, 1].map((share) => quantile(descending, share))).toEqual([1, 100, 198, 200])
 })
 
-it('a summary of no values is 0', () => {
+it('the mean, median and quantile of an empty list are 0', () => {
   expect([mean([]), median([]), quantile([], 0.5)]).toEqual([0, 0, 0])
 })

@@ -1,4 +1,4 @@
-/** The check of the documents finds what it is there to find. */
+/** Tests that the documentation checks detect each kind of problem. */
 
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -21,7 +21,7 @@ function write(name: string, text: string): string {
   return name
 }
 
-it('links that lead nowhere, to a missing heading or out of the project are named', () => {
+it('reports links to a missing file, to a missing heading, or out of the project', () => {
   write('docs/other.md', '# Other page\n\n## Two words, `code` & more\n\n## Twice\n\n## Twice\n')
   const page = write(
     'docs/page.md',
@@ -44,7 +44,7 @@ it('links that lead nowhere, to a missing heading or out of the project are name
   ])
 })
 
-it('a page that the contents lack, and a chapter without a link to the next, are named', () => {
+it('reports a page that is missing from the table of contents, and a chapter without a link to the next', () => {
   const documents = [
     write('docs/README.md', '[a](guide/a.md) [b](guide/b.md) [c](guide/c.md)'),
     write('docs/guide/a.md', 'Next: [b](b.md)\n'),
@@ -58,7 +58,7 @@ it('a page that the contents lack, and a chapter without a link to the next, are
   ])
 })
 
-it('an error code without its section, with wrong facts, or that is none is named', () => {
+it('reports error codes that are undocumented, wrongly documented, or documented but nonexistent', () => {
   write(
     'docs/reference/errors.md',
     '# Errors\n\n## CLOSED\n\nRetryable: yes · gRPC status 14 · wire 20\n\n## GONE\n\nx\n',
@@ -71,8 +71,8 @@ it('an error code without its section, with wrong facts, or that is none is name
   expect(problems).toContain('docs/reference/errors.md explains GONE, which is no error code')
 })
 
-it('paths of one machine are named by line, others are not', () => {
-  // Put together here, because this file is checked, too.
+it('reports machine-specific paths with their line, and allows other paths', () => {
+  // The path is assembled at run time, because the check also scans this file.
   const somebody = ['', 'home', 'somebody'].join('/')
   const file = write('a.md', `fine: /var/lib/x, /app/dist, ./work/x\nsee ${somebody}/project\n`)
   expect(machinePaths(folder, file)).toEqual([`a.md:2: ${somebody} is a path of one machine`])

@@ -1,4 +1,4 @@
-/** docs/internals names a test for each feature and each promise, and these tests exist. */
+/** Checks that docs/internals names a test for each feature and each guarantee, and that these tests exist. */
 
 import { existsSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -7,7 +7,7 @@ import { FAST_FILES, FULL_ONLY_FILES, QUICK_FILES, SLOW_FILES } from '../../supp
 
 const ROOT = join(import.meta.dirname, '../../..')
 
-it('the files that are listed for a size exist', () => {
+it('all test files that test-size.ts lists exist', () => {
   expect(
     [...FULL_ONLY_FILES, ...QUICK_FILES, ...FAST_FILES, ...SLOW_FILES].filter(
       (file) => !existsSync(join(ROOT, 'test', file)),
@@ -18,7 +18,7 @@ it('the files that are listed for a size exist', () => {
 it.for([
   ['feature', 'features.md', /^# Features$.*^## Not available yet$/ms, 40],
   ['promise', 'testing.md', /^## Promises and their tests$.*?^## /ms, 15],
-] as const)('each %s names tests that exist', ([subject, page, section, rowsMin]) => {
+] as const)('each %s in the documentation names tests that exist', ([subject, page, section, rowsMin]) => {
   const [text = ''] = section.exec(readFileSync(join(ROOT, 'docs/internals', page), 'utf8')) ?? []
   const rows = text.split('\n').filter((line) => line.startsWith('| ') && !line.startsWith(`| ${subject} `))
   expect(rows.length).toBeGreaterThan(rowsMin)

@@ -1,4 +1,7 @@
-/** The layer check finds wrong imports, in a small tree under the rules of this one. `npm run check` looks at the real one. */
+/**
+ * Tests that the layer check finds forbidden imports, by applying this repository's rules to a small generated source
+ * tree. `npm run check` checks the real source tree.
+ */
 
 import { cpSync, mkdirSync, symlinkSync, writeFileSync } from 'node:fs'
 import { dirname, join, resolve } from 'node:path'
@@ -9,7 +12,7 @@ import { folderForSuite } from '../../support/temporary-folder.ts'
 const root = resolve(import.meta.dirname, '../../..')
 const RULES = ['package.json', 'tsconfig.json', '.dependency-cruiser.cjs']
 
-/** Files that break a rule each, and the line that says so. */
+/** Files that each break one rule, with a pattern for the expected violation message. */
 const WRONG: readonly (readonly [file: string, text: string, violation: RegExp])[] = [
   [
     'src/kernel/canary.ts',
@@ -101,7 +104,7 @@ describe('the layer check', () => {
     report = checkLayers(copy)
   })
 
-  it.each(WRONG)('finds what is wrong in %s', (_, __, violation) => {
+  it.each(WRONG)('reports the violation in %s', (_, __, violation) => {
     expect(report.violations).toContainEqual(expect.stringMatching(violation))
   })
 
@@ -109,11 +112,11 @@ describe('the layer check', () => {
     expect(report.violations.filter((line) => line.includes(`: ${file} → `))).toEqual([])
   })
 
-  it('has looked at every module', () => {
+  it('has checked every module', () => {
     expect(layerProblems({ ...report, violations: [] })).toEqual([])
   })
 
-  it('fails when it saw fewer modules than there are', () => {
+  it('fails if it checked fewer modules than exist', () => {
     expect(layerProblems({ violations: [], modulesCruised: 0, modulesExpected: 0 })).toHaveLength(1)
     expect(layerProblems({ violations: [], modulesCruised: 5, modulesExpected: 6 })).toEqual([
       expect.stringContaining('only 5 of the 6 modules'),

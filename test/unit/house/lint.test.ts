@@ -1,4 +1,6 @@
-/** The lint rules that keep ambient time and randomness out are in force where they should be, and only there. */
+/**
+ * Tests that the lint rules against global clocks, timers and randomness apply in the intended folders, and only there.
+ */
 
 import { spawnSync } from 'node:child_process'
 import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs'
@@ -71,7 +73,7 @@ describe('lint', () => {
   })
 
   it.each([...AMBIENT.entries()])(
-    '%d: forbids %s in the layers and allows it in adapters and tests',
+    '%d: forbids %s in core code, and allows it in adapters and tests',
     (index) => {
       expect(found.get(`src/node/ambient-${index}.ts`)).toEqual(
         expect.arrayContaining([expect.stringMatching(/^plugin$|noRestrictedGlobals$/)]),
@@ -82,11 +84,11 @@ describe('lint', () => {
     },
   )
 
-  it.each(OTHERS)('%s is in force', (rule) => {
+  it.each(OTHERS)('enforces the rule %s', (rule) => {
     expect(found.get(`src/node/other-${rule.toLowerCase()}.ts`)).toContainEqual(expect.stringContaining(rule))
   })
 
-  it('allows non-null assertions in the measured loops of engine and wire', () => {
+  it('allows non-null assertions in the performance-critical folders engine and wire', () => {
     expect(found.get('src/engine/assertion.ts')).toBeUndefined()
     expect(found.get('src/wire/assertion.ts')).toBeUndefined()
   })

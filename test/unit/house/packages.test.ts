@@ -1,4 +1,4 @@
-/** The checks of packages find what they are there to find. */
+/** Tests that the licence and vulnerability checks for dependencies detect each kind of problem. */
 
 import { writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -12,13 +12,13 @@ beforeEach(() => {
   folder = folderForTest()
 })
 
-/** The packages with a problem. */
+/** Writes a lockfile with the given packages, and returns the licence problems that the check reports. */
 function refused(packages: Readonly<Record<string, object>>): string[] {
   writeFileSync(join(folder, 'package-lock.json'), JSON.stringify({ packages: { '': {}, ...packages } }))
   return licenceProblems(folder).map((problem) => problem.replace(/; allowed.*/, ''))
 }
 
-it('a package with a licence that is unknown or not allowed for its use is named', () => {
+it('reports a package whose licence is missing or not allowed for its kind of dependency', () => {
   expect(
     refused({
       'node_modules/fine': { version: '1.0.0', license: 'MIT' },
@@ -34,7 +34,7 @@ it('a package with a licence that is unknown or not allowed for its use is named
   ])
 })
 
-it('a choice of licences needs one that is allowed, a sum needs all', () => {
+it('an OR expression needs one allowed licence, and an AND expression needs all its licences allowed', () => {
   expect(
     refused({
       'node_modules/choice': { version: '1.0.0', license: '(GPL-3.0-only OR MIT)' },
@@ -47,7 +47,7 @@ it('a choice of licences needs one that is allowed, a sum needs all', () => {
   ])
 })
 
-it('builds for other platforms have the licence of the package that names them', () => {
+it('an optional platform package without a licence inherits the licence of the package that depends on it', () => {
   const optionalDependencies = { '@x/win32': '1.0.0', '@x/darwin': '1.0.0' }
   expect(
     refused({
@@ -58,7 +58,7 @@ it('builds for other platforms have the licence of the package that names them',
   ).toEqual(['@x/darwin@1.0.0 (production) has the licence GPL-3.0-only'])
 })
 
-it('a known vulnerability is a problem, and a registry without an answer is not', () => {
+it('a known vulnerability fails the audit, but an unavailable registry only causes a notice', () => {
   const advisory = { title: 'Bad thing', url: 'https://example.com/1', range: '<2.0.0' }
   const vulnerabilities = {
     inner: { severity: 'high', via: [advisory] },

@@ -1,6 +1,6 @@
 /**
- * scripts/prepare.mjs installs and builds when something has changed, and only then. Played in a folder of its own, with
- * stand-ins for npm and the compilers that note each call.
+ * Tests that scripts/prepare.mjs installs and builds only when something has changed. The script runs in a temporary
+ * folder, with fakes of npm and the compilers that log each call.
  */
 
 import { spawn, spawnSync } from 'node:child_process'
@@ -77,7 +77,7 @@ function prepareIn(env: NodeJS.ProcessEnv, ...args: string[]): { status: number 
   return { status: result.status, output: result.stderr }
 }
 
-/** What npm and the compilers were asked since the last time. */
+/** Returns the logged calls of npm and the compilers, and clears the log. */
 function calls(): string[] {
   const log = join(folder, 'calls.log')
   const lines = existsSync(log) ? readFileSync(log, 'utf8').trim().split('\n') : []
@@ -93,7 +93,7 @@ describe('preparing a checkout', () => {
     expect(calls()).toEqual([])
   })
 
-  it('installs again when a package that is needed here changes in the lockfile', () => {
+  it('installs again when a required package changes in the lockfile', () => {
     prepare()
     calls()
     write(
@@ -104,14 +104,14 @@ describe('preparing a checkout', () => {
     expect(calls()).toEqual(['npm ci'])
   })
 
-  it('does not miss optional packages, which may be for other platforms', () => {
+  it('does not install again for missing optional packages, which may be for other platforms', () => {
     const { 'node_modules/b': _, ...needed } = LOCK.packages
     write('node_modules/.package-lock.json', JSON.stringify({ packages: needed }))
     prepare('--install-only')
     expect(calls()).toEqual([])
   })
 
-  it('builds again when a source changes, and leaves nothing of a source that went', () => {
+  it('builds again when a source file changes, and removes the output of a deleted source file', () => {
     prepare()
     calls()
     write('src/b.ts', 'x')
@@ -124,7 +124,7 @@ describe('preparing a checkout', () => {
     expect(existsSync(join(folder, 'dist/b.js'))).toBe(false)
   })
 
-  it('says what to do when npm or the compiler fails, and tries again the next time', () => {
+  it('reports a failure of npm or the compiler, and tries again on the next run', () => {
     write('npm-fails', '')
     expect(prepare()).toMatchObject({ status: 1, output: expect.stringContaining('npm ci failed') })
     rmSync(join(folder, 'npm-fails'))
@@ -136,7 +136,7 @@ describe('preparing a checkout', () => {
     expect(calls()).toEqual(['tsc', 'lib', 'commonjs'])
   })
 
-  it('is done by one of several that start at once; the others wait for it', async () => {
+  it('is done by only one of several concurrent processes, while the other processes wait', async () => {
     const statuses = await Promise.all(
       [1, 2, 3].map(
         () =>
@@ -162,25 +162,25 @@ describe('preparing a checkout', () => {
   })
 })
 
-describe('a Node.js that is too old', () => {
+describe('the check of the Node.js version', () => {
   const withVersion = (version: string): { status: number | null; stderr: string } => {
     const code = `Object.defineProperty(process.versions, 'node', { value: '${version}' }); require('./scripts/node-version.cjs')`
     return spawnSync(process.execPath, ['-e', code], { cwd: root, encoding: 'utf8' })
   }
 
-  it.each(['18.20.4', '20.18.3', '0.12.18'])('%s is told what is needed', (version) => {
+  it.each(['18.20.4', '20.18.3', '0.12.18'])('refuses %s and names the required version', (version) => {
     const { status, stderr } = withVersion(version)
     expect(status).toBe(1)
     expect(stderr).toContain('ringcache needs Node.js 20.19 or newer')
   })
 
-  it.each(['20.19.0', '22.1.0', '24.0.0'])('does not include %s', (version) => {
+  it.each(['20.19.0', '22.1.0', '24.0.0'])('accepts %s', (version) => {
     expect(withVersion(version)).toMatchObject({ status: 0, stderr: '' })
   })
 })
 
 describe('the script that package managers run', () => {
-  /** npm runs it for a package that it installs into `project`. */
+  /** Runs the script as npm does when it installs this package into `project`. */
   const byNpm = (project: string, more: NodeJS.ProcessEnv = {}): ReturnType<typeof prepare> => {
     const { NODE_ENV: _, npm_config_omit: __, ...rest } = environment()
     const env = { ...rest, npm_lifecycle_event: 'prepare', npm_config_local_prefix: project, ...more }
@@ -192,7 +192,7 @@ describe('the script that package managers run', () => {
     expect(calls()).toEqual(['tsc', 'lib', 'commonjs'])
   })
 
-  it('leaves an installation without devDependencies unbuilt, and says so', () => {
+  it('skips the build with a message if devDependencies are omitted', () => {
     rmSync(join(folder, 'node_modules/typescript'), { recursive: true })
     expect(byNpm(folder, { npm_config_omit: 'dev' })).toMatchObject({
       status: 0,
@@ -201,9 +201,9 @@ describe('the script that package managers run', () => {
     expect(calls()).toEqual([])
   })
 
-  it('installs first in a folder that another project links to', () => {
+  it('installs dependencies first if another project links to this folder', () => {
     rmSync(join(folder, 'node_modules/typescript'), { recursive: true })
-    // The stand-in for npm installs no compiler, so the build cannot follow.
+    // The fake npm installs no compiler, so the build after the installation fails.
     expect(byNpm(tmpdir(), { NODE_ENV: 'production' }).output).toContain('The build failed')
     expect(calls()).toEqual(['npm ci'])
   })
