@@ -1,6 +1,6 @@
 /**
- * docs/internals/wire-format.md and docs/internals/replication.md say what the code does: the examples are sent to a node, and the tables are
- * compared with the constants. What the code cites of them exists.
+ * Checks that docs/internals/wire-format.md and docs/internals/replication.md match the code. The examples are sent to
+ * a node, and the tables are compared with the constants. Every section and rule that the code cites must exist.
  */
 
 import { readdirSync, readFileSync } from 'node:fs'
@@ -30,10 +30,13 @@ const ROOT = join(import.meta.dirname, '../../..')
 const read = (path: string): string => readFileSync(join(ROOT, path), 'utf8')
 const WIRE_FORMAT = read('docs/internals/wire-format.md')
 const REPLICATION = read('docs/internals/replication.md')
-/** Such as `docs/internals/replication.md, "Log", R17`. */
+/** Matches a citation such as `docs/internals/replication.md, "Log", R17`. */
 const CITATION = /docs\/internals\/(wire-format|replication)\.md((?:, (?:"[^"]+"|R\d+))+)/g
 
-/** The bytes of a block that begins with "```hex NAME"; "#" begins a comment. */
+/**
+ * Returns the bytes of the code block in wire-format.md that is labelled `hex NAME`. In the block, "#" begins a
+ * comment.
+ */
 function example(name: string): Uint8Array {
   const block = new RegExp(`^\`\`\`hex ${name}\n([\\s\\S]*?)^\`\`\``, 'm').exec(WIRE_FORMAT)?.[1]
   if (block === undefined) throw new Error(`docs/internals/wire-format.md has no example "${name}"`)
@@ -49,7 +52,7 @@ function section(heading: string, document = WIRE_FORMAT): string {
   return text
 }
 
-/** Rows "| `number` | NAME | …" of a section, as name → number. */
+/** Parses table rows of the form "| `number` | NAME | …" into a map from name to number. */
 function numbers(text: string): Record<string, number> {
   const rows = text.matchAll(/^\| `(0x[0-9a-f]+|\d+)` \| ([A-Z][A-Z0-9_]*) \|/gm)
   return Object.fromEntries([...rows].map(([, number, name]) => [name, Number(number)]))
@@ -59,7 +62,7 @@ const shouted = (name: string): string => name.replace(/[A-Z]/g, (letter) => `_$
 const shout = (table: Readonly<Record<string, number>>): Record<string, number> =>
   Object.fromEntries(Object.entries(table).map(([name, number]) => [shouted(name), number]))
 
-/** A node of a cluster of one, and a stream to it. */
+/** Starts a single-node cluster, and opens a client stream to the node. */
 function openStream(): { send(message: Uint8Array): Promise<Uint8Array[]> } {
   const time = new VirtualTime()
   const network = new LoopbackNetwork(time)
@@ -100,7 +103,7 @@ function openStream(): { send(message: Uint8Array): Promise<Uint8Array[]> } {
 
 const hex = (bytes: Uint8Array): string => Buffer.from(bytes).toString('hex')
 
-it('the example HELLO is the frame it is said to be', () => {
+it('the example HELLO decodes to the documented fields', () => {
   const r = new ByteReader(openFrame(example('hello')))
   expect(r.uint8()).toBe(FrameType.hello)
   expect(decodeHello(r)).toEqual({
@@ -131,7 +134,7 @@ it('a node answers the example requests with the example responses', async () =>
   }
 })
 
-it('the full SET has the fields it is said to have', () => {
+it('the full SET example decodes to the documented fields', () => {
   const r = new ByteReader(openFrame(example('request-full')), 1)
   expect([r.uint32(), r.uint32(), r.varint()]).toEqual([2, 3, 2])
   const op = new Operation()
@@ -159,12 +162,12 @@ it('the example topology is read and written back unchanged', () => {
   expect(hex(encodeTopology(topology, 'client'))).toBe(hex(bytes))
 })
 
-it('the example of compression holds 2,000 letters', () => {
+it('the LZ4 example decompresses to 2,000 letters', () => {
   const raw = decompress(new ByteReader(example('lz4')), 10_000)
   expect(Buffer.from(raw).toString()).toBe('a'.repeat(2000))
 })
 
-it('keys belong to the partitions in the table', () => {
+it('the example keys hash to the documented partitions', () => {
   const rows = [
     ...section('Which partition').matchAll(/^\| (\d+) \| `([^`]+)` \| `0x([0-9a-f]{8})` \| (\d+) \|$/gm),
   ]
@@ -177,7 +180,7 @@ it('keys belong to the partitions in the table', () => {
   expect(xxh32(Buffer.from('user:1'), 0, 6, 0)).toBe(0x7d366961)
 })
 
-it('the tables of frames, opcodes, statuses and codecs are those of the code', () => {
+it('the documented frame types, opcodes, statuses and codecs match the code', () => {
   const betweenNodes = REPLICATION.matchAll(/^([A-Z_]+) +:= type\((0x[0-9a-f]{2})\)/gm)
   expect({
     ...numbers(section('Frames')),
@@ -192,7 +195,7 @@ it('the tables of frames, opcodes, statuses and codecs are those of the code', (
   expect([lz4, mask]).toEqual([8, 7])
 })
 
-it('the numbers of errors are those of the code', () => {
+it('the documented error numbers match the code', () => {
   const errors = [...section('Errors').matchAll(/(\d+) ([A-Z_]+)/g)].map(([, wire, code]) => [
     code,
     Number(wire),
@@ -202,7 +205,7 @@ it('the numbers of errors are those of the code', () => {
   )
 })
 
-it('flags, effects, rejections and limits are those of the code', () => {
+it('the documented flags, effects, rejections and limits match the code', () => {
   const flags = [...section('Flags').matchAll(/^\| `(0x[0-9a-f]{2})` \|/gm)].map(([, flag]) => Number(flag))
   expect(new Set(flags)).toEqual(new Set(Object.values(Flag)))
   const effects = [...section('Effects', REPLICATION).matchAll(/`(\d+)` ([a-zA-Z]+)/g)]
@@ -218,7 +221,7 @@ it('flags, effects, rejections and limits are those of the code', () => {
 
 const RULES = [...REPLICATION.matchAll(/\*\*(R\d+)(?:\.\*\*|\*\*\))/g)].map(([, rule]) => rule)
 
-it('each rule has a number of its own, and the switches that break rules name theirs', () => {
+it('rule numbers are unique, and each switch that disables a rule cites an existing rule number', () => {
   expect(RULES.length).toBeGreaterThan(40)
   expect(new Set(RULES).size).toBe(RULES.length)
   const source = read('src/kernel/rule-switch.ts')
@@ -238,7 +241,7 @@ it('the sections and rules that the code cites exist', () => {
   const missing: string[] = []
   let citations = 0
   for (const file of files) {
-    // A citation may go on in the next line of its comment.
+    // Joins the lines of each comment, because a citation may continue on the next line.
     const text = read(file).replace(/\n *(?:\*|\/\/) ?/g, ' ')
     for (const [, page, cited] of text.matchAll(CITATION)) {
       const document = page === 'replication' ? REPLICATION : WIRE_FORMAT

@@ -1,4 +1,4 @@
-/** How `.ci/run` assigns tests to suites, chooses suites, and counts their results. */
+/** Tests how `.ci/run` assigns tests to suites, chooses suites, and counts their results. */
 
 import { execFileSync } from 'node:child_process'
 import { writeFileSync } from 'node:fs'
@@ -25,24 +25,24 @@ describe('the table of suites', () => {
   const problems = (tests: object, ...more: Suite[]) =>
     membershipProblems({ files, packages, ...tests }, [core, ...suites, ...more]).join('\n')
 
-  it('gives a file to the suite with the longest match', () => {
+  it('assigns a file to the suite with the longest matching path prefix', () => {
     expect(namesOf(suitesOf('test/unit/a/x.test.ts', [...suites, core]))).toEqual(['core'])
     expect(problems({})).toBe('')
   })
 
-  it('fails the check with a test that belongs nowhere', () => {
+  it('fails the check if a test belongs to no suite', () => {
     expect(problems({ files: [...files, 'test/integration/new.test.ts'] })).toMatch(/new.* to no suite/)
     expect(problems({ packages: [...packages, 'app:folder'] })).toMatch(/app:folder belongs to no suite/)
     expect(problems({ files: [...files, 'test/chaos/x.test.ts'] })).toMatch(/would never run/)
     expect(problems({ files: [...files, 'test/unit/x.test.js'] })).toMatch(/would never run/)
   })
 
-  it('fails the check with a test in two suites, or an entry without a test', () => {
+  it('fails the check if a test is in two suites, or an entry matches no test', () => {
     expect(problems({}, { name: 'again', minutes: 1, files: ['test/unit/'] })).toMatch(/unit and again/)
     expect(problems({ packages: ['app:tarball'] })).toMatch(/installs names app:git, which matches no test/)
   })
 
-  it('leaves time for each suite beside the core', () => {
+  it('lets each suite fit into the time limit together with the core suite', () => {
     const reached = new Set(
       SUITES.flatMap((_, commitCount) =>
         chooseSuites(CORE, SUITES, { changedPaths: [], commitCount }, RUN_MINUTES_MAX),
@@ -52,17 +52,17 @@ describe('the table of suites', () => {
   })
 })
 
-describe('a run without names', () => {
+describe('a run without suite names', () => {
   const chosen = (changedPaths: string[], commitCount = 0, minutes = 15) =>
     namesOf(chooseSuites(core, suites, { changedPaths, commitCount }, minutes))
 
-  it('takes the suites in turn, and fills the time that is left', () => {
+  it('rotates through the suites by commit count, and adds suites while time is left', () => {
     expect([0, 1, 2, 3].map((count) => chosen([], count)[1])).toEqual(['unit', 'installs', 'short', 'unit'])
     expect(chosen([], 0, 17)).toEqual(['core', 'unit', 'short'])
     expect(chosen([], 0, 100)).toEqual(['core', 'unit', 'installs', 'short'])
   })
 
-  it('first takes the suites whose code or tests have changed, and those in turn', () => {
+  it('prefers the suites whose code or tests have changed, and rotates among them', () => {
     const both = ['README.md', 'package.json', 'src/engine/engine.ts']
     expect([2, 3].map((count) => chosen(both, count)[1])).toEqual(['unit', 'installs'])
     expect(chosen(['test/integration/kill.test.ts'])).toEqual(['core', 'short'])
@@ -109,7 +109,7 @@ describe('the report', () => {
     return report.summary()
   }
 
-  it('counts a skipped test as failed in full size, unless its reason is listed', () => {
+  it('counts a skipped test as failed in a full run, unless the skip is listed with a reason', () => {
     const results = resultsOf('passed', 'passed', 'skipped', 'skipped')
     expect(summaryOf('tests', true, results, 'full')).toBe('1 passed, 1 failed')
     expect(summaryOf('tests', true, results, 'quick')).toBe('1 passed, 0 failed')

@@ -1,4 +1,7 @@
-/** What the store for Cassandra asks of a client. test/services has it on a real server. */
+/**
+ * Tests the requests that the Cassandra store makes through its client. test/services tests the store against a real
+ * server.
+ */
 
 import { setImmediate } from 'node:timers/promises'
 import cassandra from 'cassandra-driver'
@@ -10,7 +13,9 @@ const MIB = 1024 * 1024
 const signal = (): AbortSignal => new AbortController().signal
 const keys = (count: number): string[] => Array.from({ length: count }, (_, i) => `k${i}`)
 
-/** A store on a client of the driver that never connects. `answer` gets all statements but those of the set-up. */
+/**
+ * Creates a store with a driver client that never connects. `answer` handles all statements except the schema setup.
+ */
 function storeOn(
   answer: (query: string, params: unknown[], options: cassandra.QueryOptions) => Promise<object>,
   ofClient: cassandra.DseClientOptions = {},
@@ -22,7 +27,7 @@ function storeOn(
   return cassandraStore({ client: Object.assign(client, { execute }), keyspace: 'k', table: 't', ...options })
 }
 
-it('bounds its requests over all calls, and counts those of aborted calls until they end', async () => {
+it('limits concurrent requests across calls, and counts the requests of aborted calls until they finish', async () => {
   const warn = vi.spyOn(process, 'emitWarning')
   onTestFinished(() => warn.mockRestore())
   const ends: ((result: object) => void)[] = []
@@ -44,7 +49,7 @@ it('bounds its requests over all calls, and counts those of aborted calls until 
   expect(warn).not.toHaveBeenCalled()
 })
 
-it.for([MIB / 2, 5 * MIB])('bounds the bytes in flight over all calls, with values of %i', async (size) => {
+it.for([MIB / 2, 5 * MIB])('limits the bytes in flight across calls, with values of %i bytes', async (size) => {
   let [bytes, bytesMax] = [0, 0]
   const store = storeOn(async () => {
     bytes += size
@@ -64,7 +69,7 @@ it.for<[cassandra.DseClientOptions, Partial<CassandraStoreOptions>, number]>([
   [{ queryOptions: { consistency: localQuorum, serialConsistency: localSerial } }, {}, localQuorum],
   [{ profiles: [new cassandra.ExecutionProfile('default', { consistency: all })] }, {}, all],
   [{ queryOptions: { consistency: all } }, { consistency: 'LOCAL_QUORUM' }, localQuorum],
-])('takes its level from the option or a strong client: %#', async ([ofClient, options, level]) => {
+])('takes the consistency level from its option, or from the client if that level is strong enough (case %#)', async ([ofClient, options, level]) => {
   const used: unknown[] = []
   const rows: object[] = []
   const answer = async (query: string, params: unknown[], given: cassandra.QueryOptions) => {
@@ -84,11 +89,11 @@ it.for<[cassandra.DseClientOptions, Partial<CassandraStoreOptions>, number]>([
   expect(used).toEqual([level, level, level])
 })
 
-it('refuses a level at which a load can miss a write', () => {
+it('refuses a consistency level at which a load can miss a write', () => {
   expect(() => storeOn(async () => ({}), {}, { consistency: 'ONE' as never })).toThrow('can miss a write')
 })
 
-it('refuses no row for a fault that any write of its key has, or that has just ended', async () => {
+it('does not blame a row for an error that affects every write of its key, or that has just stopped', async () => {
   let faults = 2
   const store = storeOn(async () => {
     if (faults-- > 0) throw new cassandra.errors.ResponseError(0x2200, 'disk usage exceeds failure threshold')

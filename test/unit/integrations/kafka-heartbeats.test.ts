@@ -8,7 +8,7 @@ import {
 import { heartbeat } from '../../support/heartbeat.ts'
 
 const NOW_MS = 1_800_000_000_000
-/** What Kafka stores with a message: the header of its batch, that of its record, and a key. */
+/** The overhead that Kafka stores with each message: the batch header, the record header and a key. */
 const STORED_BYTES = 61 + 8 + 16
 
 function written(messages: readonly Uint8Array[]): WrittenMessage[] {
@@ -28,13 +28,13 @@ it('two idle sites write less than 23 MB a day', () => {
   expect((2 * bytes * 86_400) / seconds).toBeLessThan(23e6)
 })
 
-it('a reader gets each other message, and the last of equal heartbeats in a row', () => {
+it('a reader gets every other kind of message, but only the last of consecutive equal heartbeats', () => {
   const other = Buffer.from('changes')
   const sent = [heartbeat(1), heartbeat(2), heartbeat(3), other, heartbeat(4), heartbeat(5, 1)]
   expect(restored(written(sent))).toEqual(hex(sent.slice(2)))
 })
 
-it('a repeat does not stand for another heartbeat than its own, which would hide the loss between them', () => {
+it('a repeat marker is dropped if its original heartbeat was lost, so that it cannot hide the loss', () => {
   const all = written([heartbeat(1), heartbeat(2, 1), heartbeat(3, 1), heartbeat(4, 1)])
   expect(all.map(({ isRepeat }) => isRepeat)).toEqual([false, false, true])
   expect(restored(all.toSpliced(1, 1))).toEqual(hex([heartbeat(1)]))

@@ -1,4 +1,7 @@
-/** A reader of a topic that grows, on virtual time. The writer goes on between any two requests of the reader. */
+/**
+ * Tests reading a Kafka topic whose number of partitions grows, on virtual time. The writer keeps writing between any
+ * two requests of the reader.
+ */
 
 import { expect, it } from 'vitest'
 import {
@@ -17,7 +20,7 @@ const WRITING_MS = GROWING_MS + 2 * METADATA_MS
 class GrowingTopic implements Partitions {
   nowMs = 0
   partitionCount = 1
-  /** The times of all messages. */
+  /** The timestamps of all messages that were written. */
   readonly sent: number[] = []
   readonly hash: number
   readonly between: (min: number, max: number) => number
@@ -46,7 +49,7 @@ class GrowingTopic implements Partitions {
     for (const lane of lanes) {
       this.pass(this.between(1, 3) * 100)
       const log = this.#logOf(lane.partition)
-      // None, if the messages of others fill the answer.
+      // A fetch may return no messages, as happens when other writers' messages fill the response.
       const fetched = log.slice(Number(lane.offset), Number(lane.offset) + this.between(0, 20))
       lane.waiting.push(...fetched)
       lane.offset += BigInt(fetched.length)
@@ -84,7 +87,7 @@ class GrowingTopic implements Partitions {
   }
 }
 
-it('readers and their successors get each message before any later one, and end up reading one partition', async () => {
+it('a reader gets all messages in order across restarts, and ends up reading a single partition', async () => {
   for (let seed = 1; seed <= 200; seed++) {
     const topic = new GrowingTopic(seed)
     let checkpoint: Checkpoint = { partitionCount: 1, offset: 0n, timeMs: 0 }

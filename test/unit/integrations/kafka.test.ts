@@ -1,4 +1,7 @@
-/** What `ringcache/kafka` refuses before it connects. test/services/kafka.test.ts has the broker. */
+/**
+ * Tests the checks that `ringcache/kafka` makes before it connects. test/services/kafka.test.ts tests with a real
+ * broker.
+ */
 
 import { afterEach, expect, it } from 'vitest'
 import { type KafkaOptions, kafka } from '../../../src/integrations/kafka.ts'
@@ -22,7 +25,7 @@ it.each([
 })
 
 it.each(['20.19.0', '22.21.1', '23.11.0', '24.5.0'])(
-  'says that Node.js %s is too old for the client',
+  'reports that Node.js %s is too old for the Kafka client',
   (release) => {
     pretend(release)
     expect(() => kafka(VALID)).toThrow(
@@ -31,7 +34,7 @@ it.each(['20.19.0', '22.21.1', '23.11.0', '24.5.0'])(
   },
 )
 
-it.each(['22.22.0', '24.6.0', '26.0.0'])('makes a bus on Node.js %s', (release) => {
+it.each(['22.22.0', '24.6.0', '26.0.0'])('creates a Kafka bus on Node.js %s', (release) => {
   pretend(release)
   expect(kafka(VALID).open).toBeTypeOf('function')
 })

@@ -1,4 +1,7 @@
-/** Which times of a schedule are run and which are missed. Each is dealt with once, whatever the clock does. */
+/**
+ * Tests which scheduled times of a job are run and which count as missed. Each time must be handled exactly once,
+ * however the clock advances.
+ */
 
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
@@ -25,18 +28,18 @@ const job = (accountedMs: number, busyUntilMs = 0, startWithinMs = 10 * MINUTE):
   missedCount: 0,
 })
 
-describe('what is due', () => {
-  it('waits for the next time', () => {
+describe('nextDue', () => {
+  it('waits for the next scheduled time', () => {
     expect(nextDue(job(START), schedule, START + 59_999)).toEqual({ kind: 'wait', untilMs: START + MINUTE })
   })
 
-  it('runs a time that has come, late as well', () => {
+  it('starts a run that is due, even if it is late', () => {
     const run = { kind: 'run', atMs: START + MINUTE }
     expect(nextDue(job(START), schedule, START + MINUTE)).toEqual(run)
     expect(nextDue(job(START), schedule, START + 2 * MINUTE - 1)).toEqual(run)
   })
 
-  it('misses all but the newest when nobody was there', () => {
+  it('reports all runs but the newest as missed when no node was up', () => {
     const due = nextDue(job(START), schedule, START + 5 * MINUTE + 1)
     expect(due).toEqual({
       kind: 'missed',
@@ -47,12 +50,12 @@ describe('what is due', () => {
     })
   })
 
-  it('misses the newest too when it is too late for it', () => {
+  it('also reports the newest run as missed once `startWithinMs` has passed', () => {
     const due = nextDue(job(START, 0, 1000), schedule, START + 5 * MINUTE + 2000)
     expect(due).toMatchObject({ kind: 'missed', toMs: START + 5 * MINUTE, count: 5 })
   })
 
-  it('misses what came while the last run went on', () => {
+  it('reports runs as missed that became due during the previous run', () => {
     const due = nextDue(job(START + MINUTE, START + 3 * MINUTE + 5), schedule, START + 3 * MINUTE + 10)
     expect(due).toEqual({
       kind: 'missed',
@@ -63,12 +66,12 @@ describe('what is due', () => {
     })
   })
 
-  it('counts no more than it can in a moment', () => {
+  it('stops counting missed runs at `COUNT_MAX`', () => {
     const due = nextDue(job(START), schedule, START + 1_000_000 * MINUTE)
     expect(due).toMatchObject({ kind: 'missed', count: COUNT_MAX, toMs: START + 999_999 * MINUTE })
   })
 
-  it('deals with each time once, in order, whenever it is asked', () => {
+  it('handles each scheduled time once and in order, whenever it is called', () => {
     const steps = fc.array(
       fc.record({
         waitMs: fc.integer({ min: 0, max: 20 * MINUTE }),

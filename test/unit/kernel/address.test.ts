@@ -9,7 +9,7 @@ describe('an address', () => {
     ['node_1:7401', 'node_1', 7401],
     ['[::1]:7401', '::1', 7401],
     ['[fe80::1:2]:80', 'fe80::1:2', 80],
-  ])('%s has its parts', (text, host, port) => {
+  ])('%s is parsed into host and port', (text, host, port) => {
     expect(parseAddress(text)).toEqual({ host, port })
   })
 
@@ -35,7 +35,7 @@ describe('an address', () => {
     '1.2.3.4.:1',
     `${'a'.repeat(64)}:1`,
     `${'a.'.repeat(200)}a:1`,
-  ])('%j is none', (text) => {
+  ])('%j is invalid', (text) => {
     expect(parseAddress(text)).toBeUndefined()
   })
 

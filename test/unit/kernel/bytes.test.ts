@@ -1,4 +1,7 @@
-/** What a writer wrote a reader reads; what ends early or lies about its length is a PROTOCOL_ERROR, nothing else. */
+/**
+ * Tests that `ByteReader` reads what `ByteWriter` wrote, and that truncated input or a wrong length always causes
+ * PROTOCOL_ERROR.
+ */
 
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
@@ -26,7 +29,7 @@ const anyField: fc.Arbitrary<Field> = fc.oneof(
   numeric('uint48', 2 ** 48 - 1),
   numeric('varint', Number.MAX_SAFE_INTEGER),
   fc.double().map((value): Field => ({ kind: 'float64', value })),
-  // Well-formed text: a lone surrogate has no UTF-8 form.
+  // Generates only well-formed text, because a lone surrogate cannot be encoded in UTF-8.
   fc.string({ unit: 'grapheme', maxLength: 60 }).map((value): Field => ({ kind: 'text', value })),
   fc.uint8Array({ maxLength: 200 }).map((value): Field => ({ kind: 'blob', value })),
 )
@@ -43,8 +46,8 @@ function encode(fields: readonly Field[], capacityBytes = 1): Uint8Array {
   return w.toBytes()
 }
 
-describe('bytes', () => {
-  it('come back as they were written, whatever the capacity', () => {
+describe('ByteWriter and ByteReader', () => {
+  it('all field types round-trip with any initial capacity', () => {
     fc.assert(
       fc.property(
         fc.array(anyField, { maxLength: 40 }),
@@ -58,7 +61,7 @@ describe('bytes', () => {
     )
   })
 
-  it('that are text come back however long they are and wherever they leave ASCII', () => {
+  it('text round-trips at any length, with or without non-ASCII characters', () => {
     for (const text of ['', 'a'.repeat(127), 'a'.repeat(128), `${'a'.repeat(60)}é`, `${'a'.repeat(126)}é`]) {
       const bytes = encode([
         { kind: 'uint8', value: 7 },
@@ -70,7 +73,7 @@ describe('bytes', () => {
     }
   })
 
-  it('cut anywhere end in PROTOCOL_ERROR, never in undefined or another error', () => {
+  it('truncated input always causes PROTOCOL_ERROR, never undefined or another error', () => {
     fc.assert(
       fc.property(fc.array(anyField, { minLength: 1, maxLength: 12 }), fc.nat(), (fields, at) => {
         const whole = encode(fields)
@@ -83,7 +86,7 @@ describe('bytes', () => {
     )
   })
 
-  it('are never read behind the end of the range, though the buffer goes on', () => {
+  it('the reader never reads past the end of its range, even if the buffer is longer', () => {
     const bytes = new Uint8Array(64).fill(1)
     for (const kind of ['uint8', 'uint16', 'uint32', 'uint48', 'float64'] as const) {
       expect(codeOf(() => new ByteReader(bytes, 10, 10)[kind]())).toBe('PROTOCOL_ERROR')
@@ -92,13 +95,13 @@ describe('bytes', () => {
     expect(codeOf(() => new ByteReader(bytes, 0, 1).blob())).toBe('PROTOCOL_ERROR')
   })
 
-  it('read from a view that begins inside a larger buffer', () => {
+  it('the reader reads from a view that begins inside a larger buffer', () => {
     const outer = new Uint8Array(32)
     outer.set(encode([{ kind: 'uint32', value: 0xdeadbeef }]), 5)
     expect(new ByteReader(outer.subarray(5, 9)).uint32()).toBe(0xdeadbeef)
   })
 
-  it('arbitrary input never makes the reader fail otherwise', () => {
+  it('arbitrary input causes no error other than PROTOCOL_ERROR', () => {
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 40 }), fc.array(anyField, { maxLength: 8 }), (bytes, fields) => {
         const r = new ByteReader(bytes)
@@ -115,7 +118,7 @@ describe('bytes', () => {
     ['nine continuation bytes', [0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x01]],
     ['2^53', [0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x80, 0x10]],
     ['the largest in eight bytes', [0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x7f]],
-  ])('a varint of %s is refused', (_, bytes) => {
+  ])('an oversized varint is refused: %s', (_, bytes) => {
     expect(codeOf(() => new ByteReader(Uint8Array.from(bytes)).varint())).toBe('PROTOCOL_ERROR')
   })
 
@@ -123,7 +126,7 @@ describe('bytes', () => {
     expect(new ByteReader(Uint8Array.of(0x81, 0x80, 0x80, 0x00)).varint()).toBe(1)
   })
 
-  it('varintBytes tells how many bytes a varint takes', () => {
+  it('`varintBytes` returns the encoded size of a varint', () => {
     fc.assert(
       fc.property(fc.integer({ min: 0, max: Number.MAX_SAFE_INTEGER }), (value) => {
         expect(varintBytes(value)).toBe(encode([{ kind: 'varint', value }]).length)
@@ -131,7 +134,7 @@ describe('bytes', () => {
     )
   })
 
-  it('that are not UTF-8, or longer than allowed, are no text', () => {
+  it('`text` refuses invalid UTF-8 and text over the length limit', () => {
     expect(codeOf(() => new ByteReader(Uint8Array.of(2, 0xc0, 0x80)).text())).toBe('PROTOCOL_ERROR')
     expect(codeOf(() => new ByteReader(Uint8Array.of(3, 0xed, 0xa0, 0x80)).text())).toBe('PROTOCOL_ERROR')
     expect(codeOf(() => new ByteReader(encode([{ kind: 'text', value: 'abcd' }])).text(3))).toBe(
@@ -139,7 +142,7 @@ describe('bytes', () => {
     )
   })
 
-  it('raw copies ranges of any length', () => {
+  it('`raw` copies ranges of any length', () => {
     const source = Uint8Array.from({ length: 300 }, (_, i) => i & 0xff)
     fc.assert(
       fc.property(fc.nat(300), fc.nat(300), (a, b) => {
@@ -151,7 +154,7 @@ describe('bytes', () => {
     )
   })
 
-  it('take hands over what was written, and later writes leave it alone', () => {
+  it('`take` returns the written bytes, which later writes do not change', () => {
     const w = new ByteWriter(4)
     w.uint32(7)
     const taken = w.take()
@@ -160,7 +163,7 @@ describe('bytes', () => {
     expect([...w.toBytes()]).toEqual([8, 0, 0, 0])
   })
 
-  it('patchUint32 overwrites what stands there', () => {
+  it('`patchUint32` overwrites four bytes in place', () => {
     const w = new ByteWriter(0)
     w.uint8(1)
     w.uint32(0)
@@ -169,7 +172,7 @@ describe('bytes', () => {
     expect([...w.toBytes()]).toEqual([1, 1, 2, 3, 4, 2])
   })
 
-  it('reset lets one reader read many buffers', () => {
+  it('`reset` lets one reader read many buffers', () => {
     const r = new ByteReader(Uint8Array.of(1))
     expect(r.reset(Uint8Array.of(9, 8, 7), 1, 2).uint8()).toBe(8)
     expect(r.remaining).toBe(0)

@@ -15,7 +15,7 @@ interface Bench {
   readonly disk: SimulatedDisk
   readonly store: DurableStore
   put(value: number, key?: string): Promise<void>
-  /** The process dies, with whatever was not synced; another opens the disk. */
+  /** Simulates a crash that loses all unsynced writes, and opens a new store on the same disk. */
   restart(): DurableStore
 }
 
@@ -40,7 +40,7 @@ function bench(seed = 1): Bench {
 }
 
 it.each(['failWrite', 'failSync'] as const)(
-  'what it confirms after a failure (%s) outlives the process',
+  'writes that are confirmed after a disk error (%s) survive a crash',
   async (fail) => {
     for (let seed = 1; seed < 20; seed++) {
       const { time, disk, put, restart } = bench(seed)
@@ -53,7 +53,7 @@ it.each(['failWrite', 'failSync'] as const)(
   },
 )
 
-it('confirms nothing while the disk is full, and works again without a restart', async () => {
+it('rejects writes while the disk is full, and works again without a restart', async () => {
   const { time, disk, store, put } = bench()
   await time.until(put(1))
   disk.full = true
@@ -65,12 +65,12 @@ it('confirms nothing while the disk is full, and works again without a restart',
   expect(await time.until(store.get('k'))).toEqual(bytes(5))
 })
 
-it('lets a write that took too long end before the next begins', async () => {
+it('waits for a timed-out write to finish before it starts the next write', async () => {
   const { time, disk, put, restart } = bench()
   await time.until(put(1))
   disk.hangs = true
   await expect(time.until(put(2))).rejects.toThrow('writing the disk took over 1000 ms')
-  // It waits for the one before, and is given up, too.
+  // This write waits for the hanging write, and times out too.
   await expect(time.until(put(3))).rejects.toThrow('took over')
   const waiting = put(4)
   disk.hangs = false
@@ -79,7 +79,7 @@ it('lets a write that took too long end before the next begins', async () => {
   expect(await time.until(restart().get('k'))).toEqual(bytes(4))
 })
 
-it('writes in the order in which it was asked, and what waits as one', async () => {
+it('writes in call order, and combines waiting writes into one batch', async () => {
   const { time, disk, put, restart } = bench()
   await time.until(put(0))
   const before = disk.syncs
@@ -93,7 +93,7 @@ it('writes in the order in which it was asked, and what waits as one', async () 
   ])
 })
 
-it('writes back what the disk lost, says so, and confirms nothing before', async () => {
+it('reports confirmed writes that the disk lost, and rewrites them before it confirms new writes', async () => {
   const { time, disk, store, put } = bench()
   await time.until(put(1, 'a'))
   await time.until(put(2, 'b'))
@@ -105,7 +105,7 @@ it('writes back what the disk lost, says so, and confirms nothing before', async
   expect(await time.until(store.get('a'))).toEqual(bytes(1))
 })
 
-it('closes while it is being opened, and leaves nothing open', async () => {
+it('can be closed while it is opening, and leaves no underlying store open', async () => {
   const time = new VirtualTime()
   let open = 0
   const store = new CheckedStore({
@@ -131,7 +131,7 @@ it('closes while it is being opened, and leaves nothing open', async () => {
   await expect(time.until(store.get('k'))).rejects.toMatchObject({ code: 'CLOSED' })
 })
 
-it('does not blame the disk for a time in which the process itself stood still', async () => {
+it('does not count a pause of the process towards the disk timeout', async () => {
   const time = new VirtualTime()
   const host = new SimulatedHost('a', time)
   const store = new CheckedStore({

@@ -10,7 +10,7 @@ import {
 const codes = Object.keys(ERROR_KINDS) as ErrorCode[]
 
 describe('an error code', () => {
-  it('has a number of its own on the wire that fits behind 0x80, and is found by it', () => {
+  it('has a unique wire number from 1 to 127, which maps back to the code', () => {
     const numbers = codes.map((code) => ERROR_KINDS[code].wire)
     expect(new Set(numbers).size).toBe(codes.length)
     for (const code of codes) {
@@ -42,7 +42,7 @@ describe('an error code', () => {
 })
 
 describe('a CacheError', () => {
-  it('carries what it was made with', () => {
+  it('carries its code, message, cause, node and key', () => {
     const cause = new Error('below')
     const error = new CacheError('UNAVAILABLE', 'no', { cause, node: 'n1', key: 'k' })
     expect(error).toMatchObject({
@@ -58,7 +58,7 @@ describe('a CacheError', () => {
     expect('cause' in new CacheError('CLOSED', 'x')).toBe(false)
   })
 
-  it('is made of anything that was thrown, and of itself not again', () => {
+  it('is created from any thrown value by `toCacheError`, which leaves a CacheError unchanged', () => {
     const error = new CacheError('CLOSED', 'x')
     expect(toCacheError(error)).toBe(error)
     const cause = new RangeError('odd')

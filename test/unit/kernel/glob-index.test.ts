@@ -27,7 +27,7 @@ it('finds exactly the patterns that match a key', () => {
 })
 
 it.each(['user:#:*', 'product:#:*', '*:user:#', 'product:*:#:x', 'product:*:x'])(
-  'tries few of a thousand patterns like %s',
+  'evaluates fewer than 20 of 1,000 patterns like %s for one key',
   (form) => {
     const index = new GlobIndex<number>()
     for (let i = 0; i < 1000; i++) index.add(Buffer.from(form.replace('#', String(i))), i)

@@ -12,7 +12,10 @@ function matches(pattern: string, key: string): boolean {
   return new Glob(p, 1, p.length - 1).matches(k, 1, k.length - 1)
 }
 
-/** The same by recursion on characters, with the rules of Redis, except for `-` before the end of a set. */
+/**
+ * A recursive reference implementation of glob matching on characters. It follows the rules of Redis, except for a `-`
+ * at the end of a set.
+ */
 function reference(pattern: readonly string[], key: readonly string[]): boolean {
   const [first, ...rest] = pattern
   const [subject, ...others] = key
@@ -69,12 +72,13 @@ function isAsReference(letters: readonly string[], runs: number): void {
 }
 
 describe('a glob pattern', () => {
-  it('matches what the rules say', () => {
+  it('matches the same keys as the reference implementation', () => {
     isAsReference(['a', 'b', 'c', ':'], sized(1000, 30_000))
   })
 
-  it('works on characters of every length', () => {
-    // é and è share their first byte, é and ɩ their last; 🙂 and 🙃 differ in the last of four.
+  it('handles UTF-8 characters of one to four bytes', () => {
+    // The characters have similar UTF-8 encodings. é and è share their first byte, é and ɩ share their last byte, and
+    // 🙂 and 🙃 differ only in the fourth byte.
     isAsReference(['a', 'é', 'è', 'ɩ', '漢', '🙂', '🙃'], sized(1000, 30_000))
   })
 
@@ -117,11 +121,11 @@ describe('a glob pattern', () => {
     ['a\\', 'a\\', true],
     ['\ufeff*', '\ufeffuser', true],
     ['\ufeff*', 'user', false],
-  ] as const)('%j and %j: %s', (pattern, key, expected) => {
+  ] as const)('%j matched against the key %j gives %s', (pattern, key, expected) => {
     expect(matches(pattern, key)).toBe(expected)
   })
 
-  it('takes bytes that are no UTF-8 for one character each', () => {
+  it('treats each invalid UTF-8 byte as one character', () => {
     const key = Uint8Array.of(0xff, 0xc3, 0x61)
     const is = (pattern: string): boolean => {
       const bytes = encoder.encode(pattern)
@@ -146,7 +150,7 @@ describe('a glob pattern', () => {
     ['sets of many ranges', `*${'[^b-cd-e]'.repeat(100)}z`],
     ['escapes', `*${'\\a'.repeat(500)}b`],
     ['characters of three bytes', `*${'漢'.repeat(300)}字`],
-  ])('with %s takes steps that grow with pattern and key, not with their product', (_, text) => {
+  ])('with %s takes far fewer steps than the pattern length times the key length', (_, text) => {
     const pattern = encoder.encode(text)
     const key = encoder.encode((text.includes('漢') ? '漢' : 'a').repeat(1024)).subarray(0, 1023)
     const glob = new Glob(pattern)
@@ -154,7 +158,7 @@ describe('a glob pattern', () => {
     expect(isMatch).toBe(text === '*a'.repeat(500))
     const firstSteps = glob.steps
     for (let i = 0; i < 9; i++) expect(glob.matches(key, 0, key.length)).toBe(isMatch)
-    // A word of 32 positions is one step.
+    // The automaton processes 32 pattern positions, which is one machine word, in each step.
     const most = key.length * (pattern.length / 32 + 12) + 4 * (key.length + pattern.length) + 2000
     expect(glob.steps).toBeLessThan(10 * most)
     expect(firstSteps).toBeLessThan(most)
@@ -162,9 +166,9 @@ describe('a glob pattern', () => {
   })
 })
 
-/** The automaton alone, on characters. */
+/** Matches the key's characters with `GlobAutomaton` alone, without backtracking. */
 function matchesOnePass(pattern: string, key: string): boolean {
-  // Backtracking gives up at once on a key that is long enough; this one is not, so it is asked directly.
+  // Calls the automaton directly, because `Glob` switches from backtracking to the automaton only for longer keys.
   const bytes = encoder.encode(pattern)
   return new GlobAutomaton(elementsOf(bytes, 0, bytes.length)).matches(
     [...key].map((character) => character.codePointAt(0) as number),
@@ -174,7 +178,7 @@ function matchesOnePass(pattern: string, key: string): boolean {
 it.each([
   ['letters', ['a', 'b', 'c', ':']],
   ['characters of every length', ['a', 'é', 'è', 'ɩ', '漢', '🙂', '🙃']],
-])('the automaton for long matches follows the same rules, with %s', (_, letters) => {
+])('the automaton for long keys gives the same results as backtracking, with %s', (_, letters) => {
   const keys = fc.array(fc.constantFrom(...letters, '-', '^', ']'), { maxLength: 10 })
   const patterns = fc.array(fc.constantFrom(...letters, ...SPECIAL), { minLength: 1, maxLength: 70 })
   fc.assert(

@@ -1,4 +1,7 @@
-/** The hashes against published vectors and against second implementations written from the specifications. */
+/**
+ * Tests the hash functions against published test vectors, and against reference implementations written from the
+ * specifications.
+ */
 
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
@@ -8,7 +11,7 @@ const bytesOf = (text: string): Uint8Array => new TextEncoder().encode(text)
 const MASK = 0xffff_ffffn
 
 describe('xxh32', () => {
-  /** XXH32, word by word from the specification, in big integers. */
+  /** A reference implementation of XXH32 that follows the specification literally, using BigInt. */
   function reference(bytes: Uint8Array, seed: number): number {
     const [p1, p2, p3, p4, p5] = [2654435761n, 2246822519n, 3266489917n, 668265263n, 374761393n]
     const rotate = (x: bigint, n: bigint): bigint => ((x << n) | (x >> (32n - n))) & MASK
@@ -65,7 +68,10 @@ describe('xxh32', () => {
 })
 
 describe('halfSipHash', () => {
-  /** HalfSipHash with c and d rounds and a 32-bit result, from the authors' description, in big integers. */
+  /**
+   * A reference implementation of HalfSipHash with `c` and `d` rounds and a 32-bit result. It follows the authors'
+   * description, using BigInt.
+   */
   function reference(key: bigint, message: readonly number[], c: number, d: number): number {
     const low = key & MASK
     const high = key >> 32n
@@ -98,8 +104,9 @@ describe('halfSipHash', () => {
     return Number(v[1] ^ v[3])
   }
 
-  it('has a reference that gives the published values of HalfSipHash-2-4', () => {
-    // Key 00 01 … 07, message 00 01 … n−1; the first of the authors' vectors for a 32-bit result.
+  it('has a reference implementation that gives the published values of HalfSipHash-2-4', () => {
+    // These are the authors' first test vectors for a 32-bit result. The key is 00 01 … 07, and message n is 00 01 …
+    // n−1.
     const published = [
       0x5b9f35a9, 0xb85a4727, 0x03a662fa, 0x04e7fe8a, 0x89466e2a, 0x69b6fac5, 0x23fc6358, 0xc563cf8b,
     ]
@@ -109,7 +116,7 @@ describe('halfSipHash', () => {
     }
   })
 
-  it('agrees with the reference, with one and three rounds and the prefix as first word', () => {
+  it('equals the reference HalfSipHash-1-3 with the prefix as the first word of the message', () => {
     const word = fc.nat(2 ** 32 - 1)
     fc.assert(
       fc.property(fc.uint8Array({ maxLength: 40 }), word, word, word, (bytes, low, high, prefix) => {
@@ -124,14 +131,14 @@ describe('halfSipHash', () => {
     )
   })
 
-  it('spreads near keys evenly', () => {
+  it('spreads similar keys evenly', () => {
     const buckets = new Uint32Array(64)
     for (let i = 0; i < 64_000; i++) {
       const bytes = bytesOf(`key:${i}`)
       const bucket = halfSipHash({ low: 1, high: 2 }, 1, bytes, 0, bytes.length) >>> 26
       buckets[bucket] = (buckets[bucket] as number) + 1
     }
-    // Five standard deviations of a binomial count.
+    // The tolerance of 160 is five standard deviations of the binomial distribution.
     for (const count of buckets) expect(Math.abs(count - 1000)).toBeLessThan(160)
   })
 })
@@ -141,7 +148,7 @@ describe('mix32', () => {
     expect([0, 1, 2, 0xffff_ffff].map(mix32)).toEqual([0, 0x514e28b7, 0x30f4c306, 0x81f16f39])
   })
 
-  it('is one to one', () => {
+  it('maps different inputs to different outputs', () => {
     const seen = new Set<number>()
     for (let i = 0; i < 100_000; i++) seen.add(mix32(i * 42_949))
     expect(seen.size).toBe(100_000)

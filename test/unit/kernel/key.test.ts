@@ -1,4 +1,4 @@
-/** Keys as bytes, and the partition they belong to. */
+/** Tests how keys are encoded as bytes, and how they are mapped to partitions. */
 
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
@@ -19,7 +19,7 @@ function partition(key: string, partitions = 65_536, region = 1): number {
 }
 
 describe('a key', () => {
-  it('becomes the bytes of UTF-8', () => {
+  it('is encoded as UTF-8', () => {
     fc.assert(
       fc.property(fc.string({ unit: 'grapheme' }), (key) => {
         expect(encoded(key)).toEqual(utf8.encode(key))
@@ -39,7 +39,7 @@ describe('a key', () => {
     '\uffff',
     '\u{10000}',
     '\u{10ffff}',
-  ])('is exact at the border %j', (key) => {
+  ])('is encoded correctly at the boundary code point %j', (key) => {
     expect(encoded(key)).toEqual(utf8.encode(key))
   })
 
@@ -54,7 +54,7 @@ describe('a key', () => {
   })
 
   it('is refused exactly when it is not well formed', () => {
-    // String.isWellFormed is not in Node.js 20's types: TextDecoder tells the same.
+    // Checks with a round trip through TextDecoder, because the types for Node.js 20 lack String.isWellFormed.
     const wellFormed = (key: string): boolean => new TextDecoder().decode(utf8.encode(key)) === key
     fc.assert(
       fc.property(fc.array(fc.integer({ min: 0xd700, max: 0xe0ff }), { maxLength: 8 }), (units) => {
@@ -66,8 +66,8 @@ describe('a key', () => {
   })
 })
 
-describe('a partition', () => {
-  it('is that of the whole key without a hashtag', () => {
+describe('the partition of a key', () => {
+  it('is computed from the whole key if there is no hashtag', () => {
     fc.assert(
       fc.property(
         fc.string().filter((key) => !key.includes('{')),
@@ -87,19 +87,19 @@ describe('a partition', () => {
     ['foo{{bar}}zap', '{bar'],
     ['foo{bar}{zap}', 'bar'],
     ['a{b}c', 'b'],
-  ])('of %s is that of %s', (key, hashtag) => {
+  ])('%s is computed from its hashtag %s', (key, hashtag) => {
     expect(partition(key)).toBe(partition(hashtag))
   })
 
   it.each([['foo{}{bar}'], ['{}'], ['foo{bar'], ['foo}bar{'], ['}a{']])(
-    'of %s is that of the whole key',
+    '%s is computed from the whole key',
     (key) => {
       const bytes = utf8.encode(key)
       expect(partition(key)).toBe(xxh32(bytes, 0, bytes.length, 1) % 65_536)
     },
   )
 
-  it('looks only at the range it was given', () => {
+  it('depends only on the given byte range', () => {
     const bytes = utf8.encode('{x}{a}{y}')
     expect(partitionOf(bytes, 3, 6, 1, 65_536)).toBe(partition('a'))
   })
@@ -111,7 +111,7 @@ describe('a partition', () => {
       const p = partition(`user:${i}`, 16)
       counts[p] = (counts[p] ?? 0) + 1
     }
-    // 1000 expected in each; six standard deviations are about 184.
+    // Each partition should get about 1,000 keys. The tolerance of 184 is about six standard deviations.
     expect(Math.min(...counts)).toBeGreaterThan(816)
     expect(Math.max(...counts)).toBeLessThan(1184)
   })

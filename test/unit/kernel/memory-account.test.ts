@@ -5,7 +5,7 @@ import { HEAP_ALLOCATOR } from '../../../src/kernel/process-memory.ts'
 const MIB = 1024 * 1024
 
 describe('MemoryAccount', () => {
-  it('adds up what is held, by purpose', () => {
+  it('sums the memory in use by purpose', () => {
     const account = new MemoryAccount(1000)
     account.add('engine', 300)
     account.add('backlog', 50)
@@ -14,7 +14,7 @@ describe('MemoryAccount', () => {
     expect([account.held('engine'), account.held('backlog'), account.held('rest')]).toEqual([200, 50, 0])
   })
 
-  it('tells its level by the watermarks', () => {
+  it('derives its level from the high watermark and the limit', () => {
     const account = new MemoryAccount(1000 * MIB, 0.8)
     const levels = [0, 799, 800, 999, 1000].map((mebibytes) => {
       account.add('engine', mebibytes * MIB - account.totalBytes)
@@ -23,14 +23,14 @@ describe('MemoryAccount', () => {
     expect(levels).toEqual(['normal', 'normal', 'high', 'high', 'full'])
   })
 
-  it('leaves room above the watermark for garbage, and in a process for jobs and the kernel', () => {
+  it('reserves room above the watermark for garbage, and in a real process also for jobs and the kernel', () => {
     expect(new MemoryAccount(1000 * MIB, 0.99).highBytes).toBe(936 * MIB)
     const { highBytes, fullBytes } = new MemoryAccount(256 * MIB, 0.9, HEAP_ALLOCATOR)
     expect([Math.floor(highBytes / MIB), fullBytes / MIB]).toEqual([166, 226])
     expect(new MemoryAccount(1000 * MIB, 0.85, HEAP_ALLOCATOR).highBytes).toBe(850 * MIB)
   })
 
-  it('counts each sample at once, but evicts only for what exceeds the allowance', () => {
+  it('counts sampled process memory at once, but evicts only for overhead beyond the allowance', () => {
     const account = new MemoryAccount(2048 * MIB, 0.9, HEAP_ALLOCATOR)
     account.add('engine', 400 * MIB)
     const figures = [430, 520, 550, 450].map((mebibytes) => {

@@ -8,7 +8,7 @@ import {
   refuseUnknown,
 } from '../../../src/kernel/option-checks.ts'
 
-it('an ignored argument is reported once, and no more than 256 are', () => {
+it('each ignored argument causes one warning, up to 256 warnings in total', () => {
   const warn = vi.spyOn(process, 'emitWarning').mockImplementation(() => {})
   onTestFinished(() => warn.mockRestore())
   const ignored = new IgnoredArguments()
@@ -16,11 +16,11 @@ it('an ignored argument is reported once, and no more than 256 are', () => {
   expect(warn.mock.calls.map(([text]) => text)).toEqual(Array.from({ length: 256 }, (_, i) => `option ${i}`))
 })
 
-it('an unknown member that is undefined or inherited does not count', () => {
+it('an unknown option is allowed if it is undefined or inherited', () => {
   expect(() => refuseUnknown({ a: 1, b: undefined, __proto__: { c: 1 } }, ['a'], 'f')).not.toThrow()
 })
 
-it('a range includes its ends', () => {
+it('range checks include both bounds', () => {
   expect([integerIn(1, 'n', 1, 1), numberIn(0.5, 'n', 0.5, 0.5), durationIn(1000, 'n', '1s', '1s')]).toEqual([
     1, 0.5, 1000,
   ])
@@ -36,6 +36,6 @@ it.each<[string, () => unknown]>([
   ["n is 999; give at least '1s'", () => durationIn(999, 'n', '1s')],
   ["n is \"2h\"; give '1s' to '1h'", () => durationIn('2h', 'n', '1s', '1h')],
   ["n is of type object; give 'a', 'b' or 'c'", () => oneOf(Object.create(null), 'n', ['a', 'b', 'c'])],
-])('a check says: %s', (message, check) => {
+])('a failed check throws the message: %s', (message, check) => {
   expect(check).toThrow(expect.objectContaining({ code: 'INVALID_ARGUMENT', message }))
 })

@@ -13,7 +13,7 @@ describe('a backoff', () => {
     expect([0, 1, 2, 3, 5000].map((retries) => backoffMs(backoff, retries))).toEqual([10, 20, 40, 50, 50])
   })
 
-  it('with jitter spreads over the upper half', () => {
+  it('with jitter lies between half the delay and the full delay', () => {
     const random = new SeededRandom(1)
     const delays = Array.from({ length: 1000 }, () => backoffMs(backoff, 2, random))
     expect([Math.floor(Math.min(...delays)), Math.ceil(Math.max(...delays))]).toEqual([20, 40])
@@ -40,7 +40,7 @@ describe('sleep', () => {
   })
 })
 
-it('within gives the result of work that is in time, and otherwise the substitute', async () => {
+it('`within` returns the result of work that finishes in time, and otherwise the fallback', async () => {
   const time = new VirtualTime()
   const after = (ms: number) =>
     within(
@@ -53,7 +53,7 @@ it('within gives the result of work that is in time, and otherwise the substitut
 })
 
 describe('a throttle', () => {
-  it('makes the next step wait for what the steps before have used', () => {
+  it('delays the next step in proportion to the amount that earlier steps have spent', () => {
     const throttle = new Throttle(100)
     expect(throttle.waitMs(0)).toBe(0)
     throttle.spend(50, 0)
@@ -61,7 +61,7 @@ describe('a throttle', () => {
     expect([throttle.waitMs(0), throttle.waitMs(400), throttle.waitMs(2000)]).toEqual([1000, 600, 0])
   })
 
-  it('makes up for a pause only as far as its credit goes', () => {
+  it('saves up idle time only up to `creditMs`', () => {
     for (const creditMs of [0, 1000]) {
       const throttle = new Throttle(100, creditMs)
       throttle.spend(1, 0)

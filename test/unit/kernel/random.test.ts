@@ -3,7 +3,7 @@ import { integerBetween, type Random, randomHex, SeededRandom, uniform } from '.
 
 const always = (value: number): Random => ({ uint32: () => value })
 
-describe('a seeded source', () => {
+describe('a seeded random source', () => {
   it('gives the same numbers for the same seed', () => {
     const numbers = (seed: number): number[] => {
       const random = new SeededRandom(seed)
@@ -12,7 +12,7 @@ describe('a seeded source', () => {
     expect(numbers(42)).toEqual(numbers(42))
     expect(numbers(42)).not.toEqual(numbers(43))
     expect(numbers(2 ** 32 + 7)).toEqual(numbers(7))
-    // Pinned: a change of these numbers makes every recorded seed worthless.
+    // These numbers must never change, because recorded seeds would no longer reproduce their runs.
     expect(numbers(1)).toMatchInlineSnapshot(`
       [
         2442144158,
@@ -32,7 +32,7 @@ describe('a seeded source', () => {
       expect(value >>> 0).toBe(value)
       for (let bit = 0; bit < 32; bit++) ones[bit] = (ones[bit] ?? 0) + ((value >>> bit) & 1)
     }
-    // 5000 expected for each bit; six standard deviations are 300.
+    // Each bit should be set about 5,000 times. The tolerance of 300 is six standard deviations.
     expect(Math.min(...ones)).toBeGreaterThan(4700)
     expect(Math.max(...ones)).toBeLessThan(5300)
   })

@@ -35,7 +35,7 @@ it('invalid requests neither flood the log nor hide an overload', async () => {
   expect(await countsAfter(60_000)).toEqual([...Array(18).fill(1), 83])
 })
 
-it('keys and the errors of a failover are not logged', () => {
+it('keys are redacted in the log, and errors caused by a failover are not logged', () => {
   const { refuse, lines } = open()
   refuse('ask another node', 'NOT_PRIMARY')
   refuse('the key "session:\\"secret" is too long', 'KEY_TOO_LARGE')

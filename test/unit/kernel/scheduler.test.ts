@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest'
 import { every, onDemand, type Scheduler } from '../../../src/kernel/scheduler.ts'
 
-/** Runs timers by hand, so that each step is seen. */
+/** A scheduler whose timers fire only when the test calls `fire`, so that the test can check each step. */
 class ManualScheduler implements Scheduler {
   readonly timers: { delayMs: number; task: () => void; cancelled: boolean }[] = []
 
@@ -23,7 +23,7 @@ class ManualScheduler implements Scheduler {
     task()
   }
 
-  /** Runs the oldest timer that waits; false when there is none. */
+  /** Runs the oldest pending timer. Returns false if there is no timer or it was cancelled. */
   fire(): boolean {
     const timer = this.timers.shift()
     if (timer === undefined || timer.cancelled) return false
@@ -64,7 +64,7 @@ describe('every', () => {
 })
 
 describe('onDemand', () => {
-  it('arms nothing until it is woken, and again only while the task asks for it', () => {
+  it('sets a timer only when it is woken, and repeats only while the task returns true', () => {
     const scheduler = new ManualScheduler()
     let left = 2
     const timer = onDemand(scheduler, 100, () => --left > 0)

@@ -2,8 +2,8 @@ import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { callerOf, Shares } from '../../../src/kernel/shares.ts'
 
-describe('what callers share', () => {
-  it('may be taken by one of them, and others still get some', () => {
+describe('a quota that callers share', () => {
+  it('can be used up by one caller, and still has a reserve for other callers', () => {
     const shares = new Shares(100)
     let taken = 0
     while (shares.take('greedy')) taken++
@@ -16,7 +16,7 @@ describe('what callers share', () => {
     expect(shares.take('one more')).toBe(true)
   })
 
-  it('is counted by caller, whatever they do', () => {
+  it('is counted correctly per caller for any sequence of takes and releases', () => {
     const steps = fc.array(fc.record({ caller: fc.nat(4), amount: fc.integer({ min: -3, max: 9 }) }))
     fc.assert(
       fc.property(steps, fc.integer({ min: 1, max: 64 }), (list, max) => {
@@ -48,7 +48,7 @@ describe('what callers share', () => {
     ['[2001:db8::9]:4000', '2001:db8:0:0::/64'],
     ['fe80::1%eth0:4000', 'fe80:0:0:0::/64'],
     ['driver', 'driver'],
-  ])('%s is %s', (address, caller) => {
+  ])('counts the address %s as the caller %s', (address, caller) => {
     expect(callerOf(address)).toBe(caller)
   })
 })

@@ -10,7 +10,10 @@ const MIB = 1024 * 1024
 /** Small transfers may use the margin below the limit while a large one is under way. */
 const SHARED_BYTES = 12 * MIB
 
-/** A model of a node. Each sample evicts up to 4 MiB, and a transfer takes three times its value until it ends. */
+/**
+ * Creates a model of a node's memory. Each memory sample evicts up to 4 MiB, and a transfer uses three times the size
+ * of its value until it ends.
+ */
 function nodeWith(engineMib: number) {
   const time = new VirtualTime()
   const memory = new MemoryAccount(256 * MIB, 0.9, HEAP_ALLOCATOR)
@@ -80,7 +83,7 @@ it('a full node refuses a call with too many values, which an empty node serves'
   await expect(takeTwice(nodeWith(110))).rejects.toMatchObject({ code: 'VALUE_TOO_LARGE' })
 })
 
-it('waits behind a stalled transfer end with their signal or deadline, and hold little memory', async () => {
+it('transfers queued behind a stalled transfer end on abort or deadline, and hold limited memory', async () => {
   const { time, budget } = nodeWith(110)
   const take = ({ signal } = new AbortController()) =>
     budget.take('request', signal, 4 * MIB, 4 * MIB).catch(({ code }) => code)

@@ -31,14 +31,14 @@ describe('a duration', () => {
     '1..5s',
     '1S',
     '1w',
-  ])('%j is none', (text) => {
+  ])('%j is refused', (text) => {
     expect(() => parseDurationMs(text, 'ttl')).toThrow(CacheError)
     expect(() => parseDurationMs(text, 'ttl')).toThrow(
       /^ttl is .*; give milliseconds as a number, or a string such as/,
     )
   })
 
-  it('that is no number is shown as it is', () => {
+  it('that is invalid appears in the error message as it was given', () => {
     expect(() => parseDurationMs(Number.NaN, 'ttl')).toThrow(/^ttl is NaN;/)
     expect(() => parseDurationMs('5', 'ttl')).toThrow(/^ttl is "5";/)
   })
@@ -59,7 +59,7 @@ describe('a size', () => {
   })
 
   it.each([-1, Number.NaN, Number.POSITIVE_INFINITY, 2 ** 53, '', '5', 'mb', '1tb', '-1mb', '1k'])(
-    '%j is none',
+    '%j is refused',
     (text) => {
       expect(() => parseBytes(text, 'size')).toThrow(
         /^size is .*; give bytes as a number, or a string such as/,

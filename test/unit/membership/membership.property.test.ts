@@ -1,4 +1,4 @@
-/** What holds whatever is said in whatever order. */
+/** Tests the membership invariants that must hold for any gossip messages in any order. */
 
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
@@ -28,7 +28,7 @@ const stateArbitrary: fc.Arbitrary<MemberState> = fc
     return { counter, status, proven } as MemberState
   })
 
-describe('joining opinions', () => {
+describe('merging two states of a member', () => {
   it('is commutative, associative and idempotent', () => {
     fc.assert(
       fc.property(stateArbitrary, stateArbitrary, stateArbitrary, (a, b, c) => {
@@ -40,7 +40,7 @@ describe('joining opinions', () => {
     )
   })
 
-  it('never takes back what is final, nor lowers a counter', () => {
+  it('never reverts a final state, and never lowers a counter', () => {
     fc.assert(
       fc.property(stateArbitrary, stateArbitrary, (a, b) => {
         const joined = joinStates(a, b)
@@ -53,7 +53,7 @@ describe('joining opinions', () => {
   })
 
   it.each([
-    // Alive needs a higher counter; suspect and dead apply at the same.
+    // `alive` wins only with a higher counter, while `suspect` and `dead` also win with an equal counter.
     ['alive', 1, 'suspect', 1, 'suspect'],
     ['suspect', 1, 'alive', 1, 'suspect'],
     ['suspect', 1, 'alive', 2, 'alive'],
@@ -64,7 +64,7 @@ describe('joining opinions', () => {
     ['alive', 2, 'dead', 1, 'alive'],
     ['left', 1, 'alive', 9, 'left'],
     ['left', 1, 'dead', 9, 'left'],
-  ] as const)('%s %i and %s %i give %s', (status, counter, other, otherCounter, expected) => {
+  ] as const)('merges %s at counter %i and %s at counter %i into %s', (status, counter, other, otherCounter, expected) => {
     const a = { status, counter, proven: false }
     expect(joinStates(a, { status: other, counter: otherCounter, proven: false }).status).toBe(expected)
   })
@@ -148,8 +148,8 @@ const eventArbitrary = fc.oneof(
   fc.record({ type: fc.constant('check' as const), nodeId: nodeArbitrary }),
 )
 
-describe('membership, whatever it is told in whatever order', () => {
-  it('resurrects nobody, lowers no counter, and keeps its bounds', () => {
+describe('membership, for any messages in any order,', () => {
+  it('never revives a member that is gone for good, never lowers a counter, and respects its size limits', () => {
     const steps = fc.array(fc.tuple(eventArbitrary, fc.integer({ min: 0, max: 900 })), { maxLength: 60 })
     fc.assert(
       fc.property(steps, (events) => {
@@ -172,7 +172,7 @@ describe('membership, whatever it is told in whatever order', () => {
           expect(core.awareness).toBeLessThanOrEqual(8)
           const members = core.members()
           expect(members.length).toBeLessThanOrEqual(17)
-          // This process never believes in its own death.
+          // A process always considers itself alive.
           expect(members[0]).toMatchObject({ nodeId: 'n0', verdict: 'alive' })
           for (const { nodeId, incarnation, verdict, proven, counter } of members) {
             const key = `${nodeId}/${incarnation}`
@@ -189,7 +189,7 @@ describe('membership, whatever it is told in whatever order', () => {
     )
   })
 
-  it('two that hear the same records in different orders agree on everything', () => {
+  it('reaches the same view on two nodes that receive the same records in different orders', () => {
     const records = fc.array(recordArbitrary, { maxLength: 12 })
     fc.assert(
       fc.property(records, fc.nat(), (received, seed) => {
