@@ -1,4 +1,4 @@
-/** The state machine, event by event. */
+/** Tests the SWIM membership state machine by feeding it single events. */
 
 import { beforeEach, describe, expect, it } from 'vitest'
 import { SeededRandom } from '../../../src/kernel/random.ts'
@@ -9,7 +9,7 @@ import type { GossipMessage, GossipUpdate, MemberRecord } from '../../../src/wir
 
 const NOWHERE = { epoch: 0, hash: 0 }
 
-/** Incarnation `number` of any node. */
+/** Formats `number` as an incarnation id. */
 const life = (number: number): string => number.toString(16).padStart(16, '0')
 
 function record(nodeId: string, change: Partial<MemberRecord> = {}): MemberRecord {
@@ -86,7 +86,7 @@ describe('membership', () => {
   const sentTo = (nodeId: string): GossipMessage[] =>
     effects.flatMap((effect) => (effect.type === 'send' && effect.to === nodeId ? [effect.message] : []))
 
-  it('takes two refused connections for a proof, one for a suspicion', () => {
+  it("suspects a member if one node's connection is refused, and proves it dead if two nodes report that", () => {
     down('a')
     handle({ type: 'refused', nodeId: 'a' })
     expect(state('a')).toBe('suspect')
@@ -97,13 +97,13 @@ describe('membership', () => {
   })
 
   it.each(['suspect', 'dead'] as const)(
-    'repeats its refutation to a node that still holds it %s',
+    'repeats its refutation to a node that still considers it %s',
     (status) => {
       const me = record('me', { incarnation: life(9) })
       const accusation = said('a', { ...me, status })
       const refutation = said('me', { ...me, counter: 2 })
       tell('a', accusation)
-      // Node b takes the refutation off the queue.
+      // Pings from node b drain the gossip queue, so that the refutation is no longer queued.
       for (let sequence = 0; core.news.size > 0; sequence++)
         hear('b', { type: 'ping', sequence, updates: [] })
       effects = []
@@ -115,7 +115,7 @@ describe('membership', () => {
     },
   )
 
-  it('passes its own report on at once', () => {
+  it('gossips its own report of a refused connection at once', () => {
     down('a')
     wait(300)
     effects = []
@@ -130,13 +130,13 @@ describe('membership', () => {
   it.each([
     ['timed out', () => down('a', 'timeout')],
     ['still stands', () => {}],
-  ])('takes a refused connection for nothing when its stream %s', (_what, before) => {
+  ])('ignores a refused connection when its stream to the member %s', (_what, before) => {
     before()
     handle({ type: 'refused', nodeId: 'a' })
     expect(state('a')).toBe('alive')
   })
 
-  it('takes no proof while its own stream stands, asks there, and takes it when the stream breaks', () => {
+  it('pings a member instead of accepting proof of its death, until its own stream to the member breaks', () => {
     tell('b', refusedAt('b', 'a'))
     effects = []
     tell('c', refusedAt('c', 'a'))
@@ -148,7 +148,7 @@ describe('membership', () => {
     expect(state('a')).toBe('proven dead')
   })
 
-  it('heeds no report that the member has contradicted, that is old, or that a node gives of itself', () => {
+  it('ignores reports of refused connections that are refuted, outdated, or made by the member itself', () => {
     down('a')
     handle({ type: 'refused', nodeId: 'a' })
     tell('c', said('a', record('a', { counter: 2 })))
@@ -163,12 +163,12 @@ describe('membership', () => {
     expect(state('a')).toBe('suspect')
   })
 
-  it('takes whoever answers for the successor of all that it knew when it asked, and of no others', () => {
+  it('declares the incarnations known before a dial dead when a new incarnation answers, but not later ones', () => {
     tell('b', said('b', record('a', { incarnation: life(2) })))
     nowMs += 10
     const dialledMs = nowMs
     nowMs += 10
-    // Heard of after the question: it may be the successor of the one that answers.
+    // This incarnation becomes known after the dial, so it may be newer than the incarnation that answers.
     tell('b', said('b', record('a', { incarnation: life(3) })))
     down('a')
     up('a', life(4), dialledMs)
@@ -179,9 +179,9 @@ describe('membership', () => {
     ])
   })
 
-  it('gives up after the suspicion, and takes back when the member contradicts', () => {
+  it('declares a member dead after the suspicion timeout, and alive again when the member refutes that', () => {
     tell('b', said('b', record('a', { status: 'suspect' })), said('c', record('a', { status: 'suspect' })))
-    // A suspicion by two of three others among four members: 4,000 − 2,000 · ln 2 / ln 3.
+    // With four members and two accusers, the suspicion timeout is 4,000 − 2,000 · ln 2 / ln 3, or about 2,738 ms.
     for (const [atMs, expected] of [
       [2730, 'suspect'],
       [2740, 'dead'],
@@ -195,7 +195,7 @@ describe('membership', () => {
     expect(core.counters).toMatchObject({ deathsRefuted: 1 })
   })
 
-  it('takes a death in another table for a suspicion, unless it is proven', () => {
+  it("treats a death in another node's member table as a suspicion, unless the death is proven", () => {
     hear('b', { type: 'push', members: [record('b'), record('a', { status: 'dead' })] })
     expect(state('a')).toBe('suspect')
     tell('b', said('b', record('a', { status: 'dead' })))
@@ -205,7 +205,7 @@ describe('membership', () => {
     expect(state('c')).toBe('proven dead')
   })
 
-  it('contradicts what is said of itself, with a higher counter', () => {
+  it('refutes accusations against itself with a higher counter', () => {
     tell('b', said('b', record('me', { incarnation: life(9), status: 'suspect', counter: 4 })))
     expect(core.members()[0]).toMatchObject({ verdict: 'alive', counter: 5 })
     tell('b', said('b', record('me', { incarnation: life(9), status: 'dead', counter: 4 })))
@@ -218,7 +218,7 @@ describe('membership', () => {
     })
   })
 
-  it('says once that the others hold it for gone, and of an earlier life of its own nothing', () => {
+  it('emits `declared-dead` once for its own proven death, and not for an earlier incarnation', () => {
     tell('b', said('b', record('me', { incarnation: life(8), status: 'dead', proven: true })))
     expect(effects.filter(({ type }) => type === 'declared-dead')).toHaveLength(0)
     const end = said('b', record('me', { incarnation: life(9), status: 'dead', proven: true }))
@@ -226,7 +226,7 @@ describe('membership', () => {
     expect(effects.filter(({ type }) => type === 'declared-dead')).toHaveLength(1)
   })
 
-  it('tells a member in doubt of it when it pings, and in answer to its pings', () => {
+  it('informs a suspected member of the suspicion in the ack to its ping', () => {
     tell('b', said('b', record('a', { status: 'suspect' })))
     effects = []
     hear('a', { type: 'ping', sequence: 5, updates: [] })
@@ -243,7 +243,7 @@ describe('membership', () => {
     })
   })
 
-  it('pings for others: passes the ack on, and says in time that there is none', () => {
+  it('pings on behalf of another node, and forwards the ack or sends a nack in time', () => {
     const ask = (sequence: number, nodeId: string): void =>
       hear('b', { type: 'ping-request', sequence, nodeId, incarnation: life(1), updates: [] })
     ask(70, 'a')
@@ -266,7 +266,7 @@ describe('membership', () => {
     expect(replies()).toContainEqual(['nack', 72])
   })
 
-  it('voids a round and gives suspicions their time back when its own loop stalled', () => {
+  it('discards the probe round and extends suspicions when its own event loop has stalled', () => {
     wait(500)
     tell('b', said('b', record('a', { status: 'suspect' })))
     nowMs += 3900
@@ -279,7 +279,7 @@ describe('membership', () => {
     expect(core.awareness).toBe(1)
   })
 
-  it('does not doubt itself when those it asked for help say that they are well', () => {
+  it('does not raise its awareness score when the nodes asked for indirect probes answer with nacks', () => {
     wait(750)
     const asked = ['a', 'b', 'c'].flatMap((peer) =>
       sentTo(peer).flatMap((message) => (message.type === 'ping-request' ? [{ peer, ...message }] : [])),
@@ -291,14 +291,14 @@ describe('membership', () => {
     expect(core.awareness).toBe(0)
   })
 
-  it('raises awareness when those it asked for help are silent too', () => {
+  it('raises its awareness score when the nodes asked for indirect probes are silent too', () => {
     down('b', 'timeout')
     down('c', 'timeout')
     wait(5000)
     expect(core.awareness).toBeGreaterThan(2)
   })
 
-  it('does nothing more of its own after its goodbye, and knows when it was heard', () => {
+  it('stops probing after it leaves, and reports when all peers have acknowledged its goodbye', () => {
     handle({ type: 'leave' })
     for (const peer of ['a', 'b', 'c']) {
       const ping = sentTo(peer).find((message) => message.type === 'ping')
@@ -313,7 +313,7 @@ describe('membership', () => {
     expect(core.dueMs).toBeGreaterThan(nowMs)
   })
 
-  describe('told that the topology takes back a member that was given up', () => {
+  describe('when the topology readmits a member that was declared dead', () => {
     const serving = (...nodeIds: string[]): void =>
       handle({ type: 'expect', members: nodeIds.map((nodeId) => record(nodeId)) })
     const aIsDead = said('b', record('a', { status: 'dead' }))
@@ -328,13 +328,13 @@ describe('membership', () => {
       serving('a', 'b', 'c')
     })
 
-    it('suspects it, and tells it at once', () => {
+    it('suspects the member, and pings it with the suspicion at once', () => {
       expect(state('a')).toBe('suspect')
       const [ping] = sentTo('a')
       expect(ping?.type === 'ping' && ping.updates[0]).toEqual(said('me', record('a', { status: 'suspect' })))
     })
 
-    it('takes word of its old death for an accusation, until it is heard', () => {
+    it('treats gossip about the old death as a suspicion until the member refutes it', () => {
       tell('b', aIsDead)
       expect(state('a')).toBe('suspect')
       tell('c', said('a', record('a', { counter: 2 })))
@@ -343,26 +343,26 @@ describe('membership', () => {
       expect(state('a')).toBe('dead')
     })
 
-    it('gives it up anew when it stays silent', () => {
+    it('declares the member dead again if it stays silent', () => {
       down('a', 'timeout')
       wait(1900)
       expect(state('a')).toBe('suspect')
       wait(2200)
       expect(state('a')).toBe('dead')
-      // The verdict is a new one: what others say of it counts again, and so does the next return.
+      // This is a new verdict, so gossip about the death counts again, and so does the next readmission.
       serving('b', 'c')
       serving('a', 'b', 'c')
       expect(state('a')).toBe('suspect')
     })
 
-    it('does not void a verdict because the topology changes in another way', () => {
+    it('keeps a new "dead" verdict when the topology changes without another readmission', () => {
       wait(5000)
       expect(state('a')).toBe('dead')
       serving('a', 'b', 'c')
       expect(state('a')).toBe('dead')
     })
 
-    it('leaves it dead when that is proven', () => {
+    it('keeps the member dead if its death is proven', () => {
       serving('b', 'c')
       down('a')
       tell('b', said('b', record('a', { status: 'dead', proven: true })))

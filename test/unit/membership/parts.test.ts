@@ -16,8 +16,8 @@ function news(number: number, counter = 1): GossipUpdate {
   return { kind: 'member', record, by: 'me' }
 }
 
-describe('awareness', () => {
-  it('stays within 0 and its maximum, and stretches', () => {
+describe('the awareness score', () => {
+  it('stays between 0 and its maximum, and scales timeouts', () => {
     const awareness = new Awareness(8)
     awareness.change(-1)
     expect([awareness.score, awareness.stretch(500)]).toEqual([0, 500])
@@ -38,7 +38,7 @@ describe('dissemination', () => {
     [10, 8],
     [99, 8],
     [100, 12],
-  ])('among %i members sends each piece %i times', (members, times) => {
+  ])('among %i members sends each update %i times', (members, times) => {
     expect(retransmitLimit(4, members)).toBe(times)
     const queue = new Dissemination(16)
     queue.add(news(1))
@@ -48,7 +48,7 @@ describe('dissemination', () => {
     expect([queue.size, queue.dropped]).toEqual([0, 0])
   })
 
-  it('prefers what was sent least, and replaces what was said before of the same process', () => {
+  it('prefers the least-sent updates, and replaces an older update about the same process', () => {
     const queue = new Dissemination(16)
     queue.add(news(1))
     expect(queue.take(1, 4)).toEqual([news(1)])
@@ -59,7 +59,7 @@ describe('dissemination', () => {
     expect(queue.take(1, 4)).toEqual([news(1, 5)])
   })
 
-  it('is bounded: what was sent most gives way, and is counted', () => {
+  it('drops and counts the most-sent update when the queue is full', () => {
     const queue = new Dissemination(3)
     for (let i = 0; i < 3; i++) queue.add(news(i))
     queue.take(1, 10)
@@ -73,7 +73,7 @@ describe('the member table', () => {
   const add = (table: MemberTable, i: number, at: number) =>
     table.add({ nodeId: `n${i}`, incarnation: 'i', address: 'a' }, ALIVE, at)
 
-  it('is bounded: the ended give way first, then the given up, and the well never', () => {
+  it('when full, evicts members that are proven dead, then those declared dead, and never live members', () => {
     const table = new MemberTable(3)
     const members = [1, 2, 3].map((i) => add(table, i, i))
     expect(add(table, 4, 4)).toBeUndefined()
@@ -88,7 +88,7 @@ describe('the member table', () => {
     expect(add(table, 7, 9)).toBeUndefined()
   })
 
-  it('a contradiction voids what was reported before it', () => {
+  it("discards reports of refused connections that are older than a member's refutation", () => {
     const table = new MemberTable(3)
     const member = add(table, 1, 1)
     if (member === undefined) throw new Error('the table refused a member')
@@ -99,8 +99,8 @@ describe('the member table', () => {
   })
 })
 
-describe('loop lag', () => {
-  it('is the worst of the last while', () => {
+describe('event-loop lag', () => {
+  it('is the highest lag within the recent time window', () => {
     const lag = new LoopLag(1000)
     expect(lag.recent(0)).toBe(0)
     lag.note(300, 100)
@@ -126,14 +126,14 @@ describe('options', () => {
     })
   })
 
-  it('out of range are named', () => {
+  it('are refused by name if they are out of range', () => {
     expect(() => resolveMembershipOptions({ gossipFanOut: 0 })).toThrow(/gossipFanOut is 0; choose.*1 to 16/)
     expect(() => resolveMembershipOptions({ probeIntervalMs: Number.NaN })).toThrow(/probeIntervalMs/)
     expect(() => resolveMembershipOptions({ probeTimeoutMs: 500 })).toThrow(/below probeIntervalMs/)
   })
 })
 
-it('shuffling keeps every item, and puts each in every place about as often', () => {
+it('shuffling keeps every item, and puts an item in every position about equally often', () => {
   const random = new SeededRandom(1)
   const places = [0, 0, 0, 0]
   for (let i = 0; i < 4000; i++) {

@@ -48,7 +48,10 @@ function checkWelcome(proof: OpeningProof, body: Uint8Array): void {
   proof.check(body, r)
 }
 
-/** The whole handshake. @returns who refused, or undefined */
+/**
+ * Runs the whole handshake between `a` and `b`.
+ * @returns the side that refused, or undefined if the handshake succeeded
+ */
 function meet(a: PeerAccess, b: PeerAccess): 'opening' | 'accepting' | undefined {
   const { proof, hello } = greet(a)
   const accepting = b.accepting(hello, random)
@@ -68,7 +71,7 @@ function meet(a: PeerAccess, b: PeerAccess): 'opening' | 'accepting' | undefined
 }
 
 describe('two nodes that prove that they know the secret of the cluster', () => {
-  it('agree if they share one, also while it is replaced', () => {
+  it('accept each other if they share a secret, also during a rotation', () => {
     const [before, during, after] = [[OLD], [NEW, OLD], [NEW]].map((secrets) => new PeerAccess({ secrets }))
     const all = [before, during, after] as [PeerAccess, PeerAccess, PeerAccess]
     const refusals = all.map((a) => all.map((b) => meet(a, b)))
@@ -79,7 +82,7 @@ describe('two nodes that prove that they know the secret of the cluster', () => 
     ])
   })
 
-  it('take no handshake that was recorded', () => {
+  it('refuse a replayed handshake', () => {
     const access = new PeerAccess({ secrets: [OLD] })
     const { proof, hello } = greet(access)
     const first = access.accepting(hello, random)
@@ -91,7 +94,7 @@ describe('two nodes that prove that they know the secret of the cluster', () => 
     expect(codeOf(() => checkWelcome(next, welcome))).toBe('UNAUTHENTICATED')
   })
 
-  it('take no proof for another identity, lane or welcome', () => {
+  it('refuse a proof that was made for another identity, lane or welcome frame', () => {
     const access = new PeerAccess({ secrets: [OLD] })
     for (const changed of [{}, { nodeId: 'c' }, { lane: 'gossip' as const }, { streamNumber: 2 }]) {
       const { proof } = greet(access)
@@ -106,23 +109,23 @@ describe('two nodes that prove that they know the secret of the cluster', () => 
     const prove = accepting.check(bare(proof.answer(bare(accepting.challenge))))
     const welcome = bare(encodePeerWelcome(WELCOME, prove))
     expect(codeOf(() => checkWelcome(proof, welcome))).toBe('ok')
-    // The node id in it is another one.
+    // Changes the node id in the welcome frame.
     const forged = welcome.map((byte) => (byte === 'b'.charCodeAt(0) ? byte + 1 : byte))
     expect(codeOf(() => checkWelcome(proof, forged))).toBe('UNAUTHENTICATED')
   })
 
-  it('take no proof back that they made themselves', () => {
+  it('refuse their own proof when it is reflected back', () => {
     const access = new PeerAccess({ secrets: [OLD] })
     const { proof, hello } = greet(access)
     const challenge = bare(access.accepting(hello, random).challenge)
     const answer = bare(proof.answer(challenge))
-    // The proof of the opening side, sent back as that of the accepting one.
+    // Sends the opening side's proof back as if it were the accepting side's proof.
     const echoed = bare(encodePeerWelcome(WELCOME, () => answer.subarray(3)))
     expect(codeOf(() => checkWelcome(proof, echoed))).toBe('UNAUTHENTICATED')
     expect(codeOf(() => proof.answer(challenge))).toBe('PROTOCOL_ERROR')
   })
 
-  it('do without while that is optional, and then only', () => {
+  it('accept a peer without a proof only if the secret is optional', () => {
     const welcome = bare(encodePeerWelcome(WELCOME))
     const check = (isOptional: boolean): string =>
       codeOf(() => checkWelcome(greet(new PeerAccess({ secrets: [OLD], isOptional })).proof, welcome))
@@ -130,7 +133,7 @@ describe('two nodes that prove that they know the secret of the cluster', () => 
     expect(new PeerAccess().opening(random)).toBeUndefined()
   })
 
-  it('do not show the secret to whoever logs them', () => {
+  it('do not reveal the secret when they are serialized for a log', () => {
     const access = new PeerAccess({ secrets: [OLD] })
     const { proof } = greet(access)
     expect(JSON.stringify([access, proof])).not.toContain('secret that')

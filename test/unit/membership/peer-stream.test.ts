@@ -11,7 +11,7 @@ import { DirectStream } from '../../support/direct-stream.ts'
 
 const REFUSED = new CacheError('UNAVAILABLE', 'nothing listens', { failure: 'refused' })
 
-/** A stream from node a to node b, which the test plays. */
+/** Sets up a `PeerStream` from node a to node b. The test plays node b. */
 class Bench {
   readonly time = new VirtualTime()
   /** Streams that were opened, and when. */
@@ -19,7 +19,7 @@ class Bench {
   readonly events: string[] = []
   readonly warnings: object[] = []
   readonly stream: PeerStream
-  /** What `check` throws. */
+  /** The error that the handler's `check` throws, if set. */
   objection: CacheError | undefined
 
   constructor(policy: Partial<PeerStreamPolicy> = {}, target: Partial<PeerTarget> = {}) {
@@ -38,7 +38,7 @@ class Bench {
       {
         clock: this.time,
         scheduler: this.time,
-        // The longest wait of each backoff, nearly.
+        // The highest random number makes each backoff wait almost its maximum.
         random: { uint32: () => 0xffff_ffff },
         log,
         dialer: {
@@ -79,7 +79,10 @@ class Bench {
     this.last.handler?.frame(encodePeerWelcome(welcome).slice(FRAME_HEADROOM))
   }
 
-  /** Each attempt, or the open stream, fails at once. @returns how long it waited after each loss, in whole milliseconds */
+  /**
+   * Fails the current stream or connection attempt at once, `attempts` times in a row.
+   * @returns the delay before each new attempt, in whole milliseconds
+   */
   async refuse(attempts: number): Promise<number[]> {
     const waitsMs: number[] = []
     for (let i = 0; i < attempts; i++) {
@@ -94,7 +97,7 @@ class Bench {
 }
 
 describe('a stream to another node', () => {
-  it('introduces this process, and numbers its attempts', async () => {
+  it("sends this process's identity in its hello, and numbers its attempts", async () => {
     const bench = new Bench({}, { incarnation: 'b'.repeat(16) })
     expect(bench.hello).toMatchObject({
       clusterName: 'test',
@@ -110,7 +113,7 @@ describe('a stream to another node', () => {
     expect(bench.hello.streamNumber).toBe(2)
   })
 
-  it('passes frames on between the welcome and the end', () => {
+  it('delivers frames only after the welcome and until the stream closes', () => {
     const bench = new Bench()
     expect(bench.stream.peer).toBeUndefined()
     bench.welcome()
@@ -122,14 +125,14 @@ describe('a stream to another node', () => {
     expect(bench.stream.peer).toBeUndefined()
   })
 
-  it('doubles its waits from 50 ms to 1 s, and begins anew after a stream that was open', async () => {
+  it('doubles its backoff from 50 ms to 1 s, and resets it after a successful connection', async () => {
     const bench = new Bench()
     expect(await bench.refuse(7)).toEqual([50, 100, 200, 400, 800, 1000, 1000])
     bench.welcome()
     expect(await bench.refuse(1)).toEqual([50])
   })
 
-  it('reconnects at once where that was asked for, but not to a peer that hangs up each time', async () => {
+  it('reconnects at once with `reconnectsAtOnce`, but backs off if the peer keeps disconnecting', async () => {
     const bench = new Bench({ reconnectsAtOnce: true, steadyMs: 1000 })
     bench.welcome()
     await bench.time.advance(1000)
@@ -140,7 +143,7 @@ describe('a stream to another node', () => {
     expect(await bench.refuse(1)).toEqual([100])
   })
 
-  it('connects at once when the peer that refused connects itself, and once only', async () => {
+  it('skips its backoff once when a peer that refused connections connects to this node', async () => {
     const bench = new Bench()
     await bench.refuse(6)
     bench.last.handler?.closed(REFUSED)
@@ -153,7 +156,7 @@ describe('a stream to another node', () => {
     expect(bench.dialled).toHaveLength(8)
   })
 
-  it('does not hurry back to a peer that it refuses or that hangs, whatever the peer opens', () => {
+  it('keeps its backoff after WRONG_CLUSTER or a timeout, even if the peer connects to this node', () => {
     for (const reason of [
       new CacheError('WRONG_CLUSTER', 'another cluster'),
       new CacheError('UNAVAILABLE', 'silent', { failure: 'timeout' }),
@@ -165,7 +168,7 @@ describe('a stream to another node', () => {
     }
   })
 
-  it('gives up a peer that accepts the connection and says nothing', async () => {
+  it('times out after 3 s if the peer accepts the connection and sends nothing', async () => {
     const bench = new Bench()
     const { last } = bench
     await bench.time.advance(2999)
@@ -177,7 +180,7 @@ describe('a stream to another node', () => {
     expect(bench.events).toHaveLength(1)
   })
 
-  it('waits longer for the welcome after an attempt that timed out, but not after one that it ended', async () => {
+  it('waits longer for the welcome after an attempt timed out, but not after it hung up itself', async () => {
     const bench = new Bench()
     bench.stream.hangUp('not wanted')
     await bench.time.advance(50 + 3000 + 100)
@@ -189,7 +192,7 @@ describe('a stream to another node', () => {
     expect(last.closed).toBe(true)
   })
 
-  it('replaces an overdue attempt when the peer connects, and once only', async () => {
+  it('restarts an overdue attempt once when the peer connects to this node', async () => {
     const bench = new Bench()
     bench.welcome()
     await bench.refuse(1)
@@ -203,7 +206,7 @@ describe('a stream to another node', () => {
     expect(bench.dialled.map(({ stream }) => stream.closed).slice(2)).toEqual([true, false])
   })
 
-  it('refuses another node, an objection of its handler, and a frame before the welcome', async () => {
+  it("closes if the wrong node answers, the handler's check fails, or a frame precedes the welcome", async () => {
     const bench = new Bench()
     bench.welcome('c')
     expect(bench.stream.lastError?.message).toBe(
@@ -220,7 +223,7 @@ describe('a stream to another node', () => {
     expect(bench.dialled.map(({ stream }) => stream.closed)).toEqual([true, true, true])
   })
 
-  it('reports a refusal once, and a peer that is away not at all', async () => {
+  it('logs one warning for repeated refusals, and none for a peer that is down', async () => {
     const bench = new Bench()
     const refusal = encodeError('WRONG_CLUSTER', 'not yours').slice(FRAME_HEADROOM)
     for (let i = 0; i < 3; i++) {
@@ -233,7 +236,7 @@ describe('a stream to another node', () => {
     ])
   })
 
-  it('says and does nothing more once it is closed', async () => {
+  it('emits no events and does not dial once it is closed', async () => {
     const bench = new Bench()
     bench.welcome()
     bench.stream.close()

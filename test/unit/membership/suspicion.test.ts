@@ -2,9 +2,10 @@ import { describe, expect, it } from 'vitest'
 import { confirmationsExpected, Suspicion, suspicionTimeoutMs } from '../../../src/membership/suspicion.ts'
 
 describe('the suspicion timeout', () => {
-  // Multiplier 4, interval 500 ms, so k = 2 and min = 2,000 · max(1, log10 n).
+  // With a multiplier of 4 and an interval of 500 ms, 2 confirmations are expected, and the minimum timeout for n
+  // members is 2,000 · max(1, log10 n) ms.
   it.each([
-    // n, confirmations, milliseconds
+    // Each row has the number of members, the number of confirmations and the expected timeout in milliseconds.
     [2, 0, 2000],
     [3, 0, 2000],
     [3, 1, 2000],
@@ -23,7 +24,7 @@ describe('the suspicion timeout', () => {
     expect(suspicionTimeoutMs(4, 500, members, confirmations)).toBeCloseTo(expected, 6)
   })
 
-  it('waits for nobody where too few others could confirm', () => {
+  it('expects no confirmations if there are too few other members', () => {
     expect([2, 3, 4, 50].map((members) => confirmationsExpected(4, members))).toEqual([0, 0, 2, 2])
     expect([6, 7, 8].map((members) => confirmationsExpected(8, members))).toEqual([0, 0, 6])
     expect(suspicionTimeoutMs(3, 500, 3, 0)).toBe(3000)
@@ -31,7 +32,7 @@ describe('the suspicion timeout', () => {
 })
 
 describe('a suspicion', () => {
-  it('counts each accuser once, and no more than shorten it', () => {
+  it('counts each accuser once, up to the number of confirmations that shorten the timeout', () => {
     const suspicion = new Suspicion('a', 1000)
     expect(suspicion.confirm('a', 2)).toBe(false)
     expect(suspicion.deadlineMs(4, 500, 7)).toBe(5000)
@@ -41,7 +42,7 @@ describe('a suspicion', () => {
     expect(suspicion.deadlineMs(4, 500, 7)).toBe(3000)
   })
 
-  it('is given back the time in which its node could hear nothing', () => {
+  it('is extended by the time in which the local node could not receive messages', () => {
     const suspicion = new Suspicion('a', 1000)
     suspicion.postpone(700)
     expect(suspicion.deadlineMs(4, 500, 3)).toBe(3700)

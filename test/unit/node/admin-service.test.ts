@@ -1,4 +1,4 @@
-/** What operators see and change, over a cluster reduced to its record. */
+/** Tests the admin API against a simulated cluster that consists only of its topology record. */
 
 import { describe, expect, it } from 'vitest'
 import { chooseStartOver } from '../../../src/control/coordinator-tasks.ts'
@@ -15,7 +15,7 @@ import { RebalanceCluster } from '../../support/rebalance-cluster.ts'
 class Desk {
   readonly cluster: RebalanceCluster
   readonly service: AdminApi
-  /** Runs before what is proposed is committed: another change gets in between. */
+  /** A hook that runs just before a proposal is committed, so that a test can make a concurrent change. */
   before: (() => void) | undefined
   proposals = 0
 
@@ -68,12 +68,12 @@ it('a call that no module has registered fails as unsupported', async () => {
 })
 
 describe('a cluster', () => {
-  it('is safe when it stands, and not while a node is away or is being brought up', async () => {
+  it('is safe when it is stable, but not while a node is down or is catching up', async () => {
     const desk = new Desk(4)
     expect(await desk.service.clusterSafe({})).toEqual({ safe: true, reasons: [] })
     const { safe, findings } = await desk.service.clusterCheck({})
     expect(safe).toBe(true)
-    // The record is one that nodes of every release read.
+    // The only finding is that the topology is still at the lowest feature level, which every release can read.
     expect(findings.map(({ severity, code }) => [severity, code])).toEqual([['info', 'feature-level']])
     desk.cluster.fail('n1')
     expect((await desk.reasons()).join()).toMatch(/failed: n1/)
@@ -88,7 +88,7 @@ describe('a cluster', () => {
     expect(await desk.reasons()).toEqual([])
   })
 
-  it('is not safe before a change is settled', async () => {
+  it('is not safe until a change of primary has settled', async () => {
     const desk = new Desk(3)
     const [first] = desk.cluster.topology.partitions
     const to = first?.inSync[1] as number
@@ -106,7 +106,7 @@ describe('a cluster', () => {
     expect((await new Desk(nodes).reasons()).join()).toContain(said)
   })
 
-  it('tells what is lost, and lets it start over when told to', async () => {
+  it('reports lost partitions, and makes them available again on `recover`', async () => {
     const desk = new Desk(5)
     desk.cluster.fail('n1')
     desk.cluster.fail('n2')
@@ -121,7 +121,7 @@ describe('a cluster', () => {
 })
 
 describe('a node', () => {
-  it('is drained, and taken back', async () => {
+  it('can be drained, and the drain can be undone', async () => {
     const desk = new Desk(4)
     expect((await desk.service.drainNode(leave('n3'))).node).toMatchObject({ drained: true, state: 'active' })
     desk.cluster.run()
@@ -135,7 +135,7 @@ describe('a node', () => {
     expect((await desk.service.getNode({ nodeId: 'n3' })).node.backups).toBeGreaterThan(20)
   })
 
-  it('is decommissioned once its data is elsewhere, unless that is taken back', async () => {
+  it('is decommissioned once its data has moved, unless the decommission is undone', async () => {
     const desk = new Desk(4)
     const reply = await desk.service.decommissionNode(leave('n3'))
     expect(reply.node).toMatchObject({ state: 'leaving', drained: true })
@@ -150,17 +150,17 @@ describe('a node', () => {
     )
   })
 
-  it('is not taken out where the others can not hold all copies, unless forced', async () => {
+  it('is not drained or decommissioned if the other nodes cannot hold all replicas, unless forced', async () => {
     const desk = new Desk(3)
     await expect(desk.service.drainNode(leave('n1'))).rejects.toThrow('2 nodes for 3 copies')
     await expect(desk.service.decommissionNode(leave('n1'))).rejects.toThrow('2 nodes for 3 copies')
     await desk.service.decommissionNode(leave('n1', { force: true }))
     desk.cluster.run()
-    // It still votes: who votes is not the ring's business.
+    // The node holds no partitions but is still a voter, because the voters do not depend on the hash ring.
     expect(desk.cluster.held('n1')).toBe(0)
   })
 
-  it('is given up when it failed, not before', async () => {
+  it('can be removed only after it has failed', async () => {
     const desk = new Desk(4)
     await expect(desk.service.removeNode({ nodeId: 'n1' })).rejects.toThrow('node decommission n1')
     desk.cluster.fail('n1')
@@ -188,7 +188,7 @@ describe('a rebalance', () => {
     await desk.rebalance('CANCEL')
     desk.cluster.run()
     expect(desk.cluster.held('n3')).toBe(0)
-    // What was cancelled stays so until it is asked for again.
+    // After the cancellation, n3 stays empty until a rebalance is started with `includeDrained`.
     await desk.rebalance('START')
     desk.cluster.run()
     expect(desk.cluster.held('n3')).toBe(0)
@@ -197,7 +197,7 @@ describe('a rebalance', () => {
     expect(desk.cluster.held('n3')).toBe(plan.copiesToMove)
   })
 
-  it('that never was can not be cancelled', async () => {
+  it('cannot be cancelled if none was started', async () => {
     await expect(new Desk(3).rebalance('CANCEL')).rejects.toThrow('no rebalance to cancel')
   })
 })
@@ -227,13 +227,13 @@ describe('a region', () => {
     ],
     ['an unknown one', (s) => s.alterRegion({ name: 'a', settings: null }), 'no region a'],
     ['default', (s) => s.dropRegion({ name: 'default' }), 'cannot be dropped'],
-  ])('is refused for %s that is wrong', async (_, call, said) => {
+  ])('request with an invalid argument is refused: %s', async (_, call, said) => {
     await expect(call(new Desk(3).service)).rejects.toThrow(said)
   })
 })
 
-describe('a change', () => {
-  it('that another one overtakes is made again', async () => {
+describe('a topology change', () => {
+  it('is proposed again if a concurrent change is committed first', async () => {
     const desk = new Desk(4)
     desk.before = () => {
       desk.before = undefined
@@ -245,7 +245,7 @@ describe('a change', () => {
     expect(desk.cluster.topology.ring.nodes.map(({ weight }) => weight)).toEqual([1, 1, 1, 0, 1])
   })
 
-  it('that is overtaken again and again is given up', async () => {
+  it('fails if concurrent changes keep being committed first', async () => {
     const desk = new Desk(4)
     let flip = false
     desk.before = () => {

@@ -1,4 +1,4 @@
-/** The clients with which a node speaks for the callers of unary calls. */
+/** Tests the internal clients through which a node executes unary gRPC calls on behalf of each caller. */
 
 import { describe, expect, it } from 'vitest'
 import { CallerGateways } from '../../../src/node/gateway/caller-gateways.ts'
@@ -37,7 +37,7 @@ function has(gateways: CallerGateways, identity: Identity, region = ''): Promise
 }
 
 describe('callers', () => {
-  it('with the same name and roles share a client, others never do', async () => {
+  it('share a client only if they have the same name, roles and kind of authentication', async () => {
     const { gateways, opened } = bench()
     const anybody: Identity = { name: 'a', roles: ['x', 'y'], proof: 'open' }
     for (const one of [
@@ -51,7 +51,7 @@ describe('callers', () => {
     expect(opened.length).toBe(4)
   })
 
-  it('who come and go leave no clients behind, and none is closed while it is used', async () => {
+  it('keep at most 64 clients open, and a client in use is never closed', async () => {
     const { gateways, closed, answer } = bench()
     const slow = has(gateways, caller('slow'), 'slow')
     for (let i = 0; i < 500; i++) await has(gateways, caller(`c${i}`))
@@ -63,7 +63,7 @@ describe('callers', () => {
     expect(closed.length).toBe(501)
   })
 
-  it('wait for the cluster to be known', async () => {
+  it('wait for the first topology, and fail with NOT_READY if it does not arrive', async () => {
     const time = new VirtualTime()
     const callers = new Callers({ clock: time, scheduler: time })
     const open = (): never => {

@@ -1,4 +1,4 @@
-/** A node that asks the others who its callers are. */
+/** Tests a node that has no authenticator of its own, and asks other nodes to authenticate its callers. */
 
 import { describe, expect, it } from 'vitest'
 import { CacheError } from '../../../src/kernel/errors.ts'
@@ -10,7 +10,7 @@ import type { Topology } from '../../../src/topology/topology.ts'
 const REMOTE = { address: '10.0.0.1:5000' }
 const ADA: Identity = { name: 'ada', roles: ['shop'], proof: 'token', credential: 'one' }
 
-/** Knows one token. */
+/** An authenticator that accepts only the token `right`. */
 const guarded: Authenticator = {
   identify: (_remote, token) => {
     if (token === 'right') return ADA
@@ -19,7 +19,10 @@ const guarded: Authenticator = {
 }
 
 interface Given {
-  /** How each other node knows its callers; `silent` ones do not answer. */
+  /**
+   * The authenticator of each other node. A node with `undefined` requires no credentials, and a `silent` node does not
+   * answer.
+   */
   readonly others: readonly (Authenticator | undefined | 'silent')[]
   readonly hasKey?: boolean
 }
@@ -51,8 +54,8 @@ function authenticatorAmong({ others, hasKey = true }: Given) {
   return { authenticator, asked, state, codeOf }
 }
 
-describe('a node that asks the others who its callers are', () => {
-  it('takes whom a node of the cluster knows, and nobody else', async () => {
+describe('a node that delegates authentication to other nodes', () => {
+  it('accepts only callers that another node has authenticated', async () => {
     const { authenticator, codeOf } = authenticatorAmong({ others: [guarded] })
     expect(await authenticator.identify(REMOTE, 'right')).toEqual(ADA)
     expect(await codeOf('wrong')).toBe('UNAUTHENTICATED')
@@ -60,23 +63,23 @@ describe('a node that asks the others who its callers are', () => {
     expect(authenticator.requiresAuthentication).toBe(true)
   })
 
-  it('is closed if one node asks for credentials, though others ask nobody or do not answer', async () => {
+  it('requires credentials if one node does, even if other nodes are open or silent', async () => {
     const { codeOf } = authenticatorAmong({ others: [undefined, 'silent', guarded] })
     expect(await codeOf('')).toBe('UNAUTHENTICATED')
     expect(await codeOf('right')).toBe('ada')
   })
 
-  it('is closed while nobody answers', async () => {
+  it('refuses all callers while no other node answers', async () => {
     expect(await authenticatorAmong({ others: ['silent'] }).codeOf('')).toBe('UNAVAILABLE')
     expect(await authenticatorAmong({ others: [] }).codeOf('right')).toBe('UNAVAILABLE')
   })
 
-  it('does not take the word of a node that asks others itself', async () => {
+  it('does not trust the answer of a node that also delegates authentication', async () => {
     const { authenticator } = authenticatorAmong({ others: [] })
     expect(await authenticatorAmong({ others: [authenticator] }).codeOf('')).toBe('UNAVAILABLE')
   })
 
-  it('is open, and asks nobody, in a cluster that never asked for credentials', async () => {
+  it('accepts everyone without asking other nodes if the cluster never required credentials', async () => {
     const { authenticator, asked, codeOf } = authenticatorAmong({ others: [undefined], hasKey: false })
     expect(await codeOf('')).toBe(ANYONE.name)
     expect(asked).toEqual([])
@@ -90,11 +93,11 @@ describe('a node that asks the others who its callers are', () => {
     expect(asked).toEqual(['node0', 'node1'])
     state.nowMs = 10_000
     expect(await codeOf('right')).toBe('ada')
-    // The node that knew the answer comes first.
+    // The node that answered last time is asked first.
     expect(asked).toEqual(['node0', 'node1', 'node1'])
   })
 
-  it('refuses a reply that names no caller', async () => {
+  it('refuses a reply with a malformed identity', async () => {
     const strange = { identify: () => ({ name: 'ada', roles: 'admin' }) as unknown as Identity }
     expect(await authenticatorAmong({ others: [strange] }).codeOf('right')).toBe('UNAVAILABLE')
   })

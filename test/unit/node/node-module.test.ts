@@ -10,7 +10,9 @@ const fail = (): never => {
   throw failure
 }
 
-/** Modules a, b and c, which record the calls of their hooks. `b` replaces hooks of the second. */
+/**
+ * Creates the modules a, b and c, which record the calls of their hooks. The parameter `b` overrides hooks of module b.
+ */
 function threeModules(b: (calls: string[]) => NodeModule = () => ({})) {
   const calls: string[] = []
   const warnings: unknown[] = []
@@ -27,7 +29,7 @@ function threeModules(b: (calls: string[]) => NodeModule = () => ({})) {
 }
 
 describe('the modules of a node', () => {
-  it('start in list order and close in reverse, within the turn if no hook returns a promise', () => {
+  it('start in list order and close in reverse order, synchronously if no hook returns a promise', () => {
     const { modules, taken } = threeModules()
     void modules.start()
     expect(taken()).toBe('start a, start b, start c')

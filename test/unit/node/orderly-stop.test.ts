@@ -3,7 +3,7 @@ import { sleep } from '../../../src/kernel/sleep.ts'
 import { stopGracefully } from '../../../src/node/orderly-stop.ts'
 import { VirtualTime } from '../../../src/testing/virtual-time.ts'
 
-/** @returns when the node said goodbye, in milliseconds after it was told to stop */
+/** @returns the time at which the node left the cluster, in milliseconds after the stop began */
 async function leftAfter(settledMs: number, limitMs?: number, comparedMs = 0): Promise<number> {
   const time = new VirtualTime()
   const begunMs = time.monotonicMs()
@@ -23,24 +23,24 @@ async function leftAfter(settledMs: number, limitMs?: number, comparedMs = 0): P
 }
 
 describe('an orderly stop', () => {
-  it('says goodbye at once when nothing is under way', async () => {
+  it('leaves the cluster at once when no request is pending', async () => {
     expect(await leftAfter(0)).toBe(0)
   })
 
-  it('says goodbye once what was begun is answered', async () => {
+  it('leaves the cluster once all pending requests are answered', async () => {
     expect(await leftAfter(95)).toBe(100)
   })
 
-  it('waits no longer than a second, for all clients wait meanwhile', async () => {
+  it('waits at most one second for pending requests, because all clients are blocked meanwhile', async () => {
     expect(await leftAfter(30_000)).toBe(1000)
     expect(await leftAfter(30_000, 5000)).toBe(1000)
   })
 
-  it('waits no longer than it is told', async () => {
+  it('waits no longer than the given time limit', async () => {
     expect(await leftAfter(30_000, 200)).toBe(200)
   })
 
-  it('counts the comparison of the replicas towards that limit', async () => {
+  it('counts the final comparison of the replicas towards the time limit', async () => {
     expect(await leftAfter(30_000, 200, 150)).toBe(200)
     expect(await leftAfter(30_000, 200, 2000)).toBe(200)
     expect(await leftAfter(30_000, 5000, 2000)).toBe(3000)

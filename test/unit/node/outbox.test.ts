@@ -1,9 +1,11 @@
-/** The bounds of the replies that wait for readers of Subscribe and Watch. */
+/** Tests the memory limits for replies that are queued for slow readers of the Subscribe and Watch streams. */
 
 import { expect, it } from 'vitest'
 import { Outbox, type WaitingBytes } from '../../../src/node/gateway/outbox.ts'
 
-/** The outbox of a reader that never reads, and how many replies of 16 KiB it has taken. */
+/**
+ * Fills the outbox of a reader that never reads. Returns the outbox and the number of 16 KiB replies that it accepted.
+ */
 function filled(shared: WaitingBytes): { outbox: Outbox; taken: number } {
   const outbox = new Outbox(() => {}, shared)
   outbox.start({ started: {} })
@@ -12,7 +14,7 @@ function filled(shared: WaitingBytes): { outbox: Outbox; taken: number } {
   return { outbox, taken }
 }
 
-it('slow readers hold 1 MiB each and 16 MiB together, leave a reserve to others, and free all when they go', async () => {
+it('slow readers hold 1 MiB each and 16 MiB in total, leave a reserve for others, and free it all on close', async () => {
   const shared = { bytes: 0 }
   const readers = Array.from({ length: 40 }, () => filled(shared))
   expect(readers.map(({ taken }) => taken)).toEqual([...Array(16).fill(64), ...Array(24).fill(2)])

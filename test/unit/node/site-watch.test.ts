@@ -1,4 +1,4 @@
-/** What arrives from other sites becomes metrics, events and the figures of alerts. */
+/** Tests how the state of the links to other sites is turned into metrics, events and alert measurements. */
 
 import { expect, it } from 'vitest'
 import { silentLog } from '../../../src/kernel/log.ts'
@@ -25,7 +25,7 @@ const arriving = (...links: SiteLink[]): NodeLinks => ({ links, deliveries: [], 
 function watched() {
   const kinds: string[] = []
   const messages: string[] = []
-  // Only `raise` is called.
+  // The fake observer needs only `raise`, because `SiteWatch` calls no other method.
   const raise = (kind: string, { message }: { message: string }): void => {
     kinds.push(kind)
     messages.push(message)
@@ -34,7 +34,7 @@ function watched() {
   return { watch: new SiteWatch({ log: silentLog, observer }), kinds, messages }
 }
 
-it('the metrics of all nodes give the highest lag and the sums of the counts', () => {
+it('merging the metrics of all nodes gives the highest lag and the sums of the counts', () => {
   const nodes = [
     { ...QUIET, lagMs: 2500, imported: 5, gaps: 1 },
     { ...QUIET, imported: 2, conflicts: 3, dropped: 4 },
@@ -48,7 +48,7 @@ it('the metrics of all nodes give the highest lag and the sums of the counts', (
   ])
 })
 
-it('a lag is reported when it begins and ends, and a count when it rises', () => {
+it('an event is raised when a lag begins or ends, and when the gap, conflict or drop count rises', () => {
   const { watch, kinds } = watched()
   const counted = { ...QUIET, gaps: 1, conflicts: 1, dropped: 1 }
   for (const link of [QUIET, { ...QUIET, lagMs: 11_000 }, { ...QUIET, lagMs: 13_000 }, counted, counted])
@@ -56,7 +56,7 @@ it('a lag is reported when it begins and ends, and a count when it rises', () =>
   expect(kinds).toEqual(['site.lagging', 'site.recovered', 'site.gap', 'site.conflict', 'site.dropped'])
 })
 
-it('a receiver that stays away is reported once, and so is each emptying, with its cause', () => {
+it('a site that stops receiving is reported once, and each emptying of a region is reported with its cause', () => {
   const { watch, messages } = watched()
   for (const [waitedMs, partitions] of [
     [0, 2],
@@ -89,7 +89,7 @@ it('alerts see the present lag, and the counts of the last minute', () => {
       regions: [],
       sites: watch.recent,
     }
-    // These figures need nothing of the topology.
+    // An empty topology is enough, because the site metrics do not read it.
     return measurementOf(rule, [reading, reading], {} as Topology)
   }
   const link = { ...QUIET, lagMs: 12_000, gaps: 1, conflicts: 2, dropped: 3 }

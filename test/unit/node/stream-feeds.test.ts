@@ -4,7 +4,10 @@ import { CacheError, type ErrorCode } from '../../../src/kernel/errors.ts'
 import { Outbox } from '../../../src/node/gateway/outbox.ts'
 import { FEEDS, type FeedPorts } from '../../../src/node/gateway/stream-feeds.ts'
 
-/** Feeds from a client whose watches fail with these codes, or else end at once, as in a pause. */
+/**
+ * Runs a watch feed on a fake client. Each successive watch fails with the next code in `outcomes`, or ends at once for
+ * `pause`.
+ */
 async function feed(outcomes: (ErrorCode | 'pause')[]): Promise<{ code: unknown; cursors: unknown[] }> {
   const cursors: unknown[] = []
   const watch = async (_: unknown, { from }: { from?: string }): Promise<object> => {
@@ -13,7 +16,7 @@ async function feed(outcomes: (ErrorCode | 'pause')[]): Promise<{ code: unknown;
     return Object.assign([], { cursor: 'paused' })
   }
   const ports: FeedPorts = {
-    // The feed of a watch uses no other method.
+    // The fake client needs only `watch`, because the feed calls no other method.
     client: { watch } as unknown as FeedPorts['client'],
     outbox: new Outbox((_, sent) => sent(), { bytes: 0 }),
     options: {},
@@ -26,7 +29,7 @@ async function feed(outcomes: (ErrorCode | 'pause')[]): Promise<{ code: unknown;
   return { code: await FEEDS.watch(request, ports).catch((error: CacheError) => error.code), cursors }
 }
 
-it('a paused watch waits for a failover, and ends with an error that does not pass', async () => {
+it('a paused watch retries from its cursor after transient errors, and ends on a permanent error', async () => {
   expect(await feed(['pause', 'TIMEOUT', 'UNAVAILABLE', 'PERMISSION_DENIED'])).toEqual({
     code: 'PERMISSION_DENIED',
     cursors: [undefined, 'paused', 'paused', 'paused'],

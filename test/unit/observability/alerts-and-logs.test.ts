@@ -11,7 +11,7 @@ import { VirtualTime } from '../../../src/testing/virtual-time.ts'
 import { ALERT_METRICS } from '../../../src/topology/alerts.ts'
 import type { Topology } from '../../../src/topology/topology.ts'
 
-it('each default alert fires for its trouble, and none for a healthy cluster', () => {
+it('each default alert fires when its threshold is crossed, and none fires for a healthy cluster', () => {
   const { rules } = resolveClusterConfig({ nodes: [{ id: 'a', address: '127.0.0.1:7401' }] }).alerts
   const firing = (reading: Omit<Reading, 'nodeId'>, state: string): string[] => {
     const topology = { nodes: [{ nodeId: 'b', state }] } as unknown as Topology
@@ -41,7 +41,7 @@ it('each default alert fires for its trouble, and none for a healthy cluster', (
   expect(firing(troubled, 'failed')).toEqual(ALERT_METRICS.toSorted())
 })
 
-it('an alert ignores a spike, and fires once for a figure that hovers at its threshold', () => {
+it('an alert ignores a spike, and fires once for a value that hovers around its threshold', () => {
   const rule = {
     name: 'memory',
     metric: 'memory',
@@ -65,7 +65,7 @@ it('an alert ignores a spike, and fires once for a figure that hovers at its thr
   ])
 })
 
-it('a webhook that hangs costs a bounded number of attempts and notices, and its secret stays out of events', async () => {
+it('a hanging webhook has limited attempts and queued notices, and its secret never appears in events', async () => {
   const time = new VirtualTime()
   const observer = new NodeObserver('node1', time)
   const posted: object[] = []
@@ -91,7 +91,7 @@ it('a webhook that hangs costs a bounded number of attempts and notices, and its
   webhook.close()
 })
 
-it('one cause makes one log line, however many partitions it concerns', async () => {
+it('the same warning for many partitions is folded into one log line', async () => {
   const time = new VirtualTime()
   const lines: unknown[] = []
   const log = new FoldedLog({ ...silentLog, warn: (...line) => lines.push(line) }, time)

@@ -1,4 +1,4 @@
-/** Events of several nodes as one list, each once. */
+/** Tests merging the events of several nodes into one list without duplicates. */
 
 import { expect, it } from 'vitest'
 import { EventFeed } from '../../../src/observability/cluster/event-feed.ts'
@@ -20,7 +20,7 @@ function reply(
 
 const names = (events: readonly EventMessage[]) => events.map(({ nodeId, id }) => `${nodeId}/${id}`)
 
-it('puts the events of all nodes in order of time, and asks for what comes after them', () => {
+it('sorts the events of all nodes by time, and then requests only newer events', () => {
   const feed = new EventFeed({ withinMs: 600_000, kinds: ['job'] })
   expect(feed.requestFor('a')).toEqual({ afterId: 0, withinMs: 600_000, kinds: ['job'] })
   const first = feed.take([reply('b', 'x', [1, 50], [2, 20]), reply('a', 'x', [7, 30], [9, 50])])
@@ -31,16 +31,16 @@ it('puts the events of all nodes in order of time, and asks for what comes after
   expect(feed.requestFor('c').withinMs).toBe(600_000)
 })
 
-it('asks a process that started anew for all of its events', () => {
+it('requests all events again from a node that has restarted', () => {
   const feed = new EventFeed({ withinMs: 0, kinds: [] })
   feed.take([reply('a', 'old', [40, 1])])
-  // Those up to 40 are not in this answer.
+  // This reply lacks the new process's events up to id 40, so it is discarded.
   expect(feed.take([reply('a', 'new', [41, 9])])).toEqual([])
   expect(feed.requestFor('a').afterId).toBe(0)
   expect(names(feed.take([reply('a', 'new', [1, 5], [41, 9])]))).toEqual(['a/1', 'a/41'])
 })
 
-it('hands out each event once, also of an address of which nobody can tell whose it is', () => {
+it('returns each event once, even from an address whose node id is unknown', () => {
   const feed = new EventFeed({ withinMs: 0, kinds: [] })
   expect(feed.requestFor('').afterId).toBe(0)
   expect(names(feed.take([reply('a', 'x', [1, 5])]))).toEqual(['a/1'])
@@ -49,7 +49,7 @@ it('hands out each event once, also of an address of which nobody can tell whose
   expect(feed.take([reply('a', 'x', [1, 5], [2, 6])])).toEqual([])
 })
 
-it('merges figures family by family, each with its node', () => {
+it('merges metrics by family, and labels each sample with its node', () => {
   const family = (value: number) => [
     { name: 'f', type: 'gauge', help: 'F.', samples: [{ labels: { r: 'x' }, value }] },
   ]

@@ -1,4 +1,4 @@
-/** What is kept of what happened, and what counts as the same thing happening again. */
+/** Tests which events `EventLog` keeps, and which events it merges as repetitions. */
 
 import { describe, expect, it } from 'vitest'
 import { EVENTS_MAX, EventLog, isOfKind } from '../../../src/observability/event-log.ts'
@@ -12,7 +12,7 @@ const full = (mebibytes: number) => ({ message: `the disk has only ${mebibytes} 
 const said = (log: EventLog) => log.list().map(({ message, count }) => [message, count])
 
 describe('an event', () => {
-  it('says what happened, when, where and how bad that is', () => {
+  it('records its kind, message, time, node and severity', () => {
     const time = new VirtualTime()
     const log = logOn(time)
     log.raise('job.missed', { message: 'too late', subject: 'backup', details: { job: 'backup', times: 3 } })
@@ -32,7 +32,7 @@ describe('an event', () => {
     ])
   })
 
-  it('that repeats for the same reason is one, with its count and last time, whatever the figures in it', async () => {
+  it('that repeats with only different numbers is merged, with a count and the latest time', async () => {
     const time = new VirtualTime()
     const log = logOn(time)
     for (let i = 0; i < 5; i++) {
@@ -45,16 +45,16 @@ describe('an event', () => {
     expect((event?.lastMs ?? 0) - (event?.timeMs ?? 0)).toBe(4000)
   })
 
-  it('of another reason, subject or kind is another one', () => {
+  it('with a different reason, subject or kind is a separate event', () => {
     const log = logOn()
     log.raise('snapshot.failed', full(1))
     log.raise('snapshot.failed', { message: 'the disk hangs' })
     log.raise('job.failed', { message: 'failed on node1: no room', subject: 'a' })
     log.raise('job.failed', { message: 'failed on node1: no room', subject: 'b' })
-    // The number is part of a name.
+    // The digit in `node2` is part of a name, so this message counts as a different reason.
     log.raise('job.failed', { message: 'failed on node2: no room', subject: 'b' })
     log.raise('backup.failed', full(1))
-    // Two reasons in turn are no news either.
+    // Two reasons that alternate are still merged into their earlier events.
     log.raise('snapshot.failed', full(1))
     log.raise('snapshot.failed', { message: 'the disk hangs' })
     expect(log.list().map(({ kind, count }) => `${kind} ${count}`)).toEqual([
@@ -67,7 +67,7 @@ describe('an event', () => {
     ])
   })
 
-  it('is news again once what was wrong is over, for that subject', () => {
+  it('is recorded as new once the earlier problem of the same subject was resolved', () => {
     const log = logOn()
     const fail = (subject: string) => log.raise('job.failed', { message: 'no room', subject })
     fail('a')
@@ -82,7 +82,7 @@ describe('an event', () => {
     ])
   })
 
-  it('that is no trouble is reported each time', () => {
+  it('that does not indicate a problem is recorded each time', () => {
     const log = logOn()
     log.raise('snapshot.recovered', { message: 'again' })
     log.raise('snapshot.recovered', { message: 'again' })
@@ -93,8 +93,8 @@ describe('an event', () => {
   })
 })
 
-describe('the ring', () => {
-  it('keeps the newest, and a trouble that fell out of it is news again', () => {
+describe('the ring buffer of events', () => {
+  it('keeps the newest events, and records a problem as new once its earlier event was dropped', () => {
     const log = logOn()
     log.raise('snapshot.failed', full(1))
     for (let i = 0; i < EVENTS_MAX; i++) log.raise('job.failed', { message: 'no room', subject: `job ${i}` })
@@ -107,15 +107,15 @@ describe('the ring', () => {
     expect(log.list().at(-1)?.count).toBe(2)
   })
 
-  it('cuts long messages', () => {
+  it('truncates long messages', () => {
     const log = logOn()
     log.raise('job.failed', { message: 'x'.repeat(100_000) })
     expect(log.list()[0]?.message).toHaveLength(1000)
   })
 })
 
-describe('a question', () => {
-  it('is answered from an id on, since a time, and for kinds', async () => {
+describe('a query for events', () => {
+  it('filters by id, time and kind', async () => {
     const time = new VirtualTime()
     const log = logOn(time)
     log.raise('node.started', { message: 'began' })
@@ -126,7 +126,7 @@ describe('a question', () => {
     const ids = (query: Parameters<EventLog['list']>[0]) => log.list(query).map(({ id }) => id)
     expect(ids({ afterId: 1 })).toEqual([2, 3])
     expect(ids({ sinceMs })).toEqual([3])
-    // What happens again has happened since.
+    // An older event that has repeated after `sinceMs` is included.
     log.raise('snapshot.failed', full(1))
     expect(ids({ sinceMs })).toEqual([2, 3])
     expect(ids({ kinds: ['snapshot', 'node.started'] })).toEqual([1, 2])
@@ -139,7 +139,7 @@ describe('a question', () => {
     ['snapshot.failed', 'snapshot.', false],
     ['snapshot.failed', 'snap', false],
     ['snapshot.failed', 'snapshot.failed.x', false],
-  ])('%s is of the kind %s: %s', (kind, asked, is) => {
+  ])('matches the kind %s against the filter %s with the result %s', (kind, asked, is) => {
     expect(isOfKind(kind, asked)).toBe(is)
   })
 })

@@ -3,7 +3,9 @@ import { expect, it } from 'vitest'
 import type { Log } from '../../../src/kernel/log.ts'
 import { GuardedLog } from '../../../src/observability/guarded-log.ts'
 
-/** As an application may write one: methods that need their object. */
+/**
+ * A logger such as an application might write, whose methods depend on `this`. A test can make it fail through `fail`.
+ */
 class Broken implements Log {
   readonly said: unknown[][] = []
   fail: () => unknown = () => undefined
@@ -17,7 +19,7 @@ class Broken implements Log {
   }
 }
 
-it('passes lines on as they are', () => {
+it('forwards log lines unchanged', () => {
   const own = new Broken()
   const log = new GuardedLog(own, () => {})
   log.info('one')
@@ -25,7 +27,7 @@ it('passes lines on as they are', () => {
   expect(own.said).toEqual([['one'], ['two', { why: 'x' }]])
 })
 
-it('counts what the log throws or rejects with', async () => {
+it("counts the lines for which the application's logger throws or rejects", async () => {
   const own = new Broken()
   const counted: number[] = []
   const log = new GuardedLog(own, (lines) => counted.push(lines))

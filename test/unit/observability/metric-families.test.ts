@@ -1,11 +1,11 @@
-/** Counters and figures, as they are handed out, and the names that they may have. */
+/** Tests counters, the metric families that a node reports, and the naming rules for metrics. */
 
 import { describe, expect, it } from 'vitest'
 import { Counters, FamilyBuilder } from '../../../src/observability/metric-families.ts'
 import { METRICS } from '../../../src/observability/metrics.ts'
 
 describe('counters', () => {
-  it('count by their labels', () => {
+  it('count separately for each set of labels', () => {
     const counters = new Counters()
     counters.add('ringcache_snapshots_total', { result: 'done' })
     counters.add('ringcache_snapshots_total', { result: 'done' }, 2)
@@ -16,7 +16,7 @@ describe('counters', () => {
     ])
   })
 
-  it('are bounded: what is beyond is counted together', () => {
+  it('keep at most 200 label sets, and count the rest under "other"', () => {
     const counters = new Counters()
     for (let i = 0; i < 1000; i++) counters.add('ringcache_job_runs_missed_total', { kind: `kind ${i}` })
     const samples = counters.of('ringcache_job_runs_missed_total')
@@ -25,8 +25,8 @@ describe('counters', () => {
   })
 })
 
-describe('families', () => {
-  it('come in the order of the catalogue, only those that have samples', () => {
+describe('metric families', () => {
+  it('are listed in the order of the catalogue, and only if they have samples', () => {
     const builder = new FamilyBuilder()
     builder.set('ringcache_client_streams', 2)
     builder.set('ringcache_entries', 7)
@@ -36,7 +36,7 @@ describe('families', () => {
     ])
   })
 
-  it('of counters begin at 0 where it is known what will be counted', () => {
+  it('of counters start at 0 if their label values are known in advance', () => {
     const builder = new FamilyBuilder()
     const counters = new Counters()
     counters.add('ringcache_snapshots_total', { result: 'failed' })
@@ -60,7 +60,7 @@ describe('families', () => {
 })
 
 describe.each(Object.entries(METRICS))('%s', (name, { type, unit, help, labels }) => {
-  it('is named as Prometheus wants it', () => {
+  it('follows the naming conventions of Prometheus', () => {
     expect(name).toMatch(/^ringcache_[a-z_]+$/)
     expect(name.endsWith('_total')).toBe(type === 'counter')
     expect(name.endsWith('_seconds')).toBe(unit.startsWith('seconds'))

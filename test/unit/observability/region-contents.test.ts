@@ -9,7 +9,7 @@ const family = (name: string, counts: Readonly<Record<string, number>>): MetricF
   samples: Object.entries(counts).map(([region, value]) => ({ labels: { region }, value })),
 })
 
-it('the contents of a region are the sum over the nodes, each entry at its primary', () => {
+it('the entries and bytes of a region are summed over the nodes, which count only their primary entries', () => {
   const contents = regionContents([
     {
       nodeId: 'node1',

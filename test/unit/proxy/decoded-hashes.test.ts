@@ -14,7 +14,7 @@ it('a decoded hash is found only by the bytes from which it was decoded', () => 
   expect(hashes.find(HASH_CODEC, Buffer.of(1, 2))).toBe(hash)
 })
 
-it('the oldest decoded hashes are forgotten at the limit of their bytes', () => {
+it('the oldest decoded hashes are evicted at the byte limit', () => {
   const hashes = new DecodedHashes()
   const all = Array.from({ length: 100 }, (_, i) => Buffer.alloc(i))
   for (const stored of all.flatMap((one) => [one, one])) hashes.keep(HASH_CODEC, stored, hash)

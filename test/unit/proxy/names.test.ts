@@ -8,7 +8,7 @@ const piece = fc
   .constantFrom('*', '€', '😀', '\ufeff', '\u{10fe2a}', '\u{10feff}', '\u{10ff00}')
   .map(binaryOf)
 
-it('any bytes become a valid key or channel, and come back', () => {
+it('any bytes convert to a valid key or channel name and back', () => {
   fc.assert(
     fc.property(fc.string({ unit: fc.oneof(byte, piece, fc.constant('\xed\xa0\x80')) }), (name) => {
       for (const text of [keyOf(name), channelOf(name)])
@@ -19,6 +19,6 @@ it('any bytes become a valid key or channel, and come back', () => {
   )
 })
 
-it('text stays as it is', () => {
+it('valid UTF-8 text is used as the key unchanged', () => {
   expect(keyOf(binaryOf('é:€*😀'))).toBe('é:€*😀')
 })

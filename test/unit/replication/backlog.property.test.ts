@@ -15,7 +15,7 @@ interface Model {
 const PARTITIONS = 5
 const CHUNK_BYTES = 1024 * 1024
 
-/** A backlog beside a plain list of the same records. */
+/** Pairs a `Backlog` with a plain list of the same records, which serves as the reference model. */
 class Pair {
   readonly records: Model[] = []
   first = 0
@@ -31,7 +31,7 @@ class Pair {
     this.backlog = new Backlog(
       bytesMax,
       (record) => {
-        // Dropped oldest first, while it can still be read.
+        // Records must be dropped oldest first, and must still be readable during this callback.
         assert.equal(record, this.first)
         this.expectRecord(record)
         this.first++
@@ -84,7 +84,7 @@ class Pair {
     assert.equal(Buffer.compare(w.toBytes(), model.effect), 0)
   }
 
-  /** All that is to hold between calls. */
+  /** Asserts all invariants that must hold between calls. */
   check(bytesMax: number, recordsMax: number): void {
     const { backlog, records } = this
     expect([backlog.first, backlog.end]).toEqual([this.first, records.length])
@@ -94,7 +94,8 @@ class Pair {
     for (let record = records.length - 1; record >= backlog.first; record--) {
       const model = records[record] as Model
       bytes += model.effect.length + model.pinnedBytes
-      // Each leads to its partition's next: so those kept are the newest of its log, without a gap.
+      // Each record must link to the next record of its partition. The kept records are then the end of each
+      // partition's log, without gaps.
       if (backlog.next(record) !== (chains.get(model.partition) ?? NO_RECORD)) astray++
       chains.set(model.partition, record)
     }
@@ -118,7 +119,7 @@ describe('a backlog', () => {
     [4, 3 * CHUNK_BYTES, 100_000],
     [5, 50_000, 1],
   ])(
-    'seed %i, %i bytes, %i records: keeps the newest of each log without a gap, within its bounds',
+    'keeps the newest records of each partition without gaps (seed %i, at most %i bytes and %i records)',
     (seed, bytesMax, recordsMax) => {
       const random = new SeededRandom(seed)
       const pair = new Pair(bytesMax, recordsMax)
@@ -139,7 +140,7 @@ describe('a backlog', () => {
         if (i % 20 === 0 && pair.backlog.first < pair.backlog.end)
           pair.expectRecord(integerBetween(random, pair.backlog.first, pair.backlog.end - 1))
       }
-      // Chunks are used again: no more memory than the records need, and a few to spare.
+      // Chunks are reused, so the memory stays at what the records need plus a few spare chunks.
       expect(pair.accountedBytes).toBeLessThan(3 * bytesMax + 8 * CHUNK_BYTES)
       pair.backlog.close()
       expect(pair.accountedBytes).toBe(0)
@@ -148,7 +149,7 @@ describe('a backlog', () => {
     },
   )
 
-  it('takes a record larger than itself, alone', () => {
+  it('accepts a record above its byte limit as its only record', () => {
     const pair = new Pair(1000, 100)
     pair.append(0, new Uint8Array(10), 0)
     pair.append(1, new Uint8Array(5000), 0)
@@ -161,7 +162,7 @@ describe('a backlog', () => {
     expect(pair.accountedBytes).toBe(0)
   })
 
-  it('goes on after it was emptied', () => {
+  it('keeps working when each new record displaces all earlier records', () => {
     const pair = new Pair(100, 100)
     for (let i = 0; i < 50; i++) {
       pair.append(i % 2, new Uint8Array(90).fill(i), 0)

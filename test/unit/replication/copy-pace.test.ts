@@ -1,4 +1,4 @@
-/** How much of the event loop copies take while clients are served. */
+/** Tests how much event-loop time the copying of partitions may take while clients are served. */
 
 import { expect, it } from 'vitest'
 import { CopyPace } from '../../../src/replication/catch-up/copy-pace.ts'
@@ -9,7 +9,7 @@ const SLICE_MS = 2
 class Copying {
   readonly time = new VirtualTime()
   readonly pace: CopyPace
-  /** Added to the clock: timers fire this much late from then on. */
+  /** An offset that is added to the clock. Increasing it makes the pending timer appear to fire late. */
   skewMs = 0
   waits = 0
   slices = 0
@@ -29,7 +29,7 @@ class Copying {
     this.#slice()
   }
 
-  /** @returns the share of the time that slices took */
+  /** @returns the share of the time that was spent on copying */
   async run(forMs: number): Promise<number> {
     const before = this.slices
     await this.time.advance(forMs)
@@ -48,7 +48,7 @@ class Copying {
   }
 }
 
-it('starts with a small share, and takes more while nothing is late, up to a limit', async () => {
+it('starts with a small share of the time, and raises it up to a limit while no timer is late', async () => {
   const copying = new Copying()
   expect(await copying.run(500)).toBeLessThan(0.1)
   await copying.run(10_000)
@@ -57,7 +57,7 @@ it('starts with a small share, and takes more while nothing is late, up to a lim
   expect(share).toBeLessThan(0.45)
 })
 
-it('takes less at once when its timer fires late, and little while that goes on', async () => {
+it('halves its share at once when its timer fires late, and keeps it low while timers stay late', async () => {
   const copying = new Copying()
   await copying.run(20_000)
   const { share } = copying.pace
@@ -72,7 +72,7 @@ it('takes less at once when its timer fires late, and little while that goes on'
   expect(await copying.run(100)).toBeLessThan(0.05)
 })
 
-it('takes less when requests had to wait for another turn', async () => {
+it('lowers its share when requests had to wait for another event-loop turn', async () => {
   const copying = new Copying()
   await copying.run(20_000)
   const { share } = copying.pace
@@ -81,7 +81,7 @@ it('takes less when requests had to wait for another turn', async () => {
   expect(copying.pace.share).toBeLessThan(0.6 * share)
 })
 
-it('lets a partition begin every 50 ms, and every 200 ms on a busy event loop', async () => {
+it('lets a new partition copy begin every 50 ms, or every 200 ms on a busy event loop', async () => {
   const copying = new Copying()
   copying.pace.onCopyBegun()
   await copying.run(195)
@@ -96,7 +96,7 @@ it('lets a partition begin every 50 ms, and every 200 ms on a busy event loop', 
   expect(copying.pace.mayBegin).toBe(true)
 })
 
-it('does nothing any more once closed', async () => {
+it('schedules no more copying once it is closed', async () => {
   const copying = new Copying()
   copying.stop()
   expect(copying.pace.isResting).toBe(true)

@@ -1,4 +1,7 @@
-/** The scheduled backup: named by its time, gone on with by its next owner, and followed by what retention removes. */
+/**
+ * Tests the scheduled backup job. A backup is named after its scheduled time, so that the next node to own the job can
+ * resume it. Afterwards, the retention rules remove old backups.
+ */
 
 import { describe, expect, it } from 'vitest'
 import type { BackupManifest } from '../../../../src/backup/backup-manifest.ts'
@@ -40,8 +43,8 @@ function run(backups: Backups, spec: object, more: Partial<JobContext> = {}): Pr
   })
 }
 
-describe('the backup of a schedule', () => {
-  it('has a name that follows from its time, so that another owner goes on with it', async () => {
+describe('a scheduled backup', () => {
+  it('is named after its scheduled time, so that another node can resume it', async () => {
     const backups = new Recorded()
     expect(await run(backups, { keep: 3, retentionMs: 5000 })).toBe(
       'backup-20261120T000000Z: 70 entries; removed backup-20261113T000000Z',
@@ -52,7 +55,7 @@ describe('the backup of a schedule', () => {
     ])
   })
 
-  it('removes nothing without a rule, when it failed, and when the run is somebody else’s by then', async () => {
+  it('prunes nothing without a retention rule, after a failure, or once another node owns the run', async () => {
     const backups = new Recorded()
     await run(backups, {})
     expect(backups.calls).toHaveLength(1)
@@ -67,7 +70,7 @@ describe('the backup of a schedule', () => {
     expect(backups.calls.filter(([what]) => what === 'prune')).toEqual([])
   })
 
-  it('only tells what it would do in a dry run', async () => {
+  it('only reports what it would do in a dry run', async () => {
     const backups = new Recorded()
     const said = await run(backups, { keep: 3, retentionMs: 7 * 86_400_000 }, { isDryRun: true })
     expect(said).toBe(
@@ -76,7 +79,7 @@ describe('the backup of a schedule', () => {
     expect(backups.calls).toEqual([])
   })
 
-  it('refuses rules that are none', async () => {
+  it('refuses invalid retention rules', async () => {
     await expect(run(new Recorded(), { keep: 0 })).rejects.toThrow('keep and retention')
   })
 })

@@ -1,4 +1,4 @@
-/** Which node tells operators how a run ended, and that each end is reported once. */
+/** Tests which node reports the result of a job run to operators, and that each result is reported once. */
 
 import { beforeEach, describe, expect, it } from 'vitest'
 import type { Incarnation, NodeId } from '../../../../src/kernel/ids.ts'
@@ -50,14 +50,14 @@ class Node {
   }
 }
 
-describe('the end of a run', () => {
+describe('the result of a job run', () => {
   let nodes: Node[] = []
   let record: JobsRecord | undefined
   beforeEach(() => {
     nodes = ['a', 'b', 'c'].map((nodeId) => new Node(nodeId))
     record = NOTHING
   })
-  /** All nodes come to know this history. */
+  /** Makes all nodes adopt a topology with this job history. */
   const learn = (history: readonly EndedRun[], { driver = 'b', down = [] as string[] } = {}): void => {
     const after = { ...NOTHING, history }
     for (const node of nodes) node.adopted(record, after, driver, down)
@@ -77,13 +77,13 @@ describe('the end of a run', () => {
     })
   })
 
-  it('is reported by the driver when that node is gone', () => {
+  it('is reported by the node that schedules jobs if the node that ran the job is down', () => {
     nodes.shift()
     learn([ended()], { driver: 'c', down: ['a'] })
     expect(reported()).toEqual([[], ['job.failed 1']])
   })
 
-  it('that fails time and again is one event, until a run is done, wherever that was', () => {
+  it('is merged into one event for repeated failures, until a run succeeds on any node', () => {
     learn([1, 2, 3].map((atMs) => ended({ atMs })))
     expect(reported()).toEqual([['job.failed 3'], [], []])
     learn([ended({ atMs: 4, outcome: 'done', nodeId: 'c' })])
@@ -92,17 +92,17 @@ describe('the end of a run', () => {
     expect(nodes[0]?.runs('failed')).toBe(4)
   })
 
-  it('that was cancelled is counted only, and a dry run is nothing', () => {
+  it('is only counted if the run was cancelled, and ignored for a dry run', () => {
     learn([ended({ outcome: 'cancelled' }), ended({ atMs: 7, isDryRun: true })])
     expect(reported()).toEqual([[], [], []])
     expect(nodes[0]?.runs('cancelled')).toBe(1)
     expect(nodes[0]?.runs('failed')).toBe(0)
   })
 
-  it('that never began is reported by the driver, and counted by each time that was missed', () => {
+  it('is reported by the scheduling node if the run was missed, and each missed time is counted', () => {
     const missed = { outcome: 'missed', nodeId: '', result: 'too late' } as const
     learn([ended({ ...missed, count: 2 })])
-    // More times of one row.
+    // The same history entry now covers five missed times instead of two.
     learn([ended({ ...missed, count: 5, endedMs: 9000 })])
     expect(reported()).toEqual([[], ['job.missed 2'], []])
     const [sample] = nodes[1]?.observer.counters.of('ringcache_job_runs_missed_total') ?? []
@@ -110,7 +110,7 @@ describe('the end of a run', () => {
     expect(nodes[1]?.observer.events.list()[0]?.details).toMatchObject({ times: 5, toMs: 9000 })
   })
 
-  it('before this process knew of jobs is the past', () => {
+  it('is not reported if the run ended before this process first saw the job history', () => {
     record = undefined
     learn([ended()])
     expect(reported()).toEqual([[], [], []])

@@ -1,4 +1,4 @@
-/** When nodes write their snapshots. */
+/** Tests the times at which nodes write their periodic snapshots. */
 
 import fc from 'fast-check'
 import { expect, it } from 'vitest'
@@ -10,7 +10,7 @@ const turn = fc.record({
   nodeCount: fc.integer({ min: 1, max: 64 }),
 })
 
-it('gives each node one moment in an interval, a part of it away from that of every other', () => {
+it('gives each node one time slot per interval, evenly spaced from the slots of the other nodes', () => {
   fc.assert(
     fc.property(turn, ({ intervalMs, wallMs, nodeCount }) => {
       const moments = Array.from({ length: nodeCount }, (_, nodeIndex) => {
@@ -27,7 +27,7 @@ it('gives each node one moment in an interval, a part of it away from that of ev
   )
 })
 
-it('comes once an interval, also when the timer fires a little early or late', () => {
+it('schedules one snapshot per interval, even if the timer fires a little early or late', () => {
   fc.assert(
     fc.property(turn, fc.integer({ min: -400, max: 400 }), (at, offMs) => {
       const { intervalMs, wallMs } = at
@@ -39,6 +39,6 @@ it('comes once an interval, also when the timer fires a little early or late', (
   )
 })
 
-it('knows a slot for a node that has no place yet', () => {
+it('gives a time slot to a node that is not in the topology yet', () => {
   expect(untilSlotMs({ intervalMs: 10_000, wallMs: 1000, nodeIndex: -1, nodeCount: 0 })).toBe(9000)
 })
