@@ -1,6 +1,6 @@
 /**
- * The services of a node besides Exchange: unary calls and their streams, administration, and server reflection for tools such as
- * grpcurl.
+ * The gRPC services of a node other than Exchange: the unary cache calls, the Subscribe and Watch streams,
+ * administration, and server reflection for tools such as grpcurl.
  */
 
 import type { EventEmitter } from 'node:events'
@@ -34,7 +34,7 @@ export function ordinaryServices(
       path: '/ringcache.v1.Cache/',
       isUsual: true,
       load: async () => {
-        // GrpcServer itself serves Exchange.
+        // Leave out Exchange, which `GrpcServer` serves itself.
         const { Exchange: _, ...definition } = (await protos()).cache
         const methods = { ...cacheMethods(cache, ports), ...streamMethods(streams, ports) }
         return (server) => server.addService(definition, methods)
@@ -68,7 +68,7 @@ const reflection = (protos: () => Promise<Protos>, ports: CallPorts): LateServic
       protos(),
     ])
     const service = new ReflectionService({ ...onceEach(all), ...onceEach(loadSync(protoPath)) })
-    // The service calls only `addService`, which the wrapper has.
+    // The cast is safe, because the reflection service calls only `addService`, which the wrapper provides.
     return (server) => service.addToServer(forCallers(server, ports) as never)
   },
 })
@@ -76,7 +76,7 @@ const reflection = (protos: () => Promise<Protos>, ports: CallPorts): LateServic
 type Implementation = Parameters<Parameters<GrpcService>[0]['addService']>[1]
 type Handler = (call: CalledBy & EventEmitter, ...rest: unknown[]) => void
 
-/** The same server, which asks the callers of new services who they are. */
+/** Wraps a server so that every service added through the wrapper authenticates its callers first. */
 function forCallers(server: Parameters<GrpcService>[0], ports: CallPorts): Parameters<GrpcService>[0] {
   return {
     addService: (definition, implementation) => {
@@ -84,19 +84,23 @@ function forCallers(server: Parameters<GrpcService>[0], ports: CallPorts): Param
         method,
         (call, ...rest) => {
           callerOf(call, 'client.called', ports).then(
-            // Every kind of handler takes the call first, and gets its arguments unchanged.
+            // The cast is safe, because every kind of handler takes the call as its first argument, and the other
+            // arguments are passed on unchanged.
             () => (handle as unknown as Handler)(call, ...rest),
             (error: unknown) => call.emit('error', statusOf(toCacheError(error))),
           )
         },
       ])
-      // The methods and their arguments are those of `implementation`.
+      // The cast is safe, because the wrappers have the same names and arguments as the methods of `implementation`.
       server.addService(definition, Object.fromEntries(asking) as unknown as Implementation)
     },
   }
 }
 
-/** Every definition lists all files, and ReflectionService reads the files of all definitions. One has them all. */
+/**
+ * Reduces a package to a single definition, so that `ReflectionService` reads each proto file only once. The service
+ * reads the files of every definition, and each definition lists all files.
+ */
 function onceEach(protos: PackageDefinition): PackageDefinition {
   return Object.fromEntries(
     Object.entries(protos)

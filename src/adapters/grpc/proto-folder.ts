@@ -4,10 +4,14 @@ import { existsSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
 import { CacheError } from '../../kernel/errors.ts'
 
-/** The folder is next to src and dist, and part of the package. */
+/** The `proto` folder, which is shipped in the package next to `src` and `dist`. */
 const FOLDER = fileURLToPath(new URL('../../../proto', import.meta.url))
 
-/** @throws CacheError CONFIGURATION when it is missing, as beside an application that was bundled with ringcache */
+/**
+ * Returns the path of the `proto` folder.
+ * @throws CacheError CONFIGURATION if the folder is missing, for example because ringcache was bundled into an
+ * application
+ */
 export function protoFolder(): string {
   if (existsSync(FOLDER)) return FOLDER
   throw new CacheError(

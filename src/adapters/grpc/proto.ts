@@ -1,20 +1,28 @@
-/** Loads the project's .proto files. This takes a tenth of a second, with the packages that it needs. */
+/**
+ * Loads the project's .proto files. Loading takes a tenth of a second, including the import of the required packages.
+ */
 
 import { loadSync, type PackageDefinition, type ServiceDefinition } from '@grpc/proto-loader'
 import { protoFolder } from './proto-folder.ts'
 
-/** Messages are plain objects: fields in camel case, enums by name, unset members of a `oneof` omitted. */
+/**
+ * Loader options that decode messages as plain objects: field names are in camel case, enum values are names, and unset
+ * members of a `oneof` are omitted.
+ */
 const PLAIN = { longs: Number, enums: String, defaults: true }
 
 /**
- * Each `oneof` has a field that names the member which is set.
- * @throws CacheError CONFIGURATION when the files are missing
+ * Loads the Cache and Admin services. Each decoded `oneof` gets an extra field that names the member which is set.
+ * @throws CacheError CONFIGURATION if the files are missing
  */
 export function loadProtos(): PackageDefinition {
   return loadSync(['cache.proto', 'admin.proto'], { ...PLAIN, includeDirs: [protoFolder()], oneofs: true })
 }
 
-/** For clients. An optional field counts as a `oneof`, so with `loadProtos` their answers would have fields such as `_sites`. */
+/**
+ * Loads the Admin service for clients, without the option `oneofs`. An optional field counts as a `oneof`, so with
+ * `loadProtos` the replies would have extra fields such as `_sites`.
+ */
 export function loadAdminService(): ServiceDefinition {
   return adminServiceOf(loadSync('admin.proto', { ...PLAIN, includeDirs: [protoFolder()] }))
 }

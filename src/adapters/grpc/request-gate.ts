@@ -1,6 +1,6 @@
 /**
- * Holds a large unary request back until the node has memory for it. grpc-js would collect every request at once. While a
- * request waits, HTTP/2's flow control stops its sender.
+ * Holds a large unary request back until the node has memory for it, because grpc-js would buffer every request
+ * immediately. While a request waits, HTTP/2 flow control stops its sender.
  */
 
 import type { ServerHttp2Stream } from 'node:http2'
@@ -10,9 +10,15 @@ import { type TransferBudget, UNBUDGETED_BYTES_MAX } from '../../kernel/transfer
 import { noteAllocated } from '../system/allocated-bytes.ts'
 import { bigEndianAt, PREFIX_BYTES } from './message-framing.ts'
 
-/** The most that arrives on a stream which nobody reads: its window, and the buffer of Node.js. */
+/**
+ * The maximum number of bytes that can arrive on an unread stream: the flow-control window plus the stream buffer of
+ * Node.js.
+ */
 const UNREAD_BYTES_MAX = 128 * 1024
-/** A caller that stops sending or reading must not keep its budget. This is longer than any wait for that budget. */
+/**
+ * The idle time after which a stream is destroyed, so that a caller that stops sending or reading does not keep its
+ * memory budget. The time is longer than any wait for that budget.
+ */
 const STALL_MS = 45_000
 
 /** Resolves when grpc-js may read the stream. @throws CacheError as `TransferBudget.take` */
@@ -23,13 +29,13 @@ export async function admitRequest(
   refused: (refusal: Refusal) => void,
 ): Promise<void> {
   stream.on('timeout', () => {
-    // A call that the node itself is still working on has its own deadline.
+    // Destroy the stream only if the caller has stalled. A call that the node is still working on has its own deadline.
     if (!stream.readableEnded || stream.writableLength > 0) stream.destroy()
   })
   stream.setTimeout(STALL_MS)
   const bytes = await announcedBytes(stream)
   noteAllocated(bytes)
-  // grpc-js refuses a message that is too large without reading it.
+  // Report an oversized request, but reserve no memory, because grpc-js refuses such a message without reading it.
   if (bytes > messageBytesMax) {
     const message = `the request has ${bytes} bytes; at most ${messageBytesMax} are allowed: split it, or raise limits.value`
     return refused({ code: 'VALUE_TOO_LARGE', message })

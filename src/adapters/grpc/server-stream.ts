@@ -10,7 +10,7 @@ import { ExchangeStream } from './exchange-stream.ts'
 export interface ServerStreamEvents {
   /** Enlarges the flow-control window. */
   widen(kind: WideStream): void
-  /** The peer has sent a frame that is too large or malformed. */
+  /** Called when the peer has sent a frame that is too large or malformed. */
   rejected?(error: CacheError): void
   closed(): void
 }

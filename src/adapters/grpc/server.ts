@@ -1,11 +1,12 @@
 /**
- * A node's gRPC server: the Exchange streams, and the ordinary services added to it.
+ * A node's gRPC server, which serves the Exchange streams and any ordinary gRPC services that are added.
  *
- * It owns its TCP listener, to report a port in use clearly, and to count and close connections. Bounds: connections,
- * Exchange streams in total and per connection, and HTTP/2 streams per connection. An excess stream receives an ERROR
- * frame with OVERLOADED and is ended.
+ * The server owns its TCP listener, so that it can report an occupied port clearly, and can count and close
+ * connections. The server limits connections, Exchange streams in total and per connection, and HTTP/2 streams per
+ * connection. A stream over the limit receives an ERROR frame with OVERLOADED and is ended.
  *
- * A connection that opens as ringcache's own diallers do takes the direct path (direct/opening.ts). grpc-js gets all others.
+ * A connection that begins with ringcache's own handshake takes the direct path (direct/opening.ts). All other
+ * connections go to grpc-js.
  */
 
 import type { Http2Session, IncomingHttpHeaders, ServerHttp2Stream } from 'node:http2'
@@ -32,40 +33,49 @@ import { PINGS_HEADER } from './stream-pings.ts'
 
 export interface GrpcServerOptions extends AdmissionOptions {
   readonly accept: Accept
-  /** Is told of the connections, streams and requests that the server refuses. */
+  /** Called for each connection, stream or request that the server refuses. */
   readonly refused?: ReportRefusal
   /** Largest message of the ordinary services, in bytes. Exchange frames have their own limit. Default 32 MiB. */
   readonly messageBytesMax?: number
   /** Limits the memory of unary requests. Default: no limit. */
   readonly transfers?: TransferBudget | undefined
-  /** Ordinary services: unary calls, health, reflection. */
+  /** The services that run on grpc-js: unary calls, health checks and reflection. */
   readonly services?: readonly LateService[]
-  /** Default: nothing is encrypted. */
+  /** The TLS settings of the port. By default, connections are not encrypted. */
   readonly tls?: TlsPortOptions
-  /** Whether to accept the direct path. Default: as RINGCACHE_DIRECT says. */
+  /**
+   * Whether to accept connections on the direct path (direct/). The default comes from the environment variable
+   * RINGCACHE_DIRECT.
+   */
   readonly isDirect?: boolean
 }
 
 /** Adds an ordinary service to the server. */
 export type GrpcService = (server: Pick<Server, 'addService'>) => void
 
-/** An ordinary service. Loading the usual ones holds up the event loop for so long that a serving node could be replaced. */
+/**
+ * A gRPC service that is loaded asynchronously. Commonly used services are loaded before the server listens, because
+ * loading them blocks the event loop for so long that the cluster could replace a serving node as unresponsive.
+ */
 export interface LateService {
-  /** Whether to load it before the server listens. Otherwise its first call does. */
+  /** Whether to load the service before the server listens. Otherwise the service is loaded on its first call. */
   readonly isUsual: boolean
-  /** Start of the paths of its methods. */
+  /** The common prefix of the paths of the service's methods. */
   readonly path: string
-  /** Called again by the next call after it failed. */
+  /** Loads the service. If loading fails, the next gRPC call to the service tries again. */
   load(): Promise<GrpcService>
 }
 
 const MIB = 1024 * 1024
-/** The calls of the cache that can carry values. The others last long, and would keep their budget for that time. */
+/**
+ * Matches the Cache calls whose requests count towards the memory budget, because they can carry values. Watch,
+ * Subscribe and AcquireLock are excluded, because these calls last long and would hold their budget the whole time.
+ */
 const UNARY_PATH = /^\/ringcache\.v1\.Cache\/(?!Watch$|Subscribe$|AcquireLock$)/
 const SESSION_MIB_MIN = 32
 /** A refused connection is cut after this time if the client does not close it. */
 const REFUSED_MS = 1000
-/** A connection has this long for the bytes that choose its path. */
+/** The time within which a new connection must send its first bytes, which select the direct path or grpc-js. */
 const OPENING_TIMEOUT_MS = 10_000
 const KEEPALIVE_TIME_MS = 10_000
 const KEEPALIVE_TIMEOUT_MS = 5_000
@@ -78,7 +88,7 @@ export class GrpcServer {
   readonly #listener: TcpServer
   readonly #tls: TlsPort | undefined
   readonly #sockets: Set<Socket> = new Set()
-  /** Those that have not chosen their path yet. */
+  /** The new sockets that have not yet been assigned to the direct path or to grpc-js. */
   readonly #opening: Set<Socket> = new Set()
   readonly #admission: Admission
   readonly #departures = new Departures(KEEPALIVE_TIMEOUT_MS)
@@ -96,7 +106,8 @@ export class GrpcServer {
       'grpc.enable_channelz': 0,
       'grpc.max_concurrent_streams': STREAMS_PER_CONNECTION_MAX,
       'grpc.max_receive_message_length': messageBytesMax,
-      // Answers that wait because the client does not read them. While they take more, no new call begins on the connection.
+      // Limit the memory of responses that the client has not read yet. While the limit is exceeded, no new call begins
+      // on the connection.
       'grpc-node.max_session_memory': SESSION_MIB_MIN + Math.ceil((2 * messageBytesMax) / MIB),
       'grpc.max_send_message_length': -1,
       'grpc.keepalive_time_ms': KEEPALIVE_TIME_MS,
@@ -133,7 +144,7 @@ export class GrpcServer {
     }
     const { host, port } = parsed
     const server = new GrpcServer(options)
-    // What fails now is reported by the first call, which tries again.
+    // Ignore services that fail to load here. The first call to such a service tries again and reports the error.
     await Promise.allSettled(server.#usual.map((one) => one.ready()))
     await new Promise<void>((resolve, reject) => {
       const failed = (error: NodeJS.ErrnoException): void => {
@@ -141,7 +152,8 @@ export class GrpcServer {
         reject(listenError(error, address, port))
       }
       server.#listener.once('error', failed)
-      // Workers of Node.js's cluster module would otherwise share the port, each with a part of its connections.
+      // Listen with `exclusive`, because workers of Node.js's cluster module would otherwise share the port and split
+      // its connections.
       server.#listener.listen({ port, host, exclusive: true }, () => {
         server.#listener.removeListener('error', failed)
         resolve()
@@ -150,7 +162,7 @@ export class GrpcServer {
     return server
   }
 
-  /** Open Exchange streams. */
+  /** The number of open Exchange streams. */
   get streams(): number {
     return this.#admission.streams
   }
@@ -164,7 +176,8 @@ export class GrpcServer {
       for (const socket of this.#sockets) socket.destroy()
     }, deadlineMs)
     await closed
-    // The listener reports its end before the sockets do, and direct streams end with those.
+    // Wait for the sockets too. The listener reports `close` before its sockets do, and a direct stream ends only when
+    // its socket closes.
     await Promise.all(
       [...this.#sockets].map((socket) => new Promise((resolve) => socket.once('close', resolve))),
     )
@@ -176,14 +189,15 @@ export class GrpcServer {
   #connected(socket: Socket): void {
     this.#sockets.add(socket)
     socket.once('close', () => this.#sockets.delete(socket))
-    // HTTP/2 reports a broken connection through its session. Without a listener here, it would be an uncaught error.
+    // Ignore socket errors, which would be uncaught without a listener. HTTP/2 reports a broken connection through its
+    // session.
     socket.on('error', () => {})
     if (this.#admission.isCrowded) this.#departures.probe()
     const refusal = this.#admission.connected(socket)
     if (refusal !== undefined) {
       const address = `${socket.remoteAddress}:${socket.remotePort}`
       this.#options.refused?.('a connection', { code: 'OVERLOADED', message: refusal }, address)
-      // Behind TLS nobody would understand it.
+      // Send the reason only on a port without TLS, because a TLS client could not read the plaintext frame.
       if (this.#tls === undefined) socket.end(refusalOfConnection(refusal))
       else socket.end()
       setTimeout(() => socket.destroy(), REFUSED_MS).unref()
@@ -193,15 +207,17 @@ export class GrpcServer {
     else this.#tls.take(socket)
   }
 
-  /** Reads the first bytes of a connection, which choose its path. */
+  /** Reads the first bytes of a connection, and hands the connection to the direct path or to grpc-js accordingly. */
   async #choosePath(socket: Socket): Promise<void> {
     this.#departures.pace(socket)
     const remote = this.#remoteOf(socket, 'direct')
-    // The direct path has no frame for a refusal. The peer connects again, and learns the reason from node:http2.
+    // Deny the direct path to a peer that the TLS policy refuses, because that path has no frame for such a refusal.
+    // The peer reconnects over node:http2 and learns the reason there.
     const isAllowed = this.#isDirect && this.#tls?.refusal(remote.tls, EXCHANGE_PATHS.cache) === undefined
     const deadline = setTimeout(() => socket.destroy(), OPENING_TIMEOUT_MS).unref()
     this.#opening.add(socket)
-    // A connection that fails now has no stream yet, so there is nobody to tell.
+    // Drop the connection silently if the handshake fails, because no stream exists yet whose handler could be
+    // notified.
     const service = isAllowed ? await acceptDirect(socket).catch(() => void socket.destroy()) : undefined
     this.#opening.delete(socket)
     clearTimeout(deadline)
@@ -220,7 +236,7 @@ export class GrpcServer {
     return tls === undefined ? { address, path } : { address, path, tls }
   }
 
-  /** @returns undefined when the connection has ended */
+  /** Returns the details of a session's peer, or undefined if the connection has ended. */
   #remoteOfSession(session: Http2Session | undefined): Remote | undefined {
     if (session === undefined || session.destroyed) return undefined
     const remote = this.#remotes.get(session) ?? this.#remoteOf(session.socket, 'http2')
@@ -228,7 +244,10 @@ export class GrpcServer {
     return remote
   }
 
-  /** Takes the Exchange streams; grpc-js gets the rest. */
+  /**
+   * Handles a new HTTP/2 stream if it is an Exchange stream or must be refused. Returns false to leave the stream to
+   * grpc-js.
+   */
   readonly #take = (
     http2: ServerHttp2Stream,
     headers: IncomingHttpHeaders,
@@ -273,7 +292,10 @@ class LoadedOnce {
     this.#server = server
   }
 
-  /** @returns undefined once the service is there */
+  /**
+   * Loads the service if necessary.
+   * @returns a promise for the loading, or undefined if the service is already loaded
+   */
   ready(): Promise<void> | undefined {
     if (this.#isLoaded) return undefined
     this.#loading ??= this.#load().finally(() => {

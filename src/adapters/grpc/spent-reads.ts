@@ -1,13 +1,13 @@
 /**
- * Frees the memory of socket reads as soon as it is consumed.
+ * Frees the memory of socket reads as soon as their data has been consumed.
  *
- * node:http2 reads into a new ArrayBuffer of up to 64 KiB each time. With large values, hundreds of MiB a second would
- * wait for the garbage collector, which V8 starts for every 32 MiB of them. That took a third of the time of nodes and
- * clients, in pauses of 10 ms. Detaching a buffer frees it at once, for 2 µs.
+ * node:http2 reads into a new ArrayBuffer of up to 64 KiB each time. With large values, hundreds of MiB per second
+ * would wait for garbage collection, which V8 starts after every 32 MiB of such buffers. The collections would take a
+ * third of the time of nodes and clients, in pauses of 10 ms. Detaching a buffer frees it at once, and costs 2 µs.
  *
- * All pieces of a read are views of one buffer, and reads are sequential, so a piece of another buffer means that the
- * previous one is consumed. This holds only on a connection with a single stream, and for buffers of which no view is
- * kept.
+ * All pieces of a read are views of one buffer, and reads are sequential. A piece from a new buffer therefore means
+ * that the previous buffer has been consumed. This holds only on a connection with a single stream, and only if no view
+ * of the buffer is retained.
  */
 
 import { MessageChannel } from 'node:worker_threads'
@@ -18,12 +18,15 @@ export class SpentReads {
   #current: ArrayBufferLike | undefined
   #isKept = false
 
-  /** @param isAlone whether the connection has had one stream only */
+  /** @param isAlone returns whether the connection has only ever had one stream */
   constructor(isAlone: () => boolean) {
     this.#isAlone = isAlone
   }
 
-  /** A piece of a read arrived; earlier pieces are consumed. */
+  /**
+   * Records a newly arrived piece of a read. Earlier pieces have been consumed, so the previous buffer can be freed if
+   * this piece belongs to a new buffer.
+   */
   arrived(piece: Uint8Array): void {
     const { buffer } = piece
     const spent = this.#current
@@ -34,7 +37,7 @@ export class SpentReads {
     if (!isKept && spent instanceof ArrayBuffer && this.#isAlone()) free(spent)
   }
 
-  /** Keeps the newest read, because a view of it may still be in use. */
+  /** Prevents the current read buffer from being freed, because a view of the buffer may still be in use. */
   keep(): void {
     this.#isKept = true
   }
@@ -44,6 +47,6 @@ const nowhere = new MessageChannel().port1
 nowhere.close()
 
 function free(buffer: ArrayBuffer): void {
-  // Posting a buffer to a closed port detaches it here and drops it.
+  // As a fallback, transfer the buffer to a closed message port, which detaches and discards the buffer.
   if (!freeBuffer(buffer)) nowhere.postMessage(undefined, [buffer])
 }

@@ -1,7 +1,9 @@
-/** Shortens what grpc-js says about a connection that failed to the reason, such as `connect ECONNREFUSED 127.0.0.1:7401`. */
+/**
+ * Extracts the reason, such as `connect ECONNREFUSED 127.0.0.1:7401`, from grpc-js's message about a failed connection.
+ */
 
 const NO_CONNECTION = /^No connection established\. Last error: (?:Error: )?(.*?)\. Resolution note: ?(.*)$/s
-/** Of a stream that was opened while its connection was being made. */
+/** Matches the error of a stream that was opened while its connection was still being established. */
 const NEVER_OPENED = /^The pending stream has been canceled \(caused by: (.+)\)$/s
 
 /** @param details the details of a gRPC status */

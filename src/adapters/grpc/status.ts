@@ -4,7 +4,10 @@ import type { StatusObject } from '@grpc/grpc-js'
 import { CacheError, type ErrorCode } from '../../kernel/errors.ts'
 import { statusText } from './status-text.ts'
 
-/** The status codes of gRPC that a client tells apart. @grpc/grpc-js has them too, but takes long to load. */
+/**
+ * The gRPC status codes that the client distinguishes. The codes are repeated here because @grpc/grpc-js is slow to
+ * load.
+ */
 export const Status = {
   OK: 0,
   PERMISSION_DENIED: 7,

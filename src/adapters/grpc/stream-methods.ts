@@ -1,4 +1,7 @@
-/** Serves the server streams of proto/cache.proto. Callers, deadlines and errors are as in unary-service.ts. */
+/**
+ * Serves the server-streaming calls of proto/cache.proto. Authentication, deadlines and errors are handled as in
+ * unary-service.ts.
+ */
 
 import type { ServerWritableStream, UntypedServiceImplementation } from '@grpc/grpc-js'
 import { CacheError, toCacheError } from '../../kernel/errors.ts'
@@ -7,7 +10,7 @@ import type { CacheStreams, StreamContext, StreamRequests } from '../../wire/cac
 import { type CallPorts, callerOf } from './call-caller.ts'
 import { contextOf, statusOf } from './unary-service.ts'
 
-/** Most open streams. */
+/** The maximum number of open Subscribe and Watch streams. */
 const STREAMS_MAX = 1024
 
 export function streamMethods(streams: CacheStreams<Caller>, ports: CallPorts): UntypedServiceImplementation {
@@ -36,7 +39,7 @@ export function streamMethods(streams: CacheStreams<Caller>, ports: CallPorts): 
     (call: ServerWritableStream<StreamRequests[Method], object>): void => {
       serve(method, call).catch((error: unknown) => {
         ports.refused('a gRPC call', toCacheError(error), call.getPeer())
-        // This is how grpc-js ends a stream with a status.
+        // Emitting `error` makes grpc-js end the stream with the given status.
         if (!call.cancelled) call.emit('error', statusOf(toCacheError(error)))
       })
     }

@@ -1,26 +1,37 @@
 /**
- * Pings inside an Exchange stream (docs/internals/wire-format.md, "Pings"). A proxy answers the pings of HTTP/2 itself, and
- * node:http2 sends none after a GOAWAY, so only these show that the other end is there. The direct path has no such proxy
- * (direct/direct-pings.ts).
+ * Pings that travel inside an Exchange stream (docs/internals/wire-format.md, "Pings"). HTTP/2 pings cannot prove that
+ * the other end is alive, because a proxy answers them itself, and node:http2 sends no pings after a GOAWAY. The direct
+ * path never passes through such a proxy, and uses HTTP/2 pings (direct/direct-pings.ts).
  *
- * A PING can wait behind data on a slow link, or at an end that is paused. So anything that arrives counts as its answer, and
- * an end that receives or is paused sends a PONG unasked when it has nothing else to send.
+ * A PING can be delayed behind data on a slow link, or at a paused receiver. Any incoming data therefore counts as the
+ * answer. An end that is receiving or paused sends an unsolicited PONG when it has nothing else to send.
  *
- * Invariants: nothing is sent to a peer that has not shown that it knows these frames. A PONG is never queued behind other
- * data, so a peer that does not read can't fill the queue with them. No timer keeps the process alive.
+ * Invariants:
+ * - PING and PONG are sent only to a peer that has shown that it supports them.
+ * - A PONG is never queued behind other data, so a peer that does not read cannot fill the queue with PONGs.
+ * - No timer keeps the process alive.
  */
 
 import { ByteWriter } from '../../kernel/bytes.ts'
 import { beginFrame, FrameType, finishFrame } from '../../wire/frames.ts'
 
-/** The header with which the dialling end says that it knows PING and PONG. */
+/** The request header with which the dialling end announces that it supports PING and PONG frames. */
 export const PINGS_HEADER = 'ringcache-pings'
-/** Size of either frame with the prefix of gRPC. What arrives in a piece of at most this size does not count as data. */
+/**
+ * The size of a PING or PONG frame, including the gRPC prefix. A received chunk of at most this size does not count as
+ * data.
+ */
 export const PING_BYTES = 12
 
-/** The accepting end sends a PING after one check without a sign of the peer. */
+/**
+ * The interval at which the accepting end checks for activity. The accepting end sends a PING after one interval of
+ * silence.
+ */
 const CHECK_MS = 5_000
-/** It gives up 20 s later. A client whose event loop stalls behind a proxy can't be told from a dead one, so that is long. */
+/**
+ * The number of silent checks after which the peer counts as dead, which is 20 s after the PING. The limit is generous,
+ * because behind a proxy a client with a stalled event loop looks the same as a dead client.
+ */
 const SILENT_CHECKS_MAX = 5
 
 function emptyFrame(type: FrameType): Uint8Array {
@@ -34,14 +45,14 @@ export const PONG: Uint8Array = emptyFrame(FrameType.pong)
 
 export interface PingedStream {
   readonly queuedBytes: number
-  /** Bytes that have arrived and wait because the stream is paused. */
+  /** The number of received bytes that are buffered because the stream is paused. */
   readonly unreadBytes: number
-  /** Does nothing once this direction has ended. */
+  /** Sends a message, or does nothing if the sending side of the stream has ended. */
   send(message: Uint8Array): void
 }
 
 export class StreamPings {
-  /** Whether the peer knows PING and PONG. */
+  /** Whether the peer is known to support PING and PONG frames. */
   isAgreed = false
   readonly #stream: PingedStream
   readonly #pongAfterMs: number
@@ -51,17 +62,20 @@ export class StreamPings {
   #answered: (() => void) | undefined
   #owesPong = false
   #isPaused = false
-  /** The stream's counts at the last look while it was paused. */
+  /** The stream's `queuedBytes` and `unreadBytes` at the last check during a pause. */
   #queuedBytes = 0
   #unreadBytes = 0
 
-  /** @param pongAfterMs how soon a PONG is sent unasked */
+  /** @param pongAfterMs the delay before an unsolicited PONG is sent */
   constructor(stream: PingedStream, pongAfterMs: number) {
     this.#stream = stream
     this.#pongAfterMs = pongAfterMs
   }
 
-  /** For the accepting end: tells the peer that it may ping, and calls `dead` if it falls silent. */
+  /**
+   * Starts monitoring the peer from the accepting end. Sends a PONG to announce support for pings, and calls `dead` if
+   * the peer falls silent.
+   */
   watch(dead: (silentMs: number) => void): void {
     this.isAgreed = true
     this.#stream.send(PONG)
@@ -72,13 +86,19 @@ export class StreamPings {
     }, CHECK_MS).unref()
   }
 
-  /** Replaces the `answered` of an earlier call. */
+  /**
+   * Sends a PING, and calls `answered` on the peer's next activity. The callback replaces any callback from an earlier
+   * call.
+   */
   ping(answered: () => void): void {
     this.#answered = answered
     this.#stream.send(PING)
   }
 
-  /** Handles the frame if it is a PING or a PONG. @returns whether it is */
+  /**
+   * Handles the frame if it is a PING or a PONG.
+   * @returns whether the frame was handled
+   */
   takes(type: number | undefined): boolean {
     if (type !== FrameType.ping && type !== FrameType.pong) return false
     this.isAgreed = true
@@ -130,7 +150,10 @@ export class StreamPings {
     if (this.#isPaused) this.#owePong()
   }
 
-  /** The peer's answers are not read now. It counts as silent only if it neither sends nor takes what waits for it. */
+  /**
+   * Infers the peer's activity from the buffer sizes, because a paused stream does not read the peer's answers. The
+   * peer counts as silent only if it neither sends data nor reads the data that is queued for it.
+   */
   #lookWhilePaused(): void {
     const { queuedBytes, unreadBytes } = this.#stream
     if (queuedBytes === 0 || queuedBytes < this.#queuedBytes || unreadBytes > this.#unreadBytes)

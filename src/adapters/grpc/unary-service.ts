@@ -22,7 +22,7 @@ import { type CallPorts, callerOf } from './call-caller.ts'
 import { CODE_TRAILER } from './http2-server.ts'
 import type { GrpcService } from './server.ts'
 
-/** Most concurrent unary calls. */
+/** The maximum number of concurrent unary calls. */
 const CALLS_MAX = 1024
 
 const CACHE_METHODS: readonly (keyof CacheService)[] = [
@@ -61,18 +61,20 @@ export function cacheMethods(calls: CacheCalls<Identity>, ports: CallPorts): Unt
         if (error) ports.refused('a gRPC call', error, address)
     return reply
   }
-  // Counted apart, so that callers who wait for a lock cannot keep its holder from releasing it.
+  // `acquireLock` gets its own concurrency limit, so that callers waiting for a lock cannot keep the holder from
+  // releasing it.
   const waiting = unaryMethods(['acquireLock'], ports.refused, handle, 'requests for locks')
   return { ...unaryMethods(CACHE_METHODS, ports.refused, handle), ...waiting }
 }
 
-/** @param definition of `ringcache.v1.Admin` */
+/** @param definition the service definition of `ringcache.v1.Admin` */
 export function adminService(
   definition: ServiceDefinition,
   service: CalledAdmin,
   ports: CallPorts,
 ): GrpcService {
-  // Operators see their own invalid arguments, which may contain secrets.
+  // Report only overload. Errors about invalid arguments may contain secrets, and the operator sees those errors
+  // anyway.
   const refused: ReportRefusal = (subject, refusal, address) => {
     if (refusal.code === 'OVERLOADED') ports.refused(subject, refusal, address)
   }
@@ -84,7 +86,7 @@ export function adminService(
   return (server) => server.addService(definition, methods)
 }
 
-/** The methods share one bound. */
+/** Builds gRPC handlers for the named methods, which share one limit on concurrent calls. */
 function unaryMethods<Method extends string>(
   names: readonly Method[],
   refused: ReportRefusal,
@@ -124,7 +126,7 @@ function unaryMethods<Method extends string>(
 
 export function contextOf(call: UnaryCall | ServerWritableStream<object, object>): CallContext {
   const controller = new AbortController()
-  // Each operation of a batch adds a listener.
+  // Lift the limit on listeners, because each operation of a batch adds a listener to this signal.
   setMaxListeners(0, controller.signal)
   call.on('cancelled', () => controller.abort())
   const deadline = call.getDeadline()

@@ -1,8 +1,9 @@
 /**
- * The HTTP/1.1 listener of a node. It shares the certificates and the rules of the gRPC port (tls-port.ts).
+ * The HTTP/1.1 listener of a node, which uses the same certificates and TLS rules as the gRPC port (tls-port.ts).
  *
- * Bounds: connections, the size of headers, one request at a time on a connection, and a deadline that only a complete
- * request or a complete answer renews, so that a slow sender or reader cannot keep a connection.
+ * The listener limits the number of connections and the size of headers, and allows one request at a time per
+ * connection. Each connection has a deadline that only a complete request or a complete response renews, so that a slow
+ * sender or reader cannot hold the connection open.
  */
 
 import { createServer as createHttpServer, type IncomingMessage, type ServerResponse } from 'node:http'
@@ -15,13 +16,13 @@ import { listenError } from '../system/listen-error.ts'
 import { TlsPort, type TlsPortOptions } from '../tls/tls-port.ts'
 
 export interface HttpPortOptions {
-  /** Never rejects. */
+  /** Produces the reply to a request. The promise must never reject. */
   answer(request: HttpRequest): Promise<HttpReply>
   readonly tls?: TlsPortOptions | undefined
   readonly refused?: ReportRefusal
-  /** Default 256. */
+  /** The maximum number of open connections. The default is 256. */
   readonly connectionsMax?: number
-  /** Default 15 s. */
+  /** The time after which a connection is closed unless a request or a response completes. The default is 15 s. */
   readonly deadlineMs?: number
 }
 

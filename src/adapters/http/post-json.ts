@@ -2,7 +2,11 @@
 
 import { CacheError } from '../../kernel/errors.ts'
 
-/** @returns the status of the answer. @throws CacheError UNAVAILABLE when there is none before `signal` fires */
+/**
+ * Posts `value` as JSON.
+ * @returns the HTTP status of the response
+ * @throws CacheError UNAVAILABLE if the request fails, or if no response arrives before `signal` is aborted
+ */
 export async function postJson(url: string, value: object, signal: AbortSignal): Promise<number> {
   // These modules are loaded only if an alert fires.
   const { request } = await (url.startsWith('https:') ? import('node:https') : import('node:http'))

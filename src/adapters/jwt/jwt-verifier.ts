@@ -1,6 +1,7 @@
 /**
- * Checks JSON Web Tokens with the package jose, which is loaded only if the configuration asks for it. RFC 8725 lists
- * what can go wrong: here the key decides which algorithms are possible, and every token must expire.
+ * Verifies JSON Web Tokens with the package jose, which is loaded only if the configuration needs it. To avoid the
+ * pitfalls listed in RFC 8725, the key determines which algorithms are allowed, and every token must have an expiry
+ * time.
  */
 
 import type { CryptoKey, JWK, JWTPayload } from 'jose'
@@ -36,7 +37,7 @@ export class JwtVerifier implements TokenVerifier {
   readonly #clock: Clock
   readonly #jose: Jose
   readonly #keys: KeySet
-  /** For each public key a set of its own, with which jose decides whether it fits an algorithm. */
+  /** A single-key JWK set for each public key. jose uses the set to decide whether the key fits an algorithm. */
   readonly #selectors = new WeakMap<JWK, (header: { alg: string }) => Promise<CryptoKey>>()
   readonly #signers = new WeakMap<Identity, JWK>()
 
@@ -85,7 +86,7 @@ export class JwtVerifier implements TokenVerifier {
     return key !== undefined && !this.#keys.has(key)
   }
 
-  /** The key, if it is one for this algorithm. */
+  /** Returns the verification key for `jwk`, or undefined if the key does not fit the algorithm `alg`. */
   async #fitting(jwk: JWK, alg: string): Promise<Key | undefined> {
     if (jwk.kty === 'oct')
       return SHARED.includes(alg) && (jwk.alg ?? alg) === alg
@@ -104,7 +105,10 @@ export class JwtVerifier implements TokenVerifier {
     }
   }
 
-  /** @returns undefined if another key has signed it */
+  /**
+   * Verifies the token with one key.
+   * @returns the token's claims, or undefined if the token was not signed with this key
+   */
   async #payload(token: string, key: Key, alg: string): Promise<JWTPayload | undefined> {
     const { issuer, audience, leewayMs } = this.#options
     try {
@@ -152,12 +156,19 @@ export class JwtVerifier implements TokenVerifier {
   }
 }
 
-/** Access tokens of Amazon Cognito have no audience, and name the application instead. */
+/**
+ * Returns whether the claims belong to an Amazon Cognito access token for `audience`. Such tokens have no `aud` claim,
+ * and name the application in `client_id` instead.
+ */
 function isOfCognitoClient(claims: JWTPayload, audience: string): boolean {
   return claims.aud === undefined && claims['token_use'] === 'access' && claims['client_id'] === audience
 }
 
-/** @param path the parts between dots, of which several may form one name, as in `kubernetes.io.namespace` */
+/**
+ * Looks up a nested claim.
+ * @param path the claim's path, split at dots. Several parts may together form one property name, as in
+ * `kubernetes.io.namespace`.
+ */
 function claimAt(claims: unknown, path: readonly string[]): unknown {
   if (path.length === 0) return claims
   if (typeof claims !== 'object' || claims === null) return undefined
@@ -170,7 +181,10 @@ function claimAt(claims: unknown, path: readonly string[]): unknown {
   return undefined
 }
 
-/** A list, or a string with spaces between the roles, as in the claim `scope` (RFC 8693). */
+/**
+ * Extracts the roles from a claim, which is either a list or a space-separated string like the claim `scope` (RFC
+ * 8693).
+ */
 function rolesOf(claim: unknown): string[] {
   const roles: unknown[] = typeof claim === 'string' ? claim.split(' ') : Array.isArray(claim) ? claim : []
   return roles

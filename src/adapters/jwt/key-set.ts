@@ -1,7 +1,7 @@
 /**
- * The keys for signed tokens, which change while the node runs. No token is checked with keys that are too old: they are read
- * again first. They are also read again when no key fits a token, though not more often than every 10 seconds. While they
- * can't be read, the last ones stay in use.
+ * Caches the keys that verify signed tokens. The keys can change while the node runs, so outdated keys are reloaded
+ * before a token is checked. The keys are also reloaded when no key fits a token, but at most every 10 seconds. If
+ * reloading fails, the previous keys stay in use.
  */
 
 import type { JWK } from 'jose'
@@ -15,7 +15,7 @@ import { keysOfSet, readKeys } from './verification-keys.ts'
 
 const URL_OLD_MS = 600_000
 const RETRY_MS = 10_000
-/** Clients wait for the answer. */
+/** The time limit for downloading the keys. The limit starts low, because clients wait for the download. */
 const FETCH_TIMEOUT: Backoff = { firstMs: 2_000, maxMs: 8_000 }
 const SET_BYTES_MAX = 1024 * 1024
 
@@ -23,7 +23,10 @@ export class KeySet {
   readonly #source: TokenKeys
   readonly #clock: Clock
   readonly #log: Log
-  /** By their JSON. A key stays the same object for as long as the source has it. */
+  /**
+   * The current keys, indexed by their JSON text. A key keeps its object identity for as long as the source contains
+   * the key.
+   */
   #keys: ReadonlyMap<string, JWK> | undefined
   #materials: ReadonlySet<string> = new Set()
   #readMs = Number.NEGATIVE_INFINITY
@@ -37,7 +40,7 @@ export class KeySet {
     this.#log = ports.log
   }
 
-  /** A file must be readable at the start; a server may be down. */
+  /** Loads the keys for the first time. A key file must be readable at startup, whereas a key server may be down. */
   async open(): Promise<void> {
     const source = this.#source
     if (source.type !== 'jwksUrl' && (await readKeys(source)).length === 0)
@@ -46,8 +49,8 @@ export class KeySet {
   }
 
   /**
-   * The keys that may have signed a token with this `kid`.
-   * @throws CacheError UNAVAILABLE if they could never be read
+   * Returns the keys that may have signed a token with this `kid`.
+   * @throws CacheError UNAVAILABLE if the keys have never been loaded successfully
    */
   async find(kid: string | undefined): Promise<readonly JWK[]> {
     const named = (): JWK[] =>
@@ -72,7 +75,7 @@ export class KeySet {
     )
   }
 
-  /** Never fails. */
+  /** Reloads the keys, unless an attempt was made recently. Errors are logged, so the promise never rejects. */
   #refresh(): Promise<void> {
     if (this.#reading !== undefined) return this.#reading
     const nowMs = this.#clock.monotonicMs()
@@ -90,7 +93,8 @@ export class KeySet {
         if (error instanceof Error && error.name === 'TimeoutError') this.#limit.timedOut()
         const reason = error instanceof Error ? error.message : String(error)
         this.#log.warn('the keys for signed tokens could not be read; the last ones stay in use', {
-          // A query may hold a secret. The reason names a file.
+          // Log the URL without its query string, which may hold a secret. If the source is a file, `reason` already
+          // names it.
           ...('url' in this.#source ? { source: this.#source.url.replace(/\?.*/, '') } : {}),
           keys: this.#keys?.size ?? 0,
           reason,

@@ -1,6 +1,6 @@
 /**
- * The keys that signed tokens are checked with. A public key never serves as a shared secret, so nobody can "sign" a token
- * with it.
+ * The keys that signed tokens are checked with. A public key never serves as a shared secret, so nobody can "sign" a
+ * token with it.
  */
 
 import { createPublicKey, type JsonWebKey, type KeyObject, X509Certificate } from 'node:crypto'
@@ -40,16 +40,16 @@ export async function readKeys(source: Exclude<TokenKeys, { type: 'jwksUrl' }>):
 }
 
 /**
- * The usable keys of a JSON Web Key Set (RFC 7517). Others, such as those for encryption, are left out.
- * @param isPrivate whether nobody else can read it: only then it may have shared secrets
- * @returns undefined if it is no such set, or has no keys at all
+ * Returns the usable keys of a JSON Web Key Set (RFC 7517). Other keys, such as encryption keys, are left out.
+ * @param isPrivate whether the set is confidential. Shared secrets are accepted only from a confidential set.
+ * @returns undefined if the text is not a key set, or if the set is empty
  */
 export function keysOfSet(text: string, isPrivate: boolean): JWK[] | undefined {
   let keys: unknown
   try {
     keys = (JSON.parse(text) as { keys?: unknown }).keys
   } catch {
-    // The error would quote the text.
+    // Discard the parse error, because its message would quote the text, which may contain secrets.
     return undefined
   }
   if (!Array.isArray(keys) || keys.length === 0) return undefined
@@ -63,7 +63,7 @@ function usable(jwk: JWK, isPrivate: boolean): JWK[] {
   if (use !== undefined && use !== 'sig') return []
   const about = {
     ...(typeof kid === 'string' ? { kid } : {}),
-    // RFC 9864 renames EdDSA to Ed25519, and tokens have either name.
+    // Drop `alg` from OKP keys, because RFC 9864 renames EdDSA to Ed25519, and tokens may use either name.
     ...(alg === undefined || jwk.kty === 'OKP' ? {} : { alg }),
   }
   if (Array.isArray(operations) && !operations.includes('verify')) return []
@@ -105,7 +105,10 @@ function publicKeys(path: string, text: string): JWK[] {
   )
 }
 
-/** Whether a certificate is there only as the authority of another one. */
+/**
+ * Returns whether the certificate at `index` has issued another certificate in `blocks`, and so is present only as an
+ * authority.
+ */
 function issuesAnother(blocks: readonly PemBlock[], index: number): boolean {
   const all = blocks.map(({ label, text }) =>
     label === 'CERTIFICATE' ? new X509Certificate(text) : undefined,

@@ -21,7 +21,7 @@ async function keysOfFile(file: string): Promise<string> {
 }
 
 async function keysOfModule(path: string): Promise<GivenKeys> {
-  // The error of `import` would repeat the path.
+  // Check the path first, because an error from `import` would print the path unredacted.
   await access(path).catch((cause: unknown) => {
     throw new CacheError('CONFIGURATION', `the module for encryption keys ${unreadable(path, cause)}`)
   })

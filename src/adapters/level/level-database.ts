@@ -1,12 +1,13 @@
 /**
- * A small LevelDB database without protection: after a failed write, data that it reported as written may be lost.
- * `LevelStore` adds the protection.
+ * A small LevelDB database with no protection against failed writes: after a failed write, data that was reported as
+ * written may be lost. `LevelStore` adds that protection.
  *
- * - Opening reads the log, writes its content to a synced table, and begins a new log. So everything read from an open
- *   database is durable, and no gap of an earlier log precedes new writes.
- * - LevelDB syncs only the current log. Therefore LevelDB must not switch logs by itself: before the log is full,
- *   everything is moved to tables.
- * - The data after a gap in a log is recovered (log-salvage.ts). The file keeps a second name until that is done.
+ * - Opening reads the write-ahead log, writes its content to a synced table, and begins a new log. Everything read from
+ *   an open database is therefore durable, and new writes never follow a gap in an earlier log.
+ * - LevelDB syncs only the current log, so it must not switch logs by itself. This class moves all data to tables
+ *   before the log is full.
+ * - The data after a gap in a log is recovered (log-salvage.ts). A hard link preserves the log file until the recovery
+ *   is done.
  */
 
 import { access, constants, link, readdir, readFile, rm } from 'node:fs/promises'
@@ -16,7 +17,8 @@ import type { DurableChange, DurableStore } from '../../kernel/durable-store.ts'
 import { makeFolder, syncFolders } from '../files/synced-folder.ts'
 import { changesBehindHole } from './log-salvage.ts'
 
-// On Node.js, `Level` is LevelDB and has these methods. Its types declare only what it also offers in browsers.
+// Declares methods that `Level` has on Node.js, where it is LevelDB. The package's types declare only the methods that
+// also exist in browsers.
 declare module 'level' {
   interface Level<KDefault, VDefault> {
     compactRange(start: KDefault, end: KDefault): Promise<void>
@@ -24,14 +26,14 @@ declare module 'level' {
   }
 }
 
-/** LevelDB switches its log when it has this much in memory. */
+/** The size of LevelDB's in-memory write buffer. LevelDB switches to a new log when the buffer is full. */
 const WRITE_BUFFER_BYTES = 4 * 1024 * 1024
 const LOG_BYTES_MAX = WRITE_BUFFER_BYTES / 2
-/** Most memory of an entry in addition to its key and value. */
+/** An upper bound on an entry's memory overhead, in addition to its key and value. */
 const ENTRY_BYTES = 256
-/** Sorts after all keys. */
+/** A key that sorts after all stored keys, used to compact an empty range. */
 const NOWHERE = '\u{7f}'
-/** The suffix of the second name of a log with a gap, which LevelDB ignores. */
+/** The file suffix of the hard link that preserves a log with a gap. LevelDB ignores files with this suffix. */
 const HOLED = '.holed'
 
 export class LevelDatabase implements DurableStore {
@@ -60,7 +62,8 @@ export class LevelDatabase implements DurableStore {
       if (log !== undefined) {
         await database.write(log.changes, { sync: true })
         await rm(log.path, { force: true })
-        // If the name came back after a loss of power, its old changes would replace newer ones.
+        // Make the removal durable. If the link reappeared after a power loss, its old changes would overwrite newer
+        // changes.
         await syncFolders(resolve(folder), resolve(folder))
       }
     } catch (error) {
@@ -122,7 +125,10 @@ interface HoledLog {
   readonly changes: readonly DurableChange[]
 }
 
-/** Only the last log is certainly newer than the data in tables. */
+/**
+ * Salvages the changes from the newest log if that log has a gap. Older logs are ignored, because their data may be
+ * older than the data in the tables.
+ */
 async function holedLog(folder: string): Promise<HoledLog | undefined> {
   const names = await readdir(folder)
   const last = await lastLog(folder)
@@ -132,12 +138,16 @@ async function holedLog(folder: string): Promise<HoledLog | undefined> {
   const changes = changesBehindHole(await readFile(join(folder, name)))
   if (changes === undefined) return undefined
   const path = join(folder, name.replace(/\.log$/, HOLED))
-  // Without a second name, a crash between opening and rewriting would lose the data.
+  // Preserve the log with a hard link. Otherwise a crash between opening the database and rewriting the changes would
+  // lose the data.
   if (name === last) await link(join(folder, name), path).catch(() => {})
   return { path, changes }
 }
 
-/** The database was not opened. Its log, while it exists, will be more complete than the second name. */
+/**
+ * Removes the hard link after the database failed to open, provided that the original log still exists. As long as that
+ * log exists, it is the more complete source.
+ */
 async function forget({ path }: HoledLog): Promise<void> {
   const log = path.replace(HOLED, '.log')
   const isThere = await access(log).then(

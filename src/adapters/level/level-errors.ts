@@ -6,12 +6,12 @@ export interface Place {
   /** The user's term for the folder, such as "data directory". */
   readonly what: string
   readonly folder: string
-  /** The option that sets it. */
+  /** The name of the configuration option that sets the folder. */
   readonly option: string
   readonly ifDamaged: string
 }
 
-/** The reason why a database cannot be opened, and what to do about it. */
+/** Builds an error that says why a database cannot be opened, and what to do about it. */
 export function openError(error: unknown, { what, folder, option, ifDamaged }: Place): CacheError {
   const codes = codesOf(error)
   const invalid = (message: string): CacheError => new CacheError('CONFIGURATION', message, { cause: error })
@@ -31,14 +31,14 @@ export function openError(error: unknown, { what, folder, option, ifDamaged }: P
 }
 
 /**
- * The reason why an operation on an open database failed.
- * @param doing the attempted operation and its place
- * @param ifDamaged what to do when the files are damaged
+ * Builds an error that says why an operation on an open database failed.
+ * @param doing a description of the attempted operation and its folder
+ * @param ifDamaged the advice to give if the files are damaged
  */
 export function diskError(code: ErrorCode, error: unknown, doing: string, ifDamaged?: string): CacheError {
   const codes = codesOf(error)
   const full = codes.includes('ENOSPC') || /no space left/i.test(reasonOf(error))
-  // The second case is a table file that is truncated or missing.
+  // The regular expression matches the errors for a truncated or missing table file.
   const isDamaged =
     codes.includes('LEVEL_CORRUPTION') || /\.ldb: (?:invalid argument|no such file)/i.test(reasonOf(error))
   const isAdvised = ifDamaged !== undefined && isDamaged
@@ -61,7 +61,7 @@ export function codesOf(error: unknown): string[] {
   return codes
 }
 
-/** The innermost cause: LevelDB's own message. */
+/** Returns the message of the innermost cause, which is LevelDB's own message. */
 function reasonOf(error: unknown): string {
   let text = String(error)
   for (let at = error; at instanceof Error; at = at.cause) text = at.message

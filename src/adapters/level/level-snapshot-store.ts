@@ -1,15 +1,15 @@
 /**
- * Stores snapshots in a folder, in a separate LevelDB database, so that their volume does not delay the synced writes
- * of topology consensus.
+ * Stores snapshots in a LevelDB database of their own, so that their large writes do not delay the synced writes of
+ * topology consensus.
  *
- * - LevelDB syncs only the current log file. Data in earlier log files is made durable by writing LevelDB's memory to
- *   tables: a compaction of an empty range.
- * - After a failed change, the database is reopened before the next one (kernel/reopenable.ts). Earlier data is still
- *   there; checksums show whether a snapshot is complete. Reads continue where they were.
- * - Every operation has a deadline, a long one for compaction, whose duration depends on the amount of data. Clearing
- *   is done in parts.
- * - Part of the disk stays free, because the data directory may be on it too, and LevelDB needs space to delete
- *   anything.
+ * - LevelDB syncs only the current log file. To make the data in earlier log files durable, the store compacts an empty
+ *   range, which flushes LevelDB's memory to tables.
+ * - After a failed change, the database is reopened before the next change (kernel/reopenable.ts). Earlier data is
+ *   kept, and checksums show whether a snapshot is complete. Running reads resume at their last key.
+ * - Every operation has a deadline. Compaction has a long deadline, because its duration depends on the amount of data.
+ *   A range is cleared in batches.
+ * - Part of the disk is kept free, because the data directory may be on the same disk, and LevelDB needs space even to
+ *   delete data.
  */
 
 import { access, constants, statfs } from 'node:fs/promises'
@@ -35,24 +35,36 @@ const TIMEOUT_MS = 30_000
 const COMPACTION_TIMEOUT_MS = 600_000
 const MIB = 1024 * 1024
 const RESERVED_BYTES = 256 * MIB
-/** On a smaller disk, a tenth is left free, plus space for LevelDB's memory; on a tiny one, a share. */
+/**
+ * These values cap the reserved space on small disks. The reserve is at most a tenth of the disk plus room to flush
+ * LevelDB's memory, and never exceeds RESERVED_SHARE_MAX of the disk.
+ */
 const RESERVED_SHARE = 0.1
 const MEMORY_BYTES = 32 * MIB
 const RESERVED_SHARE_MAX = 0.4
 const READ_AHEAD_BYTES = 256 * 1024
-/** More than enough to fill a read with records of usual size. */
+/**
+ * The maximum number of entries per read. With records of the usual size, this is more than enough to fill
+ * READ_AHEAD_BYTES.
+ */
 const ENTRIES_PER_READ = 64
-/** Keys deleted at a time. */
+/** The number of keys that `clear` deletes per batch. */
 const KEYS_PER_PART = 256
-/** LevelDB holds two such buffers, and malloc keeps their memory for each thread that has filled one. */
+/**
+ * The size of LevelDB's write buffer. The size is small because LevelDB holds two such buffers, and malloc retains that
+ * memory for each thread that has filled a buffer.
+ */
 const WRITE_BUFFER_BYTES = 2 * MIB
-/** Records are read once, in order, so a cache does not help. */
+/** The size of LevelDB's block cache. Records are read once and in order, so a larger cache would not help. */
 const CACHE_BYTES = 1024 * 1024
-/** Smaller than a summary, so that no summary shares a block with the large records of the next partition. */
+/**
+ * LevelDB's block size. A block is smaller than a partition's summary record, so that no summary shares a block with
+ * the large records of the next partition.
+ */
 const BLOCK_BYTES = 1024
 const FILE_BYTES = 32 * 1024 * 1024
 const IF_DAMAGED = 'move it away; its snapshots are lost, and the node copies its data from the other nodes'
-/** Sorts after all keys. */
+/** A key that sorts after all stored keys, used to compact an empty range. */
 const NOWHERE = '\u{7f}'
 
 export class LevelSnapshotStore implements SnapshotStore {
@@ -78,7 +90,7 @@ export class LevelSnapshotStore implements SnapshotStore {
 
   /**
    * Opens the store in `folder`, which is created if necessary.
-   * @throws CacheError CONFIGURATION when another process uses it, it cannot be written, or its content is damaged.
+   * @throws CacheError CONFIGURATION if the folder is used by another process, is not writable, or has damaged content
    */
   static async open(
     folder: string,
@@ -88,7 +100,7 @@ export class LevelSnapshotStore implements SnapshotStore {
     try {
       await store.#database.open()
     } catch (error) {
-      // It may still open later. Closing it then keeps it from blocking another attempt.
+      // Close the store, because the database may still finish opening later, and would then block another attempt.
       store.close().catch(() => {})
       throw openError(error, {
         what: 'snapshot directory',
@@ -170,7 +182,8 @@ export class LevelSnapshotStore implements SnapshotStore {
   }
 
   async clear(from: string, to: string): Promise<void> {
-    // LevelDB reads the records of the keys that it finds, so a part must be small enough for one deadline.
+    // Delete in batches that are small enough to meet the deadline, because LevelDB also reads the value of every key
+    // that it lists.
     const clearPart = (start: string) => async (db: Database) => {
       const keys = await db.keys({ gte: start, lt: to, limit: KEYS_PER_PART, fillCache: false }).all()
       await db.batch(keys.map((key) => ({ type: 'del' as const, key })))
@@ -216,7 +229,10 @@ async function openDatabase(folder: string): Promise<Database> {
   return db
 }
 
-/** The iterator returns a batch once it exceeds this size, so this bounds its read-ahead. */
+/**
+ * Creates an iterator over a key range. The iterator returns a batch once the batch exceeds READ_AHEAD_BYTES, which
+ * bounds the read-ahead.
+ */
 function entriesOf(
   db: Database,
   range: { readonly gte?: string; readonly gt?: string; readonly lt: string },

@@ -1,11 +1,11 @@
 /**
- * Durable storage in a folder, by LevelDB (https://github.com/google/leveldb): a log with checksums, atomic batches and
- * strict write order.
+ * Durable storage in a folder, based on LevelDB (https://github.com/google/leveldb), which provides a log with
+ * checksums, atomic batches and strict write order.
  *
  * - Confirmed writes are kept, even if earlier or later writes fail: see kernel/checked-store.ts. The store recovers
- *   when the disk does.
- * - Every operation has a deadline, so that a hanging disk blocks no caller. An operation that exceeds it is reported
- *   as failed, and may still take effect.
+ *   once the disk works again.
+ * - Every operation has a deadline, so that a hanging disk blocks no caller. An operation that misses its deadline is
+ *   reported as failed, but may still take effect.
  */
 
 import { CheckedStore } from '../../kernel/checked-store.ts'
@@ -31,7 +31,7 @@ export class LevelStore implements DurableStore {
 
   /**
    * Opens the store in `folder`, which is created if necessary.
-   * @throws CacheError CONFIGURATION when another process uses it, it cannot be written, or its content is damaged.
+   * @throws CacheError CONFIGURATION if the folder is used by another process, is not writable, or has damaged content
    */
   static async open(folder: string, { timeoutMs = TIMEOUT_MS }: LevelStoreOptions = {}): Promise<LevelStore> {
     const store = new CheckedStore({
@@ -44,7 +44,7 @@ export class LevelStore implements DurableStore {
     try {
       await store.open()
     } catch (error) {
-      // It may still open later. Closing it then keeps it from blocking another attempt.
+      // Close the store, because the database may still finish opening later, and would then block another attempt.
       store.close().catch(() => {})
       throw openError(error, { what: 'data directory', folder, option: 'dataDir', ifDamaged: IF_DAMAGED })
     }

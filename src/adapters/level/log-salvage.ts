@@ -12,21 +12,24 @@
 import type { DurableChange } from '../../kernel/durable-store.ts'
 
 const BLOCK_BYTES = 32 * 1024
-/** Checksum, length and type of a fragment. */
+/** The size of a log fragment's header, which holds the checksum, the length and the type. */
 const HEAD_BYTES = 7
-/** Sequence and count of a batch. */
+/** The size of a write batch's header, which holds the sequence number and the number of changes. */
 const BATCH_HEAD_BYTES = 12
 const FULL = 1
 const FIRST = 2
 const LAST = 4
 const PUT = 1
 /**
- * In a damaged range, every byte is tried as the start of a fragment. After checksums over this many bytes in total,
- * the rest is skipped.
+ * Limits the work of searching a damaged range, in which every byte is tried as the start of a fragment. Once this many
+ * bytes have been checksummed in total, the rest of the log is skipped.
  */
 const SUMMED_BYTES_MAX = 512 * 1024 * 1024
 
-/** The last change of each key in a log; undefined when LevelDB reads the whole log itself. */
+/**
+ * Returns the last change of each key in a log that has a gap. Returns undefined if the log has no gap, because LevelDB
+ * can then read the whole log itself.
+ */
 export function changesBehindHole(log: Uint8Array): readonly DurableChange[] | undefined {
   const bytes = Buffer.from(log.buffer, log.byteOffset, log.byteLength)
   const changes = new Map<string, DurableChange>()
@@ -55,7 +58,7 @@ export function changesBehindHole(log: Uint8Array): readonly DurableChange[] | u
   return hasHole ? [...changes.values()] : undefined
 }
 
-/** The changes of a batch; empty if the bytes are not a batch. */
+/** Decodes the changes of a write batch. Returns an empty list if the bytes are not a valid batch. */
 function changesOf(batch: Buffer): DurableChange[] {
   const changes: DurableChange[] = []
   if (batch.length < BATCH_HEAD_BYTES) return changes
@@ -98,7 +101,7 @@ function crc32c(bytes: Uint8Array, from: number, to: number): number {
   return (crc ^ 0xffffffff) >>> 0
 }
 
-/** LevelDB stores checksums in masked form (leveldb/util/crc32c.h). */
+/** Undoes the masking that LevelDB applies to stored checksums (leveldb/util/crc32c.h). */
 function unmasked(stored: number): number {
   const rotated = (stored - 0xa282ead8) >>> 0
   return ((rotated >>> 17) | (rotated << 15)) >>> 0

@@ -1,7 +1,10 @@
 /**
- * LZ4 for the records of snapshots and backups in a node's process. It runs on the event loop, where a record takes about
- * half a millisecond, because lz4-napi keeps memory for every thread that calls it (docs/internals/decisions/0018).
- * Its buffers are left to the young generation, because detaching one makes V8 discard all code that uses typed arrays.
+ * LZ4 compression for the records of snapshots and backups in a node's process. Compression runs on the event loop,
+ * because lz4-napi retains memory for every thread that calls it (docs/internals/decisions/0018). A record takes about
+ * half a millisecond.
+ *
+ * The buffers are left to young-generation garbage collection, because freeing a buffer by detaching it makes V8
+ * discard all optimized code that uses typed arrays.
  */
 
 import { compressSync, uncompressSync } from 'lz4-napi'

@@ -1,9 +1,11 @@
 /**
- * Ends a statement on the server. Closing its connection is not enough: PostgreSQL does not notice that while the
- * statement runs or waits for a lock. A CancelRequest on a connection of its own does it, also through PgBouncer
+ * Cancels a running statement on a PostgreSQL server. Closing the statement's connection is not enough, because
+ * PostgreSQL does not notice the closed connection while the statement runs or waits for a lock. This module sends a
+ * CancelRequest on a separate connection, which also works through PgBouncer
  * (https://www.postgresql.org/docs/current/protocol-flow.html#PROTOCOL-FLOW-CANCELING-REQUESTS).
  *
- * The request has the secret key of the session, so it is encrypted as the session is, or not sent.
+ * The request contains the session's secret key. If the session is encrypted, the request is therefore sent with the
+ * same encryption or not at all.
  */
 
 import { connect, isIP, type Socket } from 'node:net'
@@ -11,7 +13,7 @@ import { type ConnectionOptions, connect as connectTls } from 'node:tls'
 import { within } from '../../kernel/sleep.ts'
 import { systemScheduler } from '../system/scheduler.ts'
 
-/** What a client of `pg` knows of its session. */
+/** The fields of a `pg` client that describe its session. */
 interface Session {
   readonly processID?: unknown
   readonly secretKey?: unknown
@@ -25,25 +27,34 @@ interface Session {
 const CANCEL_REQUEST_CODE = 80_877_102
 const SSL_REQUEST_CODE = 80_877_103
 const ANSWER_MS = 2000
-/** The handshake takes up to three more round trips. */
+/** The time limit for a cancel request over TLS, whose handshake takes up to three more round trips. */
 const TLS_ANSWER_MS = 5000
-/** A request has no effect before the statement has begun, as in the queue of a pooler. So it is repeated. */
+/**
+ * The interval at which the cancel request is repeated. A request has no effect until the statement has begun, for
+ * example while the statement waits in a connection pooler's queue.
+ */
 const REPEAT_MS = 1000
 const REQUESTS_MAX = 30
 
-/** Resolves once the statement has ended, or its server can't be reached. Never rejects. */
+/**
+ * Cancels a statement. The promise resolves once the statement has ended or its server is unreachable, and never
+ * rejects.
+ */
 export async function cancel(client: object, statement: Promise<unknown>): Promise<void> {
   const ended = statement.then(yes, yes)
   for (let left = REQUESTS_MAX; left > 0; left--)
     if (!(await request(client)) || (await within(systemScheduler, REPEAT_MS, ended, () => false))) return
 }
 
-/** Resolves to whether the server has taken the request. It answers by closing the connection. */
+/**
+ * Sends one CancelRequest, and resolves to whether the server has received it. The server's only response is to close
+ * the connection.
+ */
 function request(session: Session): Promise<boolean> {
   const { processID, secretKey, host = '', port = 0, ssl, connection } = session
   if (typeof processID !== 'number' || typeof secretKey !== 'number') return Promise.resolve(false)
   return new Promise((resolve) => {
-    // A name may stand for several servers.
+    // Prefer the session's IP address, because a host name may resolve to several servers.
     const socket = host.startsWith('/')
       ? connect(`${host}/.s.PGSQL.${port}`)
       : connect(port, connection?.stream?.remoteAddress ?? host)
@@ -75,13 +86,13 @@ function request(session: Session): Promise<boolean> {
   })
 }
 
-/** As the driver makes them for the session. */
+/** Builds the same TLS options that the `pg` driver uses for the session. */
 function tlsOptionsOf({ host = '', ssl, sslNegotiation }: Session): ConnectionOptions {
   const given = typeof ssl === 'object' ? ssl : {}
   return {
     host,
     ...given,
-    // The driver has made it not enumerable.
+    // Copy `key` explicitly, because the driver has made the property non-enumerable.
     key: given.key,
     ...(sslNegotiation === 'direct' && { ALPNProtocols: ['postgresql'] }),
     ...(isIP(host) === 0 && { servername: host }),

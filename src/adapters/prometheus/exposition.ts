@@ -3,7 +3,7 @@
 import { onItsLines } from '../../kernel/one-line.ts'
 import type { MetricFamily, MetricSample } from '../../observability/metric-families.ts'
 
-/** @param families with distinct names, each with distinct series */
+/** @param families the metric families. Their names must be distinct, and so must the series within each family. */
 export function prometheusText(families: readonly MetricFamily[]): string {
   const blocks = families.map(({ name, type, help, samples }) =>
     [
@@ -24,7 +24,10 @@ function labelText({ labels }: MetricSample): string {
   return pairs.length === 0 ? '' : `{${pairs.join(',')}}`
 }
 
-/** The format knows an escape for line feeds only. Others that act on a terminal are shown as text. */
+/**
+ * Escapes text for the Prometheus format. The line feed is the only control character that the format can escape, so
+ * other characters that could affect a terminal are replaced by visible text.
+ */
 function escaped(text: string): string {
   return onItsLines(text).replaceAll('\\', '\\\\').replaceAll('\n', '\\n')
 }

@@ -5,7 +5,7 @@
 
 const BYTES_PER_SAMPLE = 1024 * 1024
 
-/** The functions to call after each MiB. */
+/** The listeners that are called each time another MiB has been allocated. */
 export const allocationListeners: Set<() => void> = new Set()
 let allocatedBytes = 0
 let isScheduled = false
@@ -15,11 +15,14 @@ export function noteAllocated(bytes: number): void {
   allocatedBytes += bytes
   if (allocatedBytes < BYTES_PER_SAMPLE || isScheduled) return
   isScheduled = true
-  // After this turn of the event loop, its buffers are garbage too.
+  // Notify after the current event-loop turn, when the buffers of this turn have become garbage too.
   setImmediate(notify)
 }
 
-/** Reports bytes that usually pass through reused buffers. They count for an eighth, because samples cost time. */
+/**
+ * Reports traffic that usually passes through reused buffers. Only an eighth of the bytes is counted, because each
+ * memory sample costs time.
+ */
 export function noteTraffic(bytes: number): void {
   noteAllocated(bytes >>> 3)
 }

@@ -1,6 +1,7 @@
 /**
- * Async contexts (node:async_hooks). Timers and sockets of a client serve all requests of an application. They are made in
- * the context in which this module was loaded, so that no timer or read runs in that of the request that happened to need them first.
+ * Helpers for async contexts (node:async_hooks). A client's timers and sockets serve all requests of an application, so
+ * they are created in the context in which this module was loaded. Otherwise their callbacks would run in the context
+ * of whichever request first needed them.
  */
 
 import { AsyncLocalStorage, AsyncResource } from 'node:async_hooks'

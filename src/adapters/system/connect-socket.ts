@@ -3,12 +3,12 @@
 import { connect, type Socket } from 'node:net'
 import type { Address } from '../../kernel/address.ts'
 
-/** @param signal ends the attempt */
+/** @param signal aborts the connection attempt */
 export function connectPlain({ host, port }: Address, signal: AbortSignal): Promise<Socket> {
   return settled(connect({ host, port, noDelay: true }), 'connect', signal)
 }
 
-/** Resolves when the connection stands. */
+/** Resolves when the socket emits `event`, which signals that the connection is established. */
 export function settled<S extends Socket>(socket: S, event: string, signal: AbortSignal): Promise<S> {
   return new Promise((resolve, reject) => {
     const abort = (): void => {
@@ -33,7 +33,7 @@ export function settled<S extends Socket>(socket: S, event: string, signal: Abor
       end()
       resolve(socket)
     })
-    // This listener stays, so that a later error is not an uncaught one.
+    // This listener is never removed, so that a later socket error does not become an uncaught exception.
     socket.on('error', (error) => {
       end()
       reject(error)

@@ -1,6 +1,6 @@
 /**
- * Implements the CallObserver port with `node:diagnostics_channel`. Channels are found by name, so a subscriber may come at
- * any time, and from another copy of this package.
+ * Implements the CallObserver port with `node:diagnostics_channel`. Channels are looked up by name, so subscribers can
+ * attach at any time, even from another copy of this package.
  */
 
 import { type Channel, channel, type TracingChannel, tracingChannel } from 'node:diagnostics_channel'

@@ -1,12 +1,15 @@
-/** The token of a client or command, from its environment. Never from a command line, which others can read. */
+/**
+ * Reads the authentication token of a client or command from the environment. The token is never taken from the command
+ * line, which other users can read.
+ */
 
 import { readFile } from 'node:fs/promises'
 import { CacheError } from '../../kernel/errors.ts'
 import { textOfFile, unreadable } from '../../kernel/secret-places.ts'
 
 /**
- * RINGCACHE_TOKEN holds the token, RINGCACHE_TOKEN_FILE the path of a file with it. The file is read again when the token
- * is about to expire, or is refused.
+ * Returns the token in RINGCACHE_TOKEN, or a function that reads the token from the file named in RINGCACHE_TOKEN_FILE.
+ * The file is read again when the token is about to expire or is refused.
  */
 export function environmentToken(
   variables: Readonly<Record<string, string | undefined>>,

@@ -1,10 +1,12 @@
 /**
- * Keeps the garbage of a node within a budget, because the kernel counts garbage and V8 knows nothing of `memory.limit`.
- * V8 alone lets 64 MiB of dead buffers accumulate, and malloc keeps most of that memory afterwards.
+ * Keeps a node's uncollected garbage within a budget, because the operating system counts garbage as used memory, and
+ * V8 knows nothing of `memory.limit`. By itself, V8 lets 64 MiB of dead buffers accumulate, and malloc keeps most of
+ * that memory afterwards.
  *
- * 1. New buffers start a collection of the young generation, which takes about a millisecond.
- * 2. Growth of the old generation and its buffers starts V8's incremental marking, during which the node serves.
- * 3. Only a process that is about to exceed its limit stops for a whole collection.
+ * 1. New buffers trigger a collection of the young generation, which takes about a millisecond.
+ * 2. Growth of the old generation and its buffers triggers V8's incremental marking, during which the node keeps
+ *    serving.
+ * 3. The process pauses for a full collection only if it is about to exceed its limit.
  */
 
 import { getHeapSpaceStatistics, getHeapStatistics } from 'node:v8'
@@ -14,22 +16,34 @@ import { collect, letYoungGenerationGrow } from './v8-tuning.ts'
 
 const MIB = 1024 * 1024
 const YOUNG_BUFFER_BYTES_MAX = 3 * MIB
-/** The budget of step 2 is the largest of these bytes, this share of the limit, and this share of the live heap. */
+/**
+ * Incremental marking starts when the old generation has grown by the largest of three amounts: a fixed size, a
+ * fraction of the memory limit, and a fraction of the live heap.
+ */
 const OLD_GARBAGE_BYTES = 10 * MIB
 const OLD_GARBAGE_SHARE_OF_LIMIT = 1 / 80
 const OLD_GARBAGE_SHARE_OF_HEAP = 1 / 4
-/** Step 3 needs this much growth since the last collection, or this much time. Both double while it does not help. */
+/**
+ * An urgent full collection requires this much growth, or this much time, since the last full collection. Both
+ * thresholds keep doubling while the collections fail to relieve the memory pressure.
+ */
 const URGENT_GARBAGE_BYTES = 8 * MIB
 const URGENT_REPEAT_MS = 5000
 const URGENT_BACKOFF_MAX = 1024
 
 export class GarbageLimit {
   readonly #limitBytes: number
-  /** The least memory of buffers since the last young collection that this class started. */
+  /** The lowest total size of buffers seen since this class last started a young-generation collection. */
   #leastBufferBytes = 0
-  /** An estimate of the live memory of the old generation and of buffers. It follows their size down at once. */
+  /**
+   * An estimate of the live memory in the old generation and in buffers. The estimate drops at once whenever a sample
+   * is lower.
+   */
   #leastOldBytes = Number.POSITIVE_INFINITY
-  /** How far the last sample was above that estimate, and how far the one that started the present marking was. */
+  /**
+   * The excess over `#leastOldBytes` in the latest sample, and in the sample that started the current incremental
+   * marking.
+   */
   #growthBytes = 0
   #markedGrowthBytes = 0
   #fullCollectionMs = Number.NEGATIVE_INFINITY

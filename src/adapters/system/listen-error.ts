@@ -2,7 +2,7 @@
 
 import { CacheError } from '../../kernel/errors.ts'
 
-/** @param which names the port, with a space after it, unless it is the main one */
+/** @param which the name of the port followed by a space, or an empty string for the main port */
 export function listenError(
   cause: NodeJS.ErrnoException,
   address: string,
