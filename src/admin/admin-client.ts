@@ -1,6 +1,6 @@
 /**
- * Sends operator calls to the first of several nodes that answers, in the order given. A call that reached no node goes
- * to the next one, and so does a question that a node does not answer in time. Any other answer is final.
+ * Sends each admin call to the first of several nodes that answers, in the order given. A call moves on to the next
+ * node if a node is unreachable, and a read-only call also moves on after a timeout. Any other answer is final.
  */
 
 import { CacheError, toCacheError } from '../kernel/errors.ts'
@@ -47,6 +47,6 @@ export function adminClient(channels: readonly Callable[], timeoutMs: number): A
   }
   return Object.fromEntries(
     ADMIN_METHODS.map((method) => [method, (request: object) => call(method, request)]),
-    // Safe, because both ends are defined by the same proto file as AdminApi.
+    // The cast is safe, because the client, the server and `AdminApi` are all defined by the same proto file.
   ) as unknown as AdminApi
 }

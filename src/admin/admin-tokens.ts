@@ -1,4 +1,7 @@
-/** Gives admin calls the token of a client, which `Credentials` renews before it expires and when a node refuses it. */
+/**
+ * Supplies the authentication token for admin calls. `Credentials` renews the token before it expires and when a node
+ * refuses it.
+ */
 
 import { Credentials, type CredentialsPorts, type TokenSource } from '../client/connection/credentials.ts'
 import { toCacheError } from '../kernel/errors.ts'
@@ -11,12 +14,15 @@ export class AdminTokens {
   #isClosed = false
 
   constructor(source: TokenSource, ports: Omit<CredentialsPorts, 'failed'>) {
-    // Calls report the failure, once there is no valid token.
+    // Ignore failed renewals here. Admin calls report the failure once no valid token is left.
     this.#credentials = new Credentials(source, { ...ports, failed: () => {} })
     this.#credentials.onChange = () => this.#wake()
   }
 
-  /** @throws CacheError UNAUTHENTICATED when the application's function fails, CLOSED */
+  /**
+   * Resolves to the current token.
+   * @throws CacheError UNAUTHENTICATED if the application's token function fails, or CLOSED after `close`
+   */
   async current(): Promise<string> {
     while (!this.#isClosed) {
       const token = this.#credentials.current
@@ -27,7 +33,7 @@ export class AdminTokens {
     throw closedError()
   }
 
-  /** The same channel, which repeats a call once with a new token if the node refuses the old one. */
+  /** Wraps a channel so that a call is retried once with a new token if the node refuses the old token. */
   renewing(channel: AdminChannelPort): AdminChannelPort {
     return {
       address: channel.address,

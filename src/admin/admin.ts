@@ -58,28 +58,39 @@ import { type ClusterStatus, clusterStatus } from './status.ts'
 import { type VerifiedReplicas, type VerifyOptions, verify } from './verify.ts'
 
 export interface Health extends ClusterCheckReply {
-  /** `degraded`: there is a warning, or a node did not answer. `critical`: some keys or all changes are unavailable. */
+  /**
+   * The overall health. `degraded` means that there is a warning or that a node did not answer. `critical` means that
+   * some keys are unavailable, or that the cluster cannot make any changes.
+   */
   readonly status: 'healthy' | 'degraded' | 'critical'
   readonly nodes: readonly NodeViewMessage[]
   readonly missing: readonly SilentNode[]
 }
 
 const SAFE_POLL_MS = 500
-/** The node waits for silent nodes, for the survivors and for its disk. */
+/**
+ * The time limit for `forceRecovery`, during which the node waits for unresponsive nodes, for the surviving nodes and
+ * for its disk.
+ */
 const RECOVERY_TIMEOUT_MS = 15_000
 
 /**
- * Calls reject with a CacheError. Those that ask every node name the unresponsive ones in `missing`, and fail only if none
- * answers. The others go to any node that answers. Reading needs the permission `monitor`; changes and backups need `admin`.
+ * A client for inspecting and administering a cluster. Failed calls reject with a CacheError.
+ *
+ * Calls that ask every node list the unresponsive nodes in `missing`, and fail only if no node answers. All other calls
+ * go to any node that answers. Reading needs the permission `monitor`; changes and backups need `admin`.
  */
 export class Admin {
   readonly regions: AdminRegions
-  /** Placement groups, and with them the replication factor. */
+  /** Manages placement groups, including their replication factors. */
   readonly groups: AdminGroups
-  /** The other clusters with which regions are linked. `addSite`, `removeSite` and `promoteSite` change them. */
+  /**
+   * The other clusters (sites) with which regions are linked. Use `addSite`, `removeSite` and `promoteSite` to change
+   * the links.
+   */
   readonly sites: AdminSites
   readonly backups: AdminBackups
-  /** Scheduled backups and maintenance. */
+  /** Manages scheduled backups and maintenance jobs. */
   readonly jobs: AdminJobs
   readonly alerts: AdminAlerts
   readonly #link: AdminLink
@@ -99,42 +110,48 @@ export class Admin {
     this.alerts = new AdminAlerts(link)
   }
 
-  /** A summary of the cluster, and the raw metrics. */
+  /** Returns summary figures for the cluster, together with the raw metrics. */
   getMetrics(options: MetricOptions = {}): Promise<Metrics> {
     return metrics(this.#link, options)
   }
 
-  /** The raw metrics alone. */
+  /** Returns the raw metrics, without summary figures. */
   getMetricFamilies(options: MetricOptions = {}): Promise<MetricFamilies> {
     return metricFamilies(this.#link, options)
   }
 
-  /** How memory, keys and partitions are spread over the nodes. */
+  /** Returns how memory, keys and partitions are spread over the nodes. */
   getDistribution(): Promise<Distribution> {
     return distribution(this.#link)
   }
 
-  /** Keys with their estimated requests per minute, the hottest first. A key that the caller may not read is `hidden`. */
+  /**
+   * Returns the most requested keys with their estimated requests per minute, hottest first. A key that the caller may
+   * not read is marked `hidden`.
+   */
   getHotKeys(options: HotKeyOptions = {}): Promise<Listing<HotKey>> {
     return hotKeys(this.#link, options)
   }
 
-  /** The biggest values first. Waits until the nodes have searched their entries. */
+  /**
+   * Returns the keys with the biggest values, biggest first. The call waits until the nodes have searched their
+   * entries.
+   */
   getBigKeys(options: BigKeyOptions = {}): Promise<Listing<BigKey>> {
     return bigKeys(this.#link, options)
   }
 
-  /** The newest first. */
+  /** Returns the slow calls that the nodes have recorded, newest first. */
   getSlowCalls(options: InspectionOptions = {}): Promise<Listing<SlowCall>> {
     return slowCalls(this.#link, options)
   }
 
-  /** The connected clients, the busiest first. */
+  /** Returns the connected clients, busiest first. */
   getClients(options: Pick<InspectionOptions, 'limit'> = {}): Promise<Clients> {
     return clients(this.#link, options)
   }
 
-  /** The findings of `check`, and whether each node answers. */
+  /** Returns the cluster's health, based on the findings of `check` and on whether each node answers. */
   async getHealth(): Promise<Health> {
     const nodes = await this.getNodes()
     const [check, { missing }] = await Promise.all([
@@ -150,19 +167,21 @@ export class Admin {
     return { status, ...check, nodes, missing }
   }
 
-  /** The overview of `ringcache status`, with the version of each node and the progress of a rebalance. */
+  /**
+   * Returns the overview that `ringcache status` shows, with the version of each node and the progress of a rebalance.
+   */
   getStatus(): Promise<ClusterStatus> {
     return clusterStatus(this.#link)
   }
 
-  /** The problems of the cluster, the most severe first. */
+  /** Returns the cluster's problems, most severe first. */
   check(): Promise<ClusterCheckReply> {
     return this.#link.nodes.any().clusterCheck({})
   }
 
   /**
-   * Whether any one node can stop now without a loss or an outage. With `wait`, it resolves once that is so, and rejects
-   * with TIMEOUT if the cluster makes no progress towards that.
+   * Checks whether any single node can stop now without data loss or an outage. With `wait`, the call resolves once
+   * stopping a node is safe, and rejects with TIMEOUT if the cluster makes no progress towards that state.
    */
   async checkSafe(options: WaitOptions<ClusterSafeReply> = {}): Promise<ClusterSafeReply> {
     checkOptionTypes(options, 'checkSafe')
@@ -176,18 +195,21 @@ export class Admin {
     }
   }
 
-  /** Compares all entries among their replicas, values included, while the cluster serves. It changes nothing. */
+  /**
+   * Compares all entries, including their values, across their replicas while the cluster keeps serving. The call
+   * changes nothing.
+   */
   verify(options: VerifyOptions = {}): Promise<VerifiedReplicas> {
     return verify(this.#link, options)
   }
 
-  /** The latest events of all nodes. */
+  /** Returns the latest events of all nodes. */
   async getEvents(options: EventOptions = {}): Promise<Events> {
     const first = await followEvents(this.#link, options).next()
     return first.value ?? { events: [], missing: [] }
   }
 
-  /** Yields the latest events, and then once a second the new ones, if any. It goes on through outages. */
+  /** Yields the latest events, and then any new events once a second. The iteration continues through outages. */
   followEvents(options: FollowOptions = {}): AsyncIterable<Events> {
     return followEvents(this.#link, options)
   }
@@ -210,14 +232,15 @@ export class Admin {
   }
 
   /**
-   * Hands the primaries of `from` over to `to`, and by default waits for that. Partitions of which `to` has no copy go to
-   * another of their replicas, so no data moves. `from` gets no primaries until `failbackNode`. Both are ids or addresses.
+   * Hands the primary roles of the node `from` over to the node `to`, and by default waits until the handover is done.
+   * If `to` has no copy of a partition, another replica takes over, so no data moves. `from` gets no primary roles
+   * until `failbackNode` is called. Each node is given by its id or address.
    */
   failoverNode(from: string, to: string, options: WaitOptions<FailoverReply> = {}): Promise<FailoverResult> {
     return failover(this.#link, { action: 'START', from, to }, options)
   }
 
-  /** Undoes a failover, and by default waits until the node has its primaries again. */
+  /** Undoes a failover, and by default waits until the node is primary for its partitions again. */
   failbackNode(node: string, options: WaitOptions<FailoverReply> = {}): Promise<FailoverResult> {
     return failover(this.#link, { action: 'UNDO', from: node, to: '' }, options)
   }
@@ -227,7 +250,7 @@ export class Admin {
     return leave(this.#link, 'drainNode', nodeId, options)
   }
 
-  /** Moves all data off a node and removes it. Returns undefined once it has left. */
+  /** Moves all data off a node and removes the node from the cluster. Resolves to undefined if the node has left. */
   decommissionNode(nodeId: string, options: LeaveOptions = {}): Promise<NodeViewMessage | undefined> {
     return leave(this.#link, 'decommissionNode', nodeId, options)
   }
@@ -237,12 +260,15 @@ export class Admin {
     await this.#link.nodes.any().removeNode({ nodeId })
   }
 
-  /** Moves partitions until each node has its share, and ends a pause. Failovers stay in force. */
+  /**
+   * Moves partitions until each node has its share, and resumes a paused rebalance. Failovers made with `failoverNode`
+   * stay in effect.
+   */
   rebalance(options: RebalanceOptions = {}): Promise<RebalanceReply> {
     return rebalance(this.#link, options)
   }
 
-  /** No new moves start, but repairs continue. */
+  /** Pauses rebalancing. No new partition moves start, but repairs continue. */
   pauseRebalance(): Promise<RebalanceReply> {
     return this.#link.nodes.any().rebalance({ action: 'PAUSE', includeDrained: false })
   }
@@ -252,14 +278,15 @@ export class Admin {
   }
 
   /**
-   * Data moves back to where it was before the last change of the nodes. That holds even if its rebalance ended long ago,
-   * so the call may drain the node that joined last. `getStatus` shows whether a rebalance is running.
+   * Moves data back to where it was before the last change to the set of nodes. This happens even if that change's
+   * rebalance ended long ago, so the call may drain the node that joined last. `getStatus` shows whether a rebalance is
+   * running.
    */
   cancelRebalance(): Promise<RebalanceReply> {
     return this.#link.nodes.any().rebalance({ action: 'CANCEL', includeDrained: false })
   }
 
-  /** Restarts partitions that lost too many replicas from the remaining data. */
+  /** Restarts partitions that have lost too many replicas, using the data that remains. */
   async recover(options: { readonly acceptLoss: true }): Promise<RecoverReply> {
     warnOfUnknown(options, ['acceptLoss'], 'recover')
     if (options?.acceptLoss !== true)
@@ -270,8 +297,8 @@ export class Admin {
   }
 
   /**
-   * Lets the nodes that answer continue without the majority of the voters, and shuts out the others for good. Make sure
-   * that those are stopped. With `dryRun` it only reports what it would do.
+   * Lets the reachable nodes continue without a majority of the voters, and permanently excludes all other nodes. Make
+   * sure that the excluded nodes are stopped. With `dryRun`, the call only reports what it would do.
    */
   async forceRecovery(
     options: { readonly acceptLoss: true } | { readonly dryRun: true },

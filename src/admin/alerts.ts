@@ -19,11 +19,19 @@ export interface AlertChanges {
     | 'siteConflicts'
     | 'siteDrops'
     | undefined
-  /** `0.9` or `'90%'` for memory and the hit ratio, `'500ms'` for a lag, and else entries per second, nodes, or a count per minute. */
+  /**
+   * The value at which the alert fires. Give a fraction such as `0.9` or `'90%'` for memory and the hit ratio, and a
+   * duration such as `'500ms'` for a lag. The other metrics take a number: entries per second, nodes, or a count per
+   * minute.
+   */
   readonly threshold?: number | string | undefined
-  /** How long the threshold must be passed until the alert fires, such as `'5m'`. Default 0. */
+  /**
+   * The time for which the metric must breach the threshold before the alert fires, such as `'5m'`. The default is 0.
+   */
   readonly for?: Duration | undefined
-  /** For `evictionRate` and `hitRatio`. Default: all regions together. */
+  /**
+   * The region to watch, for the metrics `evictionRate` and `hitRatio`. By default, all regions are counted together.
+   */
   readonly region?: string | undefined
 }
 
@@ -34,18 +42,22 @@ export class AdminAlerts {
     this.#link = link
   }
 
-  /** The alerts, and whether they fire. Thresholds of lags are in seconds. */
+  /** Returns the alerts, and whether each alert is firing. Thresholds of lag metrics are in seconds. */
   async list(): Promise<readonly AlertMessage[]> {
     return (await this.#link.nodes.any().listAlerts({})).alerts
   }
 
-  /** Adds an alert, which needs `metric` and `threshold`, or changes what is given of an existing one. Returns all. */
+  /**
+   * Adds an alert, or changes the given settings of an existing alert. A new alert needs `metric` and `threshold`.
+   * Returns all alerts.
+   */
   async set(name: string, changes: AlertChanges): Promise<readonly AlertMessage[]> {
     checkOptions(changes ?? {}, ['metric', 'threshold', 'for', 'region'], 'alerts.set')
     const api = this.#link.nodes.any()
     const known = (await api.listAlerts({})).alerts.find((alert) => alert.name === name)
     const { metric = known?.metric, threshold: given, for: forMs = known?.forMs ?? 0, region } = changes ?? {}
-    // The threshold and the region of another metric mean nothing.
+    // Keep the existing threshold and region only if the metric is unchanged, because they are meaningless for another
+    // metric.
     const same = known?.metric === metric ? known : undefined
     const threshold = given === undefined ? same?.threshold : thresholdOf(given, metric ?? '')
     if (metric === undefined || threshold === undefined)
@@ -54,7 +66,7 @@ export class AdminAlerts {
     return (await api.setAlert({ ...rule, region: region ?? same?.region ?? '' })).alerts
   }
 
-  /** Returns the alerts that are left. */
+  /** Removes an alert, and returns the remaining alerts. */
   async remove(name: string): Promise<readonly AlertMessage[]> {
     return (await this.#link.nodes.any().removeAlert({ name })).alerts
   }
@@ -63,7 +75,8 @@ export class AdminAlerts {
 function thresholdOf(given: number | string, metric: string): number {
   const text = String(given)
   if (metric.endsWith('Lag')) {
-    // A bare number could be milliseconds, as elsewhere, or seconds, as in the list.
+    // Require a unit, because a bare number could mean milliseconds, as in other options, or seconds, as in the result
+    // of `list`.
     if (!/[a-z]$/.test(text))
       throw invalidArgument(`threshold is ${text}; give a lag with its unit, such as 500ms`)
     return parseDurationMs(text, 'threshold') / 1000

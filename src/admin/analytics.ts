@@ -1,4 +1,4 @@
-/** The metrics of all nodes, and what they say of the whole cluster. */
+/** Collects the metrics of all nodes, and derives figures for the whole cluster. */
 
 import { invalidArgument } from '../kernel/errors.ts'
 import { applicationHitRatio } from '../kernel/hit-ratio.ts'
@@ -10,17 +10,17 @@ import type { SilentNode } from './every-node.ts'
 import type { AdminLink } from './link.ts'
 
 export interface MetricOptions {
-  /** The id of a node. Default: all. */
+  /** The id of the node to query. By default, all nodes are queried. */
   readonly node?: string | undefined
 }
 
 export interface MetricFamilies {
-  /** As Prometheus gets them. Each sample has a `node` label. */
+  /** The same metric families that are exposed to Prometheus. Each sample has a `node` label. */
   readonly families: readonly MetricFamilyMessage[]
   readonly missing: readonly SilentNode[]
 }
 
-/** Of the nodes that answered. Counts and averages cover the time since each node started. */
+/** The combined metrics of the nodes that answered. Counts and averages cover the time since each node started. */
 export interface Metrics extends MetricFamilies {
   /** The percentage of reads that found an entry; 0 without reads. */
   readonly hitRate: number
@@ -31,23 +31,29 @@ export interface Metrics extends MetricFamilies {
   readonly sets: number
   readonly deletes: number
   readonly evictions: number
-  /** Each counted once, at its primary. */
+  /** The number of entries. Each entry is counted once, at its primary. */
   readonly entries: number
   readonly memoryBytes: number
   readonly memoryLimitBytes: number
-  /** Milliseconds from the arrival of an operation at a node to its answer. */
+  /** The average time in milliseconds from an operation's arrival at a node to its answer. */
   readonly avgLatency: number
-  /** Milliseconds for a small admin call from this process to a node and back, measured now. */
+  /**
+   * The average round-trip time in milliseconds of a small admin call from this process to a node, measured during this
+   * request.
+   */
   readonly avgNetworkLatency: number
-  /** Milliseconds: the mean of each node's worst lag in the last 15 s. */
+  /** Each node's worst replication lag in the last 15 s, averaged over the nodes, in milliseconds. */
   readonly avgReplicationLag: number
 }
 
-/** The records are by node id. Only `partitions` includes nodes that did not answer. */
+/**
+ * The distribution of data over the nodes. Each record is keyed by node id. Nodes that did not answer appear in no
+ * record but `partitions`.
+ */
 export interface Distribution {
   /** The percentage of its memory limit that each node uses. */
   readonly nodeUtilization: Readonly<Record<string, number>>
-  /** The entries of which each node is primary. */
+  /** The number of entries of which each node is primary. */
   readonly keyDistribution: Readonly<Record<string, number>>
   readonly partitions: Readonly<Record<string, { readonly primaries: number; readonly backups: number }>>
   readonly missing: readonly SilentNode[]

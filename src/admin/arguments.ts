@@ -7,7 +7,7 @@ import { invalidArgument } from '../kernel/errors.ts'
 import { checkType, isOptionsObject, refuseUnknown, shown } from '../kernel/option-checks.ts'
 
 const FLAGS = ['wait', 'undo', 'force', 'dryRun', 'includeDrained', 'resume', 'skipDamaged']
-/** The options and the fields of requests that hold text. */
+/** The names of the options and request fields that must be strings. */
 const TEXTS = ['name', 'nodeId', 'region', 'group', 'prefix', 'schedule', 'timeZone']
 
 /** Refuses unknown options, and options of the wrong type. */
@@ -16,7 +16,10 @@ export function checkOptions(options: unknown, known: readonly string[], what: s
   refuseUnknown(options, known, what)
 }
 
-/** A number in place of the options passes, because `map` and `forEach` put an index there. */
+/**
+ * Refuses options of the wrong type. A number is accepted in place of the options object, because `map` and `forEach`
+ * pass an index in that position.
+ */
 export function checkOptionTypes(options: unknown, what: string): void {
   if (typeof options === 'number' || options === false) return
   if (!isOptionsObject(options)) throw invalidArgument(`the options of ${what} must be an object`)

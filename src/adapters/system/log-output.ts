@@ -10,26 +10,28 @@
 import { fstatSync, write, writeSync } from 'node:fs'
 
 export interface LogOutput {
-  /** @param line with its line feed */
+  /** @param line the log line, including its line feed */
   write(line: string): void
-  /** Resolves when no line waits, or after `timeoutMs`. Further lines can be written afterwards. */
+  /**
+   * Resolves when no lines are waiting to be written, or after `timeoutMs`. Further lines can be written afterwards.
+   */
   flushed(timeoutMs: number): Promise<void>
 }
 
 export interface LogOutputOptions {
-  /** Returns the line that reports `lines` missing ones, with its line feed. */
+  /** Builds the log line, including its line feed, which reports that `lines` lines were dropped. */
   readonly gap: (lines: number) => string
   readonly dropped: (lines: number) => void
 }
 
 export const WAITING_BYTES_MAX: number = 1024 * 1024
-/** A write that takes longer, in milliseconds, is considered stuck. */
+/** The time in milliseconds after which an unfinished write is considered stuck. */
 const STUCK_MS = 1_000
 const AGAIN_MS = 50
 const POLL_MS = 10
 const LINE_FEED = 10
 
-/** @param fd 1 or 2, or that of a file */
+/** @param fd the file descriptor to write to: 1 (stdout), 2 (stderr) or an open file */
 export function openLogOutput(fd: number, options: LogOutputOptions): LogOutput {
   const stats = fstatSync(fd)
   const stream = fd === 1 ? process.stdout : fd === 2 ? process.stderr : undefined
@@ -79,9 +81,9 @@ function ignore(): void {}
 /** A line to write. */
 interface Piece {
   readonly text: string
-  /** How many lines are missing if this one is not written. */
+  /** The number of log lines that count as missing if this piece is not written. */
   readonly lines: number
-  /** Whether it is a log line, not a report of missing ones. */
+  /** True for a regular log line, and false for a notice about dropped lines. */
   readonly isLogged: boolean
 }
 
@@ -99,13 +101,13 @@ export class FileOutput implements LogOutput {
   #waiting: Piece[] = []
   /** Bytes of the current batch and of the waiting lines. */
   #heldBytes = 0
-  /** Lines missing before and after the waiting ones. */
+  /** The numbers of lines that were dropped before and after the lines in `#waiting`. */
   #missing = 0
   #missingLast = 0
   /** Whether the last failed write left an incomplete line. */
   #isMidLine = false
 
-  /** @param writeFile as `write` of node:fs */
+  /** @param writeFile a function that behaves like `write` from node:fs */
   constructor(fd: number, options: LogOutputOptions, writeFile: typeof write = write) {
     this.#fd = fd
     this.#options = options
@@ -156,7 +158,10 @@ export class FileOutput implements LogOutput {
     })
   }
 
-  /** @param written bytes of the batch that are in the file */
+  /**
+   * Finishes a batch, counts its unwritten lines as dropped, and starts the next batch.
+   * @param written the number of the batch's bytes that reached the file
+   */
   #settle({ pieces, bytes }: Batch, written: number): void {
     let end = this.#isMidLine ? 1 : 0
     let dropped = 0
@@ -184,7 +189,7 @@ export class FileOutput implements LogOutput {
   readonly #atExit = (): void => {
     if (this.#batch === undefined) return
     if (performance.now() - this.#batch.sinceMs > STUCK_MS) {
-      // Node joins its threads before it exits, so with a stuck write it would never exit.
+      // Kill the process. Node.js joins its threads before it exits, so with a stuck write it would never exit.
       process.kill(process.pid, 'SIGKILL')
       return
     }
@@ -193,7 +198,7 @@ export class FileOutput implements LogOutput {
     try {
       writeSync(this.#fd, this.#waiting.map(({ text }) => text).join(''))
     } catch {
-      // Nothing is left to report the error to.
+      // Ignore the error, because the process is exiting and has nowhere to report it.
     }
   }
 }

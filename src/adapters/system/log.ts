@@ -1,6 +1,6 @@
 /**
- * Implements the Log port with pino: one JSON object per line. Texts of users and strangers in it can't add a line, act
- * on a terminal or fill the disk. log-output.ts handles lines that cannot be written.
+ * Implements the Log port with pino, writing one JSON object per line. Untrusted text is escaped and shortened, so that
+ * it cannot forge a line, control a terminal or fill the disk. log-output.ts handles lines that cannot be written.
  */
 
 import { pino } from 'pino'
@@ -12,7 +12,10 @@ import { openLogOutput } from './log-output.ts'
 export const LOG_LEVELS = ['debug', 'info', 'warn', 'error', 'silent'] as const
 export type LogLevel = (typeof LOG_LEVELS)[number]
 
-/** Warnings of the configuration are the longest messages. */
+/**
+ * The maximum length of a log message. The limit leaves room for configuration warnings, which are the longest
+ * messages.
+ */
 const MESSAGE_LENGTH_MAX = 4000
 
 export interface SystemLogOptions {
@@ -22,7 +25,7 @@ export interface SystemLogOptions {
   readonly always?: readonly string[]
   /** Fields added to each line, such as the node's name. */
   readonly fields?: Readonly<Record<string, string>>
-  /** A file descriptor. Default 1, standard output. */
+  /** The file descriptor to write to. The default is 1, standard output. */
   readonly target?: number
   /** Called with the number of lines that could not be written. */
   readonly dropped?: (lines: number) => void
@@ -69,7 +72,10 @@ export function createSystemLog(options: SystemLogOptions = {}): SystemLog {
   }
 }
 
-/** pino would write a key twice. A detail with the name of a field of every line gets an underscore. */
+/**
+ * Appends an underscore to any detail whose name clashes with a `reserved` field. Otherwise pino would write the same
+ * key twice.
+ */
 function apartFrom(reserved: readonly string[], details: object): object {
   const free = (name: string): string => (reserved.includes(name) ? free(`${name}_`) : name)
   return Object.fromEntries(Object.entries(details).map(([name, value]) => [free(name), value]))

@@ -13,20 +13,26 @@ import { collect, limitCompilerQueue } from './v8-tuning.ts'
 
 /** An estimate of the memory outside V8, for systems that do not report anonymous memory. */
 const NATIVE_BYTES = 24 * 1024 * 1024
-/** A full node may stay at `fullBytes`, so only this much more is an emergency. */
+/**
+ * The amount by which memory must exceed `processFullBytes` to count as an emergency. The margin exists because a full
+ * node may stay at that level in normal operation.
+ */
 const URGENT_EXCESS_BYTES = 2 * 1024 * 1024
-/** With this much free memory, the compiler may take what it wants. */
+/** While at least this much memory is free, the memory use of V8's compiler is not limited. */
 const COMPILER_ROOM_BYTES = 64 * 1024 * 1024
-/** The time between two trims of malloc's heaps, usually and in an emergency. */
+/** The minimum time between two trims of malloc's heaps, in normal operation and when memory is critically short. */
 const TRIM_MS = 500
 const URGENT_TRIM_MS = 20
 
-/** The memory of stopped nodes. A node that starts in the same process must not count it until V8 collects it. */
+/**
+ * The native memory of stopped nodes that V8 has not collected yet. A node that starts in the same process frees this
+ * memory, so that it does not count towards the new node's limit.
+ */
 const closedMemories: WeakRef<NativeMemory>[] = []
 
 export class SystemMemory implements ProcessMemory {
   readonly allocator: BufferAllocator
-  /** Undefined if the memory of the process can only be estimated. */
+  /** The native allocator. If this field is undefined, the memory of the process can only be estimated. */
   readonly #native: NativeMemory | undefined
   readonly #urgentBytes: number
   readonly #garbage: GarbageLimit | undefined
@@ -64,13 +70,14 @@ export class SystemMemory implements ProcessMemory {
     const isUrgent = bytes > this.#urgentBytes
     if (this.#trimIfDue(isUrgent)) bytes = residentBytes() ?? bytes
     this.#listener?.(bytes)
-    // The listener may have released spare memory, which is cheaper than a collection.
+    // Measure again before forcing a collection, because the listener may have released spare memory, which is cheaper
+    // than collecting.
     this.#garbage?.enforce(isUrgent && ((this.#native && residentBytes()) ?? bytes) > this.#urgentBytes)
   }
 
   collect(): void {
     if (IS_NODE) collect('full')
-    // A second collection waits for the thread that frees the buffers of the first.
+    // Run a second collection, because it waits for the background thread that frees the first collection's buffers.
     if (IS_NODE) collect('young')
     this.#native?.trim()
     this.sample()

@@ -1,11 +1,12 @@
 /**
- * Returns freed memory to Linux, for which Node.js has no function. It calls the C library through koffi.
+ * Returns freed memory to Linux. Node.js has no function for that, so this module calls the C library through the
+ * package koffi.
  *
- * An ordinary ArrayBuffer comes from malloc, which keeps freed memory unless it lies at the end of a heap. Evicting entries
- * would then not lower the memory of the process, and every burst of work would raise it for good.
+ * An ordinary ArrayBuffer comes from malloc, which keeps freed memory unless it lies at the end of a heap. Evicting
+ * entries would then not lower the memory of the process, and every burst of work would raise it permanently.
  *
- * Invariant: pages are unmapped only after their buffer was collected. A view of a freed buffer reads zeros, and cannot
- * crash the process.
+ * Invariant: pages are unmapped only after their buffer has been garbage-collected. A view of a freed buffer reads
+ * zeros, and cannot crash the process.
  */
 
 import { createRequire } from 'node:module'
@@ -14,7 +15,7 @@ import type { BufferAllocator } from '../../kernel/process-memory.ts'
 import { noteAllocated } from './allocated-bytes.ts'
 
 export interface NativeMemory extends BufferAllocator {
-  /** Returns the free pages of malloc's heaps. */
+  /** Releases the free pages of malloc's heaps to the operating system. */
   trim(): void
   /** Frees all buffers that are still in use. */
   freeAll(): void
@@ -29,19 +30,31 @@ const MADV_DONTFORK = 10
 const MADV_NOHUGEPAGE = 15
 const M_TRIM_THRESHOLD = -1
 const M_MMAP_THRESHOLD = -3
-/** By default, glibc raises these thresholds until the heap of each thread may keep 64 MiB, which no trim returns. */
+/**
+ * The fixed value for malloc's trim and mmap thresholds. By default, glibc raises these thresholds until each thread's
+ * heap may keep 64 MiB that no trim releases.
+ */
 const THRESHOLD_BYTES = 2 * 1024 * 1024
-/** The size of segments and of the chunks of the backlog. */
+/**
+ * Freed buffers of this size are reused. The engine's segments and the chunks of the replication backlog have this
+ * size.
+ */
 const REUSED_BYTES = 1024 * 1024
 
-/** It belongs to the module, because it must outlive the node whose buffers it unmaps. */
+/**
+ * Unmaps a buffer's pages once the buffer has been garbage-collected. The registry is at module level, because it must
+ * outlive the node that allocated the buffers.
+ */
 const mappings = new FinalizationRegistry<{ readonly bytes: number; unmap(): void }>(({ bytes, unmap }) => {
   totalMappedBytes -= bytes
   unmap()
 })
 let totalMappedBytes = 0
 
-/** The bytes that V8 counts as buffers, although they never await its garbage collection. */
+/**
+ * Returns the total size of the mapped buffers. V8 counts these bytes as external memory, although they are freed
+ * without garbage collection.
+ */
 export function mappedBytes(): number {
   return totalMappedBytes
 }
@@ -53,7 +66,10 @@ export function loadNativeMemory(): NativeMemory {
   const mmap = libc.func('intptr_t mmap(void *, size_t, int, int, int, long)')
   const munmap = libc.func('int munmap(intptr_t, size_t)')
   const madvise = libc.func('int madvise(void *, size_t, int)')
-  /** Freed buffers hold only address space. They are reused, because V8 counts new ones towards its next collection. */
+  /**
+   * Freed buffers, which occupy only address space. These buffers are reused, because V8 counts every new buffer
+   * towards its next collection.
+   */
   const freed: Uint8Array[] = []
   const mapped = new Set<Uint8Array>()
   return {
@@ -66,7 +82,8 @@ export function loadNativeMemory(): NativeMemory {
       const buffer = new Uint8Array(koffi.view(BigInt(address), bytes))
       mappings.register(buffer.buffer, { bytes, unmap: munmap.bind(undefined, address, bytes) })
       totalMappedBytes += bytes
-      // Starting a child process would copy the page tables, and huge pages would fill freed buffers again.
+      // Exclude the mapping from forks, because starting a child process would copy its page tables. Disable huge
+      // pages, which would make freed buffers resident again.
       for (const advice of [MADV_DONTFORK, MADV_NOHUGEPAGE]) madvise(buffer, bytes, advice)
       mapped.add(buffer)
       return buffer
@@ -91,7 +108,7 @@ function mallocTrim(libc: ReturnType<typeof import('koffi').load>): () => void {
     for (const option of [M_TRIM_THRESHOLD, M_MMAP_THRESHOLD]) mallopt(option, THRESHOLD_BYTES)
     return () => void trim(0)
   } catch {
-    // These functions belong to glibc. The malloc of musl returns memory by itself.
+    // Skip trimming where these glibc functions are missing. musl's malloc releases memory by itself.
     return () => {}
   }
 }

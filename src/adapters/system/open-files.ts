@@ -1,8 +1,11 @@
-/** The limit of open files of this process. Each connection takes one. */
+/** Reads this process's limit on open files. Each connection counts as one open file. */
 
 import { readFileSync } from 'node:fs'
 
-/** Node.js has raised it to the hard limit. Infinity where it is not known, which is everywhere but on Linux. */
+/**
+ * Returns the limit on open files, which Node.js raises to the hard limit. Returns Infinity if the limit is unknown, as
+ * on every system but Linux.
+ */
 export function openFilesMax(): number {
   try {
     const limit = /^Max open files +(\d+)/m.exec(readFileSync('/proc/self/limits', 'utf8'))?.[1]

@@ -1,4 +1,7 @@
-/** A value as bytes of its own. Unlike its objects, they have a known size, and keep no larger buffer alive. */
+/**
+ * A value that has been serialized into a buffer of its own. Unlike the original objects, the serialized form has a
+ * known size and keeps no larger buffer alive.
+ */
 
 import { deserialize, serialize } from 'node:v8'
 
@@ -7,7 +10,7 @@ export interface PackedValue<T> {
   unpack(): T
 }
 
-/** Undefined for a value that `structuredClone` would refuse. */
+/** Serializes a value. Returns undefined for a value that `structuredClone` would refuse. */
 export function packed<T>(value: T): PackedValue<T> | undefined {
   try {
     const content = serialize(value)

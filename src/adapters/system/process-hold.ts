@@ -1,11 +1,11 @@
 /**
- * Keeps the process alive while something is awaited that has no socket and no timer of its own (backgroundScheduler).
- * Node.js ends when only unreferenced timers are left, so one timer that never runs is referenced meanwhile.
+ * Keeps the process alive while it awaits work that has no socket and no referenced timer (see `backgroundScheduler`).
+ * Node.js exits when only unreferenced timers are left, so a dummy timer is referenced during the wait.
  */
 
 import type { ProcessHold } from '../../kernel/process-hold.ts'
 
-/** The longest interval of Node.js, in milliseconds: 24 days. */
+/** The longest timer interval that Node.js supports, in milliseconds (about 24 days). */
 const INTERVAL_MS = 2 ** 31 - 1
 
 export class SystemProcessHold implements ProcessHold {

@@ -1,13 +1,20 @@
 /**
- * Implements `tryAfterRead` of kernel/scheduler.ts.
+ * Implements `tryAfterRead` of kernel/scheduler.ts, which runs a task right after the current socket read.
  *
- * Node.js does not tell whether further sockets are ready. So a sample of the requests watches the rest of its event-loop
- * turn. Tasks are accepted while few of those samples see another read.
+ * Node.js does not reveal whether further sockets are ready to be read. This class therefore samples some requests, and
+ * watches for other reads in the rest of their event-loop turn. Tasks are accepted as long as few samples see another
+ * read.
  */
 
-/** The interval between samples cycles through this range. A fixed one could always hit the last read of a turn. */
+/**
+ * The number of requests between two samples cycles through this range. A fixed interval could always hit the last read
+ * of an event-loop turn.
+ */
 const SAMPLE_INTERVAL = { min: 11, max: 17 } as const
-/** Each sample raises the score by 1, and each other read that it sees lowers the score by this. */
+/**
+ * The amount by which the score drops for each further socket read during a sampled event-loop turn. Each sample raises
+ * the score by 1.
+ */
 const OTHER_READ_PENALTY = 4
 const SCORE_MAX = 16
 const ACCEPTING_SCORE_MIN = 6
@@ -23,7 +30,7 @@ export class ReadTasks {
     this.#isSampling = false
   }
 
-  /** Wraps the callback of a socket, so that accepted tasks run when it has returned. */
+  /** Wraps a socket's read callback, so that the tasks accepted during the callback run right after it returns. */
   around<A, B>(onRead: (a: A, b: B) => void): (a: A, b: B) => void {
     return (a, b) => {
       if (this.#isReading) return onRead(a, b)
@@ -52,7 +59,7 @@ export class ReadTasks {
     return true
   }
 
-  /** A task that throws does not keep the others from running. */
+  /** Runs the queued tasks. If a task throws, the remaining tasks still run. */
   #runTasks(): void {
     if (this.#tasks.length === 0) return
     try {

@@ -7,7 +7,10 @@ import type { ChildProcess } from 'node:child_process'
 import { closeSync, openSync, readSync } from 'node:fs'
 import { noteAllocated } from './allocated-bytes.ts'
 
-/** A new Node.js process reaches this size sooner than samples would show it. */
+/**
+ * The minimum memory that is counted for a child process. A new Node.js process reaches this size before sampling would
+ * notice.
+ */
 const CHILD_BYTES_MIN = 10 * 1024 * 1024
 const FIELDS = /RssAnon:\s+(\d+).*VmSwap:\s+(\d+)/s
 

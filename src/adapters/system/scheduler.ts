@@ -1,14 +1,15 @@
 /**
  * Implements the Scheduler port with Node's timers.
  *
- * `endOfTurn` must run after the microtasks. A nextTick callback requested from ordinary code runs *before* them, but
- * one requested from a microtask runs when the microtask queue is empty. So the request goes through a microtask. The
- * tasks of one event-loop turn share it, so each costs one array push.
+ * `endOfTurn` tasks must run after the microtasks. A nextTick callback runs *before* the microtasks if ordinary code
+ * schedules it, but after the microtask queue has emptied if a microtask schedules it. `endOfTurn` therefore calls
+ * nextTick from a microtask. All tasks of one event-loop turn share that callback, so each task costs one array push.
  *
- * Tasks run in no request's async context.
+ * Tasks run outside the async context of any request.
  *
- * Timers of `systemScheduler` keep the process alive. Their owners must cancel them when they close. Those of
- * `backgroundScheduler` do not: an embedded cache has nothing to do once the application has ended.
+ * Timers of `systemScheduler` keep the process alive, so their owners must cancel them on close. Timers of
+ * `backgroundScheduler` do not keep the process alive, because an embedded cache has nothing to do once the application
+ * has ended.
  */
 
 import type { LoopScheduler } from '../../kernel/loop-scheduler.ts'
@@ -17,13 +18,22 @@ import { inSharedContext } from './async-context.ts'
 import { systemClock } from './clock.ts'
 import { readTasks } from './read-tasks.ts'
 
-/** The event loop counts as held when it has not turned for this long, in milliseconds. */
+/** The event loop counts as blocked once its current turn has lasted this many milliseconds. */
 const HELD_MS = 5
-/** `queueMicrotask` would create an async resource for each call. */
+/**
+ * A resolved promise for scheduling microtasks. `queueMicrotask` is avoided, because it creates an async resource for
+ * each call.
+ */
 const RESOLVED = Promise.resolve()
-/** Aligned delays end at multiples of this on the wall clock. So the nodes of a cluster wake up together, too. */
+/**
+ * Aligned delays end at wall-clock multiples of this interval, so that timers fire together, even across the nodes of a
+ * cluster.
+ */
 const GRID_MS = 250
-/** A timer that has fired a little early must not be set to the same moment again. */
+/**
+ * The tolerance for timers that fire slightly early. Without the tolerance, such a timer would be rescheduled for the
+ * same grid point.
+ */
 const EARLY_MS = 5
 
 /** Implements `alignedMs` of kernel/scheduler.ts. */
@@ -59,20 +69,21 @@ export class SystemScheduler implements LoopScheduler {
     try {
       while (done < tasks.length) (tasks[done++] as () => void)()
     } finally {
-      // Reached with tasks left only if one threw; the others still run.
+      // If a task has thrown, reschedule the remaining tasks so that they still run.
       for (; done < tasks.length; done++) this.endOfTurn(tasks[done] as () => void)
-      // Setting the length to 0 would free the array's memory, which the next turn needs again.
+      // Empty the array with `pop`. Setting the length to 0 would free the array's memory, which the next event-loop
+      // turn needs again.
       while (tasks.length > 0) tasks.pop()
       this.#spare = tasks
     }
   }
-  /** When this turn was first seen. Undefined until somebody asks. */
+  /** The time of the first call of `isLoopHeld` in the current event-loop turn, or undefined before that call. */
   #turnSinceMs: number | undefined
   readonly #turned = (): void => {
     this.#turnSinceMs = undefined
   }
 
-  /** @param nowMs monotonic milliseconds */
+  /** @param nowMs returns the monotonic time in milliseconds */
   constructor(isBackground: boolean, nowMs: () => number) {
     this.#isBackground = isBackground
     this.#nowMs = nowMs

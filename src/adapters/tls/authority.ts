@@ -1,20 +1,20 @@
 /**
- * Creates certificates: of an authority, and signed by it, of nodes and clients. Keys are EC P-256.
+ * Creates a certificate authority, and issues node and client certificates. Keys are EC P-256.
  *
- * The library is part of the built command (scripts/build-lib.mjs), not a dependency of the package.
+ * The X.509 library is bundled into the built command (scripts/build-lib.mjs), and is not a dependency of the package.
  */
 
 import { createPrivateKey, generateKeyPairSync, randomBytes, webcrypto, X509Certificate } from 'node:crypto'
 import { isIP } from 'node:net'
 
-/** Texts in PEM. */
+/** A certificate and its private key, both in PEM format. */
 export interface KeyPair {
   readonly cert: string
   readonly key: string
 }
 
 export interface Validity {
-  /** Milliseconds since the Unix epoch. */
+  /** The start of the validity period, in milliseconds since the Unix epoch. */
   readonly fromMs: number
   readonly untilMs: number
 }
@@ -22,9 +22,12 @@ export interface Validity {
 export interface CertificateRequest extends Validity {
   /** The common name. */
   readonly name: string
-  /** Organizational units: the roles of a client. */
+  /** The subject's organizational units, which hold a client's roles. */
   readonly units?: readonly string[]
-  /** Names and IP addresses at which it may serve. None: it is for clients only. */
+  /**
+   * The host names and IP addresses for which the certificate is valid as a server certificate. Without hosts, the
+   * certificate is only for clients.
+   */
   readonly hosts?: readonly string[]
 }
 
@@ -61,7 +64,7 @@ export async function issueCertificate(authority: KeyPair, request: CertificateR
   const names = hosts.map((host) => ({ type: isIP(host) === 0 ? 'dns' : 'ip', value: host }) as const)
   const certificate = await x509.X509CertificateGenerator.create({
     serialNumber: newSerial(),
-    // The library would read plain texts as escaped ones.
+    // Pass the names as `utf8String`, because the library would interpret escape sequences in plain strings.
     subject: new x509.Name([
       { CN: [{ utf8String: name }] },
       ...units.map((unit) => ({ OU: [{ utf8String: unit }] })),
@@ -84,9 +87,12 @@ export async function issueCertificate(authority: KeyPair, request: CertificateR
   return { cert: `${certificate.toString('pem')}\n`, key: keys.key }
 }
 
-/** The library asks for a polyfill of decorator metadata when it is loaded, and does without afterwards. */
+/**
+ * Loads the X.509 library with stubs for the decorator metadata polyfill. The library requires the polyfill while it
+ * loads, but does not need it afterwards.
+ */
 async function library(): Promise<typeof import('@peculiar/x509')> {
-  // The type of Reflect lacks the functions that the polyfill adds.
+  // The cast is needed because the type of `Reflect` lacks the functions that the polyfill adds.
   const reflect = Reflect as unknown as Record<string, unknown>
   for (const name of ['getMetadata', 'getOwnMetadata', 'defineMetadata']) reflect[name] ??= () => undefined
   return import('@peculiar/x509')
@@ -111,7 +117,7 @@ function signingKeyOf(pem: string): Promise<webcrypto.CryptoKey> {
 
 function newSerial(): string {
   const bytes = randomBytes(SERIAL_BYTES)
-  // A positive number without leading zeros (RFC 5280, section 4.1.2.2).
+  // Make the serial a positive number without leading zeros (RFC 5280, section 4.1.2.2).
   bytes[0] = ((bytes[0] as number) & 0x3f) | 0x40
   return bytes.toString('hex')
 }

@@ -1,12 +1,12 @@
 /**
- * The certificates of this process: its own with its key, and those of the authorities that it trusts. They come from
- * files, or from texts in PEM.
+ * Holds this process's certificate and key, and the certificates of the authorities that it trusts. Each is read from a
+ * file or given as PEM text.
  *
- * Files may change at any time. `refresh` reads them again and takes them over only if they belong together and have no
- * new flaw, so that a wrong or half-written file leaves the former certificates in use. Whoever keeps a connection context compares
- * `current.number`.
+ * Files may change at any time. `refresh` reads the files again, and adopts them only if they match each other and have
+ * no new flaw. A wrong or half-written file therefore leaves the previous certificates in use. Code that caches a TLS
+ * context detects changes by comparing `current.number`.
  *
- * Messages name files and reasons. They never hold what is in a key file.
+ * Error messages name files and reasons, but never contain the content of a key file.
  */
 
 import { createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto'
@@ -19,40 +19,44 @@ import { ANOTHER, type Flaws, flawsOf } from './certificate-flaws.ts'
 import { isPem, type PemBlock, pemBlocks } from './pem.ts'
 import { remoteCertificate } from './remote-certificate.ts'
 
-/** Paths, or texts in PEM. */
+/** The sources of the certificates. Each of `ca`, `cert` and `key` is a file path or PEM text. */
 export interface CertificateSources {
-  /** Certificates of trusted authorities. Undefined: those that Node.js trusts. */
+  /** The certificates of the trusted authorities. By default, the authorities that Node.js trusts are used. */
   readonly ca?: string
-  /** This process's certificate, with intermediate ones after it. */
+  /** This process's certificate, followed by any intermediate certificates. */
   readonly cert?: string
   readonly key?: string
-  /** Where others reach this process: its certificate has to name that host, and to be valid for servers. */
+  /** The host at which peers reach this process. The certificate must name this host and be valid for servers. */
   readonly host?: string
   /**
-   * For a node. `none`: other nodes do not look at its certificate when it connects. `now`, `later`: they do, and the
-   * cluster has others or may get some.
+   * Whether other nodes check this node's certificate when it connects to them. The option applies only to nodes.
+   * - `none`: other nodes do not check the certificate.
+   * - `now`: the certificate is checked, and the cluster already has other nodes.
+   * - `later`: the certificate will be checked if other nodes join.
    */
   readonly provesToPeers?: 'none' | 'later' | 'now'
 }
 
 export interface Certificates {
-  /** Grows with each change. */
+  /** A version number that increases each time the certificates change. */
   readonly number: number
   readonly texts: { readonly ca?: string; readonly cert?: string; readonly key?: string }
-  /** For connections to others. */
+  /** The TLS context for outgoing connections. */
   readonly context: SecureContext
-  /** This process's own one. */
+  /** This process's own certificate. */
   readonly own: X509Certificate | undefined
-  /** Its own chain and the authorities, as far as they are given. */
+  /** This process's certificate chain, followed by the certificates of any configured authorities. */
   readonly all: readonly X509Certificate[]
   readonly flaws: Flaws
 }
 
 export const TLS_VERSION_MIN = 'TLSv1.2'
 const FILE_BYTES_MAX = 1024 * 1024
-/** Connections that follow each other share one look at the files. */
+/** The minimum time between two checks of the files, so that connections opened in quick succession share one check. */
 const LOOK_AGAIN_MS = 500
-/** How long it may take to replace a certificate and its key. */
+/**
+ * The time allowed for replacing both a certificate and its key. `open` retries as long as a file is newer than this.
+ */
 const REPLACING_MS = 1000
 const REPLACING_LOOK_MS = 20
 
@@ -62,12 +66,12 @@ const NAMES: readonly Name[] = ['ca', 'cert', 'key']
 export class CertificateFiles {
   readonly #sources: CertificateSources
   #current: Certificates
-  /** Size and times of the files when they were last read. */
+  /** The inodes, sizes and modification times of the files when they were last read. */
   #stamp: string
   #problem: CacheError | undefined
   #looking: Promise<boolean> | undefined
   #lookedMs = 0
-  /** Called after each change. */
+  /** Called each time new certificates have been adopted. */
   changed: (() => void) | undefined
 
   private constructor(sources: CertificateSources, current: Certificates, stamp: string) {
@@ -83,7 +87,8 @@ export class CertificateFiles {
       try {
         return new CertificateFiles(sources, await read(sources, 1), stamp)
       } catch (error) {
-        // Somebody may be replacing them, one after the other.
+        // Retry if a file was just modified, because the certificate and the key may be being replaced one after the
+        // other.
         if (!(await isFresh(sources))) throw error
         await setTimeout(REPLACING_LOOK_MS)
       }
@@ -94,12 +99,15 @@ export class CertificateFiles {
     return this.#current
   }
 
-  /** Why the newest files are not in use, if so. */
+  /** The error that keeps the newest files from being used, if any. */
   get problem(): CacheError | undefined {
     return this.#problem
   }
 
-  /** Reads the files again if they have changed. @returns whether other certificates are in use than before */
+  /**
+   * Reads the files again if they have changed.
+   * @returns whether new certificates were adopted
+   */
   refresh(): Promise<boolean> {
     this.#looking ??= this.#refresh().finally(() => {
       this.#looking = undefined
@@ -107,7 +115,7 @@ export class CertificateFiles {
     return this.#looking
   }
 
-  /** Like `refresh`, but not if that was done a moment ago. */
+  /** Calls `refresh`, unless the files were checked within the last LOOK_AGAIN_MS. */
   async refreshNowAndThen(): Promise<void> {
     if (performance.now() - this.#lookedMs < LOOK_AGAIN_MS) return
     await this.refresh()
@@ -115,7 +123,7 @@ export class CertificateFiles {
 
   #refuseWorse({ flaws }: Certificates): void {
     const { flaws: known, own } = this.#current
-    // Any other is as good as one that has expired.
+    // Accept any replacement if the current certificate has expired, because the replacement cannot be worse.
     if (own !== undefined && Date.parse(own.validTo) <= Date.now()) return
     const flaw = Object.entries(flaws).find(([kind]) => !(kind in known))
     if (flaw !== undefined)
@@ -228,7 +236,7 @@ async function textOf(source: string): Promise<string> {
   }
 }
 
-/** The certificates among the blocks, at least one. */
+/** Parses the certificates among the PEM blocks, and throws unless there is at least one certificate. */
 function certificatesIn(blocks: readonly PemBlock[] | undefined, name: string): X509Certificate[] {
   if (blocks === undefined)
     throw wrong(
@@ -245,12 +253,12 @@ function certificatesIn(blocks: readonly PemBlock[] | undefined, name: string): 
   })
 }
 
-/** '' if there is none. */
+/** Returns the first private key block of a PEM text, or '' if the text has no such block. */
 function keyBlockIn(text: string): string {
   return pemBlocks(text)?.find(({ label }) => label.endsWith('PRIVATE KEY'))?.text ?? ''
 }
 
-/** Others would refuse the certificate. */
+/** Throws unless the certificate is a server certificate for `host`, because peers would otherwise refuse it. */
 function checkServer(certificate: X509Certificate, host: string, name: string): void {
   const { covers, isServer } = remoteCertificate(certificate)
   if (!isServer)
@@ -267,7 +275,7 @@ function privateKeyIn(text: string, name: string): KeyObject {
   try {
     return createPrivateKey(text)
   } catch {
-    // The cause may quote the text.
+    // Leave out the original error, because its message may quote the private key.
     const isEncrypted = /ENCRYPTED/.test(text)
     throw wrong(
       isEncrypted

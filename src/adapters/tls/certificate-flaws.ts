@@ -1,16 +1,22 @@
-/** Why others would refuse the certificate of this process. New files are not used if they have a flaw that the present ones lack. */
+/**
+ * Finds flaws for which peers would refuse this process's certificate. New certificate files are not used if they have
+ * a flaw that the current files lack.
+ */
 
 import type { X509Certificate } from 'node:crypto'
 import { allows, CLIENT_USAGE } from './remote-certificate.ts'
 
 export const ANOTHER = 'create another one, with `ringcache cert issue NAME --force` if it came from there'
 
-/** By kind, each the end of a sentence about the certificate. */
+/**
+ * A message for each kind of flaw that was found. Each message completes a sentence that begins with "the certificate".
+ */
 export type Flaws = Partial<Record<'time' | 'usage' | 'trust', string>>
 
 /**
- * @param chain the certificate, then intermediate ones
- * @param authorities that have to trust it. Undefined: not known
+ * Returns the flaws of a certificate chain, which consists of the certificate followed by its intermediate
+ * certificates.
+ * @param authorities the authorities to which the chain must lead, or undefined if they are unknown
  */
 export function flawsOf(
   [own, ...intermediate]: readonly X509Certificate[],

@@ -1,6 +1,7 @@
 /**
- * Reports connections that failed before they could be used: in the log, the audit log and a metric. There may be
- * thousands of them, so that a host is reported at once, and then every ten seconds with the number of its failures.
+ * Reports connections that failed before they could be used to the log, the audit log and a metric. There may be
+ * thousands of failures, so only a host's first failure is reported at once. After that, the host's number of failures
+ * is reported every ten seconds.
  */
 
 import type { Clock } from '../../kernel/clock.ts'
@@ -19,13 +20,13 @@ interface Host {
   address: string
   reason: string
   reportedMs: number
-  /** Since the last report. */
+  /** The number of failures since the last report. */
   failures: number
 }
 
 const REPORT_MS = 10_000
 const HOSTS_MAX = 100
-/** Stands for all hosts beyond the first hundred. */
+/** The shared key under which all hosts beyond the first hundred are counted. */
 const OTHERS = 'others'
 
 export class FailedConnections {
@@ -50,7 +51,7 @@ export class FailedConnections {
     this.#report(host)
   }
 
-  /** Reports what has come together. Call it now and then. */
+  /** Reports the accumulated failures. Call this method periodically. */
   report(): void {
     const nowMs = this.#ports.clock.monotonicMs()
     for (const [key, host] of this.#hosts) {

@@ -1,6 +1,6 @@
 /**
- * The certificates of a node: for its port, and for its connections to the other nodes. New files are noticed within
- * seconds and count for new connections; open ones go on.
+ * Manages the certificates that a node uses on its port and for its connections to other nodes. New files are noticed
+ * within seconds and apply to new connections. Open connections are not affected.
  */
 
 import { every, type Scheduler, type Timer } from '../../kernel/scheduler.ts'
@@ -17,18 +17,21 @@ export interface NodeTlsPorts extends FailurePorts {
 
 const LOOK_MS = 2_000
 const DAY_MS = 24 * 3600 * 1000
-/** How long before its end a certificate is reported. */
+/** A warning is raised this long before a certificate expires. */
 const SOON_MS = 14 * DAY_MS
 
 export class NodeTls {
-  /** For connections to other nodes. */
+  /** The connector for outgoing connections to other nodes. */
   readonly connector: TlsConnector
   readonly #policy: Pick<TlsPortOptions, 'mode' | 'clients'>
   readonly #files: CertificateFiles
   #observer: Observer | undefined
   #failed: FailedConnections | undefined
   #timer: Timer | undefined
-  /** Why new files could not be used at the last look, and at how many in a row. */
+  /**
+   * The reason why the new files were unusable at the last check, and the number of consecutive checks with that
+   * reason.
+   */
   #problem: string | undefined
   #looks = 0
   #checkedDay = 0
@@ -47,7 +50,7 @@ export class NodeTls {
     return new NodeTls(policy, await CertificateFiles.open(sources))
   }
 
-  /** For the port of the node. */
+  /** The TLS options for the node's listening port. */
   get port(): TlsPortOptions {
     const { mode, clients } = this.#policy
     return {
@@ -60,7 +63,7 @@ export class NodeTls {
     }
   }
 
-  /** Watches the files from now on, and reports what happens. */
+  /** Starts watching the certificate files, and reports replaced, unusable and expiring certificates. */
   start(ports: NodeTlsPorts): void {
     this.#observer = ports.observer
     this.#failed = new FailedConnections(ports)
@@ -80,7 +83,10 @@ export class NodeTls {
     this.#checkEnd(ports)
   }
 
-  /** Whoever has noticed it: a connection to another node looks at the files, too. */
+  /**
+   * Reports that new certificates are in use. Either the periodic check or a new connection to another node may have
+   * detected the change.
+   */
   #replaced({ log, observer, audit }: NodeTlsPorts): void {
     const { own } = this.#files.current
     const message = `the node uses new certificates; its own is valid until ${own?.validTo}`
@@ -99,7 +105,7 @@ export class NodeTls {
     this.#looks = problem !== undefined && problem === this.#problem ? this.#looks + 1 : 1
     this.#problem = problem
     if (problem === undefined) observer.settle('certificate.unusable')
-    // Files that are being written may not fit together yet: the second look decides.
+    // Warn only at the second check in a row, because files that are still being written may not match each other yet.
     else if (this.#looks === 2) {
       const message = `new certificates can't be used, so the previous ones stay in use: ${problem}`
       log.warn(message)
@@ -107,7 +113,7 @@ export class NodeTls {
     }
   }
 
-  /** Once a day. */
+  /** Warns about certificates that have expired or will expire soon. The check runs once a day. */
   #checkEnd({ clock, log, observer }: NodeTlsPorts): void {
     const nowMs = clock.wallMs()
     const day = Math.floor(nowMs / DAY_MS)

@@ -1,4 +1,7 @@
-/** PEM as people have it: on one line, with `\n` for line ends, in base64 as a whole, or joined without a line end. */
+/**
+ * Parses PEM leniently. The text may be on one line, use a literal `\n` for line breaks, be base64-encoded as a whole,
+ * or have no line break between blocks.
+ */
 
 const BEGIN = '-----BEGIN '
 const BLOCK = /-----BEGIN ([A-Z0-9 ]+)-----((?:(?!-----)[\s\S])*)-----END \1-----/g
@@ -13,11 +16,14 @@ export function isPem(text: string): boolean {
   return decoded(text).includes(BEGIN)
 }
 
-/** @returns undefined if a block has no end */
+/**
+ * Splits a text into normalized PEM blocks.
+ * @returns undefined if a block lacks its END line
+ */
 export function pemBlocks(given: string): PemBlock[] | undefined {
   const text = decoded(given).replaceAll(/\\+[rn]/g, '\n')
   const blocks = [...text.matchAll(BLOCK)].map(([whole, label = '', body = '']) => {
-    // Headers of an encrypted key need their lines.
+    // Leave a block with headers unchanged, because the headers of an encrypted key depend on their line breaks.
     if (body.includes(':')) return { label, text: `${whole}\n` }
     const lines = body.replaceAll(/\s/g, '').match(/.{1,64}/g) ?? []
     return { label, text: [`${BEGIN}${label}-----`, ...lines, `-----END ${label}-----\n`].join('\n') }

@@ -1,4 +1,4 @@
-/** What a node knows about the certificate at the other end of a connection. */
+/** Extracts the details of the certificate that a connection's peer has presented. */
 
 import type { X509Certificate } from 'node:crypto'
 import { isIP } from 'node:net'
@@ -9,7 +9,9 @@ import type { RemoteCertificate, RemoteTls } from '../../wire/transport.ts'
 const SERVER_USAGE = '1.3.6.1.5.5.7.3.1'
 export const CLIENT_USAGE = '1.3.6.1.5.5.7.3.2'
 
-/** A certificate that names no usage is valid for all. */
+/**
+ * Returns whether a certificate allows an extended key usage. A certificate that lists no usages allows every usage.
+ */
 export function allows(certificate: X509Certificate, usage: string): boolean {
   return (certificate.keyUsage as readonly string[] | undefined)?.includes(usage) ?? true
 }
@@ -19,13 +21,13 @@ export function alternativeName({ subjectAltName = '' }: X509Certificate): strin
   return /^[^:]*:([^,]*)/.exec(subjectAltName)?.[1] ?? ''
 }
 
-/** @param nowMs milliseconds since the Unix epoch */
+/** @param nowMs the current time, in milliseconds since the Unix epoch */
 export function remoteTls(socket: Pick<TLSSocket, TlsFacts>, nowMs: number): RemoteTls {
   const presented = socket.getPeerX509Certificate()
-  // `authorized` alone is not enough: it is true for a resumed session without a certificate.
+  // Check for a certificate first, because `authorized` is also true for a resumed session without a certificate.
   if (presented === undefined) return {}
   if (!socket.authorized) return { refused: refusalOf(String(socket.authorizationError), presented) }
-  // A session may be resumed after its certificate has expired.
+  // Check the expiry here, because a TLS session can be resumed after its certificate has expired.
   if (Date.parse(presented.validTo) <= nowMs) return { refused: refusalOf('CERT_HAS_EXPIRED', presented) }
   return { certificate: remoteCertificate(presented) }
 }

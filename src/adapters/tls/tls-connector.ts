@@ -1,12 +1,12 @@
 /**
- * Opens encrypted connections and checks that the other end is the node at that address: an authority that this process
- * trusts must have signed its certificate, and the certificate must name the host that is dialled.
+ * Opens TLS connections and verifies that the peer is the node at the dialled address. The peer's certificate must be
+ * signed by an authority that this process trusts, and must name the dialled host.
  *
- * Sessions are resumed, which spares both ends the costly part of the handshake. Only a complete handshake checks the
- * certificate, so a session ends with the certificate, and with the certificates of this process.
+ * TLS sessions are resumed, which spares both ends the costly part of the handshake. A resumed handshake does not check
+ * the certificate, so a session is discarded when the peer's certificate expires or this process's certificates change.
  *
- * With `fallsBack`, a peer that does not speak TLS yet is dialled again without it. It is for nodes of a cluster that
- * changes over, and protects against nobody who can change what is sent.
+ * With `fallsBack`, a peer that does not support TLS yet is dialled again without TLS. This option is for nodes of a
+ * cluster that is migrating to TLS, and gives no protection against an attacker who can modify traffic.
  */
 
 import { isIP, type Socket } from 'node:net'
@@ -18,12 +18,12 @@ import { isOtherProtocol, tlsError } from './tls-error.ts'
 
 interface Session {
   readonly ticket: Buffer
-  /** Of the certificates that this process used. */
+  /** The version number of this process's certificates when the session was created. */
   readonly number: number
   readonly endsMs: number
 }
 
-/** How long a peer without TLS is dialled without a new attempt at TLS. */
+/** The time for which a peer without TLS is dialled in plaintext before TLS is tried again. */
 const PLAIN_MS = 10_000
 const SESSIONS_MAX = 1000
 
@@ -31,7 +31,7 @@ export class TlsConnector {
   readonly #files: CertificateFiles
   readonly #fallsBack: boolean
   readonly #sessions = new Map<string, Session>()
-  /** Until when peers are dialled without TLS. */
+  /** Maps a peer's address to the time until which the peer is dialled without TLS. */
   readonly #plainUntilMs = new Map<string, number>()
 
   constructor(files: CertificateFiles, { fallsBack = false }: { readonly fallsBack?: boolean } = {}) {
@@ -41,9 +41,9 @@ export class TlsConnector {
 
   /**
    * Resolves with a connection that is ready for HTTP/2.
-   * @param signal ends the attempt
-   * @param opened a TCP connection to use; by default one is opened
-   * @throws CacheError when the connection is not safe; an error of Node.js when there is none
+   * @param signal aborts the attempt
+   * @param opened an existing TCP connection to use. By default, a new connection is opened.
+   * @throws CacheError if the TLS handshake or its checks fail, or a Node.js error if no connection can be made
    */
   async connect(address: Address, signal: AbortSignal, opened?: Socket): Promise<Socket> {
     const name = nameOf(address)
@@ -71,7 +71,7 @@ export class TlsConnector {
       ...target,
       secureContext: context,
       ALPNProtocols: ['h2'],
-      // An IP address may not be a server name (RFC 6066), but its certificate has to name it.
+      // Omit the server name for an IP address, as RFC 6066 requires. The certificate must still name the address.
       ...(isIP(host) === 0 ? { servername: host } : {}),
       ...(isUsable ? { session: former.ticket } : {}),
     })

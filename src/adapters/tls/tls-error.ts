@@ -1,11 +1,11 @@
 /**
- * Errors of TLS, with their cause and what to do about it. None of them has a `failure`: a process that shows a wrong
- * certificate is not dead.
+ * Converts TLS errors into errors that give the cause and say what to do. These errors never set `failure`, which is
+ * evidence of a dead peer, because a process that presents a wrong certificate is alive.
  */
 
 import { CacheError } from '../../kernel/errors.ts'
 
-/** Codes of Node.js for an answer that is not TLS. */
+/** The Node.js error codes for a response that is not TLS. */
 const OTHER_PROTOCOL: ReadonlySet<string> = new Set([
   'ERR_SSL_WRONG_VERSION_NUMBER',
   'ERR_SSL_PACKET_LENGTH_TOO_LONG',
@@ -17,7 +17,10 @@ const OTHER_PROTOCOL: ReadonlySet<string> = new Set([
 
 const EXPIRED = 'create another one, with `ringcache cert issue NAME --force` if it came from there'
 
-/** https://nodejs.org/api/tls.html#x509-certificate-error-codes, and alerts of the other end. */
+/**
+ * Explanations for certificate errors (https://nodejs.org/api/tls.html#x509-certificate-error-codes) and for TLS alerts
+ * from the peer.
+ */
 const MEANINGS: Readonly<Record<string, string>> = {
   CERT_HAS_EXPIRED: `its certificate has expired: ${EXPIRED}. Or the clock of this machine is wrong`,
   CERT_NOT_YET_VALID: 'its certificate is not valid yet: is the clock of this machine right?',
@@ -82,7 +85,8 @@ function codeOf(error: unknown): string {
 }
 
 function messageOf(error: unknown): string {
-  // OpenSSL adds its source files: `…:error:0A000410:SSL routines:ssl3_read_bytes:reason:../deps/…:1605:`
+  // Prefer `reason`, because OpenSSL clutters `message` with source locations: `…:error:0A000410:SSL
+  // routines:ssl3_read_bytes:reason:../deps/…:1605:`
   const { reason, message } = error as { reason?: string; message?: string }
   return reason ?? message ?? String(error)
 }

@@ -1,10 +1,10 @@
 /**
- * Encrypts the connections of a node's port. The first byte of a connection tells whether it begins with TLS or with
- * HTTP/2, so that both can share the port while a cluster changes over (`optional`).
+ * Encrypts the connections of a node's port. The first byte of a connection shows whether it begins with TLS or with
+ * plain HTTP/2, so both kinds can share the port while a cluster migrates to TLS (mode `optional`).
  *
- * A connection that has to be refused, because it is not encrypted or its client shows no certificate, gets its answer
- * over HTTP/2: `refusal` says why, and every client shows that. Bounds: the first byte and the handshake have a
- * deadline, and only a few handshakes begin in one turn of the event loop.
+ * A connection that must be refused, because it is unencrypted or has no client certificate, is answered over HTTP/2
+ * with the reason from `refusal`, which every client displays. The first byte and the handshake each have a deadline,
+ * and only a few handshakes begin per event-loop turn.
  */
 
 import type { Socket } from 'node:net'
@@ -17,15 +17,15 @@ import { remoteTls } from './remote-certificate.ts'
 
 export interface TlsPortOptions {
   readonly certificates: CertificateFiles
-  /** `optional`: connections without TLS are served, too. */
+  /** Whether TLS is mandatory. With `optional`, unencrypted connections are served too. */
   readonly mode: 'required' | 'optional'
-  /** `required`: clients need a certificate of an authority that this node trusts. */
+  /** Whether clients must present a certificate from an authority that this node trusts. */
   readonly clients: 'required' | 'optional'
-  /** What follows the handshake. Default `h2`. */
+  /** The application protocol that follows the TLS handshake. The default is `h2`. */
   readonly protocol?: 'h2' | 'http/1.1'
-  /** A connection may be used. */
+  /** Called when a connection is ready for use. */
   opened?(isEncrypted: boolean): void
-  /** A connection failed before it could be used, or a call on it was refused. */
+  /** Called when a connection has failed before it could be used, or when a call on the connection was refused. */
   failed?(address: string, reason: string): void
   /** Time limit for the first byte, and again for the handshake. Default 10 s. */
   readonly timeoutMs?: number
@@ -34,9 +34,12 @@ export interface TlsPortOptions {
 /** The first byte of a TLS handshake (RFC 8446, section 5.1). */
 const HANDSHAKE = 0x16
 const TIMEOUT_MS = 10_000
-/** Beginning a handshake takes a few milliseconds. */
+/** The maximum number of handshakes that begin per event-loop turn. Beginning a handshake takes a few milliseconds. */
 export const STEPS_PER_TURN = 8
-/** Load balancers and container platforms ask without credentials or TLS. The answer says only whether the node serves. */
+/**
+ * The path of the health service, which is exempt from the TLS rules because load balancers and container platforms
+ * call it without credentials or TLS. The answer reveals only whether the node is serving.
+ */
 const HEALTH_PATH = '/grpc.health.v1.Health/'
 
 export class TlsPort {
@@ -46,7 +49,7 @@ export class TlsPort {
   readonly #steps = new TaskQueue(systemScheduler, STEPS_PER_TURN)
   #number: number
 
-  /** @param ready receives each connection on which HTTP/2 follows */
+  /** @param ready called with each connection once it is ready for the application protocol */
   constructor(options: TlsPortOptions, ready: (socket: Socket) => void) {
     this.#options = options
     this.#ready = ready
@@ -57,20 +60,21 @@ export class TlsPort {
       minVersion: TLS_VERSION_MIN,
       ALPNProtocols: [options.protocol ?? 'h2'],
       handshakeTimeout: options.timeoutMs ?? TIMEOUT_MS,
-      // `refusal` decides, because a closed connection would not tell the client why.
+      // Accept any client here and let `refusal` decide later, because closing the connection would not tell the client
+      // the reason.
       requestCert: true,
       rejectUnauthorized: false,
     })
     this.#server.on('secureConnection', (socket: TLSSocket) => {
-      // HTTP/2 reports a broken connection through its session.
+      // Ignore socket errors, because HTTP/2 reports a broken connection through its session.
       socket.on('error', () => {})
       options.opened?.(true)
       ready(socket)
     })
     this.#server.on('tlsClientError', (error: NodeJS.ErrnoException, socket: TLSSocket) => {
-      // After a timeout Node.js leaves that to its owner.
+      // Destroy the socket, because Node.js leaves it open after a handshake timeout.
       socket.destroy()
-      // The client is gone, as after a check whether the port is open.
+      // Do not report a client that simply disconnected, as a probe for an open port does.
       if (error.code === 'ECONNRESET') return
       this.#failed(socket, reasonOf(error))
     })
@@ -92,18 +96,19 @@ export class TlsPort {
         this.#options.opened?.(false)
         this.#ready(socket)
       } else {
-        // One more turn reads the end of a connection that the client has given up.
+        // Wait one more event-loop turn before the handshake, to notice if the client has already closed the
+        // connection.
         systemScheduler.nextTurn(() => this.#enqueue(socket, () => this.#shakeHands(socket, first)))
       }
     })
   }
 
-  /** What is known of the client. Undefined: the connection is not encrypted. */
+  /** Returns the client's TLS details, or undefined if the connection is not encrypted. */
   remote(socket: Socket | TLSSocket): RemoteTls | undefined {
     return 'encrypted' in socket && socket.encrypted ? remoteTls(socket, Date.now()) : undefined
   }
 
-  /** Why a call must be refused, if so. */
+  /** Returns the reason why the TLS rules refuse a call, or undefined if the call is allowed. */
   refusal(remote: RemoteTls | undefined, path: string): string | undefined {
     const { mode, clients } = this.#options
     if (path.startsWith(HEALTH_PATH)) return undefined
@@ -116,7 +121,10 @@ export class TlsPort {
     return `this node requires a client certificate, but ${remote.refused ?? 'none was presented'}: give \`cert\` and \`key\` of one that its authority signed (RINGCACHE_CERT, RINGCACHE_KEY). For a token alone, its cluster.yaml needs \`clients: certificate-or-token\` in the section \`tls\` and at least one token in \`auth\`, and the node must be restarted`
   }
 
-  /** In a storm, handshakes with clients that have stopped waiting would make the next ones wait too long as well. */
+  /**
+   * Starts the TLS handshake, unless the client has already disconnected. In a connection storm, such wasted handshakes
+   * would make the following clients time out as well.
+   */
   #shakeHands(socket: Socket, first: Buffer): void {
     if (socket.readableEnded) return
     socket.unshift(first)
@@ -130,7 +138,10 @@ export class TlsPort {
     })
   }
 
-  /** New certificates count for new connections. With them, sessions can't be resumed, so that clients are checked again. */
+  /**
+   * Switches to the newest certificates for new connections. Earlier TLS sessions cannot be resumed after the switch,
+   * so clients are verified again.
+   */
   #useNewest(): void {
     const { number, texts } = this.#options.certificates.current
     if (number === this.#number) return
