@@ -1,4 +1,7 @@
-/** `npm run bench -- sites`: two clusters that follow each other over a slow link. bench/README.md has the method. */
+/**
+ * `npm run bench -- sites` measures two clusters that replicate changes to each other over a slow link. bench/README.md
+ * describes the method.
+ */
 
 import { existsSync } from 'node:fs'
 import { join } from 'node:path'

@@ -57,7 +57,7 @@ interface Row {
   readonly longestPauseMs: number
   readonly pausesOver5Ms: number
   readonly longestGcMs: number
-  /** Pauses of the idle process. */
+  /** The longest pause of an idle control process during the same period, which shows the noise of the machine. */
   readonly controlPauseMs: number
   readonly controlOver5Ms: number
 }
@@ -118,7 +118,7 @@ export async function run(args: readonly string[]): Promise<number> {
   return 0
 }
 
-/** The pauses of the idle process since the last call. */
+/** Returns the event-loop pauses of the idle control process since the previous call. */
 async function controlPauses(control: ChildProcess): Promise<PauseFigures> {
   control.send('look')
   const [figures] = (await once(control, 'message')) as [PauseFigures]
@@ -159,7 +159,7 @@ async function measure(data: Data, engine: Engine, folder: string, control: Chil
   stored(plainRow, plainBytes)
   rmSync(plainFolder, { recursive: true })
 
-  // The program of the compression thread exists only in dist.
+  // Import the compression from dist, because the script of its worker thread exists only there.
   const built = new URL('../dist/adapters/lz4/lz4-compression.js', import.meta.url).href
   const lz4 = (await import(built)) as { lz4Compression: typeof lz4Compression }
   const library = await SnapshotLibrary.open({
@@ -199,7 +199,7 @@ async function measure(data: Data, engine: Engine, folder: string, control: Chil
   return rows
 }
 
-/** The entries of the benchmark and the folder for them. */
+/** Generates the benchmark's entries, and writes them to an engine or to a plain LevelDB folder. */
 class Data {
   readonly entries: number
   readonly partitions: number
@@ -265,7 +265,10 @@ class Data {
     }
   }
 
-  /** Writes the same keys and values, 1000 per batch, and syncs the last one. @returns bytes on disk */
+  /**
+   * Writes all entries directly to LevelDB as a baseline, 1000 per batch, and syncs the last batch.
+   * @returns the bytes of keys and values written
+   */
   async writePlain(folder: string): Promise<number> {
     const db = new Level<Uint8Array, Uint8Array>(folder, {
       keyEncoding: 'view',

@@ -1,6 +1,6 @@
 /**
- * `npm run bench -- stores`: regions with a real database behind them. It measures the rate of write-behind and the queries
- * of concurrent misses, and checks the table after faults. bench/README.md describes the method.
+ * `npm run bench -- stores`: regions with a real database behind them. It measures the rate of write-behind and the
+ * queries of concurrent misses, and checks the table after faults. bench/README.md describes the method.
  */
 
 import { startCassandra } from '../scripts/harness/databases/cassandra-server.ts'
@@ -23,7 +23,7 @@ interface Setup {
   readonly postgres: PostgresServer
 }
 
-/** Three nodes, PostgreSQL, and two for Cassandra. */
+/** The benchmark uses three ports for the nodes, one port for PostgreSQL, and two ports for Cassandra. */
 const PORTS = 6
 const REGIONS = {
   plain: { ttl: '1h' },
@@ -44,7 +44,10 @@ const PARTS: Readonly<Record<Part, { readonly title: string; run(setup: Setup): 
   cassandra: { title: 'Write-behind to Cassandra, under faults', run: cassandra },
 }
 
-/** @returns the exit code: 0; 1 if a check or the run has failed; 2 for invalid arguments. */
+/**
+ * Runs the benchmark and returns the exit code: 0 on success, 1 if a check or the run has failed, or 2 for invalid
+ * arguments.
+ */
 export function run(args: readonly string[]): Promise<number> {
   return runCommand(args, { usage: USAGE, parse: parseOptions, run: measure })
 }
@@ -103,7 +106,7 @@ async function misses({ cluster, postgres }: Setup): Promise<Report> {
 }
 
 async function through({ options, cluster, postgres: { url } }: Setup): Promise<Report> {
-  // The write of a killed process blocks its key for `storeTimeout`.
+  // `storeTimeout` is short, because an unfinished write of a killed process blocks its key for that long.
   const timing = { flushInterval: 250, storeTimeout: 1000 }
   const target = { nodes: cluster.addresses, database: { url }, region: 'through', timing }
   return comparisonReport(await runThrough(target, options.isQuick ? 1 : 4, 300))
@@ -129,7 +132,7 @@ async function cassandra({ options, cluster }: Setup): Promise<Report> {
   }
 }
 
-/** The keys of an even number of writes. */
+/** Draws a key for each write from a Zipf distribution. The number of writes is rounded up to an even number. */
 function zipfKeys(writes: number, keys: number): Uint32Array {
   return Uint32Array.from({ length: 2 * Math.ceil(writes / 2) }, zipf(keys, new SeededRandom(1)))
 }

@@ -1,10 +1,11 @@
 /**
- * `npm run bench -- tags`: invalidates a tag that many entries of three nodes carry, while a separate driver reads other
- * entries at a steady rate, and measures the memory that a tag takes. Before that, it compares small invalidations with sets.
+ * `npm run bench -- tags` invalidates a tag that many entries on three nodes carry, while a separate driver reads other
+ * entries at a steady rate. It also measures the memory that a tag takes, and first compares the cost of small
+ * invalidations with the cost of sets.
  *
- * The phase *invalidating* is the call itself. *Removing* lasts until the nodes have freed the memory of all invalidated
- * entries. One call lasts for too few reads to tell their p99, so those of several rounds are taken together, each with
- * new nodes. Only the last round waits for the removal.
+ * The phase *invalidating* is the duration of the `invalidateTags` call. The phase *removing* lasts until the nodes
+ * have freed the memory of all invalidated entries. Too few reads happen during one call to compute a p99, so the reads
+ * of several rounds are combined. Each round uses new nodes, and only the last round waits for the removal.
  */
 
 import { writeFileSync } from 'node:fs'
@@ -35,11 +36,11 @@ const FILL_AT_ONCE = 8
 const POLL_MS = 250
 const REMOVAL_TIMEOUT_MS = 300_000
 const INVALIDATION_MS_MAX = 1000
-/** Times the p99 before. */
+/** The factor by which the p99 read latency may rise during the invalidation and the removal. */
 const P99_FACTOR_MAX = 2
 const SETS_MAX = 10
 const PAIR_BYTES_MAX = 16
-/** Invalidated entries that are read to see that they are absent. */
+/** The number of invalidated entries that are read back to check that they are absent. */
 const SAMPLES = 1000
 
 interface TagsReport {
@@ -50,7 +51,10 @@ interface TagsReport {
   readonly invalidationMs: number
   readonly removalSeconds: number
   readonly phases: readonly ReadFigures[]
-  /** Of one node of three, and of a single node, which is primary of all partitions. */
+  /**
+   * The memory per tagged entry on one node of a three-node cluster, and on a single node that is the primary of all
+   * partitions.
+   */
   readonly pairBytes: { readonly ofThree: number; readonly single: number }
   readonly broken: readonly string[]
 }
@@ -64,7 +68,7 @@ interface ReadFigures {
   readonly errors: number
 }
 
-/** @returns the exit code: 0; 1 when a limit is exceeded; 2 for invalid arguments. */
+/** Runs the benchmark and returns the exit code: 0 on success, 1 if a limit is exceeded, or 2 for invalid arguments. */
 export function run(args: readonly string[]): Promise<number> {
   return runCommand(args, { usage: USAGE, parse: parseOptions, run: measure })
 }
@@ -187,7 +191,7 @@ async function fill(cache: Cache, entries: number, valueBytes: number): Promise<
   await Promise.all(Array.from({ length: FILL_AT_ONCE }, work))
 }
 
-/** @throws when a read still finds an entry of the tag. */
+/** Reads a sample of the invalidated entries, and throws if any entry is still present. */
 async function requireAbsent(cache: Cache, entries: number): Promise<void> {
   const step = Math.max(1, Math.floor(entries / SAMPLES))
   const keys = Array.from({ length: Math.floor(entries / step) }, (_, at) => keyOf(at * step))

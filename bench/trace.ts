@@ -1,4 +1,7 @@
-/** Request traces: `NAME.keys.gz` is gzip of little-endian uint32 key ids, one per request, numbered from 0. */
+/**
+ * Reads request traces. A file `NAME.keys.gz` contains gzipped little-endian uint32 key ids, one id per request. Keys
+ * are numbered from 0.
+ */
 
 import { readFileSync } from 'node:fs'
 import { gunzipSync } from 'node:zlib'

@@ -1,4 +1,6 @@
-/** `npm run bench -- warming`: how fast a large set is warmed, and what predictive warming gains. */
+/**
+ * `npm run bench -- warming` measures how fast a large set of keys is warmed, and the benefit of predictive warming.
+ */
 
 import type { CommandLine } from '../scripts/harness/command-line.ts'
 import { table } from '../scripts/harness/table.ts'
@@ -17,7 +19,7 @@ interface Options {
   rounds: number
 }
 
-/** @returns the exit code */
+/** Runs the benchmark and returns the exit code. */
 export function run(args: readonly string[]): Promise<number> {
   return runCommand(args, { usage: USAGE, parse, run: report })
 }

@@ -1,4 +1,4 @@
-/** The two processes of the shop, on a new database. */
+/** Runs the two processes of the shop on a new database. */
 
 import { createRequire } from 'node:module'
 import { join } from 'node:path'
@@ -12,11 +12,14 @@ export type Subject = 'ringcache' | 'bentocache' | 'bentocache-replicated'
 
 export interface Counts {
   readonly queries: number
-  /** Pages that the cache did not have. */
+  /** The number of pages that were rendered because of a cache miss. */
   readonly renders: number
 }
 
-/** The processes run outside the checkout. There tsx ignores tsconfig.json, so `ringcache` is dist, as for users. */
+/**
+ * The absolute URL of tsx, because the shop processes run outside the checkout. There tsx ignores tsconfig.json, so the
+ * import `ringcache` resolves to dist, as it does for users.
+ */
 const TSX = pathToFileURL(createRequire(import.meta.url).resolve('tsx')).href
 
 export class Shops implements AsyncDisposable {
@@ -50,7 +53,7 @@ export class Shops implements AsyncDisposable {
     }
   }
 
-  /** Sums since the start. */
+  /** Returns the queries and renders since startup, summed over both shop processes. */
   async counts(): Promise<Counts> {
     const sum = { queries: 0, renders: 0 }
     for (const port of this.ports) {
@@ -61,7 +64,9 @@ export class Shops implements AsyncDisposable {
     return sum
   }
 
-  /** Shows the end of what each process has printed: the errors behind a status 500. */
+  /**
+   * Stops the shop processes, after printing the end of their output, which contains the errors behind any status 500.
+   */
   async [Symbol.asyncDispose](): Promise<void> {
     for (const { output } of this.#processes) if (output !== '') console.error(output.slice(-2000))
     await Promise.all(this.#processes.splice(0).map((shop) => shop.stop()))

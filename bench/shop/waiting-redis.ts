@@ -3,7 +3,7 @@
 import { type Command, Redis } from 'ioredis'
 import { ReplicatedWrites } from '../peers/clients/replicated-writes.ts'
 
-/** Those of BentoCache, connect-redis and the shop's scripts. */
+/** The write commands that BentoCache, connect-redis and the shop's scripts use. */
 const WRITE_COMMANDS: ReadonlySet<string> = new Set(['set', 'del', 'unlink', 'expire', 'eval'])
 
 export class WaitingRedis extends Redis {

@@ -1,4 +1,7 @@
-/** Knows what the shop has told its customers, and counts the answers that contradict it. */
+/**
+ * Records the prices, carts and sales that the shop has confirmed to customers, and counts the responses that
+ * contradict them.
+ */
 
 import { STOCK } from '../../examples/shop/sample-data.ts'
 
@@ -14,12 +17,15 @@ export class Witness {
     'oversold item': 0,
     error: 0,
   }
-  /** The first faults of each kind, in words. */
+  /** Descriptions of the first few faults of each kind. */
   readonly examples: string[] = []
   readonly #prices = new Map<number, number>()
   readonly #sales = new Map<number, number>()
 
-  /** Prices only rise, so a page is outdated if it shows less than this was when it was asked for. */
+  /**
+   * Returns the last confirmed price of a product. Prices only rise, so a page that is requested from now on is
+   * outdated if it shows a lower price.
+   */
   lowestPrice(id: number): number {
     return this.#prices.get(id) ?? 0
   }

@@ -1,4 +1,7 @@
-/** A cut link, a killed synchronizer and a killed broker, while both sites set and delete the same keys. */
+/**
+ * Checks recovery from a cut link, a killed synchronizer and a killed Kafka broker, while both sites set and delete the
+ * same keys.
+ */
 
 import { setTimeout as sleep } from 'node:timers/promises'
 import { missingKafka, startKafka } from '../../scripts/harness/kafka/kafka-server.ts'
@@ -9,12 +12,15 @@ import { measureLag } from './lag.ts'
 import { type Run, spread, whole } from './run.ts'
 
 const MEBIBYTE = 2 ** 20
-/** In 60 s each site writes three times as much as its synchronizer may keep. */
+/** With this load, each site writes three times as much in 60 s as its synchronizer's queue can hold. */
 const LOAD = { keys: 5_000, callsPerSecond: 1_000, valueBytes: 8_192 }
-/** The default of `queueBytes`, two copies of 16 MiB of messages under way, and 8 MiB of calls with their objects. */
+/**
+ * The allowed memory growth of a synchronizer. The limit is the sum of the default `queueBytes`, two copies of 16 MiB
+ * of messages in flight, and 8 MiB for calls and their objects.
+ */
 const GROWTH_BYTES_MAX = 112 * MEBIBYTE
 const SAMPLE_MS = 2_000
-/** The load goes on while the sites begin to catch up. */
+/** How long the load continues after the fault has ended, while the sites begin to catch up. */
 const LOAD_AFTER_MS = 3_000
 const LAG_RATE = 1_000
 
@@ -63,7 +69,7 @@ async function survive(run: Run, sites: TwoSites, name: string, fault: () => Pro
   const idle = await largestMemory(sites)
   const peak = { ...idle }
   const sampler = setInterval(async () => {
-    // A synchronizer that is killed does not answer.
+    // Ignore a failed sample, because a killed synchronizer does not answer.
     const now = await largestMemory(sites).catch(() => peak)
     peak.keptBytes = Math.max(peak.keptBytes, now.keptBytes)
     peak.residentBytes = Math.max(peak.residentBytes, now.residentBytes)
@@ -95,7 +101,10 @@ async function survive(run: Run, sites: TwoSites, name: string, fault: () => Pro
   )
 }
 
-/** Sites that hold nothing would agree, too. */
+/**
+ * Checks that new values reach the other site again. Agreement between the sites is not enough, because two empty sites
+ * would agree too.
+ */
 async function checkRecovered(run: Run, sites: TwoSites): Promise<void> {
   const { sets, arrived, lagsMs } = await measureLag(sites, 'afterwards', LAG_RATE, 3)
   run.check(arrived >= 0.99 * sets, `afterwards ${whole(arrived)} of ${whole(sets)} sets arrived as values`)

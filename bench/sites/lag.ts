@@ -1,4 +1,4 @@
-/** How long a set takes from its call in one site until a get in the other returns it. */
+/** Measures the lag from a `set` call in one site until a `get` in the other site returns the value. */
 
 import { setTimeout as sleep } from 'node:timers/promises'
 import { nowMs } from '../../scripts/harness/monotonic.ts'
@@ -9,9 +9,9 @@ import { LAG_MARGIN_MS, type Run, spread, throughput, VALUE, whole } from './run
 
 export interface Lags {
   readonly sets: number
-  /** Sets whose value the other site holds in the end. */
+  /** The number of sets whose value is present in the other site at the end. */
   readonly arrived: number
-  /** Of a sample of the sets. Infinity for one that did not arrive. */
+  /** The lag of each sampled set, or Infinity for a set that never arrived. */
   readonly lagsMs: readonly number[]
 }
 
@@ -31,7 +31,8 @@ export async function lag(run: Run): Promise<void> {
   run.say(`one cluster takes ${whole(capacity)} sets/s; the two sites together are offered ${whole(rate)}`)
 
   await sites.synchronize()
-  // Until the processes have compiled their code, they can't take the whole rate.
+  // Warm up at a quarter of the rate first, because the processes cannot sustain the full rate until V8 has optimized
+  // their code.
   for (const share of [0.25, 1])
     await measureLag(sites, `warm-up:${share}`, rate * share, WARM_UP_SECONDS / 2)
   const bytesBefore = sites.linkBytes
@@ -49,7 +50,10 @@ export async function lag(run: Run): Promise<void> {
   )
 }
 
-/** Sets new keys at a fixed rate, in the two sites in turn. */
+/**
+ * Sets new keys at a fixed rate, alternating between the two sites, and measures when the values arrive in the other
+ * site.
+ */
 export async function measureLag(
   sites: TwoSites,
   prefix: string,
@@ -58,9 +62,9 @@ export async function measureLag(
 ): Promise<Lags> {
   const keyOf = (index: number): string => `${prefix}:${index}`
   const writerOf = (index: number): SiteName => (index % 2 === 0 ? 'eu' : 'us')
-  // It is odd, so that both sites have samples.
+  // The sampling interval is odd, so that the writes of both sites are sampled.
   const sampleEvery = Math.floor(rate / SAMPLES_PER_SECOND) | 1
-  /** The samples that each site does not have yet, and when they were due. */
+  /** The sampled keys that have not yet arrived in each site, with the scheduled time of their `set`. */
   const awaited = { eu: new Map<string, number>(), us: new Map<string, number>() }
   const lagsMs: number[] = []
   const startMs = nowMs()

@@ -1,4 +1,7 @@
-/** What the link costs the site's own writers: in a linked region, and in a region without sites. */
+/**
+ * Measures how much cross-site replication slows down local writes, both in a linked region and in a region that is not
+ * linked.
+ */
 
 import { nowMs } from '../../scripts/harness/monotonic.ts'
 import { startNodeProcesses } from '../../scripts/harness/node-processes.ts'
@@ -11,7 +14,10 @@ const WRITE_MS = 2_000
 const SLOW_DELAY_MS = 1_000
 const TURNS = 30
 const TURN_MS = 300
-/** Two clusters of the same build differ by several percent. */
+/**
+ * The lowest acceptable throughput ratio. The limit leaves a margin, because even two clusters of the same build differ
+ * by several percent.
+ */
 const RATIO_MIN = 0.9
 
 export async function localWrites(run: Run): Promise<void> {
@@ -49,7 +55,7 @@ export async function localWrites(run: Run): Promise<void> {
   }
 }
 
-/** One call at a time. */
+/** Makes sequential `set` calls for `WRITE_MS`, and returns the latency of each call. */
 async function latencies(cache: Cache): Promise<number[]> {
   const tookMs: number[] = []
   for (const endMs = nowMs() + WRITE_MS; nowMs() < endMs; ) {
@@ -60,7 +66,10 @@ async function latencies(cache: Cache): Promise<number[]> {
   return tookMs
 }
 
-/** Short turns, so that both meet the same machine. Returns medians. */
+/**
+ * Returns the median throughput of `measured`, and its median ratio to `reference`. The caches run in alternating short
+ * time slices, so that other load on the machine affects them equally.
+ */
 async function inTurns(measured: Cache, reference: Cache): Promise<{ rate: number; ratio: number }> {
   for (const cache of [measured, reference]) await throughput(cache, 2_000)
   const rates: number[] = []

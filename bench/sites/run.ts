@@ -1,4 +1,4 @@
-/** What the parts of `bench sites` share: options, clusters, and the count of missed targets. */
+/** The state shared by all parts of `bench sites`: the options, the cluster setup, and the count of missed targets. */
 
 import { randomBytes } from 'node:crypto'
 import { nowMs } from '../../scripts/harness/monotonic.ts'
@@ -18,10 +18,10 @@ export interface SitesOptions {
   readonly firstPort: number
 }
 
-/** What the lag may exceed the delay by. */
+/** The amount by which the replication lag may exceed the link's delay. */
 export const LAG_MARGIN_MS = 150
 export const VALUE: string = randomBytes(100).toString('hex')
-/** The region `plain` has no sites. */
+/** The configuration of each cluster. The region `plain` is not replicated to the other site. */
 export const CONFIG: object = {
   memory: { limit: '1gb' },
   replication: { partitions: partitionCountFor(3) },
@@ -55,7 +55,10 @@ export class Run {
   }
 }
 
-/** Sets per second when the next call is made as soon as one is answered. */
+/**
+ * Measures the sets per second in a closed loop, where each caller starts a new call as soon as its previous call
+ * returns.
+ */
 export async function throughput(cache: Cache, forMs: number): Promise<number> {
   const startMs = nowMs()
   let calls = 0

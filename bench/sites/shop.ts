@@ -1,4 +1,4 @@
-/** How long the shop of one site shows a price that was changed in the other. */
+/** Measures how long the shop in one site keeps showing the old price after a change in the other site. */
 
 import { setTimeout as sleep } from 'node:timers/promises'
 import { nowMs } from '../../scripts/harness/monotonic.ts'
@@ -30,7 +30,7 @@ export async function shop(run: Run): Promise<void> {
   }
 }
 
-/** Returns the time from the request until the other site shows the price. */
+/** Changes a price in one site, and returns the time from that request until the other site shows the new price. */
 async function changePrice(shops: TwoShops, product: number, isInBoth: boolean): Promise<number> {
   const writer = product % 2 === 0 ? 'eu' : 'us'
   const reader = otherSite(writer)

@@ -2,7 +2,7 @@
 
 import { PerformanceObserver } from 'node:perf_hooks'
 
-/** The timer's own period, which does not count as a pause. */
+/** The interval of the sampling timer, which is subtracted from each measured pause. */
 const TIMER_MS = 1
 
 export interface PauseFigures {

@@ -1,12 +1,12 @@
 /**
- * `npm run bench -- snapshot --served`: measures what clients see while nodes write their snapshots. Three real
- * processes of dist each hold all entries. A separate driver sends a steady share of the maximum load (95 % reads) in
- * an open loop.
+ * `npm run bench -- snapshot --served` measures what clients see while nodes write their snapshots. Three real node
+ * processes run from dist, and each holds all entries. A separate driver sends a steady fraction of the maximum load
+ * (95 % reads) in an open loop.
  *
  * The nodes write their first, full snapshots a third of an interval apart. The cluster is started just after one of
- * these times, so that everything is stored before the next. The benchmark detects the start of a snapshot by the
- * growth of its files, and its end by the log. Calls due while any node was writing belong to the phase *writing*,
- * those before the first snapshot to *before*.
+ * these scheduled times, so that all entries are stored before the next scheduled time. The benchmark detects the start
+ * of a snapshot by the growth of its files, and its end by the log. Calls that were due while any node was writing
+ * belong to the phase *writing*. Calls that were due before the first snapshot belong to the phase *before*.
  */
 
 import { mkdtempSync, readdirSync, readFileSync, rmSync, statSync } from 'node:fs'
@@ -24,7 +24,9 @@ import type { DriverMethods, PhaseSamples } from '../rebalance/messages.ts'
 
 const DRIVER_PROCESS = fileURLToPath(new URL('../rebalance/driver-process.ts', import.meta.url))
 const NODES = 3
-/** Delay between a node's snapshot time and its start, so that the time does not occur twice. */
+/**
+ * The cluster starts this long after a scheduled snapshot time, so that no node still takes the snapshot for that time.
+ */
 const AFTER_TURN_MS = 600
 const UPDATE_SHARE = 0.05
 const MAX_SECONDS = 3
@@ -33,14 +35,14 @@ const WARMUP_MS = 2000
 const POLL_MS = 20
 const MEMORY_PER_ENTRY_BYTES = 300
 const MEMORY_BASE_BYTES = 512 * 2 ** 20
-/** The limit of this benchmark: twice the earlier value, or this. */
+/** During a snapshot, the p99 read latency may reach this value or twice its earlier value, whichever is higher. */
 const P99_MS = 5
 
 export interface ServedOptions {
   readonly entries: number
   readonly valueBytes: number
   readonly partitions: number
-  /** Load as a share of the measured maximum. */
+  /** The client load, as a fraction of the measured maximum throughput. */
   readonly load: number
   readonly intervalSeconds: number
   readonly bytesPerSecond: string
@@ -63,7 +65,7 @@ interface ReadFigures {
   readonly p50Us: number
   readonly p99Us: number
   readonly maxMs: number
-  /** The part caused by the driver's own lateness. */
+  /** The p99 of how far behind schedule the driver issued its calls. The read latencies include this delay. */
   readonly lateP99Us: number
   readonly errors: number
 }
@@ -122,7 +124,7 @@ export async function measureServed(options: ServedOptions): Promise<ServedFigur
   }
 }
 
-/** Observes a node's snapshots from outside. */
+/** Tracks whether a node is writing its snapshot, by watching the node's snapshot files and log. */
 class Writer {
   readonly #snapshots: string
   readonly #log: string
@@ -152,7 +154,7 @@ class Writer {
   get #bytes(): number {
     let bytes = 0
     for (const name of readdirSync(this.#snapshots)) {
-      // LevelDB deletes files at any time.
+      // A listed file may be gone already, because LevelDB deletes files at any time.
       if (/\.(log|ldb)$/.test(name))
         bytes += statSync(join(this.#snapshots, name), { throwIfNoEntry: false })?.size ?? 0
     }

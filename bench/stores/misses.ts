@@ -1,13 +1,15 @@
-/** Counts the queries for single `get` calls of different keys that all miss. */
+/**
+ * Counts the database queries that result from concurrent `get` calls for different keys, all of which miss the cache.
+ */
 
 import { keyOf, openClient, openTable, type Row, rowOf } from '../../scripts/harness/stores/table.ts'
 
 export interface Misses {
-  /** Calls under way. */
+  /** The number of concurrent calls. */
   readonly callers: number
   readonly keys: number
   readonly queries: number
-  /** Calls that did not return their row. */
+  /** The number of calls that did not return the row of their key. */
   readonly wrong: number
 }
 

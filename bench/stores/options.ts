@@ -24,7 +24,7 @@ export const USAGE: string = `npm run bench -- stores [options]
   --quick            small sizes and short faults, to see that everything works; rates are not judged
 `
 
-/** @throws UsageError */
+/** @throws UsageError if an argument is invalid */
 export function parseOptions(given: CommandLine): StoresBenchOptions {
   const isQuick = given.has('quick')
   return {

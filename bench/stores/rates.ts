@@ -1,4 +1,7 @@
-/** The rates of plain sets, write-behind and single upserts, with the same keys, values and concurrency. They take turns. */
+/**
+ * Measures the rates of plain sets, write-behind and single upserts in alternating rounds, with the same keys, values
+ * and concurrency.
+ */
 
 import pg from 'pg'
 import { quantile } from '../../scripts/harness/statistics.ts'
@@ -15,7 +18,7 @@ export interface RatePlan {
   readonly roundMs: number
 }
 
-/** Each figure is the median of the rounds. */
+/** The throughput and CPU cost of one way of writing. Each reported figure is the median of all rounds. */
 export interface Rate {
   readonly perSecond: number
   /** CPU time per write. */
@@ -28,16 +31,16 @@ export type Rates = Readonly<Record<(typeof SUBJECTS)[number], Rate>>
 
 interface Subject {
   write(key: string, row: Row): Promise<unknown>
-  /** Ends a round, within its time. */
+  /** Completes outstanding work at the end of a round. Its duration counts towards the round's time. */
   finish?(): Promise<void>
 }
 
 const SUBJECTS = ['set', 'behind', 'upsert'] as const
-/** PostgreSQL takes 100 connections by default. */
+/** The size limit of the pool, which stays below PostgreSQL's default limit of 100 connections. */
 const CONNECTIONS_MAX = 80
 const WARM_UP_MS = 1000
 const UPSERT = {
-  name: 'upsert', // prepares it
+  name: 'upsert', // a name makes this a prepared statement
   text: 'insert into upserts values ($1, $2) on conflict (key) do update set value = excluded.value',
 }
 
@@ -91,7 +94,10 @@ async function measureRound(subject: Subject, plan: RatePlan, pool: pg.Pool): Pr
   return { perSecond, applicationUs, nodesUs, databaseUs }
 }
 
-/** By process, since sessions come and go. */
+/**
+ * Returns the CPU time of each PostgreSQL process. The times are not summed, because sessions start and end between two
+ * readings.
+ */
 async function databaseCpuUs(pool: pg.Pool): Promise<Map<number, number>> {
   const { rows } = await pool.query<{ pid: number }>('select pid from pg_stat_activity')
   return new Map(rows.map(({ pid }) => [pid, cpuUsOf([pid])]))

@@ -1,4 +1,4 @@
-/** The figures of each part, and its checks. */
+/** Formats the results of each part of the `stores` benchmark, and checks them against the goals. */
 
 import type { BehindResult } from '../../scripts/harness/stores/fault-runs.ts'
 import { keyOf } from '../../scripts/harness/stores/table.ts'
@@ -15,7 +15,7 @@ export interface Report {
 const OF_SET_MIN = 0.5
 const OF_UPSERTS_MIN = 5
 const KEYS_PER_QUERY_MIN = 50
-/** A run in which most writes fail shows nothing. */
+/** The fraction of writes that must be acknowledged, because a run in which most writes fail proves nothing. */
 const ACKNOWLEDGED_SHARE_MIN = 0.9
 
 export function ratesReport({ set, behind, upsert }: Rates, isJudged: boolean): Report {
@@ -40,7 +40,7 @@ export function ratesReport({ set, behind, upsert }: Rates, isJudged: boolean): 
   }
 }
 
-/** The goal is for the first run. */
+/** Reports the queries caused by concurrent misses. The goal for keys per query applies only to the first run. */
 export function missesReport(runs: readonly [Misses, ...Misses[]]): Report {
   const [{ keys, queries, callers }] = runs
   const wrong = runs.reduce((sum, run) => sum + run.wrong, 0)
@@ -65,7 +65,10 @@ export function behindReport(result: BehindResult): Report {
   return { lines, checks: [...checks, [result.overtaken > 0, text]] }
 }
 
-/** @param rests the comparisons of one run, in their order */
+/**
+ * Reports whether the database and the cache match the acknowledged writes.
+ * @param rests the comparisons made during one run, in chronological order
+ */
 export function comparisonReport(rests: readonly Comparison[]): Report {
   const { acknowledged, unknown, failed, keys } = rests.at(-1) as Comparison
   const writes = acknowledged + unknown + failed

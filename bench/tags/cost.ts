@@ -1,4 +1,7 @@
-/** What a small invalidation and a small cascade cost, in sets. They take short turns, so that noise concerns both. */
+/**
+ * Measures the cost of a small tag invalidation and of a small cascading invalidation, as multiples of the cost of a
+ * `set`. Invalidations and sets alternate in short time slices, so that noise affects both equally.
+ */
 
 import { nowMs } from '../../scripts/harness/monotonic.ts'
 import type { Cache } from '../../src/client/cache.ts'
@@ -15,7 +18,7 @@ const TURNS = 8
 const TURN_MS = 400
 
 export async function measureCosts(cache: Cache): Promise<Cost[]> {
-  // Two entries for each tag, and three for each cascade.
+  // Each tag covers two entries, and each key prefix for a cascade covers three entries.
   const entry = (at: number): readonly [string, number, { tags: string }] => [
     `page:${Math.floor(at / 3)}:${at}`,
     at,
@@ -30,7 +33,7 @@ export async function measureCosts(cache: Cache): Promise<Cost[]> {
     ['cascade', 1, (at: number): Promise<void> => cache.invalidate('cascade', `page:${at}`)],
   ] as const) {
     let [sets, calls] = [0, 0]
-    // The first turn warms up.
+    // The first iteration is a warm-up, and is not counted.
     for (let turn = 0; turn <= TURNS; turn++) {
       await fill()
       const rates = [await rate(atOnce, (at) => cache.set(`other:${at % 1000}`, 1)), await rate(atOnce, call)]
@@ -43,7 +46,7 @@ export async function measureCosts(cache: Cache): Promise<Cost[]> {
   return costs
 }
 
-/** Calls per second. */
+/** Runs `atOnce` concurrent callers for `TURN_MS`, and returns the calls per second. */
 async function rate(atOnce: number, call: (at: number) => Promise<unknown>): Promise<number> {
   const startMs = nowMs()
   let count = 0

@@ -3,10 +3,10 @@
 import type { CommandLine } from '../../scripts/harness/command-line.ts'
 
 export interface TagsBenchOptions {
-  /** Entries under the tag. */
+  /** The number of entries that carry the invalidated tag. */
   readonly entries: number
   readonly valueBytes: number
-  /** Entries without tags, which are read meanwhile. */
+  /** The number of untagged entries, which the driver reads during the invalidation. */
   readonly others: number
   readonly readsPerSecond: number
   readonly restSeconds: number
@@ -27,7 +27,7 @@ export const USAGE: string = `npm run bench -- tags [options]
   --json FILE      also write the results there
 `
 
-/** @throws UsageError */
+/** @throws UsageError if an argument is invalid */
 export function parseOptions(given: CommandLine): TagsBenchOptions {
   return {
     entries: given.whole('entries', 1_000_000, 1000, 10_000_000),

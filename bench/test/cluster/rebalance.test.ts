@@ -1,4 +1,7 @@
-/** What the bench makes of a run: the least that has to move, and the limits that it names as broken. */
+/**
+ * Tests how the rebalance benchmark evaluates a run: the minimum amount of data that must move, and the limits that it
+ * reports as exceeded.
+ */
 
 import { describe, expect, it } from 'vitest'
 import type { Epoch } from '../../../src/kernel/ids.ts'
@@ -39,7 +42,7 @@ function broken(phases: readonly PhaseFigures[], move: Partial<MoveFigures> = {}
 }
 
 describe('the rebalance bench', () => {
-  it('knows the least that has to move', () => {
+  it('computes the minimum data that a join or a leave must move, and the imbalance', () => {
     expect(idealForJoin({ copies: 3 * 1024, bytes: 3000 }, 2, 5)).toEqual({ copies: 1228.8, bytes: 1200 })
     const loads = ['a', 'b', 'c'].map((nodeId, i) => ({
       nodeId,
@@ -51,7 +54,7 @@ describe('the rebalance bench', () => {
     expect(imbalanceOf(loads)).toEqual({ copies: 12 / 11, primaries: 1, bytes: 2 })
   })
 
-  it('allows twice the p99 of before, or 10 ms, and names everything else', () => {
+  it('allows a p99 of twice the baseline or 10 ms, and reports every exceeded limit', () => {
     expect(broken([phase('before', 1000), phase('start', 90_000), phase('grow', 9999)])).toEqual([])
     expect(broken([phase('before', 6000), phase('grow', 11_999)])).toEqual([])
     expect(broken([phase('before', 6000), phase('grow', 12_001)])).toHaveLength(1)
@@ -65,7 +68,7 @@ describe('the rebalance bench', () => {
     expect(broken([], { megabytesPerSecondMin: 0.003 })).toHaveLength(1)
   })
 
-  it('counts each copy that comes to a node once, with the bytes of its partition', async () => {
+  it('counts each newly copied replica once, with the size of its partition', async () => {
     const cluster = await createTestCluster({ nodes: 4, node: { partitionCount: 4 } })
     const first = cluster.nodes[0]?.core?.dataPlane?.topology as Topology
     cluster.close()

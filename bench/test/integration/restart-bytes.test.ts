@@ -1,4 +1,7 @@
-/** The bench of restarts, small: what comes over the network is what changed. Times are left to the bench. */
+/**
+ * Runs the restart benchmark at a small size, and checks that only changed data crosses the network. Timing is checked
+ * only by the benchmark itself.
+ */
 
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -8,7 +11,7 @@ import { CommandLine } from '../../../scripts/harness/command-line.ts'
 import { parseOptions, USAGE } from '../../restart/options.ts'
 import { measureRestarts } from '../../restart.ts'
 
-it('a node that restarts with its snapshots takes a twentieth of a full copy when 1 % changed, and no read finds nothing', async () => {
+it('a restart from snapshots after 1 % of entries changed transfers under 5 % of a full copy, and no read misses', async () => {
   const folder = mkdtempSync(join(tmpdir(), 'ringcache-restart-'))
   try {
     const words =

@@ -1,15 +1,21 @@
-/** The clients of the other servers are installed on first use, into one folder for all test files. */
+/** Installs the Redis and memcached client libraries on first use, into one folder that all test files share. */
 
 import { createServer, type Server } from 'node:net'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { findAvailable } from '../../peers/availability.ts'
 import { PEER_NAMES, type PeerName } from '../../peers/peer.ts'
 
-/** Listening on it is the lock, which the system also releases when a process is killed. */
+/**
+ * A process holds the installation lock by listening on this port. The operating system releases the port even if the
+ * process is killed.
+ */
 const LOCK_PORT = 24_199
 const WAIT_MS_MAX = 600_000
 
-/** Installs what is missing. One process does so at a time, and the others wait until the folder is complete. */
+/**
+ * Installs missing client libraries, and returns the peers that can be tested. One process installs at a time, while
+ * other processes wait.
+ */
 export async function availablePeers(): Promise<readonly PeerName[]> {
   const lock = await takeLock()
   try {

@@ -1,4 +1,7 @@
-/** The command itself: its JSON document, its exit codes, and that a wrong value makes it fail. */
+/**
+ * Tests the commands `bench peers` and `bench rebalance`, including their JSON reports, their exit codes, and the
+ * rejection of invalid arguments.
+ */
 
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -19,7 +22,7 @@ const errors = vi.spyOn(console, 'error').mockReturnValue()
 afterAll(() => rmSync(folder, { recursive: true }))
 
 describe('bench peers', () => {
-  it.skipIf(others.length === 0)('writes cells, ratios and versions as documented', async () => {
+  it.skipIf(others.length === 0)('writes a JSON report with the documented measurements, ratios and versions', async () => {
     const file = join(folder, 'report.json')
     const size = ['--seconds', '0.1', '--keys', '1000', '--concurrency', '4', '--port-base', '24000']
     const code = await run([
@@ -62,7 +65,7 @@ describe('bench peers', () => {
     [['--seconds', 'long'], /--seconds long/],
     [['--concurrency', '1.5'], /whole number/],
     [['--fast'], /--fast/],
-  ])('refuses %j and says what is allowed', async (args, message) => {
+  ])('rejects the arguments %j and says what is allowed', async (args, message) => {
     errors.mockClear()
     expect(await run(args)).toBe(2)
     expect(String(errors.mock.calls[0]?.[0])).toMatch(message)
@@ -70,7 +73,7 @@ describe('bench peers', () => {
 })
 
 describe('bench rebalance', () => {
-  it('grows a cluster to five nodes and back, and names the limits that do not hold', async () => {
+  it('grows a cluster to five nodes, shrinks it again, and reports any exceeded limits', async () => {
     const file = join(folder, 'rebalance.json')
     const size = ['--entries', '2000', '--partitions', '16', '--rate', '500', '--seconds', '0.5']
     const code = await runRebalance([
@@ -100,7 +103,7 @@ describe('bench rebalance', () => {
     expect(code).toBe(report.broken.length === 0 ? 0 : 1)
   })
 
-  it('refuses wrong arguments', async () => {
+  it('rejects an out-of-range --load with exit code 2', async () => {
     errors.mockClear()
     expect(await runRebalance(['--load', '2'])).toBe(2)
     expect(String(errors.mock.calls[0]?.[0])).toMatch(/--load 2: give a number from 0.01 to 1/)

@@ -1,4 +1,7 @@
-/** Short runs of `bench network` and `bench like-for-like`. The only times asserted are lower bounds, which no machine can break. */
+/**
+ * Tests short runs of `bench network` and `bench like-for-like`. The only assertions on time are lower bounds, so a
+ * slow machine cannot make them fail.
+ */
 
 import { spawnSync } from 'node:child_process'
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
@@ -19,7 +22,7 @@ const errors = vi.spyOn(console, 'error').mockReturnValue()
 
 afterAll(() => rmSync(folder, { recursive: true }))
 
-it.skipIf(!hasRedis)('bench network delays clients and replication, for both subjects', async () => {
+it.skipIf(!hasRedis)('bench network delays both client and replication traffic, for ringcache and for Redis', async () => {
   const roundTrips: Record<string, number> = { mget: 1, 'get-300k-busy': 1, 'set-1k-arriving': 2, mset: 2 }
   const rows = Object.keys(roundTrips)
   expect(await runNetwork([...short, '--round-trip', `${ROUND_TRIP_MS}`, '--row', rows.join()])).toBe(0)
@@ -35,7 +38,7 @@ it.skipIf(!hasRedis)('bench network delays clients and replication, for both sub
 })
 
 it.skipIf(!hasRedis).for([[], ['--tls']])(
-  'bench like-for-like %j measures each of its calls in all subjects',
+  'bench like-for-like %j measures every workload on every system under test',
   async (more) => {
     expect(await runLikeForLike([...short, '--clients', '3', ...more])).toBe(0)
     const cells = JSON.parse(readFileSync(file, 'utf8')) as Cell[]
@@ -55,7 +58,7 @@ it.each([
   ['--row get', runNetwork, 'choose of get-1k, '],
   ['--round-trip 0', runNetwork, 'give a number from 0.4'],
   ['--clients 1.5', runLikeForLike, 'give a whole number'],
-])('%s is refused with what to give', async (args, run, advice) => {
+])('the argument %s is rejected with a message that states the allowed values', async (args, run, advice) => {
   expect(await run(args.split(' '))).toBe(2)
   expect(errors).toHaveBeenLastCalledWith(expect.stringContaining(advice))
 })

@@ -1,4 +1,7 @@
-/** The parts of the bench that figures depend on: percentiles, the distribution of keys, the check of values. */
+/**
+ * Tests the benchmark code that the results depend on: percentiles, the distribution of keys, and the verification of
+ * values.
+ */
 
 import { setTimeout as sleep } from 'node:timers/promises'
 import { describe, expect, it } from 'vitest'
@@ -24,13 +27,13 @@ function clientThat(get: (key: string) => Promise<UserRecord | undefined>): Peer
 
 const options = { concurrency: 2, warmupSeconds: 0.01, seconds: 0.03, serverPids: [] }
 
-/** A turn of the event loop per call, as every real client takes. */
+/** Waits for one event-loop turn, as each call of a real client does. */
 function turn(): Promise<void> {
   return new Promise((resolve) => setImmediate(resolve))
 }
 
 describe('latency histogram', () => {
-  it('gives percentiles within 1.6 %, also after being sent and merged', () => {
+  it('returns percentiles accurate to 1.6 %, even after being serialized and merged', () => {
     const random = new SeededRandom(7)
     const values = Array.from({ length: 10_000 }, () => 0.01 * 1.0005 ** (random.uint32() % 20_000))
     const halves = [new LatencyHistogram(), new LatencyHistogram()]
@@ -45,7 +48,7 @@ describe('latency histogram', () => {
     }
   })
 
-  it('counts what is out of range at its ends', () => {
+  it('counts out-of-range latencies in its first and last buckets', () => {
     const histogram = new LatencyHistogram()
     histogram.record(-1)
     histogram.record(1e9)
@@ -71,7 +74,7 @@ describe('workloads', () => {
     }
   })
 
-  it('have the shares of updates that YCSB gives A, B and C', () => {
+  it('have the update fractions that YCSB defines for A, B and C', () => {
     for (const [workload, share] of [
       ['A', 0.5],
       ['B', 0.05],
@@ -99,7 +102,7 @@ describe('records', () => {
     expect(bytes).toBeLessThan(280)
   })
 
-  it('differ when one member differs', () => {
+  it('compare as unequal when any single field differs', () => {
     const record = data.records[5] as UserRecord
     expect(sameRecord(structuredClone(record), record)).toBe(true)
     for (const name of Object.keys(record)) {
@@ -112,7 +115,7 @@ describe('records', () => {
 describe('a measurement', () => {
   const byKey = new Map(data.keys.map((key, at) => [key, data.records[at]]))
 
-  it('counts no mismatch for the right values', async () => {
+  it('counts no mismatch when the client returns the correct values', async () => {
     const right = clientThat((key) => turn().then(() => byKey.get(key)))
     for (const workload of ['C', 'mget100'] as const) {
       const result = await measure(right, makeOperations(workload, data), data, options)
@@ -121,13 +124,13 @@ describe('a measurement', () => {
     }
   })
 
-  it('compares a value also when few calls fit into the measured time', async () => {
+  it('verifies at least one value even when few calls fit into the measured time', async () => {
     const slow = clientThat((key) => sleep(5).then(() => byKey.get(key)))
     const result = await measure(slow, makeOperations('A', data), data, options)
     expect(result.verified).toBeGreaterThan(0)
   })
 
-  it('notices the values of other keys, and absent ones', async () => {
+  it('counts wrong and missing values as mismatches', async () => {
     const wrong = clientThat((key) => turn().then(() => ({ ...(byKey.get(key) as UserRecord), age: -1 })))
     const empty = clientThat(() => turn().then(() => undefined))
     for (const client of [wrong, empty]) {
@@ -143,7 +146,7 @@ describe('a measurement', () => {
     await expect(measure(failing, makeOperations('C', data), data, options)).rejects.toThrow('went away')
   })
 
-  it('joins passes, and divides ringcache by the peer', () => {
+  it('combines repeated passes, and computes the ratio of ringcache to each other client', () => {
     const histogram = new LatencyHistogram()
     histogram.record(1)
     const pass = {

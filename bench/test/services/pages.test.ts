@@ -14,7 +14,7 @@ const errors = vi.spyOn(console, 'error').mockReturnValue()
 afterAll(() => rmSync(folder, { recursive: true }))
 
 describe('bench pages', () => {
-  it.skipIf(!hasRedis)('measures both calls beside ioredis', async () => {
+  it.skipIf(!hasRedis)('measures set and get on both ringcache and ioredis', async () => {
     const file = join(folder, 'pages.json')
     const size = ['--value', 'page', '--seconds', '0.05', '--warmup', '0']
     expect(await run([...size, '--json', file])).toBe(0)
@@ -26,7 +26,7 @@ describe('bench pages', () => {
     expect(own.ratio).toBeCloseTo(own.callsPerSecond / peer.callsPerSecond)
   })
 
-  it('names the values that there are', async () => {
+  it('rejects an unknown --value and lists the valid choices', async () => {
     expect(await run(['--value', '1m'])).toBe(2)
     expect(String(errors.mock.calls[0]?.[0])).toMatch(/choose of 2k, 19k, 380k, page/)
   })

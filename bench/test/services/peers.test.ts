@@ -1,6 +1,6 @@
 /**
- * Every peer of `npm run bench -- peers` against its real servers: what comes back is what was stored, through single calls
- * and batches. Figures are not judged here.
+ * Tests every client of `npm run bench -- peers` against its real servers. Single calls and batches must return the
+ * values that were stored. Performance is not checked here.
  */
 
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
@@ -45,15 +45,15 @@ for (const kind of SERVER_KINDS) {
     })
     afterAll(() => servers?.stop())
 
-    it('names its version and its processes', () => {
+    it('the started servers report their version and process ids', () => {
       expect(Object.values(servers.versions)[0]).toMatch(/^\d+\.\d+/)
       expect(servers.pids.length).toBeGreaterThan(0)
       for (const pid of servers.pids) expect(() => process.kill(pid, 0)).not.toThrow()
     })
 
     for (const name of peers) {
-      it.skipIf(!available.includes(name))(`${name} gives back what it stored`, () => roundTrip(name))
-      it.skipIf(!available.includes(name))(`${name} does the work of each workload`, () => allWorkloads(name))
+      it.skipIf(!available.includes(name))(`${name} reads back the values that it stored`, () => roundTrip(name))
+      it.skipIf(!available.includes(name))(`${name} runs each of its workloads without reading a wrong value`, () => allWorkloads(name))
     }
 
     async function roundTrip(name: PeerName): Promise<void> {

@@ -1,4 +1,4 @@
-/** The checks of `npm run bench -- shop` notice what they are there for. */
+/** Tests that the checks of `npm run bench -- shop` detect each kind of fault. */
 
 import { once } from 'node:events'
 import type { AddressInfo } from 'node:net'
@@ -19,13 +19,14 @@ const CATALOGUE = {
 
 vi.spyOn(console, 'error').mockReturnValue()
 
-/** For each fault, the part of a cache that causes it. */
+/** Maps each kind of fault to a function that breaks the cache so that this fault occurs. */
 const BROKEN: Readonly<Record<Fault, (cache: ShopCache) => Partial<ShopCache>>> = {
   'outdated price': () => ({ invalidate: async () => {} }),
   'lost session': ({ sessions }) => {
     let reads = 0
     const get = sessions.get.bind(sessions)
-    // Only of a customer who is away, so that the last look at the carts has to find it.
+    // Lose only the session of the first customer, who stays away until the end, so that the final check of all carts
+    // has to detect the loss.
     const set = vi.spyOn(sessions, 'set')
     sessions.get = (id, done) => (id === set.mock.calls[0]?.[0] && reads++ === 0 ? done(null) : get(id, done))
     return {}
@@ -45,7 +46,7 @@ const BROKEN: Readonly<Record<Fault, (cache: ShopCache) => Partial<ShopCache>>> 
   error: () => ({ invalidate: () => Promise.reject(new Error('the cache is down')) }),
 }
 
-/** The kinds of fault that customers find within 1,000 views. */
+/** Runs the shop with a broken cache for 1,000 page views, and returns the kinds of fault that the customers found. */
 async function faultsOf(broken: (cache: ShopCache) => Partial<ShopCache>): Promise<Fault[]> {
   const database = new SqliteDatabase(':memory:', PRODUCTS)
   const cache = await openCache([])
@@ -64,15 +65,15 @@ async function faultsOf(broken: (cache: ShopCache) => Partial<ShopCache>): Promi
   }
 }
 
-it('customers find no fault with a sound cache', async () => {
+it('the simulated customers report no fault when the cache works correctly', async () => {
   expect(await faultsOf(() => ({}))).toEqual([])
 })
 
-it.each(FAULTS)('customers find the fault "%s" of a broken cache, and no other', async (fault) => {
+it.each(FAULTS)('the simulated customers report only the fault "%s" when the cache is broken in that way', async (fault) => {
   expect(await faultsOf(BROKEN[fault])).toEqual([fault])
 })
 
-it('the ideal LRU evicts the page that was viewed longest ago, drops changed ones, and grows', () => {
+it('the ideal LRU evicts the least recently viewed page, drops changed pages, and uses added capacity', () => {
   const ratioOf = (history: number[], from: number): number =>
     idealHitRatio(history, from, [
       { end: 5, pages: 2 },

@@ -1,4 +1,4 @@
-/** One minute of `npm run bench -- shop`. It asserts nothing that depends on the speed of the machine. */
+/** Runs `npm run bench -- shop` for one minute. No assertion depends on the speed of the machine. */
 
 import { spawnSync } from 'node:child_process'
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs'
@@ -16,7 +16,7 @@ const hasRedis = spawnSync('redis-server', ['--version']).error === undefined
 
 afterAll(() => rmSync(folder, { recursive: true }))
 
-it('customers of a full cluster notice no kill, restart or join', { timeout: TIMEOUT_MS }, async () => {
+it('shop customers see no fault while a node of a full cache is killed and restarted, and another joins', { timeout: TIMEOUT_MS }, async () => {
   const file = join(folder, 'results.json')
   const size = ['--minutes', '1', '--memory', '256', '--port-base', '24120']
   expect(await run([...size, '--json', file, ...(hasRedis ? ['--peer-copies', '3'] : ['--no-peer'])])).toBe(0)
@@ -25,7 +25,7 @@ it('customers of a full cluster notice no kill, restart or join', { timeout: TIM
     peers: PeerResult[]
   }
   expect(ringcache.events).toHaveLength(3)
-  // Far from the goals, which are for a long run on nodes of the default size.
+  // These bounds are much looser than the benchmark's goals, which apply to a long run on nodes of the default size.
   expect(ringcache.whole.hitRatio).toBeGreaterThan(ringcache.idealHitRatio / 2)
   expect(Math.max(...ringcache.samples.flatMap(({ residentBytes }) => residentBytes))).toBeLessThan(
     2 * 2 ** 28,
@@ -38,7 +38,7 @@ it.each([
   [['--memory', '1gb'], '--memory 1gb: give a number from'],
   [['--peer-copies', '2'], '--peer-copies 2: give 1 or 3'],
   [['--traces', folder], 'give a folder that has web12.keys.gz'],
-])('%j is refused with what to give', async (args, advice) => {
+])('the arguments %j are rejected with a message that states the allowed values', async (args, advice) => {
   using errors = vi.spyOn(console, 'error').mockReturnValue()
   expect(await run(args)).toBe(2)
   expect(errors).toHaveBeenCalledWith(expect.stringContaining(advice))
