@@ -1,6 +1,6 @@
 /**
- * Fills an empty region of three nodes in several ways, which take turns. Rows are made while they are read. A last run of
- * each kind is not timed: it collects garbage after each tenth of the rows, and notes the heap.
+ * Compares several ways to fill an empty region on three nodes, in alternating runs. The rows are generated lazily. A
+ * final, untimed run of each method collects garbage after each tenth of the rows, and records the heap size.
  */
 
 import { setFlagsFromString } from 'node:v8'
@@ -32,14 +32,14 @@ const FILLS: Readonly<Record<string, Fill>> = {
   'warm, keys and a loader': (cache, rows) => new Warmer(cache).warm(rows, { key, load, ttl }),
 }
 
-/** @returns the rows of a table */
+/** Measures each way of filling the region with `count` entries, and returns the rows of the results table. */
 export async function measureBulk(count: number, rounds: number): Promise<string[][]> {
   setFlagsFromString('--expose-gc')
   const collect: () => void = runInNewContext('gc')
   await using nodes = await startNodeProcesses(FIRST_PORT, 3, { memory: { limit: '1gb' } })
   await using cache = await connect({ nodes: nodes.addresses, connectTimeout: '30s', timeout: '30s' })
   const kinds = Object.entries(FILLS).map(([name, fill]) => ({ name, fill, rates: [] as number[] }))
-  // The first round only lets Node.js compile the code.
+  // The first round is not counted, and only warms up the JIT compiler.
   for (let round = -1; round < rounds; round++) {
     for (const { fill, rates } of kinds) {
       await cache.clear()

@@ -1,10 +1,12 @@
 /**
- * Four synthetic weeks on a node with virtual time. The warmer's clock runs 3,600 times as fast as the node's, so an hour
- * is a second, and times to live are scaled to match. The figures depend on the seed alone.
+ * Simulates four weeks of synthetic traffic on one node with virtual time. The warmer's clock runs 3,600 times as fast
+ * as the node's clock, so an hour takes a second, and times to live are scaled to match. The results depend only on the
+ * seed.
  *
- * 2,000 users have a key each. With a pattern, each user has an hour, and comes in it on nine of ten of their days: all
- * days, workdays, or one weekday. Without one, the same visits are at random hours. A visit reads its key three times. Beside
- * them there are 100 reads per hour of 10,000 other keys (Zipf).
+ * Each of 2,000 users has one key, which a visit reads three times. In traffic with a pattern, each user has a fixed
+ * hour and fixed days (every day, workdays, or one weekday), and visits on nine of ten such days. In traffic without a
+ * pattern, the same visits happen at random hours. There are also 100 reads per hour of 10,000 other keys, with a Zipf
+ * distribution.
  */
 
 import type { Cache } from '../../src/index.ts'
@@ -17,9 +19,9 @@ type Strategy = 'no warming' | 'popularity' | 'predictive'
 interface Counts {
   reads: number
   hits: number
-  /** Loads by warming. */
+  /** The number of entries that warming has loaded. */
   loads: number
-  /** Those whose entry was read. */
+  /** The number of warmed entries that were later read. */
   used: number
 }
 
@@ -29,11 +31,11 @@ const HOUR_MS = 1000
 const USERS = 2000
 const OTHER_KEYS = 10_000
 const OTHER_READS_PER_STEP = 10
-/** The default of predictive warming, 75 minutes. The application uses the same. */
+/** The time to live of all entries is 75 minutes, which is the default of predictive warming. */
 const TTL_MS = 1.25 * HOUR_MS
 const MINUTE_MS = HOUR_MS / 60
 
-/** @returns the rows of a table */
+/** Simulates each warming strategy on both kinds of traffic, and returns the rows of the results table. */
 export async function measurePrediction(): Promise<string[][]> {
   const lines = [['traffic', 'warming', 'hits', 'hits in week 4', 'loads ahead', 'wasted', 'all loads']]
   for (const hasPattern of [true, false]) {
@@ -54,7 +56,7 @@ export async function measurePrediction(): Promise<string[][]> {
   return lines
 }
 
-/** The keys that are read in each step. */
+/** Returns the keys that are read in each time step of the simulation. */
 function trafficOf(hasPattern: boolean): string[][] {
   const random = new SeededRandom(1)
   const steps = Array.from({ length: HOURS * STEPS_PER_HOUR }, () =>
@@ -74,7 +76,11 @@ function trafficOf(hasPattern: boolean): string[][] {
   return steps
 }
 
-/** @param budget how many keys popularity loads before each hour: the most read ones that would be missing */
+/**
+ * Replays the traffic with one warming strategy, and counts the hits and loads.
+ * @param budget how many keys the `popularity` strategy loads before each hour. The strategy picks the most read keys
+ * that would otherwise be missing.
+ */
 async function simulate(steps: readonly string[][], strategy: Strategy, budget: number) {
   const cluster = await createTestCluster({ nodes: 1, network: { latencyMinMs: 0, latencyMaxMs: 0 } })
   const cache = await cluster.connect()
@@ -130,13 +136,13 @@ async function mostRead(cache: Cache, reads: ReadonlyMap<string, number>, count:
   while (due.length < count && ranked.length > 0) {
     const keys = ranked.splice(0, count - due.length)
     const leftMs = await Promise.all(keys.map((key) => cache.ttl(key)))
-    // The same rule as that of predictive warming: the entry expires before the middle of the hour.
+    // As in predictive warming, a key is loaded if its entry would expire before the middle of the coming hour.
     due.push(...keys.filter((_, i) => (leftMs[i] ?? 0) < 35 * MINUTE_MS))
   }
   return due
 }
 
-/** The cache as the warmer sees it, with times to live on the warmer's clock. */
+/** Wraps the cache for the warmer, converting times to live between the node's clock and the warmer's faster clock. */
 function scaled(cache: Cache): Cache {
   const own: Partial<Cache> = {
     ttl: async (key) => ((await cache.ttl(key)) ?? 0) * (3_600_000 / HOUR_MS),

@@ -1,9 +1,9 @@
 /**
- * The clusters of the acceptance tests. These tests import the built package by its name, as an application does, and
- * nothing from src.
+ * Provides the clusters for the acceptance tests. These tests import the built package by its name, as an application
+ * does, and nothing from src.
  *
- * In full size the nodes begin full, with the entries of a region of its own, unless the test sets their memory limit or
- * requires credentials.
+ * In a full-size test run, the memory of the nodes is first filled with entries in a separate region. Tests that set a
+ * memory limit or require credentials start with empty nodes.
  */
 
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs'
@@ -23,12 +23,15 @@ const MIB = 1024 * 1024
 const FILLER = 'filler'
 const FILLER_BYTES = 30_000
 const SMALL_NODE = { memoryLimitBytes: 32 * MIB, backlogBytes: 4 * MIB }
-/** No follower falls behind, so the cluster is whole when the test begins. */
+/**
+ * The options of the client that fills the nodes. `durability: 'all'` keeps followers from falling behind, so all
+ * replicas are in sync when the test begins.
+ */
 const FILLING = { region: FILLER, compression: false, durability: 'all' } as const
 
 export interface VirtualOptions extends TestClusterOptions {
   readonly client?: ConnectOptions
-  /** Default: the same as `client`. */
+  /** The options of the client `other`. The default is the value of `client`. */
   readonly otherClient?: ConnectOptions
 }
 
@@ -85,8 +88,8 @@ async function createFullCluster({
 }
 
 /**
- * Nodes of a cluster.yaml on real sockets, in this process. They are named `node1`, `node2` and so on. They are embedded, so
- * the heap of the tests does not count as their memory.
+ * Runs the nodes of a cluster.yaml in this process, on real sockets. The nodes are named `node1`, `node2` and so on.
+ * They run as embedded nodes, so that the heap of the tests does not count against their memory limit.
  */
 export class RealCluster {
   readonly folder: string = mkdtempSync(join(tmpdir(), 'ringcache-acceptance-'))
@@ -97,20 +100,21 @@ export class RealCluster {
   readonly #clients: { close(): Promise<void> }[] = []
   #beginsFull = false
 
-  /** Uses 20 ports from `firstPort` on. The upper ten are for HTTP. */
+  /** Uses 20 ports starting at `firstPort`. The upper ten ports are for HTTP. */
   constructor(firstPort: number, count: number) {
     this.#firstPort = firstPort
     this.addresses = Array.from({ length: count }, (_, i) => `127.0.0.1:${firstPort + i}`)
   }
 
-  /** The HTTP port of `node1`. */
+  /** The base URL of the HTTP server of `node1`. */
   get url(): string {
     return `http://127.0.0.1:${this.#firstPort + 10}`
   }
 
   /**
-   * @param yaml all sections but `nodes` and `log`
-   * @param options further options of single nodes, by their ids
+   * Writes cluster.yaml.
+   * @param yaml all sections except `nodes` and `log`
+   * @param options additional options for individual nodes, keyed by node id
    */
   configure(yaml: string, options: Readonly<Record<string, object>> = {}): this {
     const nodes = this.addresses.map((address, i) => {
@@ -123,7 +127,7 @@ export class RealCluster {
     return this
   }
 
-  /** @param nodeIds default: all */
+  /** Starts the given nodes, or by default all nodes, and waits until they serve. */
   async start(nodeIds: readonly string[] = this.addresses.map((_, i) => `node${i + 1}`)): Promise<void> {
     const isFirstStart = this.#nodes.size === 0
     for (const nodeId of nodeIds)
@@ -169,12 +173,12 @@ export class RealCluster {
   }
 }
 
-/** `numbered('a', 2)` is `['a:0', 'a:1']`. */
+/** Returns `count` numbered keys. For example, `numbered('a', 2)` is `['a:0', 'a:1']`. */
 export function numbered(prefix: string, count: number): string[] {
   return Array.from({ length: count }, (_, i) => `${prefix}:${i}`)
 }
 
-/** Entries for `mset` whose values are their keys. */
+/** Returns entries for `mset` in which each value equals its key. */
 export function entriesOf(keys: readonly string[]): [string, string][] {
   return keys.map((key) => [key, key])
 }

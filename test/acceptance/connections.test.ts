@@ -5,7 +5,7 @@ import { entriesOf, numbered, virtual } from './clusters.ts'
 
 describe('a client', () => {
   it(
-    'finds all nodes from the address of one',
+    'discovers all nodes from the address of a single node',
     virtual({ client: { nodes: ['10.0.0.1:7401'] } }, async ({ cache }) => {
       await cache.mset(entriesOf(numbered('book', 60)))
       const { nodes, entries } = await cache.stats()
@@ -27,7 +27,7 @@ describe('a client', () => {
   )
 
   it(
-    'ends a call at its timeout',
+    'rejects a call with TIMEOUT when the configured timeout has passed',
     virtual({ client: { timeout: '500ms' } }, async ({ cluster, cache, disconnect }) => {
       disconnect()
       const startMs = cluster.time.monotonicMs()
@@ -36,7 +36,7 @@ describe('a client', () => {
     }),
   )
 
-  it('retries as the application says', () => {
+  it('retries a call until the retry function of the application returns false', () => {
     const retry = vi.fn((attempt: number) => attempt < 3 && 10)
     return virtual({ nodes: 1, client: { retry } }, async ({ cluster, cache }) => {
       for (const node of cluster.nodes) cluster.killNode(node)
@@ -55,7 +55,7 @@ describe('a client', () => {
   })
 
   it.for(['connectionPool', 'pipelining', 'password', 'db'])(
-    'refuses the option %s of other clients',
+    'rejects the option %s, which belongs to other cache libraries',
     async (name) => {
       await expect(connect({ embedded: true, [name]: 1 })).rejects.toMatchObject({
         code: 'INVALID_ARGUMENT',
@@ -64,7 +64,7 @@ describe('a client', () => {
     },
   )
 
-  it('needs no cluster when it is embedded, and takes no calls once it is closed', async () => {
+  it('works without a cluster when embedded, and rejects calls after close', async () => {
     const cache = await connect({ embedded: true, timeout: '30s' })
     await cache.set('book:1', 'Emma')
     expect(await cache.get('book:1')).toBe('Emma')

@@ -1,4 +1,7 @@
-/** Regions in front of a store of the application. test/services has the stores for PostgreSQL and Cassandra. */
+/**
+ * Tests regions that are backed by a data store which the application implements. The stores for PostgreSQL and
+ * Cassandra are tested in test/services.
+ */
 
 import { type DataStore, StoreRefusal } from 'ringcache'
 import { describe, expect, it } from 'vitest'
@@ -26,7 +29,7 @@ class Table implements DataStore<string> {
 
 describe('read-through', () => {
   it(
-    'loads a row at its first read, for all processes',
+    'loads a row at its first read, and then serves it to all processes from the cache',
     virtual({}, async ({ cache, other }) => {
       const store = new Table()
       store.rows.set('book:1', 'Emma')
@@ -41,7 +44,7 @@ describe('write-through', () => {
   const regions = [{}, { name: 'books', write: 'through' as const }]
 
   it(
-    'has changed the database and the cache when a call resolves',
+    'updates both the database and the cache before a call resolves',
     virtual({ regions }, async ({ cache, other }) => {
       const store = new Table()
       const [books, theirs] = [cache.region('books', { store }), other.region('books', { store })]
@@ -81,7 +84,7 @@ describe('write-behind', () => {
   const regions = [{}, { name: 'books', write: 'behind' as const }]
 
   it(
-    'answers at once, and stores the last value of each key later, in batches',
+    'acknowledges writes at once, and later stores the last value of each key in batches',
     virtual({ regions }, async ({ cache, sleep }) => {
       const store = new Table()
       const books = cache.region('books', { store, flushInterval: '3s', batchSize: 10 })
@@ -97,7 +100,7 @@ describe('write-behind', () => {
   )
 
   it(
-    'loses no write when its process dies before the flush',
+    'loses no write when the writing process dies before the flush',
     virtual({ regions }, async ({ cluster, cache, other, disconnect }) => {
       const store = new Table()
       await cache.region('books', { store, flushInterval: '1m' }).set('book:1', 'Emma')

@@ -16,7 +16,7 @@ describe('an entry', () => {
   )
 
   it(
-    'ends after its time to live, unless that is changed',
+    'expires after its time to live, unless expire has extended it',
     virtual({}, async ({ cache, sleep }) => {
       await cache.set('short', 1, { ttl: '2s' })
       await cache.set('extended', 2, { ttl: 2000 })
@@ -29,7 +29,7 @@ describe('an entry', () => {
   )
 
   it(
-    'has the time to live of the call, else of the client, else of the region',
+    'takes its time to live from the call, or else from the client, or else from the region',
     virtual(
       { regions: [{ ttlMs: 60_000 }], client: { ttl: '30s' }, otherClient: {} },
       async ({ cache, other }) => {
@@ -44,7 +44,7 @@ describe('an entry', () => {
   )
 
   it(
-    'tells its age, the time left and its tags',
+    'is returned by getEntry with its creation time, remaining time to live and tags',
     virtual({}, async ({ cache, cluster, sleep }) => {
       const writtenAt = cluster.time.wallMs()
       await cache.set('book:1', 'Emma', { ttl: '10s', tags: ['books', 'novels'] })
@@ -60,7 +60,7 @@ describe('an entry', () => {
   )
 
   it(
-    'is created by only one of two writers that want it absent',
+    'is created by only one of two concurrent writes with the condition absent',
     virtual({}, async ({ cache, other }) => {
       const results = await Promise.all([
         cache.set('seat:4', 'Ada', { when: 'absent' }),
@@ -72,7 +72,7 @@ describe('an entry', () => {
   )
 
   it(
-    'is read in its grace period only by those who allow a stale value',
+    'is returned during its grace period only to reads with allowStale',
     virtual({}, async ({ cache, sleep }) => {
       await cache.set('rate', 1.08, { ttl: '1s', grace: '1m' })
       await sleep(2000)
@@ -82,7 +82,7 @@ describe('an entry', () => {
   )
 
   it(
-    'is replaced by a fallback when it is missing or out of reach',
+    'is read as the fallback value when it is missing or the cluster is unreachable',
     virtual({}, async ({ cache, disconnect }) => {
       expect(await cache.get('theme', { fallback: 'light' })).toBe('light')
       expect(await cache.has('theme')).toBe(false)
@@ -154,7 +154,7 @@ describe('many entries', () => {
 
 describe('keys', () => {
   it(
-    'of a client with a prefix are apart from the others, also when it clears them',
+    'of a client with a keyPrefix are separate from other keys, and clear removes only the prefixed keys',
     virtual({ client: { keyPrefix: 'shop:' }, otherClient: {} }, async ({ cache, other }) => {
       await cache.set('title', 'Shop')
       await other.set('title', 'Blog')

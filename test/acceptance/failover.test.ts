@@ -27,15 +27,15 @@ beforeAll(async () => {
   cache = await cluster.connect()
   admin = await cluster.admin()
   await untilSafe()
-  // A node that was slow to start leads nothing for a while.
+  // Rebalance first, because a node that was slow to start is not the primary of any partition for a while.
   await admin.rebalance({ wait: true })
   await cache.mset(entriesOf(KEYS))
 })
 afterAll(() => cluster.close())
 
 describe('an operator', () => {
-  it('fails a node over to another, and back', async () => {
-    // A node that has stalled leads nothing for a while.
+  it('can fail a node over to another node, and fail it back', async () => {
+    // Wait until node1 has keys, because a node that has stalled is not the primary of any partition for a while.
     await expect.poll(() => keysOn('node1')).toBeGreaterThan(0)
     const { gained } = await admin.failoverNode('node1', 'node2')
     expect(gained['node2']).toBeGreaterThan(0)
@@ -56,7 +56,7 @@ describe('an operator', () => {
 })
 
 describe('a node that stops and returns', () => {
-  it('is reported both times, and its keys move without an operator', async () => {
+  it('triggers nodeDown and nodeRecovered events, and its keys move without an operator', async () => {
     await untilSafe()
     const events: string[] = []
     admin.on('nodeDown', (nodeId) => events.push(`${nodeId} down`))
@@ -70,9 +70,9 @@ describe('a node that stops and returns', () => {
     expect(await cache.mget(KEYS)).toEqual(KEYS)
   })
 
-  it('gives keys away in the task rebalance, since it returned with a lower weight', async () => {
+  it('loses keys when the rebalance job runs, because it returned with a lower weight', async () => {
     await expect.poll(() => percentOn('node3')).toBeGreaterThan(20)
-    // The task leaves a rebalance alone that is still under way.
+    // Run the job repeatedly, because the job does nothing while an earlier rebalance is still in progress.
     const percentAfterTask = async () => {
       await admin.jobs.run('rebalance')
       return percentOn('node3')

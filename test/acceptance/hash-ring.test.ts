@@ -25,7 +25,7 @@ describe('a hash ring', () => {
     expect(new Set(grown.filter((owner, i) => owner !== shrunk[i]))).toEqual(new Set(['a']))
   })
 
-  it('names distinct nodes for the copies of a key', () => {
+  it('returns distinct nodes for the replicas of a key', () => {
     const ring = new ConsistentHashRing(['a', 'b', 'c'])
     for (const key of KEYS.slice(0, 100)) {
       const [first, second] = ring.getNodes(key, 2)
@@ -35,7 +35,7 @@ describe('a hash ring', () => {
     }
   })
 
-  it('hashes with SHA-256, or with the function of the application', () => {
+  it('hashes with SHA-256 by default, or with a custom hash function', () => {
     const ownersBy = (algorithm: string) => {
       const hash = (text: string) => createHash(algorithm).update(text).digest().readUIntBE(0, 6)
       return ownersOn(new ConsistentHashRing(['a', 'b', 'c'], { hash }))

@@ -3,7 +3,7 @@ import { entriesOf, virtual } from './clusters.ts'
 
 describe('an invalidation', () => {
   it(
-    'by tag removes the entries that carry it',
+    'by tag removes the entries that have the tag',
     virtual({}, async ({ cache, other }) => {
       await cache.set('a', 1, { tags: ['red', 'round'] })
       await cache.set('b', 2, { tags: ['blue'] })
@@ -16,7 +16,7 @@ describe('an invalidation', () => {
   )
 
   it(
-    'in a cascade removes a key and those below it',
+    'by cascade removes a key and the keys nested below it',
     virtual({}, async ({ cache }) => {
       await cache.mset(entriesOf(['team:1', 'team:1:members', 'team:1:members:ada', 'team:12']))
       await cache.invalidate('cascade', 'team:1')
@@ -34,7 +34,7 @@ describe('an invalidation', () => {
   )
 
   it(
-    'can be a strategy of the application',
+    'can use a custom strategy that the application has registered',
     virtual({}, async ({ cache }) => {
       await cache.mset(entriesOf(['cart:7', 'wishes:7', 'cart:8']))
       cache.registerInvalidationStrategy('customer', (id: number) =>
@@ -46,7 +46,7 @@ describe('an invalidation', () => {
   )
 
   it(
-    'of one version spares a later write',
+    'of a specific version does not remove a later write',
     virtual({}, async ({ cache, other }) => {
       const first = await cache.set('price', 10)
       const second = await other.set('price', 11)
@@ -76,7 +76,7 @@ describe('other processes', () => {
   )
 
   it(
-    'are notified on a channel of the application',
+    'receive the messages that the application publishes on a channel',
     virtual({}, async ({ cache, other }) => {
       const messages = (await other.subscribe('outdated'))[Symbol.asyncIterator]()
       expect(await cache.publish('outdated', ['price:lamp'])).toBe(1)

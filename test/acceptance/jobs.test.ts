@@ -1,4 +1,4 @@
-/** Backups go to a folder here. test/services has the same with S3. */
+/** Tests scheduled jobs, with backups that go to a local folder. Backups to S3 are tested in test/services. */
 
 import { readdirSync } from 'node:fs'
 import { join } from 'node:path'
@@ -26,7 +26,7 @@ let cache: Cache
 let admin: Admin
 let writtenMs: number
 
-/** The newest first. */
+/** Returns the completed backups, newest first. */
 const backups = async () => (await admin.backups.list()).filter(({ state }) => state === 'complete')
 const untilEnded = (name: string) =>
   expect.poll(async () => (await admin.jobs.list()).runs.map(({ job }) => job)).not.toContain(name)
@@ -52,7 +52,7 @@ describe('on the schedule of cluster.yaml', () => {
     expect(await cache.get('book:1')).toBe('Emma')
   })
 
-  it('backups are made, and bring back what was deleted', async () => {
+  it('backups are created, and restoring a backup brings back a deleted entry', async () => {
     await expect
       .poll(async () => (await backups())[0]?.startedMs, { interval: 100 })
       .toBeGreaterThan(writtenMs)
@@ -63,7 +63,7 @@ describe('on the schedule of cluster.yaml', () => {
   })
 
   it('a compaction frees the memory of deleted entries, and keeps the others', async () => {
-    // A node compacts larger amounts by itself.
+    // Keep the data small, because a node compacts larger amounts of deleted data even without the job.
     const [keys, value] = [numbered('page', 1500), 'x'.repeat(4000)]
     const [deleted, kept] = [keys.filter((_, i) => i % 2 === 0), keys.filter((_, i) => i % 2 === 1)]
     const engineBytes = async () =>

@@ -25,7 +25,7 @@ describe('a missing entry', () => {
   )
 
   it(
-    'is the only miss of its key while the cache has room',
+    'causes only one miss, and all later reads hit while the cache has room',
     virtual({ nodes: 1 }, async ({ cache }) => {
       const read = () => cache.getOrSet('book:1', () => 'Emma', { ttl: '1h' })
       for (let round = 0; round < 1100; round++) await read()
@@ -34,9 +34,9 @@ describe('a missing entry', () => {
   )
 })
 
-describe('an entry near its end', () => {
+describe('an entry that is about to expire', () => {
   it(
-    'is refreshed ahead while callers get the present value',
+    'is refreshed in the background while callers still get the current value',
     virtual({ nodes: 1 }, async ({ cache, sleep }) => {
       let edition = 0
       const read = () =>
@@ -52,7 +52,7 @@ describe('an entry near its end', () => {
   )
 
   it(
-    'is reloaded at a random time before it, so that no caller finds it missing',
+    'is reloaded at a random time before its expiry, so that no caller finds it missing',
     virtual({ nodes: 1 }, async ({ cache, sleep }) => {
       let edition = 0
       const load = () => sleep(500).then(() => ++edition)
@@ -82,7 +82,7 @@ describe('an expired entry with a grace period', () => {
   )
 
   it(
-    'is served while the database is down, which a circuit breaker then spares',
+    'is served while the database is down, and the circuit breaker stops further loads',
     virtual({ client: { circuitBreaker: { failures: 2, retryAfter: '3s' } } }, async ({ cache, sleep }) => {
       await cache.getOrSet('news', () => 'old', options)
       await sleep(1500)

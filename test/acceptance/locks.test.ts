@@ -14,7 +14,7 @@ describe('a lock', () => {
   )
 
   it(
-    'is waited for no longer than the caller says',
+    'that is held makes tryLock return undefined, and lock fail after waitTimeout',
     virtual({}, async ({ cache, other }) => {
       await cache.lock('invoices', { ttl: '30s' })
       expect(await other.tryLock('invoices')).toBeUndefined()
@@ -25,7 +25,7 @@ describe('a lock', () => {
   )
 
   it(
-    'ends after its time to live when its holder is cut off',
+    'expires after its time to live when its holder is cut off',
     virtual({}, async ({ cache, other, disconnect }) => {
       const lost = await cache.lock('invoices', { ttl: '2s' })
       disconnect()

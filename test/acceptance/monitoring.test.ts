@@ -22,7 +22,7 @@ beforeAll(async () => {
   await cluster.start()
   cache = await cluster.connect({ compression: false })
   admin = await cluster.admin()
-  // A read that meets a moving partition is repeated, and may count twice.
+  // Wait until no partition is moving, because a read on a moving partition is retried and may be counted twice.
   await admin.checkSafe({ wait: true })
   await admin.rebalance({ wait: true })
   await cache.mset(entriesOf(numbered('book', 30)))
@@ -31,8 +31,9 @@ beforeAll(async () => {
 afterAll(() => cluster.close())
 
 describe('after 30 hits and 10 misses', () => {
-  it('a client has the statistics of its region, and metrics of its own', async () => {
-    // Entries count at their primaries, which change for a while after a stall.
+  it('a client reports the statistics of its region and its own metrics', async () => {
+    // Poll, because entries are counted by their primaries, and primaries keep changing for a while after a node has
+    // stalled.
     await expect
       .poll(() => cache.stats())
       .toMatchObject({
@@ -47,7 +48,7 @@ describe('after 30 hits and 10 misses', () => {
     expect(prometheusText(cache)).toMatch(/^ringcache_client_\w+\{.*region="default".*\} [1-9]/m)
   })
 
-  it('an administrator has the hit rate, the latencies and the distribution', async () => {
+  it('the admin client reports the hit rate, the latency and the distribution of keys', async () => {
     const hitRate = expect.closeTo(100 * (await cache.stats()).hitRate, 1)
     await expect.poll(() => admin.getMetrics()).toMatchObject({ hitRate, entries: 30, missing: [] })
     expect((await admin.getMetrics()).avgNetworkLatency).toBeGreaterThan(0)
@@ -61,7 +62,7 @@ describe('after 30 hits and 10 misses', () => {
     await expect.poll(spread, { interval: 200 }).toEqual({ keys: 30, used: NODES })
   })
 
-  it('Prometheus and the command get the same counts', async () => {
+  it('the Prometheus endpoint and the metrics command report the same counts as stats', async () => {
     const sum = (text: string, name: string) =>
       [...text.matchAll(new RegExp(`^${name}\\{.*\\} (\\d+)$`, 'gm'))].reduce(
         (all, [, n]) => all + Number(n),
@@ -79,7 +80,7 @@ describe('after 30 hits and 10 misses', () => {
 })
 
 describe('the cluster', () => {
-  it('tells that it is healthy to programs, probes and operators', async () => {
+  it('reports that it is healthy through the admin client, /readyz and the status command', async () => {
     await expect.poll(async () => (await admin.getHealth()).status, { interval: 200 }).toBe('healthy')
     expect((await fetch(`${cluster.url}/readyz`)).status).toBe(200)
     const { code, stdout } = await cluster.command('status')
@@ -87,7 +88,7 @@ describe('the cluster', () => {
     for (const address of cluster.addresses) expect(stdout).toContain(address)
   })
 
-  it('names the keys above a rate of requests', async () => {
+  it('reports the hot keys whose request rate exceeds a threshold', async () => {
     const hotKeys = async () => {
       await Promise.all(Array.from({ length: 500 }, () => cache.get('book:7')))
       return (await admin.getHotKeys({ threshold: 1000, timeWindow: '5m' })).map(({ key }) => key)

@@ -6,7 +6,7 @@ describe('a near cache', () => {
   const client = { nearCache: true }
 
   it(
-    'answers before the cluster, which answers before the database',
+    'serves repeated reads locally, without asking the cluster or the database',
     virtual({ client }, async ({ cache, other }) => {
       const query = vi.fn(() => 'Emma')
       await other.getOrSet('book:1', query, { ttl: '5m' })
@@ -22,7 +22,7 @@ describe('a near cache', () => {
   )
 
   it(
-    'drops what another process writes, and says so',
+    'drops an entry that another process overwrites, and emits an invalidation event',
     virtual({ client }, async ({ cache, other, sleep }) => {
       await other.set('theme', 'light')
       await cache.get('theme')
@@ -38,7 +38,7 @@ describe('a near cache', () => {
   )
 
   it(
-    'drops what another process deletes by key, pattern or tag',
+    'drops entries that another process deletes by key, pattern or tag',
     virtual({ client }, async ({ cache, other, sleep }) => {
       const keys = ['single', 'page:1', 'tagged', 'kept']
       await other.mset(entriesOf(keys))
@@ -56,7 +56,7 @@ describe('a near cache', () => {
   )
 
   it(
-    'is sent the new value in the mode update',
+    'receives the new value of a changed key in update mode',
     virtual({ client: { nearCache: { mode: 'update' } } }, async ({ cache, other, sleep }) => {
       await other.set('theme', 'light')
       await cache.get('theme')
@@ -79,7 +79,7 @@ describe('a near cache', () => {
   )
 
   it(
-    'keeps a bounded number of entries, and none beyond its staleness',
+    'keeps at most maxEntries entries, and serves none after being disconnected for maxStaleness',
     virtual(
       { client: { nearCache: { maxEntries: 10, maxStaleness: '2s' } } },
       async ({ cache, other, sleep, disconnect }) => {
@@ -96,7 +96,7 @@ describe('a near cache', () => {
   )
 
   it(
-    'can keep only the keys that are hot',
+    'keeps only frequently read keys in hot mode',
     virtual({ client: { nearCache: 'hot' } }, async ({ cache, other, sleep }) => {
       await other.mset({ bestseller: 1, rarity: 2 })
       await cache.get('rarity')

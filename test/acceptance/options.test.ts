@@ -1,6 +1,6 @@
 /**
- * Gives each options object of each entry point a member that it does not have. The member is refused, or, where a release has
- * accepted it, the call ends as without it and warns once.
+ * Passes an unknown option to each options object of each entry point. The call must reject the option. Where an
+ * earlier release accepted unknown options, the call must instead ignore the option and warn once.
  */
 
 import { EventEmitter } from 'node:events'
@@ -33,15 +33,18 @@ import { afterAll, beforeAll, describe, expect, it, onTestFinished, vi } from 'v
 import { PATIENT } from '../support/patience.ts'
 import { RealCluster } from './clusters.ts'
 
-/** Makes a call with `more` among the members of one of its objects. */
+/** A test case, which makes an API call with the properties of `more` added to one of its options objects. */
 type Case = (more: object) => unknown
-/** By the name of the function in the API reference, followed by the place of the object if it is a nested one. */
+/**
+ * Test cases, keyed by the function's name in the API reference. The key of a nested options object also contains the
+ * object's path.
+ */
 type Cases = Readonly<Record<string, Case>>
-/** The arguments before the options, and the options that are required. */
+/** Maps each method name to the arguments that precede its options, and to its required options. */
 type Calls = Readonly<Record<string, readonly [args: unknown[], required?: object]>>
 
 const PORT = 25940
-/** Nothing listens here. */
+/** An address at which no server listens. */
 const VACANT = `127.0.0.1:${PORT + 5}`
 const KEY = { id: 'k1', key: Buffer.alloc(32, 1) }
 const KAFKA = { brokers: [VACANT], topic: 'sites' }
@@ -73,7 +76,10 @@ function ofName(name: string, ...methods: string[]): Calls {
   return Object.fromEntries(methods.map((method) => [method, [[name]]]))
 }
 
-/** A case for each method. A result that is a builder, a scan or something held is brought to its end. */
+/**
+ * Creates a test case for each method in `calls`. If the method returns a builder, an iterator or a held resource, the
+ * case also executes, advances or releases that result.
+ */
 function casesOf(owner: string, target: () => object, calls: Calls, variant = ''): Cases {
   const cases = Object.entries(calls).map(([method, [args, required]]): [string, Case] => [
     `${owner}.${method}${variant}`,
@@ -226,7 +232,7 @@ const ENTRY_POINTS: Readonly<Record<string, { readonly refused?: Cases; readonly
   },
   './keyv': { refused: { KeyvRingcache: (more) => new KeyvRingcache({ nodes, ...more }).get('k') } },
   './next': {
-    // No failure of the cache fails a request.
+    // The handler warns instead of throwing, because a cache failure must never fail a Next.js request.
     warned: { createCacheHandler: (more) => createCacheHandler({ embedded: true, ...more }).get('k', []) },
   },
   './bentocache': {
@@ -384,7 +390,7 @@ function recordWarnings(): () => string[] {
   return () => warn.mock.calls.map(([message]) => String(message))
 }
 
-/** Each case has a name of its own, because a warning is not repeated. */
+/** A counter that gives each case a different unknown option name, because the same warning is emitted only once. */
 let count = 0
 
 describe.each(Object.entries(ENTRY_POINTS))('an unknown option of %s', (_, { refused = {}, warned = {} }) => {
@@ -407,7 +413,7 @@ describe.each(Object.entries(ENTRY_POINTS))('an unknown option of %s', (_, { ref
     })
 })
 
-describe('the cases above include', () => {
+describe('the test cases for unknown options cover', () => {
   const read = (file: string): string => readFileSync(new URL(`../../${file}`, import.meta.url), 'utf8')
 
   it('every entry point', () => {
@@ -429,17 +435,17 @@ describe('the cases above include', () => {
     )
     expect(documented.length).toBeGreaterThan(100)
     expect(documented.filter((name) => !cases.includes(name)).sort()).toEqual([
-      // Ringcache calls it.
+      // This method is exempt, because ringcache calls it and does not implement it.
       'CassandraClient.execute',
-      // It needs a database: test/services/postgres-invalidator.test.ts.
+      // This method needs a database, so it is tested in test/services/postgres-invalidator.test.ts.
       'PostgresInvalidator.flush',
-      // express-rate-limit passes all its own options.
+      // This method must accept unknown options, because express-rate-limit passes all its own options.
       'RingcacheRateLimitStore.init',
     ])
   })
 })
 
-describe('an option that has no effect gets a warning:', () => {
+describe('an option that has no effect', () => {
   it.each<[string, () => unknown]>([
     [
       'compression ignored `enabled`',
@@ -457,7 +463,7 @@ describe('an option that has no effect gets a warning:', () => {
       'region ignored the option "batchSize"',
       () => [cache.region('rows', { store }), cache.region('rows', { store, batchSize: 7 })],
     ],
-  ])('%s, once', async (message, call) => {
+  ])('causes one warning that says: %s', async (message, call) => {
     const warnings = recordWarnings()
     await call()
     await call()

@@ -3,7 +3,8 @@ import type { Admin } from 'ringcache/admin'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { entriesOf, numbered, RealCluster } from './clusters.ts'
 
-// The order of use and the count of evictions stay with a node. A single node cannot fail over.
+// These tests use a single node, which cannot fail over. A failover would lose the LRU order and the eviction count,
+// which are local to a node.
 const single = new RealCluster(25605, 1).configure(`
 replication: { partitions: 8 }
 memory: { limit: 2gb }
@@ -28,7 +29,7 @@ describe('a region of cluster.yaml', () => {
     ['recent', 3_600_000, true],
     ['queue', 1_800_000, false],
   ] as const)(
-    'such as %s has its own time to live, number of entries and policy',
+    'named %s applies its own time to live, entry limit and eviction policy',
     async ([name, ttlMs, keepsUsed]) => {
       const region = cache.region(name)
       await region.set('favourite', 1)
@@ -48,7 +49,7 @@ describe('a region of cluster.yaml', () => {
     },
   )
 
-  it('stays within its size, and evicts nothing of other regions', async () => {
+  it('stays within its size, and evicts no entries of other regions', async () => {
     await cache.set('bystander', 1)
     const small = cache.region('small')
     await small.mset(numbered('page', 200).map((key) => [key, 'x'.repeat(1000)] as const))
@@ -57,7 +58,7 @@ describe('a region of cluster.yaml', () => {
     expect([await cache.get('bystander'), await small.get('bystander')]).toEqual([1, undefined])
   })
 
-  it('admits no entry above its limit', async () => {
+  it('does not keep an entry that is larger than maxEntryBytes', async () => {
     const picky = cache.region('picky')
     await picky.mset({ note: 'x', scan: 'x'.repeat(5000) })
     await expect.poll(() => picky.keys()).toEqual(['note'])
@@ -78,7 +79,7 @@ memory: { limit: 2gb }
   })
   afterAll(() => cluster.close())
 
-  it('a region is created with its limits', async () => {
+  it('the admin client creates a region with a size, a time to live and an eviction policy', async () => {
     await admin.regions.create('drafts', { size: '8mb', ttl: '10m', policy: 'fifo' })
     expect(await admin.regions.get('drafts')).toMatchObject({ sizeBytes: 8 * 1024 * 1024, policy: 'fifo' })
     const drafts = cache.region('drafts')

@@ -8,7 +8,7 @@ const SLOW_MS = 300
 const lastNode = (cluster: TestCluster): TestNode => cluster.nodes.at(-1) as TestNode
 
 describe('a write', () => {
-  it.for([2, 3])('with %i copies outlasts the death of a node', (replicationFactor) =>
+  it.for([2, 3])('with %i copies survives the death of a node', (replicationFactor) =>
     virtual({ node: { replicationFactor } }, async ({ cluster, cache }) => {
       await cache.mset(entriesOf(KEYS))
       const { nodes } = await cache.stats()
@@ -36,7 +36,7 @@ describe('a write', () => {
   )
 
   it(
-    'is refused while there are fewer copies than it asks for',
+    'is refused while fewer replicas are available than its replication option requires',
     virtual({}, async ({ cluster, cache, sleep }) => {
       await cache.set('order:1', 'open', { replication: 3 })
       cluster.killNode(lastNode(cluster))
@@ -55,7 +55,7 @@ describe('a read', () => {
     ['replica', 'open'],
     ['majority', 'paid'],
     ['linearizable', 'paid'],
-  ] as const)('of the kind %s finds %s while the followers lag', ([read, found]) =>
+  ] as const)('in mode %s returns the value %s while the followers lag', ([read, found]) =>
     virtual({}, async ({ cluster, cache, other }) => {
       await cache.set('order:1', 'open', { durability: 'all' })
       for (const from of cluster.nodes)

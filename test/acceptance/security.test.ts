@@ -34,7 +34,7 @@ beforeAll(async () => {
 afterAll(() => cluster.close())
 
 describe('a secured cluster', () => {
-  it('lets in a client with a certificate', async () => {
+  it('accepts a client that authenticates with a certificate', async () => {
     const cache = await cluster.connect({
       tls: { ...tls, cert: certificate('admin.crt'), key: certificate('admin.key') },
     })
@@ -50,7 +50,7 @@ describe('a secured cluster', () => {
     await expect(cluster.connect(options)).rejects.toMatchObject({ code: 'UNAUTHENTICATED' })
   })
 
-  it('allows each role what the rules say for the key', async () => {
+  it('allows each role only the operations that the access rules grant for the key', async () => {
     await web.set('cart:1', ['lamp'])
     expect(await web.get('cart:1')).toEqual(['lamp'])
     await expect(web.delete('cart:1')).rejects.toMatchObject({ code: 'PERMISSION_DENIED' })
@@ -66,7 +66,7 @@ describe('a secured cluster', () => {
 })
 
 describe('an encrypted value', () => {
-  it('is read only with its key, and each write may choose', async () => {
+  it('can be read only with its key, and encryption can be chosen per write', async () => {
     const encryption = { keys: [newKey('one')], algorithm: 'AES-256-GCM', enabled: false } as const
     const cache = await cluster.connect({ ...asBilling, encryption })
     await cache.set('iban', 'DE02', { encryption: true })
@@ -87,7 +87,7 @@ describe('an encrypted value', () => {
     expect(await after.get('iban')).toBe('DE02')
   })
 
-  it('is written with a new master key as soon as its running client has read that', () => {
+  it('is written with a new master key as soon as the running client has refreshed its keys', () => {
     const [old, current] = [newKey('old'), newKey('current')]
     let keys = [old]
     const client = { encryption: { keys: () => keys, refreshInterval: '2s' } }

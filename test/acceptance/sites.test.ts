@@ -1,4 +1,6 @@
-/** Three sites on the direct bus. test/services has the same over Kafka. */
+/**
+ * Tests three sites that exchange changes over direct connections. Sites that use Kafka are tested in test/services.
+ */
 
 import type { Cache } from 'ringcache'
 import { addSite, type Site } from 'ringcache/admin'
@@ -38,7 +40,7 @@ beforeAll(async () => {
   await addSite(us, [eu], { regions: ['default'] })
   await addSite(jp, [eu, us], { regions: ['default'] })
   await startSynchronizers()
-  // Until a site has heard from another, it may still empty itself.
+  // Wait until each site has heard from both other sites, because a site may still clear its region until then.
   for (const one of synchronizers)
     await until(
       async () => (await one.status()).incoming.filter(({ silentMs }) => silentMs !== undefined).length === 2,
@@ -52,20 +54,20 @@ afterAll(async () => {
 })
 
 describe('the sites of a region', () => {
-  it('get the sets and deletes of each other', async () => {
+  it('receive the sets and deletes made in the other sites', async () => {
     await eu.cache.set('greeting', 'hello')
     await expect.poll(() => abroad('greeting')).toEqual(['hello', 'hello'])
     await jp.cache.delete('greeting')
     for (const { cache } of [eu, us]) await expect.poll(() => cache.has('greeting')).toBe(false)
   })
 
-  it('are sent an entry that is older than the link, on request', async () => {
+  it('receive an entry written before they were linked only when syncAcrossRegions sends it', async () => {
     expect(await abroad('motto')).toEqual([undefined, undefined])
     expect(await sync.syncAcrossRegions('motto')).toMatchObject({ sent: 1 })
     expect(await abroad('motto')).toEqual(['motto', 'motto'])
   })
 
-  it('are all warmed by one call, with the keys that match', async () => {
+  it('all receive the keys that match the patterns of one warmAcrossRegions call', async () => {
     const result = await new Warmer(eu.cache).warmAcrossRegions(sync, { keys: ['setting:*', 'chart:*'] })
     expect(result).toMatchObject({ stored: 3, complete: true })
     for (const { cache } of [us, jp])
@@ -77,7 +79,7 @@ describe('the sites of a region', () => {
       ])
   })
 
-  it('can be chosen for one call', async () => {
+  it('can be selected individually in warmAcrossRegions and syncAcrossRegions', async () => {
     const result = await new Warmer(eu.cache).warmAcrossRegions(['us'], { keys: 'draft:*' })
     expect(result).toMatchObject({ stored: 1, failed: 0 })
     expect(await abroad('draft:1')).toEqual(['draft:1', undefined])

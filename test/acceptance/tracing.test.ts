@@ -10,7 +10,7 @@ const PORT = 25640
 const TRACE_ID = 'ab'.repeat(16)
 const ENDPOINT = `http://127.0.0.1:${PORT}`
 
-/** @returns what it has received */
+/** Starts a fake OTLP collector, and returns a function that returns the request bodies received so far. */
 async function collect(): Promise<() => string> {
   let exported = ''
   const collector = createServer(async (request, response) => {
@@ -23,7 +23,7 @@ async function collect(): Promise<() => string> {
 }
 
 describe('tracing', () => {
-  it('continues the trace of a request, samples the others, and exports under the name of the service', async () => {
+  it('continues an incoming trace, applies the sampling rate to other calls, and exports the service name', async () => {
     const exported = await collect()
     const cache = await connect({ embedded: true, timeout: '30s' })
     onTestFinished(() => cache.close())
@@ -60,7 +60,7 @@ describe('tracing', () => {
     [{ OTEL_TRACES_EXPORTER: 'none' }, BOTH, /^$/],
     [{ OTEL_TRACES_SAMPLER: 'always_off' }, BOTH, /^$/],
     [{ OTEL_TRACES_SAMPLER: 'always_off' }, { ...BOTH, samplingRate: 1 }, /"get default"/],
-  ])('with %j and %j exports %s', async (variables, options, expected) => {
+  ])('with the environment %j and the options %j exports data that matches %s', async (variables, options, expected) => {
     const exported = await collect()
     const cache = await connect({ embedded: true, timeout: '30s' })
     onTestFinished(() => cache.close())

@@ -4,7 +4,7 @@ import { virtual } from './clusters.ts'
 
 describe('a value', () => {
   it(
-    'is compressed from the threshold on, and any client reads it',
+    'is compressed only if it reaches the threshold, and a client without compression can read it',
     virtual(
       {
         client: { compression: { algorithm: 'lz4', threshold: '8kb' } },
@@ -48,7 +48,7 @@ describe('a value', () => {
   )
 
   it(
-    'follows an Avro schema, which may evolve',
+    'is validated against an Avro schema, and can be read with a newer schema',
     virtual({ nodes: 1 }, async ({ cache, other }) => {
       const first = { type: 'record', name: 'Book', fields: [{ name: 'title', type: 'string' }] }
       const second = { ...first, fields: [...first.fields, { name: 'pages', type: 'int', default: 0 }] }
@@ -61,9 +61,9 @@ describe('a value', () => {
   )
 })
 
-describe('a new version of the values', () => {
+describe('a region with a new value version', () => {
   it(
-    'misses the old entries, and removes them',
+    'treats entries of the old version as misses, and removeOldVersions deletes them',
     virtual({ nodes: 1 }, async ({ cache }) => {
       await cache.region('default', { version: 'v1' }).set('author:1', 'Jane Austen')
       const authors = cache.region('default', { version: 'v2' })
@@ -75,7 +75,7 @@ describe('a new version of the values', () => {
   )
 
   it(
-    'converts the old entries that it has a migration for',
+    'converts entries of an old version for which it has a migration',
     virtual({ nodes: 1 }, async ({ cache }) => {
       await cache.region('default', { version: 'v1' }).set('author:1', 'Jane Austen')
       const authors = cache.region('default', {

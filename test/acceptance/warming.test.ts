@@ -22,7 +22,7 @@ describe('a warmer', () => {
   )
 
   it(
-    'runs at the hours of its schedule, in one of the processes',
+    'runs at the scheduled time, in only one of several processes',
     virtual({ nodes: 1 }, async ({ cluster, cache, other, sleep }) => {
       const source = vi.fn(() => BOOKS)
       for (const [name, client] of Object.entries({ app: cache, other })) {
@@ -39,7 +39,7 @@ describe('a warmer', () => {
   )
 
   it(
-    'loads what an event or a message announces',
+    'loads entries when an event is emitted or a message is published',
     virtual({ nodes: 1 }, async ({ cluster, cache, other, sleep }) => {
       const warmer = new Warmer(cache, { host: cluster.clientHost('app') })
       const shop = new EventEmitter()
@@ -58,7 +58,7 @@ describe('a warmer', () => {
   )
 
   it(
-    'learns what is read at an hour, and loads it before that hour',
+    'learns which keys are read at a certain hour, and loads them before that hour',
     virtual({ nodes: 1 }, async ({ cluster, cache, sleep }) => {
       const host = cluster.clientHost('warmer')
       const startAt = (time: string) => {
