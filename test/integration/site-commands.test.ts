@@ -1,4 +1,7 @@
-/** `ringcache site` as processes, with two sites that have their own tokens. The steps are those of the manual. */
+/**
+ * Runs the `ringcache site` commands as processes against two sites, each with its own tokens. The tests follow the
+ * steps in the guide.
+ */
 
 import { join } from 'node:path'
 import { expect, it, onTestFinished } from 'vitest'
@@ -59,7 +62,7 @@ function launch(args: readonly string[], env: NodeJS.ProcessEnv) {
 const startSync = (name: Name) =>
   launch([MAIN, ...argsIn(name, 'sync'), ...PATIENT_COMMAND], variablesIn(name))
 
-it('site add asks before it empties, and site sync sends changes until a signal ends it', async () => {
+it('site add asks before it empties the new site, and site sync sends changes until a signal ends it', async () => {
   const [eu, us] = await Promise.all([startSite('eu'), startSite('us')])
   await Promise.all([eu.cache.set('kept', 1), us.cache.set('old', 1)])
   const foreign = await runCommand([...argsIn('eu', `add us ${US} --as eu`), ...PATIENT_COMMAND], {
@@ -143,7 +146,7 @@ it('the commands reach each site with its own certificates', async () => {
   await expect.poll(() => us.cache.get('greeting')).toBe('hello')
 })
 
-it('two sites get over a cut link, a lost site and a rebuilt one', async () => {
+it('two sites recover from a cut link, and from the loss and rebuild of a site', async () => {
   const [eu, us] = await Promise.all([startSite('eu'), startSite('us')])
   await site('eu', `add us ${US} --as eu --yes`)
   await eu.cache.delete('greeting')

@@ -1,4 +1,6 @@
-/** Sites are upgraded one after the other, so a site of this build works beside one of an earlier release. */
+/**
+ * Tests that a site of this build works with a site of an earlier release, because sites are upgraded one at a time.
+ */
 
 import { join } from 'node:path'
 import { pathToFileURL } from 'node:url'
@@ -16,7 +18,7 @@ const MORE = {
   regions: { sessions: { sites: { mode: 'copy' } } },
 }
 
-/** A node, and a client and commands of the same release. */
+/** Starts a single-node site, with a client and commands from the same release as the node. */
 async function startSite(port: number, release: string) {
   const load = (file: string) => import(pathToFileURL(join(release, 'dist', file)).href)
   const client: { connect: typeof connect } = await load('index.js')
@@ -47,7 +49,7 @@ async function startSite(port: number, release: string) {
 }
 
 it.runIf(hasCommit(RELEASES.atLevel7))(
-  'a site of this build and one of an earlier release exchange changes and copies, and say what a restart has emptied',
+  'sites of this build and an earlier release exchange changes and copies, and report emptied partitions',
   async () => {
     const [eu, us] = await Promise.all([
       startSite(23_150, THIS_BUILD),
@@ -62,7 +64,8 @@ it.runIf(hasCommit(RELEASES.atLevel7))(
         [eu.cache, us.cache],
         [us.cache, eu.cache],
       ] as const) {
-        // A value that follows an invalidation of its tag closely may arrive as a removal.
+        // Use a new tag in each round, because a value that is written soon after its tag was invalidated may arrive as
+        // a removal.
         const tag = `t${round++}`
         await from.mset([
           ['plain', 1],
@@ -87,7 +90,7 @@ it.runIf(hasCommit(RELEASES.atLevel7))(
     expect([await eu.cache.get('kept'), await us.cache.get('kept')]).toEqual([1, 1])
     expect((await eu.site('status')).stdout).not.toContain('EMPTIED')
 
-    // That release saves no log.
+    // The earlier release does not save its log, so restarting `us` forces `eu` to empty the affected partitions.
     await us.restart()
     await expect.poll(() => eu.cache.has('kept')).toBe(false)
     expect((await eu.site('status')).stdout).toMatch(

@@ -1,4 +1,7 @@
-/** Two sites of real processes, with a link that can be cut. `npm run bench -- sites` does the same at length. */
+/**
+ * Tests two sites of real processes, connected by a link that can be cut. `npm run bench -- sites` runs a longer
+ * version of these tests.
+ */
 
 import { describe, expect, it, onTestFinished } from 'vitest'
 import { CertificateFolder, TestAuthority } from '../../scripts/harness/certificates.ts'
@@ -19,7 +22,10 @@ import { CHURN, expectValuesToTravel, moreCalls, SMALL_SITES } from '../support/
 
 const PORT = 23340
 
-/** A site with an authority and tokens of its own. Only its application has the key of the values. */
+/**
+ * Returns the setup of a site with its own certificate authority and tokens. The application has the encryption key for
+ * values, but the synchronizer does not.
+ */
 async function secured(site: SiteName): Promise<SiteSetup> {
   const authority = await TestAuthority.create(site)
   const folder = new CertificateFolder()
@@ -60,7 +66,7 @@ it('encrypted values travel over TLS, through synchronizers that have tokens but
 })
 
 describe('two sites under faults', () => {
-  it('after a cut that overflows the queues, and after a killed synchronizer, no old value is left', async () => {
+  it('keep no outdated value after a cut link that overflows the queues, or after a synchronizer is killed', async () => {
     await using sites = await TwoSites.start({ ...SMALL_SITES, firstPort: PORT + 20, queueBytes: 65_536 })
     await sites.synchronize()
 
@@ -68,7 +74,7 @@ describe('two sites under faults', () => {
     await moreCalls(duringCut)
     sites.setCut(true)
     await sites.eu.cache.set('behind the cut', 1)
-    // The queue begins to fill when no more messages may be under way.
+    // Wait until the queue starts to fill, which happens once the limit on messages in flight is reached.
     const queuedBytes = async () =>
       (await sites.synchronizer('eu').call('status', undefined)).outgoing[0]?.queuedBytes
     await expect.poll(queuedBytes, { interval: 200 }).toBeGreaterThan(0)
@@ -88,10 +94,10 @@ describe('two sites under faults', () => {
     await expectValuesToTravel(sites)
   })
 
-  it('the shops of two sites show a new price as soon as the link allows, and sell from one stock', async () => {
+  it('let their shops show a new price as soon as the link allows, and sell from one shared stock', async () => {
     await using shops = await startTwoShops({ firstPort: PORT + 40, nodes: 1, delayMs: 10 })
     for (const [product, writer] of SITE_NAMES.map((site, at) => [at + 1, site] as const)) {
-      // The site of the writer has no page with the tag.
+      // Cache the page only at the other site, so that the writer's site has no entry with the invalidated tag.
       await shops.price(otherSite(writer), product)
       await shops.visit(writer, `/products/${product}/price`, 'cents=1234')
       await expect.poll(() => shops.price(otherSite(writer), product)).toBe(1234)

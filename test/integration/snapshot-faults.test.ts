@@ -1,6 +1,6 @@
 /**
- * A real node on a real disk whose snapshot folder can't be used: it serves as if nothing were, says why by an event and by metrics, and
- * makes snapshots again once the reason is gone. A full disk is in snapshot-full-disk.test.ts.
+ * Tests a real node whose snapshot folder is unusable. The node keeps serving, reports the cause through an event and
+ * metrics, and writes snapshots again once the cause is gone. A full disk is tested in snapshot-full-disk.test.ts.
  */
 
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process'
@@ -28,7 +28,7 @@ import { folderForTest } from '../support/temporary-folder.ts'
 
 const ADDRESS = '127.0.0.1:9110'
 const KEYS = 300
-/** Holds the lock of a folder until its process ends. */
+/** A script that holds the LevelDB lock on a folder until its process ends. */
 const LOCKER = `const { Level } = require('level'); new Level(process.argv[1]).open().then(() => console.log('open')); setInterval(() => {}, 1000)`
 
 let folder = ''
@@ -53,7 +53,7 @@ async function fill(cache: Cache, value: string): Promise<void> {
   for (let i = 0; i < KEYS; i++) await cache.set(`key-${i}`, `${value} ${i} ${'x'.repeat(500)}`)
 }
 
-/** Writes and reads as ever. */
+/** Asserts that writes and reads work normally. */
 async function expectService(cache: Cache, value: string): Promise<void> {
   await fill(cache, value)
   for (let i = 0; i < KEYS; i++) expect(String(await cache.get(`key-${i}`))).toMatch(`${value} ${i} `)
@@ -82,7 +82,10 @@ async function expectRecovered(observed: ObservedNode): Promise<void> {
   expect(await observed.figure('ringcache_snapshot_last_entries')).toBe(KEYS)
 }
 
-/** Runs a cluster of one node while its folder is as `spoil` made it, and after `mend`. */
+/**
+ * Breaks the snapshot folder with `spoil`, and asserts that a single node serves and reports a failure that matches
+ * `why`. Then repairs the folder with `mend`, and asserts that snapshots recover.
+ */
 async function run(
   spoil: () => Promise<void> | void,
   why: RegExp,
@@ -116,8 +119,8 @@ async function kill(child: ChildProcess | undefined): Promise<void> {
   await gone
 }
 
-describe('a node whose snapshot folder', () => {
-  it('is used by another process serves on', async () => {
+describe('a node with a faulty snapshot folder', () => {
+  it('keeps serving if another process has locked the folder', async () => {
     let holder: ChildProcess | undefined
     try {
       await run(
@@ -132,9 +135,9 @@ describe('a node whose snapshot folder', () => {
     }
   })
 
-  it('may not be written serves on', async ({ skip }) => {
+  it('keeps serving if the folder is not writable', async ({ skip }) => {
     mkdirSync(snapshots)
-    // To root all folders can be written, but not on a disk that is read-only.
+    // When running as root, mount a read-only file system, because root ignores the folder's permissions.
     const isRoot = process.getuid?.() === 0
     const mount = (...words: string[]): number | null => spawnSync('mount', [...words, snapshots]).status
     if (isRoot && mount('-t', 'tmpfs', '-o', 'ro', 'tmpfs') !== 0) skip('nothing can be mounted here')
@@ -150,16 +153,17 @@ describe('a node whose snapshot folder', () => {
     }
   })
 
-  it('has damaged files of its database serves on', async () => {
+  it('keeps serving if the database files in the folder are damaged', async () => {
     await run(
       async () => {
-        // A database of before, of which a file is damaged.
+        // Create a database, and then corrupt its CURRENT file.
         await kill(await lock(snapshots))
         renameSync(join(snapshots, 'CURRENT'), join(snapshots, 'intact'))
         writeFileSync(join(snapshots, 'CURRENT'), 'nonsense')
       },
       /snapshots is damaged: move it away/,
-      // The repair is one atomic step. If the folder vanished while LevelDB opens it, that would be a second kind of failure.
+      // Repair the folder with one atomic rename. Removing the folder while LevelDB opens it would cause a different
+      // kind of failure.
       () => renameSync(join(snapshots, 'intact'), join(snapshots, 'CURRENT')),
     )
   })
@@ -168,7 +172,7 @@ describe('a node whose snapshot folder', () => {
     ['damaged records', /\.ldb$/, 'snapshot.unusable', 'ringcache_snapshot_partitions_unusable_total'],
     ['a damaged end', /\.log$/, 'snapshot.unfinished', 'ringcache_snapshots_unfinished_total'],
   ])(
-    'holds a snapshot with %s comes back without it, says so, and makes new ones',
+    'restarts without a snapshot that has %s, reports the damage, and writes new snapshots',
     async (_, files, kind, metric) => {
       await using first = await startNode()
       await first.whenServing(WAIT_MS_MAX)
@@ -181,7 +185,7 @@ describe('a node whose snapshot folder', () => {
       await using second = await startNode()
       await second.whenServing(WAIT_MS_MAX)
       using observed = new ObservedNode(ADDRESS)
-      // The damage may have hit earlier snapshots, too.
+      // Ignore repeated events, because earlier snapshots may have been damaged too.
       const said = async () =>
         new Set((await observed.events('snapshot')).map((one) => `${one.nodeId} ${one.kind}`))
       await expect.poll(said).toEqual(new Set([`node1 ${kind}`]))
@@ -195,7 +199,7 @@ describe('a node whose snapshot folder', () => {
   )
 })
 
-/** Some bytes of each of these files become others. */
+/** Overwrites a few bytes at regular intervals in each snapshot file whose name matches `files`. */
 function damage(files: RegExp): void {
   for (const name of readdirSync(snapshots).filter((one) => files.test(one))) {
     const path = join(snapshots, name)

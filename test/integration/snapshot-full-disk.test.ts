@@ -17,7 +17,7 @@ const KEYS = 640
 const KEPT = 100
 const VALUE_BYTES = 100_000
 
-it('a disk too small for its snapshots costs those, and neither data nor changes of the cluster', async ({
+it('a disk that is too small makes snapshots fail, but loses no data and blocks no topology change', async ({
   skip,
 }) => {
   const problem = SmallDisk.problem()
@@ -41,7 +41,8 @@ it('a disk too small for its snapshots costs those, and neither data nor changes
     await using node = await CacheNode.start({ config, nodeId: 'node1', log })
     await node.whenServing(WAIT_MS_MAX)
     await using cache = await connect({ ...PATIENT, nodes: [ADDRESS] })
-    // A snapshot of only the first entries would fit, and keep the room that the last one needs.
+    // Fill the disk while the entries are written. Otherwise a snapshot of the first entries would fit, and would
+    // occupy the space that the final snapshot needs.
     const ballast = join(disk.dataDir, 'ballast')
     writeFileSync(ballast, Buffer.alloc(80 * 2 ** 20))
     for (let at = 0; at < KEYS; at++) await cache.set(`key-${at}`, randomBytes(VALUE_BYTES))
@@ -56,7 +57,7 @@ it('a disk too small for its snapshots costs those, and neither data nor changes
       await ringcache('region', 'create', `region-${i}`, '--size', '1mb')
       expect(await cache.get(`key-${i}`)).toHaveLength(VALUE_BYTES)
     }
-    // One event, however often it was tried meanwhile.
+    // Repeated failures must be merged into a single event.
     await expect
       .poll(() => observed.figure('ringcache_snapshots_total', { result: 'failed' }))
       .toBeGreaterThan(1)
@@ -65,7 +66,7 @@ it('a disk too small for its snapshots costs those, and neither data nor changes
     expect(event).toMatchObject({ kind: 'snapshot.failed', severity: 'error', nodeId: 'node1' })
     expect(event?.message).toMatch(/MiB left, and snapshots must leave .* free some space/)
     expect(event?.count).toBeGreaterThan(1)
-    // With less to write there is room.
+    // Delete most entries, so that the next snapshot fits on the disk.
     await cache.mdelete(Array.from({ length: KEYS - KEPT }, (_, at) => `key-${KEPT + at}`))
     await expect.poll(() => observed.figure('ringcache_snapshot_last_entries')).toBe(KEPT)
     await expect.poll(() => observed.figure('ringcache_snapshot_last_failed')).toBe(0)

@@ -1,4 +1,7 @@
-/** A start is as fast as what it loads: nothing that only some calls need may be among it. */
+/**
+ * Tests that a process loads no module at startup that only some calls need, because loading modules dominates the
+ * startup time.
+ */
 
 import { execFile } from 'node:child_process'
 import { once } from 'node:events'
@@ -13,7 +16,7 @@ import { PATIENT, PATIENT_COMMAND } from '../support/patience.ts'
 
 const RECORDER = resolve(import.meta.dirname, '../support/module-list.mjs')
 
-/** Starts a node, runs `work`, and stops the node. */
+/** Starts a node, runs `work`, stops the node, and returns the modules that the node has loaded. */
 async function modulesLoadedBy(config: Configured, work?: () => Promise<void>): Promise<string[]> {
   const list = join(config.folder, 'modules')
   const { child, ended } = launch(config.start(1), {
@@ -31,10 +34,13 @@ async function modulesLoadedBy(config: Configured, work?: () => Promise<void>): 
   return readFileSync(list, 'utf8').split('\n')
 }
 
-/** Runs an ECMAScript module in `cwd`. @returns what it prints, as JSON */
+/**
+ * Runs an ECMAScript module in `cwd`.
+ * @returns the module's output, parsed as JSON
+ */
 async function resultOf(program: string, cwd: string): Promise<unknown> {
   const args = ['--input-type=module', '--eval', program]
-  // The test runner's NODE_PATH would lead to packages.
+  // Use an empty environment, because the test runner's NODE_PATH would make packages resolvable.
   const { stdout } = await promisify(execFile)(process.execPath, args, { cwd, env: {} })
   return JSON.parse(stdout)
 }
@@ -44,10 +50,10 @@ it('loads no module at the start that only reflection, backups or other commands
   const loaded = await modulesLoadedBy(config)
   const among = (part: string): string[] => loaded.filter((module) => module.includes(part))
   expect(among('/dist/lib/cache-node-')).toHaveLength(1)
-  // Hundreds of modules take longer to load than all the rest of a start.
+  // Limit the number of files, because loading hundreds of modules would take longer than the rest of the startup.
   expect(among('/dist/lib/').length).toBeLessThan(50)
   expect(among('/dist/cli/')).toHaveLength(1)
-  // Loaded later, these would stall a node that serves.
+  // These packages must be loaded at startup, because loading them later would stall a serving node.
   for (const part of ['/@grpc/grpc-js/', '/@grpc/proto-loader/', '/grpc-health-check/'])
     expect(among(part)).not.toEqual([])
   for (const part of [
@@ -71,7 +77,7 @@ it('does not load the AWS SDK for a backup into a folder', async () => {
   expect(loaded.filter((module) => module.includes('aws-sdk'))).toEqual([])
 })
 
-it('a client needs no package for common values, and names one that is missing without replacing the entry', async () => {
+it('a client needs no packages for common values, and reports a missing package without overwriting the entry', async () => {
   using config = configure(9260, 1)
   cpSync(join(THIS_BUILD, 'dist/lib'), join(config.folder, 'lib'), { recursive: true })
   writeFileSync(join(config.folder, 'package.json'), '{ "type": "module" }')
@@ -105,7 +111,7 @@ it('a client needs no package for common values, and names one that is missing w
   })
 })
 
-it('dates come back after msgpackr was loaded while a test had faked their class', async () => {
+it('dates survive a round trip even if msgpackr was loaded while the Date class was faked', async () => {
   const program = `
     import { connect } from 'ringcache'
     const cache = await connect({ embedded: true, timeout: ${PATIENT.timeout} })

@@ -1,4 +1,7 @@
-/** `ringcache up` names what keeps a node from serving, and ends if only an operator can remove that. The nodes have `log.level: silent`. */
+/**
+ * Tests that `ringcache up` reports why a node cannot serve, and exits if only an operator can fix the cause. The nodes
+ * run with `log.level: silent`.
+ */
 
 import { readFileSync, realpathSync, rmSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -40,7 +43,7 @@ beforeEach(() => {
 })
 afterEach(() => stopCluster(config))
 
-it('a decommissioned node ends the wait, and joins again once it was stopped', async () => {
+it('`up` fails if a decommissioned node is still running, and rejoins that node once it has been stopped', async () => {
   await start(4)
   expect(await ringcache('node', 'decommission', 'node4', '--wait', ...PATIENT_COMMAND)).toMatchObject({
     code: 0,
@@ -53,7 +56,7 @@ it('a decommissioned node ends the wait, and joins again once it was stopped', a
   expect(await up()).toMatchObject({ code: 0 })
 })
 
-it('a wait names a node that hangs, and why another one does not serve, until both serve', async () => {
+it('`up` reports a hung node and why its peer cannot serve, and waits until both nodes serve', async () => {
   await start(2)
   await kill('node1')
   const pid = Number(new NodeProcess(homeOf(config), 'node2').pid())
@@ -78,13 +81,13 @@ it('a wait names a node that hangs, and why another one does not serve, until bo
   )
 })
 
-it('a running node whose address was changed ends the wait', async () => {
+it('`up` fails if the configured address of a running node has changed', async () => {
   await start(1)
   edit(`${FIRST_PORT + 1}`, `${FIRST_PORT + 9}`)
   expect(await up()).toMatchObject(failure(1, /node1 cannot serve: it was started at 127.0.0.1:24051/))
 })
 
-it('a node that the running ones refuse ends the wait', async () => {
+it('`up` fails if the running nodes refuse the node that it starts', async () => {
   await start(3)
   await kill('node3')
   await expect
@@ -95,7 +98,7 @@ it('a node that the running ones refuse ends the wait', async () => {
   expect(running()).toEqual(['node1', 'node2'])
 })
 
-it('voters that have lost their data directories end the wait, and keep running for a recovery', async () => {
+it('`up` fails if most voters have lost their data directories, but leaves the nodes running for a recovery', async () => {
   await start(3)
   for (const nodeId of running()) await kill(nodeId)
   for (const nodeId of ['node2', 'node3']) rmSync(join(folder, 'data', nodeId), { recursive: true })

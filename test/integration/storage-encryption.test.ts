@@ -1,4 +1,4 @@
-/** No key, value or tag of users stands in clear on the disks of nodes with encryption keys. */
+/** Tests that nodes with encryption keys write no user keys, values or tags to disk in plain text. */
 
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -12,12 +12,15 @@ import { PATIENT, WAIT_MS_MAX } from '../support/patience.ts'
 import { folderForSuite } from '../support/temporary-folder.ts'
 
 const PORT = 9470
-/** Without a common beginning, which compression would take out. */
+/**
+ * The texts to search for. They share no prefix, because compression would remove a shared prefix and hide the text
+ * from the search.
+ */
 const KNOWN = ['quokka:17', 'Marmalade', 'zeppelins', 'BUTTERFLY', 'hexagonal']
 
 const folder = folderForSuite()
 
-/** The known texts that are in any file below a folder. */
+/** Returns the `KNOWN` texts that occur in any file below the folder `place`. */
 function found(place: string): string[] {
   const files = readdirSync(place, { recursive: true, withFileTypes: true }).filter((one) => one.isFile())
   expect(files.length).toBeGreaterThan(3)
@@ -43,7 +46,7 @@ async function store(name: string, encryption: object): Promise<string> {
   await cache.set('gone', 'x', { tags: 'hexagonal', grace: '1h', ttl: '1h' })
   await cache.invalidateTags('hexagonal', { mode: 'stale' })
   await resultOf([address], 'snapshot', 'create', 'one')
-  // The second one began after the last write.
+  // Wait for two snapshots, because only the second is sure to have begun after the writes above.
   for (const key of ['first', 'second']) {
     const writtenMs = Date.now()
     await cache.set(key, 1)
@@ -52,10 +55,10 @@ async function store(name: string, encryption: object): Promise<string> {
   return place
 }
 
-it('with keys, nothing that users stored can be found in data directories and backups', async () => {
+it('with encryption keys, no user data appears in plain text in data directories or backups', async () => {
   const keys = join(folder, 'keys.txt')
   writeFileSync(keys, keysText('k1'))
-  // The search finds what is there.
+  // As a control, check that the search finds all texts when encryption is off.
   expect(found(await store('clear', {}))).toEqual(KNOWN)
   expect(found(await store('encrypted', { encryption: { file: keys } }))).toEqual([])
 })

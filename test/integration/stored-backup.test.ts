@@ -1,4 +1,7 @@
-/** A backup of the newest format, as a node wrote it. Every later release has to restore it whole. */
+/**
+ * Restores a stored backup in the newest format, exactly as a node wrote it. Every later release must restore this
+ * backup completely.
+ */
 
 import { mkdirSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
@@ -10,7 +13,7 @@ import { PATIENT } from '../support/patience.ts'
 import { folderForTest } from '../support/temporary-folder.ts'
 import { readGolden } from '../unit/golden/golden-file.ts'
 
-it('a backup of format 5 has its regions, entries and tags, and no entry whose tag was invalidated', async () => {
+it('a backup of format 5 restores its regions, entries and tags, but no entry whose tag was invalidated', async () => {
   const folder = folderForTest()
   for (const [name, hex] of readGolden('backup-5.txt')) {
     mkdirSync(dirname(join(folder, name)), { recursive: true })

@@ -1,4 +1,7 @@
-/** Regions with a store as operators and applications meet them: the commands as processes, real nodes, an embedded cache. */
+/**
+ * Tests regions with a data store from the view of operators and applications, using the commands, real nodes and an
+ * embedded cache.
+ */
 
 import { execFile } from 'node:child_process'
 import { join, resolve } from 'node:path'
@@ -17,16 +20,16 @@ import { folderForSuite } from '../support/temporary-folder.ts'
 
 const PORT = 21_490
 const TOKENS = { admin: newToken(new SeededRandom(1)), web: newToken(new SeededRandom(2)) }
-/** With characters that would clear the screen, end the line or reverse its text. */
+/** A key with characters that would clear the screen, break the line or reverse its text. */
 const ODD = 'a\u001b[2Jb\nc\u202ed'
-// biome-ignore lint/suspicious/noControlCharactersInRegex: these must not reach a terminal
+// biome-ignore lint/suspicious/noControlCharactersInRegex: control characters must not be printed
 const HIDDEN = /[\u0000-\u0009\u000b-\u001f\u007f-\u009f\u202a-\u202e]/
-/** Only `flush` and `close` flush. */
+/** A flush interval so long that writes are flushed only by `flush` and `close`. */
 const NEVER = '1d'
 
 type Role = keyof typeof TOKENS
 
-/** While `failure` is set, each write throws it. */
+/** An in-memory store whose writes reject with `failure` while that field is set. */
 type Database = MemoryDataStore<number> & { failure?: Error | undefined }
 
 function database(rows: Record<string, number> = {}): Database {
@@ -88,7 +91,7 @@ describe('on a cluster', () => {
   }
   const refusal = (text: string): object => ({ stdout: '', stderr: expect.stringContaining(text) })
 
-  it('store pending lists the writes that wait, and store drop gives one up', async () => {
+  it('`store pending` lists the unflushed writes, and `store drop` discards a write', async () => {
     await using cache = await clientOf('admin')
     const store = database({ gone: 1, kept: 1 })
     const region = open(cache, 'waiting', store)
@@ -104,7 +107,7 @@ describe('on a cluster', () => {
     expect(rowsOf(store)).toEqual({ [ODD]: 1, kept: 1 })
   })
 
-  it('store failed shows the reason of the database, and store retry has the write flushed again', async () => {
+  it("`store failed` shows the database's reason, and `store retry` queues the write for another flush", async () => {
     await using cache = await clientOf('admin')
     const store = database()
     const region = open(cache, 'refused', store)
@@ -179,7 +182,7 @@ describe('on a cluster', () => {
       `snapshot export --file ${join(folder, 'all.jsonl')}`,
       `snapshot import --file ${join(folder, 'all.jsonl')}`,
     ],
-  ])('an old value of a row does not come back after %s', async (save, load) => {
+  ])('a restore does not bring back an outdated row that was saved by %s', async (save, load) => {
     await using cache = await clientOf('admin')
     const store = database()
     const region = open(cache, 'saved', store)
@@ -208,7 +211,7 @@ describe('on a cluster', () => {
     )
   })
 
-  it('a role writes and flushes its own regions, and sees no writes of others', async () => {
+  it('a role can write to and flush its permitted regions, but cannot see pending writes of other regions', async () => {
     await using cache = await clientOf('web')
     const [carts, users] = [database(), database({ ada: 1 })]
     await cache.region<number>('carts', { store: carts, flushInterval: 50 }).set('1', 1)
@@ -231,7 +234,7 @@ describe('on a cluster', () => {
     [{ write: 'later' }, /regions\.carts\.write.*through.*behind/s],
     [{ maxPendingBytes: '1mb' }, /regions\.carts\.maxPendingBytes.*add `write: behind`/s],
     [{ write: 'behind', maxPendingBytes: '1kb' }, /regions\.carts\.maxPendingBytes.*64kb/s],
-  ])('a node does not start with the region %j', async (carts, reason) => {
+  ])('a node refuses to start with the region settings %j', async (carts, reason) => {
     using configured = configure(PORT + 5, 1, { regions: { carts } })
     const { code, stderr } = await launchCommand(configured.start(1)).ended
     expect(code).toBe(1)
@@ -246,7 +249,7 @@ describe('in an embedded cache', () => {
     { name: 'behind', write: 'behind' },
   ] as const
 
-  it('reads load rows, a write-through stores at once, and a write-behind at the latest on close', async () => {
+  it('reads load rows, write-through stores them at once, and write-behind stores them by close at the latest', async () => {
     const cache = await connect({ ...PATIENT, embedded: { regions } })
     const [read, through, behind] = [database({ a: 1 }), database({ a: 1 }), database({ a: 1 })]
     expect(await cache.region('read', { store: read }).mget(['a', 'b'])).toEqual([1, undefined])
@@ -277,7 +280,7 @@ describe('in an embedded cache', () => {
     },
   )
 
-  it('a process that ends without close flushes first', async () => {
+  it('a process that exits without calling close flushes its pending writes first', async () => {
     const script = `
       import { connect } from 'ringcache'
       const cache = await connect({ embedded: { regions: [{ name: 'carts', write: 'behind' }] } })

@@ -1,4 +1,4 @@
-/** Nodes with the default failure times, on machines that let them run for 10 ms of every 100 ms. */
+/** Tests nodes with the default failure-detection timeouts when they get only 10 ms of CPU time in every 100 ms. */
 
 import { join } from 'node:path'
 import { expect, it } from 'vitest'
@@ -23,7 +23,7 @@ async function valuesOf(cache: Cache): Promise<Set<unknown>> {
   return new Set(await Promise.all(KEYS.map((key) => cache.get(key))))
 }
 
-it('three nodes with TLS and a tenth of a core each form a cluster, serve after one is killed, and take it back', async () => {
+it('three TLS nodes with a tenth of a core each form a cluster, survive a killed node, and readmit that node', async () => {
   const folder = folderForTest()
   const tls: TlsConfig = {
     mode: 'required',
@@ -48,14 +48,14 @@ it('three nodes with TLS and a tenth of a core each form a cluster, serve after 
   await write(cache, 'first')
   expect(await valuesOf(cache)).toEqual(new Set(['first']))
 
-  // The coordinator.
+  // Kill node1, which is the coordinator.
   await processes.kill('node1')
   expect(await valuesOf(cache)).toEqual(new Set(['first']))
   await write(cache, 'second')
 
   limitToTenthOfCore(processes.start('node1'))
   await using admin = await connectAdmin(client)
-  // A call may time out while the nodes are busy.
+  // Treat an error as "not safe yet", because the call may time out while the nodes are busy.
   const isSafe = (): Promise<boolean> =>
     admin.checkSafe().then(
       ({ safe }) => safe,

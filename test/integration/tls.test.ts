@@ -1,4 +1,7 @@
-/** A cluster with TLS: what others see on the wire, and certificates that are replaced while it serves. */
+/**
+ * Tests a cluster with TLS: which data an eavesdropper can see, and the replacement of certificates while the cluster
+ * serves.
+ */
 
 import { readFile, writeFile } from 'node:fs/promises'
 import { join } from 'node:path'
@@ -56,7 +59,7 @@ describe('a cluster with TLS', () => {
       tls: certificatesOf(tls, 'application'),
     })
 
-  it('shows no key, value or token to who listens between clients and nodes, or between nodes', async () => {
+  it('reveals no key, value or token to an eavesdropper on client or node connections', async () => {
     const token = newToken(new SeededRandom(1))
     const auth = { tokens: [{ name: 'shop', hash: hashOfToken(token), roles: ['admin'] }] }
     for (const isEncrypted of [false, true]) {
@@ -64,7 +67,8 @@ describe('a cluster with TLS', () => {
       await using cluster = await startNodeCluster(FIRST_PORT, 3, isEncrypted ? { tls, auth } : { auth })
       const own = isEncrypted ? { tls: certificatesOf(tls, 'application') } : {}
       await using cache = await connect({ ...PATIENT, nodes: cluster.addresses, auth: { token }, ...own })
-      // A follower that was slow on a busy machine is out of sync for a while.
+      // Repeat the write until it reaches all replicas, because on a busy machine a slow follower may be out of sync
+      // for a while.
       await until(async () => {
         await cache.set(SECRET_KEY, SECRET_VALUE, { durability: 'all' })
         return isEncrypted || tap.count(SECRET_VALUE) >= 3
@@ -76,15 +80,17 @@ describe('a cluster with TLS', () => {
       expect(tap.connections.length).toBeGreaterThan(6)
       if (isEncrypted) expect([keys, values, tokens]).toEqual([0, 0, 0])
       else {
-        // From the client to the primary, and from there to the followers.
+        // Without TLS, the entry is visible at least three times: on its way to the primary, and to each of the two
+        // followers.
         expect(Math.min(keys, values)).toBeGreaterThanOrEqual(3)
         expect(tokens).toBeGreaterThanOrEqual(3)
       }
     }
   })
 
-  it.runIf(isFull)('says at once why a client can not connect', async () => {
-    // Beyond the time limit of the test.
+  it.runIf(isFull)("makes connect fail at once with the reason if the client's TLS settings do not match", async () => {
+    // This timeout exceeds the test's own time limit, so the test passes only if `connect` fails without waiting for
+    // it.
     const connectTimeout = 1_000_000
     const refused = async (nodes: readonly string[], own?: TlsOptions): Promise<unknown> =>
       connect({ nodes, connectTimeout, ...(own && { tls: own }) }).catch((error: unknown) => error)
@@ -109,7 +115,7 @@ describe('a cluster with TLS', () => {
     })
   })
 
-  it.runIf(isFull)('takes an application as a member that has the certificate of a server', async () => {
+  it.runIf(isFull)('accepts an embedded member only if the member has a server certificate', async () => {
     await using cluster = await startNodeCluster(FIRST_PORT, 3, { tls })
     const address = `127.0.0.1:${FIRST_PORT + 3}`
     const embedded = { join: cluster.addresses, address, clients: 'required' } as const
@@ -158,7 +164,7 @@ describe('a cluster with TLS', () => {
     expect(load.failures).toEqual([])
   })
 
-  it('keeps the former certificate while a new file is wrong', async () => {
+  it('keeps using the previous certificate while the new certificate file is invalid', async () => {
     await using cluster = await startNodeCluster(FIRST_PORT, 1, { tls })
     const [address = ''] = cluster.addresses
     const [before] = await servedBy([address])
@@ -170,7 +176,7 @@ describe('a cluster with TLS', () => {
     expect(await servedBy([address])).toEqual([before])
   })
 
-  /** The serial numbers of the certificates that nodes show. */
+  /** Returns the serial numbers of the certificates that the nodes present. */
   async function servedBy(addresses: readonly string[]): Promise<string[]> {
     const ca = await readFile(tls.ca)
     return Promise.all(
@@ -188,7 +194,7 @@ describe('a cluster with TLS', () => {
   }
 })
 
-/** Calls of one client that stays, and of new ones. */
+/** Generates load from one long-lived client and from a series of short-lived clients. */
 class Load {
   readonly failures: string[] = []
   #calls = 0
@@ -200,7 +206,7 @@ class Load {
     this.#done = Promise.all([this.#stay(open), this.#comeAndGo(open)])
   }
 
-  /** Waits for further calls and connections. */
+  /** Waits until another 100 calls and three connections have been made. */
   async progress(): Promise<void> {
     const [calls, connections] = [this.#calls + 100, this.#connections + 3]
     await until(async () => this.#calls >= calls && this.#connections >= connections, 20)

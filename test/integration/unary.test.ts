@@ -1,6 +1,6 @@
 /**
- * The unary calls, from a stub that @grpc/proto-loader makes of proto/cache.proto alone: what any other language has. Each
- * call is made on every node, so that most of them go to a node that does not own the key.
+ * Tests the unary calls with a stub that @grpc/proto-loader generates from proto/cache.proto alone, as a client in any
+ * other language would. Calls are made on every node, so that most calls go to a node that does not own the key.
  */
 
 import {
@@ -24,7 +24,7 @@ type Stub = Client & Record<string, (...args: unknown[]) => unknown>
 
 const FIRST_PORT = 7570
 
-describe('unary calls', () => {
+describe('the unary gRPC API', () => {
   let cluster: NodeCluster
   let stubs: Stub[]
   let health: Stub
@@ -69,7 +69,7 @@ describe('unary calls', () => {
     }
   })
 
-  it('says of an absent key that it is absent, without an error', async () => {
+  it('reports a missing key as not found, without an error', async () => {
     for (const stub of stubs) {
       expect(await call(stub, 'Get', { key: 'nobody' })).toMatchObject({ found: false, entry: null })
       expect(await call(stub, 'Has', { key: 'nobody' })).toEqual({ found: false })
@@ -78,7 +78,7 @@ describe('unary calls', () => {
     }
   })
 
-  it('keeps times to live, of the entry and of the region', async () => {
+  it("applies the entry's own time to live, or else the region's", async () => {
     const [stub] = stubs as [Stub]
     const before = Date.now()
     await call(stub, 'Set', { key: 'ttl', value: text('x'), ttlMs: 60_000 })
@@ -93,7 +93,7 @@ describe('unary calls', () => {
     expect((await call(stub, 'Get', { key: 'ttl' })).entry.expiresAtMs).toBeGreaterThan(own)
   })
 
-  it('writes under conditions and returns what it found instead', async () => {
+  it('applies conditional writes, and returns the current entry if the condition fails', async () => {
     const [a, b, c] = stubs as [Stub, Stub, Stub]
     const key = 'conditional'
     const first = await call(a, 'Set', { key, value: text('1'), condition: { absent: true } })
@@ -110,7 +110,7 @@ describe('unary calls', () => {
     expect(absent).toMatchObject({ applied: false, current: null })
   })
 
-  it('counts', async () => {
+  it('increments a counter through any node, and refuses to increment other values', async () => {
     for (const [index, stub] of stubs.entries()) {
       expect(await call(stub, 'Increment', { key: 'counter', by: 2, initial: 10 })).toEqual({
         value: 12 + 2 * index,
@@ -122,7 +122,7 @@ describe('unary calls', () => {
     await expect(call(stub, 'Increment', { key: 'no counter' })).rejects.toMatchObject({ code: 9 })
   })
 
-  it('carries out a batch, each operation by itself', async () => {
+  it('runs a batch in which each operation succeeds or fails independently', async () => {
     const operations = [
       ...Array.from({ length: 200 }, (_, index) => ({
         set: { key: `batch:${index}`, value: text(`v${index}`) },
@@ -154,7 +154,7 @@ describe('unary calls', () => {
     }
   })
 
-  it('scans page by page through changing nodes, each key once', async () => {
+  it('returns each key once when the pages of a scan are fetched from different nodes', async () => {
     const [a] = stubs as [Stub]
     const keys = Array.from({ length: 500 }, (_, index) => `scan:${index}`)
     await call(a, 'Batch', { operations: keys.map((key) => ({ set: { key, value: text('x') } })) })
@@ -170,7 +170,7 @@ describe('unary calls', () => {
     expect(seen.sort()).toEqual(keys.sort())
   })
 
-  it('clears by prefix, then all', async () => {
+  it('clears the keys with a prefix, or a whole region', async () => {
     const [a, b] = stubs as [Stub, Stub]
     const keys = ['x:1', 'x:2', 'y:1']
     await call(a, 'Batch', {
@@ -187,7 +187,7 @@ describe('unary calls', () => {
     expect((await call(a, 'Has', { key: 'scan:1' })).found).toBe(true)
   })
 
-  it('carries values of a mebibyte, and refuses one above the limit by name', async () => {
+  it('transfers a value of 1 MiB, and refuses a value above the limit with VALUE_TOO_LARGE', async () => {
     const [a, b] = stubs as [Stub, Stub]
     const data = Buffer.alloc(1024 * 1024, 7)
     await call(a, 'Set', { key: 'large', value: { data } })
@@ -219,26 +219,26 @@ describe('unary calls', () => {
     }
   })
 
-  it('stops at the deadline', async () => {
+  it('fails a call whose deadline has passed with DEADLINE_EXCEEDED', async () => {
     const failure = await failureOf(call(stubs[0] as Stub, 'Get', { key: 'x' }, Date.now() - 1000))
     expect(failure.code).toBe(4)
   })
 
-  it('counts in its statistics', async () => {
+  it('returns statistics that cover all nodes and count the writes', async () => {
     const { json } = await call(stubs[2] as Stub, 'Stats', {})
     const stats = JSON.parse(json)
     expect(stats.nodes).toHaveLength(3)
     expect(stats.sets).toBeGreaterThan(0)
   })
 
-  it('reports its health in the standard way', async () => {
+  it('reports its health in the standard way, through grpc.health.v1', async () => {
     expect(await call(health, 'Check', {})).toEqual({ status: 'SERVING' })
     expect(await call(health, 'Check', { service: 'ringcache.v1.Cache' })).toEqual({ status: 'SERVING' })
     expect(await call(health, 'Check', { service: 'ringcache.replicas' })).toEqual({ status: 'SERVING' })
     expect((await failureOf(call(health, 'Check', { service: 'nonsense' }))).code).toBe(5)
   })
 
-  it('describes itself by reflection', async () => {
+  it('describes its services through gRPC reflection', async () => {
     const reflection = loadSync(
       'node_modules/@grpc/reflection/build/proto/grpc/reflection/v1/reflection.proto',
       {

@@ -1,6 +1,7 @@
 /**
- * A cluster of an earlier release is taken to this one node by node, back, and forward again until the feature level is raised, while clients of
- * both releases write to it all the time. test/simulation/releases.test.ts shows the same on virtual time.
+ * Upgrades a cluster from an earlier release to this release node by node, downgrades it, and upgrades it again until
+ * the feature level rises. Clients of both releases keep writing throughout. test/simulation/releases.test.ts tests the
+ * same steps on virtual time.
  */
 
 import { once } from 'node:events'
@@ -22,13 +23,16 @@ import { WriteLoad } from '../support/write-load.ts'
 
 const MORE = {
   replication: { partitions: 64 },
-  // So that all nodes can stop at one time.
+  // Enable snapshots, so that the data survives when all nodes stop together.
   snapshots: { interval: '1m' },
 }
 
 const PAUSE_MS = 20
 
-/** Reads and writes with pauses, so that nodes that start find time, too. */
+/**
+ * Wraps a cache so that each write is preceded by a pause and a read. The pauses leave CPU time for nodes that are
+ * starting.
+ */
 function paced(cache: Cache): Cache {
   const set = async (key: string, value: unknown): Promise<Version> => {
     await sleep(PAUSE_MS)
@@ -38,7 +42,7 @@ function paced(cache: Cache): Cache {
   return { set } as unknown as Cache
 }
 
-/** Exchanges one node after the other. */
+/** Restarts the nodes one at a time with the given release. */
 async function exchange(processes: MixedProcesses, release: string): Promise<void> {
   for (const id of processes.ids) {
     expect(await processes.stop(id)).toBe(0)
@@ -75,7 +79,7 @@ describe('a cluster of an earlier release', () => {
 
       const keys = Array.from({ length: 50 }, (_, i) => `k${i}`)
       const none = keys.map(() => undefined)
-      /** Entries that only reads which name their tag miss. */
+      /** The keys of entries that count as invalidated only for reads that pass the entry's key as a tag. */
       const hidden: string[] = []
       const invalidate = async (): Promise<void> => {
         for (const cache of [oldCache, newCache]) {
@@ -105,7 +109,7 @@ describe('a cluster of an earlier release', () => {
         await processes.safe()
       }
       await until(async () => !(await processes.isHeldBack()), 500)
-      // The cluster accepts this policy only at the raised level.
+      // Check that the feature level has risen, since the cluster accepts this eviction policy only at the new level.
       await processes.command(THIS_BUILD, 'region', 'create', 'pages', '--policy', 's3-fifo')
       await invalidate()
       await load.progress()
@@ -119,9 +123,10 @@ describe('a cluster of an earlier release', () => {
     },
   )
 
-  // A shallow clone or an archive of the files has no commit to build it from.
+  // Skip this test in a shallow clone or a source archive, which lacks the commit from which the earlier release is
+  // built.
   it.runIf(hasCommit(RELEASES.first))(
-    'is upgraded, taken back and upgraded again without a failed call or a lost write',
+    'is upgraded, downgraded and upgraded again without a failed call or a lost write',
     async () => {
       const earlier = buildRelease(RELEASES.first)
       const before: { connect: typeof connect } = await import(
@@ -138,7 +143,7 @@ describe('a cluster of an earlier release', () => {
 
       await processes.command(earlier, 'cluster', 'pause')
       await exchange(processes, THIS_BUILD)
-      // Longer than the level waits where nothing holds it back.
+      // Wait longer than the delay after which the feature level would rise if the cluster were not paused.
       await sleep(7000)
       expect(await processes.isHeldBack()).toBe(true)
       await exchange(processes, earlier)
@@ -162,7 +167,7 @@ describe('a cluster of an earlier release', () => {
       processes.start(last, THIS_BUILD)
       await processes.safe()
 
-      // All at once: the snapshots of an orderly stop hold everything.
+      // Restart all nodes at once. The snapshots written at a clean shutdown contain all data.
       await Promise.all(processes.ids.map((id) => processes.stop(id)))
       for (const id of processes.ids) processes.start(id, THIS_BUILD)
       await serving(processes, connect)

@@ -7,11 +7,12 @@ import { PATIENT, until } from '../support/patience.ts'
 
 const KEYS = 2000
 
-it('a cluster all of whose processes were killed comes back with what its snapshots held', async () => {
+it('a cluster recovers the contents of its snapshots after all its processes are killed', async () => {
   const options = { replication: { partitions: 64 }, snapshots: { interval: '1s' } }
   await using processes = await startNodeProcesses(7810, 3, options)
   await using cache = await connect({ ...PATIENT, nodes: processes.addresses })
-  // The entries that probed the start would count for keys that a snapshot still lacks.
+  // Remove the probe entries written at startup, because they would inflate the snapshot's entry count and hide missing
+  // keys.
   await cache.clear()
   const versions = await cache.mset(
     Array.from({ length: KEYS }, (_, i) => [`key-${i}`, `value ${i}`] as const),
@@ -29,7 +30,7 @@ it('a cluster all of whose processes were killed comes back with what its snapsh
   expect(compareVersions(later, versions.get('key-7') as Version)).toBeGreaterThan(0)
 })
 
-it('a node hands over its only copies as it stops', async () => {
+it('a stopping node hands over the partitions of which it has the only copy', async () => {
   const options = { replication: { partitions: 8, factor: 1 }, snapshots: { interval: '1h' } }
   await using processes = await startNodeProcesses(7810, 3, options)
   await using cache = await connect({ ...PATIENT, nodes: processes.addresses })

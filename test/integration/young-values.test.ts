@@ -5,7 +5,10 @@ import { expect, it } from 'vitest'
 const READER = new URL('../../src/client/codecs/plain-reader.ts', import.meta.url).href
 const LOADER = new URL('../support/typescript.mjs', import.meta.url).href
 
-/** V8 decides where to allocate only when the young generation has its full size, and only optimized code obeys. */
+/**
+ * These flags make V8's pretenuring predictable. V8 decides where to allocate objects only when the young generation is
+ * at its full size, and only optimized code follows that decision.
+ */
 const V8_FLAGS = [
   '--allow-natives-syntax',
   '--expose-gc',

@@ -1,4 +1,7 @@
-/** Keys that one writer overwrites in turn. A read must return the last acknowledged revision, or a later one that was sent. */
+/**
+ * A ledger is a set of keys that a single writer overwrites in rotation. A read must return the last acknowledged
+ * revision of a key, or a later revision that has been sent.
+ */
 
 import assert from 'node:assert/strict'
 import type { Cache } from '../../src/client/cache.ts'
@@ -8,7 +11,7 @@ export interface LedgerOptions {
   readonly name: string
   readonly keyCount: number
   readonly valueBytes: number
-  /** Whether a miss is allowed, as in a region without a budget. */
+  /** Whether a key may be missing, as in a region without a memory budget, whose entries can be evicted. */
   readonly isEvictable?: boolean
 }
 
@@ -36,7 +39,7 @@ export class Ledger {
     }))
   }
 
-  /** Checks the next key, so that no loss is covered up, and overwrites it. */
+  /** Overwrites the next key. The key is checked first, so that the new write cannot hide a lost write. */
   async advance(): Promise<void> {
     const row = this.#rows[this.#turn++ % this.#rows.length] as Row
     await this.#check(row, this.cache)

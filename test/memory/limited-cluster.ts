@@ -1,4 +1,7 @@
-/** Three nodes, a spare one and the node of another site, each in a memory cgroup of its own. It also owns their clients and commands. */
+/**
+ * A test cluster of three members, a spare node and one node of another site, each in its own memory cgroup. The
+ * cluster also cleans up the clients and commands that are started through it.
+ */
 
 import assert from 'node:assert/strict'
 import { readFileSync, writeFileSync } from 'node:fs'
@@ -24,7 +27,7 @@ export interface Setting {
   /** The folder of a built checkout. */
   readonly build: string
   readonly firstPort: number
-  /** How much larger than `memory.limit` each group is. */
+  /** The number of bytes by which each cgroup's limit exceeds `memory.limit`. */
   readonly extraBytes: number
 }
 
@@ -53,8 +56,9 @@ export class LimitedCluster implements AsyncDisposable {
   }
 
   /**
-   * Odd seeds have the few, large partitions of a new cluster. So do seeds with `join`, which would take minutes with
-   * 1,024 partitions, because nodes under load hand over few in a second.
+   * The number of partitions. Odd seeds use the few, large partitions that a new cluster gets by default. Seeds with
+   * the operation `join` do too, because nodes under load hand over only a few partitions per second, so 1,024
+   * partitions would take minutes.
    */
   get partitionCount(): number {
     const { seed, operations } = this.#plan
@@ -69,7 +73,7 @@ export class LimitedCluster implements AsyncDisposable {
     return MEMBERS.map((id) => this.addressOf(id))
   }
 
-  /** Describes each process that has ended without being told to. */
+  /** A description of each node process that has ended unexpectedly. */
   get deaths(): string[] {
     return [...this.#nodes].flatMap(([id, node]) =>
       this.groups.get(id)?.killCount
@@ -119,16 +123,19 @@ export class LimitedCluster implements AsyncDisposable {
       retry: (attempt, error) => this.refusals.retry(attempt, error),
       ...(this.ca === undefined ? {} : { tls: { ca: this.ca } }),
       compression: this.#plan.content === 'compressed',
-      // Commands have the keys in the opposite order, so that `key reencrypt` has work to do.
+      // Commands get these encryption keys in the opposite order, so that `key reencrypt` has entries to re-encrypt.
       encryption: { keys: keysText('old', 'new'), enabled: this.#plan.isEncrypted },
       ...options,
     })
-    // Nothing waits for this, because a client with pending writes tries to flush them until its timeout.
+    // Do not await `close`, because a client with pending writes keeps trying to flush them until its timeout.
     this.#cleanups.push(() => void cache.close().catch(() => {}))
     return cache
   }
 
-  /** Starts a command outside the groups. @param line its words, separated by spaces */
+  /**
+   * Starts a ringcache command outside the cgroups.
+   * @param line the command's arguments, separated by spaces
+   */
   launch(line: string, addresses: readonly string[] = this.addresses): Running {
     this.#assertOpen()
     const running = (line === 'site sync' ? launchService : launchCommand)(
@@ -143,7 +150,10 @@ export class LimitedCluster implements AsyncDisposable {
     return running
   }
 
-  /** Runs commands one after the other. @throws if one does not exit with 0 */
+  /**
+   * Runs the commands in sequence.
+   * @throws if a command exits with a code other than 0
+   */
   async run(...lines: readonly string[]): Promise<void> {
     for (const line of lines) {
       const printed = await this.launch(line).ended
@@ -152,7 +162,7 @@ export class LimitedCluster implements AsyncDisposable {
   }
 
   async untilSafe(): Promise<void> {
-    // The command does not wait for a cluster that is still starting, but a client does.
+    // Connect a client first, because a client waits for a cluster that is still starting and the command does not.
     await (await this.connect()).close()
     await this.run('cluster safe --wait')
   }
@@ -163,7 +173,10 @@ export class LimitedCluster implements AsyncDisposable {
     await Promise.all(this.#cleanups.map((cleanup) => cleanup()))
   }
 
-  /** An operation that a failure has cut short must not reach the cluster of the next seed. */
+  /**
+   * Throws once the cluster is disposed, so that a leftover operation of a failed run cannot reach the cluster of the
+   * next seed.
+   */
   #assertOpen(): void {
     assert(!this.#isDisposed, 'the run has ended')
   }
@@ -213,7 +226,8 @@ export class LimitedCluster implements AsyncDisposable {
       memory: { limit: limitBytes },
       replication: { ...PATIENT_REPLICATION, partitions: this.partitionCount },
       regions: { budgeted: { size: '16mb' }, behind: { write: 'behind' } },
-      // No command asks for a snapshot, so they go on during all operations of such a seed.
+      // No command triggers a snapshot, so a seed that tests snapshots takes them every few seconds during all its
+      // operations.
       snapshots: { interval: operations.includes('snapshots') ? '4s' : '1h' },
       maintenance: {
         tasks: [
@@ -236,7 +250,10 @@ export class LimitedCluster implements AsyncDisposable {
     }
   }
 
-  /** @returns the `backup` section of cluster.yaml */
+  /**
+   * Starts the local S3 server.
+   * @returns the `backup` section of cluster.yaml that points to this server
+   */
   async #startBucket(): Promise<object> {
     assert(s3ServerInstalled, 'the S3 server is missing; run scripts/install-services.sh s3')
     const server = await startS3Server()
