@@ -1,4 +1,7 @@
-/** A node of the cluster sends what can't be true. The others go on, and still believe a node that is really ahead. */
+/**
+ * Schedules in which a faulty node sends impossible claims. The other nodes must keep working, and must still believe a
+ * node whose topology really is newer.
+ */
 
 import type { Epoch } from '../../../src/kernel/ids.ts'
 import { every } from '../../../src/kernel/scheduler.ts'
@@ -27,7 +30,10 @@ function sendFarRecord(cluster: RuleCluster): void {
   })
 }
 
-/** Claims later epochs of the partitions that the faulty node leads, or of the others. */
+/**
+ * Makes the faulty node claim higher partition epochs, either for the partitions that it leads or for all other
+ * partitions.
+ */
 function ask(cluster: RuleCluster, whose: 'own' | 'others', ahead: number): void {
   const asks = cluster.record.partitions.flatMap(({ primary, partitionEpoch }, partition) =>
     (primary === FAULTY) === (whose === 'own')
@@ -37,7 +43,10 @@ function ask(cluster: RuleCluster, whose: 'own' | 'others', ahead: number): void
   cluster.sendAs(cluster.node(FAULTY), 'operations', encodeAsk(asks))
 }
 
-/** @returns harm: the cluster has stopped, or believes the faulty node, or nobody is told of it */
+/**
+ * @returns a description of the failure if the cluster has stopped working, believes the faulty node, or has not
+ * reported that node to operators
+ */
 async function goesOn(cluster: RuleCluster, limitMs?: number): Promise<string | undefined> {
   await cluster.time.advance(1000)
   if (cluster.record.epoch >= FAR) return 'a topology that nobody decided on is in force'
@@ -46,7 +55,10 @@ async function goesOn(cluster: RuleCluster, limitMs?: number): Promise<string | 
   return (await cluster.commits(limitMs)) ?? (await cluster.serves()) ?? untold
 }
 
-/** The third node misses many epochs, of which the others keep only the last record. */
+/**
+ * Lets the third node miss many epochs, and then kills the other nodes, which keep only the latest topology. Returns
+ * its epoch.
+ */
 async function leaveBehind(cluster: RuleCluster): Promise<number> {
   cluster.killNode(cluster.node(2))
   for (let i = 0; i < 20; i++) await cluster.commits(100)
@@ -74,7 +86,7 @@ export const FALSE_CLAIM_SCHEDULES: readonly Schedule[] = [
     async (cluster) => {
       sendFarRecord(cluster)
       await cluster.time.advance(500)
-      // Nor later, while no other voter answers.
+      // Send the false topology again while no other voter answers. It must not be believed then either.
       cluster.node(1).host.pause()
       sendFarRecord(cluster)
       cluster.node(FAULTY).host.pause()

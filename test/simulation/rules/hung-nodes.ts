@@ -1,10 +1,10 @@
-/** What clients and the coordinator do about a node that hangs and is not declared dead yet. */
+/** Schedules that show how clients and the coordinator handle a node that hangs but has not been declared dead yet. */
 
 import { clusterSchedule } from './cluster-schedule.ts'
 import type { Schedule } from './schedule.ts'
 
 const HUNG = 2
-/** Gossip takes long to suspect it, as in a large cluster. */
+/** Options that make gossip slow to suspect a hung node, as it would be in a large cluster. */
 const UNSUSPECTED = { node: { membership: { probeIntervalMs: 10_000, probeTimeoutMs: 5000 } } }
 
 export const HUNG_NODE_SCHEDULES: readonly Schedule[] = [

@@ -1,4 +1,7 @@
-/** Invalidation node by node: what a search covers stays invalidated, and what is newer stays. */
+/**
+ * Schedules for tag invalidations that are sent as one request to each node. Entries covered by an invalidation must
+ * stay invalidated, and newer entries must be kept.
+ */
 
 import type { Cache } from '../../../src/client/cache.ts'
 import type { Rule } from '../../../src/kernel/rule-switch.ts'
@@ -14,10 +17,10 @@ import { clusterSchedule } from './cluster-schedule.ts'
 import { LINEARIZABLE, type RuleBench, type Schedule, schedule } from './schedule.ts'
 
 const LEVEL = { featureLevel: SUPPORTED_LEVELS.max }
-/** Frames arrive in the order in which they were sent, on whatever stream. */
+/** Options with a constant latency, so that frames arrive in the order in which they were sent, even across streams. */
 const STEADY = { ...LEVEL, network: { latencyMinMs: 0.2, latencyMaxMs: 0.2, slowShare: 0 } }
 
-/** A client of the first primary, which has stored `k`. */
+/** Connects a client to the first primary, stores the key `k`, and returns the client. */
 async function withEntry(bench: RuleBench, tags: readonly string[] = []): Promise<RawClient> {
   const client = await bench.client(0)
   await bench.run(fill(client, 'k', 'old', 0, tags))
@@ -25,7 +28,10 @@ async function withEntry(bench: RuleBench, tags: readonly string[] = []): Promis
   return client
 }
 
-/** @returns harm: `k` is read although the tag `page` was invalidated since */
+/**
+ * @returns a description of the failure if `k` can still be read although the tag `page` was invalidated after it was
+ * written
+ */
 async function readsOld(
   bench: RuleBench,
   client: RawClient,
@@ -35,7 +41,10 @@ async function readsOld(
   return found === 'absent' ? undefined : `an entry older than the invalidation is read: ${found}`
 }
 
-/** The first primary dies. @returns a client of its successor */
+/**
+ * Kills the first primary.
+ * @returns a client of the new primary
+ */
 async function takeOver(bench: RuleBench): Promise<RawClient> {
   bench.die(0)
   bench.network.healAll()
@@ -44,14 +53,17 @@ async function takeOver(bench: RuleBench): Promise<RawClient> {
   return bench.client(next)
 }
 
-/** @returns harm: the answer said that `k` is not there, and the next primary has it */
+/**
+ * @returns a description of the failure if `answer` succeeded, which implies that `k` is gone, but the next primary
+ * still has `k`
+ */
 async function returns(bench: RuleBench, answer: Promise<RawResult>): Promise<string | undefined> {
   if ((await bench.run(answer)).status !== Status.ok) return undefined
   const found = shown(await bench.run((await takeOver(bench)).get('k', LINEARIZABLE)))
   return found === 'absent' ? undefined : 'an entry whose deletion was rolled back outlasts the invalidation'
 }
 
-/** Enough tags to fill the bucket of the tag `page`. */
+/** Returns enough tags with the same hash bucket as the tag `page` to fill that bucket. */
 function neighbours(bench: RuleBench): string[] {
   const bucketOf = (tag: string): number =>
     (bench.node(0).plane?.engine.hashTag(0, Buffer.from(tag), 0, tag.length) ?? 0) >>> 18
@@ -61,7 +73,10 @@ function neighbours(bench: RuleBench): string[] {
   return tags
 }
 
-/** The role `shop` may delete `product:*`; `admin` has stored the entry `page:1`, with the tag `t`. */
+/**
+ * Builds a schedule on a cluster with access rules. The role `shop` may delete only `product:*`, and `admin` has stored
+ * the entry `page:1` with the tag `t`.
+ */
 function guarded(what: string, rule: Rule, act: (shop: Cache, admin: Cache) => Promise<unknown>): Schedule {
   return {
     what,
@@ -138,7 +153,7 @@ export const MARK_SCHEDULES: readonly Schedule[] = [
       const delay = (ms: number): void => {
         for (const peer of ['n1', 'n2']) bench.network.delay('n0', peer, ms)
       }
-      // While the window is full, the next records wait. An empty frame overtakes them.
+      // Fill the replication window, so that the next log records have to wait and an empty frame can overtake them.
       delay(20)
       for (let i = 0; i < 80; i++) void client.set('other', new Uint8Array(60_000), { durability: 3 })
       await bench.time.advance(10)
@@ -175,7 +190,7 @@ export const MARK_SCHEDULES: readonly Schedule[] = [
       const [near, other] = [await cluster.connect({ nearCache: true }), await cluster.connect({}, 'other')]
       await cluster.run(other.set('k', 'old', { tags: 't' }))
       await cluster.run(near.get('k'))
-      // An invalidation waits for the writes of its own client anyway.
+      // Delete from a third client, because an invalidation always waits for the writes of its own client.
       const third = await cluster.connect({}, 'third')
       for (const { nodeId } of cluster.nodes) cluster.network.cut(nodeId, 'app')
       const deleted = third.delete('k')
@@ -234,7 +249,8 @@ export const MARK_SCHEDULES: readonly Schedule[] = [
     LEVEL,
     async (bench) => {
       const client = await withEntry(bench)
-      // The next heartbeat of the other follower, which would bring the invalidation stamp, is as far away as possible.
+      // Wait until the other follower has just sent a heartbeat. Its next heartbeat, which would carry the invalidation
+      // stamp, is then as late as possible.
       const sender = bench.node(2).plane?.replicator.shipping.peer(1)
       const sentMs = sender?.lastSentMs
       await bench.waitFor(() => sender?.lastSentMs !== sentMs)

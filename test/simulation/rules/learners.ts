@@ -1,4 +1,7 @@
-/** Learners: one that is brought up counts for nothing until it holds all of it, and what it held before for nothing at all. */
+/**
+ * Schedules for learners (replicas that are still being copied). A learner does not count as a replica until it holds
+ * all data, and the data that it held before is never trusted.
+ */
 
 import type { Epoch } from '../../../src/kernel/ids.ts'
 import { FrameType } from '../../../src/wire/frames.ts'
@@ -48,7 +51,7 @@ export const LEARNER_SCHEDULES: readonly Schedule[] = [
     bench.addLearner(2)
     await bench.time.advance(1000)
     if (!hasListed) throw new Error('the learner has listed nothing')
-    // A copy with old values fails the comparison of digests, each time.
+    // A learner that keeps old values is never promoted, because every comparison of its digest fails.
     if (!bench.inSync.includes(2)) return 'the learner was not brought up'
     return bench.contentOf(2) === bench.contentOf(0) ? undefined : 'n2 is in sync and holds other values'
   }),
@@ -58,7 +61,7 @@ export const LEARNER_SCHEDULES: readonly Schedule[] = [
     { network: { slowShare: 0, latencyMaxMs: 10 } },
     async (bench) => {
       const keys = Array.from({ length: 200 }, (_, i) => `k${i}`)
-      // So much that the session is far from its end when the primary dies.
+      // Pad the values, so that the copy is far from complete when the primary dies.
       const rest = '-'.repeat(30_000)
       const client = await bench.client(0)
       for (const key of keys) await bench.write(client, key, `old${rest}`)
@@ -102,7 +105,7 @@ export const LEARNER_SCHEDULES: readonly Schedule[] = [
     bench.network.hold(({ type }) => {
       const engine = bench.node(3).plane?.engine
       if (type !== FrameType.syncEnd || ends++ > 0) return false
-      // As a fault of the copy would.
+      // Remove the learner's entries just before the first copy ends, to imitate a bug in the copying.
       for (let bucket = 0; bucket < 32; bucket++) engine?.forEachInBucket(0, bucket, (e) => engine.remove(e))
       return false
     })
@@ -121,7 +124,7 @@ export const LEARNER_SCHEDULES: readonly Schedule[] = [
     bench.commit({ kind: 'LearnerDropped', learners: [learner] })
     bench.network.cut('n0', 'n3')
     bench.addLearner(3)
-    // The proposal of the first session arrives late.
+    // Commit the promotion from the first copy session, as if that proposal had arrived late.
     return bench.commit({ kind: 'LearnerPromoted', learners: [learner] })
       ? 'n3 is in sync by what it held in an earlier session'
       : undefined
@@ -138,7 +141,7 @@ export const LEARNER_SCHEDULES: readonly Schedule[] = [
       bench.commit({ kind: 'ReplicaRemoved', replicas: [follower] })
       await bench.waitFor(() => bench.record.unsettled.length === 0)
       await bench.run(client.delete('k'))
-      // It begins to learn, with what it held before as a start, and hears nothing of the rest.
+      // Add the node as a learner. It starts from its old data, and never receives the copied ranges.
       bench.network.hold(({ type }) => type === FrameType.syncRange)
       bench.addLearner(1)
       await bench.waitFor(() => bench.replica(1)?.lastSequence === bench.replica(0)?.lastSequence)

@@ -1,4 +1,7 @@
-/** Leases and linearizable answers: a new primary outwaits the old one, and nobody answers what others may have changed. */
+/**
+ * Schedules for leases and linearizable reads. A new primary waits until the old primary's lease has expired, and no
+ * node returns data that another primary may have changed.
+ */
 
 import { shown, text } from '../../support/cluster-bench.ts'
 import { ReplicaCluster } from '../../support/replicas/replica-cluster.ts'
@@ -6,7 +9,7 @@ import { LINEARIZABLE, type RuleBench, type Schedule, schedule } from './schedul
 
 const UNANSWERABLE = 'a linearizable read was answered'
 
-/** The partition starts over at machine 1 while its only replica lives, cut off. */
+/** Makes the partition start over on machine 1 while its only replica is cut off but still alive. */
 async function startsOver(bench: RuleBench): Promise<string | undefined> {
   await bench.time.advance(300)
   bench.isolate(0)
@@ -17,8 +20,9 @@ async function startsOver(bench: RuleBench): Promise<string | undefined> {
 }
 
 /**
- * The primary's machine is suspended and moved, out of reach of the others. When it goes on, others have taken over long ago, and by
- * its clocks no time has passed. (Two leases are no violation here: what a lease says is as true as the clocks are.)
+ * Suspends the primary's machine and cuts it off from the other machines. When it resumes, another node has taken over,
+ * but by its own clocks no time has passed. Two simultaneous leases are not a violation here, because a lease is only
+ * as reliable as the clocks.
  */
 async function isSuspended(
   broken: Parameters<Schedule['run']>[0],
@@ -71,7 +75,8 @@ export const LEASE_SCHEDULES: readonly Schedule[] = [
   schedule('a lease starts when its frame is sent', ['lease-from-send'], { replicas: 2 }, async (bench) => {
     bench.network.delay('n1', 'n0', 600)
     await bench.time.advance(2000)
-    // The last acknowledgements arrive 600 ms after they were sent; what is sent behind them does not.
+    // Cut the two directions 590 ms apart. The last acknowledgements then still arrive, 600 ms after they were sent,
+    // but later frames do not.
     bench.network.cut('n0', 'n1')
     await bench.time.advance(590)
     bench.network.cut('n1', 'n0')
@@ -99,7 +104,8 @@ export const LEASE_SCHEDULES: readonly Schedule[] = [
     bench.network.cut('n0', 'n1')
     bench.network.cut('n0', 'n2')
     await bench.run(client.delete('k', { durability: 1 }))
-    // Under a lease nothing else holds the answer back; a round mostly brings with it what it waits for.
+    // Check a read under a lease, where only this rule delays the answer. A confirmation round would usually commit the
+    // pending write anyway.
     return bench.answersAtOnce(0) ? `${UNANSWERABLE} with what no quorum holds` : undefined
   }),
   schedule(
@@ -109,7 +115,7 @@ export const LEASE_SCHEDULES: readonly Schedule[] = [
     async (bench) => {
       const client = await bench.client(0)
       await bench.write(client, 'k', 'v', { durability: 3 })
-      // Acknowledgements come so late that they grant nothing any more when they do.
+      // Delay the acknowledgements so much that the lease they grant has already expired when they arrive.
       bench.network.delay('n1', 'n0', 920)
       await bench.time.advance(3000)
       bench.network.cut('n0', 'n1')

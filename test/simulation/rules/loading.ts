@@ -1,4 +1,7 @@
-/** Leases to load entries: nobody stores what was read before a change, and an entry is loaded once. */
+/**
+ * Schedules for fill leases, which give one client the right to load an entry. An entry is loaded only once, and a
+ * value that was loaded before a change is never stored after that change.
+ */
 
 import { SUPPORTED_LEVELS } from '../../../src/wire/feature-levels.ts'
 import { shown, text } from '../../support/cluster-bench.ts'
@@ -6,17 +9,20 @@ import type { RawClient } from '../../support/raw-client.ts'
 import { fetchLease, fill, getWithTags, invalidate, renewFillLease } from '../../support/raw-loading.ts'
 import { LINEARIZABLE, type RuleBench, type Schedule, schedule } from './schedule.ts'
 
-/** The cluster knows invalidated tags and grace periods. */
+/** Options for a feature level that supports tag invalidation and grace periods. */
 const LEVEL = { featureLevel: SUPPORTED_LEVELS.max }
 
-/** The lease of `client` to load the entry. */
+/** Acquires the lease to load `key` for `client`, and returns its token. */
 async function granted(bench: RuleBench, client: RawClient, key: string): Promise<number> {
   const token = await bench.run(fetchLease(client, key))
   if (token === undefined) throw new Error(`no lease to load ${key}`)
   return token
 }
 
-/** Stores what was loaded before a change. @returns harm: it is read after it */
+/**
+ * Tries to store a value that was loaded before a change.
+ * @returns a description of the failure if that value can be read afterwards
+ */
 async function storesOld(
   bench: RuleBench,
   client: RawClient,
@@ -41,7 +47,7 @@ export const LOADING_SCHEDULES: readonly Schedule[] = [
     async (bench) => {
       const [loader, other] = [await bench.client(0), await bench.client(0)]
       const token = await granted(bench, loader, 'k')
-      // Nothing is stored yet, so nothing is logged.
+      // The key has no entry yet, so this delete writes no log record.
       await bench.run(other.delete('k'))
       return storesOld(bench, loader, token)
     },

@@ -1,4 +1,7 @@
-/** Locks: one client at a time has a lock, whatever happens to nodes, streams and clients, and tokens never go back. */
+/**
+ * Schedules for locks. Only one client at a time holds a lock, whatever happens to nodes, streams and clients, and
+ * fencing tokens never decrease.
+ */
 
 import type { Cache } from '../../../src/client/cache.ts'
 import type { Lock } from '../../../src/client/locks/lock.ts'
@@ -18,7 +21,10 @@ async function taken(bench: RuleBench, client: RawClient, fields: LockFields): P
   return token
 }
 
-/** Asks until the lock is granted. @returns how long that took */
+/**
+ * Requests the lock repeatedly until it is granted.
+ * @returns the time until the grant, in milliseconds
+ */
 async function waitedFor(bench: RuleBench, at: number, fields: LockFields): Promise<number> {
   const client = await bench.client(at)
   const beganMs = bench.time.monotonicMs()
@@ -29,7 +35,7 @@ async function waitedFor(bench: RuleBench, at: number, fields: LockFields): Prom
   return bench.time.monotonicMs() - beganMs
 }
 
-/** A schedule of two clients on a whole cluster. */
+/** Builds a schedule in which two real clients use a cluster of complete nodes. */
 function clients(
   what: string,
   rules: Schedule['rules'],
@@ -200,7 +206,8 @@ export const LOCK_SCHEDULES: readonly Schedule[] = [
       const lock = await cluster.run(one.lock('k', { ttl: 2000 }))
       const host = cluster.clientHost('one')
       let isUsed = false
-      // It is late, too, and due before the timer of the lock.
+      // The pause delays this timer too. It is due before the lock's expiry timer, so it runs first when the process
+      // resumes.
       host.after(500, () => {
         isUsed = !lock.signal.aborted
       })

@@ -1,4 +1,4 @@
-/** Memory: what a full cluster evicts, and what it keeps. */
+/** Schedules that show which entries a cluster with full memory evicts and which it keeps. */
 
 import type { Cache } from '../../../src/client/cache.ts'
 import { drainedRing, ringChange } from '../../../src/control/rebalance/ring-change.ts'
@@ -11,7 +11,7 @@ const MIB = 1024 * 1024
 const PAGE = new Uint8Array(32_000)
 const UNEVEN = 1.25
 
-/** Nodes with room for about 250 pages. */
+/** Returns options for nodes that have room for about 250 `PAGE` values. */
 function smallNodes(partitionCount: number, more: TestClusterOptions = {}): TestClusterOptions {
   return { node: { partitionCount, memoryLimitBytes: 16 * MIB, backlogBytes: MIB }, ...more }
 }
@@ -49,7 +49,7 @@ export const MEMORY_SCHEDULES: readonly Schedule[] = [
     async (cluster) => {
       const cache = await connect(cluster)
       await write(cluster, cache, 210)
-      // A value of another size leaves a dead record.
+      // Overwrite every second entry with a value of a different size, which leaves a dead record behind.
       for (let i = 0; i < 210; i += 2) await cluster.run(cache.set(`key-${i}`, PAGE.subarray(100)))
       await cluster.time.advance(1000)
       return missing(cluster, cache, 210)
@@ -87,7 +87,8 @@ export const MEMORY_SCHEDULES: readonly Schedule[] = [
       await write(cluster, await connect(cluster), 350)
       await cluster.time.advance(1000)
       const before = planes(cluster)[0]?.engine.stats.entries ?? 0
-      // The new memory quota of node-2 arrives long after node-1 has learned that it is primary.
+      // Delay the link, so that the new memory quota from node-2 arrives long after node-1 has learned that it is
+      // primary.
       cluster.network.delay('node-2', 'node-1', 150)
       cluster.network.delay('node-1', 'node-2', 150)
       drain(cluster, 2)
@@ -115,7 +116,7 @@ function planes({ nodes }: RuleCluster): (DataPlane | undefined)[] {
   return nodes.map(({ core }) => core?.dataPlane)
 }
 
-/** @returns harm: a write failed */
+/** @returns a description of the failure if a write fails */
 async function write(cluster: RuleCluster, cache: Cache, count: number): Promise<string | undefined> {
   for (let from = 0; from < count; from += 10) {
     const writes = Array.from({ length: 10 }, (_, i) => cache.set(`key-${from + i}`, PAGE))

@@ -1,4 +1,7 @@
-/** Messages: one primary at a time passes them on, so that nobody misses any without being told. */
+/**
+ * Schedules for published messages. Only one primary at a time forwards them, so that no subscriber misses a message
+ * without being notified.
+ */
 
 import { Status } from '../../../src/wire/results.ts'
 import { text } from '../../support/cluster-bench.ts'

@@ -1,4 +1,7 @@
-/** Near caches: an answer is no older than `maxStaleness`, whatever happens to nodes, streams and the client. */
+/**
+ * Schedules for near caches. A cached value is never outdated by more than `maxStaleness`, whatever happens to nodes,
+ * streams and the client.
+ */
 
 import type { Cache } from '../../../src/client/cache.ts'
 import type { NearCacheOptions } from '../../../src/client/near/near-options.ts'
@@ -7,7 +10,7 @@ import type { Schedule } from './schedule.ts'
 
 interface Bench {
   readonly cluster: TestCluster
-  /** Has the near cache. */
+  /** The client that has the near cache. */
   readonly near: Cache
   readonly other: Cache
 }
@@ -52,7 +55,10 @@ function handOver(cluster: TestCluster): void {
     throw new Error('no move')
 }
 
-/** Changes of the key `k`, with the tag `t`, of which clients are notified for a whole partition. */
+/**
+ * Ways to change the key `k`, which has the tag `t`, that notify clients about a whole partition instead of a single
+ * key.
+ */
 const WHOLE_PARTITION: Record<string, (cache: Cache, cluster: TestCluster) => Promise<unknown>> = {
   'a clear': (cache) => cache.clear(),
   'a tag invalidation': (cache) => cache.invalidateTags('t'),
@@ -62,7 +68,10 @@ const WHOLE_PARTITION: Record<string, (cache: Cache, cluster: TestCluster) => Pr
   },
 }
 
-/** Reads for a while. @returns the last answer of the near cache */
+/**
+ * Reads the key from the near cache repeatedly for `ms` milliseconds.
+ * @returns the last value read
+ */
 async function peekFor({ cluster, near: cache }: Bench, key: string, ms: number): Promise<unknown> {
   for (let left = ms; left > 0; left -= 20) {
     cache.peek(key)
@@ -103,7 +112,7 @@ export const NEAR_SCHEDULES: readonly Schedule[] = [
         cluster.network.cut(node.nodeId, old.nodeId)
       }
       cluster.network.cut('other', old.nodeId)
-      // The client still reaches the old primary, and hears of no other.
+      // Let the client reach only the old primary, so that it does not learn of the new primary.
       for (const node of cluster.nodes) if (node !== old) cluster.network.cut('app', node.nodeId)
       const written = cluster.run(other.set('k', 'new', { timeout: 20_000 }))
       let isWritten = false
@@ -141,7 +150,7 @@ export const NEAR_SCHEDULES: readonly Schedule[] = [
       cluster.network.reset(primaryOf(cluster).nodeId, 'app')
       await cluster.run(other.set('k', 'new'))
       await cluster.time.advance(200)
-      // The answer on the new stream renews nothing.
+      // Read another key on the new stream. Its response must not renew the entry cached through the old stream.
       await cluster.run(bench.near.get('j'))
       await peekFor(bench, 'k', 800)
       await cluster.run(bench.near.get('i'))
@@ -155,7 +164,7 @@ export const NEAR_SCHEDULES: readonly Schedule[] = [
     async ({ cluster, near: cache, other }) => {
       await cluster.run(other.set('k', 'old'))
       await cluster.run(cache.get('k'))
-      // Nobody tells of the change: the node is gone that knew of the answer.
+      // Kill the only node that knows that the client has cached the key, so that no change notification is sent.
       cluster.killNode(primaryOf(cluster))
       await cluster.run(cache.set('k', 'new', { timeout: 20_000 }))
       return harm(cache.peek('k'))
@@ -192,7 +201,8 @@ export const NEAR_SCHEDULES: readonly Schedule[] = [
     {},
     async (bench) => {
       const { cluster, cached, others } = await coherent(bench)
-      // The others learn at once that it is dead. The client may use what it keeps until its lease is over.
+      // Kill the primary. The other nodes notice at once, but the client may use its cached value until its lease
+      // expires.
       cluster.killNode(primaryOf(cluster))
       await cluster.run(others.set('k', 'new', { timeout: 20_000 }))
       return harm(cached.peek('k'))
@@ -274,7 +284,10 @@ export const NEAR_SCHEDULES: readonly Schedule[] = [
   }),
 ]
 
-/** Both clients on a key of the coherent region. The first keeps it. */
+/**
+ * Returns both clients' handles of the coherent region, after storing the key `k` there and reading it into the first
+ * client's near cache.
+ */
 async function coherent(
   bench: Bench,
   tags: string[] = [],

@@ -1,4 +1,7 @@
-/** Operation ids: an operation is done once however often it is sent, and its outcome is true. */
+/**
+ * Schedules for operation ids. An operation takes effect once however often it is sent, and its reported result is
+ * correct.
+ */
 
 import { text } from '../../support/cluster-bench.ts'
 import { type Schedule, schedule } from './schedule.ts'
@@ -14,7 +17,7 @@ export const OPERATION_SCHEDULES: readonly Schedule[] = [
       const first = await bench.client(0, SESSION)
       await bench.run(first.increment('n', 5, { counter: 1 }))
       await bench.run(first.increment('n', 1, { counter: 2 }))
-      // The answer to the first got lost: it is sent again on another stream.
+      // Send the first increment again on another stream, as if its response had been lost.
       const again = await bench.client(0, SESSION)
       const sum = (await bench.run(again.increment('n', 5, { counter: 1 }))).reader.float64()
       return sum === 5 ? undefined : `an increment was done twice: ${sum}`

@@ -1,10 +1,10 @@
-/** The calls of one client on one key take effect in the order in which they were made. */
+/** Schedules that check that the calls of one client on one key take effect in the order in which they were made. */
 
 import type { Cache } from '../../../src/client/cache.ts'
 import { createTestCluster, type TestCluster } from '../../../src/testing/test-cluster.ts'
 import type { Schedule } from './schedule.ts'
 
-/** @param act returns what the key holds in the end, which must be `expected` */
+/** @param act makes the calls, after which the key `k` must hold `expected` */
 function order(
   what: string,
   rules: Schedule['rules'],
@@ -33,7 +33,10 @@ function order(
   }
 }
 
-/** The node carries out what it gets in the next 100 ms, and the answers are lost with the stream. */
+/**
+ * Lets the nodes execute the client's requests for the next 100 ms, and then drops the responses by resetting the
+ * streams.
+ */
 function loseAnswers(cluster: TestCluster): void {
   const release = cluster.network.hold(({ to }) => to === 'app')
   cluster.time.after(100, () => {
@@ -67,7 +70,7 @@ export const ORDER_SCHEDULES: readonly Schedule[] = [
         cache.increment('n'),
         cache.increment('n'),
       ])
-      // The second read is recorded, because two writes wait behind it.
+      // The node stores the result of the second read for retries, because two writes are queued behind that read.
       await first
       loseAnswers(cluster)
       await cache.set('k', (await calls)[1])

@@ -1,4 +1,4 @@
-/** Processes: one that was started again is not the one before. */
+/** Schedules that check that a restarted node is treated as a new process, distinct from its previous incarnation. */
 
 import { ClusterBench, shown, text } from '../../support/cluster-bench.ts'
 import type { Schedule } from './schedule.ts'
@@ -9,7 +9,8 @@ export const PROCESS_SCHEDULES: readonly Schedule[] = [
     rules: ['restart-is-another-node'],
     run: async (broken) => {
       const bench = await ClusterBench.start({
-        // Nobody starts over, so what was acknowledged may be out of reach, but never gone.
+        // With `block`, no partition starts over, so an acknowledged write may be unavailable but must never appear
+        // absent.
         node: { replicationFactor: 1, onMajorityLoss: 'block' },
         ...(broken === undefined ? {} : { brokenRules: broken }),
       })
@@ -19,7 +20,8 @@ export const PROCESS_SCHEDULES: readonly Schedule[] = [
         const node = bench.node(0)
         bench.cluster.killNode(node)
         bench.cluster.startNode(node)
-        // Its record still names the process before, for the others have yet to agree that it ended.
+        // Read while the topology still lists the node's previous process, because the voters have not yet agreed that
+        // it has ended.
         const client = await bench.client(0)
         for (let i = 0; i < 50; i++) {
           if (shown(await bench.run(client.get(key))) === 'absent') return 'an acknowledged write is gone'

@@ -1,7 +1,10 @@
 /**
- * Schedules that show what the rules of the protocol are for: who dies, who is cut off and what is written when, so that a node that
- * breaks the rule does harm, and one that keeps it does not. Harm is what a client or an operator could see (an acknowledged write that is
- * gone, a stale answer, an operation done twice), or a violated invariant.
+ * Defines schedules: scripted scenarios that show why each safety rule of the protocol is needed. A schedule fixes
+ * which nodes die or are cut off and when values are written, so that harm occurs if the rule is disabled, and not
+ * otherwise.
+ *
+ * Harm is a violated invariant, or a failure that a client or an operator could see, such as a lost acknowledged write,
+ * a stale read, or an operation that is applied twice.
  */
 
 import type { PartitionEpoch } from '../../../src/kernel/ids.ts'
@@ -16,13 +19,19 @@ import { contentOf } from '../../support/version-witness.ts'
 
 export interface Schedule {
   readonly what: string
-  /** Breaking any of them does harm here. */
+  /** The rules that this schedule tests. Disabling any one of them must make the schedule fail. */
   readonly rules: readonly Rule[]
-  /** What harm was done; undefined: none. */
+  /**
+   * Runs the schedule with the `broken` rules disabled. Returns a description of the failure, or undefined if nothing
+   * went wrong.
+   */
   run(broken: BrokenRules | undefined): Promise<string | undefined>
 }
 
-/** A schedule of replicas over a register that is one record: what it does once all serve, and what harm it saw. */
+/**
+ * Builds a schedule that runs the replication layer alone, with a single shared topology record in place of consensus.
+ * `act` runs once all replicas serve, and returns a description of any failure that it observes.
+ */
 export function schedule(
   what: string,
   rules: readonly Rule[],
@@ -74,7 +83,7 @@ export class RuleBench extends ReplicaCluster {
     return this.record.partitionEpoch
   }
 
-  /** Machines of the in-sync set. */
+  /** The machine numbers of the replicas in the in-sync set. */
   get inSync(): number[] {
     return this.record.inSync.map((node) => this.machineOf(node))
   }
@@ -89,7 +98,7 @@ export class RuleBench extends ReplicaCluster {
     return replica !== undefined && gate?.hasLease(replica) === true
   }
 
-  /** Whether it tells at once, under its lease, what it holds. */
+  /** Returns whether machine `at` would answer a read immediately, relying on its lease. */
   answersAtOnce(at: number): boolean {
     const replica = this.replica(at)
     const gate = this.nodes[at]?.plane?.replicator.reads
@@ -108,7 +117,7 @@ export class RuleBench extends ReplicaCluster {
     return `${engine.entries(0)} ${low} ${high}`
   }
 
-  /** Values and all, unlike the digest. */
+  /** Returns all entries of machine `at` as a string. Unlike the digest, the string includes the values. */
   contentOf(at: number): string {
     const engine = this.node(at).plane?.engine
     return engine === undefined ? 'nothing' : JSON.stringify([...contentOf(engine, 0)].sort())
@@ -119,19 +128,19 @@ export class RuleBench extends ReplicaCluster {
     for (let other = 0; other < this.hosts.length; other++) if (other !== at) this.cut(at, other)
   }
 
-  /** Its memory is gone, and the register knows. */
+  /** Crashes machine `at`, which loses its memory, and marks it as failed in the topology. */
   die(at: number): void {
     const dead = this.crash(at)
     if (dead !== undefined) this.fail(dead)
   }
 
-  /** The register holds it dead and tells it nothing, though it lives. */
+  /** Marks machine `at` as failed in the topology although it is alive, and stops sending it topology updates. */
   holdDead(at: number): void {
     this.fail(this.node(at))
     this.register.reaches = (host) => host.name !== `n${at}`
   }
 
-  /** Makes it primary, unless it is. */
+  /** Makes machine `at` the primary, unless it already is. */
   moveTo(at: number): void {
     const node = this.positionOf(at)
     if (this.primaryOf() !== at)
@@ -151,7 +160,11 @@ export class RuleBench extends ReplicaCluster {
     })
   }
 
-  /** Writes, and notes an acknowledgement: whoever serves later must hold it. @returns whether it was acknowledged */
+  /**
+   * Writes a value, and records the acknowledgement so that the invariants require every later primary to hold the
+   * write.
+   * @returns whether the write was acknowledged
+   */
   async write(client: RawClient, key: string, value: string, fields: WriteFields = {}): Promise<boolean> {
     const result = await this.run(client.set(key, text(value), { timeoutMs: 300, ...fields }))
     return this.noted(result)
@@ -173,7 +186,7 @@ export class RuleBench extends ReplicaCluster {
     return shown(await this.run(client.get(key, LINEARIZABLE, regionId)))
   }
 
-  /** What a linearizable read is answered within `limitMs`; undefined: it is not. */
+  /** Makes a linearizable read, and returns its result, or undefined if no result arrives within `limitMs`. */
   async answerWithin(client: RawClient, key: string, limitMs: number): Promise<RawResult | undefined> {
     let answer: RawResult | undefined
     void client.get(key, LINEARIZABLE).then((result) => {
@@ -183,7 +196,10 @@ export class RuleBench extends ReplicaCluster {
     return answer
   }
 
-  /** Lets time pass until `at` serves. @returns harm: another machine held a lease at a moment since */
+  /**
+   * Advances time by `limitMs`, during which machine `at` must begin to serve.
+   * @returns a description of the failure if machine `other` held a lease while `at` was serving
+   */
   async overlaps(at: number, other: number, limitMs = 8000): Promise<string | undefined> {
     let both = false
     for (let i = 0; i < limitMs / 5; i++) {

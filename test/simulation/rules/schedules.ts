@@ -1,4 +1,4 @@
-/** For each rule of the protocol, the schedules in which breaking it does harm. */
+/** Collects the schedules of all safety rules of the protocol. Each schedule fails if one of its rules is disabled. */
 
 import { RULES, type Rule } from '../../../src/kernel/rule-switch.ts'
 import { FALSE_CLAIM_SCHEDULES } from './false-claims.ts'
@@ -44,12 +44,12 @@ export const SCHEDULES: readonly Schedule[] = [
   ...ORDER_SCHEDULES,
 ]
 
-/** The schedules that show what a rule is for. */
+/** Returns the schedules that fail when `rule` is disabled. */
 export function schedulesOf(rule: Rule): readonly Schedule[] {
   return SCHEDULES.filter((schedule) => schedule.rules.includes(rule))
 }
 
-/** Rules that no schedule breaks. */
+/** Returns the rules that no schedule tests. */
 export function unshown(): Rule[] {
   return RULES.filter((rule) => schedulesOf(rule).length === 0)
 }

@@ -1,10 +1,12 @@
-/** Quorums and in-sync sets: an acknowledged write is held by every set that may take over. */
+/**
+ * Schedules for quorums and in-sync sets. Every set of replicas that may take over must hold every acknowledged write.
+ */
 
 import { DEFAULT_REGION } from '../../../src/control/node-options.ts'
 import { text } from '../../support/cluster-bench.ts'
 import { type RuleBench, type Schedule, schedule } from './schedule.ts'
 
-/** Machine 0 is gone: lets others take over if they may. */
+/** Kills machine `lost`. If another replica is allowed to take over, checks that it has the acknowledged write. */
 async function takenOver(bench: RuleBench, lost: number): Promise<string | undefined> {
   bench.die(lost)
   await bench.time.advance(3000)
@@ -43,7 +45,8 @@ export const SET_SCHEDULES: readonly Schedule[] = [
       bench.cut(0, 3)
       await bench.time.advance(1800)
       if (!(await bench.write(client, 'k', 'v'))) return undefined
-      // Nobody knows of the removal: the two may take over, without the write.
+      // The removal of the two cut-off replicas was never committed, so they may take over although they lack the
+      // write.
       bench.die(0)
       return takenOver(bench, 1)
     },
@@ -55,8 +58,8 @@ export const SET_SCHEDULES: readonly Schedule[] = [
     async (bench) => {
       const client = await bench.client(0)
       await bench.time.advance(300)
-      // Machine 1 has yet to learn of a region, so it must refuse what is logged for it. It stands still, and then reads that
-      // log and the question of the next epoch at once.
+      // Keep a new region unknown to machine 1, so that it must refuse the log records of that region. Machine 1 is
+      // paused, and then reads these records together with the primary's query for the next epoch.
       bench.register.reaches = (host) => host.name === 'n0'
       bench.commit({ kind: 'RegionCreated', region: { ...DEFAULT_REGION, name: 'late', group: 'default' } })
       await bench.time.advance(300)
@@ -100,7 +103,7 @@ export const SET_SCHEDULES: readonly Schedule[] = [
       bench.network.cut('n0', 'n1')
       if (!(await bench.write(client, 'k', 'v'))) throw new Error('two of three did not acknowledge')
       bench.die(0)
-      // Node 2 leads; in the moment in which it does, nothing reaches node 1 any more.
+      // Make node 2 the primary, and cut it off from node 1 as soon as it begins to serve.
       bench.moveTo(2)
       bench.onEvent = () => {
         if (bench.serves(2)) bench.cut(2, 1)

@@ -1,18 +1,24 @@
-/** Processes that hang or are cut off: others replace them in their partitions, soon, and healthy ones are left alone. */
+/**
+ * Schedules for processes that hang or are cut off. Such processes must soon be replaced in their partitions, and
+ * healthy processes must not be replaced.
+ */
 
 import { shown, text, written } from '../../support/cluster-bench.ts'
 import type { ReplicaClusterOptions } from '../../support/replicas/replica-cluster.ts'
 import { type RuleBench, type Schedule, schedule } from './schedule.ts'
 
 const LEVEL: ReplicaClusterOptions = { featureLevel: 4 }
-/** Silence of 1.1 s, two questions, a commit and a takeover. */
+/**
+ * The time allowed for replacing a primary: 1.1 s without frames from it, two queries to the other replicas, a commit
+ * and a takeover.
+ */
 const REPLACED_MS = 1900
 
 function hang(bench: RuleBench, ...machines: number[]): void {
   for (const at of machines) bench.hosts[at]?.pause()
 }
 
-/** @returns harm: no other machine serves writes */
+/** @returns a description of the failure if no other machine accepts writes after `limitMs` */
 async function isReplaced(bench: RuleBench, limitMs: number = REPLACED_MS): Promise<string | undefined> {
   await bench.time.advance(limitMs)
   const next = bench.primaryOf()
@@ -26,7 +32,7 @@ function staysPrimary(bench: RuleBench): string | undefined {
   return bench.primaryOf() === 0 ? undefined : 'a healthy primary was replaced'
 }
 
-/** Members leave the set only where a schedule has them removed for silence. */
+/** Blocks the ordinary shrinking of the in-sync set, so that a replica can be removed only for being unresponsive. */
 function keepMembers(bench: RuleBench): void {
   bench.register.refuses = ({ kind }) => kind === 'InSyncShrunk'
 }
@@ -58,7 +64,8 @@ export const SILENCE_SCHEDULES: readonly Schedule[] = [
       keepMembers(bench)
       bench.cut(0, 1)
       hang(bench, 2)
-      // When it goes on, frames of its primary lie behind a question of the other member, on another stream.
+      // Delay the primary's frames, so that when machine 2 resumes, it first reads the other follower's query, which
+      // arrives on another stream.
       bench.network.delay('n0', 'n2', 1850)
       await bench.time.advance(2150)
       bench.network.delay('n0', 'n2', 0)
@@ -107,7 +114,8 @@ export const SILENCE_SCHEDULES: readonly Schedule[] = [
       bench.isolate(0)
       const harm = await isReplaced(bench)
       if (harm !== undefined) return harm
-      // It acknowledges what its former primary sends, which has not heard of the change.
+      // Reconnect machine 2, so that it answers the frames of its former primary, which has not learned of the
+      // takeover.
       bench.heal(0, 2)
       await bench.time.advance(600)
       return bench.hasLease(0) ? 'a former primary holds a lease' : undefined
@@ -142,7 +150,8 @@ export const SILENCE_SCHEDULES: readonly Schedule[] = [
       const client = await bench.client(0)
       await bench.time.advance(600)
       await bench.write(client, 'k', 'v', { durability: 3 })
-      // It misses them before they miss it.
+      // Cut the primary off. With the short `replicaTimeoutMs`, the primary times out its followers before they notice
+      // its silence.
       bench.cut(0, 1)
       bench.cut(0, 2)
       return isReplaced(bench)

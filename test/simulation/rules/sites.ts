@@ -1,4 +1,4 @@
-/** Schedules for the rules of sites (docs/internals/sites.md). */
+/** Schedules for the rules of replication between sites (docs/internals/sites.md). */
 
 import type { Rule } from '../../../src/kernel/rule-switch.ts'
 import type { TestNode } from '../../../src/testing/test-cluster.ts'
@@ -25,7 +25,10 @@ function siteSchedule(
   }
 }
 
-/** Harm unless the sites have the value of `k` once all has arrived. */
+/**
+ * Waits until all changes have been delivered. Returns a description of the failure unless `k` has `value` in each of
+ * the sites.
+ */
 async function hold(
   { run, settle }: Linked,
   value: unknown,
