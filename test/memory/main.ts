@@ -1,4 +1,7 @@
-/** `npm run test:memory` runs full nodes in memory cgroups; see docs/internals/chaos.md. */
+/**
+ * The entry point of `npm run test:memory`, which fills nodes with data and runs them in memory cgroups. See
+ * docs/internals/chaos.md.
+ */
 
 import { CommandLine, UsageError, wholeNumberOf } from '../../scripts/harness/command-line.ts'
 import { THIS_BUILD } from '../../scripts/harness/processes.ts'
@@ -61,7 +64,7 @@ function planOf(seed: number, given: CommandLine): Plan {
   }
 }
 
-// A signal or an uncaught error ends the current seed in order, so that its groups are removed.
+// Aborted on a signal or an uncaught error, so that the current seed ends cleanly and its cgroups are removed.
 const interruption = new AbortController()
 for (const signal of ['SIGINT', 'SIGTERM'] as const) process.on(signal, () => interruption.abort())
 process.on('uncaughtException', (error) => {

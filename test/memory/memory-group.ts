@@ -1,4 +1,7 @@
-/** A memory cgroup of version 1 or 2 without swap, such as a container has. It needs Linux, and usually root. */
+/**
+ * Manages a memory cgroup (version 1 or 2) without swap, like the cgroup of a container. This requires Linux, and
+ * usually root.
+ */
 
 import { existsSync, mkdirSync, readFileSync, rmdirSync, writeFileSync } from 'node:fs'
 import { dirname, join } from 'node:path'
@@ -16,7 +19,7 @@ export class MemoryGroup implements AsyncDisposable {
     try {
       this.#write(IS_VERSION_2 ? 'memory.max' : 'memory.limit_in_bytes', limitBytes)
       if (!IS_VERSION_2) this.#write('memory.swappiness', 0)
-      // A kernel without swap accounting lacks this file.
+      // Forbid swap if the file for the swap limit exists. A kernel without swap accounting lacks that file.
       const swap = IS_VERSION_2 ? 'memory.swap.max' : 'memory.memsw.limit_in_bytes'
       if (existsSync(join(this.#folder, swap))) this.#write(swap, IS_VERSION_2 ? 0 : limitBytes)
     } catch (error) {
@@ -25,12 +28,12 @@ export class MemoryGroup implements AsyncDisposable {
     }
   }
 
-  /** The anonymous resident memory of all its processes. */
+  /** The anonymous resident memory of all processes in the cgroup. */
   get anonymousBytes(): number {
     return this.#figure('memory.stat', IS_VERSION_2 ? 'anon' : 'rss')
   }
 
-  /** The number of its processes that the kernel has killed for lack of memory. */
+  /** The number of processes in the cgroup that the kernel has killed for lack of memory. */
   get killCount(): number {
     return this.#figure(IS_VERSION_2 ? 'memory.events' : 'memory.oom_control', 'oom_kill')
   }
@@ -41,7 +44,7 @@ export class MemoryGroup implements AsyncDisposable {
     return { command: 'sh', args: ['-c', 'echo $$ > "$0" && exec "$@"', members, command, ...args] }
   }
 
-  /** Waits until its processes have ended, and removes it. */
+  /** Waits until all processes in the cgroup have ended, and then removes the cgroup. */
   async [Symbol.asyncDispose](): Promise<void> {
     await until(() => read(this.#folder, 'cgroup.procs') === '', 20)
     rmdirSync(this.#folder)
@@ -54,21 +57,22 @@ export class MemoryGroup implements AsyncDisposable {
   }
 
   #write(file: string, value: number): void {
-    // `r+` creates no file where the folder is not a cgroup.
+    // Open with `r+`, so that the write fails instead of creating a file if the folder is not a cgroup.
     writeFileSync(join(this.#folder, file), String(value), { flag: 'r+' })
   }
 }
 
 /**
- * Returns the group of this process. In version 2, a group with processes cannot limit the memory of its children, so the result
- * is the nearest ancestor that can.
+ * Returns the folder in which new cgroups are created, which is normally this process's own cgroup. In version 2, a
+ * cgroup that contains processes cannot limit the memory of its children, so the nearest ancestor that can is returned
+ * instead.
  */
 function parentFolder(): string {
   const pattern = IS_VERSION_2 ? /^0::(.*)$/m : /^\d+:memory:(.*)$/m
   const own = pattern.exec(read('/proc/self', 'cgroup'))?.[1] ?? '/'
   const mount = IS_VERSION_2 ? ROOT : join(ROOT, 'memory')
   for (let folder = join(mount, own); folder.startsWith(mount); folder = dirname(folder)) {
-    // A container may see its own group at the mount point.
+    // Skip paths that do not exist, because a container may see its own cgroup directly at the mount point.
     if (!existsSync(folder)) continue
     if (!IS_VERSION_2 || read(folder, 'cgroup.subtree_control').includes('memory')) return folder
   }

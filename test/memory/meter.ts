@@ -1,4 +1,4 @@
-/** Samples the memory of the groups, and prints a line for each phase of a run. */
+/** Samples the memory use of the nodes' cgroups, and prints a line for each phase of a run. */
 
 import { say } from '../chaos/say.ts'
 import type { MemoryGroup } from './memory-group.ts'
@@ -7,10 +7,13 @@ import { MB } from './values.ts'
 const SAMPLE_MS = 10
 
 export class Meter implements Disposable {
-  /** The phases with a peak above `memory.limit`, which only groups with extra room allow. */
+  /**
+   * The phases whose peak memory exceeded `memory.limit`. This is possible only if the cgroups were enlarged with
+   * `--extra`.
+   */
   readonly excesses: string[] = []
   phase = 'start'
-  /** The end of the line of the current phase. */
+  /** Text that is appended to the output line of the current phase. */
   remark = ''
   readonly #groups: ReadonlyMap<string, MemoryGroup>
   readonly #limitBytes: number
@@ -28,7 +31,7 @@ export class Meter implements Disposable {
     return performance.now() - this.#beganMs
   }
 
-  /** Prints the line of the current phase, and begins another. */
+  /** Prints the output line of the current phase, and starts a new phase. */
   begin(phase: string): void {
     if (this.#hasEnded) return
     this.#print()
@@ -38,7 +41,7 @@ export class Meter implements Disposable {
     this.#peak = { id: '', bytes: 0 }
   }
 
-  /** Prints the last line. */
+  /** Prints the output line of the final phase, and ends the reporting. */
   end(): void {
     this.#print()
     this.#hasEnded = true

@@ -1,4 +1,7 @@
-/** The entries that fill the nodes. Each is written once and may be evicted, but a value that is read must be whole. */
+/**
+ * Writes the filler entries ("pages") that keep the nodes full. Each entry is written once and may be evicted, but any
+ * value that is read back must be intact.
+ */
 
 import assert from 'node:assert/strict'
 import type { Cache } from '../../src/client/cache.ts'
@@ -14,7 +17,7 @@ export interface PourOptions {
   readonly set?: Pick<SetOptions, 'ttl' | 'durability'>
 }
 
-/** About what an entry takes besides its value. */
+/** The approximate memory that an entry uses in addition to its value. */
 const OVERHEAD_BYTES = 80
 
 export class Pages {
@@ -22,9 +25,9 @@ export class Pages {
   readonly #plan: Plan
   readonly #values: Values
   readonly #refusals: Refusals
-  /** The size of the value of each key so far. */
+  /** The value size of each entry generated so far, indexed by the number in its key. */
   readonly #sizes: number[] = []
-  /** The bytes that were made of each size of the plan. */
+  /** The total number of bytes generated so far for each value size in the plan. */
   readonly #madeBytes: number[]
 
   constructor(cache: Cache<Uint8Array>, plan: Plan, values: Values, refusals: Refusals) {
@@ -40,7 +43,10 @@ export class Pages {
     return sizes.length / sizes.reduce((sum, size) => sum + 1 / size, 0)
   }
 
-  /** Makes new entries of at least so many bytes. Without `valueBytes`, each size of the plan gets an equal share over time. */
+  /**
+   * Generates new entries that total at least `bytes` bytes. Without `valueBytes`, each value size in the plan gets an
+   * equal share of the bytes over time.
+   */
   make(bytes: number, valueBytes?: number): [string, Buffer][] {
     const entries: [string, Buffer][] = []
     for (let left = bytes; left > 0; ) {
@@ -52,7 +58,7 @@ export class Pages {
     return entries
   }
 
-  /** Returns the keys of the newest entries that together have at least so many bytes. */
+  /** Returns the keys of the newest entries that total at least `bytes` bytes. */
   newest(bytes: number): string[] {
     const keys: string[] = []
     for (let at = this.#sizes.length - 1, left = bytes; at >= 0 && left > 0; at--) {
@@ -80,7 +86,7 @@ export class Pages {
     return storedBytes
   }
 
-  /** Writes call after call until this share of `memory.limit` is acknowledged. */
+  /** Keeps writing until the acknowledged bytes reach the fraction `share` of `memory.limit`. */
   async pour(share: number, options?: PourOptions): Promise<void> {
     let progressMs = performance.now()
     for (let left = share * this.#plan.limitBytes; left > 0; ) {
@@ -91,7 +97,7 @@ export class Pages {
     }
   }
 
-  /** Writes until the nodes have evicted in two rounds. */
+  /** Fills the nodes by writing in rounds until two rounds have caused evictions. */
   async fill(): Promise<void> {
     let before = await this.#cache.stats()
     for (let evictingCount = 0; evictingCount < 2; ) {

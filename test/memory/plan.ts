@@ -1,4 +1,4 @@
-/** What a seed draws. */
+/** Derives the random plan of a memory test run from its seed. */
 
 import { integerBetween, SeededRandom } from '../../src/kernel/random.ts'
 import { MB, VALUE_BYTES_MAX } from './values.ts'
@@ -6,9 +6,12 @@ import { MB, VALUE_BYTES_MAX } from './values.ts'
 export interface Plan {
   readonly seed: number
   readonly limitBytes: number
-  /** The sizes of values, which take turns. */
+  /** The value sizes, which are used in rotation. */
   readonly valueBytes: readonly number[]
-  /** The client compresses `compressed` values. It sends `compressible` ones as they are, so that snapshots compress them. */
+  /**
+   * The kind of values. The client compresses `compressed` values, but sends `compressible` values uncompressed so that
+   * snapshots compress them.
+   */
   readonly content: 'random' | 'compressible' | 'compressed'
   readonly hasTls: boolean
   /** Whether values, snapshots and backups are encrypted. */
@@ -44,7 +47,10 @@ export function describePlan(plan: Plan): string {
   ].join(', ')
 }
 
-/** Consecutive seeds are dealt from one shuffled deck, so that a few of them cover all operations. */
+/**
+ * Picks the operations for a seed. Consecutive seeds take disjoint parts of one shuffled list, so that a few seeds
+ * cover all operations.
+ */
 function deal(seed: number, operations: readonly string[]): string[] {
   const handCount = Math.ceil(operations.length / OPERATIONS_PER_SEED)
   const random = new SeededRandom(Math.floor((seed - 1) / handCount))

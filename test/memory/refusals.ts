@@ -1,4 +1,4 @@
-/** Counts the errors that a full cluster may answer with. All others fail the run. */
+/** Counts the errors that are acceptable from a full cluster. Any other error fails the run. */
 
 import { codeOf } from '../../scripts/harness/dist.ts'
 import { backoffMs } from '../../src/kernel/backoff.ts'
@@ -18,12 +18,15 @@ export class Refusals {
   readonly #random = new SeededRandom(1)
   #allowsOutage = false
 
-  /** Allows the errors of a node that is away, until the next `take`. */
+  /** Also accepts the errors that an unavailable node causes, until the next call of `take`. */
   allowOutage(): void {
     this.#allowsOutage = true
   }
 
-  /** @throws the error if it is not allowed */
+  /**
+   * Counts an acceptable error.
+   * @throws the given error if it is not acceptable
+   */
   count(error: unknown): undefined {
     const code = codeOf(error)
     if (code !== 'OVERLOADED' && !(this.#allowsOutage && OUTAGE_CODES.includes(code))) throw error
@@ -41,7 +44,7 @@ export class Refusals {
     return call.catch((error) => this.count(error))
   }
 
-  /** Describes the counts, and starts over. */
+  /** Returns the counts as text, and resets them. */
   take(): string {
     const text = [...this.#counts].map(([code, count]) => `${count} ${code}`).join(', ')
     this.#counts.clear()

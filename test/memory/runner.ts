@@ -1,4 +1,4 @@
-/** Runs one seed: it fills a cluster, performs the operations under load, and judges the result. */
+/** Runs one seed of the memory test: fills a cluster, performs the operations under load, and checks the result. */
 
 import { mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
@@ -18,7 +18,7 @@ import { Workload } from './workload.ts'
 
 export const OPERATIONS: Operations = { ...COMMANDS, ...MEMBERS, ...CALLS, ...GATEWAY }
 
-/** Only ends a phase that hangs. */
+/** The time limit for one phase. The limit is generous, because it is meant only to end a phase that hangs. */
 const PHASE_MS_MAX = 300_000
 
 /** @returns whether the seed has passed */

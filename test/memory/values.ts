@@ -1,11 +1,14 @@
-/** Values that can be checked without a record of them: the bytes follow from the key and a header with revision and length. */
+/**
+ * Generates values that can be verified without keeping a copy. A value's bytes are derived from its key and from a
+ * header that holds the revision and the length.
+ */
 
 import assert from 'node:assert/strict'
 import { randomBytes } from 'node:crypto'
 import { crc32 } from 'node:zlib'
 
 export const MB: number = 2 ** 20
-/** The default of `limits.value`, less room for encoding and encryption. */
+/** The largest value size, which is the default of `limits.value` minus room for encoding and encryption. */
 export const VALUE_BYTES_MAX: number = 16 * MB - 1024
 const HEADER_BYTES = 8
 

@@ -1,4 +1,4 @@
-/** The reads and writes that go on during all operations, and the promises about their data. */
+/** Runs the background reads and writes that accompany all operations, and checks the guarantees about their data. */
 
 import assert from 'node:assert/strict'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -20,7 +20,7 @@ export class Workload {
   readonly pages: Pages
   readonly #refusals: Refusals
   readonly #database: MemoryDataStore<Uint8Array> = memoryStore()
-  /** Its writes stay pending until `finish`. */
+  /** A write-behind region whose writes stay pending until `finish` is called. */
   readonly #behind: StoredCache<Uint8Array>
   readonly #ledgers: Ledger[]
   #isWritable = false
@@ -37,7 +37,7 @@ export class Workload {
           : Promise.reject(new Error('the database is read-only')),
     }
     this.#behind = cache.region('behind', { store, flushInterval: '1h' })
-    // Flushes are meant to fail until `finish`, which reports its own failure.
+    // Ignore store errors. Flushes are expected to fail until `finish` is called, and `finish` reports its own failure.
     cache.on('storeError', () => {})
     const size = { keyCount: 128, valueBytes: Math.min(...plan.valueBytes, 8000) }
     this.#ledgers = [
@@ -48,9 +48,9 @@ export class Workload {
   }
 
   /**
-   * Reads and writes until the work has ended and each writer has succeeded once more. It then checks all ledgers.
-   * @param addsPages false for work that counts the entries
-   * @returns the longest time in which one of the writers made no progress, in milliseconds
+   * Reads and writes until `work` has ended and each writer has succeeded once more, and then checks all ledgers.
+   * @param addsPages whether to also write filler entries. Pass false if `work` counts the entries.
+   * @returns the longest time for which any writer made no progress, in milliseconds
    */
   async during(work: Promise<void>, addsPages: boolean): Promise<number> {
     let endedMs = Number.POSITIVE_INFINITY
@@ -76,7 +76,7 @@ export class Workload {
     return stallMsMax
   }
 
-  /** Adds so many bytes of pending writes, which the later operations must keep. */
+  /** Adds `bytes` bytes of pending write-behind writes, which must survive all later operations. */
   async addPending(bytes: number): Promise<void> {
     const valueBytes = 50_000
     const keyCount = Math.ceil(bytes / valueBytes)
@@ -93,7 +93,10 @@ export class Workload {
       if (ledger.cache === this.#behind) await ledger.audit(this.#database.rows)
   }
 
-  /** @returns the bytes that were written, or undefined if all were refused */
+  /**
+   * Reads the newest filler entries and writes some more.
+   * @returns the number of bytes written, or undefined if every write was refused
+   */
   async #turnPages(): Promise<number | undefined> {
     await this.pages.read(this.pages.newest(PAGE_BYTES_PER_TURN))
     return (await this.pages.write(PAGE_BYTES_PER_TURN)) || undefined

@@ -1,8 +1,10 @@
 /**
- * For the cases of this folder: compiles and runs an example of docs/guide/integrations.md, as a user's application would.
+ * A helper for the package tests in this folder. It compiles and runs an example from docs/guide/integrations.md, as a
+ * user's application would.
  *
- * The example is the first code block after a heading. It connects to a node that is started here instead of to
- * 127.0.0.1:7401, with long timeouts. A line `await call // result` becomes an assertion of that result.
+ * The example is the first code block after a heading. The code is rewritten to use long timeouts and to connect to a
+ * node that this helper starts, instead of 127.0.0.1:7401. A line `await call // result` becomes an assertion of that
+ * result.
  */
 
 import { spawnSync } from 'node:child_process'
@@ -19,20 +21,21 @@ const COMPILER_OPTIONS = [
   ...['--experimentalDecorators', '--emitDecoratorMetadata'],
 ]
 
-/** Options of a client whose timeouts are not the subject of the test. */
+/** Client options with long timeouts, for tests that are not about timeouts. */
 export const PATIENT = { connectTimeout: '60s', timeout: '30s' }
 
 const SILENT = { debug() {}, info() {}, warn() {}, error() {} }
 
-/** The packages of the case, not those of the checkout. */
+/** Resolves packages from the folder of the running package test, and not from the ringcache checkout. */
 const require = createRequire(path.join(process.cwd(), 'package.json'))
 
 /**
- * Runs an example in a node's company.
- * @param {string} heading the text of the heading
- * @param {{ exports?: string[], packages?: Record<string, string> }} [options] `exports`: variables of the example to return.
- * `packages`: what it should import instead of a package, by its name.
- * @returns {Promise<{ example: Record<string, any>, address: string, close: () => Promise<void> }>} `close` ends the node
+ * Starts a node and runs an example against that node.
+ * @param {string} heading the text of the heading above the example
+ * @param {{ exports?: string[], packages?: Record<string, string> }} [options] `exports` lists the variables of the
+ * example to return. `packages` maps the name of an imported package to its replacement.
+ * @returns {Promise<{ example: Record<string, any>, address: string, close: () => Promise<void> }>} the exported
+ * variables, the node's address, and a function that stops the node
  */
 export async function runExample(heading, { exports = [], packages = {} } = {}) {
   const node = await startNode()
@@ -60,7 +63,10 @@ export async function runExample(heading, { exports = [], packages = {} } = {}) 
   }
 }
 
-/** Starts a cluster of one node, by default on a free port. @returns {Promise<{ address: string, close: () => Promise<void> }>} */
+/**
+ * Starts a cluster of one node, by default on a free port. @returns {Promise<{ address: string, close: () =>
+ * Promise<void> }>}
+ */
 export async function startNode(given) {
   const { CacheNode } = require('ringcache/node')
   const address = given ?? `127.0.0.1:${await freePort()}`
@@ -70,7 +76,7 @@ export async function startNode(given) {
   return { address, close: () => node.close() }
 }
 
-/** Returns the first example after the heading, or the one with this index. */
+/** Returns the code of the example at position `index` after the heading, which by default is the first example. */
 export function codeAfter(heading, index = 0) {
   const page = fs.readFileSync(PAGE, 'utf8')
   const start = page.indexOf(`\n## ${heading}\n`)

@@ -1,4 +1,4 @@
-/** Calls of the client that are large or many. */
+/** Operations of the memory test that make very large client calls, or very many calls. */
 
 import assert from 'node:assert/strict'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -10,7 +10,7 @@ import { atOnce, type Operations } from './operation.ts'
 
 export const CALLS: Operations = {
   async batches({ cache, pages, plan, values, refusals, phase }) {
-    // This stays below the number of calls that a client lets wait.
+    // Cap the size, so that the number of entries stays below the client's limit on pending calls.
     const bytes = Math.min(plan.limitBytes / 2, 30_000 * pages.meanValueBytes)
     await pages.write(bytes)
     phase('mget')
@@ -80,7 +80,7 @@ export const CALLS: Operations = {
     const group = cluster.groups.get(target.id) ?? assert.fail('the node has no group')
     const { bytes } = await cache.stats()
     const bytesMax = group.anonymousBytes - bytes / 2
-    // The load goes on, so its new entries are removed again.
+    // Clear the cache repeatedly, because the background load keeps adding entries.
     await until(() => cache.clear().then(() => group.anonymousBytes < bytesMax))
   },
 
@@ -112,7 +112,7 @@ export const CALLS: Operations = {
     const keys = pages.newest(12 * MB)
     const reads = Promise.all(clients.map((cache) => pages.read(keys, cache).then(() => cache.close())))
     await sleep(0)
-    // This blocks the clients' process, so the responses wait in the nodes.
+    // Block the clients' process, so that the responses pile up in the nodes.
     Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 1500)
     await reads
   },

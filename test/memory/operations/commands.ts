@@ -1,11 +1,14 @@
-/** Commands and jobs that go through all entries. */
+/** Operations of the memory test that run commands and jobs which visit every entry. */
 
 import assert from 'node:assert/strict'
 import { join } from 'node:path'
 import { until } from '../../support/patience.ts'
 import type { Operations, Scene } from './operation.ts'
 
-/** The ledgers are left out, because their old revisions must not return. */
+/**
+ * Options that restrict an export or a restore to the filler entries. The ledger keys are excluded, because their old
+ * revisions must not come back.
+ */
 const ONLY_PAGES = '--region default --prefix page:'
 
 export const COMMANDS: Operations = {
@@ -49,7 +52,7 @@ export const COMMANDS: Operations = {
     await cluster.run('region create linked --ttl 1h', `site add remote ${nodes[0]} --region linked --yes`)
     const synchronizers = [cluster.launch('site sync'), cluster.launch('site sync', nodes)]
     const [here, there] = [cache.region('linked'), remote.region('linked')]
-    // Larger values would be sent as deletes.
+    // Cap the value size, because larger values would be sent to the other site as deletes.
     const valueBytes = Math.min(...plan.valueBytes, 60_000)
     await until(async () => {
       await pages.write(1, { cache: here, valueBytes })

@@ -1,4 +1,7 @@
-/** The plain gRPC calls that clients in other languages make. They all go to one node, which passes them on. */
+/**
+ * Operations of the memory test that use the plain gRPC calls meant for clients in other languages. All calls go to one
+ * node, which forwards them.
+ */
 
 import assert from 'node:assert/strict'
 import { once } from 'node:events'
@@ -37,7 +40,7 @@ export const GATEWAY: Operations = {
     const batch = await call('Batch', { operations: entries.map(([key]) => ({ get: { key } })) })
     for (const [at, [key]] of entries.entries()) {
       const { get, error } = batch?.results[at] ?? {}
-      // A batch refuses the reads that exceed its limit with this code.
+      // Ignore VALUE_TOO_LARGE, which a batch returns for the reads that exceed its size limit.
       if (error !== undefined && error.code !== 'VALUE_TOO_LARGE') refusals.count(error)
       values.check(key, get?.entry?.value.data)
     }
@@ -48,7 +51,7 @@ export const GATEWAY: Operations = {
     using stub = openStub(scene)
     const streams = await atOnce(32, async (at) => {
       const stream = at % 4 === 0 ? stub.Watch({ pattern: 'page:*' }) : stub.Subscribe({ channel: 'news' })
-      // Cancelling a stream ends it with an error.
+      // Ignore errors, because cancelling a stream ends it with an error.
       stream.on('error', () => {})
       await once(stream, 'readable')
       return stream

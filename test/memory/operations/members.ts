@@ -1,4 +1,4 @@
-/** Nodes that stop, fail, return, join and leave. */
+/** Operations of the memory test in which nodes stop, fail, restart, join and leave. */
 
 import assert from 'node:assert/strict'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -7,10 +7,10 @@ import { until } from '../../support/patience.ts'
 import { MB } from '../values.ts'
 import type { Operations, Scene } from './operation.ts'
 
-/** The time that the image asks for. */
+/** The time allowed for a clean shutdown, which matches the stop timeout recommended for the container image. */
 const STOP_TIMEOUT_MS = 70_000
 const EVICTED_SHARE_MAX = 0.02
-/** Long enough for a node to sample its memory several times, and to evict. */
+/** A delay that is long enough for a node to sample its memory several times and evict entries. */
 const SETTLE_MS = 2000
 
 export const MEMBERS: Operations = {
@@ -39,7 +39,7 @@ export const MEMBERS: Operations = {
   async stall({ cluster, target, pages, refusals, phase }) {
     refusals.allowOutage()
     target.pause()
-    // These calls do not wait for each other, so the records for the stalled follower pile up.
+    // Run these writes concurrently, so that log records pile up for the stalled follower.
     await Promise.all([pages.write(16 * MB, { set: { durability: 'one' } }), pages.pour(1 / 4)])
     phase('catch up')
     target.resume()

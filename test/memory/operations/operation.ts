@@ -1,4 +1,7 @@
-/** An operation makes full nodes hold or move many bytes. It leaves the cluster with its three members, and throws if it fails. */
+/**
+ * Types for the operations of the memory test. An operation makes full nodes hold or move many bytes. Each operation
+ * must leave the cluster with its three original members, and throws if it fails.
+ */
 
 import type { ClusterNode } from '../../../scripts/harness/cluster/cluster-node.ts'
 import type { Cache } from '../../../src/client/cache.ts'
@@ -12,7 +15,7 @@ import type { Workload } from '../workload.ts'
 export interface Scene {
   readonly plan: Plan
   readonly cluster: LimitedCluster
-  /** The member that an operation on one node affects. */
+  /** The member on which single-node operations act. */
   readonly target: ClusterNode
   readonly cache: Cache<Uint8Array>
   readonly workload: Workload

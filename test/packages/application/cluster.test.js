@@ -1,4 +1,4 @@
-/** An application with a cluster of its own, started by the installed command. */
+/** Tests an application that starts its own cluster with the `ringcache` command of the installed package. */
 
 import assert from 'node:assert/strict'
 import { execFile, spawn } from 'node:child_process'
@@ -17,7 +17,7 @@ const config = path.join(folder, 'cluster.yaml')
 const nodes = []
 let addresses = []
 
-/** Ports that are free at the moment. */
+/** Returns `count` loopback addresses whose ports are currently free. */
 async function freeAddresses(count) {
   const servers = Array.from({ length: count }, () => net.createServer().listen(0, '127.0.0.1'))
   await Promise.all(servers.map((server) => once(server, 'listening')))

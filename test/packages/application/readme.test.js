@@ -1,4 +1,4 @@
-/** The README of the installed package: its first program, and its links. */
+/** Tests the first program and the links in the README of the installed package. */
 
 import assert from 'node:assert/strict'
 import { execFileSync } from 'node:child_process'
@@ -24,7 +24,7 @@ test('the first program of the README prints what its comments say', () => {
   )
 })
 
-test('the README and the pages behind it link to files of the package', () => {
+test('all relative links in the README and in its linked pages point to files in the package', () => {
   const pages = new Set(['README.md'])
   const missing = []
   for (const page of pages) {

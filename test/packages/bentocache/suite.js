@@ -1,4 +1,4 @@
-/** Runs BentoCache's own tests of a driver with Japa, the runner that they are written for. */
+/** Runs BentoCache's own driver test suite with Japa, the test runner for which the suite is written. */
 
 import { assert } from '@japa/assert'
 import { configure, run } from '@japa/runner'

@@ -8,7 +8,7 @@ const { PATIENT, runExample } = await import(
   `${process.env.RINGCACHE_CHECKOUT}/test/packages/documented-example.mjs`
 )
 
-test('the documented example runs, and another process learns what it changes', async () => {
+test('the documented example runs, and a second BentoCache instance sees its changes', async () => {
   const { example, address, close } = await runExample('BentoCache', { exports: ['bento', 'cache'] })
   const { bento, cache } = example
   const connection = { cache: { nodes: [address], ...PATIENT } }
@@ -18,7 +18,7 @@ test('the documented example runs, and another process learns what it changes', 
     .useBus(ringcacheBus(connection))
   const other = new BentoCache({ default: 'users', stores: { users } })
   assert.deepEqual(await other.get({ key: 'user:1' }), { name: 'Ada' })
-  // The bus of the other one connects in the background.
+  // Wait until both instances are subscribed, because the bus of `other` connects in the background.
   const isHeard = async () =>
     (await cache.publish('bentocache.notifications:users', {
       busId: '',

@@ -1,4 +1,7 @@
-/** Two unchanged Directus servers share their cache, rate limiter, locks and messages through a proxy, while a node is killed. */
+/**
+ * Tests two unmodified Directus servers that share their cache, rate limiter, locks and messages through the Redis
+ * proxy while a node is killed.
+ */
 
 import assert from 'node:assert/strict'
 import { mkdirSync } from 'node:fs'
@@ -13,7 +16,10 @@ const { until } = await ofCheckout('test/support/patience.ts')
 const PORT = 24_130
 const TOKEN = 'only-for-tests'
 const POINTS = 600
-/** The command `directus` would first look for updates on the internet. */
+/**
+ * The script that runs Directus. The `directus` command is avoided because it would first check for updates on the
+ * internet.
+ */
 const DIRECTUS = 'node_modules/@directus/api/dist/cli/run.js'
 
 test('Directus works with only its configuration changed', async (t) => {
@@ -74,7 +80,7 @@ test('Directus works with only its configuration changed', async (t) => {
     { field: 'id', type: 'integer', schema: { is_primary_key: true } },
     { field: 'price', type: 'integer' },
   ]
-  // The second server then holds the old schema, until a message tells it of the change.
+  // This request makes the second server cache the old schema, which it keeps until a message announces the change.
   assert.equal((await ask(2, 'GET', '/items/products')).status, 403)
   await ask(1, 'POST', '/collections', { collection: 'products', schema: {}, fields })
   await until(async () => (await ask(2, 'POST', '/items/products', { id: 1, price: 0 })).status === 200, 500)

@@ -1,4 +1,6 @@
-/** From an empty folder to a value from a cluster, with the package alone. */
+/**
+ * Tests the steps from an empty folder to reading a value from a cluster, with only the ringcache package installed.
+ */
 
 import assert from 'node:assert/strict'
 import { execSync, spawn } from 'node:child_process'
@@ -27,7 +29,7 @@ async function countThroughKill(cwd) {
   return lines
 }
 
-test('init and up give a cluster that returns a value, also after Ctrl-C and another up', async (t) => {
+test('`init` and `up` start a cluster that serves a value, which survives Ctrl-C and another `up`', async (t) => {
   const cwd = mkdtempSync(path.join(tmpdir(), 'ringcache-empty-folder-'))
   const run = (command) => execSync(command, { cwd, encoding: 'utf8' })
   run(`npm install --offline "${process.env.RINGCACHE_TARBALL}"`)
@@ -35,10 +37,10 @@ test('init and up give a cluster that returns a value, also after Ctrl-C and ano
     run('npx ringcache down')
     rmSync(cwd, { recursive: true, force: true })
   })
-  // The default ports may be those of a developer's cluster.
+  // Avoid the default ports, because a developer's own cluster may be using them.
   run('npx ringcache init --port 22421')
 
-  // A process group of its own, which gets Ctrl-C as a whole.
+  // Start the command in its own process group, so that SIGINT can be sent to the whole group, as Ctrl-C does.
   const up = spawn('npx', ['ringcache', 'up'], { cwd, detached: true, stdio: ['ignore', 'pipe', 'inherit'] })
   const closed = once(up, 'close')
   let said = ''

@@ -1,4 +1,4 @@
-/** A node that serves until its input ends. */
+/** Runs a node until the standard input of this process is closed. */
 
 import { CacheNode } from 'ringcache/node'
 

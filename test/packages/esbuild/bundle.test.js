@@ -1,4 +1,4 @@
-/** The settings are those of docs/reference/packaging.md. */
+/** Tests bundling with esbuild, using the settings from docs/reference/packaging.md. */
 
 import assert from 'node:assert/strict'
 import { execFile, spawn } from 'node:child_process'
@@ -15,7 +15,7 @@ import { CacheNode } from 'ringcache/node'
 const REQUIRE =
   "import { createRequire as requireFrom } from 'node:module'; const require = requireFrom(import.meta.url);"
 
-/** A folder outside the application, where no packages are found. */
+/** A folder outside the application, from which no installed packages can be resolved. */
 const elsewhere = mkdtempSync(path.join(tmpdir(), 'ringcache-bundle-'))
 const address = '127.0.0.1:21870'
 let node
@@ -29,7 +29,10 @@ after(async () => {
   rmSync(elsewhere, { recursive: true, force: true })
 })
 
-/** @returns what the bundled application prints */
+/**
+ * Bundles the application and runs the bundle.
+ * @returns the standard output of the bundled application
+ */
 async function outputOf(outfile, options) {
   await build({
     entryPoints: ['application.ts'],
@@ -43,31 +46,32 @@ async function outputOf(outfile, options) {
   return stdout
 }
 
-test('an ECMAScript module with ringcache as a package runs', async () => {
+test('an ECMAScript bundle that keeps ringcache external runs', async () => {
   assert.equal(await outputOf('out/external.mjs', { format: 'esm', external: ['ringcache'] }), 'Ada\n')
 })
 
-test('a CommonJS module with ringcache as a package runs', async () => {
+test('a CommonJS bundle that keeps ringcache external runs', async () => {
   assert.equal(await outputOf('out/external.cjs', { format: 'cjs', external: ['ringcache'] }), 'Ada\n')
 })
 
-test('an ECMAScript module that contains ringcache runs without packages', async () => {
+test('an ECMAScript bundle that includes ringcache runs without installed packages', async () => {
   const outfile = path.join(elsewhere, 'esm', 'application.mjs')
   const options = { format: 'esm', loader: { '.node': 'copy' }, banner: { js: REQUIRE } }
   assert.equal(await outputOf(outfile, options), 'Ada\n')
 })
 
-test('a CommonJS module that contains ringcache runs without packages', async () => {
+test('a CommonJS bundle that includes ringcache runs without installed packages', async () => {
   const outfile = path.join(elsewhere, 'cjs', 'application.cjs')
   assert.equal(await outputOf(outfile, { format: 'cjs', loader: { '.node': 'copy' } }), 'Ada\n')
 })
 
-// Without the flag, `require` would load the ECMAScript modules, too.
+// The CommonJS case needs `--no-experimental-require-module`, because otherwise `require` would load the ECMAScript
+// modules too.
 for (const [format, outfile, ...flags] of [
   ['esm', 'out/node.mjs'],
   ['cjs', 'out/node.cjs', '--no-experimental-require-module'],
 ]) {
-  test(`a node in the format ${format} lists the backups in a bucket, and prints no warning`, async (t) => {
+  test(`a node built in the format ${format} lists the backups in a bucket, and prints no warning`, async (t) => {
     const signatures = []
     const s3 = createServer(({ headers }, response) => {
       signatures.push(headers.authorization)

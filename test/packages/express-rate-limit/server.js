@@ -1,4 +1,7 @@
-/** One process of an application: `server.js LIBRARY NODE…`. Sends its port to the parent. */
+/**
+ * One server process of the test application, started as `server.js LIBRARY NODE…`. The process sends its port number
+ * to its parent.
+ */
 
 import express from 'express'
 import { connect } from 'ringcache'

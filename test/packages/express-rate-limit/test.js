@@ -13,7 +13,7 @@ const LIBRARIES = ['express-rate-limit', 'express-rate-limit', 'express-rate-lim
 const nodes = []
 const servers = []
 let origins
-/** What the servers print. express-rate-limit reports there what it dislikes about a store. */
+/** The servers' error output, where express-rate-limit reports any problems that it detects in a store. */
 let complaints = ''
 
 before(async () => {
@@ -53,7 +53,7 @@ const flood = (path, count) =>
   Promise.all(origins.flatMap((origin) => Array.from({ length: count }, () => get(origin + path))))
 const passedOf = (answers) => answers.filter(({ status }) => status === 200)
 
-test('four processes on three nodes let exactly the limit pass', async () => {
+test('four processes on three nodes together allow exactly as many requests as the limit', async () => {
   const answers = await flood('/api/ada', 75)
   const totals = passedOf(answers).map(({ body }) => Number(body))
   assert.deepEqual(
@@ -70,7 +70,7 @@ test('four processes on three nodes let exactly the limit pass', async () => {
   assert.equal(complaints, '')
 })
 
-test('successful logins are taken back, and failed ones count in every process', async () => {
+test('successful logins do not count towards the limit, and failed logins count across all processes', async () => {
   for (const origin of origins) {
     assert.equal((await get(`${origin}/login/200`)).status, 200)
     while ((await get(`${origin}/logins`)).body !== '0') await sleep(10)

@@ -11,11 +11,14 @@ const { PATIENT, runExample, startNode } = await import(
   `${process.env.RINGCACHE_CHECKOUT}/test/packages/documented-example.mjs`
 )
 
-/** A browser: it keeps the cookie of the last answer. */
+/** A minimal browser, which sends the most recently received cookie with each request. */
 class Browser {
   cookie = ''
 
-  /** @returns {Promise<string>} the body; `origin` is a server's address */
+  /**
+   * Requests `path` from the server at the address `origin`.
+   * @returns {Promise<string>} the body of the response
+   */
   async get(origin, path) {
     const response = await fetch(origin + path, { headers: { cookie: this.cookie } })
     const [cookie] = response.headers.getSetCookie()
@@ -24,7 +27,7 @@ class Browser {
   }
 }
 
-/** Requests that wait in a handler until the test lets them go on. */
+/** Holds requests inside their handler until the test releases them. */
 class Gate {
   #arrivals = []
   #open
@@ -117,7 +120,7 @@ test('the documented example counts the visits of each browser', async () => {
   await close()
 })
 
-test('requests that run at the same time and change different members all persist', async () => {
+test('concurrent requests that change different fields of a session all keep their changes', async () => {
   const browser = new Browser()
   const [a, b] = servers
   await browser.get(a.origin, '/set/first/1')
@@ -150,7 +153,7 @@ test('a request that outlasts the logout does not bring the session back', async
   assert.deepEqual(JSON.parse(await stolen.get(b.origin, '/')), {})
 })
 
-test('a login gives the browser a new session and ends the old one', async () => {
+test('a login gives the browser a new session and ends the previous session', async () => {
   const browser = new Browser()
   const [a, b] = servers
   await browser.get(a.origin, '/set/cart/1')

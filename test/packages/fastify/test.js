@@ -1,4 +1,4 @@
-/** The example of the guide, compiled with strict types, and with further routes for logins and logouts. */
+/** Tests the guide's Fastify example, compiled with strict types and extended with routes for login and logout. */
 
 import assert from 'node:assert/strict'
 import { EventEmitter, once } from 'node:events'
@@ -20,10 +20,13 @@ app.get('/slow', async (request) => {
   return 'late'
 })
 
-/** Sends the cookie of an earlier response. */
+/** Sends a GET request, with the session cookie of the response `earlier` if that is given. */
 const get = (url, earlier) => app.inject({ url, cookies: earlier && { sessionId: earlier.cookies[0].value } })
 
-/** Ends a request after `url` has been answered, although it began before. */
+/**
+ * Requests `url` while an earlier slow request of the same session is still running, and then lets the slow request
+ * finish.
+ */
 async function overtake(url, first) {
   const loaded = once(slow, 'loaded')
   const late = get('/slow', first).then((response) => response.body)
@@ -65,7 +68,8 @@ test('a slow request does not overwrite a regenerated session', async () => {
 test('requests above the limit are refused, for that address only', async () => {
   const flood = Array.from({ length: 300 }, () => app.inject({ url: '/', remoteAddress: '127.0.0.2' }))
   const refused = (await Promise.all(flood)).filter(({ statusCode }) => statusCode !== 200)
-  // More than 100 pass if the window moves on meanwhile.
+  // Allow fewer than 200 refusals, because more than 100 requests pass if the rate limit's window advances during the
+  // test.
   assert.ok(refused.length > 0 && refused.length <= 200, `${refused.length} were refused`)
   for (const { statusCode, headers } of refused) {
     assert.equal(statusCode, 429)

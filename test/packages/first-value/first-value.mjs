@@ -1,6 +1,7 @@
 /**
- * From an empty folder to the first value: `npm i` of the tarball, and the README's first program. Prints the time, which
- * includes no downloads: they are in the cache of npm, because this case itself was installed before.
+ * Measures and prints the time from an empty folder to the first cached value: `npm i` of the tarball, followed by the
+ * README's first program. The time includes no downloads, because installing this package test has already filled npm's
+ * cache.
  */
 
 import assert from 'node:assert/strict'

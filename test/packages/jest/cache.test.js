@@ -16,7 +16,7 @@ describe('in Jest with CommonJS', () => {
     expect(await cache.get('user:1')).toEqual(user)
   })
 
-  test('a large value, which is compressed, comes back', async () => {
+  test('a value that is large enough to be compressed is returned unchanged', async () => {
     await cache.set('page', 'ring'.repeat(5000))
     expect(await cache.get('page')).toBe('ring'.repeat(5000))
   })

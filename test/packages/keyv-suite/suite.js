@@ -7,7 +7,10 @@ import * as vitest from 'vitest'
 
 const { afterAll, describe, it } = vitest
 
-/** The suite is written for Keyv 5, whose `delete` gives one answer for several keys. That of Keyv 6 gives one for each. */
+/**
+ * A variant of vitest that replaces one test for Keyv 6. The suite is written for Keyv 5, where `delete` returns a
+ * single result for several keys, whereas Keyv 6 returns one result per key.
+ */
 const forKeyv6 = {
   ...vitest,
   it: (name, run) =>

@@ -6,7 +6,7 @@ import { NestFactory } from '@nestjs/core'
 
 const { runExample } = await import(`${process.env.RINGCACHE_CHECKOUT}/test/packages/documented-example.mjs`)
 
-test('the documented example runs in an application of Nest', async () => {
+test('the documented example runs in a NestJS application', async () => {
   const { example, close } = await runExample('NestJS', { exports: ['AppModule', 'Users'] })
   const application = await NestFactory.createApplicationContext(example.AppModule, { logger: ['error'] })
   assert.deepEqual(await application.get(example.Users).find('1'), { id: '1', name: 'Ada' })

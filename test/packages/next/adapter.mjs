@@ -1,2 +1,2 @@
-/** With any adapter, the build gives its pages other file names. */
+/** An empty Next.js adapter. Configuring any adapter makes the build use different file names for its pages. */
 export default { name: 'empty' }

@@ -1,4 +1,4 @@
-/** Makes the releases that the tests run. No cluster exists meanwhile. */
+/** Builds the releases of the Next.js application that the tests run. No cluster is running during these builds. */
 
 import assert from 'node:assert/strict'
 import { build, configure, startOrigin } from './processes.js'

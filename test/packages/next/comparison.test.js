@@ -1,6 +1,7 @@
 /**
- * The same requests go to the application with and without the handler, and must get the same status and content.
- * Invalidations reach the instance `editor`, and `visited` has to show them. The tests depend on their order.
+ * Sends the same requests to the Next.js application with and without ringcache's cache handler, and expects the same
+ * status and content. Invalidations go to the instance `editor`, and the instance `visited` must reflect them. The
+ * tests must run in order.
  */
 
 import assert from 'node:assert/strict'
@@ -23,7 +24,10 @@ import { post, renew, revalidate, updateTag } from './requests.js'
 const ofData = (...names) => names.flatMap((name) => [`/cached/${name}`, `/fetched/${name}`])
 const all = (paths, answer) => Object.fromEntries(paths.map((path) => [path, answer]))
 
-/** Pages of the build that no test invalidates. The first three have no tags of data. */
+/**
+ * Prerendered pages that no test invalidates, with their expected responses. The three pages in `PLAIN` have no data
+ * tags.
+ */
 const PLAIN = { '/about': '200 built', '/article/built': '200 1', '/unknown': '404' }
 const UNTOUCHED = { ...PLAIN, ...all([...ofData('built'), '/nested/built', '/shell/built'], '200 1') }
 const BUILT = {
@@ -90,7 +94,7 @@ test('a build with an adapter keeps its pages, and an edge route behind middlewa
 
 for (const release of ['one', 'two']) {
   describe(`release ${release}`, () => {
-    /** What each path shows by now. */
+    /** The response that is currently expected for each path. */
     const present = { ...BUILT, ...all(RENDERED, '200 1') }
     let address, origin, node, without, editor, visited
 
@@ -119,7 +123,10 @@ for (const release of ['one', 'two']) {
       await compare(present)
     }
 
-    /** A result is stored after its response. */
+    /**
+     * Requests all paths until none causes a load. One pass is not enough, because a result is stored only after its
+     * response is sent.
+     */
     async function untilCached() {
       await until('all results are cached', async () => {
         origin.loads.clear()
@@ -138,24 +145,24 @@ for (const release of ['one', 'two']) {
     })
     after(killAll)
 
-    test('cold, with the data source down', () =>
+    test('matches plain Next.js with a cold cache while the data source is down', () =>
       withSourceDown(() => compare({ ...BUILT, '/article/never': '500', '/wrapped?name=never': '500' })))
 
-    test('the pages of the build are the same to the byte', async () => {
+    test('serves the same prerendered pages as plain Next.js, byte for byte', async () => {
       for (const path of Object.keys(BUILT)) {
         const bodies = [without, visited].map(async ({ url }) => (await fetch(url + path)).text())
         assert.equal(await bodies[1], await bodies[0], path)
       }
     })
 
-    test('cold', () => compare(present))
+    test('matches plain Next.js with a cold cache', () => compare(present))
 
-    test('warm, with the data source down', async () => {
+    test('matches plain Next.js with a warm cache while the data source is down', async () => {
       await untilCached()
       await withSourceDown(() => compare(present))
     })
 
-    test('prefetches of pages and of an empty shell', async () => {
+    test('matches plain Next.js for prefetches of pages and of an empty shell', async () => {
       const paths = release === 'one' ? ['/about', '/cached/built', '/cached/prefetched'] : ['/about']
       for (const path of paths) {
         const headers = { rsc: '1', 'next-router-prefetch': '1', 'next-router-segment-prefetch': '/_tree' }
@@ -167,41 +174,41 @@ for (const release of ['one', 'two']) {
       }
     })
 
-    test('a route uses the client itself', async () => {
+    test('lets a route use the ringcache client directly', async () => {
       for (const instance of [without, visited])
         assert.equal(await post(instance, '/direct'), '<output>1</output>')
     })
 
-    test('after updateTag', async () => {
+    test('matches plain Next.js after updateTag', async () => {
       await change(['updated'], ofData('updated'), (instance) => updateTag(instance, 'updated'))
       await compare(present)
     })
 
-    test('after revalidateTag with a profile', async () => {
+    test('matches plain Next.js after revalidateTag with a profile', async () => {
       const invalidate = (instance) => revalidate(instance, { tags: ['stale'], profile: 'max' })
       await compareSoon(await change(['stale'], ofData('stale'), invalidate))
     })
 
-    test('after revalidateTag with a profile, with the data source down', () =>
+    test('matches plain Next.js after revalidateTag with a profile while the data source is down', () =>
       withSourceDown(async () => {
         for (const instance of [without, editor])
           await revalidate(instance, { tags: ['failing'], profile: 'max' })
         for (let i = 0; i < 3; i++) await compare(all(ofData('failing'), '200 1'))
       }))
 
-    test('after revalidateTag that expires at once', async () => {
+    test('matches plain Next.js after revalidateTag with immediate expiry', async () => {
       const invalidate = (instance) => revalidate(instance, { tags: ['late'], profile: { expire: 0 } })
       await compareSoon(await change(['late'], TAGGED_LATE, invalidate))
     })
 
-    test('after revalidatePath', async () => {
+    test('matches plain Next.js after revalidatePath', async () => {
       const invalidate = async (instance) => {
         for (const path of ofData('moved')) await revalidate(instance, { path })
       }
       await compareSoon(await change(['moved'], ofData('moved'), invalidate))
     })
 
-    test('after res.revalidate, which changes nothing while the data source is down', async () => {
+    test('matches plain Next.js after res.revalidate, which changes nothing while the data source is down', async () => {
       const paths = ['/article/renewed', '/article/draft', '/article/late']
       await withSourceDown(async () => {
         for (const { url } of [without, editor])
@@ -214,7 +221,7 @@ for (const release of ['one', 'two']) {
       await withSourceDown(() => compare(all(paths, '200 2')))
     })
 
-    test('after `ringcache tag invalidate` of a tag that is not ASCII', async () => {
+    test('matches plain Next.js after `ringcache tag invalidate` of a non-ASCII tag', async () => {
       await change(['t-käse'], ['/cheese'], (instance) =>
         instance === without
           ? updateTag(instance, 't-käse')
@@ -223,7 +230,7 @@ for (const release of ['one', 'two']) {
       await compare(present)
     })
 
-    test('with the cluster down, just after an invalidation', async () => {
+    test('matches plain Next.js when the cluster goes down just after an invalidation', async () => {
       origin.values.set('updated', 3)
       for (const instance of [editor, without]) await updateTag(instance, 'updated')
       Object.assign(present, all(ofData('updated'), '200 3'))
@@ -233,7 +240,7 @@ for (const release of ['one', 'two']) {
       assert.doesNotMatch(without.output, /RINGCACHE/)
     })
 
-    test('with the cluster and the data source down, also on a new instance', async () => {
+    test('matches plain Next.js while the cluster and the data source are down, even on a new instance', async () => {
       await withSourceDown(async () => {
         for (let i = 0; i < 2; i++) await compare(present)
         const late = await startInstance(release, origin)
@@ -242,26 +249,28 @@ for (const release of ['one', 'two']) {
       })
     })
 
-    test('after updateTag, with the cluster down', async () => {
+    test('matches plain Next.js after updateTag while the cluster is down', async () => {
       origin.values.set('late', 3)
       for (const instance of [without, visited]) await updateTag(instance, 'late')
       Object.assign(present, all(TAGGED_LATE, '200 3'))
       await compare(all(TAGGED_LATE, '200 3'))
-      // An empty cluster makes all pages render again, also the one without tags.
+      // Also refresh the page that has no tags, because the empty cluster in the next test makes every page render
+      // again.
       await renew(without, '/article/late')
       await renew(visited, '/article/late')
       present['/article/late'] = '200 3'
     })
 
-    test('after the cluster has come back empty', async () => {
+    test('matches plain Next.js and caches again after the cluster has restarted empty', async () => {
       await startCluster(address)
       await untilCached()
     })
 
-    test('after revalidatePath of the root layout', async () => {
+    test('matches plain Next.js after revalidatePath of the root layout', async () => {
       for (const instance of [without, editor]) await revalidate(instance, { path: '/', type: 'layout' })
       present['/about'] = '200 undefined'
-      // Next.js itself now fails on the routes with an empty shell, which it cannot render again.
+      // Exclude routes with an empty shell from the comparison. Plain Next.js cannot render them again, and now fails
+      // on them.
       const blocking = Object.keys(present).filter(
         (path) => release === 'one' && /^\/(cached|fetched|nested)/.test(path),
       )

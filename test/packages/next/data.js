@@ -12,7 +12,9 @@ export async function cached(name, _padding) {
   return load(name)
 }
 
-/** Its own lifetime replaces that of the inner call. */
+/**
+ * A cached function that calls another cached function. The outer `cacheLife` overrides the lifetime of the inner call.
+ */
 export async function outer(name) {
   'use cache'
   cacheLife('days')

@@ -3,7 +3,7 @@ import { cached } from '../../data.js'
 
 async function Value({ searchParams }) {
   const { name } = await searchParams
-  // The argument makes the key longer than ringcache allows.
+  // The padding argument makes the cache key exceed ringcache's maximum key length.
   return <output>{await cached(name, 'x'.repeat(5000))}</output>
 }
 

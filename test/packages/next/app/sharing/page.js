@@ -5,7 +5,7 @@ async function Value({ searchParams }) {
   return <output>{await cached((await searchParams).name)}</output>
 }
 
-/** A dynamic page that makes the same call as the static ones. */
+/** A dynamic page that calls the same cached function as the static pages. */
 export default function Page({ searchParams }) {
   return (
     <Suspense>
